@@ -9,7 +9,7 @@ use crate::run::{Better, Run, Series};
 use crate::stats;
 
 /// Changes below this fraction count as noise, however small the spreads are.
-const BAND_LEAST: f64 = 0.05;
+const BAND_MIN: f64 = 0.05;
 
 /// Classification of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ fn change(old: &Run, new: &Run, before: &Series, after: &Series) -> Change {
         (0.0, 0.0) => 1.0,
         (was, is) => is / was,
     };
-    let band = BAND_LEAST.max(stats::spread(&was)).max(stats::spread(&is));
+    let band = BAND_MIN.max(stats::spread(&was)).max(stats::spread(&is));
     let what = format!("{} {}: {}", before.case_text(), before.subject, before.metric.name);
     Change { what, factor, band, peer, verdict: verdict(factor, band, before.metric.better) }
 }
@@ -79,7 +79,7 @@ pub fn text(changes: &[Change]) -> String {
     let mut text = String::new();
     for (verdict, name) in [(Verdict::Worse, "worse"), (Verdict::Better, "better")] {
         for change in changes.iter().filter(|change| change.verdict == verdict) {
-            let beside = change.peer.as_ref().map_or_else(String::new, |peer| format!(", beside {peer}"));
+            let beside = change.peer.as_ref().map_or_else(String::new, |peer| format!(", relative to {peer}"));
             let _ = writeln!(
                 text,
                 "{name:6} {:.2}x (noise up to {:.2}x{beside})  {}",
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_changes_are_none() {
+    fn changes_within_the_band_are_noise() {
         assert_eq!(verdict(1.04, 0.05, Better::Higher), Verdict::Same);
         assert_eq!(verdict(1.06, 0.05, Better::Higher), Verdict::Better);
         assert_eq!(verdict(0.90, 0.05, Better::Higher), Verdict::Worse);

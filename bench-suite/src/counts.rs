@@ -20,9 +20,10 @@ use std::process::{Command, Stdio};
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::counts::*;
 use crate::error::{BenchError, output};
 use crate::hook::Hook;
-use crate::meter::{COUNTED, Meter, Stretch};
+use crate::meter::{COUNTED, Meter, Section};
 use crate::progress::Progress;
 use crate::run::{Metric, Run, Subject};
 
@@ -38,22 +39,22 @@ pub(crate) fn is_count(metric: &str) -> bool {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Counted {
     case: Vec<(String, String)>,
-    stretches: Vec<Stretch>,
+    sections: Vec<Section>,
 }
 
 impl Counted {
     /// Takes the counts of `case` from a counting meter.
     pub fn of(case: &[(String, String)], meter: Meter) -> Self {
-        let stretches = match meter {
-            Meter::Counting(stretches) => stretches,
+        let sections = match meter {
+            Meter::Counting(sections) => sections,
             Meter::Timing(_) => Vec::new(),
         };
-        Self { case: case.to_vec(), stretches }
+        Self { case: case.to_vec(), sections }
     }
 }
 
 /// Prints the counts for the parent process to read.
-pub fn tell(counted: &[Counted]) {
+pub fn print(counted: &[Counted]) {
     println!("{}", serde_json::to_string(counted).expect("counts are plain data"));
 }
 
@@ -64,7 +65,7 @@ pub(crate) fn named<'e, E>(
     counted: Option<&str>,
 ) -> Result<&'e E, BenchError> {
     let found = entries.iter().find(|entry| counted == Some(subject(entry).name.as_str()));
-    found.ok_or_else(|| BenchError::Missing("a subject of this name".to_owned()))
+    found.ok_or_else(|| BenchError::Missing("the subject named by --counted".to_owned()))
 }
 
 /// Runs this program again for each subject of `run`, with `--counted SUBJECT` appended, and adds the counts to `run`.
@@ -79,7 +80,7 @@ pub(crate) fn measure(rows: u64, hook: &Hook, run: &mut Run, directory: &Path) -
     }
     hook.around(|| {
         if let Err(error) = children(run, directory) {
-            run.notes.push(format!("not everything is counted: {error}"));
+            run.notes.push(format!("could not count instructions and allocations: {error}"));
         }
         Ok(())
     })
@@ -95,19 +96,20 @@ fn children(run: &mut Run, directory: &Path) -> Result<(), BenchError> {
     let progress = Progress::new(subjects.len());
     for subject in &subjects {
         progress.begin(&format!("instructions and allocations, {subject}"));
-        let place = tempfile::tempdir_in(directory).map_err(BenchError::io("create a directory in", directory))?;
-        let files = place.path().join("out");
+        let files_directory =
+            tempfile::tempdir_in(directory).map_err(BenchError::io("create a directory in", directory))?;
+        let files = files_directory.path().join("out");
         let counted = child(subject, valgrind.then_some(&files))?;
         let mut file = 0;
-        for Counted { case, stretches } in &counted {
-            for stretch in stretches {
+        for Counted { case, sections } in &counted {
+            for section in sections {
                 file += 1;
-                let operations = stretch.operations as f64;
+                let operations = section.operations as f64;
                 if valgrind {
                     let instructions = total(&files.with_extension(file.to_string()))?;
-                    run.add(case, subject, &metric(stretch, INSTRUCTIONS), instructions / operations);
+                    run.add(case, subject, &metric(section, INSTRUCTIONS), instructions / operations);
                 }
-                run.add(case, subject, &metric(stretch, ALLOCATIONS), stretch.allocations as f64 / operations);
+                run.add(case, subject, &metric(section, ALLOCATIONS), section.allocations as f64 / operations);
             }
         }
         progress.end();
@@ -116,8 +118,8 @@ fn children(run: &mut Run, directory: &Path) -> Result<(), BenchError> {
     Ok(())
 }
 
-fn metric(stretch: &Stretch, what: &str) -> Metric {
-    Metric::lower(&format!("{} {what}", stretch.name))
+fn metric(section: &Section, what: &str) -> Metric {
+    Metric::lower(&format!("{} {what}", section.name))
 }
 
 /// Runs this program for one subject, under callgrind if `files` gives an output path.
@@ -153,7 +155,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("out.1");
         std::fs::write(&file, "version: 1\nevents: Ir\n\nfn=(1)\n+3 5\n\ntotals: 4711\n").expect("written");
-        assert_eq!(total(&file).expect("there"), 4711.0);
+        assert_eq!(total(&file).expect("the value is present"), 4711.0);
         std::fs::write(&file, "version: 1\n").expect("written");
         assert!(total(&file).is_err());
     }

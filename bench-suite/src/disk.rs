@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+pub use crate::compat::disk::*;
 use crate::error::{BenchError, output};
 
 /// How long [`syncs_per_second`] measures.
@@ -49,13 +50,13 @@ pub fn syncs_per_second(directory: &Path) -> io::Result<f64> {
 ///
 /// # Errors
 /// If the disk fails.
-pub fn settle() -> Result<(), BenchError> {
+pub fn flush_dirty_pages() -> Result<(), BenchError> {
     output(&mut Command::new("sync")).map(|_| ())
 }
 
 /// Cumulative I/O counters of a block device, for all processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Done {
+pub struct Counters {
     /// Bytes written.
     pub bytes_written: u64,
     /// Flush requests completed.
@@ -64,7 +65,7 @@ pub struct Done {
 
 /// Returns the counters of the disk under `directory`, or `None` before Linux 5.5 or without a block device.
 /// `/proc/PID/io` would separate processes, but it counts a whole page-cache folio for each block written.
-pub fn done(directory: &Path) -> Option<Done> {
+pub fn counters(directory: &Path) -> Option<Counters> {
     const SECTORS_WRITTEN: usize = 6;
     const FLUSHES: usize = 15;
     const SECTOR_BYTES: u64 = 512;
@@ -76,7 +77,7 @@ pub fn done(directory: &Path) -> Option<Done> {
     let disk = if entry.join("partition").exists() { entry.parent()?.to_owned() } else { entry };
     let text = std::fs::read_to_string(disk.join("stat")).ok()?;
     let counter = |place| text.split_whitespace().nth(place)?.parse::<u64>().ok();
-    Some(Done { bytes_written: counter(SECTORS_WRITTEN)? * SECTOR_BYTES, flushes: counter(FLUSHES)? })
+    Some(Counters { bytes_written: counter(SECTORS_WRITTEN)? * SECTOR_BYTES, flushes: counter(FLUSHES)? })
 }
 
 #[cfg(test)]
@@ -84,13 +85,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sync_is_counted_where_the_system_counts() {
+    fn syncs_increase_the_disk_counters() {
         let directory = tempfile::tempdir().expect("a directory");
-        let before = done(directory.path());
-        let rate = syncs_per_second(directory.path()).expect("it can be written");
+        let before = counters(directory.path());
+        let rate = syncs_per_second(directory.path()).expect("the directory is writable");
         assert!(rate > 1.0, "{rate}");
         // tmpfs has no block device and therefore no counters.
-        if let (Some(before), Some(after)) = (before, done(directory.path())) {
+        if let (Some(before), Some(after)) = (before, counters(directory.path())) {
             assert!(after.flushes > before.flushes);
             assert!(after.bytes_written > before.bytes_written);
         }

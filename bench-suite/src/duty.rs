@@ -12,7 +12,7 @@ pub const ON_DUTY: &str = "SELECT sum(on_duty) FROM duty WHERE pair = $1";
 
 /// Counts anomalies: those that transactions recorded, plus the pairs that currently have no doctor on duty.
 pub const SKEWS: &str = "select cast((select sum(seen) from duty) as bigint) \
-    + (select count(*) from (select pair from duty group by pair having sum(on_duty) = 0) as nobody)";
+    + (select count(*) from (select pair from duty group by pair having sum(on_duty) = 0) as uncovered)";
 
 /// Returns the statements that create the table with all doctors on duty.
 pub fn tables() -> [String; 2] {

@@ -8,7 +8,7 @@ use std::process::Command;
 #[derive(Debug, thiserror::Error)]
 pub enum BenchError {
     /// An operating system error.
-    #[error("cannot {context}: {source}")]
+    #[error("could not {context}: {source}")]
     Io {
         /// The failed action, as a verb and an object.
         context: String,
@@ -25,7 +25,7 @@ pub enum BenchError {
         output: String,
     },
     /// Expected content is missing from a text.
-    #[error("cannot read {what} in: {text}")]
+    #[error("could not find {what} in: {text}")]
     Parse {
         /// The expected content.
         what: String,
@@ -33,7 +33,7 @@ pub enum BenchError {
         text: String,
     },
     /// A result file is malformed.
-    #[error("{file} is no result of this suite: {source}")]
+    #[error("could not parse result file {file}: {source}")]
     Result {
         /// The file's path.
         file: String,

@@ -176,7 +176,7 @@ pub fn round<I: Index>(make: impl FnOnce() -> I, work: &Work<'_>, meter: &mut Me
     let count = work.keys.len() as u64;
     let before = allocator::bytes_in_use();
     let mut index = make();
-    meter.stretch("insert", Clock::Cpu, || {
+    meter.section("insert", Clock::Cpu, || {
         for (value, key) in work.keys.iter().enumerate() {
             index.insert(black_box(key), value as u64);
         }
@@ -186,23 +186,23 @@ pub fn round<I: Index>(make: impl FnOnce() -> I, work: &Work<'_>, meter: &mut Me
     meter.add(Metric::lower("bytes per key"), bytes as f64 / count as f64);
     let rows: usize = work.keys.iter().map(|key| index.row_bytes(key)).sum();
     meter.add(Metric::lower("nodes, bytes per key"), bytes.saturating_sub(rows as u64) as f64 / count as f64);
-    meter.stretch("get", Clock::Cpu, || {
+    meter.section("get", Clock::Cpu, || {
         look_up(&index, work.probes);
         count
     });
     let starts = &work.probes[..work.probes.len() / SCAN_ROWS];
     for (name, direction) in [("scan", Direction::Forward), ("scan back", Direction::Backward)] {
         if can_scan(&index, starts, direction) {
-            meter.stretch(name, Clock::Cpu, || scan(&index, starts, direction));
+            meter.section(name, Clock::Cpu, || scan(&index, starts, direction));
         }
     }
     if !meter.counts() {
         let nanos = look_up_by_two(&index, work.probes);
         meter.add(Metric::lower("get ns, 2 threads"), nanos / count as f64);
     }
-    meter.stretch("delete", Clock::Cpu, || {
+    meter.section("delete", Clock::Cpu, || {
         for key in work.probes {
-            assert!(index.remove(black_box(key)), "every key is there");
+            assert!(index.remove(black_box(key)), "an inserted key is missing");
         }
         count
     });
@@ -210,7 +210,7 @@ pub fn round<I: Index>(make: impl FnOnce() -> I, work: &Work<'_>, meter: &mut Me
 
 fn look_up<I: Index>(index: &I, probes: &[Vec<u8>]) {
     for key in probes {
-        assert!(black_box(index.get(black_box(key))).is_some(), "every key is there");
+        assert!(black_box(index.get(black_box(key))).is_some(), "an inserted key is missing");
     }
 }
 
@@ -234,7 +234,7 @@ fn can_scan<I: Index>(index: &I, starts: &[Vec<u8>], direction: Direction) -> bo
 fn scan<I: Index>(index: &I, starts: &[Vec<u8>], direction: Direction) -> u64 {
     let mut rows = 0;
     for key in starts {
-        let (seen, sum) = index.scan(black_box(key), SCAN_ROWS, direction).expect("it went this way before");
+        let (seen, sum) = index.scan(black_box(key), SCAN_ROWS, direction).expect("the index supports this direction");
         black_box(sum);
         rows += seen as u64;
     }

@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everyone_is_everywhere_and_follows_everybody() {
+    fn positions_and_predecessors_are_balanced() {
         for subjects in 1..=9 {
             let (mut places, mut pairs) = (HashMap::new(), HashMap::new());
             for round in 0..2 * subjects {

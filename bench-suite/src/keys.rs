@@ -75,7 +75,7 @@ impl KeyKind {
 
 /// Returns the start of a key range that no earlier run has used. This assumes that clients insert fewer than a million
 /// rows per millisecond. A clock set before 1970 is treated as 1970.
-pub(crate) fn never_used() -> u64 {
+pub(crate) fn unused_key_range() -> u64 {
     const KEYS_PER_MILLISECOND: u64 = 1_000_000;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     now.as_millis() as u64 * KEYS_PER_MILLISECOND

@@ -33,6 +33,7 @@ pub mod beside;
 #[cfg(feature = "clients")]
 pub mod clickbench;
 pub mod compare;
+mod compat;
 pub mod counts;
 pub mod cpu;
 pub mod disk;

@@ -35,7 +35,7 @@ pub struct Machine {
 
 impl Machine {
     /// Describes this machine. `directory` is where the servers will write.
-    pub fn look(directory: &Path) -> Self {
+    pub fn describe(directory: &Path) -> Self {
         let git = |arguments: &[&str]| output(Command::new("git").args(arguments)).unwrap_or_default();
         Self {
             cpu: processor(),
@@ -54,7 +54,7 @@ impl Machine {
     /// Returns a one-line description for reports.
     pub fn summary(&self) -> String {
         let gib = self.memory_bytes as f64 / f64::from(1 << 30);
-        let dirty = if self.dirty { ", with changes" } else { "" };
+        let dirty = if self.dirty { ", with uncommitted changes" } else { "" };
         format!(
             "{} x {}, {gib:.0} GiB RAM, {}, {}, {:.0} syncs/s, load {:.1} to {:.1}, commit {}{dirty}",
             self.processors,

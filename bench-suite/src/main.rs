@@ -24,7 +24,7 @@ static ALLOCATOR: Counting<MiMalloc> = Counting(MiMalloc);
 
 #[derive(Debug, Parser)]
 // `scripts/bench` appends the user's options to its own. The last value wins, but list options accumulate.
-#[command(name = "bench-suite", about = "Measures Cairn beside its peers, in one run", args_override_self = true)]
+#[command(name = "bench-suite", about = "Benchmarks Cairn against other systems", args_override_self = true)]
 struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -9,6 +9,7 @@ use std::time::Instant;
 use cairn_engine_testkit::allocator;
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::meter::*;
 use crate::cpu::ThreadClock;
 use crate::run::Metric;
 
@@ -22,7 +23,7 @@ pub enum Clock {
 }
 
 /// callgrind's name for the function in which a counted section runs.
-pub(crate) const COUNTED: &str = concat!(module_path!(), "::counted_stretch");
+pub(crate) const COUNTED: &str = concat!(module_path!(), "::counted_section");
 
 /// Measures the sections of one round of a subject.
 #[derive(Debug)]
@@ -30,12 +31,12 @@ pub enum Meter {
     /// Collects times.
     Timing(Vec<(Metric, f64)>),
     /// Collects counts.
-    Counting(Vec<Stretch>),
+    Counting(Vec<Section>),
 }
 
 /// The counts of one section.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Stretch {
+pub struct Section {
     /// The operation: `get`, `scan`, ...
     pub name: String,
     /// Number of operations.
@@ -61,7 +62,7 @@ impl Meter {
     }
 
     /// Measures one section. `work` returns its number of operations.
-    pub fn stretch(&mut self, name: &str, clock: Clock, work: impl FnOnce() -> u64) {
+    pub fn section(&mut self, name: &str, clock: Clock, work: impl FnOnce() -> u64) {
         match self {
             Self::Timing(found) => {
                 let (nanos, operations) = timed(clock, work);
@@ -71,7 +72,7 @@ impl Meter {
                 let before = allocator::calls();
                 let operations = counted(work);
                 let allocations = allocator::calls() - before;
-                found.push(Stretch { name: name.to_owned(), operations, allocations });
+                found.push(Section { name: name.to_owned(), operations, allocations });
             }
         }
     }
@@ -108,7 +109,7 @@ fn timed(clock: Clock, work: impl FnOnce() -> u64) -> (f64, u64) {
 
 fn counted(work: impl FnOnce() -> u64) -> u64 {
     let (mut work, mut operations) = (Some(work), 0);
-    counted_stretch(&mut || {
+    counted_section(&mut || {
         if let Some(work) = work.take() {
             operations = work();
         }
@@ -118,7 +119,7 @@ fn counted(work: impl FnOnce() -> u64) -> u64 {
 
 /// callgrind finds this function by the name [`COUNTED`]. It resets its counters on entry and dumps them on exit.
 #[inline(never)]
-fn counted_stretch(work: &mut dyn FnMut()) {
+fn counted_section(work: &mut dyn FnMut()) {
     work();
     // Prevents a tail call, which callgrind would take for the function's exit.
     black_box(());
@@ -132,15 +133,15 @@ mod tests {
     fn the_same_work_is_timed_or_counted() {
         let mut timing = Meter::timing();
         timing.add(Metric::lower("memory B"), 3.0);
-        timing.stretch("get", Clock::Cpu, || (0..1000).map(black_box).sum::<u64>() / 499_500 * 1000);
+        timing.section("get", Clock::Cpu, || (0..1000).map(black_box).sum::<u64>() / 499_500 * 1000);
         timing.headline("get ns");
-        let Meter::Timing(found) = timing else { panic!("it takes times") };
+        let Meter::Timing(found) = timing else { panic!("expected a timing meter") };
         assert_eq!(found.iter().map(|(metric, _)| metric.name.as_str()).collect::<Vec<_>>(), ["get ns", "memory B"]);
 
         let mut counting = Meter::counting();
         counting.add(Metric::lower("memory B"), 3.0);
-        counting.stretch("get", Clock::Cpu, || 7);
-        let Meter::Counting(found) = counting else { panic!("it counts") };
-        assert_eq!(found, [Stretch { name: "get".to_owned(), operations: 7, allocations: 0 }]);
+        counting.section("get", Clock::Cpu, || 7);
+        let Meter::Counting(found) = counting else { panic!("expected a counting meter") };
+        assert_eq!(found, [Section { name: "get".to_owned(), operations: 7, allocations: 0 }]);
     }
 }

@@ -101,14 +101,14 @@ mod tests {
     #[test]
     fn children_are_seen_while_they_live_and_counted_when_they_end() {
         let own = std::process::id();
-        let mut child = Command::new("sleep").arg("30").spawn().expect("sleep is everywhere");
+        let mut child = Command::new("sleep").arg("30").spawn().expect("sleep is installed");
         assert!(tree(own).contains(&child.id()));
-        child.kill().expect("it lives");
-        child.wait().expect("it ends");
+        child.kill().expect("the process is running");
+        child.wait().expect("the process exits");
         assert!(!tree(own).contains(&child.id()));
         let before = usage_of_tree(own).cpu;
         let busy = "i=0; while [ $i -lt 200000 ]; do i=$((i+1)); done";
-        assert!(Command::new("sh").args(["-c", busy]).status().expect("sh is everywhere").success());
+        assert!(Command::new("sh").args(["-c", busy]).status().expect("sh is installed").success());
         assert!(usage_of_tree(own).cpu > before);
         assert!(ended_children_cpu() > Duration::ZERO);
     }

@@ -16,7 +16,7 @@ impl Progress {
     /// Creates a display for `steps` steps.
     pub fn new(steps: usize) -> Self {
         let style = ProgressStyle::with_template("{bar:30} {pos}/{len}  {elapsed} of {duration}  {msg}")
-            .expect("the template is right");
+            .expect("the template is valid");
         Self { bar: ProgressBar::new(steps as u64).with_style(style), last: RefCell::default() }
     }
 

@@ -44,7 +44,7 @@ pub fn measured(
     work: impl FnOnce(&mut Run, &Hook, &Path) -> Result<(), BenchError>,
 ) -> Result<(), BenchError> {
     let directory = place(common)?;
-    let mut run = Run::begin(suite, seed, options, Machine::look(directory.path()));
+    let mut run = Run::begin(suite, seed, options, Machine::describe(directory.path()));
     run.disturbed.again_max = common.again;
     work(&mut run, &Hook::new(common.hook.clone()), directory.path())?;
     run.machine.load_after = machine::load();
@@ -64,7 +64,7 @@ pub fn counted(
     work: impl FnOnce(&Path) -> Result<Vec<Counted>, BenchError>,
 ) -> Result<(), BenchError> {
     let directory = place(common)?;
-    counts::tell(&work(directory.path())?);
+    counts::print(&work(directory.path())?);
     Ok(())
 }
 

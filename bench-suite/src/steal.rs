@@ -32,9 +32,8 @@ impl Disturbed {
     /// Returns a note for the result if any sample was affected.
     pub fn note(&self) -> Option<String> {
         let Self { again, kept, .. } = self;
-        (again + kept > 0).then(|| {
-            format!("the host took the processors away: {again} samples were measured again, {kept} are in although disturbed")
-        })
+        (again + kept > 0)
+            .then(|| format!("CPU steal: {again} samples were repeated, and {kept} affected samples were kept"))
     }
 }
 
@@ -106,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_share_is_that_of_all_processors() {
+    fn steal_is_a_fraction_of_total_cpu_time() {
         let before = Spent::parse("cpu  100 0 50 800 10 0 0 40 7 0\ncpu0 1 2 3");
         let after = Spent::parse("cpu  140 0 60 830 10 0 0 60 9 0\n");
         assert_eq!((before.stolen, before.all), (40, 1000));

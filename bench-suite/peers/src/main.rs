@@ -35,11 +35,7 @@ static ALLOCATOR: Counting<MiMalloc> = Counting(MiMalloc);
 
 #[derive(Debug, Parser)]
 // `scripts/bench` appends the user's options to its own. The last value wins, but list options accumulate.
-#[command(
-    name = "bench-peers",
-    about = "Measures Cairn's crates beside other libraries, in one run",
-    args_override_self = true
-)]
+#[command(name = "bench-peers", about = "Benchmarks Cairn's crates against other libraries", args_override_self = true)]
 struct Cli {
     #[command(subcommand)]
     command: Command,

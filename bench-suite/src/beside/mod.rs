@@ -17,11 +17,11 @@ use clap::Args;
 use crate::error::{BenchError, output};
 use crate::hook::Hook;
 use crate::interleave;
-use crate::pgbench::{latency, output as told};
+use crate::pgbench::{latency, output as summary};
 use crate::progress::Progress;
 use crate::queries::{self, Benchmark};
 use crate::run::{Metric, Run};
-use crate::server::{Subject, Way, client, subjects};
+use crate::server::{Subject, Transport, client, subjects};
 use crate::tpch;
 
 /// Options of the workload.
@@ -62,7 +62,7 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
     let subjects = subjects::start(&options.subjects, run, directory)?;
     for subject in subjects.iter().filter(|subject| !subject.shared) {
         queries::load(subject, &benchmark, &options.data)?;
-        output(subject.program("pgbench", Way::Tcp).args(["-i", "-q", "-s", &options.scale.to_string()]))?;
+        output(subject.program("pgbench", Transport::Tcp).args(["-i", "-q", "-s", &options.scale.to_string()]))?;
     }
     let texts = texts(&benchmark, &options.queries);
     let script = directory.join("report.sql");
@@ -72,7 +72,7 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
         for place in interleave::order(subjects.len(), round) {
             let subject = &subjects[place];
             progress.begin(&subject.name);
-            let _alone = subjects::alone(subject, &subjects)?;
+            let _paused = subjects::pause_others(subject, &subjects)?;
             hook.around(|| one(options, &texts, subject, run, directory))?;
             progress.end();
         }
@@ -126,10 +126,10 @@ fn one(
 /// Runs pgbench and returns its throughput and p99 latency.
 fn transactions(options: &Options, subject: &Subject, directory: &Path) -> Result<(f64, f64), BenchError> {
     let prefix = directory.join("latency");
-    let mut command = subject.program("pgbench", Way::Tcp);
+    let mut command = subject.program("pgbench", Transport::Tcp);
     command.args(["-n", "-M", "prepared", "-j", "1", "-c", &options.clients.to_string()]);
     command.args(["-T", &options.seconds.to_string(), "-l", "--log-prefix", &prefix.to_string_lossy()]);
-    let tps = told::parse(&output(&mut command)?)?.tps;
+    let tps = summary::parse(&output(&mut command)?)?.tps;
     Ok((tps, crate::stats::percentile(&mut latency::take(&prefix)?, 0.99)))
 }
 
@@ -138,7 +138,7 @@ struct Load(Child);
 
 impl Load {
     fn start(subject: &Subject, arguments: &[String]) -> Result<Self, BenchError> {
-        let mut command = subject.program("pgbench", Way::Tcp);
+        let mut command = subject.program("pgbench", Transport::Tcp);
         command.args(["-n", "-j", "1", "-T", "86400"]).args(arguments).stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn().map(Self).map_err(BenchError::io("start", Path::new("pgbench")))
     }

@@ -20,7 +20,7 @@ const SITES: [&str; 8] = [
     "google.ru",
     "yandex.ru",
     "www.example.com",
-    "news.example.org",
+    "blog.example.org",
     "shop.example.net",
     "m.example.com",
     "avto.example.ru",

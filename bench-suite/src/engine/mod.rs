@@ -21,10 +21,10 @@
 //!
 //! `bench-suite engines` then runs [`through_sql`] and prints both in one table.
 
-#[cfg(feature = "engines")]
-mod beneath;
 pub mod through_sql;
 mod through_trait;
+#[cfg(feature = "engines")]
+mod underlying;
 #[cfg(feature = "engines")]
 pub mod using;
 mod zipf;
@@ -52,9 +52,9 @@ const BATCH: usize = 10;
 const SCAN_ROWS: usize = 100;
 const ROW_BYTES: usize = 100;
 /// Number of versions written to each hot row while an old snapshot is held.
-const PILED_VERSIONS: u64 = 1_000;
+const VERSIONS_PER_ROW: u64 = 1_000;
 /// The same number for runs under callgrind.
-const PILED_VERSIONS_COUNTED: u64 = 20;
+const VERSIONS_PER_ROW_COUNTED: u64 = 20;
 const HOT_ROWS: u64 = 100;
 
 /// The key of a row.
@@ -127,7 +127,7 @@ pub struct Entry {
 pub struct Work {
     rows: u64,
     operations: u64,
-    piled_versions: u64,
+    versions_per_row: u64,
     seed: u64,
 }
 
@@ -152,12 +152,12 @@ pub fn measure(
                     let work = Work {
                         rows,
                         operations: options.operations,
-                        piled_versions: PILED_VERSIONS,
+                        versions_per_row: VERSIONS_PER_ROW,
                         seed: options.seed + round as u64,
                     };
                     run.undisturbed(|run| {
                         let mut meter = Meter::timing();
-                        in_new_home(entry, &work, directory, &mut meter)?;
+                        in_new_directory(entry, &work, directory, &mut meter)?;
                         run.take(&case(rows), &entry.subject.name, meter);
                         Ok(())
                     })?;
@@ -178,9 +178,9 @@ pub fn measure(
 pub fn count(options: &Options, entries: &[Entry], directory: &Path) -> Result<Vec<Counted>, BenchError> {
     let entry = counts::named(entries, |entry| &entry.subject, options.counted.as_deref())?;
     let rows = options.counted_rows;
-    let work = Work { rows, operations: rows, piled_versions: PILED_VERSIONS_COUNTED, seed: options.seed };
+    let work = Work { rows, operations: rows, versions_per_row: VERSIONS_PER_ROW_COUNTED, seed: options.seed };
     let mut meter = Meter::counting();
-    in_new_home(entry, &work, directory, &mut meter)?;
+    in_new_directory(entry, &work, directory, &mut meter)?;
     Ok(vec![Counted::of(&case(rows), meter)])
 }
 
@@ -188,9 +188,10 @@ fn case(rows: u64) -> [(String, String); 1] {
     [("rows".to_owned(), rows.to_string())]
 }
 
-fn in_new_home(entry: &Entry, work: &Work, directory: &Path, meter: &mut Meter) -> Result<(), BenchError> {
-    let home = tempfile::tempdir_in(directory).map_err(BenchError::io("create a directory in", directory))?;
-    (entry.round)(work, home.path(), meter);
+fn in_new_directory(entry: &Entry, work: &Work, directory: &Path, meter: &mut Meter) -> Result<(), BenchError> {
+    let round_directory =
+        tempfile::tempdir_in(directory).map_err(BenchError::io("create a directory in", directory))?;
+    (entry.round)(work, round_directory.path(), meter);
     Ok(())
 }
 
@@ -211,37 +212,37 @@ fn row(n: u64, rng: &mut SimRng) -> [u8; ROW_BYTES] {
 }
 
 /// Measures one round on a store.
-pub fn round<S: Store>(mut store: S, work: &Work, home: &Path, meter: &mut Meter) {
+pub fn round<S: Store>(mut store: S, work: &Work, round_directory: &Path, meter: &mut Meter) {
     let mut rng = SimRng::new(work.seed);
     let per_row = |bytes: u64| bytes as f64 / work.rows as f64;
-    meter.stretch("put", Clock::Wall, || load(&mut store, work.rows, &mut rng));
+    meter.section("put", Clock::Wall, || load(&mut store, work.rows, &mut rng));
     store.settle();
     if let Some(bytes) = store.memory_bytes() {
         meter.add(Metric::lower("memory B"), per_row(bytes));
     }
-    meter.add(Metric::lower("disk B"), per_row(bytes_below(home)));
+    meter.add(Metric::lower("disk B"), per_row(bytes_below(round_directory)));
     // Warm the caches first.
     read(&store, work, &mut rng);
-    meter.stretch("get", Clock::Cpu, || read(&store, work, &mut rng));
-    meter.stretch("miss", Clock::Cpu, || miss(&store, work, &mut rng));
+    meter.section("get", Clock::Cpu, || read(&store, work, &mut rng));
+    meter.section("miss", Clock::Cpu, || miss(&store, work, &mut rng));
     let scans = work.operations / SCAN_ROWS as u64;
     for (name, direction) in [("scan", Direction::Forward), ("scan back", Direction::Backward)] {
-        meter.stretch(name, Clock::Cpu, || scan(&store, work.rows, scans, direction, &mut rng));
+        meter.section(name, Clock::Cpu, || scan(&store, work.rows, scans, direction, &mut rng));
     }
     for (name, writes_percent) in [("95/5", 5), ("50/50", 50)] {
         let zipf = Zipf::new(work.rows);
-        meter.stretch(name, Clock::Wall, || mix(&mut store, &zipf, work.operations, writes_percent, &mut rng));
+        meter.section(name, Clock::Wall, || mix(&mut store, &zipf, work.operations, writes_percent, &mut rng));
     }
     if store.keep_snapshot().is_some() {
-        pile_up(&mut store, work.piled_versions, &mut rng);
-        let versions = HOT_ROWS * work.piled_versions;
-        meter.stretch("old get", Clock::Cpu, || read_old(&store, versions, &mut rng));
-        meter.stretch("collect", Clock::Wall, || {
+        write_versions(&mut store, work.versions_per_row, &mut rng);
+        let versions = HOT_ROWS * work.versions_per_row;
+        meter.section("old get", Clock::Cpu, || read_old(&store, versions, &mut rng));
+        meter.section("collect", Clock::Wall, || {
             store.release_snapshot();
             versions
         });
     }
-    meter.stretch("delete", Clock::Wall, || delete(&mut store, work.rows / 10));
+    meter.section("delete", Clock::Wall, || delete(&mut store, work.rows / 10));
 }
 
 fn load<S: Store>(store: &mut S, rows: u64, rng: &mut SimRng) -> u64 {
@@ -260,7 +261,7 @@ fn read<S: Store>(store: &S, work: &Work, rng: &mut SimRng) -> u64 {
     let mut out = Vec::new();
     for _ in 0..work.operations {
         out.clear();
-        assert!(store.get(black_box(&key(rng.below(work.rows))), &mut out), "every row is there");
+        assert!(store.get(black_box(&key(rng.below(work.rows))), &mut out), "a loaded row is missing");
     }
     work.operations
 }
@@ -268,7 +269,10 @@ fn read<S: Store>(store: &S, work: &Work, rng: &mut SimRng) -> u64 {
 fn miss<S: Store>(store: &S, work: &Work, rng: &mut SimRng) -> u64 {
     let mut out = Vec::new();
     for _ in 0..work.operations {
-        assert!(!store.get(black_box(&key(work.rows + rng.below(work.rows))), &mut out), "no such row is there");
+        assert!(
+            !store.get(black_box(&key(work.rows + rng.below(work.rows))), &mut out),
+            "found a row that was never loaded"
+        );
     }
     work.operations
 }
@@ -277,7 +281,7 @@ fn scan<S: Store>(store: &S, rows: u64, scans: u64, direction: Direction, rng: &
     let mut seen = 0;
     for _ in 0..scans {
         let (rows, bytes) = store.scan(black_box(&key(rng.below(rows))), SCAN_ROWS, direction);
-        assert_eq!(bytes, rows * ROW_BYTES, "every row has its length");
+        assert_eq!(bytes, rows * ROW_BYTES, "a row has the wrong length");
         seen += rows as u64;
     }
     seen
@@ -292,13 +296,13 @@ fn mix<S: Store>(store: &mut S, zipf: &Zipf, operations: u64, writes_percent: u6
             store.put(&[(key(n), row)]);
         } else {
             out.clear();
-            assert!(store.get(&key(n), &mut out), "every row is there");
+            assert!(store.get(&key(n), &mut out), "a loaded row is missing");
         }
     }
     operations
 }
 
-fn pile_up<S: Store>(store: &mut S, versions: u64, rng: &mut SimRng) {
+fn write_versions<S: Store>(store: &mut S, versions: u64, rng: &mut SimRng) {
     for _ in 0..versions {
         let batch: Vec<_> = (0..HOT_ROWS).map(|n| (key(n), row(n, rng))).collect();
         store.put(&batch);
@@ -309,7 +313,7 @@ fn read_old<S: Store>(store: &S, reads: u64, rng: &mut SimRng) -> u64 {
     let mut out = Vec::new();
     for _ in 0..reads {
         out.clear();
-        assert!(store.get_old(black_box(&key(rng.below(HOT_ROWS))), &mut out), "the snapshot keeps its version");
+        assert!(store.get_old(black_box(&key(rng.below(HOT_ROWS))), &mut out), "the snapshot lost its version");
     }
     reads
 }

@@ -11,7 +11,7 @@ use crate::error::BenchError;
 use crate::hook::Hook;
 use crate::pgbench::{self, Mode, Script};
 use crate::run::{Run, Series};
-use crate::server::{Cairn, Way, query, subjects};
+use crate::server::{Cairn, Transport, query, subjects};
 
 /// Point reads, small and larger write transactions, and short range scans.
 const SCRIPTS: [Script; 4] = [Script::SelectOnly, Script::SimpleUpdate, Script::TpcbLike, Script::YcsbE];
@@ -36,7 +36,7 @@ impl SqlOptions {
             scripts: SCRIPTS.to_vec(),
             modes: vec![Mode::Prepared],
             clients: vec![CLIENTS],
-            ways: vec![Way::Tcp],
+            ways: vec![Transport::Tcp],
             subjects,
             scale: self.scale,
             rounds,
@@ -55,25 +55,28 @@ pub fn measure(using: &[String], alone: &Options, options: &SqlOptions, hook: &H
         return;
     }
     let mut servers = Run { subjects: Vec::new(), notes: Vec::new(), series: Vec::new(), ..run.clone() };
-    let done = served(using, run, directory)
+    let done = supported_engines(using, run, directory)
         .and_then(|names| pgbench::measure(&options.pgbench(names, alone), hook, &mut servers, directory));
     run.subjects.extend(servers.subjects.into_iter().filter(|subject| subject.peer));
     run.notes.append(&mut servers.notes);
     run.disturbed = servers.disturbed;
-    let told = servers.series.into_iter().filter(|series| METRICS.contains(&series.metric.name.as_str()));
-    run.series.extend(told.map(|series| Series { subject: subjects::engine_of(&series.subject).to_owned(), ..series }));
+    let selected = servers.series.into_iter().filter(|series| METRICS.contains(&series.metric.name.as_str()));
+    run.series
+        .extend(selected.map(|series| Series { subject: subjects::engine_of(&series.subject).to_owned(), ..series }));
     if let Err(error) = done {
-        run.notes.push(format!("not all SQL workloads are measured: {error}"));
+        run.notes.push(format!("could not complete the SQL workloads: {error}"));
     }
 }
 
 /// Returns the engines that the server supports, followed by PostgreSQL.
-fn served(using: &[String], run: &mut Run, directory: &Path) -> Result<Vec<String>, BenchError> {
+fn supported_engines(using: &[String], run: &mut Run, directory: &Path) -> Result<Vec<String>, BenchError> {
     let mut names = Vec::new();
     for engine in using {
-        match refusal(engine, directory)? {
+        match rejection(engine, directory)? {
             None => names.push(engine.clone()),
-            Some(error) => run.notes.push(format!("{engine}: no SQL workloads, the server refuses it: {error}")),
+            Some(error) => run
+                .notes
+                .push(format!("{engine}: SQL workloads were skipped because the server rejects this engine: {error}")),
         }
     }
     names.push(subjects::POSTGRES.to_owned());
@@ -81,8 +84,8 @@ fn served(using: &[String], run: &mut Run, directory: &Path) -> Result<Vec<Strin
 }
 
 /// Returns the error with which the server rejects `engine` as the default table access method, if it does.
-fn refusal(engine: &str, directory: &Path) -> Result<Option<BenchError>, BenchError> {
-    let home = tempfile::tempdir_in(directory).map_err(BenchError::io("create a directory in", directory))?;
-    let server = Cairn::start(home.path(), engine)?;
+fn rejection(engine: &str, directory: &Path) -> Result<Option<BenchError>, BenchError> {
+    let data_directory = tempfile::tempdir_in(directory).map_err(BenchError::io("create a directory in", directory))?;
+    let server = Cairn::start(data_directory.path(), engine)?;
     Ok(query(&server, "select 1").err())
 }

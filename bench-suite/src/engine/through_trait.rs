@@ -18,14 +18,14 @@ pub struct EngineStore {
     space: SpaceId,
     at: u64,
     /// The held snapshot, if any. The watermark does not advance past it.
-    kept: Option<Timestamp>,
+    snapshot: Option<Timestamp>,
 }
 
 impl EngineStore {
     /// Creates a space in `engine`.
     pub fn new(engine: Arc<dyn Engine>, code: EngineCode) -> Self {
         let space = SpaceId::new(code, 1);
-        let mut store = Self { engine, space, at: 0, kept: None };
+        let mut store = Self { engine, space, at: 0, snapshot: None };
         store.apply(&[Op::CreateSpace { space, options: SpaceOptions::default() }]);
         store
     }
@@ -35,13 +35,13 @@ impl EngineStore {
     }
 
     fn watermark(&self) -> Timestamp {
-        self.kept.unwrap_or_else(|| self.now())
+        self.snapshot.unwrap_or_else(|| self.now())
     }
 
     fn apply(&mut self, ops: &[Op<'_>]) {
         self.at += 1;
         let stamp = Stamp { at: self.now(), index: LogIndex(self.at), watermark: self.watermark() };
-        self.engine.apply(ops, stamp).expect("a right batch is taken");
+        self.engine.apply(ops, stamp).expect("the engine accepts a valid batch");
         if self.at.is_multiple_of(BATCHES_PER_COLLECTION) {
             self.engine.collect(self.watermark()).expect("the engine collects");
         }
@@ -78,7 +78,7 @@ impl Store for EngineStore {
             Direction::Forward => KeyRange::from(from),
             Direction::Backward => KeyRange { end: std::ops::Bound::Included(from), ..KeyRange::ALL },
         };
-        let mut cursor = self.engine.scan(self.space, range, self.now(), direction).expect("the space is there");
+        let mut cursor = self.engine.scan(self.space, range, self.now(), direction).expect("the space exists");
         let (mut seen, mut bytes) = (0, 0);
         while seen < rows
             && let Some(entry) = cursor.next().expect("the engine reads")
@@ -91,7 +91,7 @@ impl Store for EngineStore {
 
     fn settle(&mut self) {
         let upto = Persisted { index: LogIndex(self.at), at: self.now() };
-        self.engine.checkpoint(upto, &|_| {}).expect("the engine keeps its rows");
+        self.engine.checkpoint(upto, &|_| {}).expect("the checkpoint succeeds");
         while self.engine.collect(self.watermark()).expect("the engine collects") {}
     }
 
@@ -100,16 +100,16 @@ impl Store for EngineStore {
     }
 
     fn keep_snapshot(&mut self) -> Option<()> {
-        self.kept = Some(self.now());
+        self.snapshot = Some(self.now());
         Some(())
     }
 
     fn release_snapshot(&mut self) {
-        self.kept = None;
+        self.snapshot = None;
         while self.engine.collect(self.watermark()).expect("the engine collects") {}
     }
 
     fn get_old(&self, key: &RowKey, out: &mut Vec<u8>) -> bool {
-        self.get_at(key, self.kept.unwrap_or_else(|| self.now()), out)
+        self.get_at(key, self.snapshot.unwrap_or_else(|| self.now()), out)
     }
 }

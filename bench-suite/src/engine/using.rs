@@ -11,7 +11,7 @@ use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 use cairn_redb::{REDB_CODE, Redb};
 use cairn_vinyl::{VINYL_CODE, Vinyl, VinylConfig};
 
-use super::beneath::{BareRedb, BareRocksDb};
+use super::underlying::{BareRedb, BareRocksDb};
 use super::{EngineStore, Entry, Work, round};
 use crate::error::BenchError;
 use crate::meter::Meter;
@@ -23,43 +23,45 @@ fn vinyl_config() -> VinylConfig {
 }
 
 /// One of Cairn's engines.
-struct Known {
+struct EngineEntry {
     name: &'static str,
     code: EngineCode,
     /// Opens the engine in an empty directory.
     open: fn(&Path) -> Arc<dyn Engine>,
     /// The underlying library, if it can be measured directly.
-    beneath: Option<fn() -> Entry>,
+    underlying: Option<fn() -> Entry>,
 }
 
 /// All of Cairn's engines.
-const ENGINES: &[Known] = &[
-    Known {
+const ENGINES: &[EngineEntry] = &[
+    EngineEntry {
         name: "memtx",
         code: MEMTX_CODE,
-        open: |home| {
+        open: |directory| {
             let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-            let place = Some((disk, home.to_owned()));
+            let place = Some((disk, directory.to_owned()));
             Arc::new(Memtx::open(MemtxConfig::default(), place, &|_, _| {}).expect("a new engine opens"))
         },
-        beneath: None,
+        underlying: None,
     },
-    Known {
+    EngineEntry {
         name: "vinyl",
         code: VINYL_CODE,
-        open: |home| Arc::new(Vinyl::open(vinyl_config(), home).expect("a new engine opens")),
-        beneath: Some(|| Entry {
+        open: |directory| Arc::new(Vinyl::open(vinyl_config(), directory).expect("a new engine opens")),
+        underlying: Some(|| Entry {
             subject: peer("bare RocksDB", "11 (rocksdb 0.25)"),
-            round: Box::new(|work, home, meter| round(BareRocksDb::open(home, &vinyl_config()), work, home, meter)),
+            round: Box::new(|work, directory, meter| {
+                round(BareRocksDb::open(directory, &vinyl_config()), work, directory, meter)
+            }),
         }),
     },
-    Known {
+    EngineEntry {
         name: "redb",
         code: REDB_CODE,
-        open: |home| Arc::new(Redb::open(home).expect("a new engine opens")),
-        beneath: Some(|| Entry {
+        open: |directory| Arc::new(Redb::open(directory).expect("a new engine opens")),
+        underlying: Some(|| Entry {
             subject: peer("bare redb", "4"),
-            round: Box::new(|work, home, meter| round(BareRedb::open(home), work, home, meter)),
+            round: Box::new(|work, directory, meter| round(BareRedb::open(directory), work, directory, meter)),
         }),
     },
 ];
@@ -69,22 +71,22 @@ const ENGINES: &[Known] = &[
 /// # Errors
 /// If there is no such engine.
 pub fn entries(names: &[String]) -> Result<Vec<Entry>, BenchError> {
-    let engines = names.iter().map(|name| known(name)).collect::<Result<Vec<_>, _>>()?;
-    let bare = engines.iter().filter_map(|engine| engine.beneath).map(|entry| entry());
+    let engines = names.iter().map(|name| find_engine(name)).collect::<Result<Vec<_>, _>>()?;
+    let bare = engines.iter().filter_map(|engine| engine.underlying).map(|entry| entry());
     Ok(engines.iter().map(|engine| ours(engine)).chain(bare).collect())
 }
 
-fn known(name: &str) -> Result<&'static Known, BenchError> {
+fn find_engine(name: &str) -> Result<&'static EngineEntry, BenchError> {
     ENGINES.iter().find(|engine| engine.name == name).ok_or_else(|| {
         let names: Vec<&str> = ENGINES.iter().map(|engine| engine.name).collect();
-        BenchError::Missing(format!("an engine {name:?} (there are {})", names.join(", ")))
+        BenchError::Missing(format!("engine {name:?} (available: {})", names.join(", ")))
     })
 }
 
-fn ours(engine: &'static Known) -> Entry {
+fn ours(engine: &'static EngineEntry) -> Entry {
     let subject = Subject { name: engine.name.to_owned(), version: env!("CARGO_PKG_VERSION").to_owned(), peer: false };
-    let measure = move |work: &Work, home: &Path, meter: &mut Meter| {
-        round(EngineStore::new((engine.open)(home), engine.code), work, home, meter);
+    let measure = move |work: &Work, directory: &Path, meter: &mut Meter| {
+        round(EngineStore::new((engine.open)(directory), engine.code), work, directory, meter);
     };
     Entry { subject, round: Box::new(measure) }
 }

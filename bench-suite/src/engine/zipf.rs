@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_rows_get_most() {
+    fn popular_rows_get_most_accesses() {
         let (zipf, mut rng) = (Zipf::new(10_000), SimRng::new(1));
         let ranks: Vec<u64> = (0..100_000).map(|_| zipf.rank(&mut rng)).collect();
         let share = |below| ranks.iter().filter(|&&rank| rank < below).count() as f64 / ranks.len() as f64;

@@ -70,7 +70,7 @@ fn client(mut session: Box<dyn Session>, mut source: Source, until: Instant) -> 
         while session.perform(operation)? == Outcome::Conflict {
             tries += 1;
             if tries > TRIES_MAX {
-                return Err(BenchError::parse("an end of conflicts", &format!("{operation:?}")));
+                return Err(BenchError::parse("an attempt without a conflict", &format!("{operation:?}")));
             }
         }
         tally.done += 1;

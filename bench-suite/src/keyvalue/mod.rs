@@ -34,14 +34,14 @@ use crate::disk;
 use crate::error::BenchError;
 use crate::hook::Hook;
 use crate::interleave;
-use crate::keys::never_used;
+use crate::keys::unused_key_range;
 use crate::process;
 use crate::progress::Progress;
 use crate::run::{self, Metric, Run, case_text};
-use crate::server::{Alone, Redis, Tarantool, subjects};
+use crate::server::{PauseGuard, Redis, Tarantool, subjects};
 use crate::stats;
 use loops::Load;
-use tarantool::{Asked, Language};
+use tarantool::{Language, TarantoolStore};
 
 /// Options of the workload.
 #[derive(Clone, Debug, Args)]
@@ -157,12 +157,12 @@ pub fn measure(
                                 workload,
                                 clients,
                                 rows: options.rows,
-                                new_keys: never_used(),
+                                new_keys: unused_key_range(),
                                 time: Duration::from_millis(options.millis),
                                 seed: options.seed + round as u64,
                             };
                             let servers = stores.iter().filter_map(|store| store.process());
-                            let _alone = Alone::new(stores[place].process(), servers)?;
+                            let _paused = PauseGuard::new(stores[place].process(), servers)?;
                             run.undisturbed(|run| one(stores[place].as_ref(), load, &case, run, directory))?;
                         }
                     }
@@ -211,7 +211,7 @@ fn start(
                 }));
                 stores.extend(started);
             }
-            Err(BenchError::Missing(what)) => run.notes.push(format!("{name} is left out: {what} is not installed")),
+            Err(BenchError::Missing(what)) => run.notes.push(format!("{name} was skipped: {what} is not installed")),
             Err(error) => return Err(error),
         }
     }
@@ -219,14 +219,14 @@ fn start(
 }
 
 /// Returns the version, or an empty string. A missing program is reported when it is started.
-fn version(said: Result<String, BenchError>) -> String {
-    said.unwrap_or_default()
+fn version(message: Result<String, BenchError>) -> String {
+    message.unwrap_or_default()
 }
 
 fn both_languages(server: Tarantool) -> Vec<Box<dyn Store>> {
     let server = Rc::new(server);
     [Language::Requests, Language::Sql]
-        .map(|language| Box::new(Asked { server: server.clone(), language }) as Box<dyn Store>)
+        .map(|language| Box::new(TarantoolStore { server: server.clone(), language }) as Box<dyn Store>)
         .into()
 }
 
@@ -239,14 +239,14 @@ fn one(
     directory: &Path,
 ) -> Result<(), BenchError> {
     let server_cpu = || store.process().map_or(Duration::ZERO, |id| process::usage_of_tree(id).cpu);
-    let promised = store.witness(load.workload)?;
-    let (server, own, disk) = (server_cpu(), process::own_cpu(), disk::done(directory));
+    let value_before = store.witness(load.workload)?;
+    let (server, own, disk) = (server_cpu(), process::own_cpu(), disk::counters(directory));
     // Add the store's name, which some errors lack.
     let named = |error: BenchError| BenchError::Program { program: store.name().to_owned(), output: error.to_string() };
     let mut tally = loops::run(store, load).map_err(named)?;
     let (server, own) = (server_cpu().saturating_sub(server), process::own_cpu().saturating_sub(own));
-    let disk = disk.zip(disk::done(directory));
-    let kept = store.witness(load.workload)?;
+    let disk = disk.zip(disk::counters(directory));
+    let value_after = store.witness(load.workload)?;
     let done = tally.done as f64;
     let micros = |time: Duration| time.as_secs_f64() * 1e6 / done;
     let mut add = |metric: Metric, value: f64| run.add(case, store.name(), &metric, value);
@@ -258,8 +258,8 @@ fn one(
     add(Metric::lower("p50 us"), stats::percentile(&mut tally.latencies, 0.5));
     add(Metric::lower("p99 us"), stats::percentile(&mut tally.latencies, 0.99));
     add(Metric::lower("retried"), tally.retried as f64);
-    if let Some((promised, kept)) = promised.zip(kept) {
-        let change = (kept - promised).unsigned_abs();
+    if let Some((value_before, value_after)) = value_before.zip(value_after) {
+        let change = (value_after - value_before).unsigned_abs();
         match load.workload {
             Workload::HotRow => add(Metric::lower("lost"), change.abs_diff(tally.done) as f64),
             Workload::WriteSkew => add(Metric::lower("skews"), change as f64 * 1000.0 / done),

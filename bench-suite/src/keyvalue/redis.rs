@@ -7,7 +7,7 @@ use super::{Options, Outcome, Session, Store};
 use crate::duty::{Change, PAIRS};
 use crate::error::BenchError;
 use crate::server::resp::{Reply, Resp};
-use crate::server::{Keeps, Redis};
+use crate::server::{Persistence, Redis};
 
 const SKEWS: &[u8] = b"local s = tonumber(redis.call('GET', 'seen') or 0) for i = 1, ARGV[1] do \
     if redis.call('GET', 'duty' .. i .. ':0') + redis.call('GET', 'duty' .. i .. ':1') == 0 then s = s + 1 end end return s";
@@ -15,7 +15,7 @@ const SUM: &[u8] = b"local s = 0 for i = 0, ARGV[1] - 1 do s = s + redis.call('G
 
 /// Starts and loads Redis.
 pub(super) fn start(directory: &Path, options: &Options) -> Result<Redis, BenchError> {
-    let server = Redis::start(directory, Keeps::Log)?;
+    let server = Redis::start(directory, Persistence::Log)?;
     let mut connection = Resp::connect(server.port())?;
     connection.call(&[b"SET", b"hot", b"0"])?;
     let text = body(0);
@@ -82,7 +82,7 @@ impl Session for Resp {
                 self.push(&[b"WATCH", id.as_bytes()]);
                 self.push(&[b"GET", id.as_bytes()]);
                 self.send(2)?.into_iter().try_for_each(Reply::accepted)?;
-                return unless_changed(self, &[&[b"SET", id.as_bytes(), body.as_bytes()]]);
+                return run_watched(self, &[&[b"SET", id.as_bytes(), body.as_bytes()]]);
             }
             Operation::Duty { pair, side } => return change_duty(self, pair, side),
             Operation::Scan { .. } | Operation::Hold(_) => {
@@ -93,7 +93,7 @@ impl Session for Resp {
                 let amount = amount.to_string();
                 let pay: [&[u8]; 3] = [b"DECRBY", &account(from).into_bytes(), amount.as_bytes()];
                 let take: [&[u8]; 3] = [b"INCRBY", &account(to).into_bytes(), amount.as_bytes()];
-                return unless_changed(self, &[&pay, &take]);
+                return run_watched(self, &[&pay, &take]);
             }
         }
         Ok(Outcome::Done)
@@ -101,7 +101,7 @@ impl Session for Resp {
 }
 
 /// Runs `commands` in one transaction. Returns a conflict if another client changed a watched key.
-fn unless_changed(connection: &mut Resp, commands: &[&[&[u8]]]) -> Result<Outcome, BenchError> {
+fn run_watched(connection: &mut Resp, commands: &[&[&[u8]]]) -> Result<Outcome, BenchError> {
     connection.push(&[b"MULTI"]);
     commands.iter().for_each(|command| connection.push(command));
     connection.push(&[b"EXEC"]);
@@ -115,7 +115,7 @@ fn unless_changed(connection: &mut Resp, commands: &[&[&[u8]]]) -> Result<Outcom
             connection.send(commands.len())?.into_iter().try_for_each(Reply::accepted)?;
             Ok(Outcome::Done)
         }
-        other => Err(BenchError::parse("the answers of a transaction", &format!("{other:?}"))),
+        other => Err(BenchError::parse("the reply to EXEC", &format!("{other:?}"))),
     }
 }
 
@@ -128,8 +128,8 @@ fn change_duty(connection: &mut Resp, pair: u64, side: u64) -> Result<Outcome, B
     let there = connection.send(3)?.iter().filter(|answer| **answer == Reply::Text(b"1".to_vec())).count();
     let own = if side == 0 { first } else { second };
     match Change::decide(there as i64) {
-        Change::GoOff => unless_changed(connection, &[&[b"SET", own.as_bytes(), b"0"]]),
-        Change::ComeOn => unless_changed(connection, &[&[b"SET", own.as_bytes(), b"1"]]),
-        Change::ComeOnAlone => unless_changed(connection, &[&[b"SET", own.as_bytes(), b"1"], &[b"INCR", b"seen"]]),
+        Change::GoOff => run_watched(connection, &[&[b"SET", own.as_bytes(), b"0"]]),
+        Change::ComeOn => run_watched(connection, &[&[b"SET", own.as_bytes(), b"1"]]),
+        Change::ComeOnAlone => run_watched(connection, &[&[b"SET", own.as_bytes(), b"1"], &[b"INCR", b"seen"]]),
     }
 }

@@ -76,7 +76,7 @@ pub(super) enum Language {
 }
 
 /// A server together with the interface to measure.
-pub(super) struct Asked {
+pub(super) struct TarantoolStore {
     pub(super) server: Rc<Tarantool>,
     pub(super) language: Language,
 }
@@ -92,7 +92,7 @@ pub(super) fn start(directory: &Path, options: &Options) -> Result<Tarantool, Be
     Tarantool::start(directory, &script)
 }
 
-impl Store for Asked {
+impl Store for TarantoolStore {
     fn name(&self) -> &'static str {
         match self.language {
             Language::Requests => "tarantool",

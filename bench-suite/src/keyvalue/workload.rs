@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operations_keep_to_their_rows_and_repeat_with_the_seed() {
+    fn operations_are_in_range_and_deterministic() {
         let own = OwnRows { first: 1000, step: 8, count: 0 };
         for workload in Workload::value_variants() {
             let (mut source, mut again) = (Source::new(*workload, 50, own, 7), Source::new(*workload, 50, own, 7));

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use super::{Counted, FILE_BYTES, Load, Measured, Stretch};
+use super::{Counted, FILE_BYTES, Load, Measured, Sample};
 use crate::error::{BenchError, output};
 
 /// More than one sample of the default duration writes.
@@ -42,8 +42,8 @@ impl Bare {
             }
         };
         let mut syncs = 0;
-        let mut stretch = Stretch::begin();
-        while stretch.begun.elapsed() < load.time {
+        let mut sample = Sample::begin();
+        while sample.begun.elapsed() < load.time {
             if self.offset + group_bytes > file_bytes {
                 self.offset = 0;
             }
@@ -51,11 +51,11 @@ impl Bare {
             file.write_all_at(&self.group, self.offset).map_err(failed("write"))?;
             file.sync_data().map_err(failed("sync"))?;
             let micros = begun.elapsed().as_secs_f64() * 1e6;
-            stretch.latencies.extend(std::iter::repeat_n(micros, load.writers));
+            sample.latencies.extend(std::iter::repeat_n(micros, load.writers));
             self.offset += group_bytes;
             syncs += 1;
         }
-        Ok(stretch.end(Counted { syncs, writes: syncs, written_bytes: syncs * group_bytes }))
+        Ok(sample.end(Counted { syncs, writes: syncs, written_bytes: syncs * group_bytes }))
     }
 }
 

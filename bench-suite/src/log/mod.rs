@@ -18,7 +18,7 @@
 //! | `written B` | bytes written per record, including frames and headers |
 
 mod bare;
-mod ours;
+mod wal;
 
 use std::ops::Range;
 use std::path::Path;
@@ -29,7 +29,7 @@ use clap::Args;
 use tempfile::TempDir;
 
 use self::bare::Bare;
-use self::ours::Log;
+use self::wal::Log;
 use crate::disk;
 use crate::error::BenchError;
 use crate::hook::Hook;
@@ -123,7 +123,7 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
                     let name = WRITERS[place].0;
                     progress.begin(&format!("{}, {name}", case_text(&case)));
                     run.undisturbed(|run| {
-                        disk::settle()?;
+                        disk::flush_dirty_pages()?;
                         for (metric, sample) in files[place].write(load)?.figures() {
                             run.add(&case, name, &metric, sample);
                         }
@@ -157,7 +157,7 @@ impl Files {
         let plain_bytes = load.bytes * load.writers;
         let kind = match writer {
             Writer::Bare => FilesKind::Bare(Bare::make(path, plain_bytes, false)?),
-            Writer::BareFramed => FilesKind::Bare(Bare::make(path, ours::group_bytes(load)?, false)?),
+            Writer::BareFramed => FilesKind::Bare(Bare::make(path, wal::group_bytes(load)?, false)?),
             Writer::BareReserved => FilesKind::Bare(Bare::make(path, plain_bytes, true)?),
             Writer::Log(device, durability) => FilesKind::Log(Box::new(Log::make(path, load, device, durability)?)),
         };
@@ -173,14 +173,14 @@ impl Files {
 }
 
 /// A sample in progress.
-struct Stretch {
+struct Sample {
     begun: Instant,
     cpu: Duration,
     /// Latency of each commit in microseconds.
     latencies: Vec<f64>,
 }
 
-impl Stretch {
+impl Sample {
     fn begin() -> Self {
         Self { begun: Instant::now(), cpu: process::own_cpu(), latencies: Vec::with_capacity(1 << 20) }
     }

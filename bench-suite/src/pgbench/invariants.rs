@@ -51,7 +51,7 @@ pub(super) fn arguments(script: Script, scale: u32, directory: &Path) -> Result<
 
 /// Creates and loads the tables. On Cairn, `bank_there` uses a different engine from the other tables.
 pub(super) fn load(subject: &Subject, scale: u32) -> Result<(), BenchError> {
-    let elsewhere = match subject.engine.as_deref() {
+    let other_engine = match subject.engine.as_deref() {
         None => "",
         Some("vinyl") => "using memtx",
         Some(_) => "using vinyl",
@@ -61,7 +61,7 @@ pub(super) fn load(subject: &Subject, scale: u32) -> Result<(), BenchError> {
         "create table hot (id int primary key, n bigint not null)".to_owned(),
         "insert into hot values (1, 0)".to_owned(),
         "create table bank_here (id int primary key, balance bigint not null)".to_owned(),
-        format!("create table bank_there (id int primary key, balance bigint not null) {elsewhere}"),
+        format!("create table bank_there (id int primary key, balance bigint not null) {other_engine}"),
         format!("insert into bank_here select n, 1000 from generate_series(1, {accounts}) n"),
         format!("insert into bank_there select n, 1000 from generate_series(1, {accounts}) n"),
     ];
@@ -71,15 +71,15 @@ pub(super) fn load(subject: &Subject, scale: u32) -> Result<(), BenchError> {
 
 /// The value that verifies a script's invariant. It is read before and after each run.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Witness {
+pub(super) struct Invariant {
     script: Script,
     value: i64,
 }
 
-impl Witness {
+impl Invariant {
     /// Reads the value from the server. Returns `None` for scripts without an invariant.
-    pub(super) fn ask(script: Script, subject: &Subject) -> Result<Option<Self>, BenchError> {
-        let question = match script {
+    pub(super) fn read(script: Script, subject: &Subject) -> Result<Option<Self>, BenchError> {
+        let sql = match script {
             Script::HotRow => "select n from hot",
             Script::BankAcross => {
                 "select (select sum(balance) from bank_here)::bigint + (select sum(balance) from bank_there)::bigint"
@@ -87,7 +87,7 @@ impl Witness {
             Script::WriteSkew => duty::SKEWS,
             _ => return Ok(None),
         };
-        let answer = query(subject.server.as_ref(), question)?;
+        let answer = query(subject.server.as_ref(), sql)?;
         let value = answer.parse().map_err(|_| BenchError::parse("a number", &answer))?;
         Ok(Some(Self { script, value }))
     }
@@ -108,11 +108,11 @@ mod tests {
     use super::*;
 
     fn figure(script: Script, before: i64, after: i64, transactions: u64) -> f64 {
-        Witness { script, value: before }.figure(Witness { script, value: after }, transactions).1
+        Invariant { script, value: before }.figure(Invariant { script, value: after }, transactions).1
     }
 
     #[test]
-    fn broken_promises_are_seen() {
+    fn invariant_violations_are_detected() {
         assert_eq!(figure(Script::HotRow, 10, 110, 100), 0.0);
         assert_eq!(figure(Script::HotRow, 10, 107, 100), 3.0);
         assert_eq!(figure(Script::BankAcross, 2000, 2000, 50), 0.0);

@@ -34,8 +34,8 @@ use crate::interleave;
 use crate::process::{self, Usage};
 use crate::progress::Progress;
 use crate::run::{Metric, Run, case_text};
-use crate::server::{Subject, Way, subjects};
-use invariants::Witness;
+use crate::server::{Subject, Transport, subjects};
+use invariants::Invariant;
 
 /// The fraction of transactions logged for fast scripts, to limit the client's overhead. Slow scripts log all.
 const SAMPLED_SHARE: f64 = 0.1;
@@ -50,14 +50,14 @@ pub(crate) struct Case {
     script: Script,
     mode: Mode,
     clients: u32,
-    way: Way,
+    transport: Transport,
 }
 
 impl Case {
     fn key(self) -> Vec<(String, String)> {
         let clients = self.clients.to_string();
         let mut key = vec![("script", self.script.name()), ("mode", self.mode.name()), ("clients", &clients)];
-        if self.way == Way::Unix {
+        if self.transport == Transport::Unix {
             key.push(("through", "Unix socket"));
         }
         key.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
@@ -90,7 +90,7 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
                 for place in interleave::order(subjects.len(), round) {
                     let subject = &subjects[place];
                     if tables::runs(subject, *case) {
-                        let _alone = subjects::alone(subject, &subjects)?;
+                        let _paused = subjects::pause_others(subject, &subjects)?;
                         run.undisturbed(|run| one(options, *case, subject, round, run, directory))?;
                     }
                 }
@@ -120,29 +120,29 @@ fn one(
 ) -> Result<(), BenchError> {
     let prefix = directory.join("latency");
     let share = if case.script.is_fast() { SAMPLED_SHARE } else { 1.0 };
-    let mut command = subject.program("pgbench", case.way);
+    let mut command = subject.program("pgbench", case.transport);
     command.args(case.arguments(options.scale, directory)?).args(["-T", &options.seconds.to_string()]);
     command.arg(format!("--random-seed={}", options.seed + round as u64));
     command.arg(format!("--max-tries={TRIES_MAX}"));
     command.args(["-l", "--log-prefix", &prefix.to_string_lossy(), &format!("--sampling-rate={share}")]);
-    let promised = Witness::ask(case.script, subject)?;
-    let before = Moment::now(subject, directory);
+    let value_before = Invariant::read(case.script, subject)?;
+    let before = Counters::now(subject, directory);
     let text = run_program(&mut command)?;
     let after = before.after(subject, directory);
-    let told = output::parse(&text)?;
-    let kept = Witness::ask(case.script, subject)?;
+    let summary = output::parse(&text)?;
+    let value_after = Invariant::read(case.script, subject)?;
     let mut latencies = latency::take(&prefix)?;
-    let transactions = told.transactions as f64;
+    let transactions = summary.transactions as f64;
     let mut add = |metric: Metric, value: f64| run.add(&case.key(), &subject.name, &metric, value);
-    add(Metric::higher("tps"), told.tps);
+    add(Metric::higher("tps"), summary.tps);
     add(Metric::lower("server CPU us"), micros(after.usage.cpu.saturating_sub(before.usage.cpu)) / transactions);
     add(Metric::lower("client CPU us"), micros(after.client.saturating_sub(before.client)) / transactions);
     add(Metric::lower("p50 us"), crate::stats::percentile(&mut latencies, 0.5));
     add(Metric::lower("p99 us"), crate::stats::percentile(&mut latencies, 0.99));
-    add(Metric::lower("failed"), told.failed as f64);
-    add(Metric::lower("retried"), told.retried as f64);
-    if let (Some(promised), Some(kept)) = (promised, kept) {
-        let (metric, value) = promised.figure(kept, told.transactions);
+    add(Metric::lower("failed"), summary.failed as f64);
+    add(Metric::lower("retried"), summary.retried as f64);
+    if let (Some(value_before), Some(value_after)) = (value_before, value_after) {
+        let (metric, value) = value_before.figure(value_after, summary.transactions);
         add(metric, value);
     }
     if let (Some(before), Some(after)) = (before.disk, after.disk) {
@@ -158,18 +158,18 @@ fn micros(time: Duration) -> f64 {
 }
 
 /// A reading of the CPU and disk counters.
-struct Moment {
+struct Counters {
     usage: Usage,
     client: Duration,
-    disk: Option<disk::Done>,
+    disk: Option<disk::Counters>,
 }
 
-impl Moment {
+impl Counters {
     fn now(subject: &Subject, directory: &Path) -> Self {
         Self {
             usage: process::usage_of_tree(subject.server.process()),
             client: process::ended_children_cpu(),
-            disk: disk::done(directory),
+            disk: disk::counters(directory),
         }
     }
 
@@ -177,9 +177,9 @@ impl Moment {
     fn after(&self, subject: &Subject, directory: &Path) -> Self {
         let deadline = Instant::now() + BACKENDS_END;
         loop {
-            let moment = Self::now(subject, directory);
-            if moment.usage.processes <= self.usage.processes || Instant::now() > deadline {
-                return moment;
+            let counters = Self::now(subject, directory);
+            if counters.usage.processes <= self.usage.processes || Instant::now() > deadline {
+                return counters;
             }
             std::thread::sleep(Duration::from_millis(10));
         }

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use super::tables::Tables;
 use super::{Case, invariants, ycsb};
 use crate::error::BenchError;
-use crate::server::Way;
+use crate::server::Transport;
 
 /// Options of the workload.
 #[derive(Clone, Debug, Args)]
@@ -23,7 +23,7 @@ pub struct Options {
     pub clients: Vec<u32>,
     /// Transports between client and server.
     #[arg(long = "through", value_enum, value_delimiter = ',', default_value = "tcp")]
-    pub ways: Vec<Way>,
+    pub ways: Vec<Transport>,
     /// Servers to measure: `postgres` or the name of a Cairn engine. The suffixes `-serializable`, `-repeatable-read`
     /// and `-read-committed` override the server's default isolation level.
     #[arg(long, value_delimiter = ',', default_value = "memtx,vinyl,postgres,postgres-serializable")]
@@ -52,7 +52,7 @@ impl Options {
         for &script in &self.scripts {
             for &mode in &self.modes {
                 for &clients in &self.clients {
-                    cases.extend(self.ways.iter().map(|&way| Case { script, mode, clients, way }));
+                    cases.extend(self.ways.iter().map(|&transport| Case { script, mode, clients, transport }));
                 }
             }
         }

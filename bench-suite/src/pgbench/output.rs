@@ -4,7 +4,7 @@ use crate::error::BenchError;
 
 /// The figures of a pgbench summary.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Told {
+pub(crate) struct Summary {
     /// Transactions that succeeded.
     pub(crate) transactions: u64,
     /// Transactions that failed after all retries.
@@ -16,14 +16,14 @@ pub(crate) struct Told {
 }
 
 /// Parses the summary of PostgreSQL 15's pgbench.
-pub(crate) fn parse(text: &str) -> Result<Told, BenchError> {
+pub(crate) fn parse(text: &str) -> Result<Summary, BenchError> {
     let first_word = |label: &str| {
         let line = text.lines().find_map(|line| line.strip_prefix(label));
         let word = line.and_then(|rest| rest.split([' ', '/', '(']).find(|word| !word.is_empty()));
         word.ok_or_else(|| BenchError::parse(label, text))
     };
     let count = |label: &str| first_word(label)?.parse::<u64>().map_err(|_| BenchError::parse(label, text));
-    Ok(Told {
+    Ok(Summary {
         transactions: count("number of transactions actually processed:")?,
         failed: count("number of failed transactions:")?,
         retried: count("number of transactions retried:").unwrap_or(0),
@@ -46,10 +46,10 @@ mod tests {
 
     #[test]
     fn a_report_is_read() {
-        let told = parse(REPORT).expect("right");
-        assert_eq!(told, Told { transactions: 788, failed: 12, retried: 7, tps: 6_482.123_456 });
+        let summary = parse(REPORT).expect("the summary parses");
+        assert_eq!(summary, Summary { transactions: 788, failed: 12, retried: 7, tps: 6_482.123_456 });
         let by_time = REPORT.replace("788/800", "788").replace("number of transactions retried", "other");
-        assert_eq!(parse(&by_time).expect("right"), Told { retried: 0, ..told });
+        assert_eq!(parse(&by_time).expect("the summary parses"), Summary { retried: 0, ..summary });
         assert!(parse("pgbench: error: connection failed").is_err());
     }
 }

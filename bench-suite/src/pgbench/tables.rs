@@ -3,7 +3,7 @@
 use super::{Case, Options, Script, invariants, ycsb};
 use crate::error::{BenchError, output};
 use crate::run::Run;
-use crate::server::{Subject, Way, query};
+use crate::server::{Subject, Transport, query};
 
 /// Tables that several scripts share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(super) fn load(subject: &Subject, options: &Options) -> Result<(), BenchErro
         invariants::load(subject, options.scale)?;
     }
     if needs(Tables::Pgbench) {
-        output(subject.program("pgbench", Way::Tcp).args(["-i", "-q", "-s", &options.scale.to_string()]))?;
+        output(subject.program("pgbench", Transport::Tcp).args(["-i", "-q", "-s", &options.scale.to_string()]))?;
     }
     Ok(())
 }
@@ -47,6 +47,6 @@ pub(super) fn check(subject: &Subject, options: &Options, run: &mut Run) -> Resu
          and (select sum(tbalance) from pgbench_tellers) = (select sum(bbalance) from pgbench_branches)",
     )?;
     let verdict = if sums == "t" || sums.is_empty() { "equal" } else { "NOT EQUAL" };
-    run.notes.push(format!("{}: sums of the four tables afterwards are {verdict}", subject.name));
+    run.notes.push(format!("{}: the final balances of the four tables are {verdict}", subject.name));
     Ok(())
 }

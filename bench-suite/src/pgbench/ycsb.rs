@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::error::BenchError;
-use crate::keys::never_used;
+use crate::keys::unused_key_range;
 use crate::server::{SqlServer, query};
 
 /// Rows per unit of scale.
@@ -54,7 +54,7 @@ fn operations(workload: char) -> Vec<(&'static str, String, u32)> {
 
 /// Writes a workload's scripts into `directory` and returns the pgbench arguments that run them.
 pub(super) fn arguments(workload: char, scale: u32, directory: &Path) -> Result<Vec<String>, BenchError> {
-    let variables = [format!("rows={}", rows(scale)), format!("base={}", never_used()), "own=0".to_owned()];
+    let variables = [format!("rows={}", rows(scale)), format!("base={}", unused_key_range()), "own=0".to_owned()];
     let mut arguments: Vec<String> = variables.into_iter().flat_map(|variable| ["-D".to_owned(), variable]).collect();
     for (name, text, share) in operations(workload) {
         let path: PathBuf = directory.join(format!("ycsb-{name}.sql"));
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_are_written_and_weighed() {
+    fn scripts_are_written_with_weights() {
         let directory = tempfile::tempdir().expect("a directory");
         let arguments = arguments('b', 2, directory.path()).expect("written");
         assert_eq!(arguments[..2], ["-D", "rows=200000"]);

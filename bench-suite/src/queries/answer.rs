@@ -48,15 +48,15 @@ impl Answer {
     }
 
     /// Returns the number of rows that occur in only one of the two results.
-    pub(super) fn rows_unlike(&self, other: &Self) -> usize {
+    pub(super) fn differing_rows(&self, other: &Self) -> usize {
         self.beyond(other).map(|(_, times)| times).sum::<usize>()
             + other.beyond(self).map(|(_, times)| times).sum::<usize>()
     }
 
     /// Describes the first differing row on each side.
-    pub(super) fn first_unlike(&self, other: &Self) -> String {
+    pub(super) fn first_difference(&self, other: &Self) -> String {
         let (own, others) = (self.beyond(other).next(), other.beyond(self).next());
-        format!("has {:?}, has not {:?}", own.map(|(row, _)| row), others.map(|(row, _)| row))
+        format!("unexpected row {:?}, missing row {:?}", own.map(|(row, _)| row), others.map(|(row, _)| row))
     }
 
     fn beyond<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a Vec<Option<String>>, usize)> {
@@ -83,17 +83,17 @@ mod tests {
     }
 
     #[test]
-    fn types_of_others_are_forgiven_and_values_are_not() {
+    fn rounding_ignores_type_differences_but_not_values() {
         let ours = answer(&["25.5000000000000000", "FRANCE   "]).rounded();
-        assert_eq!(ours.rows_unlike(&answer(&["25.5", "FRANCE"]).rounded()), 0);
-        assert_eq!(ours.rows_unlike(&answer(&["25.6", "FRANCE"]).rounded()), 2);
+        assert_eq!(ours.differing_rows(&answer(&["25.5", "FRANCE"]).rounded()), 0);
+        assert_eq!(ours.differing_rows(&answer(&["25.6", "FRANCE"]).rounded()), 2);
     }
 
     #[test]
     fn order_does_not_matter_and_values_do() {
-        assert_eq!(answer(&["a", "b", "b"]).rows_unlike(&answer(&["b", "a", "b"])), 0);
-        assert_eq!(answer(&["a", "b"]).rows_unlike(&answer(&["b", "a", "b"])), 1);
-        assert_eq!(answer(&["1.0"]).rows_unlike(&answer(&["1.00"])), 2);
-        assert!(answer(&["1.0"]).first_unlike(&answer(&["1.00"])).contains("1.00"));
+        assert_eq!(answer(&["a", "b", "b"]).differing_rows(&answer(&["b", "a", "b"])), 0);
+        assert_eq!(answer(&["a", "b"]).differing_rows(&answer(&["b", "a", "b"])), 1);
+        assert_eq!(answer(&["1.0"]).differing_rows(&answer(&["1.00"])), 2);
+        assert!(answer(&["1.0"]).first_difference(&answer(&["1.00"])).contains("1.00"));
     }
 }

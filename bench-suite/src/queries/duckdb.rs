@@ -48,7 +48,7 @@ impl DuckDb {
             .stderr(Stdio::inherit())
             .spawn()
             .map_err(|source| failed("start", source))?;
-        let answers = BufReader::new(process.stdout.take().expect("it was asked for"));
+        let answers = BufReader::new(process.stdout.take().expect("the pipe was requested"));
         let mut started = Self { process, answers, version: String::new() };
         let version = started.exchange(schema)?.version.unwrap_or_default();
         started.version = format!("DuckDB {version}");
@@ -59,7 +59,7 @@ impl DuckDb {
     ///
     /// # Errors
     /// If the process has exited.
-    pub(super) fn ask(&mut self, sql: &str) -> Result<Result<(Answer, f64), String>, BenchError> {
+    pub(super) fn run_query(&mut self, sql: &str) -> Result<Result<(Answer, f64), String>, BenchError> {
         let line = self.exchange(sql)?;
         match line.rows {
             Some(rows) => Ok(Ok((Answer::of(rows), line.ms))),
@@ -69,11 +69,11 @@ impl DuckDb {
 
     fn exchange(&mut self, text: &str) -> Result<Line, BenchError> {
         let request = serde_json::to_string(text).expect("a text is plain data") + "\n";
-        let pipe = self.process.stdin.as_mut().expect("it was asked for");
-        pipe.write_all(request.as_bytes()).map_err(|source| failed("ask", source))?;
+        let pipe = self.process.stdin.as_mut().expect("the pipe was requested");
+        pipe.write_all(request.as_bytes()).map_err(|source| failed("send a query to", source))?;
         let mut line = String::new();
-        self.answers.read_line(&mut line).map_err(|source| failed("read an answer of", source))?;
-        serde_json::from_str(&line).map_err(|_| BenchError::parse("an answer of duckdb", &line))
+        self.answers.read_line(&mut line).map_err(|source| failed("read a reply from", source))?;
+        serde_json::from_str(&line).map_err(|_| BenchError::parse("a reply from duckdb", &line))
     }
 }
 

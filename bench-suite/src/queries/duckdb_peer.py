@@ -1,7 +1,7 @@
-"""DuckDB for benchmarks of queries: loads the tables, then answers a query a line.
+"""DuckDB peer for the query benchmarks: loads the tables, then runs one query per input line.
 
-Called with the directory of the data; the schema comes as the first line of standard input. Every line in either direction
-is JSON: in a text of SQL, out {"version"}, {"rows", "ms"} or {"error"}. Values are text, as a person would read them, or null.
+The argument is the data directory. Each input line is a JSON string of SQL, and the first one is the schema.
+Each output line is a JSON object: {"version"}, {"rows", "ms"} or {"error"}. Values are strings or null.
 """
 
 import json
@@ -15,7 +15,7 @@ def text(value):
     return None if value is None else str(value)
 
 
-def tell(**what):
+def reply(**what):
     print(json.dumps(what), flush=True)
 
 
@@ -25,7 +25,7 @@ def load(connection, directory, schema):
         connection.execute(f"COPY {table} FROM '{directory}/{table}' (DELIMITER '|', HEADER false, ALLOW_QUOTED_NULLS false)")
 
 
-def answer(connection, sql):
+def run_query(connection, sql):
     rows = []
     begun = time.perf_counter()
     for statement in filter(str.strip, sql.split(";")):
@@ -35,16 +35,16 @@ def answer(connection, sql):
 
 def main():
     connection = duckdb.connect()
-    # It would be written among the answers.
+    # The progress bar would be mixed into the JSON on standard output.
     connection.execute("SET enable_progress_bar = false")
     connection.execute("SET default_null_order = 'postgres'")
     load(connection, sys.argv[1], json.loads(sys.stdin.readline()))
-    tell(version=duckdb.__version__)
+    reply(version=duckdb.__version__)
     for line in sys.stdin:
         try:
-            tell(**answer(connection, json.loads(line)))
+            reply(**run_query(connection, json.loads(line)))
         except duckdb.Error as error:
-            tell(error=str(error))
+            reply(error=str(error))
 
 
 main()

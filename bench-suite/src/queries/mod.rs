@@ -27,7 +27,7 @@ use crate::hook::Hook;
 use crate::interleave;
 use crate::progress::Progress;
 use crate::run::{self, Metric, Run};
-use crate::server::{Alone, Subject, client, copy, query, spread_schema, subjects};
+use crate::server::{PauseGuard, Subject, client, copy, query, sharded_schema, subjects};
 use answer::Answer;
 use duckdb::DuckDb;
 
@@ -83,12 +83,12 @@ pub fn measure(
     if let Some(unknown) = options.queries.iter().find(|wanted| !queries.iter().any(|(number, _)| number == *wanted)) {
         return Err(BenchError::parse(&format!("query {unknown}"), "the benchmark's queries"));
     }
-    let mut asked = start(benchmark, data, options, run, directory)?;
+    let mut runners = start(benchmark, data, options, run, directory)?;
     let runtime = client::runtime()?;
     let progress = Progress::new(queries.len());
     for (number, text) in queries {
         progress.begin(&format!("query {number}"));
-        hook.around(|| one(&runtime, options, &mut asked, *number, text, run))?;
+        hook.around(|| one(&runtime, options, &mut runners, *number, text, run))?;
         progress.end();
     }
     progress.finish();
@@ -111,12 +111,12 @@ pub fn numbered(text: &str) -> Vec<(u8, String)> {
 }
 
 /// A system that runs queries.
-enum Asked {
+enum QueryRunner {
     Server(Subject),
     DuckDb(DuckDb),
 }
 
-impl Asked {
+impl QueryRunner {
     /// Returns the name shown in results.
     fn name(&self) -> &str {
         match self {
@@ -139,25 +139,25 @@ impl Asked {
     }
 
     /// Returns the number of rows that differ from the reference, and a description of the first.
-    fn wrong_rows(&self, answer: &Answer, right: &Answer) -> (usize, String) {
+    fn wrong_rows(&self, answer: &Answer, expected: &Answer) -> (usize, String) {
         match self {
-            Self::Server(_) => (answer.rows_unlike(right), answer.first_unlike(right)),
+            Self::Server(_) => (answer.differing_rows(expected), answer.first_difference(expected)),
             Self::DuckDb(_) => {
-                let (answer, right) = (answer.rounded(), right.rounded());
-                (answer.rows_unlike(&right), answer.first_unlike(&right))
+                let (answer, expected) = (answer.rounded(), expected.rounded());
+                (answer.differing_rows(&expected), answer.first_difference(&expected))
             }
         }
     }
 
-    fn ask(
+    fn run_query(
         &mut self,
         runtime: &Runtime,
         seconds: u32,
         text: &str,
     ) -> Result<Result<(Answer, f64), String>, BenchError> {
         match self {
-            Self::Server(subject) => ask(runtime, subject, seconds, text),
-            Self::DuckDb(duckdb) => duckdb.ask(text),
+            Self::Server(subject) => run_query(runtime, subject, seconds, text),
+            Self::DuckDb(duckdb) => duckdb.run_query(text),
         }
     }
 }
@@ -169,32 +169,32 @@ fn start(
     options: &Options,
     run: &mut Run,
     directory: &Path,
-) -> Result<Vec<Asked>, BenchError> {
+) -> Result<Vec<QueryRunner>, BenchError> {
     let (others, servers): (Vec<String>, _) = options.subjects.iter().cloned().partition(|name| name == DUCKDB);
-    let mut asked = Vec::new();
+    let mut runners = Vec::new();
     for subject in subjects::start(&servers, run, directory)? {
         if !subject.shared {
             load(&subject, benchmark, data)?;
         }
-        asked.push(Asked::Server(subject));
+        runners.push(QueryRunner::Server(subject));
     }
     for name in others {
         match DuckDb::start(data, &benchmark.schema) {
             Ok(duckdb) => {
                 run.subjects.push(run::Subject { name, version: duckdb.version.clone(), peer: true });
-                asked.push(Asked::DuckDb(duckdb));
+                runners.push(QueryRunner::DuckDb(duckdb));
             }
-            Err(BenchError::Missing(what)) => run.notes.push(format!("{name} is left out: {what} is not installed")),
+            Err(BenchError::Missing(what)) => run.notes.push(format!("{name} was skipped: {what} is not installed")),
             Err(error) => return Err(error),
         }
     }
-    Ok(asked)
+    Ok(runners)
 }
 
 /// Creates, loads and indexes the tables.
 pub(crate) fn load(subject: &Subject, benchmark: &Benchmark, data: &Path) -> Result<(), BenchError> {
     let server = subject.server.as_ref();
-    query(server, &spread_schema(&benchmark.schema, benchmark.spread_by, server.clusters()))?;
+    query(server, &sharded_schema(&benchmark.schema, benchmark.spread_by, server.clusters()))?;
     for table in &benchmark.tables {
         copy(server, table, &data.join(table))?;
     }
@@ -206,57 +206,57 @@ pub(crate) fn load(subject: &Subject, benchmark: &Benchmark, data: &Path) -> Res
 fn one(
     runtime: &Runtime,
     options: &Options,
-    asked: &mut [Asked],
+    runners: &mut [QueryRunner],
     number: u8,
     text: &str,
     run: &mut Run,
 ) -> Result<(), BenchError> {
     let case = [("query".to_owned(), number.to_string())];
-    let mut answers: Vec<Option<Answer>> = asked.iter().map(|_| None).collect();
+    let mut answers: Vec<Option<Answer>> = runners.iter().map(|_| None).collect();
     for round in 0..options.rounds {
-        for place in interleave::order(asked.len(), round) {
+        for place in interleave::order(runners.len(), round) {
             // Do not repeat a query that failed.
             if round > 0 && answers[place].is_none() {
                 continue;
             }
-            let _alone = Alone::new(asked[place].process(), asked.iter().filter_map(Asked::process))?;
-            match asked[place].ask(runtime, options.seconds, text)? {
+            let _paused = PauseGuard::new(runners[place].process(), runners.iter().filter_map(QueryRunner::process))?;
+            match runners[place].run_query(runtime, options.seconds, text)? {
                 Ok((answer, millis)) => {
-                    run.add(&case, asked[place].name(), &Metric::lower("ms"), millis);
+                    run.add(&case, runners[place].name(), &Metric::lower("ms"), millis);
                     answers[place] = Some(answer);
                 }
-                Err(said) => run.notes.push(format!("query {number}, {}: {said}", asked[place].name())),
+                Err(message) => run.notes.push(format!("query {number}, {}: {message}", runners[place].name())),
             }
         }
     }
-    let Some(reference) = asked.iter().rposition(Asked::is_reference) else { return Ok(()) };
-    let Some(right) = answers[reference].take() else { return Ok(()) };
-    let mut right_in_order = None;
-    for place in (0..asked.len()).filter(|place| *place != reference) {
+    let Some(reference) = runners.iter().rposition(QueryRunner::is_reference) else { return Ok(()) };
+    let Some(expected) = answers[reference].take() else { return Ok(()) };
+    let mut expected_in_order = None;
+    for place in (0..runners.len()).filter(|place| *place != reference) {
         let Some(answer) = &answers[place] else { continue };
-        let (mut wrong, mut first) = asked[place].wrong_rows(answer, &right);
+        let (mut wrong, mut first) = runners[place].wrong_rows(answer, &expected);
         if wrong > 0
-            && let Some(text) = ordered::wholly(text, right.width())
+            && let Some(text) = ordered::with_total_order(text, expected.width())
         {
-            if right_in_order.is_none() {
-                right_in_order = asked[reference].ask(runtime, options.seconds, &text)?.ok();
+            if expected_in_order.is_none() {
+                expected_in_order = runners[reference].run_query(runtime, options.seconds, &text)?.ok();
             }
-            let answer = asked[place].ask(runtime, options.seconds, &text)?.ok();
-            if let (Some((answer, _)), Some((right, _))) = (&answer, &right_in_order) {
-                (wrong, first) = asked[place].wrong_rows(answer, right);
+            let answer = runners[place].run_query(runtime, options.seconds, &text)?.ok();
+            if let (Some((answer, _)), Some((expected, _))) = (&answer, &expected_in_order) {
+                (wrong, first) = runners[place].wrong_rows(answer, expected);
             }
         }
-        run.add(&case, asked[place].name(), &Metric::lower("wrong rows"), wrong as f64);
+        run.add(&case, runners[place].name(), &Metric::lower("wrong rows"), wrong as f64);
         if wrong > 0 {
-            run.notes.push(format!("query {number}, {}: {wrong} wrong rows; {first}", asked[place].name()));
+            run.notes.push(format!("query {number}, {}: {wrong} wrong rows; {first}", runners[place].name()));
         }
     }
-    run.add(&case, asked[reference].name(), &Metric::lower("wrong rows"), 0.0);
+    run.add(&case, runners[reference].name(), &Metric::lower("wrong rows"), 0.0);
     Ok(())
 }
 
 /// Runs a query. Returns its result and duration in milliseconds, or the server's error message.
-fn ask(
+fn run_query(
     runtime: &Runtime,
     subject: &Subject,
     seconds: u32,

@@ -1,7 +1,7 @@
 //! Rewrites a query to have a total order, so that `LIMIT` selects the same rows on every system.
 
 /// Appends all output columns to the query's `ORDER BY`. Returns `None` for multiple statements or no columns.
-pub(super) fn wholly(text: &str, columns: usize) -> Option<String> {
+pub(super) fn with_total_order(text: &str, columns: usize) -> Option<String> {
     let text = text.trim().trim_end_matches(';');
     if text.contains(';') || columns == 0 {
         return None;
@@ -49,12 +49,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_columns_stand_behind_the_order() {
-        let ordered = |text| wholly(text, 2).unwrap_or_default();
+    fn all_columns_are_appended_to_order_by() {
+        let ordered = |text| with_total_order(text, 2).unwrap_or_default();
         assert_eq!(ordered("select a, b from t order by b limit 9;"), "select a, b from t order by b, 1, 2 limit 9");
         assert_eq!(ordered("select a, b from t limit 9"), "select a, b from t order by 1, 2 limit 9");
         let inner = "select a, ' order by' from (select a from t order by a limit 3) x";
         assert_eq!(ordered(inner), format!("{inner} order by 1, 2 "));
-        assert_eq!(wholly("create view v as select 1; select * from v; drop view v", 1), None);
+        assert_eq!(with_total_order("create view v as select 1; select * from v; drop view v", 1), None);
     }
 }

@@ -26,7 +26,7 @@ use crate::hook::Hook;
 use crate::interleave;
 use crate::progress::Progress;
 use crate::run::{self, Metric, Run};
-use subject::{Kind, Survivor};
+use subject::{Kind, Recoverable};
 
 /// Size of a row: the key, the text and their delimiters.
 const ROW_BYTES: u64 = 100;
@@ -99,13 +99,13 @@ fn one(
     run: &mut Run,
     directory: &Path,
 ) -> Result<(), BenchError> {
-    let home = tempfile::Builder::new()
+    let data_directory = tempfile::Builder::new()
         .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o755))
         .tempdir_in(directory)
         .map_err(BenchError::io("create a directory in", directory))?;
-    let server = kind.create(home.path(), state)?;
+    let server = kind.create(data_directory.path(), state)?;
     server.prepare(state)?;
-    server.load(rows, seed, home.path())?;
+    server.load(rows, seed, data_directory.path())?;
     if state == State::Image {
         let seconds = timed(|| server.checkpoint())?;
         let rate = (rows * ROW_BYTES) as f64 / 1e6 / seconds;
@@ -114,7 +114,9 @@ fn one(
     let mut running = Some(server);
     let mut start = |run: &mut Run| {
         running.take().into_iter().for_each(subject::crash);
-        let server = back(kind, state, rows, home.path(), |metric, value| run.add(case, &kind.name(), &metric, value))?;
+        let server = restart(kind, state, rows, data_directory.path(), |metric, value| {
+            run.add(case, &kind.name(), &metric, value)
+        })?;
         running = Some(server);
         Ok(())
     };
@@ -123,16 +125,16 @@ fn one(
 }
 
 /// Restarts the server and measures the time until its rows are available.
-fn back(
+fn restart(
     kind: &Kind,
     state: State,
     rows: u64,
-    home: &Path,
+    data_directory: &Path,
     mut add: impl FnMut(Metric, f64),
-) -> Result<Box<dyn Survivor>, BenchError> {
+) -> Result<Box<dyn Recoverable>, BenchError> {
     let begun = Instant::now();
-    let server = kind.open(home, state)?;
-    server.ask(rows / 2)?;
+    let server = kind.open(data_directory, state)?;
+    server.read_row(rows / 2)?;
     let first = begun.elapsed().as_secs_f64();
     add(Metric::lower("first answer s"), first);
     let warm = server.warm()?.then(|| begun.elapsed().as_secs_f64());

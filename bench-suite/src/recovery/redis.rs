@@ -4,12 +4,12 @@ use std::path::Path;
 
 use super::State;
 use super::rows::bodies;
-use super::subject::Survivor;
+use super::subject::Recoverable;
 use crate::error::BenchError;
 use crate::server::Redis;
 use crate::server::resp::{Reply, Resp};
 
-impl Survivor for Redis {
+impl Recoverable for Redis {
     fn process(&self) -> u32 {
         Redis::process(self)
     }
@@ -27,7 +27,7 @@ impl Survivor for Redis {
         Resp::connect(self.port())?.call(&[b"SAVE"]).map(drop)
     }
 
-    fn ask(&self, id: u64) -> Result<(), BenchError> {
+    fn read_row(&self, id: u64) -> Result<(), BenchError> {
         match Resp::connect(self.port())?.call(&[b"GET", id.to_string().as_bytes()])? {
             Reply::Text(_) => Ok(()),
             reply => Err(BenchError::parse("a row", &format!("{reply:?}"))),

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::State;
 use super::rows::bodies;
-use super::subject::{Survivor, Warming};
+use super::subject::{Recoverable, Warming};
 use crate::error::BenchError;
 use crate::server::{SqlServer, copy, query};
 
@@ -25,7 +25,7 @@ impl Sql {
     }
 }
 
-impl Survivor for Sql {
+impl Recoverable for Sql {
     fn process(&self) -> u32 {
         self.server.process()
     }
@@ -42,7 +42,7 @@ impl Survivor for Sql {
         for first in (0..rows).step_by(ROWS_PER_CHUNK as usize) {
             let mut chunk = Vec::new();
             for (id, body) in (first..rows.min(first + ROWS_PER_CHUNK)).zip(&mut bodies) {
-                writeln!(chunk, "{id}|{body}").expect("memory takes it");
+                writeln!(chunk, "{id}|{body}").expect("writing to a Vec succeeds");
             }
             std::fs::write(&file, chunk).map_err(BenchError::io("write", &file))?;
             copy(self.server.as_ref(), "rows", &file)?;
@@ -54,7 +54,7 @@ impl Survivor for Sql {
         self.run("checkpoint").map(drop)
     }
 
-    fn ask(&self, id: u64) -> Result<(), BenchError> {
+    fn read_row(&self, id: u64) -> Result<(), BenchError> {
         self.run(&format!("select body from rows where id = {id}")).map(drop)
     }
 

@@ -7,7 +7,7 @@ use super::State;
 use super::sql::Sql;
 use crate::error::BenchError;
 use crate::run::{self, Run};
-use crate::server::{Cairn, Keeps, Postgres, Redis, SqlServer};
+use crate::server::{Cairn, Persistence, Postgres, Redis, SqlServer};
 use crate::{machine, process};
 
 const POSTGRES: &str = "postgres";
@@ -15,10 +15,10 @@ const REDIS: &str = "redis";
 /// Large enough to prevent automatic checkpoints.
 const NO_CHECKPOINTS: &str = "instance.checkpoint.log_bytes=1T";
 /// How long to wait for a killed process to disappear.
-const VANISH: Duration = Duration::from_secs(30);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running server with one table of rows.
-pub(super) trait Survivor {
+pub(super) trait Recoverable {
     /// Returns the server's root process.
     fn process(&self) -> u32;
     /// Creates the table. In state `log`, also checkpoints, so that all rows follow the last checkpoint.
@@ -28,7 +28,7 @@ pub(super) trait Survivor {
     /// Writes a checkpoint.
     fn checkpoint(&self) -> Result<(), BenchError>;
     /// Reads an existing row.
-    fn ask(&self, id: u64) -> Result<(), BenchError>;
+    fn read_row(&self, id: u64) -> Result<(), BenchError>;
     /// Loads all rows into memory if the server supports it. Returns whether they are now in memory.
     fn warm(&self) -> Result<bool, BenchError>;
     /// Returns the number of rows.
@@ -69,7 +69,7 @@ pub(super) fn installed(names: &[String], run: &mut Run) -> Vec<Kind> {
                 run.subjects.push(run::Subject { name: kind.name(), version, peer });
                 kinds.push(kind);
             }
-            Err(error) => run.notes.push(format!("{name} is left out: {error}")),
+            Err(error) => run.notes.push(format!("{name} was skipped: {error}")),
         }
     }
     kinds
@@ -94,39 +94,39 @@ impl Kind {
     }
 
     /// Starts a new server in an empty directory.
-    pub(super) fn create(&self, home: &Path, state: State) -> Result<Box<dyn Survivor>, BenchError> {
+    pub(super) fn create(&self, data_directory: &Path, state: State) -> Result<Box<dyn Recoverable>, BenchError> {
         if let Self::Postgres = self {
-            Postgres::create(home)?;
+            Postgres::create(data_directory)?;
         }
-        self.open(home, state)
+        self.open(data_directory, state)
     }
 
     /// Starts the server on an existing directory.
-    pub(super) fn open(&self, home: &Path, state: State) -> Result<Box<dyn Survivor>, BenchError> {
+    pub(super) fn open(&self, data_directory: &Path, state: State) -> Result<Box<dyn Recoverable>, BenchError> {
         let (server, warming): (Box<dyn SqlServer>, _) = match self {
             Self::Redis => {
-                let keeps = if state == State::Image { Keeps::Image } else { Keeps::Log };
-                return Ok(Box::new(Redis::start(home, keeps)?));
+                let persistence = if state == State::Image { Persistence::Image } else { Persistence::Log };
+                return Ok(Box::new(Redis::start(data_directory, persistence)?));
             }
             Self::Cairn(engine) => {
                 let warming = if engine == "memtx" { Warming::Resident } else { Warming::Never };
                 // The default limit, half of the machine's memory, is too small for 10 GB of rows on a 24 GiB machine.
                 let memory = format!("instance.memtx.memory={}", machine::memory_bytes() / 10 * 9);
-                (Box::new(Cairn::start_with(home, engine, &[NO_CHECKPOINTS, &memory])?), warming)
+                (Box::new(Cairn::start_with(data_directory, engine, &[NO_CHECKPOINTS, &memory])?), warming)
             }
-            Self::Postgres => (Box::new(Postgres::open(home)?), Warming::Prewarm),
+            Self::Postgres => (Box::new(Postgres::open(data_directory)?), Warming::Prewarm),
         };
         Ok(Box::new(Sql { server, warming }))
     }
 }
 
 /// Sends SIGKILL to all processes of a server and waits until they have exited.
-pub(super) fn crash(server: Box<dyn Survivor>) {
+pub(super) fn crash(server: Box<dyn Recoverable>) {
     let ids = process::tree(server.process());
     // Errors can be ignored: dropping the server kills its root process again.
     let _ = process::signal("-KILL", &ids);
     drop(server);
-    let deadline = Instant::now() + VANISH;
+    let deadline = Instant::now() + EXIT_TIMEOUT;
     while ids.iter().any(|id| Path::new(&format!("/proc/{id}")).exists()) && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(5));
     }

@@ -23,9 +23,9 @@ const TITLE_VALUES_MAX: usize = 8;
 /// Renders a page with one section per run.
 pub fn page(runs: &[Run]) -> String {
     let mut html = format!(
-        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>Cairn: measured</title><style>{STYLE}</style>\
-         <h1>Cairn: measured</h1><p>Medians of rounds that ran in turns; whiskers and ± show the spread. A ratio is ours \
-         divided by the peer's in the same round. Rows in which Cairn loses are red and stay in.</p>"
+        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>Cairn benchmark results</title><style>{STYLE}</style>\
+         <h1>Cairn benchmark results</h1><p>Medians of interleaved rounds; whiskers and ± show the spread. A ratio is Cairn's value \
+         divided by the peer's in the same round. It is red if Cairn is worse.</p>"
     );
     html.push_str("<ul>");
     for (place, run) in runs.iter().enumerate() {

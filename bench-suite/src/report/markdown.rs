@@ -28,7 +28,7 @@ pub fn refresh(document: &str, root: &Path) -> Result<String, BenchError> {
     let mut fresh = String::new();
     let mut rest = document;
     while let Some((before, marked)) = rest.split_once(BEGIN) {
-        let broken = || BenchError::parse("a closed mark of figures", marked);
+        let broken = || BenchError::parse("the end of a figures marker", marked);
         let (mark, old) = marked.split_once(BEGIN_CLOSES).ok_or_else(broken)?;
         let (_, after) = old.split_once(END).ok_or_else(broken)?;
         let (file, metric) = mark.split_once(' ').ok_or_else(broken)?;
@@ -64,10 +64,10 @@ fn markdown(run: &Run, metric: &str) -> String {
         }
         text.push('\n');
     }
-    let divided = ours.map_or_else(String::new, |ours| format!("; in brackets {ours} divided by it"));
+    let divided = ours.map_or_else(String::new, |ours| format!("; in parentheses: ratio of {ours} to that column"));
     let _ = write!(
         text,
-        "\nMedians of rounds that ran in turns{divided}. Measured {}: {}.\n",
+        "\nMedians of interleaved rounds{divided}. Measured {}: {}.\n",
         run.started,
         run.machine.summary()
     );
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn documents_say_what_results_say() {
+    fn generated_tables_match_their_results() {
         let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
         let text = std::fs::read_to_string(root.join("README.md")).expect("there is one");
         assert!(text.contains(BEGIN), "the README has figures");
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_that_are_not_closed_are_errors() {
+    fn unclosed_markers_are_errors() {
         assert_eq!(refresh("no figures", Path::new(".")).expect("nothing to do"), "no figures");
         assert!(refresh("<!-- figures: x.json tps -->\n|", Path::new(".")).is_err());
         assert!(refresh("<!-- figures: x.json", Path::new(".")).is_err());

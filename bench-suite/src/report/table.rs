@@ -39,8 +39,10 @@ fn by_case(run: &Run, metrics: &[String]) -> String {
     let mut text = String::new();
     for metric in chosen(run, metrics) {
         let columns = Columns::of(run, &metric);
-        let title =
-            columns.bracketed.as_ref().map_or_else(String::new, |ours| format!(", in brackets {ours} divided by it"));
+        let title = columns
+            .bracketed
+            .as_ref()
+            .map_or_else(String::new, |ours| format!(", in parentheses: ratio of {ours} to that column"));
         let _ = write!(text, "\n{metric}{title}\n{}", aligned(&rows(run, &metric, &columns)));
     }
     text
@@ -49,7 +51,8 @@ fn by_case(run: &Run, metrics: &[String]) -> String {
 /// Formats one table of all metrics except counts, with one line per metric and case.
 fn sheet(run: &Run) -> String {
     let ours = run.subjects.iter().find(|subject| !subject.peer).map(|subject| subject.name.clone());
-    let title = ours.as_ref().map_or_else(String::new, |ours| format!("in brackets {ours} divided by it\n"));
+    let title =
+        ours.as_ref().map_or_else(String::new, |ours| format!("in parentheses: ratio of {ours} to that column\n"));
     let columns = Columns { pairs: Vec::new(), bracketed: ours };
     let mut lines: Vec<Vec<String>> = Vec::new();
     let metrics = chosen(run, &["all".to_owned()]);
@@ -181,9 +184,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn engines_stand_in_one_table() {
+    fn engines_are_shown_in_one_table() {
         let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results");
-        let run = Run::load(&results.join("engines-20261122084659-6af7de1c.json")).expect("a result that was kept");
+        let run = Run::load(&results.join("engines-20261122084659-6af7de1c.json")).expect("the result file loads");
         let text = table(&run, &[]);
         let headers = text.lines().filter(|line| line.contains(" vinyl ") && line.contains(" bare RocksDB"));
         assert_eq!(headers.count(), 1, "{text}");
@@ -196,9 +199,9 @@ mod tests {
     }
 
     #[test]
-    fn recovery_shows_what_it_took_and_what_was_lost() {
+    fn recovery_table_shows_times_and_lost_rows() {
         let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results");
-        let run = Run::load(&results.join("recovery-20261220034534-c336d097.json")).expect("a result that was kept");
+        let run = Run::load(&results.join("recovery-20261220034534-c336d097.json")).expect("the result file loads");
         let text = table(&run, &[]);
         for metric in ["checkpoint MB/s", "first answer s", "in memory s", "lost rows"] {
             assert!(text.contains(&format!("\n  {metric}  ")), "{metric} in\n{text}");

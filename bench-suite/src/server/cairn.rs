@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use super::{SqlServer, leash, ports};
+use super::{SqlServer, child, ports};
 use crate::error::{BenchError, output};
 
 /// Startup timeout. It is long because startup may replay a large log.
@@ -52,7 +52,7 @@ impl Cairn {
         let port = ports::free_port()?;
         let log = directory.join("cairn.stderr");
         let stderr = std::fs::File::create(&log).map_err(BenchError::io("create", &log))?;
-        let mut command = leash::command(&binary);
+        let mut command = child::command(&binary);
         command.arg("run").arg("--data-dir").arg(directory.join("data"));
         command.args(["--pg-listen", &format!("127.0.0.1:{port}")]);
         command.args(["-c", &format!("instance.pg.socket_dirs={}", directory.display())]);

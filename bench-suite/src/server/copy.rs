@@ -20,7 +20,7 @@ pub fn copy(server: &dyn SqlServer, table: &str, file: &Path) -> Result<(), Benc
     let mut lines = BufReader::new(File::open(file).map_err(failed)?).split(b'\n').peekable();
     while lines.peek().is_some() {
         let mut psql = start(server, table)?;
-        let mut pipe = psql.stdin.take().expect("it was asked for");
+        let mut pipe = psql.stdin.take().expect("the pipe was requested");
         let mut chunk = Vec::new();
         for line in lines.by_ref().take(LINES_PER_TRANSACTION) {
             chunk.extend_from_slice(&line.map_err(failed)?);
@@ -32,8 +32,8 @@ pub fn copy(server: &dyn SqlServer, table: &str, file: &Path) -> Result<(), Benc
         let output =
             psql.wait_with_output().map_err(|source| BenchError::Io { context: "run psql".to_owned(), source })?;
         if !output.status.success() {
-            let said = String::from_utf8_lossy(&output.stderr).into_owned();
-            return Err(BenchError::Program { program: format!("psql, copy {table}"), output: said });
+            let message = String::from_utf8_lossy(&output.stderr).into_owned();
+            return Err(BenchError::Program { program: format!("psql, copy {table}"), output: message });
         }
         sent.map_err(|source| BenchError::Io { context: "write to psql".to_owned(), source })?;
     }

@@ -204,16 +204,18 @@ impl Iproto {
         self.stream.read_exact(&mut head).map_err(failed)?;
         let length = match head {
             [LENGTH_HEAD, a, b, c, d] => u32::from_be_bytes([a, b, c, d]),
-            _ => return Err(BenchError::parse("an answer's length", &format!("{head:?}"))),
+            _ => return Err(BenchError::parse("the length of a reply", &format!("{head:?}"))),
         };
         self.answer.resize(length as usize, 0);
         self.stream.read_exact(&mut self.answer).map_err(failed)?;
         let mut rest = self.answer.as_slice();
-        let wrong = || BenchError::parse("an answer of tarantool", "");
+        let wrong = || BenchError::parse("a reply from tarantool", "");
         msgpack::read(&mut rest).ok_or_else(wrong)?;
         let body = if rest.is_empty() { Value::Nil } else { msgpack::read(&mut rest).ok_or_else(wrong)? };
         match body.under(key::ERROR) {
-            Some(said) => Err(BenchError::Program { program: "tarantool".to_owned(), output: format!("{said:?}") }),
+            Some(message) => {
+                Err(BenchError::Program { program: "tarantool".to_owned(), output: format!("{message:?}") })
+            }
             None => Ok(body),
         }
     }
@@ -227,5 +229,5 @@ fn rows(body: &Value) -> Option<&[Value]> {
 }
 
 fn failed(source: io::Error) -> BenchError {
-    BenchError::Io { context: "talk to tarantool".to_owned(), source }
+    BenchError::Io { context: "communicate with tarantool".to_owned(), source }
 }

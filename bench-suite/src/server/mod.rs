@@ -1,32 +1,34 @@
 //! Servers that the suite starts on free ports and temporary directories, and removes at the end.
 
-mod alone;
 mod cairn;
+mod child;
 #[cfg(feature = "clients")]
 pub mod client;
 mod copy;
 pub mod iproto;
-mod leash;
 mod msgpack;
+mod pause;
 mod ports;
 mod postgres;
 pub mod prepared;
 mod psql;
 mod redis;
 pub mod resp;
-mod spread;
+mod sharded;
 pub mod subjects;
 mod tarantool;
 
-pub use alone::Alone;
 pub use cairn::{Cairn, binary};
 pub use copy::copy;
+pub use pause::PauseGuard;
 pub use postgres::Postgres;
 pub use psql::query;
-pub use redis::{Keeps, Redis};
-pub use spread::{Spread, spread_schema};
-pub use subjects::{Subject, Way};
+pub use redis::{Persistence, Redis};
+pub use sharded::{Sharded, sharded_schema};
+pub use subjects::{Subject, Transport};
 pub use tarantool::Tarantool;
+
+pub use crate::compat::server::*;
 
 use std::path::Path;
 use std::process::Command;

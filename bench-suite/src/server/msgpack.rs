@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn encoding_round_trips() {
         let mut bytes = Vec::new();
         map(&mut bytes, 2);
         number(&mut bytes, 1);
@@ -132,7 +132,7 @@ mod tests {
         numbers.iter().for_each(|&one| number(&mut bytes, one));
         number(&mut bytes, 0x31);
         text(&mut bytes, "no such space");
-        let value = read(&mut bytes.as_slice()).expect("whole");
+        let value = read(&mut bytes.as_slice()).expect("a complete value");
         assert_eq!(value.under(1), Some(&Value::Array(numbers.map(|one| Value::Number(one as i64)).into())));
         assert_eq!(value.under(0x31), Some(&Value::Text("no such space".to_owned())));
         assert_eq!(read(&mut &bytes[..bytes.len() - 1]), None);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::{SqlServer, leash, ports};
+use super::{SqlServer, child, ports};
 use crate::error::{BenchError, output};
 
 /// Startup timeout. It is long because startup may replay a large log.
@@ -184,13 +184,13 @@ impl ServerUser {
         match self.0 {
             None => Ok(()),
             Some((user, group)) => {
-                chown(directory, Some(user), Some(group)).map_err(BenchError::io("give away", directory))
+                chown(directory, Some(user), Some(group)).map_err(BenchError::io("change the owner of", directory))
             }
         }
     }
 
     fn command(&self, program: &Path) -> Command {
-        let mut command = leash::command(program);
+        let mut command = child::command(program);
         if let Some((user, group)) = self.0 {
             // That user may lack access to the current directory.
             command.uid(user).gid(group).current_dir("/");

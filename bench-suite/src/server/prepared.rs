@@ -81,13 +81,13 @@ impl Connection {
     /// # Errors
     /// If the connection breaks, or the server refuses for another reason than a conflict.
     pub fn execute(&mut self, name: &str, parameters: &[&str]) -> Result<End, BenchError> {
-        self.ask(name, parameters);
+        self.bind_and_execute(name, parameters);
         let (mut rows, mut last) = (0, None);
-        let met = self.exchange(|row| {
+        let conflict = self.exchange(|row| {
             rows += 1;
             last = value(row, 0).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
         })?;
-        Ok(if met { End::Conflict } else { End::Rows(rows, last) })
+        Ok(if conflict { End::Conflict } else { End::Rows(rows, last) })
     }
 
     /// Like [`Self::execute`], but returns all rows.
@@ -95,13 +95,13 @@ impl Connection {
     /// # Errors
     /// As [`Self::execute`].
     pub fn query(&mut self, name: &str, parameters: &[&str]) -> Result<Found, BenchError> {
-        self.ask(name, parameters);
+        self.bind_and_execute(name, parameters);
         let mut rows = Vec::new();
-        let met = self.exchange(|row| rows.push(Row(row.to_vec())))?;
-        Ok(if met { Found::Conflict } else { Found::Rows(rows) })
+        let conflict = self.exchange(|row| rows.push(Row(row.to_vec())))?;
+        Ok(if conflict { Found::Conflict } else { Found::Rows(rows) })
     }
 
-    fn ask(&mut self, name: &str, parameters: &[&str]) {
+    fn bind_and_execute(&mut self, name: &str, parameters: &[&str]) {
         let mut bound = Vec::new();
         for parameter in parameters {
             bound.extend_from_slice(&length(parameter.len()));
@@ -119,9 +119,9 @@ impl Connection {
         parts.iter().for_each(|part| self.request.extend_from_slice(part));
     }
 
-    /// Sends the request and passes each row to `see` until `ReadyForQuery`. Returns whether the statement failed with
+    /// Sends the request and passes each row to `on_row` until `ReadyForQuery`. Returns whether the statement failed with
     /// a retryable conflict.
-    fn exchange(&mut self, mut see: impl FnMut(&[u8])) -> Result<bool, BenchError> {
+    fn exchange(&mut self, mut on_row: impl FnMut(&[u8])) -> Result<bool, BenchError> {
         self.stream.get_mut().write_all(&self.request).map_err(failed)?;
         self.request.clear();
         let mut refused = None;
@@ -132,7 +132,7 @@ impl Connection {
                 received => received?,
             };
             match kind {
-                b'D' => see(&self.payload),
+                b'D' => on_row(&self.payload),
                 b'E' => refused = Some(error_fields(&self.payload)),
                 b'R' if !self.payload.starts_with(&[0, 0, 0, 0]) => {
                     return Err(BenchError::Missing("a server that trusts its clients".to_owned()));
@@ -144,8 +144,8 @@ impl Connection {
         match refused {
             None => Ok(false),
             Some((state, _)) if TRY_AGAIN.contains(&state.as_str()) => Ok(true),
-            Some((state, said)) => {
-                Err(BenchError::Program { program: "the server".to_owned(), output: format!("{state}: {said}") })
+            Some((state, message)) => {
+                Err(BenchError::Program { program: "the server".to_owned(), output: format!("{state}: {message}") })
             }
         }
     }
@@ -192,7 +192,7 @@ fn error_fields(payload: &[u8]) -> (String, String) {
 }
 
 fn failed(source: io::Error) -> BenchError {
-    BenchError::Io { context: "talk to a server".to_owned(), source }
+    BenchError::Io { context: "communicate with a server".to_owned(), source }
 }
 
 #[cfg(test)]

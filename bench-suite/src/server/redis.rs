@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::resp::{Reply, Resp};
-use super::{leash, ports};
+use super::{child, ports};
 use crate::error::{BenchError, output};
 
 /// Startup timeout. It is long because startup may load a large data set.
@@ -14,7 +14,7 @@ const PROGRAM: &str = "redis-server";
 
 /// Redis's persistence mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keeps {
+pub enum Persistence {
     /// An append-only file, synced before each reply, which matches the durability of the other subjects.
     Log,
     /// Only the RDB file that `SAVE` writes.
@@ -33,13 +33,13 @@ impl Redis {
     ///
     /// # Errors
     /// If it is not installed, or does not start.
-    pub fn start(directory: &Path, keeps: Keeps) -> Result<Self, BenchError> {
+    pub fn start(directory: &Path, persistence: Persistence) -> Result<Self, BenchError> {
         Self::version()?;
         let port = ports::free_port()?;
-        let mut command = leash::command(Path::new(PROGRAM));
+        let mut command = child::command(Path::new(PROGRAM));
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--daemonize", "no", "--save", ""]);
         command.args(["--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"]);
-        command.args(["--appendonly", if keeps == Keeps::Log { "yes" } else { "no" }]);
+        command.args(["--appendonly", if persistence == Persistence::Log { "yes" } else { "no" }]);
         command.arg("--dir").arg(directory).arg("--logfile").arg(directory.join("redis.log"));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let process = command.spawn().map_err(BenchError::io("run", Path::new(PROGRAM)))?;

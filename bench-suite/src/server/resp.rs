@@ -30,7 +30,7 @@ impl Reply {
     /// If the reply is an error.
     pub fn accepted(self) -> Result<(), BenchError> {
         match self {
-            Self::Error(said) => Err(BenchError::Program { program: "redis".to_owned(), output: said }),
+            Self::Error(message) => Err(BenchError::Program { program: "redis".to_owned(), output: message }),
             _ => Ok(()),
         }
     }
@@ -62,9 +62,9 @@ impl Resp {
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Reply, BenchError> {
         self.push(words);
         match self.send(1)?.pop() {
-            Some(Reply::Error(said)) => Err(BenchError::Program { program: "redis".to_owned(), output: said }),
+            Some(Reply::Error(message)) => Err(BenchError::Program { program: "redis".to_owned(), output: message }),
             Some(reply) => Ok(reply),
-            None => Err(BenchError::parse("an answer of redis", "")),
+            None => Err(BenchError::parse("a reply from redis", "")),
         }
     }
 
@@ -108,7 +108,7 @@ impl Resp {
     fn reply(&mut self) -> Result<Reply, BenchError> {
         let mut line = String::new();
         self.stream.read_line(&mut line).map_err(failed)?;
-        let wrong = || BenchError::parse("an answer of redis", &line);
+        let wrong = || BenchError::parse("a reply from redis", &line);
         let line = line.trim_end();
         let kind = line.chars().next().ok_or_else(wrong)?;
         let rest = line.get(1..).ok_or_else(wrong)?;
@@ -134,5 +134,5 @@ impl Resp {
 }
 
 fn failed(source: io::Error) -> BenchError {
-    BenchError::Io { context: "talk to redis".to_owned(), source }
+    BenchError::Io { context: "communicate with redis".to_owned(), source }
 }

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::process::Command;
 use std::rc::Rc;
 
-use super::{Alone, Cairn, Postgres, Spread, SqlServer, binary, client_program};
+use super::{Cairn, PauseGuard, Postgres, Sharded, SqlServer, binary, client_program};
+pub use crate::compat::subjects::*;
 use crate::error::BenchError;
 use crate::run::{self, Run};
 
@@ -22,7 +23,7 @@ const OURS: &str = "cairn ";
 
 /// The transport between a client and a local server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Way {
+pub enum Transport {
     /// TCP over the loopback interface.
     Tcp,
     /// A Unix socket, which PostgreSQL's programs use by default.
@@ -58,7 +59,7 @@ pub fn start(names: &[String], run: &mut Run, directory: &Path) -> Result<Vec<Su
         let server = match known.map_or_else(|| start_one(base, directory), Ok) {
             Ok(server) => server,
             Err(BenchError::Missing(what)) if base == POSTGRES => {
-                run.notes.push(format!("{name} is left out: {what} is not installed"));
+                run.notes.push(format!("{name} was skipped: {what} is not installed"));
                 continue;
             }
             Err(error) => return Err(error),
@@ -91,8 +92,8 @@ pub fn engine_of(shown: &str) -> &str {
 ///
 /// # Errors
 /// If the others cannot be stopped.
-pub fn alone(measured: &Subject, subjects: &[Subject]) -> Result<Alone, BenchError> {
-    Alone::new(Some(measured.server.process()), subjects.iter().map(|subject| subject.server.process()))
+pub fn pause_others(measured: &Subject, subjects: &[Subject]) -> Result<PauseGuard, BenchError> {
+    PauseGuard::new(Some(measured.server.process()), subjects.iter().map(|subject| subject.server.process()))
 }
 
 /// Starts a server by name: `postgres`, a Cairn engine, or `memtx/2` for tables sharded over two replica sets.
@@ -102,8 +103,8 @@ fn start_one(name: &str, directory: &Path) -> Result<Rc<dyn SqlServer>, BenchErr
     Ok(match (name, name.split_once('/')) {
         (POSTGRES, _) => Rc::new(Postgres::start(&place)?),
         (_, Some((engine, clusters))) => {
-            let clusters = clusters.parse().map_err(|_| BenchError::parse("a number of clusters", name))?;
-            Rc::new(Spread::start(&place, engine, clusters)?)
+            let clusters = clusters.parse().map_err(|_| BenchError::parse("a number of replica sets", name))?;
+            Rc::new(Sharded::start(&place, engine, clusters)?)
         }
         (engine, None) => Rc::new(Cairn::start(&place, engine)?),
     })
@@ -121,10 +122,10 @@ impl Subject {
     }
 
     /// Returns a command for a client program that connects to this server with the subject's isolation level.
-    pub fn program(&self, program: &str, way: Way) -> Command {
+    pub fn program(&self, program: &str, transport: Transport) -> Command {
         let mut command = client_program(self.server.as_ref(), program);
         command.env("PGOPTIONS", self.session_options());
-        if way == Way::Unix {
+        if transport == Transport::Unix {
             command.env("PGHOST", self.server.socket_directory());
         }
         command

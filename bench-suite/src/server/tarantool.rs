@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use super::{leash, ports};
+use super::{child, ports};
 use crate::error::{BenchError, output};
 
 const START: Duration = Duration::from_secs(60);
@@ -38,21 +38,21 @@ impl Tarantool {
         // `wal_mode` is fixed at startup, so a separate process without a WAL loads the data, to avoid one sync per
         // row.
         std::fs::write(&file, text + "os.exit(0)\n").map_err(BenchError::io("write", &file))?;
-        let told = || std::fs::read_to_string(&log).unwrap_or_default();
-        output(Command::new(PROGRAM).arg(&file)).map_err(|_| failed(told()))?;
+        let read_log = || std::fs::read_to_string(&log).unwrap_or_default();
+        output(Command::new(PROGRAM).arg(&file)).map_err(|_| failed(read_log()))?;
         let text = format!(
             "box.cfg{{wal_mode = 'fsync', memtx_memory = 2 * 1024 ^ 3, work_dir = '{}', log = '{}', listen = '127.0.0.1:{port}'}}\n",
             directory.display(),
             log.display(),
         );
         std::fs::write(&file, text).map_err(BenchError::io("write", &file))?;
-        let mut command = leash::command(Path::new(PROGRAM));
+        let mut command = child::command(Path::new(PROGRAM));
         command.arg(&file).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let process = command.spawn().map_err(BenchError::io("run", Path::new(PROGRAM)))?;
         let mut server = Self { process, port };
         match ports::wait_for(port, START, || matches!(server.process.try_wait(), Ok(None))) {
             true => Ok(server),
-            false => Err(failed(told())),
+            false => Err(failed(read_log())),
         }
     }
 

@@ -102,12 +102,12 @@ fn one(subject: &Subject, run: &mut Run) -> Result<u64, BenchError> {
         let answer = query(subject.server.as_ref(), condition)?;
         let found: u64 = answer.parse().map_err(|_| BenchError::parse("a count", &answer))?;
         if found > 0 {
-            run.notes.push(format!("{}: {found} rows break consistency condition {number}", subject.name));
+            run.notes.push(format!("{}: {found} rows violate consistency condition {number}", subject.name));
         }
         violations += found;
     }
     run.notes.push(format!(
-        "{}: {} consistency conditions asked, {violations} rows break them",
+        "{}: {} consistency conditions checked, {violations} rows violate them",
         subject.name,
         CONDITIONS.len()
     ));

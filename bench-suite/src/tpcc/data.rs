@@ -8,7 +8,7 @@ use super::Size;
 use super::random::Random;
 
 /// The timestamp of all initial rows.
-const THEN: &str = "2026-01-01 00:00:00";
+const LOAD_TIME: &str = "2026-01-01 00:00:00";
 
 /// The tables, in the order in which they are written and loaded.
 pub const TABLES: [&str; 9] =
@@ -24,11 +24,11 @@ impl Files {
         for table in TABLES {
             files.push(BufWriter::new(File::create(directory.join(table))?));
         }
-        Ok(Self(files.try_into().expect("there is one for each table")))
+        Ok(Self(files.try_into().expect("one file per table")))
     }
 
     fn of(&mut self, table: &str) -> &mut BufWriter<File> {
-        let place = TABLES.iter().position(|known| *known == table).expect("it is a table of TPC-C");
+        let place = TABLES.iter().position(|known| *known == table).expect("a TPC-C table");
         &mut self.0[place]
     }
 }
@@ -89,11 +89,14 @@ fn write_customers(
         let (discount, data) = (random.between(0, 5000), random.text(300, 500));
         writeln!(
             files.of("customer"),
-            "{warehouse}|{district}|{customer}|{first}|OE|{last}|{address}|{phone}|{THEN}|{credit}|50000|0.{discount:04}|\
+            "{warehouse}|{district}|{customer}|{first}|OE|{last}|{address}|{phone}|{LOAD_TIME}|{credit}|50000|0.{discount:04}|\
              -10|10|1|0|{data}"
         )?;
         let data = random.text(12, 24);
-        writeln!(files.of("history"), "{customer}|{district}|{warehouse}|{district}|{warehouse}|{THEN}|10|{data}")?;
+        writeln!(
+            files.of("history"),
+            "{customer}|{district}|{warehouse}|{district}|{warehouse}|{LOAD_TIME}|10|{data}"
+        )?;
     }
     Ok(())
 }
@@ -103,14 +106,14 @@ fn write_orders(files: &mut Files, random: &mut Random, size: Size, warehouse: i
         let delivered = order < size.first_undelivered();
         let carrier = if delivered { random.between(1, 10).to_string() } else { String::new() };
         let lines = random.between(5, 15);
-        writeln!(files.of("orders"), "{warehouse}|{district}|{order}|{customer}|{THEN}|{carrier}|{lines}|1")?;
+        writeln!(files.of("orders"), "{warehouse}|{district}|{order}|{customer}|{LOAD_TIME}|{carrier}|{lines}|1")?;
         if !delivered {
             writeln!(files.of("new_order"), "{warehouse}|{district}|{order}")?;
         }
         for line in 1..=lines {
             let (item, information) = (random.between(1, size.items), random.text(24, 24));
             let amount = if delivered { "0.00".to_owned() } else { cents(random.between(1, 999_999)) };
-            let when = if delivered { THEN } else { "" };
+            let when = if delivered { LOAD_TIME } else { "" };
             writeln!(
                 files.of("order_line"),
                 "{warehouse}|{district}|{order}|{line}|{item}|{warehouse}|{when}|5|{amount}|{information}"

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::data::TABLES;
 use crate::error::BenchError;
-use crate::server::{SqlServer, copy, query, spread_schema};
+use crate::server::{SqlServer, copy, query, sharded_schema};
 
 /// The `CREATE TABLE` statements.
 pub const SCHEMA: &str = include_str!("schema.sql");
@@ -25,7 +25,7 @@ create index orders_by_customer on orders (o_w_id, o_d_id, o_c_id, o_id);";
 
 /// Creates, loads and indexes the tables.
 pub(super) fn load(server: &dyn SqlServer, files: &Path) -> Result<(), BenchError> {
-    query(server, &spread_schema(SCHEMA, &BY_WAREHOUSE, server.clusters()))?;
+    query(server, &sharded_schema(SCHEMA, &BY_WAREHOUSE, server.clusters()))?;
     for table in TABLES {
         copy(server, table, &files.join(table))?;
     }

@@ -49,7 +49,7 @@ pub use check::CONDITIONS;
 pub use data::{TABLES, write};
 pub use load::{BY_WAREHOUSE, INDEXES, SCHEMA};
 pub use statements::Failure;
-use terminal::Stretch;
+use terminal::Sample;
 pub use terminal::{Tally, Terminal};
 
 /// Options of the workload.
@@ -123,14 +123,14 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
         let case = case.map(|(key, value)| (key.to_owned(), value));
         hook.around(|| {
             for subject in subjects.iter().filter(|_| options.warm_up > 0) {
-                let _alone = subjects::alone(subject, &subjects)?;
+                let _paused = subjects::pause_others(subject, &subjects)?;
                 one(subject, size, clients, Duration::from_secs(options.warm_up), options.seed)?;
             }
             for round in 0..options.rounds {
                 for subject in interleave::order(subjects.len(), round).map(|place| &subjects[place]) {
                     progress.begin(&format!("{clients} clients, {}", subject.name));
                     let seed = options.seed + 1 + round as u64;
-                    let _alone = subjects::alone(subject, &subjects)?;
+                    let _paused = subjects::pause_others(subject, &subjects)?;
                     run.undisturbed(|run| {
                         let figures = one(subject, size, clients, Duration::from_secs(options.seconds), seed)?;
                         figures.iter().for_each(|(metric, value)| run.add(&case, &subject.name, metric, *value));
@@ -155,11 +155,11 @@ fn one(
     seed: u64,
 ) -> Result<Vec<(Metric, f64)>, BenchError> {
     let process = subject.server.process();
-    let stretch = terminal::run(subject, size, clients, time, seed, || process::usage_of_tree(process).cpu)?;
-    Ok(figures(stretch))
+    let sample = terminal::run(subject, size, clients, time, seed, || process::usage_of_tree(process).cpu)?;
+    Ok(figures(sample))
 }
 
-fn figures(Stretch { mut tally, seconds, cpu }: Stretch) -> Vec<(Metric, f64)> {
+fn figures(Sample { mut tally, seconds, cpu }: Sample) -> Vec<(Metric, f64)> {
     let transactions = tally.transactions as f64;
     let new_orders = tally.new_order_millis.len() as f64;
     vec![

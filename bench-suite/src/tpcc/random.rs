@@ -27,7 +27,7 @@ impl Random {
     /// Returns a uniform value in `least..=most`.
     pub(super) fn between(&mut self, least: i32, most: i32) -> i32 {
         let width = u64::from(most.abs_diff(least)) + 1;
-        least + i32::try_from(self.0.below(width)).expect("it is below the width")
+        least + i32::try_from(self.0.below(width)).expect("the offset fits in i32")
     }
 
     pub(super) fn percent(&mut self, share: i32) -> bool {

@@ -78,5 +78,7 @@ impl Session {
 /// Parses a column that must not be NULL.
 pub(super) fn value<T: FromStr>(row: &Row, column: usize) -> Result<T, Failure> {
     let found = row.text(column).and_then(|text| text.parse().ok());
-    found.ok_or_else(|| Failure::Error(BenchError::parse("another value", &format!("{:?}", row.text(column)))))
+    found.ok_or_else(|| {
+        Failure::Error(BenchError::parse("a value of the expected type", &format!("{:?}", row.text(column))))
+    })
 }

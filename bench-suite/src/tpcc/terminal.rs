@@ -36,7 +36,7 @@ impl Tally {
 
 /// The measurements of one sample.
 #[derive(Debug)]
-pub(super) struct Stretch {
+pub(super) struct Sample {
     pub(super) tally: Tally,
     pub(super) seconds: f64,
     /// The server's CPU time during the sample.
@@ -51,7 +51,7 @@ pub(super) fn run(
     time: Duration,
     seed: u64,
     cpu: impl Fn() -> Duration,
-) -> Result<Stretch, BenchError> {
+) -> Result<Sample, BenchError> {
     let connect = |number| Terminal::connect(subject.server.port(), &subject.session_options(), size, number, seed);
     let mut terminals = (0..clients).map(connect).collect::<Result<Vec<_>, _>>()?;
     let (begun, before) = (Instant::now(), cpu());
@@ -64,11 +64,11 @@ pub(super) fn run(
     // Read the CPU time while the connections are open, because PostgreSQL's backends exit when they close.
     let (seconds, after) = (begun.elapsed().as_secs_f64(), cpu());
     match tallies {
-        Ok(tallies) => Ok(Stretch { tally: Tally::sum(tallies), seconds, cpu: after.saturating_sub(before) }),
+        Ok(tallies) => Ok(Sample { tally: Tally::sum(tallies), seconds, cpu: after.saturating_sub(before) }),
         Err(Failure::Error(error)) => {
             Err(BenchError::Program { program: subject.name.clone(), output: error.to_string() })
         }
-        Err(Failure::Conflict) => Err(BenchError::parse("an end of conflicts", &subject.name)),
+        Err(Failure::Conflict) => Err(BenchError::parse("an attempt without a conflict", &subject.name)),
     }
 }
 

@@ -1,6 +1,6 @@
 """Writes TPC-DS's tables and queries for `bench-suite tpcds`: data.py DIRECTORY SCALE.
 
-Needs a DuckDB whose package has the extension `tpcds` in it: 0.8.1 has, later ones download it.
+Requires DuckDB 0.8.1, whose package includes the `tpcds` extension. Later versions download it.
 """
 
 import sys

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_are_all_queries() {
+    fn all_22_queries_are_present() {
         let queries = benchmark().queries;
         assert!(queries.iter().map(|(number, _)| *number).eq(1..=22));
         for (number, text) in queries {

@@ -15,7 +15,7 @@ pub(crate) fn entries() -> Vec<Entry> {
         Entry {
             subject: subject("memtx", env!("CARGO_PKG_VERSION"), false),
             round: Box::new(|work, home, meter| {
-                let memtx = Memtx::open(MemtxConfig::default(), None, &|_, _| {}).expect("memory only opens");
+                let memtx = Memtx::open(MemtxConfig::default(), None, &|_, _| {}).expect("an in-memory engine opens");
                 round(EngineStore::new(Arc::new(memtx), MEMTX_CODE), work, home, meter)
             }),
         },

@@ -14,7 +14,7 @@ fn word(key: &[u8]) -> u64 {
 
 impl Index for Congee {
     fn insert(&mut self, key: &[u8], value: u64) {
-        self.0.insert(word(key), value as usize, &epoch::pin()).expect("there is memory");
+        self.0.insert(word(key), value as usize, &epoch::pin()).expect("allocation succeeds");
     }
 
     fn get(&self, key: &[u8]) -> Option<u64> {

@@ -47,7 +47,7 @@ pub(crate) struct Engine {
 
 impl Default for Engine {
     fn default() -> Self {
-        let engine = Memtx::open(MemtxConfig::default(), None, &|_, _| {}).expect("memory only opens");
+        let engine = Memtx::open(MemtxConfig::default(), None, &|_, _| {}).expect("an in-memory engine opens");
         let mut made = Self { engine, at: 0 };
         made.apply(Op::CreateSpace { space: SPACE, options: SpaceOptions::default() });
         made
@@ -58,7 +58,7 @@ impl Engine {
     fn apply(&mut self, op: Op<'_>) {
         self.at += 1;
         let stamp = Stamp { at: Timestamp(self.at), index: LogIndex(self.at), watermark: Timestamp(self.at) };
-        self.engine.apply(&[op], stamp).expect("memory does not fail");
+        self.engine.apply(&[op], stamp).expect("in-memory operations succeed");
     }
 }
 
@@ -72,7 +72,7 @@ impl Index for Engine {
         thread_local!(static ROW: std::cell::RefCell<Vec<u8>> = const { std::cell::RefCell::new(Vec::new()) });
         ROW.with_borrow_mut(|row| {
             row.clear();
-            let found = self.engine.get(SPACE, key, Timestamp(self.at), row).expect("memory does not fail");
+            let found = self.engine.get(SPACE, key, Timestamp(self.at), row).expect("in-memory operations succeed");
             found.then(|| word(row))
         })
     }
@@ -87,10 +87,10 @@ impl Index for Engine {
             Direction::Forward => KeyRange::from(from),
             Direction::Backward => KeyRange { end: std::ops::Bound::Included(from), ..KeyRange::ALL },
         };
-        let mut cursor = self.engine.scan(SPACE, range, Timestamp(self.at), direction).expect("the space is there");
+        let mut cursor = self.engine.scan(SPACE, range, Timestamp(self.at), direction).expect("the space exists");
         let (mut seen, mut sum) = (0, 0_u64);
         while seen < rows
-            && let Some(entry) = cursor.next().expect("memory does not fail")
+            && let Some(entry) = cursor.next().expect("in-memory operations succeed")
         {
             sum = sum.wrapping_add(word(entry.value));
             seen += 1;

@@ -56,7 +56,7 @@ impl NewOrder {
         // Lock stock rows in a fixed order, so that concurrent orders do not deadlock.
         lines.sort_by_key(|line| (line.supply, line.item));
         if random.percent(1) {
-            lines.last_mut().expect("there are five").item = NO_ITEM;
+            lines.last_mut().expect("an order has at least five lines").item = NO_ITEM;
         }
         Self { warehouse, district, customer, lines }
     }
@@ -65,7 +65,7 @@ impl NewOrder {
         let (warehouse, district) = (&self.warehouse, &self.district);
         session.get(CUSTOMER, &[warehouse, district, &self.customer])?;
         let order: i32 = value(&session.get(NEXT_ORDER, &[warehouse, district])?, 0)?;
-        let count = i32::try_from(self.lines.len()).expect("there are at most fifteen");
+        let count = i32::try_from(self.lines.len()).expect("an order has at most fifteen lines");
         let all_local = i32::from(self.lines.iter().all(|line| line.supply == self.warehouse));
         session.execute(ORDER, &[warehouse, district, &order, &self.customer, &count, &all_local])?;
         session.execute(NEW_ORDER, &[warehouse, district, &order])?;

@@ -12,18 +12,18 @@ use crate::process;
 
 /// A guard that keeps the other servers paused until it is dropped.
 #[derive(Debug)]
-pub struct Alone(Vec<u32>);
+pub struct PauseGuard(Vec<u32>);
 
-impl Alone {
+impl PauseGuard {
     /// Sends SIGSTOP to the process trees of all `servers` except `measured`, and then flushes dirty pages.
     ///
     /// # Errors
     /// If there is no `kill` program, or the disk fails.
     pub fn new(measured: Option<u32>, servers: impl IntoIterator<Item = u32>) -> Result<Self, BenchError> {
-        let alone = Self(servers.into_iter().filter(|server| Some(*server) != measured).collect());
-        alone.signal("-STOP").map_err(BenchError::io("run", Path::new("kill")))?;
-        disk::settle()?;
-        Ok(alone)
+        let guard = Self(servers.into_iter().filter(|server| Some(*server) != measured).collect());
+        guard.signal("-STOP").map_err(BenchError::io("run", Path::new("kill")))?;
+        disk::flush_dirty_pages()?;
+        Ok(guard)
     }
 
     /// Signals each root process before its children, so that a stopped root cannot start new children.
@@ -36,7 +36,7 @@ impl Alone {
     }
 }
 
-impl Drop for Alone {
+impl Drop for PauseGuard {
     fn drop(&mut self) {
         // The same call succeeded in `new`, and `drop` cannot return an error.
         let _ = self.signal("-CONT");
@@ -50,26 +50,26 @@ mod tests {
     use super::*;
 
     fn state(process: u32) -> char {
-        let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).expect("it lives");
+        let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).expect("the process is running");
         stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next()).expect("a state")
     }
 
     #[test]
-    fn others_and_their_children_stand_still_for_a_while() {
+    fn other_servers_and_their_children_are_paused() {
         let mut servers =
-            [(); 2].map(|()| Command::new("sh").args(["-c", "sleep 30; true"]).spawn().expect("sh is everywhere"));
+            [(); 2].map(|()| Command::new("sh").args(["-c", "sleep 30; true"]).spawn().expect("sh is installed"));
         let [measured, other] = [0, 1].map(|place| servers[place].id());
         while process::tree(other).len() < 2 {
             std::thread::yield_now();
         }
         let child = process::tree(other)[1];
-        let alone = Alone::new(Some(measured), [measured, other, measured]).expect("there is kill");
+        let guard = PauseGuard::new(Some(measured), [measured, other, measured]).expect("kill is installed");
         assert_eq!([measured, other, child].map(|id| state(id) == 'T'), [false, true, true]);
-        drop(alone);
+        drop(guard);
         assert_eq!([other, child].map(|id| state(id) == 'T'), [false, false]);
         for server in &mut servers {
-            process::signal("-KILL", &process::tree(server.id())).expect("there is kill");
-            server.wait().expect("it ends");
+            process::signal("-KILL", &process::tree(server.id())).expect("kill is installed");
+            server.wait().expect("the process exits");
         }
     }
 }

@@ -9,7 +9,7 @@ use cairn_base::seam::sim::SimDisk;
 use cairn_base::seam::{OsRng, RealDisk};
 use cairn_wal::{DeviceKind, Durability, Options, Place, Record, Resume, Wal};
 
-use super::{Counted, FILE_BYTES, Load, Measured, Stretch};
+use super::{Counted, FILE_BYTES, Load, Measured, Sample};
 use crate::error::BenchError;
 
 /// A WAL and its writers.
@@ -39,29 +39,29 @@ impl Log {
         let Self { wal, writers } = self;
         let before = wal.stats();
         let mut rotations = before.rotations;
-        let mut stretch = Stretch::begin();
+        let mut sample = Sample::begin();
         writers.append(wal, load.writers)?;
-        while stretch.begun.elapsed() < load.time {
+        while sample.begun.elapsed() < load.time {
             wal.submit().map_err(|error| failed("submit", &error))?;
             let durable = wal.durable();
             let done = wal.wait().map_err(|error| failed("wait", &error))?.0 - durable.0;
             let done = usize::try_from(done).expect("there are few writers");
-            writers.end(done, &mut stretch.latencies);
+            writers.end(done, &mut sample.latencies);
             writers.append(wal, done)?;
             if wal.stats().rotations > rotations {
                 rotations = wal.stats().rotations;
-                give_up(wal)?;
+                truncate(wal)?;
             }
         }
         let after = wal.stats();
-        let measured = stretch.end(Counted {
+        let measured = sample.end(Counted {
             syncs: after.syncs - before.syncs,
             writes: after.writes - before.writes,
             written_bytes: after.written_bytes - before.written_bytes,
         });
         // Exclude the last appended records from both this sample and the next.
         wal.sync().map_err(|error| failed("sync", &error))?;
-        give_up(wal)?;
+        truncate(wal)?;
         writers.begun.clear();
         Ok(measured)
     }
@@ -81,7 +81,7 @@ fn fill_segments(wal: &mut Wal) -> Result<(), BenchError> {
         if wal.stats().rotations > rotations {
             rotations = wal.stats().rotations;
             wal.sync().map_err(|error| failed("sync", &error))?;
-            give_up(wal)?;
+            truncate(wal)?;
         }
     }
     Ok(())
@@ -104,7 +104,7 @@ pub(super) fn group_bytes(load: Load) -> Result<usize, BenchError> {
 }
 
 /// Truncates all segments before the current one, as a checkpoint does.
-fn give_up(wal: &mut Wal) -> Result<(), BenchError> {
+fn truncate(wal: &mut Wal) -> Result<(), BenchError> {
     wal.truncate_before(wal.synced()).map_err(|error| failed("truncate", &error)).map(|_| ())
 }
 
@@ -131,7 +131,7 @@ impl Writers {
     fn end(&mut self, mut count: usize, latencies: &mut Vec<f64>) {
         let now = Instant::now();
         while count > 0 {
-            let (begun, waiting) = self.begun.front_mut().expect("whoever is done has begun");
+            let (begun, waiting) = self.begun.front_mut().expect("every durable record was appended");
             let done = count.min(*waiting);
             latencies.extend(std::iter::repeat_n((now - *begun).as_secs_f64() * 1e6, done));
             *waiting -= done;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use cairn_engine_api::Direction;
 use cairn_vinyl::{VinylConfig, bare_options};
-use rocksdb::{DB, Direction as Way, IteratorMode, WriteBatch, WriteOptions};
+use rocksdb::{DB, Direction as ScanDirection, IteratorMode, WriteBatch, WriteOptions};
 
 use crate::engine::{RowKey, Store};
 
@@ -49,11 +49,11 @@ impl Store for BareRocksDb {
     }
 
     fn scan(&self, from: &RowKey, rows: usize, direction: Direction) -> (usize, usize) {
-        let way = match direction {
-            Direction::Forward => Way::Forward,
-            Direction::Backward => Way::Reverse,
+        let direction = match direction {
+            Direction::Forward => ScanDirection::Forward,
+            Direction::Backward => ScanDirection::Reverse,
         };
-        let found = self.db.iterator(IteratorMode::From(from, way)).take(rows);
+        let found = self.db.iterator(IteratorMode::From(from, direction)).take(rows);
         found.fold((0, 0), |(seen, bytes), row| (seen + 1, bytes + row.expect("RocksDB reads").1.len()))
     }
 

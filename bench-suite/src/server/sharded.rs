@@ -12,12 +12,12 @@ const ELECTION: Duration = Duration::from_secs(60);
 
 /// A coordinator and the replica sets that store its rows. Process metrics cover only the coordinator.
 #[derive(Debug)]
-pub struct Spread {
-    home: Cairn,
+pub struct Sharded {
+    coordinator: Cairn,
     clusters: Vec<Cairn>,
 }
 
-impl Spread {
+impl Sharded {
     /// Starts the coordinator and `clusters` replica sets of one instance each, in subdirectories of `directory`.
     ///
     /// # Errors
@@ -27,22 +27,25 @@ impl Spread {
             let place = directory.join(name);
             std::fs::create_dir_all(&place).map_err(BenchError::io("create", &place)).map(|()| place)
         };
-        let (mut far, mut known) = (Vec::new(), Vec::new());
+        let (mut replica_sets, mut addresses) = (Vec::new(), Vec::new());
         for number in 1..=clusters {
             let peer = format!("127.0.0.1:{}", ports::free_port()?);
             let listen = format!("instance.iproto.listen={peer}");
             // A replication factor above 1 makes the instance run as a replica set.
             let settings = [&listen, "instance.tier=hot", "cluster.default_replication_factor=2"];
-            far.push(Cairn::start_with(&place(format!("hot{number}"))?, engine, &settings)?);
-            until_led(&peer)?;
-            known.push(format!("hot/{number}={peer}"));
+            replica_sets.push(Cairn::start_with(&place(format!("hot{number}"))?, engine, &settings)?);
+            wait_for_leader(&peer)?;
+            addresses.push(format!("hot/{number}={peer}"));
         }
-        let tiers = format!("cluster.tiers={}", known.join(","));
-        Ok(Self { home: Cairn::start_with(&place("home".to_owned())?, engine, &[&tiers])?, clusters: far })
+        let tiers = format!("cluster.tiers={}", addresses.join(","));
+        Ok(Self {
+            coordinator: Cairn::start_with(&place("home".to_owned())?, engine, &[&tiers])?,
+            clusters: replica_sets,
+        })
     }
 }
 
-fn until_led(peer: &str) -> Result<(), BenchError> {
+fn wait_for_leader(peer: &str) -> Result<(), BenchError> {
     let deadline = Instant::now() + ELECTION;
     loop {
         let status = output(Command::new(binary()?).args(["status", "--peer", peer]));
@@ -54,25 +57,25 @@ fn until_led(peer: &str) -> Result<(), BenchError> {
     }
 }
 
-impl SqlServer for Spread {
+impl SqlServer for Sharded {
     fn port(&self) -> u16 {
-        self.home.port()
+        self.coordinator.port()
     }
 
     fn socket_directory(&self) -> &Path {
-        self.home.socket_directory()
+        self.coordinator.socket_directory()
     }
 
     fn process(&self) -> u32 {
-        self.home.process()
+        self.coordinator.process()
     }
 
     fn version(&self) -> String {
-        self.home.version()
+        self.coordinator.version()
     }
 
     fn session_options(&self) -> &str {
-        self.home.session_options()
+        self.coordinator.session_options()
     }
 
     fn clusters(&self) -> usize {
@@ -86,7 +89,7 @@ impl SqlServer for Spread {
 /// # Panics
 /// If `schema` contains other statements.
 #[must_use]
-pub fn spread_schema(schema: &str, by: &[(&str, &str)], clusters: usize) -> String {
+pub fn sharded_schema(schema: &str, by: &[(&str, &str)], clusters: usize) -> String {
     let spread = |table: &str| {
         let name = table.split_whitespace().nth(2).expect("create table NAME");
         match by.iter().find(|(spread, _)| *spread == name) {

@@ -23,7 +23,7 @@ impl BareRedb {
 
     fn write(&self, durability: Durability, work: impl FnOnce(&mut redb::Table<'_, &'static [u8], &'static [u8]>)) {
         let mut transaction = self.0.begin_write().expect("redb writes");
-        transaction.set_durability(durability).expect("a new transaction takes it");
+        transaction.set_durability(durability).expect("a new transaction accepts a durability");
         work(&mut transaction.open_table(ROWS).expect("the table opens"));
         transaction.commit().expect("redb commits");
     }
