@@ -140,7 +140,7 @@ fn child(subject: &str, files: Option<&std::path::PathBuf>) -> Result<Vec<Counte
 }
 
 /// Returns the total instruction count of a callgrind output file.
-fn total(file: &Path) -> Result<f64, BenchError> {
+pub(crate) fn total(file: &Path) -> Result<f64, BenchError> {
     let text = std::fs::read_to_string(file).map_err(BenchError::io("read", file))?;
     let line = text.lines().find_map(|line| line.strip_prefix("totals: "));
     line.and_then(|count| count.trim().parse().ok()).ok_or_else(|| BenchError::parse("totals", &text))

@@ -56,6 +56,8 @@ pub mod queries;
 pub mod recovery;
 pub mod report;
 pub mod run;
+#[cfg(feature = "clients")]
+pub mod scenario;
 pub mod server;
 pub mod session;
 pub mod stats;
@@ -63,7 +65,6 @@ pub mod steal;
 pub mod tpcc;
 #[cfg(feature = "clients")]
 pub mod tpcds;
-#[cfg(feature = "clients")]
 pub mod tpch;
 
 pub use error::BenchError;

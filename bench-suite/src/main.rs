@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use cairn_bench_suite::run::Run;
 use cairn_bench_suite::session::{Common, counted, measured};
 use cairn_bench_suite::{
-    BenchError, beside, clickbench, compare, engine, log, pgbench, queries, recovery, report, tpcc, tpcds, tpch,
+    BenchError, beside, clickbench, compare, engine, log, pgbench, queries, recovery, report, scenario, tpcc, tpcds, tpch,
 };
 use cairn_engine_testkit::allocator::Counting;
 use clap::{Parser, Subcommand};
@@ -114,6 +114,8 @@ enum Command {
         #[command(flatten)]
         common: Common,
     },
+    #[command(flatten)]
+    Scenario(scenario::Command),
     /// Prints the table of a result file.
     Show {
         /// Result file.
@@ -217,6 +219,7 @@ fn run(command: Command) -> Result<(), BenchError> {
                 Ok(())
             })
         }
+        Command::Scenario(command) => scenario::run(&command),
         Command::Show { file, metrics } => {
             print!("{}", report::table(&Run::load(&file)?, &metrics));
             Ok(())

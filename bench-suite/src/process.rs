@@ -1,12 +1,80 @@
-//! CPU usage and signals for a server's process tree.
+//! Child processes: running them in the background, signalling them, and reading their resource usage.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::process::{Command, Stdio};
+use std::path::Path;
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
+
+use crate::error::BenchError;
 
 /// Clock ticks per second in `/proc/PID/stat`. It is 100 on all supported Linux platforms.
 const TICKS: u64 = 100;
+
+/// A child process that is killed when dropped.
+#[derive(Debug)]
+pub struct Background(Child);
+
+impl Background {
+    /// Starts `command`.
+    ///
+    /// # Errors
+    /// If the program is not installed or cannot be started.
+    pub fn spawn(command: &mut Command) -> Result<Self, BenchError> {
+        let program = command.get_program().to_string_lossy().into_owned();
+        command.spawn().map(Self).map_err(|source| match source.kind() {
+            io::ErrorKind::NotFound => BenchError::Missing(program),
+            _ => BenchError::Io { context: format!("run {program}"), source },
+        })
+    }
+
+    /// Returns the process id.
+    pub fn id(&self) -> u32 {
+        self.0.id()
+    }
+
+    /// Returns whether the process has not exited yet.
+    pub fn is_running(&mut self) -> bool {
+        matches!(self.0.try_wait(), Ok(None))
+    }
+
+    /// Sends a signal, given as an option of `kill`, unless the process has exited.
+    ///
+    /// # Errors
+    /// If there is no `kill` program.
+    pub fn signal(&mut self, name: &str) -> Result<(), BenchError> {
+        // The id of a reaped process may already belong to another one.
+        match self.is_running() {
+            true => signal(name, &[self.id()]).map_err(BenchError::io("run", Path::new("kill"))),
+            false => Ok(()),
+        }
+    }
+
+    /// Waits until the process has exited.
+    ///
+    /// # Errors
+    /// If the system call fails.
+    pub fn wait(&mut self) -> Result<ExitStatus, BenchError> {
+        self.0.wait().map_err(|source| BenchError::Io { context: "wait for a child process".to_owned(), source })
+    }
+
+    /// Sends a signal and waits until the process has exited.
+    ///
+    /// # Errors
+    /// As [`Self::signal`] and [`Self::wait`].
+    pub fn stop(&mut self, signal: &str) -> Result<ExitStatus, BenchError> {
+        self.signal(signal)?;
+        self.wait()
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        // An error means that the process has already exited.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
 
 /// Totals over a process, its running descendants, and its descendants that have exited and been reaped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -68,6 +136,25 @@ pub fn ended_children_cpu() -> Duration {
 pub fn own_cpu() -> Duration {
     let ticks = Stat::read(std::process::id()).map_or(0, |stat| stat.ticks - stat.children_ticks);
     Duration::from_millis(ticks * 1000 / TICKS)
+}
+
+/// Returns the CPU time of each thread of a process, by thread id.
+pub fn thread_cpu(process: u32) -> BTreeMap<u32, Duration> {
+    let threads = std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
+    threads
+        .filter_map(|thread| {
+            let id: u32 = thread.file_name().to_str()?.parse().ok()?;
+            let text = std::fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            Some((id, Duration::from_nanos(text.split_whitespace().next()?.parse().ok()?)))
+        })
+        .collect()
+}
+
+/// Returns the peak resident memory of a running process in bytes.
+pub fn peak_memory_bytes(process: u32) -> Option<u64> {
+    let text = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
+    line.split_whitespace().next()?.parse::<u64>().ok().map(|kib| kib * 1024)
 }
 
 /// The fields of `/proc/PID/stat` that the suite uses.

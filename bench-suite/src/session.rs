@@ -43,7 +43,7 @@ pub fn measured(
     common: &Common,
     work: impl FnOnce(&mut Run, &Hook, &Path) -> Result<(), BenchError>,
 ) -> Result<(), BenchError> {
-    let directory = place(common)?;
+    let directory = temporary_directory(common.directory.as_deref())?;
     let mut run = Run::begin(suite, seed, options, Machine::describe(directory.path()));
     run.disturbed.again_max = common.again;
     work(&mut run, &Hook::new(common.hook.clone()), directory.path())?;
@@ -63,14 +63,14 @@ pub fn counted(
     common: &Common,
     work: impl FnOnce(&Path) -> Result<Vec<Counted>, BenchError>,
 ) -> Result<(), BenchError> {
-    let directory = place(common)?;
+    let directory = temporary_directory(common.directory.as_deref())?;
     counts::print(&work(directory.path())?);
     Ok(())
 }
 
 /// Creates a temporary directory that servers running as another user can enter.
-fn place(common: &Common) -> Result<TempDir, BenchError> {
-    let parent = common.directory.clone().unwrap_or_else(std::env::temp_dir);
+pub(crate) fn temporary_directory(parent: Option<&Path>) -> Result<TempDir, BenchError> {
+    let parent = parent.map_or_else(std::env::temp_dir, Path::to_owned);
     tempfile::Builder::new()
         .prefix("cairn-bench-")
         .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o755))

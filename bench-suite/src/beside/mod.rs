@@ -9,7 +9,7 @@
 //! | `report ms` | total time of the selected queries, run sequentially |
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::Instant;
 
 use clap::Args;
@@ -18,6 +18,7 @@ use crate::error::{BenchError, output};
 use crate::hook::Hook;
 use crate::interleave;
 use crate::pgbench::{latency, output as summary};
+use crate::process::Background;
 use crate::progress::Progress;
 use crate::queries::{self, Benchmark};
 use crate::run::{Metric, Run};
@@ -100,7 +101,7 @@ fn one(
     let script = directory.join("report.sql");
     let reports =
         ["-c".to_owned(), options.reports.to_string(), "-f".to_owned(), script.to_string_lossy().into_owned()];
-    let load = Load::start(subject, &reports)?;
+    let load = start_load(subject, &reports)?;
     let beside = transactions(options, subject, directory);
     drop(load);
     for (beside, (tps, p99)) in [("nothing", alone), ("endless reports", beside?)] {
@@ -113,7 +114,7 @@ fn one(
     let quiet = report(texts, subject)?;
     let rate = format!("{:.0}", (alone.0 / 10.0).max(1.0));
     let load =
-        Load::start(subject, &["-M", "prepared", "-c", &options.clients.to_string(), "-R", &rate].map(str::to_owned))?;
+        start_load(subject, &["-M", "prepared", "-c", &options.clients.to_string(), "-R", &rate].map(str::to_owned))?;
     // Discard the first run: pgbench's startup uses a CPU without sending transactions.
     let beside = report(texts, subject).and_then(|_| report(texts, subject));
     drop(load);
@@ -133,22 +134,11 @@ fn transactions(options: &Options, subject: &Subject, directory: &Path) -> Resul
     Ok((tps, crate::stats::percentile(&mut latency::take(&prefix)?, 0.99)))
 }
 
-/// A background pgbench process, killed on drop.
-struct Load(Child);
-
-impl Load {
-    fn start(subject: &Subject, arguments: &[String]) -> Result<Self, BenchError> {
-        let mut command = subject.program("pgbench", Transport::Tcp);
-        command.args(["-n", "-j", "1", "-T", "86400"]).args(arguments).stdout(Stdio::null()).stderr(Stdio::null());
-        command.spawn().map(Self).map_err(BenchError::io("start", Path::new("pgbench")))
-    }
-}
-
-impl Drop for Load {
-    fn drop(&mut self) {
-        // An error means that the process has already exited.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
+/// Runs pgbench until the result is dropped.
+fn start_load(subject: &Subject, arguments: &[String]) -> Result<Background, BenchError> {
+    let mut command = subject.program("pgbench", Transport::Tcp);
+    command.args(["-n", "-j", "1", "-T", "86400"]).args(arguments).stdout(Stdio::null()).stderr(Stdio::null());
+    Background::spawn(&mut command)
 }
 
 /// Runs all queries once and returns the total time in milliseconds.

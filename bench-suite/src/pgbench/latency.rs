@@ -6,19 +6,24 @@ use crate::error::BenchError;
 
 /// Reads and removes the logs with this prefix. Returns the latencies of successful transactions in microseconds.
 pub(crate) fn take(prefix: &Path) -> Result<Vec<f64>, BenchError> {
+    Ok(take_log(prefix)?.lines().filter_map(latency).collect())
+}
+
+/// Reads and removes the logs with this prefix. Returns their text, which has one line per transaction.
+pub(crate) fn take_log(prefix: &Path) -> Result<String, BenchError> {
     let directory = prefix.parent().unwrap_or(Path::new("."));
     let name = prefix.file_name().unwrap_or_default().to_string_lossy();
     let entries = std::fs::read_dir(directory).map_err(BenchError::io("list", directory))?;
-    let mut latencies = Vec::new();
+    let mut log = String::new();
     for path in entries.flatten().map(|entry| entry.path()) {
         let logs = path.file_name().is_some_and(|found| found.to_string_lossy().starts_with(&format!("{name}.")));
         if logs {
             let text = std::fs::read_to_string(&path).map_err(BenchError::io("read", &path))?;
-            latencies.extend(text.lines().filter_map(latency));
+            log.push_str(&text);
             std::fs::remove_file(&path).map_err(BenchError::io("remove", &path))?;
         }
     }
-    Ok(latencies)
+    Ok(log)
 }
 
 /// Parses a log line: `client transaction LATENCY script seconds microseconds ...`.

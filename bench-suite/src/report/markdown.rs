@@ -89,11 +89,11 @@ mod tests {
 
     #[test]
     fn generated_tables_match_their_results() {
-        let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-        let text = std::fs::read_to_string(root.join("README.md")).expect("there is one");
-        assert!(text.contains(BEGIN), "the README has figures");
-        let fresh = refresh(&text, root).expect("its marks and results are whole");
-        assert!(fresh == text, "README.md is behind its results: run `bench-suite figures README.md`");
+        let docs = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs"));
+        let text = std::fs::read_to_string(docs.join("performance.md")).expect("the page exists");
+        assert!(text.contains(BEGIN), "the page has no generated table");
+        let fresh = refresh(&text, docs).expect("the markers and results are valid");
+        assert!(fresh == text, "a table is out of date: run `bench-suite figures docs/performance.md`");
     }
 
     #[test]

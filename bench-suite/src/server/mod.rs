@@ -4,6 +4,7 @@ mod cairn;
 mod child;
 #[cfg(feature = "clients")]
 pub mod client;
+mod cluster;
 mod copy;
 pub mod iproto;
 mod msgpack;
@@ -11,16 +12,18 @@ mod pause;
 mod ports;
 mod postgres;
 pub mod prepared;
-mod psql;
+pub mod psql;
 mod redis;
 pub mod resp;
 mod sharded;
 pub mod subjects;
 mod tarantool;
 
-pub use cairn::{Cairn, binary};
+pub use cairn::{Cairn, Launch, binary};
+pub use cluster::Cluster;
 pub use copy::copy;
 pub use pause::PauseGuard;
+pub use ports::free_address;
 pub use postgres::Postgres;
 pub use psql::query;
 pub use redis::{Persistence, Redis};

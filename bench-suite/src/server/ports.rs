@@ -18,6 +18,14 @@ pub(super) fn free_port() -> Result<u16, BenchError> {
     Ok(address.port())
 }
 
+/// Returns a loopback address whose port is currently free.
+///
+/// # Errors
+/// If no port is free.
+pub fn free_address() -> Result<String, BenchError> {
+    Ok(format!("127.0.0.1:{}", free_port()?))
+}
+
 /// Waits until `port` accepts a connection. Returns `false` on timeout or when `lives` returns `false`.
 pub(super) fn wait_for(port: u16, time: Duration, mut lives: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + time;

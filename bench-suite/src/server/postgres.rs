@@ -92,6 +92,23 @@ impl Postgres {
         }
     }
 
+    /// Clones this server into `directory` and starts the clone as its synchronous standby.
+    ///
+    /// # Errors
+    /// If `pg_basebackup` fails or the standby does not start.
+    pub fn start_synchronous_standby(&self, directory: &Path) -> Result<Self, BenchError> {
+        let user = ServerUser::find();
+        fs::create_dir_all(directory).map_err(BenchError::io("create", directory))?;
+        user.give(directory)?;
+        let mut backup = user.command(&self.programs.join("pg_basebackup"));
+        backup.args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", "postgres", "-R", "-c", "fast", "-D"]);
+        output(backup.arg(directory.join("data")).env("HOME", directory))?;
+        let standby = Self::open(directory)?;
+        super::query(self, "alter system set synchronous_standby_names = '*'")?;
+        super::query(self, "select pg_reload_conf()")?;
+        Ok(standby)
+    }
+
     /// Returns the installed server's version.
     ///
     /// # Errors

@@ -1,11 +1,10 @@
 //! Cairn with tables sharded over several replica sets. The subject `memtx/2` has two.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use super::{Cairn, SqlServer, binary, ports};
-use crate::error::{BenchError, output};
+use super::{Cairn, SqlServer, binary, cluster, ports};
+use crate::error::BenchError;
 
 /// How long to wait for a replica set to elect a leader.
 const ELECTION: Duration = Duration::from_secs(60);
@@ -29,7 +28,7 @@ impl Sharded {
         };
         let (mut replica_sets, mut addresses) = (Vec::new(), Vec::new());
         for number in 1..=clusters {
-            let peer = format!("127.0.0.1:{}", ports::free_port()?);
+            let peer = ports::free_address()?;
             let listen = format!("instance.iproto.listen={peer}");
             // A replication factor above 1 makes the instance run as a replica set.
             let settings = [&listen, "instance.tier=hot", "cluster.default_replication_factor=2"];
@@ -48,8 +47,7 @@ impl Sharded {
 fn wait_for_leader(peer: &str) -> Result<(), BenchError> {
     let deadline = Instant::now() + ELECTION;
     loop {
-        let status = output(Command::new(binary()?).args(["status", "--peer", peer]));
-        match status {
+        match cluster::status(&binary()?, peer) {
             Ok(status) if status.contains("  leader") => return Ok(()),
             status if Instant::now() > deadline => return status.map(|_| ()),
             _ => std::thread::sleep(Duration::from_millis(100)),

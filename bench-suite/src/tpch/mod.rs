@@ -5,10 +5,13 @@
 
 pub mod data;
 
+#[cfg(feature = "clients")]
 use crate::queries::{self, Benchmark};
 
+#[cfg(feature = "clients")]
 const TABLES: [&str; 8] = ["region", "nation", "supplier", "customer", "part", "partsupp", "orders", "lineitem"];
 
+#[cfg(feature = "clients")]
 const SPREAD_BY: [(&str, &str); 6] = [
     ("supplier", "s_suppkey"),
     ("customer", "c_custkey"),
@@ -19,6 +22,7 @@ const SPREAD_BY: [(&str, &str); 6] = [
 ];
 
 /// Returns the schema and the queries.
+#[cfg(feature = "clients")]
 #[must_use]
 pub fn benchmark() -> Benchmark {
     Benchmark {
@@ -31,6 +35,7 @@ pub fn benchmark() -> Benchmark {
 }
 
 #[cfg(test)]
+#[cfg(feature = "clients")]
 mod tests {
     use super::*;
 

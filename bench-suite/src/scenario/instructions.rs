@@ -1,0 +1,92 @@
+//! `count-instructions`: the server's instructions per pgbench transaction, counted by callgrind.
+//!
+//! Two servers run for the same time, with different numbers of transactions. The difference between their counts
+//! excludes startup and idle work. Counts still vary by about 1 %, depending on how often the core sleeps.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+
+use super::{initialize_pgbench, pgbench, summary};
+use crate::counts;
+use crate::error::{BenchError, output};
+use crate::server::Launch;
+
+const SCRIPTS: [&str; 3] = ["select-only", "simple-update", "tpcb-like"];
+const MANY: u32 = 8500;
+const FEW: u32 = 500;
+/// The current and the former name of the setting for socket I/O offload.
+const OFFLOAD_KEYS: [&str; 2] = ["io_offload", "carriers"];
+
+/// Options of `count-instructions`.
+#[derive(Debug, Args)]
+pub struct Options {
+    /// Server binaries. Each takes a few minutes and is compared with the first.
+    #[arg(required = true)]
+    cairn: Vec<PathBuf>,
+}
+
+pub(super) fn count(options: &Options, directory: &Path) -> Result<(), BenchError> {
+    // Fail before loading any data if valgrind is missing.
+    output(Command::new("valgrind").arg("--version"))?;
+    let mut baselines = [None; SCRIPTS.len()];
+    for (number, binary) in options.cairn.iter().enumerate() {
+        let directory = directory.join(number.to_string());
+        let mut launch = launch(binary, &directory)?;
+        let template = directory.join("template");
+        launch.data = Some(template.clone());
+        let server = launch.start()?;
+        initialize_pgbench(&server, 1)?;
+        server.stop()?;
+        for (script, baseline) in SCRIPTS.into_iter().zip(&mut baselines) {
+            let (many, time) = run(&launch, &template, script, MANY, Duration::ZERO, &directory)?;
+            let (few, _) = run(&launch, &template, script, FEW, time, &directory)?;
+            let each = (many - few) / f64::from(MANY - FEW);
+            let ratio = each / *baseline.get_or_insert(each);
+            println!("{}, {script}: {each:.0} instructions per transaction, {ratio:.3} of the first", binary.display());
+        }
+    }
+    Ok(())
+}
+
+fn launch(binary: &Path, directory: &Path) -> Result<Launch, BenchError> {
+    // valgrind does not support io_uring, and busy polling would add instructions that depend on timing.
+    let launch = Launch::new(binary, directory)?.settings(&["instance.wal.device=portable", "instance.pg.busy_poll=0"]);
+    // Under valgrind the core appears overloaded, so it would offload its sockets at unpredictable times. Older
+    // binaries have the setting under its former name, or lack it.
+    let defaults = output(Command::new(binary).args(["config", "default"]))?;
+    Ok(match OFFLOAD_KEYS.iter().find(|key| defaults.contains(&format!("{key}:"))) {
+        Some(key) => launch.settings(&[format!("instance.pg.{key}=off").as_str()]),
+        None => launch,
+    })
+}
+
+/// Runs `transactions` on a copy of `template`, and keeps the server up for at least `minimum` from pgbench's start.
+/// Returns the instructions of the server's whole lifetime, and pgbench's duration.
+fn run(
+    launch: &Launch,
+    template: &Path,
+    script: &str,
+    transactions: u32,
+    minimum: Duration,
+    directory: &Path,
+) -> Result<(f64, Duration), BenchError> {
+    let (data, profile) = (directory.join("data"), directory.join("callgrind.out"));
+    output(Command::new("cp").arg("-r").arg(template).arg(&data))?;
+    let mut launch = launch.clone();
+    launch.data = Some(data.clone());
+    launch.wrapper =
+        vec!["valgrind".to_owned(), "--tool=callgrind".to_owned(), format!("--callgrind-out-file={}", profile.display())];
+    let server = launch.start()?;
+    let begun = Instant::now();
+    let count = transactions.to_string();
+    summary(pgbench(&server).args(["-b", script, "-M", "prepared", "-t", &count, "--random-seed=5"]))?;
+    let time = begun.elapsed();
+    sleep(minimum.saturating_sub(time));
+    server.stop()?;
+    std::fs::remove_dir_all(&data).map_err(BenchError::io("remove", &data))?;
+    Ok((counts::total(&profile)?, time))
+}
