@@ -12,7 +12,8 @@ use std::process::ExitCode;
 use cairn_bench_suite::run::Run;
 use cairn_bench_suite::session::{Common, counted, measured};
 use cairn_bench_suite::{
-    BenchError, beside, clickbench, compare, engine, log, pgbench, queries, recovery, report, scenario, tpcc, tpcds, tpch,
+    BenchError, beside, clickbench, compare, engine, log, pgbench, queries, recovery, report, scenario, tpcc, tpcds,
+    tpch,
 };
 use cairn_engine_testkit::allocator::Counting;
 use clap::{Parser, Subcommand};
@@ -105,7 +106,7 @@ enum Command {
     /// Compares storage engines, directly and through SQL, with each other and with their underlying libraries.
     Engines {
         /// Engines, by the names that `USING` accepts.
-        #[arg(long, value_delimiter = ',', default_value = "memtx,vinyl,redb")]
+        #[arg(long, value_delimiter = ',', default_value = "memtx,vinyl,redb,congee")]
         using: Vec<String>,
         #[command(flatten)]
         options: engine::Options,

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cairn_base::seam::{Disk, RealDisk};
+use cairn_congee::{CONGEE_CODE, Congee};
 use cairn_engine_api::{Engine, EngineCode};
 use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 use cairn_redb::{REDB_CODE, Redb};
@@ -63,6 +64,14 @@ const ENGINES: &[EngineEntry] = &[
             subject: peer("bare redb", "4"),
             round: Box::new(|work, directory, meter| round(BareRedb::open(directory), work, directory, meter)),
         }),
+    },
+    // congee indexes the first 8 bytes of a key, which are distinct in these workloads, and emulates backward scans.
+    // `bench-peers index` measures the bare tree.
+    EngineEntry {
+        name: "congee",
+        code: CONGEE_CODE,
+        open: |directory| Arc::new(Congee::open(directory).expect("a new engine opens")),
+        underlying: None,
     },
 ];
 
