@@ -1,5 +1,5 @@
-# `make run` and `make test` work on a fresh Debian machine with Rust. docs/testing.md describes the builds and the test targets.
-# Build products go to $CARGO_TARGET_DIR, by default a cache outside the clone, so that all clones share the compiled dependencies.
+# `make run` and `make test` work on a fresh Debian machine with Rust. `make help` lists the targets.
+# Build products go to $CARGO_TARGET_DIR. It defaults to a cache outside the clone, so clones share compiled dependencies.
 
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/cairn/target
 TOOLS := $(or $(CAIRN_TOOLS),$(HOME)/.cache/cairn/tools)
@@ -9,68 +9,86 @@ export PATH := $(PATH):$(TOOLS)/bin
 # The release build.
 CAIRN := $(CARGO_TARGET_DIR)/release/cairn
 
-# The test build: .cargo/fast.toml. It shares the dependencies with the release build and puts its programs in another directory.
-# The deliberate bugs are compiled in and switched off, so that their tests need no second build.
+# The test build (.cargo/fast.toml) shares dependencies with the release build but has its own output directory.
+# The deliberate bugs are compiled in but disabled, so that their tests need no second build.
 FAST := CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/fast cargo
 FAST_OPTIONS := --config .cargo/fast.toml --release --workspace \
 	--features cairn-negative/deliberate-bugs,cairn-sim-tiers/deliberate-bugs
 FAST_CAIRN := $(CARGO_TARGET_DIR)/fast/release/cairn
 NEXTEST := CAIRN_BIN=$(FAST_CAIRN) $(FAST) nextest run $(FAST_OPTIONS)
 
-# End-to-end tests against the release build, for long runs. A filter and the options of the test harness follow.
+# Runs end-to-end tests against the release build, for long runs. Append a filter and test harness options.
 E2E := CAIRN_BIN=$(CAIRN) cargo test --release --workspace --test e2e --
 
-# RocksDB, compiled once for all clones: scripts/build-rocksdb. Elsewhere its crate compiles it, which takes longer.
+# scripts/build-rocksdb compiles RocksDB once for all clones. On other platforms its crate compiles it, more slowly.
 ifeq ($(shell uname -sm),Linux x86_64)
 export ROCKSDB_LIB_DIR ?= $(HOME)/.cache/cairn/rocksdb
 export ROCKSDB_STATIC ?= 1
 endif
 
-.PHONY: help run cluster build dist check test smoke record compare crash faults troubles fixture clients sim sim-cluster sim-cluster-campaign sim-tiers sim-tiers-campaign sim-tiers-negative sim-shrink sim-campaign negative model tsan asan miri races churn fmt clippy doc tools test-tools torture fuzz fuzz-all corpus bench-build bench-peers bench-pgbench bench-index bench-log bench-engines bench-engine bench-keyvalue bench-tools bench-tpcc bench-tpch bench-tpcds bench-clickbench bench-recovery bench-quick bench-full
+.PHONY: help run cluster build dist check test smoke record compare crash faults troubles fixture clients sim \
+	sim-cluster sim-cluster-campaign sim-tiers sim-tiers-campaign sim-tiers-negative sim-shrink sim-campaign \
+	negative model tsan asan miri races churn fmt clippy doc tools test-tools torture fuzz fuzz-all corpus \
+	bench-build bench-peers bench-pgbench bench-index bench-log bench-engines bench-engine bench-keyvalue \
+	bench-tools bench-tpcc bench-tpch bench-tpcds bench-clickbench bench-recovery bench-quick bench-full bench-micro
 
 help:
-	@echo "make run      installs what is missing, builds, starts a node (psql -p 4327)"
-	@echo "make cluster  the same for three instances that keep the same data"
-	@echo "make test     installs what is missing, builds, runs every test"
-	@echo "make test T=crash::   only the tests whose names contain this text"
-	@echo "make test SQL=joins   only tests/sql/joins.sql; make record SQL=joins records PostgreSQL's answers to it"
-	@echo "make check    format, clippy, unit tests and the SQL corpus: run it before a commit"
-	@echo "make smoke    a few end-to-end tests against the release build"
-	@echo "make crash    1,000 times kill -9 and 100 cut logs under load (CAIRN_CRASHES=n for more or less)"
-	@echo "make faults   500 errors of the disk, one at a time (CAIRN_FAULTS=n for more or less)"
-	@echo "make troubles [ROUNDS=100]  checks histories of nine instances that die, stand still and are replaced"
-	@echo "make fixture NAME=...  writes a data directory that later versions must open: see tests/fixtures/README.md"
-	@echo "make compare [QUERIES=200000] [SPREAD_QUERIES=20000]  random queries beside PostgreSQL 15, which has to be installed"
-	@echo "make clients  programs written for PostgreSQL against the server: ORMs, migration tools, dbt, PgBouncer"
-	@echo "make torture  sends hostile input for about an hour"
-	@echo "make fuzz TARGET=sql [SECONDS=60] [FILE=...]   runs one fuzzer (see docs/fuzzing.md)"
-	@echo "make fuzz-all [MINUTES=30]         runs all of them, this long each in CPU time"
-	@echo "make build    builds the server: $(CAIRN)"
-	@echo "make dist     builds it with profile-guided optimization: $(CARGO_TARGET_DIR)/dist/cairn"
-	@echo "make sim SEED=7 [STEPS=1500]    one seed of the simulator; PRINT=print shows its trace"
-	@echo "make sim-shrink SEED=7         makes a failing seed small"
-	@echo "make sim-campaign [SEEDS=100000]  many of them"
-	@echo "make sim-cluster SEED=7         the same with several instances; make sim-cluster-campaign"
-	@echo "make sim-tiers SEED=7           one database over several clusters; make sim-tiers-campaign, make sim-tiers-negative"
-	@echo "make negative shows that deliberate bugs turn the simulator's checks red"
-	@echo "make model    explores memtx's threads under loom; make tsan, make asan: under a sanitizer (make miri where there is one)"
-	@echo "make races [ROUNDS=100]     readers against a writer on memtx, every read checked"
-	@echo "make churn [MINUTES=60]     memory after churn beside a fresh engine's"
-	@echo "make fmt      checks the format"
-	@echo "make clippy   runs the linter"
-	@echo "make bench-quick    measures a little of everything in minutes and draws a page (make bench-full: hours)"
-	@echo "make bench-pgbench  measures Cairn beside PostgreSQL under pgbench (an hour; OPTIONS=... for less)"
-	@echo "make bench-index    measures memtx's tree beside other indexes"
-	@echo "make bench-log      measures the write-ahead log beside a bare loop of write and sync"
-	@echo "make bench-keyvalue beside Redis, Tarantool and SQLite too (make bench-tools installs DuckDB for make bench-tpch)"
-	@echo "make doc      builds the documentation of all crates"
+	@echo "Build and run"
+	@echo "  run                           build and start a single node (connect with psql -p 4327)"
+	@echo "  cluster                       build and start three replicas on this machine"
+	@echo "  build                         build the server: $(CAIRN)"
+	@echo "  dist                          build it with profile-guided optimization: $(CARGO_TARGET_DIR)/dist/cairn"
+	@echo "  doc                           build the documentation of all crates"
+	@echo
+	@echo "Test"
+	@echo "  check                         format, clippy, unit tests and the SQL corpus; run it before a commit"
+	@echo "  test                          run all tests"
+	@echo "  test T=crash::                run the tests whose names contain this text"
+	@echo "  test SQL=joins                run only tests/sql/joins.sql"
+	@echo "  record SQL=joins              record PostgreSQL's output for that file"
+	@echo "  smoke                         run a few end-to-end tests against the release build"
+	@echo "  fmt, clippy                   check the formatting; run the linter"
+	@echo "  fixture NAME=...              write a data directory that later versions must open"
+	@echo
+	@echo "Long tests (docs/testing.md)"
+	@echo "  crash [CAIRN_CRASHES=1000]    kill the server and truncate its WAL under load"
+	@echo "  faults [CAIRN_FAULTS=500]     inject disk errors, one at a time"
+	@echo "  troubles [ROUNDS=100]         check histories while nine instances crash, pause and are replaced"
+	@echo "  compare [QUERIES=200000]      compare random queries with an installed PostgreSQL 15; SPREAD_QUERIES=20000 run sharded"
+	@echo "  clients                       test ORMs, migration tools, dbt and PgBouncer against the server"
+	@echo "  torture                       send malformed messages and SQL for about an hour"
+	@echo "  fuzz TARGET=sql [SECONDS=60]  run one fuzzer; FILE=... runs one input"
+	@echo "  fuzz-all [MINUTES=30]         run every fuzzer for this much CPU time"
+	@echo "  model, tsan, asan, miri       check memtx's concurrency with loom, a sanitizer or Miri"
+	@echo "  races [ROUNDS=100]            verify concurrent reads and writes on memtx"
+	@echo "  churn [MINUTES=60]            compare memtx's memory after many updates with a fresh load"
+	@echo
+	@echo "Simulators (docs/testing.md)"
+	@echo "  sim SEED=7 [STEPS=1500]       simulate one node; PRINT=print shows the trace"
+	@echo "  sim-shrink SEED=7             minimize a failing seed"
+	@echo "  sim-cluster SEED=7            simulate one replica set"
+	@echo "  sim-tiers SEED=7              simulate a database sharded over several replica sets"
+	@echo "  sim-campaign [SEEDS=100000]   run many seeds; also sim-cluster-campaign and sim-tiers-campaign"
+	@echo "  negative, sim-tiers-negative  verify that the simulators detect deliberate bugs"
+	@echo
+	@echo "Benchmarks (bench-suite/README.md; pass arguments in OPTIONS)"
+	@echo "  bench-quick, bench-full       run the main benchmarks and write an HTML report (minutes; hours)"
+	@echo "  bench-micro [BENCH=tree]      run the criterion benchmarks: $(MICRO_BENCHES)"
+	@echo "  bench-pgbench, bench-tpcc     compare transactions with PostgreSQL"
+	@echo "  bench-tpch, bench-tpcds       compare analytical queries with PostgreSQL and DuckDB; also bench-clickbench"
+	@echo "  bench-recovery                measure crash recovery"
+	@echo "  bench-keyvalue                compare single-row operations with Redis, Tarantool and SQLite"
+	@echo "  bench-engines                 compare memtx, vinyl, redb and congee, directly and through SQL"
+	@echo "  bench-engine, bench-index     compare memtx with other stores, and its tree with other indexes"
+	@echo "  bench-log                     compare the WAL with a bare loop of write and sync"
+	@echo "  bench-tools                   install DuckDB"
 
-# What a plain Debian with Rust lacks. Says what it does; works as root and with sudo.
+# Installs missing build dependencies. Debian packages need root or sudo.
 tools:
 	@scripts/install-tools
 	@scripts/build-rocksdb
 
-# Also the clients and drivers that tests run.
+# Also installs the client programs and drivers that the tests use.
 test-tools:
 	@scripts/install-tools test
 	@scripts/build-rocksdb
@@ -124,7 +142,7 @@ faults: build
 troubles: build
 	CAIRN_ROUNDS=$(ROUNDS) $(E2E) troubled_histories:: --nocapture --test-threads=1
 
-# WRITER is the server that writes the fixture: this commit's release build, unless another program is named.
+# WRITER is the server binary that writes the fixture. The default is this commit's release build.
 fixture: $(if $(WRITER),tools,build)
 	CAIRN_BIN=$(or $(WRITER),$(CAIRN)) CAIRN_FIXTURE=$(NAME) $(FAST) test $(FAST_OPTIONS) --test e2e -- --ignored \
 		$(if $(filter objects-% tiers-%,$(NAME)),fixture_objects,fixture)::write_a_fixture
@@ -135,7 +153,7 @@ SPREAD_QUERIES ?= 20000
 compare: build
 	CAIRN_QUERIES=$(QUERIES) CAIRN_SPREAD_QUERIES=$(SPREAD_QUERIES) scripts/with-postgres env $(E2E) random_queries:: --nocapture
 
-# The first time their packages are installed, which takes minutes.
+# The first run installs the clients' packages, which takes a few minutes.
 clients: build
 	@scripts/install-tools clients
 	$(E2E) clients:: --ignored --nocapture
@@ -146,15 +164,15 @@ SEEDS ?= 100000
 sim:
 	@cargo run --release -q -p cairn-sim -- run $(SEED) $(STEPS) $(PRINT) $(TRIM)
 
-# One seed, or many, of several instances on a simulated network.
+# Simulates the instances of one replica set and their network.
 sim-cluster:
 	@cargo run --release -q -p cairn-sim -- run $(SEED) cluster $(STEPS) $(PRINT) $(TRIM)
 
 sim-cluster-campaign:
 	@cargo run --release -q -p cairn-sim -- campaign $(SEEDS) $(FIRST) cluster
 
-# One database over several clusters. Built with the features of the whole workspace, as all tests are, so that DataFusion is not
-# compiled again; `cargo run` cannot do that.
+# Simulates a database sharded over several replica sets. `--workspace` selects the same features as the tests, so
+# DataFusion is not compiled again. `cargo run` has no such option.
 BUILD_SIM_TIERS := cargo build --release -q --workspace --bin sim-tiers
 SIM_TIERS := $(CARGO_TARGET_DIR)/release/sim-tiers
 
@@ -176,14 +194,14 @@ sim-shrink:
 sim-campaign:
 	@cargo run --release -q -p cairn-sim -- campaign $(SEEDS) $(FIRST)
 
-# The long form of the tests with hostile input: a million messages, a hundred thousand texts. CAIRN_SEED=... repeats a run.
+# The long form of the malformed-input tests. Set CAIRN_SEED to repeat a run.
 torture: test-tools build
 	CAIRN_MUTATIONS=1000000 CAIRN_TEXTS=100000 $(E2E) mutated_messages:: mutated_sql:: --nocapture --test-threads 1
 
 negative:
 	cargo test --release -p cairn-negative --features deliberate-bugs -- --include-ignored --nocapture
 
-# Memory that threads share: docs/concurrency.md.
+# Memory safety and data race checkers; see docs/testing.md.
 model tsan asan miri:
 	@scripts/check-memory $@
 
@@ -216,18 +234,24 @@ clippy: tools
 doc: tools
 	RUSTDOCFLAGS="-D warnings" cargo doc --release --workspace --no-deps
 
-# Measurements: see bench-suite/README.md. OPTIONS go to the suite.
+# Benchmarks; see bench-suite/README.md. OPTIONS is passed to the benchmark program.
 SUITE := $(CARGO_TARGET_DIR)/release/bench-suite
 PEERS := $(CARGO_TARGET_DIR)/release/bench-peers
 
-# Peers that no Debian package brings. Redis, Tarantool and PostgreSQL are not installed by themselves: their packages would
-# start servers.
+# Installs DuckDB. Install Redis, Tarantool and PostgreSQL yourself: their Debian packages start servers.
 bench-tools:
 	@scripts/install-tools bench
 
-# Together with the server, so that RocksDB is compiled once for both. The server gets the third engine, to be compared.
+# Builds the suite and the server together, so that RocksDB is compiled once. The server gets the research engines.
 bench-build: test-tools
 	cargo build --release -p cairn -p cairn-bench-suite --features cairn/redb-engine
+
+# Criterion benchmarks. `--workspace` selects the same features as the tests, so DataFusion is not compiled again.
+# BENCH selects benchmarks by name. OPTIONS is passed to criterion, for example OPTIONS=--quick.
+MICRO_BENCHES := tree key wal eval bind
+
+bench-micro: tools
+	cargo bench --profile release --workspace $(addprefix --bench ,$(or $(BENCH),$(MICRO_BENCHES))) -- $(OPTIONS)
 
 bench-engines: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) engines $(OPTIONS)
@@ -244,7 +268,7 @@ bench-log: bench-build
 bench-tpcc: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) tpcc $(OPTIONS)
 
-# OPTIONS: --queries 1,6 and so on; the scale factor is about gigabytes.
+# The scale factor is roughly the data size in gigabytes. OPTIONS="--queries 1,6" selects queries.
 TPCH_SCALE ?= 1
 TPCH_DATA := $(CARGO_TARGET_DIR)/tpch-$(TPCH_SCALE)
 
@@ -254,7 +278,7 @@ $(CARGO_TARGET_DIR)/tpch-%/lineitem: | bench-build
 bench-tpch: bench-build $(TPCH_DATA)/lineitem
 	CAIRN_BIN=$(CAIRN) $(SUITE) tpch --data $(TPCH_DATA) $(OPTIONS)
 
-# The same for TPC-DS.
+# TPC-DS takes the same options as TPC-H.
 TPCDS_SCALE ?= 1
 TPCDS_DATA := $(CARGO_TARGET_DIR)/tpcds-$(TPCDS_SCALE)
 
@@ -265,28 +289,28 @@ $(CARGO_TARGET_DIR)/tpcds-%/queries/99.sql:
 bench-tpcds: bench-build $(TPCDS_DATA)/queries/99.sql
 	CAIRN_BIN=$(CAIRN) $(SUITE) tpcds --data $(TPCDS_DATA) $(OPTIONS)
 
-# CLICKBENCH is the folder `postgresql` of https://github.com/ClickHouse/ClickBench.
+# CLICKBENCH is the `postgresql` directory in a checkout of https://github.com/ClickHouse/ClickBench.
 bench-clickbench: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) clickbench --definition $(CLICKBENCH) $(OPTIONS)
 
 bench-recovery: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) recovery $(OPTIONS)
 
-# Everything. The small form leaves its results beside the build; the full one where results are committed.
+# bench-quick writes its results into the target directory, and bench-full into bench-suite/results.
 bench-quick: bench-build bench-peers $(CARGO_TARGET_DIR)/tpch-0.01/lineitem
 	@CAIRN_BIN=$(CAIRN) scripts/bench quick $(CARGO_TARGET_DIR)/bench-quick
 
 bench-full: bench-build bench-peers $(CARGO_TARGET_DIR)/tpch-1/lineitem
 	@CAIRN_BIN=$(CAIRN) scripts/bench full bench-suite/results
 
-# The crate that links competitors.
+# Builds the separate workspace that links the competing libraries.
 bench-peers:
 	cargo build --release --manifest-path bench-suite/peers/Cargo.toml
 
 bench-index: bench-peers
 	$(PEERS) index $(OPTIONS)
 
-# The release build with profile-guided optimization: docs/decisions/profile.md.
+# The release build with profile-guided optimization; see docs/decisions.md.
 dist: bench-build $(CARGO_TARGET_DIR)/tpch-0.01/lineitem
 	@scripts/install-tools dist
 	@scripts/dist
