@@ -200,3 +200,32 @@ impl Run {
         serde_json::from_str(&text).map_err(|source| BenchError::Result { file: path.display().to_string(), source })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+    use crate::error::output;
+
+    /// Untracked results are ignored, because every local benchmark run writes one.
+    #[test]
+    fn every_committed_result_is_cited_and_loads() {
+        let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+        if !root.join(".git").exists() {
+            eprintln!("skipped: not a git checkout");
+            return;
+        }
+        let tracked = output(Command::new("git").arg("ls-files").current_dir(root)).expect("git lists the files");
+        let citing = tracked
+            .lines()
+            .filter(|file| file.ends_with(".md") || (file.starts_with("bench-suite/") && file.ends_with(".rs")));
+        let text: String = citing.filter_map(|file| std::fs::read_to_string(root.join(file)).ok()).collect();
+        let results: Vec<&str> = tracked.lines().filter_map(|file| file.strip_prefix("bench-suite/results/")).collect();
+        assert!(!results.is_empty(), "git lists no results");
+        for name in results {
+            assert!(text.contains(name), "no page or test cites bench-suite/results/{name}: cite it or remove it");
+            Run::load(&root.join("bench-suite/results").join(name)).expect("the result file loads");
+        }
+    }
+}

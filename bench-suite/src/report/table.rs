@@ -7,14 +7,14 @@ use crate::counts;
 use crate::run::{Run, Series, case_text};
 use crate::stats;
 
-/// With more ratios than this, they appear in brackets instead of separate columns, to keep lines short.
+/// With more ratios than this, they appear in parentheses instead of separate columns, to keep lines short.
 const RATIO_COLUMNS_MAX: usize = 3;
 
 /// Workloads with many metrics and few cases, which are shown as one combined table.
 const SHEETS: [&str; 3] = ["engine", "engines", "recovery"];
 
 /// Formats a run with one table per metric in `metrics` and one line per case: medians, spreads and Cairn's ratios to
-/// each peer. If there are many ratios, only those of the first Cairn subject are shown, in brackets.
+/// each peer. If there are many ratios, only those of the first Cairn subject are shown, in parentheses.
 ///
 /// `all` selects every metric. An empty list selects the first metric, or for engine and recovery workloads a combined
 /// table of all metrics except counts.
@@ -83,7 +83,7 @@ fn chosen(run: &Run, names: &[String]) -> Vec<String> {
 struct Columns {
     /// Pairs of a Cairn subject and a peer whose ratio has its own column.
     pairs: Vec<(String, String)>,
-    /// The Cairn subject whose ratios appear in brackets in the peers' columns.
+    /// The Cairn subject whose ratios appear in parentheses in the peers' columns.
     bracketed: Option<String>,
 }
 
@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn recovery_table_shows_times_and_lost_rows() {
         let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results");
-        let run = Run::load(&results.join("recovery-20261220034534-c336d097.json")).expect("the result file loads");
+        let run = Run::load(&results.join("recovery-20261219003201-5f6e8b58.json")).expect("the result file loads");
         let text = table(&run, &[]);
         for metric in ["checkpoint MB/s", "first answer s", "in memory s", "lost rows"] {
             assert!(text.contains(&format!("\n  {metric}  ")), "{metric} in\n{text}");

@@ -78,8 +78,11 @@ fn run(
     output(Command::new("cp").arg("-r").arg(template).arg(&data))?;
     let mut launch = launch.clone();
     launch.data = Some(data.clone());
-    launch.wrapper =
-        vec!["valgrind".to_owned(), "--tool=callgrind".to_owned(), format!("--callgrind-out-file={}", profile.display())];
+    launch.wrapper = vec![
+        "valgrind".to_owned(),
+        "--tool=callgrind".to_owned(),
+        format!("--callgrind-out-file={}", profile.display()),
+    ];
     let server = launch.start()?;
     let begun = Instant::now();
     let count = transactions.to_string();

@@ -63,7 +63,7 @@ pub(super) fn measure(options: &Options, directory: &Path) -> Result<(), BenchEr
     Ok(())
 }
 
-/// Averages the lines `progress: 4.0 s, 6438.2 tps, ...` after second `from` and up to second `to`; 0 if there are none.
+/// Averages the lines `progress: 4.0 s, 6438.2 tps, ...` in the seconds `(from, to]`. Returns 0 if there are none.
 fn mean_tps(progress: &str, from: u64, to: u64) -> f64 {
     let reports = progress.lines().filter(|line| line.starts_with("progress:"));
     let within = reports.filter(|line| field(line, 1).is_some_and(|at| at > from as f64 && at <= to as f64));

@@ -119,8 +119,8 @@ impl Connection {
         parts.iter().for_each(|part| self.request.extend_from_slice(part));
     }
 
-    /// Sends the request and passes each row to `on_row` until `ReadyForQuery`. Returns whether the statement failed with
-    /// a retryable conflict.
+    /// Sends the request and passes each row to `on_row` until `ReadyForQuery`. Returns whether the statement failed
+    /// with a retryable conflict.
     fn exchange(&mut self, mut on_row: impl FnMut(&[u8])) -> Result<bool, BenchError> {
         self.stream.get_mut().write_all(&self.request).map_err(failed)?;
         self.request.clear();
