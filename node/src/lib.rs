@@ -1,1 +1,90 @@
-//! The embeddable database node.
+//! # cairn-node: the embeddable database node
+//!
+//! Assembles engines, WAL, transactions and SQL sessions into a running database, and owns its threads. The `cairn`
+//! binary adds a command line, signal handlers and listening sockets.
+//!
+//! ```no_run
+//! use cairn_node::{Config, Node, Options};
+//!
+//! let node = Node::open(Options::new(Config { data_dir: "shop".into(), ..Config::defaults() }))?;
+//! let socket = node.connect()?; // Speaks the PostgreSQL protocol.
+//! # drop(socket);
+//! node.shutdown()?;
+//! # Ok::<(), cairn_node::Error>(())
+//! ```
+//!
+//! [`Node`] runs the primary core on a background thread. [`run`] runs it on the calling thread, together with the
+//! caller's listeners. Both use the same startup and shutdown path, whether the log is local or replicated.
+//!
+//! ```text
+//!   primary core (one tokio runtime)             other threads
+//!   --------------------------------             -------------
+//!   one task per connection                      reader cores, which may also own shards
+//!   log driver                  <-- eventfd --   WAL device (or the kernel's io_uring)
+//!   applier reports             <-- channel --   one applier per engine
+//!   maintenance                 <-- ticks ----   ticker
+//!   peer listener (in a cluster)                 disk readers, checkpoint, analytics pool, Raft transport
+//! ```
+//!
+//! ## Invariants
+//!
+//! - A data directory is locked for as long as any engine has it open. A second node on it is refused.
+//! - An acknowledged commit survives the failures that `instance.durability` names.
+//! - After the WAL or an engine fails, no commit is acknowledged and the node stops with an error. The next start
+//!   recovers.
+//! - A shutdown terminates the sessions, waits up to ten seconds for them, and writes a checkpoint.
+//! - The node installs no signal handler, allocator or tracing subscriber, reads no `CAIRN_` environment variable,
+//!   listens for no clients, and never exits the process. It returns a [`Stop`] reason or an [`Error`].
+//!
+//! ## Reading order
+//!
+//! 1. The API: `handle`, `options`, `clients`, `error`.
+//! 2. Startup and shutdown: `lifecycle`, `location`, `instance`, `recovery`, `context`, `resources`.
+//! 3. Background work: `log_driver`, `applier`, `maintenance`, `checkpoint`, `readers`, `services`.
+//! 4. More cores: `cores`, `reader_cores`, `io_offload`, `busy_poll`, `shards`, `shard`.
+//! 5. Configuration of the layers: `engines`, `settings`, `reception`, `tiers`, `machine`.
+
+mod applier;
+mod busy_poll;
+mod checkpoint;
+mod clients;
+mod context;
+mod cores;
+mod engines;
+mod error;
+mod handle;
+mod instance;
+mod io_offload;
+mod lifecycle;
+mod location;
+mod log_driver;
+mod machine;
+mod maintenance;
+mod options;
+mod reader_cores;
+mod readers;
+mod reception;
+mod recovery;
+mod resources;
+mod services;
+mod settings;
+mod shard;
+mod shards;
+mod temp_dir;
+mod ticker;
+mod tiers;
+mod validation;
+
+pub use cairn_cluster::BoxError;
+pub use cairn_config::Config;
+pub use cairn_storage::DataDirError;
+pub use clients::{Clients, MemberName};
+pub use engines::{EngineLocation, Engines, Registration};
+pub use error::Error;
+pub use handle::Node;
+pub use lifecycle::{Stop, run};
+pub use options::{Options, Progress};
+
+#[cfg(test)]
+#[path = "../tests/library.rs"]
+mod library;

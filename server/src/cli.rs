@@ -1,15 +1,18 @@
-//! The command line.
+//! The command line. The doc comments of the argument types are the text of `--help`.
 
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 
+use cairn_backup::{ArchiveOptions, Event};
+use cairn_cluster::handshake::{TierRequest, Transfer, with_peer_hint};
+use cairn_cluster::{self as cluster, Health};
 use cairn_config::{self as config, Assignment, Config};
+use cairn_node::{BoxError, Engines, Registration};
 use cairn_sql_session::settings::Settings;
 use clap::{Args, Parser, Subcommand};
 
-use crate::cluster::{Health, Keeping};
-use crate::engines::Registration;
-use crate::{cluster, machine, node, process, trace};
+use crate::{compat, process, run, signals};
 
 /// Exit code of `cairn status --check` when all data is served but the cluster needs attention.
 const EXIT_DEGRADED: libc::c_int = 3;
@@ -26,7 +29,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs a node.
+    /// Runs a database server.
     Run(Box<Run>),
     /// Shows the instances and the health of a cluster.
     Status {
@@ -53,62 +56,63 @@ enum Command {
     Expel {
         #[command(flatten)]
         peer: Peer,
-        /// Its name: see `cairn status`.
+        /// The name of the instance, as `cairn status` shows it.
         instance: String,
     },
-    /// Sets how many copies of the data a cluster keeps. Instances beyond that are spare.
-    Copies {
+    /// Sets the replication factor of the primary replica set. Additional instances become spares.
+    #[command(alias = compat::COPIES)]
+    ReplicationFactor {
         #[command(flatten)]
         peer: Peer,
-        /// So many instances could take over, and more than half of them must be there.
+        /// The number of voting replicas. A majority of them must be running for writes to commit.
         #[arg(value_name = "N")]
-        copies: u32,
+        factor: u32,
     },
-    /// Makes a tier, or changes it, while the database works.
+    /// Creates or changes a tier in a running cluster.
     Tier {
         #[command(flatten)]
         peer: Peer,
-        /// What its instances give as --tier, and its tables as IN TIER.
+        /// The name of the tier, as used in --tier and IN TIER.
         name: String,
-        /// Copies of each of its rows. A new tier has as many as the database's own cluster.
-        #[arg(long, value_name = "N", visible_alias = "replication-factor")]
-        copies: Option<u32>,
-        /// May it keep tables? Otherwise its instances only take clients. A new tier may.
+        /// The number of replicas in each replica set. A new tier defaults to that of the primary replica set.
+        #[arg(long, value_name = "N", visible_alias = compat::COPIES)]
+        replication_factor: Option<u32>,
+        /// Whether the tier may store tables. If not, its instances only accept clients. A new tier defaults to true.
         #[arg(long, value_name = "true|false")]
         rows: Option<bool>,
     },
-    /// Says how much of its tier's rows a replica set is to have.
+    /// Sets a replica set's rebalancing weight.
     Weight {
         #[command(flatten)]
         peer: Peer,
-        /// Its name: hot/2.
+        /// The name of the replica set, such as hot/2.
         replicaset: String,
-        /// Others have 1. With 0 it gives all away.
+        /// Its share of the tier's rows, relative to the default of 1. With 0 all its rows move to other replica sets.
         #[arg(value_name = "N")]
         weight: u32,
     },
-    /// Copies everything that a database has at one moment into a new data directory, of all its clusters.
+    /// Writes a consistent online backup of all replica sets to a new data directory.
     Backup {
         #[command(flatten)]
         peer: Peer,
-        /// It must not exist, or be empty.
+        /// The output directory. It must be empty or not exist.
         directory: PathBuf,
     },
-    /// Keeps all that a database commits from now on, on all its clusters, until it is stopped: `cairn restore` brings back any moment of it.
+    /// Continuously archives the WAL of all replica sets, for point-in-time restore with `cairn restore`.
     Archive {
         #[command(flatten)]
         peer: Peer,
-        /// The archive's own directory. One that exists is continued.
+        /// The directory of the archive. An existing archive is continued.
         directory: PathBuf,
-        /// After so many days another part begins with all rows; older parts may then be removed.
+        /// Days between base backups. Older base backups and their WAL may then be removed.
         #[arg(long, value_name = "N", default_value_t = 7)]
         days: u32,
     },
-    /// Makes a data directory as it was at some moment of an archive.
+    /// Restores a data directory from an archive, up to a point in time.
     Restore {
-        /// The archive's directory.
+        /// The directory of the archive.
         archive: PathBuf,
-        /// It must not exist, or be empty.
+        /// The output directory. It must be empty or not exist.
         directory: PathBuf,
         /// The point in time, as a timestamptz (UTC by default). The restore fails if the archive does not reach it.
         /// By default, the end of the archive.
@@ -117,16 +121,16 @@ enum Command {
         #[command(flatten)]
         sources: Sources,
     },
-    /// Lets one instance of a cluster go on alone, when too many others are lost for good.
+    /// Turns one instance into a single-member cluster after the majority is permanently lost.
     Recover {
-        /// Its directory. It must not run.
+        /// The data directory of the instance, which must be stopped.
         #[arg(long, visible_alias = "instance-dir", value_name = "DIR")]
         data_dir: PathBuf,
-        /// Do it. Without this, only say what would happen.
+        /// Perform the recovery. Without this option, only its consequences are printed.
         #[arg(long)]
         force: bool,
     },
-    /// Shows configuration.
+    /// Shows the configuration.
     Config {
         #[command(subcommand)]
         command: ConfigCommand,
@@ -139,13 +143,13 @@ enum ConfigCommand {
     Default,
 }
 
-/// Which cluster a command is for.
+/// The options that select a cluster.
 #[derive(Args)]
 struct Peer {
-    /// Any of its instances.
+    /// The address of any instance of the cluster.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:3301")]
     peer: String,
-    /// File with the cluster's secret, if it has one.
+    /// The file with the cluster secret, if the cluster has one.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<String>,
     #[command(flatten)]
@@ -158,48 +162,51 @@ impl Peer {
         self.sources.configure(secret.into_iter().collect())
     }
 
-    fn ask(&self, command: &cluster::Command) -> Result<(), String> {
-        let answer = cluster::command(&self.configure()?, &self.peer, command).map_err(|error| self.explain(error))?;
+    /// Sends a command to the leader and prints its answer.
+    fn send(&self, command: &cluster::Command) -> Result<(), BoxError> {
+        let answer = cluster::command(&self.configure()?, &self.peer, command).map_err(|error| self.explain(&error))?;
         for line in answer.lines() {
-            if line.starts_with(cluster::WARNING) { process::tell(line) } else { process::announce(line) }
+            if line.starts_with(cluster::WARNING) { process::print_error(line) } else { process::print(line) }
         }
         Ok(())
     }
 
-    fn status(&self, json: bool, check: bool) -> Result<(), String> {
-        let report =
-            cluster::status_report(&self.configure()?, &self.peer, json).map_err(|error| self.explain(error))?;
-        process::announce(&report.output);
+    fn status(&self, json: bool, check: bool) -> Result<(), BoxError> {
+        let report = cluster::status_report(&self.configure()?, &self.peer, json);
+        let report = report.map_err(|error| self.explain(&error))?;
+        process::print(&report.output);
         match report.health {
-            Health::Degraded if check => process::leave(EXIT_DEGRADED),
-            Health::Unavailable if check => process::leave(EXIT_UNAVAILABLE),
+            Health::Degraded if check => process::exit(EXIT_DEGRADED),
+            Health::Unavailable if check => process::exit(EXIT_UNAVAILABLE),
             _ if report.has_leader => Ok(()),
-            _ => Err(cluster::NO_LEADER.to_owned()),
+            _ => Err(cluster::Error::NoLeader.into()),
         }
     }
 
-    /// Adds a remedy to the errors that have one.
-    fn explain(&self, error: String) -> String {
-        match error == cluster::NO_LEADER {
-            true => error + ". See `cairn status`; if the majority is permanently lost, see `cairn recover`",
-            false => cluster::with_peer_hint(error, &self.peer),
+    /// Returns the message of an error, followed by its remedy if it has one.
+    fn explain(&self, error: &cluster::Error) -> String {
+        match error {
+            cluster::Error::NoLeader => {
+                format!("{error}. See `cairn status`; if the majority is permanently lost, see `cairn recover`")
+            }
+            _ => with_peer_hint(error.to_string(), &self.peer),
         }
     }
 }
 
-/// From where any configuration key may come.
+/// The options that set arbitrary configuration keys.
 #[derive(Args)]
 struct Sources {
     /// Configuration file (YAML).
     #[arg(long, env = "CAIRN_CONFIG_FILE")]
     config: Option<PathBuf>,
-    /// Any key: `-c instance.memtx.memory=4G`. May be repeated.
+    /// Sets a configuration key, as in `-c instance.memtx.memory=4G`. May be repeated.
     #[arg(short = 'c', long = "config-parameter", value_name = "KEY=VALUE")]
     parameter: Vec<String>,
 }
 
 impl Sources {
-    /// The configuration with these options.
+    /// Builds the configuration from the file, the environment, `assignments` and the `-c` options, in that order.
     fn configure(&self, mut assignments: Vec<Assignment>) -> Result<Config, String> {
         for parameter in &self.parameter {
             let (key, value) =
@@ -220,10 +227,10 @@ fn assignment(option: &str, key: &str, value: String) -> Assignment {
 struct Run {
     #[command(flatten)]
     sources: Sources,
-    /// Where data is kept (default ./cairn-data).
+    /// Data directory (default ./cairn-data).
     #[arg(long, visible_alias = "instance-dir", value_name = "DIR")]
     data_dir: Option<String>,
-    /// Run without disk: everything is gone at the end.
+    /// Keep all data in memory. It is lost when the server stops.
     #[arg(long)]
     memory: bool,
     /// Address for PostgreSQL clients (default 127.0.0.1:4327).
@@ -232,25 +239,25 @@ struct Run {
     /// Address for other instances of a cluster (default 127.0.0.1:3301).
     #[arg(long, visible_alias = "iproto-listen", value_name = "ADDRESS")]
     listen: Option<String>,
-    /// Address for sessions that only read, from this instance's own copy.
+    /// Address for read-only sessions, which a follower serves from its own replica.
     #[arg(long, value_name = "ADDRESS")]
     pg_read_listen: Option<String>,
-    /// Where other instances reach this one, if that is another address.
+    /// Address at which other instances reach this one, if it differs from --listen.
     #[arg(long, value_name = "ADDRESS")]
     iproto_advertise: Option<String>,
-    /// Where clients reach this instance, if that is another address.
+    /// Address at which clients reach this instance, if it differs from --pg-listen.
     #[arg(long, value_name = "ADDRESS")]
     pg_advertise: Option<String>,
-    /// Address of the web page; not there yet.
+    /// Address of the web console. Not supported yet.
     #[arg(long, value_name = "ADDRESS")]
     http_listen: Option<String>,
-    /// Instance whose cluster this one joins; may be repeated.
+    /// Address of an instance of the cluster to join. May be repeated.
     #[arg(long, value_name = "ADDRESS")]
     peer: Vec<String>,
-    /// Where this instance stands, key=value.
+    /// Location of this instance, such as rack=1. May be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     failure_domain: Vec<String>,
-    /// Copies of the data that a new cluster keeps; more than 1 founds one where there is no --peer.
+    /// Replication factor of a new cluster. A value above 1 without --peer founds a cluster.
     #[arg(long, value_name = "N")]
     init_replication_factor: Option<String>,
     /// Name of the cluster.
@@ -259,25 +266,25 @@ struct Run {
     /// Name of this instance.
     #[arg(long, visible_alias = "instance-id", value_name = "NAME")]
     instance_name: Option<String>,
-    /// Tier that this instance belongs to; arbiter: it votes and keeps no rows.
+    /// Tier of this instance. An instance of tier arbiter votes and stores no rows.
     #[arg(long, value_name = "NAME")]
     tier: Option<String>,
-    /// Cores that serve clients (default all of the machine's).
+    /// Number of cores that serve clients (default: all processors).
     #[arg(long, value_name = "N")]
     cores: Option<String>,
-    /// Let each core keep a shard, for tables IN TIER cores.
+    /// Give each core its own shard, for tables IN TIER cores.
     #[arg(long)]
     shard_per_core: bool,
-    /// What an answered commit survives: sync, os or none.
+    /// Failures that an acknowledged commit survives: sync (power loss), os (a crash of cairn) or none.
     #[arg(long, value_name = "LEVEL")]
     durability: Option<String>,
-    /// error, warn, info, debug or trace.
+    /// Log level: error, warn, info, debug or trace.
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
 }
 
 impl Run {
-    /// The options as assignments to keys.
+    /// Converts the options to assignments of configuration keys.
     fn assignments(&self) -> Vec<Assignment> {
         let listed = |list: &[String]| (!list.is_empty()).then(|| list.join(","));
         let options: [(&str, &str, Option<String>); 18] = [
@@ -305,7 +312,7 @@ impl Run {
     }
 }
 
-/// The environment's variables that are for this program. Others may hold anything, also what is no UTF-8.
+/// Returns the `CAIRN_` environment variables. Other variables are ignored, even if they are not UTF-8.
 fn environment() -> Result<Vec<(String, String)>, String> {
     let ours = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
     let ours = ours.filter(|(name, _)| name.starts_with("CAIRN_"));
@@ -316,78 +323,105 @@ fn environment() -> Result<Vec<(String, String)>, String> {
     .collect()
 }
 
-/// Is this a SQL setting that may have this default?
+/// Checks that `name` is a SQL setting and that `value` is a valid default for it.
 fn check_setting(name: &str, value: &str) -> Result<(), String> {
     let setting = (name.to_owned(), value.to_owned());
     Settings::new(&[setting]).map(drop).map_err(|error| error.fields().message.clone())
 }
 
-/// Parses the command line of this process and carries it out, with `engines` beside the built-in ones; then the process
-/// ends. Exit codes: 0 done, 1 failed (the reason is on standard error), 2 the command line is wrong.
-/// `cairn status --check` also uses 3 (degraded) and 4 (unavailable).
+/// Parses the command line, runs the command and exits the process. `engines` are added to the built-in ones.
+///
+/// The exit code is 0 on success, 1 after an error, which is printed on standard error, and 2 for an invalid command
+/// line. `cairn status --check` also uses 3 (degraded) and 4 (unavailable).
 pub fn main(engines: &[Registration]) -> ! {
-    crate::permissions::create_private_files();
-    let outcome = match Cli::parse().command {
-        Command::Config { command: ConfigCommand::Default } => {
-            print!("{}", config::default_yaml());
-            Ok(())
-        }
-        Command::Status { peer, json, check } => peer.status(json, check),
-        Command::TransferLeadership { peer, instance, replicaset } => {
-            peer.ask(&cluster::Command::TransferLeadership(cluster::Transfer { instance, replicaset }))
-        }
-        Command::Expel { peer, instance } => peer.ask(&cluster::Command::Expel(instance)),
-        Command::Copies { peer, copies } => peer.ask(&cluster::Command::Copies(copies)),
-        Command::Tier { peer, name, copies, rows } => {
-            peer.ask(&cluster::Command::Tier(cluster::TierWish { name, copies, keeps_rows: rows }))
-        }
-        Command::Weight { peer, replicaset, weight } => peer.ask(&cluster::Command::Weight(replicaset, weight)),
-        Command::Backup { peer, directory } => peer
-            .configure()
-            .and_then(|config| cluster::backup(&config, engines, &peer.peer, &directory))
-            .map_err(|error| peer.explain(error))
-            .map(|text| println!("{text}")),
-        Command::Archive { peer, directory, days } => peer
-            .configure()
-            .and_then(|config| {
-                let chapter = Duration::from_secs(u64::from(days) * 86_400);
-                let (engines, peer) = (engines.to_vec(), peer.peer.clone());
-                cluster::archive(Keeping { config, engines, peer, archive: directory, chapter, is_patient: true })
-            })
-            .map(|text| println!("{text}")),
-        Command::Restore { archive, directory, until, sources } => sources
-            .configure(Vec::new())
-            .and_then(|config| cluster::restore_from_archive(&config, engines, &archive, &directory, until.as_deref()))
-            .map(|text| println!("{text}")),
-        Command::Recover { data_dir, force } => {
-            let config = Config { data_dir, ..Config::defaults() };
-            cluster::recover(&config, force).map(|text| println!("{text}"))
-        }
-        Command::Run(run) => run.sources.configure(run.assignments()).and_then(|config| {
-            trace::start(&config)?;
-            crate::listener::check(&config)?;
-            process::let_large_writes_fail();
-            process::open_many_files();
-            machine::check(config.vinyl_cache.saturating_add(config.vinyl_write_buffer))?;
-            node::run(config, engines)
-        }),
-    };
-    let code = match outcome {
+    process::create_private_files();
+    let code = match execute(Cli::parse().command, engines) {
         Ok(()) => libc::EXIT_SUCCESS,
-        Err(message) => {
-            process::tell(&message);
+        Err(error) => {
+            process::print_error(&error.to_string());
             libc::EXIT_FAILURE
         }
     };
-    process::leave(code)
+    process::exit(code)
+}
+
+fn execute(command: Command, engines: &[Registration]) -> Result<(), BoxError> {
+    let storage = |config: &Config| Rc::new(Engines::new(&run::options(config.clone(), engines)));
+    let summary = match command {
+        Command::Run(run) => return run::run(run::options(run.sources.configure(run.assignments())?, engines)),
+        Command::Config { command: ConfigCommand::Default } => {
+            print!("{}", config::default_yaml());
+            return Ok(());
+        }
+        Command::Status { peer, json, check } => return peer.status(json, check),
+        Command::TransferLeadership { peer, instance, replicaset } => {
+            return peer.send(&cluster::Command::TransferLeadership(Transfer { instance, replicaset }));
+        }
+        Command::Expel { peer, instance } => return peer.send(&cluster::Command::Expel(instance)),
+        Command::ReplicationFactor { peer, factor } => return peer.send(&cluster::Command::ReplicationFactor(factor)),
+        Command::Tier { peer, name, replication_factor, rows } => {
+            let request = TierRequest { name, copies: replication_factor, keeps_rows: rows };
+            return peer.send(&cluster::Command::Tier(request));
+        }
+        Command::Weight { peer, replicaset, weight } => {
+            return peer.send(&cluster::Command::Weight(replicaset, weight));
+        }
+        Command::Backup { peer, directory } => {
+            let config = peer.configure()?;
+            cairn_backup::backup(&config, storage(&config), &peer.peer, &directory).map_err(|error| match error {
+                cairn_backup::Error::Cluster(error) => peer.explain(&error),
+                error => error.to_string(),
+            })?
+        }
+        Command::Archive { peer, directory, days } => {
+            let config = peer.configure()?;
+            let options = ArchiveOptions {
+                storage: storage(&config),
+                config,
+                peer: peer.peer,
+                archive: directory,
+                generation_age_max: Duration::from_secs(u64::from(days) * 86_400),
+                report: report_archiver,
+            };
+            format!("stopped by {}", cairn_backup::archive(options, signals::shutdown_requested())??)
+        }
+        Command::Restore { archive, directory, until, sources } => {
+            let config = sources.configure(Vec::new())?;
+            cairn_backup::restore(&*storage(&config), &archive, &directory, until.as_deref())?
+        }
+        Command::Recover { data_dir, force } => cluster::recover(&Config { data_dir, ..Config::defaults() }, force)?,
+    };
+    println!("{summary}");
+    Ok(())
+}
+
+fn report_archiver(event: Event<'_>) {
+    match event {
+        Event::NewGeneration(directory) => process::print(&format!("new base backup: {}", directory.display())),
+        Event::Delayed(reason) => process::print_error(reason),
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::check_setting;
+    use super::*;
+
+    fn parse(line: &str) -> Command {
+        Cli::try_parse_from(line.split(' ')).unwrap_or_else(|error| panic!("{line}: {error}")).command
+    }
 
     #[test]
-    fn a_wrong_setting_is_refused_at_the_start() {
+    fn new_and_released_names_are_accepted() {
+        for name in ["replication-factor", "copies"] {
+            assert!(matches!(parse(&format!("cairn {name} 3")), Command::ReplicationFactor { factor: 3, .. }));
+            let tier = parse(&format!("cairn tier hot --{name} 2"));
+            assert!(matches!(tier, Command::Tier { replication_factor: Some(2), .. }));
+        }
+        let _: for<'a> fn(crate::EnginePlace<'a>) -> crate::EngineLocation<'a> = |location| location;
+    }
+
+    #[test]
+    fn invalid_settings_are_refused_at_startup() {
         let wrong = [
             ("no_such_setting", "1", "unrecognized configuration parameter \"no_such_setting\""),
             ("lock_timeout", "soon", "invalid value for parameter \"lock_timeout\": \"soon\""),

@@ -1,60 +1,35 @@
-//! # cairn: configuration, assembly of the layers, life and death of the process
+//! # cairn: the server binary
 //!
-//! The only crate that knows concrete types. Everything else meets through ports: `txn` owns [`cairn_txn::Applier`],
-//! `sql/session` owns [`cairn_sql_session::Services`]; their adapters stand here. What of the assembly needs neither
-//! threads nor sockets stands in [`cairn_storage`], which the simulator runs too.
+//! Everything that concerns the process: the command line, the sources of the configuration, signals, logging, resource
+//! limits and listening sockets. The database itself is [`cairn_node`]. The administrative commands call
+//! [`cairn_cluster`] and [`cairn_backup`].
 //!
-//! ```text
-//!   core thread (tokio, current thread)                    other threads
-//!   ------------------------------------------            ----------------------------------------
-//!   listener -> one task per connection                    log device (or the kernel's io_uring)
-//!   log task: poll, durable, submit         <--eventfd---  applier per slow engine
-//!   ticker: lock timeouts, collection       <--channel---  reader pool (blocks for the core)
-//!   signal task: SIGTERM, SIGINT                           analytics pool
-//!                                                          checkpoints
-//! ```
+//! ## Invariants
 //!
-//! **Promises.** A second server on the same directory is refused. What was acknowledged is there after any crash (see
-//! `docs/tour/7-server.md` for what each `durability` means). SIGTERM lets running statements end, writes a checkpoint and
-//! leaves. After the log fails the process ends with an error: the next start recovers.
+//! - Only this crate exits or re-executes the process. `cairn run` exits with 0 after SIGTERM or SIGINT and with 1
+//!   after an error, and re-executes itself when the node stops to install a snapshot.
+//! - The client port is bound before recovery starts, so a server that clients could not reach fails at once.
+//! - The line `... is ready: psql ...` is printed only after all listeners are bound.
+//! - Released commands and options keep working. `compat` lists their old names.
 //!
-//! **Engines.** [`main`] takes engines beside the built-in ones: a binary of five lines is a server with an engine of one's
-//! own (`tests/example_engine.rs` is one).
+//! ## Additional engines
 //!
-//! **Clusters.** An instance of a cluster is put together in [`cluster`]; what it does beside is the same.
+//! [`main`] takes engines in addition to the built-in ones, so a five-line program is a server with a custom engine.
+//! `tests/example_engine.rs` is such a program, and `docs/extending.md` describes the steps.
 //!
-//! **Cores.** Other cores read what the first writes ([`hosts`]), and may keep [`shards`] of their own.
+//! ## Reading order
 //!
-//! **Missing.** Transaction blocks on more than one core, the web page.
+//! `cli` (arguments and dispatch), `run` (`cairn run`), `listener`, `signals`, `process`, `trace`, `engines`.
 
-mod access;
-mod applier;
-mod beat;
-mod busy_poll;
-mod certificates;
-mod checkpoint;
 mod cli;
-mod cluster;
-mod cores;
+mod compat;
 mod engines;
-mod hosts;
 mod listener;
-mod log;
-mod machine;
-mod node;
-mod permissions;
 mod process;
-mod readers;
-mod relief;
-mod services;
-mod shard;
-mod shards;
-mod shutdown;
-mod temp_dir;
-mod tiers;
+mod run;
+mod signals;
 mod trace;
-mod upkeep;
-mod validation;
 
+pub use cairn_node::{EngineLocation, Registration};
 pub use cli::main;
-pub use engines::{EnginePlace, Registration};
+pub use compat::*;

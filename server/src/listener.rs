@@ -1,101 +1,52 @@
-//! Where clients come in: TCP and Unix sockets.
+//! Listening sockets for PostgreSQL clients. The accept loops run on the node's primary core.
 
-use std::cell::Cell;
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
-use std::sync::Arc;
 
-use cairn_config::{AuthMethod, Config, TlsFiles};
-use cairn_sql_session::{AccessPolicy, CancelFlag, Core};
-use cairn_sql_wire::{
-    Attention, Auth, Binding, Cancels, ConnectionError, Line, Reception, Standing, Stream, Verifier, send_away,
-    serve_and_report, turn_away,
-};
-use tokio::net::{TcpListener, UnixListener};
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::sign::SingleCertAndKey;
+use cairn_config::{AuthMethod, Config};
+use cairn_node::{BoxError, Clients};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio::task::JoinSet;
 
-use crate::access::{self, AccessControl};
-use crate::cluster::ForwardedClient;
-use crate::{certificates, machine};
-
-/// The way in: what receives connections, and how many there are.
-pub(crate) struct Door {
-    reception: Reception,
-    /// Decides which clients are admitted. `None`: only coordinators connect, which have admitted their clients.
-    access: Option<Rc<AccessControl>>,
-    /// Connections now, those that have not said yet what they want included.
-    open: Cell<usize>,
-    /// Twice the sessions, as in PostgreSQL: a cancel request must come through when all sessions are taken, and
-    /// connections that never speak must not take all memory. Less where the process may open few files.
-    open_max: usize,
+/// The running accept loops. Dropping this stops them and removes the files of the Unix sockets.
+pub(crate) struct Listeners {
+    _tasks: JoinSet<()>,
+    _sockets: Vec<Socket>,
 }
 
-impl Door {
-    pub(crate) fn new(reception: Reception, access: Option<Rc<AccessControl>>, sessions_max: usize) -> Self {
-        Self { reception, access, open: Cell::new(0), open_max: (2 * sessions_max).min(machine::connections_max()) }
-    }
-
-    pub(crate) fn access(&self) -> Option<&Rc<AccessControl>> {
-        self.access.as_ref()
-    }
-
-    /// Whom its visitors come to.
-    pub(crate) fn core(&self) -> &Core {
-        &self.reception.core
-    }
-}
-
-/// A connection that counts.
-struct Visitor(Rc<Door>);
-
-impl Visitor {
-    /// `None`: there is no room.
-    fn enter(door: &Rc<Door>) -> Option<Self> {
-        if door.open.get() >= door.open_max {
-            return None;
+impl Listeners {
+    /// Accepts clients on `main`, on the Unix sockets, and on the read-only address of a cluster member.
+    pub(crate) fn start(config: &Config, main: std::net::TcpListener, clients: &Clients) -> Result<Self, BoxError> {
+        let (mut tasks, mut sockets, port) = (JoinSet::new(), Vec::new(), main.local_addr()?.port());
+        tasks.spawn_local(accept_tcp(TcpListener::from_std(main)?, clients.clone(), Clients::serve_tcp));
+        if let Some(address) = config.pg_read_listen.filter(|_| clients.member().is_some()) {
+            let listener = TcpListener::from_std(bind_tcp(address)?)?;
+            tasks.spawn_local(accept_tcp(listener, clients.clone(), Clients::serve_locally));
         }
-        door.open.set(door.open.get() + 1);
-        Some(Self(door.clone()))
-    }
-}
-
-impl Drop for Visitor {
-    fn drop(&mut self) {
-        self.0.open.set(self.0.open.get() - 1);
-    }
-}
-
-/// How clients prove who they are.
-fn auth(config: &Config) -> Auth {
-    match (config.pg_auth, &config.pg_password) {
-        (AuthMethod::Scram, Some(password)) => {
-            let verifier = Verifier::new(password, rand::random());
-            Auth::Scram([(config.pg_user.clone(), verifier)].into())
+        for dir in &config.pg_socket_dirs {
+            match bind_unix(dir, port) {
+                Ok((listener, socket)) => {
+                    tasks.spawn_local(accept_unix(listener, clients.clone()));
+                    sockets.push(socket);
+                }
+                Err(error) => tracing::warn!(dir = %dir.display(), %error, "cannot create a Unix socket"),
+            }
         }
-        _ => Auth::Trust,
+        Ok(Self { _tasks: tasks, _sockets: sockets })
     }
 }
 
-/// The TLS side, from its files.
-fn tls(files: &TlsFiles) -> Result<TlsAcceptor, String> {
-    let certified = SingleCertAndKey::from(certificates::read(files)?);
-    let server = ServerConfig::builder_with_provider(certificates::provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| format!("cannot use the TLS certificate: {error}"))?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(certified));
-    Ok(TlsAcceptor::from(Arc::new(server)))
+/// Binds a non-blocking TCP listener. It needs no runtime, so it can precede the start of the node.
+pub(crate) fn bind_tcp(address: SocketAddr) -> Result<std::net::TcpListener, BoxError> {
+    let bound = std::net::TcpListener::bind(address).and_then(|tcp| tcp.set_nonblocking(true).map(|()| tcp));
+    bound.map_err(|error| format!("cannot listen on {address}: {error}").into())
 }
 
-/// Checks the settings for clients at startup, and logs those that leave the server open. A follower would otherwise
-/// find a bad certificate only when it is elected.
-pub(crate) fn check(config: &Config) -> Result<(), String> {
-    config.pg_tls.as_ref().map(tls).transpose()?;
+/// Logs the settings that let clients log in without a password.
+pub(crate) fn warn_if_open(config: &Config) {
     if config.pg_auth != AuthMethod::Trust {
-        return Ok(());
+        return;
     }
     let unless =
         if config.wants_cluster() { ", unless another instance of the cluster requires passwords" } else { "" };
@@ -114,119 +65,57 @@ pub(crate) fn check(config: &Config) -> Result<(), String> {
             );
         }
     }
-    Ok(())
 }
 
-/// What binds a client's proof to the encrypted channel.
-fn binding(files: &TlsFiles) -> Option<Binding> {
-    Binding::new(&std::fs::read(&files.certificate).ok()?)
-}
-
-/// What clients meet who come to this core, as the configuration says.
-pub(crate) fn reception(
-    config: &Config,
-    core: Rc<Core>,
-    cancels: Cancels,
-    standing: Option<Rc<dyn Standing>>,
-) -> Result<Reception, String> {
-    let attention = Rc::new(Attention::counting(core.answers()));
-    Ok(Reception {
-        core,
-        tls: config.pg_tls.as_ref().map(tls).transpose()?,
-        auth: auth(config),
-        binding: config.pg_tls.as_ref().and_then(binding),
-        secret: rand::random(),
-        authentication_timeout: config.pg_authentication_timeout,
-        cancels,
-        attention,
-        standing,
-        hosts: None,
-        keeps_readers: false,
-    })
-}
-
-/// What is done with a client that has connected.
-pub(crate) type Way = Rc<dyn Fn(Stream)>;
-
-/// Takes in TCP clients for ever.
-pub(crate) async fn tcp(listener: TcpListener, way: Way) {
+/// Accepts TCP clients until the task is aborted.
+async fn accept_tcp(listener: TcpListener, clients: Clients, serve: fn(&Clients, TcpStream)) {
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
                 if let Err(error) = stream.set_nodelay(true) {
                     tracing::debug!(%peer, %error, "cannot set TCP_NODELAY");
                 }
-                // A client that lost its power must not keep its locks for ever.
+                // Without keepalives, a client that loses power would hold its locks indefinitely.
                 if let Err(error) = socket2::SockRef::from(&stream).set_keepalive(true) {
                     tracing::debug!(%peer, %error, "cannot set SO_KEEPALIVE");
                 }
-                way(Stream::Tcp(Line::Open(stream)));
+                serve(&clients, stream);
             }
-            Err(error) => overloaded(&error).await,
+            Err(error) => back_off(&error).await,
         }
     }
 }
 
-/// Takes in clients of a Unix socket for ever.
-pub(crate) async fn unix(listener: UnixListener, way: Way) {
+/// Accepts clients on a Unix socket until the task is aborted.
+async fn accept_unix(listener: UnixListener, clients: Clients) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => way(Stream::Unix(stream)),
-            Err(error) => overloaded(&error).await,
+            Ok((stream, _)) => clients.serve_unix(stream),
+            Err(error) => back_off(&error).await,
         }
     }
 }
 
-/// Out of file descriptors, most likely: let some connections end before trying again.
-async fn overloaded(error: &std::io::Error) {
+/// Pauses after a failed accept. The usual cause is a lack of file descriptors, which closing connections resolve.
+async fn back_off(error: &std::io::Error) {
     tracing::warn!(%error, "cannot accept a connection");
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
 }
 
-/// Serves a client, in a task of its own.
-pub(crate) fn welcome(stream: Stream, door: &Rc<Door>) {
-    welcome_forwarded(stream, door, None, &[]);
-}
-
-/// Like [`welcome`]. If another instance forwards the client, the session ends when that instance stops responding.
-/// `policies` are those of the instances that forward it.
-pub(crate) fn welcome_forwarded(
-    stream: Stream,
-    door: &Rc<Door>,
-    forwarded: Option<Rc<ForwardedClient>>,
-    policies: &[AccessPolicy],
-) {
-    let policies = door.access().map(|access| access.policies(door.core(), policies)).transpose();
-    let visitor = Visitor::enter(door);
-    tokio::task::spawn_local(async move {
-        let Some(Visitor(door)) = &visitor else { return turn_away(stream).await };
-        let admission = match policies {
-            Ok(policies) => policies.as_deref().map(access::admission),
-            Err(error) => return send_away(stream, error).await,
-        };
-        let report = |flag: &CancelFlag| forwarded.iter().for_each(|client| client.set_session(flag));
-        match serve_and_report(stream, &door.reception, admission.as_ref(), &report).await {
-            Ok(()) => {}
-            Err(ConnectionError::Io(error)) => tracing::debug!(%error, "connection lost"),
-            Err(error) => tracing::warn!(%error, "connection ended"),
-        }
-    });
-}
-
-/// A Unix socket that psql finds; removed when dropped.
-pub(crate) struct Socket {
+/// The file of a Unix socket. Dropping this removes it.
+struct Socket {
     path: PathBuf,
 }
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        // Somebody else may have taken the place already.
+        // The file may already have been removed.
         let _ = std::fs::remove_file(&self.path);
     }
 }
 
-/// Opens a socket in a directory under PostgreSQL's name for the port.
-pub(crate) fn bind_unix(dir: &Path, port: u16) -> std::io::Result<(UnixListener, Socket)> {
+/// Binds a Unix socket in `dir`, under the name that PostgreSQL clients expect for `port`.
+fn bind_unix(dir: &Path, port: u16) -> std::io::Result<(UnixListener, Socket)> {
     // Clients of all users must reach the socket, whatever the umask.
     for missing in dir.ancestors().take_while(|dir| !dir.exists()).collect::<Vec<_>>().into_iter().rev() {
         if std::fs::create_dir(missing).is_ok() {
@@ -234,7 +123,7 @@ pub(crate) fn bind_unix(dir: &Path, port: u16) -> std::io::Result<(UnixListener,
         }
     }
     let path = dir.join(format!(".s.PGSQL.{port}"));
-    // Left over from a server that was killed? The TCP port is ours already, so nobody else serves here.
+    // A socket that refuses connections was left by a killed server, and can be replaced.
     match std::os::unix::net::UnixStream::connect(&path) {
         Ok(_) => return Err(std::io::ErrorKind::AddrInUse.into()),
         Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => std::fs::remove_file(&path)?,

@@ -1,4 +1,4 @@
-//! The `cairn` binary: the server with its built-in engines. Everything is in the library beside it.
+//! The `cairn` binary: the library's [`cairn::main`] with the built-in engines, and mimalloc as the allocator.
 
 mod allocator;
 

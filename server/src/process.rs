@@ -1,48 +1,59 @@
-//! What the server asks of the operating system about its own process and threads.
+//! Process-wide operations: exit, restart, standard streams, umask and resource limits.
 
-/// Nice value of threads that work in the background.
-const BACKGROUND_NICE: libc::c_int = 10;
+use std::os::unix::process::CommandExt;
 
-/// Ends the process at once. RocksDB's threads may still be at work, and must not meet the destructors of C++'s statics.
-pub(crate) fn leave(code: libc::c_int) -> ! {
+/// Exits without running destructors. RocksDB's threads may still be running, and would crash in C++ static
+/// destructors.
+pub(crate) fn exit(code: libc::c_int) -> ! {
     use std::io::Write;
-    // Standard output is gone: there is nobody to tell.
+    // A closed standard output is not an error.
     let _ = std::io::stdout().flush();
     // SAFETY: _exit takes any code, runs no handler and does not return.
     unsafe { libc::_exit(code) }
 }
 
-/// Tells whoever started the process that it is ready. They may have stopped listening.
-pub(crate) fn announce(message: &str) {
+/// Replaces the process with a new run of the same command line. Returns only if that fails.
+pub(crate) fn restart() -> std::io::Error {
+    let mut arguments = std::env::args_os();
+    let invoked_as = arguments.next().map(Into::into);
+    match std::env::current_exe().ok().or(invoked_as) {
+        Some(program) => std::process::Command::new(program).args(arguments).exec(),
+        None => std::io::Error::other("the path of the program is unknown"),
+    }
+}
+
+/// Makes every file and directory that this process creates private to its user. The umask also covers the files of
+/// RocksDB and of other libraries.
+pub(crate) fn create_private_files() {
+    // SAFETY: the call takes a number and cannot fail.
+    unsafe { libc::umask(0o077) };
+}
+
+/// Prints a line on standard output. Unlike `println!`, it does not panic if the reader has closed the pipe.
+pub(crate) fn print(message: &str) {
     use std::io::Write;
     let _ = writeln!(std::io::stdout(), "{message}");
 }
 
-/// Says on standard error why the process ends. Where that is a file on a full disk there is nobody to tell, and no reason to end
-/// otherwise.
-pub(crate) fn tell(message: &str) {
+/// Prints a line on standard error. A write error, such as a full disk, is ignored and does not change the exit code.
+pub(crate) fn print_error(message: &str) {
     use std::io::Write;
     let _ = writeln!(std::io::stderr(), "cairn: {message}");
 }
 
-/// Lets a write beyond the limit for a file's size (`ulimit -f`) end in an error like any other, not in the end of the process.
-pub(crate) fn let_large_writes_fail() {
+/// Ignores SIGXFSZ, so that a write beyond `ulimit -f` fails with an error instead of killing the process.
+pub(crate) fn ignore_file_size_signal() {
     // SAFETY: ignoring a signal installs no handler. Where it fails, the signal keeps its meaning.
     unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
 }
 
-/// Lets the process open as many files as it is allowed to. The lower limit that it begins with is for programs that still use
-/// `select`; systemd.exec(5) asks all others to raise it.
-pub(crate) fn open_many_files() {
+/// Raises the soft limit of open files to the hard limit. The low default exists for programs that use `select`, and
+/// systemd.exec(5) recommends that all others raise it.
+pub(crate) fn raise_file_limit() {
     let mut limit = file_limit();
     limit.rlim_cur = limit.rlim_max;
     // SAFETY: the call reads the structure, which outlives it. Where it fails, the limit stays.
     unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) };
-}
-
-/// Files and connections that the process may have open.
-pub(crate) fn files_max() -> usize {
-    usize::try_from(file_limit().rlim_cur).unwrap_or(usize::MAX)
 }
 
 fn file_limit() -> libc::rlimit {
@@ -52,17 +63,27 @@ fn file_limit() -> libc::rlimit {
     limit
 }
 
-/// Gives the calling thread a processor only where no other thread wants it (Linux' SCHED_IDLE): a core's thread that wakes
-/// up takes the place of such a thread at once. A low priority alone would let it finish its time slice of milliseconds.
-pub(crate) fn only_when_idle() {
-    let parameters = libc::sched_param { sched_priority: 0 };
-    // SAFETY: the call reads the parameters, which outlive it; 0 is the calling thread. Where it fails, the thread keeps
-    // its policy.
-    unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const parameters) };
-}
+/// The threads and the address space that a server needs to start.
+const THREADS: usize = 24;
+const SPACE_BYTES: usize = 256 << 20;
 
-/// Gives the calling thread a tenth of the weight of others that want the processor, too.
-pub(crate) fn step_back() {
-    // SAFETY: the call takes three numbers; 0 is the calling thread. Where it fails, the thread keeps its priority.
-    unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, BACKGROUND_NICE) };
+/// Checks that the system grants the threads and the memory for a start. RocksDB would otherwise abort the process
+/// without a useful message. `more` is the size of the configured caches.
+pub(crate) fn check_limits(more: u64) -> Result<(), String> {
+    let (stop, wait) = std::sync::mpsc::channel::<()>();
+    let wait = std::sync::Arc::new(std::sync::Mutex::new(wait));
+    let start = |_| {
+        let wait = wait.clone();
+        // Each thread blocks until `stop` is dropped, so all exist at the same time.
+        std::thread::Builder::new().spawn(move || drop(wait.lock().map(|wait| wait.recv())))
+    };
+    let threads: Result<Vec<_>, _> = (0..THREADS).map(start).collect();
+    drop(stop);
+    let ended = threads.map(|threads| threads.into_iter().for_each(|thread| drop(thread.join())));
+    ended.map_err(|error| {
+        format!("cannot start {THREADS} threads: {error}; see `ulimit -u` and the service's or container's task limit")
+    })?;
+    let bytes = SPACE_BYTES.saturating_add(usize::try_from(more).unwrap_or(usize::MAX));
+    let space = Vec::<u8>::new().try_reserve_exact(bytes);
+    space.map_err(|_| format!("cannot allocate {} MiB of memory; see `ulimit -v`", bytes >> 20))
 }

@@ -1,14 +1,14 @@
-//! The server's own log, on standard error.
+//! The server log, on standard error.
 
 use cairn_config::{Config, TraceFormat};
 use tracing_subscriber::EnvFilter;
 
-/// Starts logging.
+/// Installs the global tracing subscriber.
 pub(crate) fn start(config: &Config) -> Result<(), String> {
     let filter = EnvFilter::try_new(&config.trace_level)
         .map_err(|error| format!("bad value \"{}\" for instance.log.level: {error}", config.trace_level))?;
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_target(false);
-    // A line that cannot be written is lost: complaining about it in the same place would end the process.
+    // A line that cannot be written is dropped. Reporting that failure on standard error would panic.
     let builder = builder.log_internal_errors(false);
     let started = match config.trace_format {
         TraceFormat::Plain => builder.with_ansi(false).try_init(),

@@ -1,7 +1,7 @@
-//! An engine is one crate and one line of registration: this program is a `cairn` server that has one more engine, the
-//! testkit's model of ordered maps, and SQL uses it like the others.
+//! Tests engine registration. This program is a `cairn` server with one more engine, the testkit's model engine, which
+//! SQL uses like the built-in ones.
 //!
-//! Called as `example_engine run ...` it is that server. Called otherwise it starts itself as a server and tests it.
+//! Invoked as `example_engine run ...` it is that server. Otherwise it starts itself as a server and tests it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use cairn_base::EngineCode;
 use cairn_engine_testkit::model::ModelEngine;
 use cairn_tests::{Client, Server};
 
-/// The one line.
+/// The registration of the additional engine.
 const EXAMPLE: Registration = Registration {
     name: "example",
     code: EngineCode(3),
     open: |place| Ok(Arc::new(ModelEngine::open(&place.directory)?)),
 };
 
-/// Set for a server without that engine.
+/// If this environment variable is set, the server starts without that engine.
 const WITHOUT: &str = "SERVE_WITHOUT_EXAMPLE";
 
 fn main() {
@@ -52,7 +52,7 @@ fn sql_uses_an_engine_that_was_registered() {
     assert_eq!(client.err("insert into parent values (1001, 'name 1')"), "23505");
     assert_eq!(client.err("insert into child values (1, 1001)"), "23503");
 
-    // One transaction over three engines: all or nothing.
+    // A transaction over three engines is atomic.
     client.ok("begin");
     client.ok("update parent set name = 'renamed' where id = 1");
     client.ok("insert into child values (1, 1)");
@@ -65,7 +65,7 @@ fn sql_uses_an_engine_that_was_registered() {
     client.ok("commit");
     is_there(&mut client);
 
-    // From the log, then from its own checkpoint.
+    // The engine recovers from the WAL, and then from its own checkpoint.
     server.kill();
     server.restart().expect("the log brings the engine back");
     let mut client = server.connect();
@@ -82,7 +82,7 @@ fn sql_uses_an_engine_that_was_registered() {
     assert_eq!(client.err("create table other (id int) using nonsense"), "42704");
     server.kill();
 
-    // A server without the engine does not serve a database with a hole.
+    // A server without the engine refuses to open a database that uses it.
     server.set_environment(WITHOUT, "1");
     let told = server.refused();
     assert!(told.contains("example"), "{told}");

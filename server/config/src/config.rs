@@ -1,14 +1,14 @@
-//! The configuration, and how assignments make it.
+//! The [`Config`] type, and its construction from assignments.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::keys::KEYS;
+use crate::keys::{self, KEYS};
 use crate::tier::{self, Tier};
-use crate::yaml;
+use crate::{compat, yaml};
 
-/// Everything that can be configured.
+/// The complete configuration of a server.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// Name of the cluster.
@@ -17,99 +17,100 @@ pub struct Config {
     pub instance_name: String,
     /// Tier of this instance.
     pub tier: String,
-    /// Copies of the data that a new cluster keeps.
+    /// Replication factor of a new cluster.
     pub replication_factor: u32,
-    /// Instances to ask for the cluster, if one was asked for.
+    /// Addresses of instances of the cluster to join.
     pub peers: Vec<String>,
-    /// Where this instance stands: key and value.
+    /// The location of this instance, as keys and values.
     pub failure_domain: Vec<(String, String)>,
-    /// Tiers whose instances join this cluster and find their places by themselves.
+    /// `cluster.tier`: tiers whose instances join this cluster and are placed in replica sets automatically.
     pub own_tiers: Vec<Tier>,
-    /// Other clusters that keep tiers of this one's tables: name and address.
+    /// `cluster.tiers`: external replica sets that store tiers of this database, as name and address.
     pub tiers: Vec<(String, String)>,
-    /// How much of the rows that several clusters keep each is to have; 1 where nothing is said.
+    /// Rebalancing weights of replica sets. The default is 1.
     pub weights: Vec<(String, u32)>,
-    /// File with what all instances of the cluster know, and nobody else.
+    /// The file with the secret that all instances share.
     pub cluster_secret_file: Option<PathBuf>,
-    /// How long a follower waits for a heartbeat before it starts an election, at least.
+    /// The minimum time that a follower waits for a heartbeat before it starts an election.
     pub election_timeout: Duration,
-    /// Where data is kept.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// No disk at all: `data_dir` is not touched.
+    /// Whether all data is kept in memory. `data_dir` is then not used.
     pub memory: bool,
-    /// Instances in this process.
+    /// The number of cores that serve clients. 0 means all processors.
     pub cores: usize,
-    /// Does each core keep a shard? `None`: if the data directory has some.
+    /// Whether each core owns a shard. `None` means only if the data directory already has such shards.
     pub shard_per_core: Option<bool>,
     /// Address for PostgreSQL clients.
     pub pg_listen: SocketAddr,
     /// Directories for Unix sockets.
     pub pg_socket_dirs: Vec<PathBuf>,
-    /// How clients prove who they are.
+    /// The authentication method for clients.
     pub pg_auth: AuthMethod,
-    /// The first user.
+    /// The name of the bootstrap superuser.
     pub pg_user: String,
     /// That user's password.
     pub pg_password: Option<String>,
-    /// Under `trust`, is a user name refused that belongs to no role? Otherwise it logs in as the first role.
+    /// Whether `trust` refuses a user name that is not a role. Otherwise it logs in as the bootstrap superuser.
     pub pg_refuse_unknown_roles: bool,
-    /// Certificate and key; `None`: no TLS.
+    /// The certificate and key for clients. `None` disables TLS.
     pub pg_tls: Option<TlsFiles>,
-    /// May SQL read and write files of the server? `None`: [`Config::opens_files`] decides.
+    /// Whether SQL may read and write server files. With `None`, [`Config::opens_files`] decides.
     pub pg_files: Option<bool>,
-    /// Most connections at a time.
+    /// The maximum number of concurrent sessions.
     pub pg_connections_max: usize,
-    /// From connecting to the end of authentication.
+    /// The time limit for a client to complete authentication.
     pub pg_authentication_timeout: Duration,
-    /// How long the core looks for a client's next message before it sleeps.
+    /// How long a core polls for the next message before it sleeps.
     pub pg_busy_poll: Duration,
-    /// Do other cores read and write clients' connections? `None`: when this one has no time for it.
+    /// `instance.pg.io_offload`: whether other cores perform the socket I/O of clients. `None` means while the primary
+    /// core is saturated.
     pub pg_carriers: Option<bool>,
     /// Address for other instances.
     pub iproto_listen: String,
-    /// Where they reach it, if that is another address.
+    /// The address at which other instances reach this one, if it differs from [`Self::iproto_listen`].
     pub iproto_advertise: Option<String>,
-    /// TLS between instances, if they use it.
+    /// The TLS files for connections between instances. `None` disables TLS.
     pub iproto_tls: Option<PeerTls>,
-    /// Where sessions read from this instance's own copy.
+    /// The address for read-only sessions, which a follower serves from its own replica.
     pub pg_read_listen: Option<SocketAddr>,
-    /// How old that copy may be.
+    /// The maximum staleness of a follower's replica for those sessions.
     pub pg_read_age_max: Duration,
-    /// Where clients reach this instance, if that is another address than [`Self::pg_listen`].
+    /// The address at which clients reach this instance, if it differs from [`Self::pg_listen`].
     pub pg_advertise: Option<String>,
-    /// What a commit waits for.
+    /// What a commit waits for before it is acknowledged.
     pub durability: Durability,
-    /// Bytes of a log segment.
+    /// The size of a WAL segment, in bytes.
     pub log_segment_bytes: u64,
-    /// How the log writes.
+    /// How the WAL is written.
     pub log_device: LogDevice,
-    /// Checkpoint after this many bytes of log.
+    /// The amount of WAL that triggers a checkpoint, in bytes.
     pub checkpoint_log_bytes: u64,
-    /// Checkpoint at least this often; 0: only by log.
+    /// The maximum time between checkpoints, in seconds. 0 disables this trigger.
     pub checkpoint_seconds: u64,
-    /// Most bytes that one transaction keeps of what it writes.
+    /// The maximum size of one transaction's buffered writes, in bytes.
     pub transaction_memory: u64,
-    /// Most bytes for memtx tables; 0: half of the machine's.
+    /// The memory limit of memtx tables, in bytes. 0 means half of the machine's memory.
     pub memtx_memory: u64,
-    /// Bytes of the block cache of vinyl.
+    /// The size of vinyl's block cache, in bytes.
     pub vinyl_cache: u64,
-    /// Bytes of the memory table of vinyl.
+    /// The size of vinyl's memtable, in bytes.
     pub vinyl_write_buffer: u64,
-    /// Large queries that compute at the same time; 0: as many as the server likes.
+    /// The maximum number of analytical queries that run at once. 0 selects the default.
     pub analytics_threads: usize,
-    /// Most bytes for one large query.
+    /// The memory limit of one analytical query, in bytes.
     pub analytics_memory: u64,
-    /// Bytes for all of them together; 0: as the machine has.
+    /// The memory limit of all analytical queries together, in bytes. 0 derives it from the machine's memory.
     pub analytics_budget: u64,
-    /// Most bytes for copies of large tables as columns.
+    /// `instance.analytics.column_cache`: the memory limit of the column cache, in bytes.
     pub analytics_copies: u64,
-    /// How large queries compete for a processor.
+    /// The CPU priority of analytical queries.
     pub analytics_priority: Priority,
-    /// Per cent of the time that they get while short statements need all processors.
+    /// The percentage of time that analytical queries get while short statements need all processors.
     pub analytics_share: u8,
-    /// Filter of the server's own log.
+    /// The level or filter of the server log.
     pub trace_level: String,
-    /// Its form.
+    /// The format of the server log.
     pub trace_format: TraceFormat,
     /// How transactions are validated.
     pub validation: Validation,
@@ -117,16 +118,16 @@ pub struct Config {
     pub settings: Vec<(String, String)>,
 }
 
-/// How clients prove who they are.
+/// The authentication method for clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthMethod {
-    /// They need not.
+    /// No authentication.
     Trust,
-    /// By password, SCRAM-SHA-256.
+    /// Passwords, verified with SCRAM-SHA-256.
     Scram,
 }
 
-/// Certificate and key, PEM.
+/// The PEM files of a certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct TlsFiles {
     /// Certificate chain.
@@ -135,63 +136,63 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
-/// TLS between instances, PEM.
+/// The PEM files for TLS between instances.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct PeerTls {
-    /// What this instance shows.
+    /// The certificate and key that this instance presents.
     pub own: TlsFiles,
-    /// Who has signed the certificates of all of them.
+    /// The CA certificates that verify all instances.
     pub authority: PathBuf,
 }
 
-/// What a commit waits for.
+/// What a commit waits for before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// The disk: it survives a loss of power.
+    /// A sync of the WAL. The commit survives a power loss.
     Sync,
-    /// The operating system: it survives a crash of the process.
+    /// A write to the operating system. The commit survives a crash of the process.
     Os,
-    /// Nothing.
+    /// Nothing. A crash may lose the commit.
     None,
 }
 
-/// How the threads for large queries compete for a processor.
+/// The CPU priority of the threads of analytical queries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Priority {
-    /// With a tenth of the weight of other threads.
+    /// A tenth of the scheduling weight of other threads.
     Low,
-    /// When nothing else wants it.
+    /// They run only on otherwise idle processors.
     Idle,
 }
 
-/// How the log writes.
+/// How the WAL is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogDevice {
-    /// io_uring where the kernel allows it.
+    /// io_uring if the kernel allows it, and otherwise `Portable`.
     Auto,
-    /// io_uring or an error.
+    /// io_uring. Startup fails if it is unavailable.
     Uring,
     /// A thread with `pwrite` and `fdatasync`.
     Portable,
 }
 
-/// How transactions are validated; everything but `Full` is wrong on purpose.
+/// How transactions are validated. All modes but `Full` are deliberately incorrect, for tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Validation {
-    /// Rows and ranges.
+    /// Validates the rows and the ranges that were read.
     Full,
-    /// Rows only: phantoms pass.
+    /// Validates only rows, and so allows phantoms.
     RowsOnly,
-    /// Not at all.
+    /// Validates nothing.
     None,
 }
 
-/// Form of the server's own log.
+/// The format of the server log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TraceFormat {
-    /// For people.
+    /// Lines of text.
     Plain,
-    /// For programs.
+    /// One JSON object per line.
     Json,
 }
 
@@ -201,34 +202,34 @@ pub enum ConfigError {
     /// No key has this path, or no environment variable this name.
     #[error("unknown configuration key \"{key}\" in {source_name}{}", hint(.nearest))]
     UnknownKey {
-        /// What was written.
+        /// The unknown key or variable.
         key: String,
-        /// Where.
+        /// The source of the assignment.
         source_name: String,
         /// The most similar name that exists.
         nearest: Option<String>,
     },
-    /// A key's own check refuses the value.
+    /// The value is invalid for its key.
     #[error("bad value \"{value}\" for {key} in {source_name}: {reason}")]
     BadValue {
         /// The key's path.
         key: String,
-        /// What was written.
+        /// The invalid value.
         value: String,
-        /// Where.
+        /// The source of the assignment.
         source_name: String,
-        /// What the key takes.
+        /// Why the value is invalid.
         reason: String,
     },
-    /// The file cannot be read, or is no mapping of keys to values.
+    /// The file cannot be read, or is not a mapping of keys to values.
     #[error("cannot read configuration file {path}: {reason}")]
     File {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         reason: String,
     },
-    /// Values that do not go together. The text is for the user.
+    /// Several values contradict each other. The text is for the user.
     #[error("{0}")]
     Conflict(String),
 }
@@ -237,7 +238,7 @@ fn hint(nearest: &Option<String>) -> String {
     nearest.as_ref().map(|key| format!(", did you mean \"{key}\"?")).unwrap_or_default()
 }
 
-/// Says whether a SQL setting takes a value, and why not.
+/// Checks the name and value of a SQL setting, and returns the reason if they are invalid.
 pub type SettingCheck<'a> = dyn Fn(&str, &str) -> Result<(), String> + 'a;
 
 /// One value from one source.
@@ -252,7 +253,7 @@ pub struct Assignment {
 }
 
 impl Config {
-    /// The built-in defaults.
+    /// Returns the built-in defaults.
     pub fn defaults() -> Self {
         let mut config = Self {
             cluster_name: String::new(),
@@ -314,16 +315,16 @@ impl Config {
         config
     }
 
-    /// May SQL read and write files of the server? There is one user, who may do everything: not, unless somebody says so, where
-    /// others get in from afar without a password.
+    /// Returns whether SQL may read and write server files. By default it may, unless a non-loopback address accepts
+    /// clients without a password, because any of those could log in as a superuser.
     pub fn opens_files(&self) -> bool {
-        let near = |address: SocketAddr| address.ip().is_loopback();
-        let doors = [Some(self.pg_listen), self.pg_read_listen];
-        self.pg_files.unwrap_or(self.pg_auth != AuthMethod::Trust || doors.into_iter().flatten().all(near))
+        let is_loopback = |address: SocketAddr| address.ip().is_loopback();
+        let addresses = [Some(self.pg_listen), self.pg_read_listen];
+        self.pg_files.unwrap_or(self.pg_auth != AuthMethod::Trust || addresses.into_iter().flatten().all(is_loopback))
     }
 
-    /// Builds a configuration: the file's assignments, then the environment's, then the command line's. `check` knows the SQL
-    /// settings, whose defaults stand under `settings`.
+    /// Builds a configuration from the file, the environment and the command line, in that order. `check` validates the
+    /// defaults of SQL settings, which are the keys under `settings`.
     pub fn from_sources(
         file: Option<&std::path::Path>,
         environment: impl Iterator<Item = (String, String)>,
@@ -337,7 +338,7 @@ impl Config {
         for assignment in &assignments {
             config.assign(assignment, check)?;
         }
-        // A tier's own number of copies is for this instance's, too.
+        // The replication factor of this instance's own tier overrides the default.
         let own = config.own_tiers.iter().find(|tier| tier.name == config.tier);
         config.replication_factor = own.and_then(|tier| tier.copies).unwrap_or(config.replication_factor);
         config.check()?;
@@ -360,8 +361,7 @@ impl Config {
         if let Some(path) = tier::below(key) {
             return tier::assign(self, path, value).map_err(bad_value);
         }
-        let known = KEYS.iter().find(|known| known.path == key || known.aliases.contains(&key.as_str()));
-        let Some(known) = known else {
+        let Some(known) = keys::find(key) else {
             return Err(ConfigError::UnknownKey {
                 key: key.clone(),
                 source_name: source.clone(),
@@ -371,40 +371,41 @@ impl Config {
         (known.set)(self, value).map_err(bad_value)
     }
 
-    /// Is this instance to be part of a cluster?
+    /// Returns whether the configuration makes this instance a cluster member.
     pub fn wants_cluster(&self) -> bool {
         self.replication_factor > 1
             || !self.peers.is_empty()
             || self.own_tiers.iter().any(|tier| tier.name != self.tier)
     }
 
-    /// Is this instance to vote in the cluster that it joins, and to keep no rows?
+    /// Returns whether this instance is an arbiter, which votes and stores no rows.
     pub fn is_arbiter(&self) -> bool {
         self.has_arbiters_in(&self.tier)
     }
 
-    /// Do instances of a tier do that? Where the configuration describes it, that counts; otherwise its name.
+    /// Returns whether a tier consists of arbiters. Its entry in `cluster.tier` decides, or else its name.
     pub fn has_arbiters_in(&self, name: &str) -> bool {
         self.own_tiers.iter().find(|tier| tier.name == name).map_or(name == tier::ARBITER, Tier::is_of_arbiters)
     }
 
-    /// Tiers of the cluster beside this instance's own, and how many copies each keeps of its rows.
+    /// Returns the configured tiers other than this instance's own and those of arbiters, with their replication
+    /// factors.
     pub fn other_tiers(&self) -> impl Iterator<Item = (&str, u32)> {
         let others = self.own_tiers.iter().filter(|tier| tier.name != self.tier && !tier.is_of_arbiters());
         others.map(|tier| (tier.name.as_str(), tier.copies.unwrap_or(self.replication_factor)))
     }
 
-    /// How much of its tier's rows a cluster is to have.
+    /// Returns the rebalancing weight of a replica set.
     pub fn weight_of(&self, cluster: &str) -> u32 {
         self.weights.iter().find(|(name, _)| name == cluster).map_or(1, |(_, weight)| *weight)
     }
 
-    /// Where other instances reach this one.
+    /// Returns the address at which other instances reach this one.
     pub fn peer_address(&self) -> &str {
         self.iproto_advertise.as_deref().unwrap_or(&self.iproto_listen)
     }
 
-    /// Does this instance found its cluster, if its directory belongs to none yet?
+    /// Returns whether this instance founds a cluster if its directory belongs to none yet.
     pub fn founds_cluster(&self) -> bool {
         self.peers.first().is_none_or(|first| first == self.peer_address())
     }
@@ -413,25 +414,26 @@ impl Config {
         let twice = |(name, _): &(&str, u32)| self.tiers.iter().any(|(set, _)| set.split('/').next() == Some(name));
         if let Some((name, _)) = self.other_tiers().find(twice) {
             let both = format!(
-                "tier {name} stands in cluster.tier, whose instances join this cluster, and in cluster.tiers, which names other clusters"
+                "tier {name} is listed both in cluster.tier, whose instances join this cluster, and in \
+                 cluster.tiers, which names external replica sets"
             );
             return Err(ConfigError::Conflict(both));
         }
         if self.is_arbiter() && self.founds_cluster() {
             return Err(ConfigError::Conflict(
-                "instances of tier arbiter vote about what others keep: --peer must name one of those first. (A tier of your own with this name stands in cluster.tier.)"
+                "an arbiter cannot found a cluster: --peer must name one of the instances that store rows first. (To \
+                 use the name arbiter for an ordinary tier, list it in cluster.tier.)"
                     .to_owned(),
             ));
         }
         if self.wants_cluster() && self.memory {
             return Err(ConfigError::Conflict(
-                "an instance of a cluster needs a disk: instance.memory must be false".to_owned(),
+                "a cluster member needs a disk: instance.memory must be false".to_owned(),
             ));
         }
         if self.wants_cluster() && self.durability != Durability::Sync {
             return Err(ConfigError::Conflict(
-                "an instance of a cluster must not forget what it has acknowledged: instance.durability must be sync"
-                    .to_owned(),
+                "a cluster member needs a durable Raft log: instance.durability must be sync".to_owned(),
             ));
         }
         if self.pg_auth == AuthMethod::Scram && self.pg_password.is_none() {
@@ -441,7 +443,8 @@ impl Config {
         }
         if self.validation != Validation::Full && !self.memory {
             return Err(ConfigError::Conflict(
-                "instance.debug.validation breaks transactions, so it needs instance.memory: no data on disk is exposed to it"
+                "instance.debug.validation disables serializability checks, so it is allowed only with \
+                 instance.memory"
                     .to_owned(),
             ));
         }
@@ -456,7 +459,8 @@ impl Config {
             && [&tls.own.certificate, &tls.own.key, &tls.authority].iter().any(|file| file.as_os_str().is_empty())
         {
             return Err(ConfigError::Conflict(
-                "TLS between instances needs all of instance.iproto.tls_certificate, instance.iproto.tls_key and instance.iproto.tls_authority"
+                "TLS between instances needs all of instance.iproto.tls_certificate, instance.iproto.tls_key \
+                 and instance.iproto.tls_authority"
                     .to_owned(),
             ));
         }
@@ -464,16 +468,16 @@ impl Config {
     }
 }
 
-/// `CAIRN_PG_LISTEN=...`; a variable that begins with CAIRN_ and names nothing is refused.
+/// Converts variables such as `CAIRN_PG_LISTEN` to assignments. An unknown variable with the prefix is an error.
 fn from_environment(variables: impl Iterator<Item = (String, String)>) -> Result<Vec<Assignment>, ConfigError> {
     let mut assignments = Vec::new();
     for (name, value) in variables.filter(|(name, _)| name.starts_with("CAIRN_")) {
-        // Read by the command line and by tests, not configuration.
+        // The command line and the tests read these. They are not configuration keys.
         if matches!(name.as_str(), "CAIRN_CONFIG_FILE" | "CAIRN_SEED" | "CAIRN_BIN" | "CAIRN_PSQL") {
             continue;
         }
         let source = format!("environment variable {name}");
-        match KEYS.iter().find(|key| key.env == name) {
+        match KEYS.iter().find(|key| key.env == compat::current(compat::VARIABLES, &name)) {
             Some(key) => assignments.push(Assignment { key: key.path.to_owned(), value, source }),
             None if is_service_link(&name, &value) => {}
             None => {
@@ -489,7 +493,7 @@ fn from_environment(variables: impl Iterator<Item = (String, String)>) -> Result
     Ok(assignments)
 }
 
-/// Is this a variable that Kubernetes sets for a service whose name begins with `cairn`?
+/// Returns whether Kubernetes sets such a variable for a service whose name begins with `cairn`.
 fn is_service_link(name: &str, value: &str) -> bool {
     let is_protocol = |word: &str| ["tcp", "udp", "sctp"].iter().any(|known| known.eq_ignore_ascii_case(word));
     let words: Vec<&str> = name.split('_').collect();
@@ -505,14 +509,14 @@ fn nearest(key: &str) -> Option<String> {
     closest(key, KEYS.iter().flat_map(|known| std::iter::once(known.path).chain(known.aliases.iter().copied())))
 }
 
-/// The most similar name, if it is similar at all.
+/// Returns the most similar name, if any is similar enough.
 fn closest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<String> {
     let scored = names.map(|candidate| (strsim::jaro_winkler(name, candidate), candidate));
     let best = scored.max_by(|a, b| a.0.total_cmp(&b.0))?;
     (best.0 > 0.8).then(|| best.1.to_owned())
 }
 
-/// The defaults as a YAML file with a comment for each key.
+/// Returns the defaults as a YAML file with a comment for each key.
 pub fn default_yaml() -> String {
     yaml::write(KEYS)
 }

@@ -1,28 +1,35 @@
-//! The keys: path in the YAML file, environment variable, default, meaning.
+//! The table of configuration keys, each with its YAML path, environment variable, default and description.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::compat;
 use crate::config::{AuthMethod, Config, Durability, LogDevice, PeerTls, Priority, TlsFiles, TraceFormat, Validation};
 use crate::size::parse_bytes;
 
-/// Most copies of the data that a cluster keeps.
-pub const COPIES_MAX: u32 = 9;
-/// The greatest weight of a cluster that keeps rows of a tier.
+/// The greatest replication factor.
+pub const REPLICATION_FACTOR_MAX: u32 = 9;
+/// The greatest rebalancing weight of a replica set.
 pub const WEIGHT_MAX: u32 = 1_000;
 
-/// One key.
+/// A configuration key.
 pub(crate) struct Key {
     pub(crate) path: &'static str,
-    /// Other paths that mean the same (Picodata's older names).
+    /// Picodata's older paths for the same key. Cairn's own former names are in `compat`.
     pub(crate) aliases: &'static [&'static str],
     pub(crate) env: &'static str,
     pub(crate) default: &'static str,
     pub(crate) help: &'static str,
-    /// Not in the default file: nobody who has data shall set it.
+    /// Whether `cairn config default` omits the key, because it is only for tests.
     pub(crate) hidden: bool,
     /// Checks and stores a value.
     pub(crate) set: fn(&mut Config, &str) -> Result<(), String>,
+}
+
+/// Returns the key with this path, alias or former name.
+pub(crate) fn find(path: &str) -> Option<&'static Key> {
+    let path = compat::current(compat::KEYS, path);
+    KEYS.iter().find(|key| key.path == path || key.aliases.contains(&path))
 }
 
 const fn key(
@@ -56,7 +63,7 @@ pub(crate) fn number<T: std::str::FromStr + PartialOrd + std::fmt::Display>(
     if number < min || number > max { Err(format!("must be from {min} to {max}")) } else { Ok(number) }
 }
 
-/// `None`: the server decides.
+/// Parses `on`, `off` or `auto`, which yields `None`.
 fn on_or_off(text: &str) -> Result<Option<bool>, String> {
     match text {
         "auto" => Ok(None),
@@ -66,7 +73,7 @@ fn on_or_off(text: &str) -> Result<Option<bool>, String> {
     }
 }
 
-/// A file, if one is named.
+/// Passes the path to `keep` unless it is empty.
 fn file(text: &str, keep: impl FnOnce(PathBuf)) -> Result<(), String> {
     if !text.is_empty() {
         keep(PathBuf::from(text));
@@ -82,7 +89,7 @@ pub(crate) fn boolean(text: &str) -> Result<bool, String> {
     }
 }
 
-/// A name of an instance, a cluster or a tier; or what is wrong with it.
+/// Validates the name of an instance, a cluster or a tier.
 pub fn name(text: &str) -> Result<String, String> {
     let valid = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
     if text.is_empty() || text.len() > 63 || !text.chars().all(valid) {
@@ -96,18 +103,18 @@ fn bytes(text: &str, min: u64) -> Result<u64, String> {
     if bytes < min { Err(format!("must be at least {min} bytes")) } else { Ok(bytes) }
 }
 
-fn nothing_but(text: &str, only: &[&str], what: &str) -> Result<(), String> {
+fn unsupported_unless(text: &str, only: &[&str], what: &str) -> Result<(), String> {
     if only.contains(&text.trim()) { Ok(()) } else { Err(format!("{what} is not supported yet")) }
 }
 
-/// A host and a port.
+/// Validates `host:port`.
 fn address(text: &str) -> Result<String, String> {
     let port =
         text.rsplit_once(':').filter(|(host, _)| !host.is_empty()).and_then(|(_, port)| port.parse::<u16>().ok());
     port.map(|_| text.to_owned()).ok_or_else(|| "must be address:port".to_owned())
 }
 
-/// The same, or nothing.
+/// Validates `host:port`, or returns `None` for an empty value.
 fn advertised(text: &str) -> Result<Option<String>, String> {
     if text.is_empty() { Ok(None) } else { address(text).map(Some) }
 }
@@ -124,8 +131,9 @@ pub(crate) const KEYS: &[Key] = &[
         "cluster.default_replication_factor",
         "CAIRN_INIT_REPLICATION_FACTOR",
         "1",
-        "Copies of the data that a new cluster keeps. More than 1 founds one where instance.peer names nobody else.",
-        |config, text| number(text, 1, COPIES_MAX).map(|factor| config.replication_factor = factor),
+        "Replication factor of a new cluster. A value above 1 founds a cluster unless instance.peer names another \
+         instance.",
+        |config, text| number(text, 1, REPLICATION_FACTOR_MAX).map(|factor| config.replication_factor = factor),
     ),
     key(
         "cluster.election_timeout_ms",
@@ -139,7 +147,8 @@ pub(crate) const KEYS: &[Key] = &[
         "cluster.secret_file",
         "CAIRN_CLUSTER_SECRET_FILE",
         "",
-        "File that all instances of a cluster have and nobody else can read. Needed where instance.iproto.listen is no loopback address. The instance that founds the cluster makes it.",
+        "File with the secret that all instances share, readable only by its owner. Required if \
+         instance.iproto.listen is not a loopback address and TLS is off. The founding instance creates it.",
         |config, text| {
             config.cluster_secret_file = Some(PathBuf::from(text)).filter(|_| !text.is_empty());
             Ok(())
@@ -149,7 +158,8 @@ pub(crate) const KEYS: &[Key] = &[
         "cluster.tiers",
         "CAIRN_TIERS",
         "",
-        "Other clusters that keep tiers of this one's tables: name=address, ... A name may come again with another instance's address.",
+        "External replica sets that store tiers of this database: name=address, ... Repeat a name for each of its \
+         instances.",
         |config, text| {
             let pairs = text.trim_matches(['{', '}']).split(',').map(str::trim).filter(|pair| !pair.is_empty());
             let pair = |pair: &str| {
@@ -164,7 +174,8 @@ pub(crate) const KEYS: &[Key] = &[
         "cluster.weights",
         "CAIRN_WEIGHTS",
         "",
-        "How much of the rows that several clusters of a tier keep each is to have: name=number, ... 1 where nothing is said; 0 lets its rows go to the others.",
+        "Rebalancing weights of replica sets: name=number, ... The default is 1; 0 moves all rows to the other \
+         replica sets of the tier.",
         |config, text| {
             let pairs = text.trim_matches(['{', '}']).split(',').map(str::trim).filter(|pair| !pair.is_empty());
             let pair = |pair: &str| {
@@ -184,10 +195,10 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.tier",
         "CAIRN_TIER",
         "default",
-        "Tier that this instance belongs to; arbiter: it votes and keeps no rows.",
+        "Tier of this instance. An instance of tier arbiter votes and stores no rows.",
         |config, text| name(text).map(|name| config.tier = name),
     ),
-    key("instance.instance_dir", "CAIRN_DATA_DIR", "./cairn-data", "Where data is kept.", |config, text| {
+    key("instance.instance_dir", "CAIRN_DATA_DIR", "./cairn-data", "Data directory.", |config, text| {
         if text.is_empty() {
             return Err("must not be empty".to_owned());
         }
@@ -199,28 +210,28 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.memory",
         "CAIRN_MEMORY",
         "false",
-        "Run without disk: everything is gone at the end.",
+        "Keep all data in memory. It is lost when the server stops.",
         |config, text| boolean(text).map(|memory| config.memory = memory),
     ),
     key(
         "instance.cores",
         "CAIRN_CORES",
         "0",
-        "Cores that serve clients. One of them writes, all of them answer short reads. 0: as many as the machine has.",
+        "Number of cores that serve clients. One performs all writes, and all serve short reads. 0: all processors.",
         |config, text| number(text, 0, 1_024).map(|number| config.cores = number),
     ),
     key(
         "instance.shard_per_core",
         "CAIRN_SHARD_PER_CORE",
         "auto",
-        "Does each core keep a shard of tier cores, and write it: on, off, auto (if the data directory has such shards).",
+        "Whether each core owns a shard of tier cores: on, off or auto (on if the data directory has such shards).",
         |config, text| on_or_off(text).map(|wanted| config.shard_per_core = wanted),
     ),
     key(
         "instance.failure_domain",
         "CAIRN_FAILURE_DOMAIN",
         "",
-        "Where this instance stands: key=value, ... Copies of a tier's rows are put as far apart as they can be.",
+        "Location of this instance: key=value, ... The replicas of a tier are spread over different failure domains.",
         |config, text| {
             let pairs = text.trim_matches(['{', '}']).split(',').map(str::trim).filter(|pair| !pair.is_empty());
             let pair =
@@ -234,7 +245,7 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.peer",
         "CAIRN_PEER",
         "",
-        "Addresses of instances whose cluster this one joins, separated by commas.",
+        "Addresses of instances of the cluster to join, separated by commas.",
         |config, text| {
             let peers = text.trim_matches(['[', ']']).split(',').map(str::trim).filter(|peer| !peer.is_empty());
             config.peers = peers.map(address).collect::<Result<_, _>>()?;
@@ -245,9 +256,9 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.iproto.listen",
         "CAIRN_IPROTO_LISTEN",
         "127.0.0.1:3301",
-        "Address for other instances of a cluster.",
+        "Address for connections from other instances.",
         |config, text| {
-            // Instances outside a cluster have always taken any text here.
+            // Not validated, because a standalone server has always accepted any value.
             config.iproto_listen = text.to_owned();
             Ok(())
         },
@@ -257,7 +268,7 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.iproto.advertise",
         "CAIRN_IPROTO_ADVERTISE",
         "",
-        "Where other instances reach this one, if that is another address.",
+        "Address at which other instances reach this one, if it differs from instance.iproto.listen.",
         |config, text| {
             config.iproto_advertise = advertised(text)?;
             Ok(())
@@ -267,22 +278,30 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.iproto.tls_certificate",
         "CAIRN_IPROTO_TLS_CERTIFICATE",
         "",
-        "Certificate chain (PEM) that this instance shows to others.",
+        "Certificate chain (PEM) that this instance presents to other instances.",
         |config, text| file(text, |file| config.iproto_tls.get_or_insert_with(PeerTls::default).own.certificate = file),
     ),
-    key("instance.iproto.tls_key", "CAIRN_IPROTO_TLS_KEY", "", "Its private key (PEM).", |config, text| {
-        file(text, |file| config.iproto_tls.get_or_insert_with(PeerTls::default).own.key = file)
-    }),
+    key(
+        "instance.iproto.tls_key",
+        "CAIRN_IPROTO_TLS_KEY",
+        "",
+        "Private key (PEM) of that certificate.",
+        |config, text| file(text, |file| config.iproto_tls.get_or_insert_with(PeerTls::default).own.key = file),
+    ),
     key(
         "instance.iproto.tls_authority",
         "CAIRN_IPROTO_TLS_AUTHORITY",
         "",
-        "Certificates (PEM) of who has signed those of all instances.",
+        "CA certificates (PEM) that verify other instances.",
         |config, text| file(text, |file| config.iproto_tls.get_or_insert_with(PeerTls::default).authority = file),
     ),
-    key("instance.http_listen", "CAIRN_HTTP_LISTEN", "", "Address of the web page; not there yet.", |_, text| {
-        nothing_but(text, &[""], "the web page")
-    }),
+    key(
+        "instance.http_listen",
+        "CAIRN_HTTP_LISTEN",
+        "",
+        "Address of the web console. Not supported yet.",
+        |_, text| unsupported_unless(text, &[""], "the web console"),
+    ),
     key(
         "instance.pg.listen",
         "CAIRN_PG_LISTEN",
@@ -298,7 +317,7 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.pg.advertise",
         "CAIRN_PG_ADVERTISE",
         "",
-        "Where clients reach this instance, if that is another address. Shown by cairn status.",
+        "Address at which clients reach this instance, if it differs from instance.pg.listen. Shown by cairn status.",
         |config, text| {
             config.pg_advertise = advertised(text)?;
             Ok(())
@@ -308,7 +327,7 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.pg.read_listen",
         "CAIRN_PG_READ_LISTEN",
         "",
-        "Address for sessions that only read, from an instance's own copy, whoever leads.",
+        "Address for read-only sessions, which a follower serves from its own replica.",
         |config, text| {
             let address = text.replace("localhost", "127.0.0.1");
             let parsed = (!address.is_empty()).then(|| address.parse()).transpose();
@@ -320,7 +339,7 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.pg.read_age_max",
         "CAIRN_PG_READ_AGE_MAX",
         "5",
-        "How old that copy may be, in seconds.",
+        "Maximum staleness of a follower's replica for those sessions, in seconds.",
         |config, text| {
             config.pg_read_age_max = Duration::from_secs(number(text, 1, 86_400)?);
             Ok(())
@@ -330,34 +349,46 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.pg.socket_dirs",
         "CAIRN_PG_SOCKET_DIRS",
         "/var/run/postgresql,/tmp",
-        "Directories for Unix sockets, separated by commas; those that can't be used are left out with a warning.",
+        "Directories for Unix sockets, separated by commas. An unusable directory is skipped with a warning.",
         |config, text| {
             config.pg_socket_dirs =
                 text.split(',').map(str::trim).filter(|dir| !dir.is_empty()).map(PathBuf::from).collect();
             Ok(())
         },
     ),
-    key("instance.pg.auth", "CAIRN_PG_AUTH", "trust", "trust or scram-sha-256.", |config, text| {
-        config.pg_auth = match text {
-            "trust" => AuthMethod::Trust,
-            "scram-sha-256" => AuthMethod::Scram,
-            _ => return Err("must be trust or scram-sha-256".to_owned()),
-        };
-        Ok(())
-    }),
-    key("instance.pg.user", "CAIRN_PG_USER", "postgres", "The first user, for scram-sha-256.", |config, text| {
+    key(
+        "instance.pg.auth",
+        "CAIRN_PG_AUTH",
+        "trust",
+        "Authentication method: trust or scram-sha-256.",
+        |config, text| {
+            config.pg_auth = match text {
+                "trust" => AuthMethod::Trust,
+                "scram-sha-256" => AuthMethod::Scram,
+                _ => return Err("must be trust or scram-sha-256".to_owned()),
+            };
+            Ok(())
+        },
+    ),
+    key("instance.pg.user", "CAIRN_PG_USER", "postgres", "Name of the bootstrap superuser.", |config, text| {
         config.pg_user = text.to_owned();
         Ok(())
     }),
-    key("instance.pg.password", "CAIRN_PG_PASSWORD", "", "That user's password.", |config, text| {
-        config.pg_password = Some(text.to_owned()).filter(|text| !text.is_empty());
-        Ok(())
-    }),
+    key(
+        "instance.pg.password",
+        "CAIRN_PG_PASSWORD",
+        "",
+        "Password of that user, for scram-sha-256.",
+        |config, text| {
+            config.pg_password = Some(text.to_owned()).filter(|text| !text.is_empty());
+            Ok(())
+        },
+    ),
     key(
         "instance.pg.unknown_roles",
         "CAIRN_PG_UNKNOWN_ROLES",
         "superuser",
-        "What trust does with a user name that is no role: superuser (log it in as the first role) or refuse.",
+        "How trust treats a user name that is not a role: superuser (log in as the bootstrap superuser) or refuse.",
         |config, text| {
             config.pg_refuse_unknown_roles = match text {
                 "superuser" => false,
@@ -381,7 +412,8 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.pg.files",
         "CAIRN_PG_FILES",
         "auto",
-        "May SQL read and write files of the server: on, off, auto (unless others get in without a password).",
+        "Whether SQL may read and write server files: on, off or auto (on unless remote clients log in without a \
+         password).",
         |config, text| {
             config.pg_files = on_or_off(text)?;
             Ok(())
@@ -391,14 +423,14 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.pg.connections_max",
         "CAIRN_PG_CONNECTIONS_MAX",
         "1000",
-        "Most connections at a time.",
+        "Maximum number of concurrent sessions.",
         |config, text| number(text, 1, 100_000).map(|number| config.pg_connections_max = number),
     ),
     key(
         "instance.pg.authentication_timeout",
         "CAIRN_PG_AUTHENTICATION_TIMEOUT",
         "60",
-        "Seconds that a client may take from connecting to the end of authentication.",
+        "Time limit for a client to complete authentication, in seconds.",
         |config, text| {
             number(text, 1, 600).map(|seconds| config.pg_authentication_timeout = Duration::from_secs(seconds))
         },
@@ -407,14 +439,15 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.pg.busy_poll",
         "CAIRN_PG_BUSY_POLL",
         "50",
-        "Microseconds to look for a client's next message before the core sleeps; 0: not at all.",
+        "Microseconds for which a core polls for the next message before it sleeps. 0 disables polling.",
         |config, text| number(text, 0, 1_000_000).map(|micros| config.pg_busy_poll = Duration::from_micros(micros)),
     ),
     key(
-        "instance.pg.carriers",
-        "CAIRN_PG_CARRIERS",
+        "instance.pg.io_offload",
+        "CAIRN_PG_IO_OFFLOAD",
         "auto",
-        "Do other cores read and write clients' connections: on, off, auto (when the first has no time for it).",
+        "Whether other cores perform the socket I/O of clients: on, off or auto (on while the primary core is \
+         saturated).",
         |config, text| {
             config.pg_carriers = on_or_off(text)?;
             Ok(())
@@ -424,7 +457,7 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.durability",
         "CAIRN_DURABILITY",
         "sync",
-        "What an answered commit survives: sync (power loss), os (a crash of cairn), none (nothing).",
+        "Failures that an acknowledged commit survives: sync (power loss), os (a crash of cairn) or none.",
         |config, text| {
             config.durability = match text {
                 "sync" => Durability::Sync,
@@ -435,37 +468,43 @@ pub(crate) const KEYS: &[Key] = &[
             Ok(())
         },
     ),
-    key("instance.wal.segment_bytes", "CAIRN_WAL_SEGMENT_BYTES", "64M", "Size of a log segment.", |config, text| {
+    key("instance.wal.segment_bytes", "CAIRN_WAL_SEGMENT_BYTES", "64M", "Size of a WAL segment.", |config, text| {
         bytes(text, MIB).map(|bytes| config.log_segment_bytes = bytes)
     }),
-    key("instance.wal.device", "CAIRN_WAL_DEVICE", "auto", "auto, uring or portable.", |config, text| {
-        config.log_device = match text {
-            "auto" => LogDevice::Auto,
-            "uring" => LogDevice::Uring,
-            "portable" => LogDevice::Portable,
-            _ => return Err("must be auto, uring or portable".to_owned()),
-        };
-        Ok(())
-    }),
+    key(
+        "instance.wal.device",
+        "CAIRN_WAL_DEVICE",
+        "auto",
+        "How the WAL is written: uring (io_uring), portable (a thread) or auto.",
+        |config, text| {
+            config.log_device = match text {
+                "auto" => LogDevice::Auto,
+                "uring" => LogDevice::Uring,
+                "portable" => LogDevice::Portable,
+                _ => return Err("must be auto, uring or portable".to_owned()),
+            };
+            Ok(())
+        },
+    ),
     key(
         "instance.checkpoint.log_bytes",
         "CAIRN_CHECKPOINT_LOG_BYTES",
         "1G",
-        "Checkpoint after this much log.",
+        "Amount of WAL that triggers a checkpoint.",
         |config, text| bytes(text, MIB).map(|bytes| config.checkpoint_log_bytes = bytes),
     ),
     key(
         "instance.checkpoint.seconds",
         "CAIRN_CHECKPOINT_SECONDS",
         "3600",
-        "Checkpoint at least this often; 0: only by log.",
+        "Maximum time between checkpoints, in seconds. 0: only the amount of WAL triggers them.",
         |config, text| number(text, 0, 7 * 86_400).map(|number| config.checkpoint_seconds = number),
     ),
     key(
         "instance.transaction.memory",
         "CAIRN_TRANSACTION_MEMORY",
         "1G",
-        "Most that one transaction may write into tables that have rows already.",
+        "Maximum amount that one transaction may write to tables that already have rows.",
         |config, text| match bytes(text, MIB)? {
             bytes if bytes <= 1024 * MIB => {
                 config.transaction_memory = bytes;
@@ -478,49 +517,55 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.memtx.memory",
         "CAIRN_MEMTX_MEMORY",
         "0",
-        "Most memory for memtx tables; 0: half of the machine's.",
+        "Memory limit of memtx tables. 0: half of the machine's memory.",
         |config, text| bytes(text, 0).map(|bytes| config.memtx_memory = bytes),
     ),
-    key("instance.vinyl.cache", "CAIRN_VINYL_CACHE", "256M", "Block cache of vinyl tables.", |config, text| {
+    key("instance.vinyl.cache", "CAIRN_VINYL_CACHE", "256M", "Size of vinyl's block cache.", |config, text| {
         bytes(text, MIB).map(|bytes| config.vinyl_cache = bytes)
     }),
-    key("instance.vinyl.write_buffer", "CAIRN_VINYL_WRITE_BUFFER", "64M", "Memory table of vinyl.", |config, text| {
-        bytes(text, MIB).map(|bytes| config.vinyl_write_buffer = bytes)
-    })
+    key(
+        "instance.vinyl.write_buffer",
+        "CAIRN_VINYL_WRITE_BUFFER",
+        "64M",
+        "Size of vinyl's memtable.",
+        |config, text| bytes(text, MIB).map(|bytes| config.vinyl_write_buffer = bytes),
+    )
     .alias(&["instance.vinyl.memory"]),
     key(
         "instance.analytics.threads",
         "CAIRN_ANALYTICS_THREADS",
         "0",
-        "Large queries that compute at the same time, each on a thread of its own; 0: 100.",
+        "Maximum number of analytical queries that run at once, each on its own thread. 0: 100.",
         |config, text| number(text, 0, 1024).map(|number| config.analytics_threads = number),
     ),
     key(
         "instance.analytics.memory",
         "CAIRN_ANALYTICS_MEMORY",
         "1G",
-        "Most memory for one large query.",
+        "Memory limit of one analytical query.",
         |config, text| bytes(text, 16 * MIB).map(|bytes| config.analytics_memory = bytes),
     ),
     key(
         "instance.analytics.budget",
         "CAIRN_ANALYTICS_BUDGET",
         "0",
-        "Most memory for all large queries together; 0: a quarter of the machine's, and at least twice that for one.",
+        "Memory limit of all analytical queries together. 0: a quarter of the machine's memory, but at least twice \
+         the limit of one query.",
         |config, text| bytes(text, 0).map(|bytes| config.analytics_budget = bytes),
     ),
     key(
-        "instance.analytics.copies",
-        "CAIRN_ANALYTICS_COPIES",
+        "instance.analytics.column_cache",
+        "CAIRN_ANALYTICS_COLUMN_CACHE",
         "1G",
-        "Most memory for copies of large tables as columns, which make reports quick; 0: none.",
+        "Memory limit of the column cache, which speeds up analytical queries on large tables. 0 disables it.",
         |config, text| bytes(text, 0).map(|bytes| config.analytics_copies = bytes),
     ),
     key(
         "instance.analytics.priority",
         "CAIRN_ANALYTICS_PRIORITY",
         "low",
-        "How large queries compete for a processor: low, with a tenth of the weight; idle, when nothing else wants it.",
+        "CPU priority of analytical queries: low (a tenth of the normal weight) or idle (only on otherwise idle \
+         processors).",
         |config, text| {
             config.analytics_priority = match text {
                 "idle" => Priority::Idle,
@@ -534,7 +579,8 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.analytics.share",
         "CAIRN_ANALYTICS_SHARE",
         "5",
-        "Per cent of the time that large queries get while short statements need all processors; 100: they never rest.",
+        "Percentage of time that analytical queries get while short statements need all processors. 100: never \
+         throttled.",
         |config, text| {
             let percent = text.parse().ok().filter(|percent| (1..=100).contains(percent));
             config.analytics_share = percent.ok_or("must be a number from 1 to 100")?;
@@ -545,13 +591,13 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.log.level",
         "CAIRN_LOG_LEVEL",
         "info",
-        "error, warn, info, debug or trace (or a filter).",
+        "Log level: error, warn, info, debug or trace, or a tracing filter.",
         |config, text| {
             config.trace_level = text.to_owned();
             Ok(())
         },
     ),
-    key("instance.log.format", "CAIRN_LOG_FORMAT", "plain", "plain or json.", |config, text| {
+    key("instance.log.format", "CAIRN_LOG_FORMAT", "plain", "Log format: plain or json.", |config, text| {
         config.trace_format = match text {
             "plain" => TraceFormat::Plain,
             "json" => TraceFormat::Json,
@@ -563,7 +609,7 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.debug.validation",
         "CAIRN_DEBUG_VALIDATION",
         "full",
-        "full, rows_only or none: breaks SERIALIZABLE, to see that its tests notice. Only with instance.memory.",
+        "full, rows_only or none. The last two break SERIALIZABLE to test the checkers, and require instance.memory.",
         |config, text| {
             config.validation = match text {
                 "full" => Validation::Full,

@@ -1,21 +1,27 @@
-//! # cairn-config: what a server is told before it starts
+//! # cairn-config: server configuration
 //!
-//! One table of keys, four sources, each overriding the one before:
+//! One table of keys is filled from four sources, each overriding the one before:
 //!
 //! ```text
 //!   built-in default  <  YAML file  <  environment  <  command line
-//!                           |              |               |
-//!                           +--- Assignment: path = text, from where ---> key's own check ---> Config
 //! ```
-//! The keys and their names follow Picodata's, so that its users' files work. A key that does not exist is refused with the
-//! nearest one that does; a key that stands for something Cairn does not do yet is refused unless it asks for nothing.
 //!
-//! **Promises.** Text from outside gives a [`Config`] or a [`ConfigError`] that names key, value and source; never a panic. The
-//! file that [`default_yaml`] prints is the default configuration.
+//! Each source yields [`Assignment`]s of text to a key's path, and the key's own function parses the text into the
+//! [`Config`]. The keys follow Picodata's, so its configuration files work. An unknown key is refused, with the closest
+//! known one as a hint. A key for an unsupported feature is refused unless its value leaves the feature off.
 //!
-//! **Missing.** What SQL settings there are: the caller brings their check ([`SettingCheck`]), since the layers that know stand
-//! above. Reading a configuration again while the server runs.
+//! ## Invariants
+//!
+//! - Any input yields a [`Config`] or a [`ConfigError`] that names the key, the value and the source. It never panics.
+//! - The file that [`default_yaml`] prints is the default configuration.
+//! - Released keys and environment variables keep working. `compat` maps them to their current names.
+//!
+//! The caller validates SQL settings ([`SettingCheck`]), because this crate depends on no SQL layer. A running server
+//! does not reload its configuration.
+//!
+//! Reading order: `config`, `keys`, `tier`, `yaml` with `spelling`, `size`, `compat`.
 
+mod compat;
 mod config;
 mod keys;
 mod size;
@@ -23,10 +29,11 @@ mod spelling;
 mod tier;
 mod yaml;
 
+pub use compat::*;
 pub use config::{
     Assignment, AuthMethod, Config, ConfigError, Durability, LogDevice, PeerTls, Priority, SettingCheck, TlsFiles,
     TraceFormat, Validation, default_yaml,
 };
-pub use keys::{COPIES_MAX, WEIGHT_MAX, name as checked_name};
+pub use keys::{REPLICATION_FACTOR_MAX, WEIGHT_MAX, name as checked_name};
 pub use tier::Tier;
 pub use yaml::parse as parse_yaml;

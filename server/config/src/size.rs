@@ -1,6 +1,6 @@
-//! Sizes as people write them: `64M`, `1G`, `512KiB`, `1000`.
+//! Parsing of sizes such as `64M`, `1G`, `512KiB` and `1000`.
 
-/// Bytes.
+/// Parses a size in bytes. Units are powers of 1024.
 pub(crate) fn parse_bytes(text: &str) -> Result<u64, String> {
     let text = text.trim();
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());

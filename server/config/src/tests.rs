@@ -22,13 +22,13 @@ fn the_default_file_is_the_default_configuration() {
 }
 
 #[test]
-fn an_unknown_key_names_its_neighbour() {
+fn an_unknown_key_suggests_the_closest_one() {
     let error = configured(&[("instance.pg.lisen", "x")]).unwrap_err().to_string();
     assert!(error.contains("did you mean \"instance.pg.listen\"?"), "{error}");
 }
 
 #[test]
-fn a_cluster_is_asked_for_by_copies_or_peers() {
+fn a_replication_factor_or_peers_select_a_cluster() {
     let alone = configured(&[("cluster.default_replication_factor", "1"), ("instance.peer", "")]).unwrap();
     assert!(!alone.wants_cluster());
     let joiner = configured(&[("instance.peer", "[a:1, b:2]"), ("instance.failure_domain", "{dc: x}")]).unwrap();
@@ -114,20 +114,20 @@ fn scram_needs_a_password() {
 }
 
 #[test]
-fn files_are_closed_to_those_who_enter_from_afar_without_a_password() {
+fn file_access_is_off_for_remote_clients_without_a_password() {
     let opens = |assignments: &[(&str, &str)]| configured(assignments).unwrap().opens_files();
-    let afar = ("instance.pg.listen", "0.0.0.0:1");
+    let remote = ("instance.pg.listen", "0.0.0.0:1");
     let password = [("instance.pg.auth", "scram-sha-256"), ("instance.pg.password", "x")];
     assert!(opens(&[]));
-    assert!(!opens(&[afar]));
+    assert!(!opens(&[remote]));
     assert!(!opens(&[("instance.pg.read_listen", "0.0.0.0:1")]));
-    assert!(opens(&[afar, password[0], password[1]]));
-    assert!(opens(&[afar, ("instance.pg.files", "on")]));
+    assert!(opens(&[remote, password[0], password[1]]));
+    assert!(opens(&[remote, ("instance.pg.files", "on")]));
     assert!(!opens(&[("instance.pg.files", "off")]));
 }
 
 #[test]
-fn settings_are_checked_by_who_knows_them() {
+fn sql_settings_use_the_callers_check() {
     let error = configured(&[("settings.no_such_setting", "1")]).unwrap_err().to_string();
     assert_eq!(error, "bad value \"1\" for settings.no_such_setting in the test: unknown to this test");
 }
@@ -156,4 +156,24 @@ fn service_variables_of_kubernetes_are_ignored() {
         assert!(accepts(&format!("{service}_PORT"), "tcp://10.0.0.1:4327"));
         assert!(!accepts(&format!("{service}_PORT"), "4327"), "a mistaken key");
     }
+}
+
+#[test]
+fn new_and_released_names_set_the_same_value() {
+    let from_variable = |name: &str, value: &str| {
+        Config::from_sources(None, [(name.to_owned(), value.to_owned())].into_iter(), vec![], &check).unwrap()
+    };
+    for key in ["instance.analytics.column_cache", "instance.analytics.copies"] {
+        assert_eq!(configured(&[(key, "5M")]).unwrap().analytics_copies, 5 << 20, "{key}");
+    }
+    for name in ["CAIRN_ANALYTICS_COLUMN_CACHE", "CAIRN_ANALYTICS_COPIES"] {
+        assert_eq!(from_variable(name, "5M").analytics_copies, 5 << 20, "{name}");
+    }
+    for key in ["instance.pg.io_offload", "instance.pg.carriers"] {
+        assert_eq!(configured(&[(key, "off")]).unwrap().pg_carriers, Some(false), "{key}");
+    }
+    for name in ["CAIRN_PG_IO_OFFLOAD", "CAIRN_PG_CARRIERS"] {
+        assert_eq!(from_variable(name, "on").pg_carriers, Some(true), "{name}");
+    }
+    assert_eq!(crate::COPIES_MAX, crate::REPLICATION_FACTOR_MAX);
 }

@@ -1,43 +1,43 @@
-//! `cluster.tier`: tiers whose instances find their places by themselves, written as Picodata writes them.
+//! The keys under `cluster.tier`, in Picodata's format. They describe tiers whose instances are placed automatically.
 
 use crate::config::Config;
-use crate::keys::{COPIES_MAX, boolean, name, number};
+use crate::keys::{REPLICATION_FACTOR_MAX, boolean, name, number};
 use crate::yaml;
 
-/// Where they stand among the keys.
+/// The common prefix of these keys.
 pub(crate) const PATH: &str = "cluster.tier";
-/// The tier of instances that vote and keep no rows.
+/// The default name of the tier whose instances vote and store no rows.
 pub(crate) const ARBITER: &str = "arbiter";
-/// Parts in which the rows of spread tables move.
+/// The number of buckets of a sharded table, which are the unit of rebalancing.
 const BUCKETS: u32 = 3_000;
 
-/// One of them.
+/// The configuration of one tier.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tier {
-    /// Its name.
+    /// The name of the tier.
     pub name: String,
-    /// Copies of its rows, where it says so itself.
+    /// Its replication factor, if it has its own.
     pub copies: Option<u32>,
-    /// Has it any buckets?
+    /// Whether it stores tables, which means that `bucket_count` is not 0.
     pub keeps_rows: bool,
-    /// `can_vote`
+    /// The value of `can_vote`.
     pub votes: bool,
 }
 
 impl Tier {
-    /// Do its instances vote in the database's own cluster, without rows?
+    /// Returns whether its instances are arbiters, which vote in the primary replica set and store no rows.
     pub(crate) fn is_of_arbiters(&self) -> bool {
         self.votes && !self.keeps_rows
     }
 }
 
-/// Is it one of their keys? Then this is what stands behind `cluster.tier`.
+/// Returns the rest of a key that is under `cluster.tier`.
 pub(crate) fn below(key: &str) -> Option<&str> {
     let rest = key.strip_prefix(PATH)?;
     if rest.is_empty() { Some(rest) } else { rest.strip_prefix('.') }
 }
 
-/// `hot.replication_factor` and its value; or nothing and all of them as YAML.
+/// Assigns a key such as `hot.replication_factor`. With an empty path, the value is a YAML mapping of tiers.
 pub(crate) fn assign(config: &mut Config, path: &str, value: &str) -> Result<(), String> {
     if path.is_empty() {
         let all = yaml::parse(value, "")
@@ -52,7 +52,9 @@ pub(crate) fn assign(config: &mut Config, path: &str, value: &str) -> Result<(),
     });
     match setting {
         "" if value.is_empty() => Ok(()),
-        "replication_factor" => number(value, 1, COPIES_MAX).map(|copies| config.own_tiers[at].copies = Some(copies)),
+        "replication_factor" => {
+            number(value, 1, REPLICATION_FACTOR_MAX).map(|copies| config.own_tiers[at].copies = Some(copies))
+        }
         "bucket_count" => match value.parse() {
             Ok(count @ (0 | BUCKETS)) => {
                 config.own_tiers[at].keeps_rows = count > 0;

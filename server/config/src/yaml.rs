@@ -1,11 +1,11 @@
-//! The YAML file: nested keys flattened to paths, and back.
+//! The YAML configuration file. Nested keys are flattened to paths for reading, and nested again for writing.
 
 use std::path::Path;
 
 use serde_norway::Value;
 
 use crate::config::{Assignment, Config, ConfigError};
-use crate::keys::{KEYS, Key};
+use crate::keys::{self, Key};
 use crate::{spelling, tier};
 
 /// Reads a file into assignments.
@@ -21,7 +21,7 @@ pub fn parse(text: &str, source: &str) -> Result<Vec<Assignment>, String> {
     let mut assignments = Vec::new();
     match &value {
         Value::Null => {}
-        // Below the root an empty mapping is an empty value; the root has no key to have one.
+        // An empty mapping is an empty value, except at the root, which has no key.
         Value::Mapping(entries) if entries.is_empty() => {}
         Value::Mapping(_) => {
             let spelled = spelling::read(text, &value).map_err(|error| error.to_string())?;
@@ -37,7 +37,7 @@ fn flatten(path: &str, value: &Value, spelled: &Value, source: &str, out: &mut V
     let text = match value {
         Value::Mapping(entries) if !entries.is_empty() => {
             for (name, value) in entries {
-                let name = name.as_str().ok_or_else(|| format!("a key under \"{path}\" is not text"))?;
+                let name = name.as_str().ok_or_else(|| format!("a key under \"{path}\" is not a string"))?;
                 let path = if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
                 flatten(&path, value, &spelled[name], source, out)?;
             }
@@ -53,9 +53,9 @@ fn flatten(path: &str, value: &Value, spelled: &Value, source: &str, out: &mut V
         }
         Value::Sequence(items) => {
             let texts: Option<Vec<&str>> = items.iter().map(Value::as_str).collect();
-            texts.ok_or_else(|| format!("\"{path}\" must be a list of texts"))?.join(",")
+            texts.ok_or_else(|| format!("\"{path}\" must be a list of strings"))?.join(",")
         }
-        Value::Tagged(_) => return Err(format!("\"{path}\" has a YAML tag, which means nothing here")),
+        Value::Tagged(_) => return Err(format!("\"{path}\" has a YAML tag, which is not supported")),
     };
     out.push(Assignment { key: path.to_owned(), value: text, source: source.to_owned() });
     Ok(())
@@ -65,14 +65,14 @@ fn flatten(path: &str, value: &Value, spelled: &Value, source: &str, out: &mut V
 /// `1.50`; otherwise in canonical form, so that `0x10` is still a number and `True` a boolean.
 fn scalar_text(path: &str, spelled: &Value, canonical: String) -> String {
     let Some(written) = spelled.as_str().filter(|written| *written != canonical) else { return canonical };
-    let is_accepted = match KEYS.iter().find(|key| key.path == path || key.aliases.contains(&path)) {
+    let is_accepted = match keys::find(path) {
         Some(key) => (key.set)(&mut Config::defaults(), written).is_ok(),
         None => tier::below(path).is_none(),
     };
     if is_accepted { written.to_owned() } else { canonical }
 }
 
-/// Writes keys with their defaults and meanings. Keys of one section stand together in the table.
+/// Writes the keys with their defaults and descriptions. The keys of one section must be adjacent in `keys`.
 pub(crate) fn write(keys: &[Key]) -> String {
     let mut out = String::from("# Every key with its default. Unknown keys are refused.\n");
     let mut open: Vec<&str> = Vec::new();

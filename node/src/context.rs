@@ -1,0 +1,161 @@
+//! The parts of an instance that outlive a change of role, and the construction of SQL cores from them. A standalone
+//! instance opens its primary core once. A cluster member opens one whenever it becomes the leader.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_cluster::{
+    AccessControl, BoxError, Endpoint, Leading, Lease, LocalNode, RemoteSets, Replica, SharedLease, serve_tier_clients,
+};
+use cairn_config::Config;
+use cairn_engine_api::Persisted;
+use cairn_sql_analytics::Analytics;
+use cairn_sql_session::{ClusterNow, Core, CoreConfig};
+use cairn_sql_wire::{Auth, Cancels, Hosts, Reception, Standing};
+use cairn_txn::{CommitLog, Shard};
+use tokio::sync::mpsc;
+
+use crate::cores::Cores;
+use crate::readers::Readers;
+use crate::recovery::Storage;
+use crate::resources::Resources;
+use crate::services::{NodeServices, Request};
+use crate::shards::Shards;
+use crate::{Error, machine, reader_cores, reception, settings, tiers};
+
+/// What the cores of one instance are built from.
+pub(crate) struct Context {
+    pub(crate) config: Config,
+    pub(crate) storage: Storage,
+    pub(crate) analytics: Arc<Analytics>,
+    pub(crate) readers: Rc<Readers>,
+    /// Requests to the maintenance task.
+    pub(crate) requests: mpsc::UnboundedSender<Request>,
+    pub(crate) remote: Rc<RemoteSets>,
+    pub(crate) shards: Shards,
+    /// The registry of the primary core's sessions.
+    pub(crate) cancels: Cancels,
+    pub(crate) resources: Resources,
+}
+
+/// A core that accepts writes.
+pub(crate) struct Primary {
+    pub(crate) core: Rc<Core>,
+    pub(crate) services: Rc<NodeServices>,
+    /// The settings of `core`, which its reader cores share.
+    config: CoreConfig,
+}
+
+impl Context {
+    /// Loads the catalog from `shard` and opens the database for writing. `view` supplies the system views.
+    pub(crate) fn open_primary(
+        &self,
+        shard: Shard,
+        view: Box<dyn Fn() -> ClusterNow>,
+        lease: Option<Lease>,
+    ) -> Result<Primary, Error> {
+        let (config, services) = (self.core_config(), self.services(view, lease));
+        let (analytics, clock) = (self.analytics.clone(), Rc::new(self.storage.clock));
+        let core = Core::open(config.clone(), shard, analytics, clock, services.clone(), rand::random());
+        Ok(Primary { core: core.map_err(Error::OpenDatabase)?, services, config })
+    }
+
+    /// Starts the threads of all cores but the calling one.
+    pub(crate) fn start_cores(&self) -> Result<Cores, Error> {
+        Cores::start(machine::cores(self.config.cores), &self.resources)
+    }
+
+    /// Starts the maintenance of remote tiers, and a reader on each other core. Returns the readers, if there are any.
+    pub(crate) fn attach_cores(
+        &self,
+        primary: &Primary,
+        cores: &Cores,
+        lease: Arc<SharedLease>,
+    ) -> Result<Option<Rc<Hosts>>, Error> {
+        tiers::start_maintenance(&self.remote, &primary.core)?;
+        let own = (&*primary.core, primary.config.clone());
+        Ok(reader_cores::start(&self.config, own, &self.analytics, lease, (cores, &self.shards)))
+    }
+
+    /// Returns the protocol settings for sessions on the primary core.
+    pub(crate) fn reception(&self, primary: &Primary, lease: Option<Rc<dyn Standing>>) -> Result<Reception, Error> {
+        reception::new(&self.config, primary.core.clone(), self.cancels.clone(), lease)
+    }
+
+    /// Creates the endpoint for clients, which also serves those that connect to the replica sets of tiers.
+    pub(crate) fn client_endpoint(&self, reception: Reception, access: Rc<AccessControl>) -> Rc<Endpoint> {
+        let core = reception.core.clone();
+        let endpoint = reception::endpoint(&self.config, reception, Some(access));
+        serve_tier_clients(&self.remote, &core, &endpoint);
+        endpoint
+    }
+
+    /// Creates the endpoint for the sessions that a coordinator opens. They must see the newest rows, so they stay on
+    /// the primary core.
+    pub(crate) fn participant_endpoint(&self, reception: Reception) -> Rc<Endpoint> {
+        reception::endpoint(&self.config, Reception { auth: Auth::Trust, keeps_readers: true, ..reception }, None)
+    }
+
+    fn core_config(&self) -> CoreConfig {
+        let mut config = settings::core_config(&self.config, &self.storage.engines, &self.storage.clock);
+        config.far_tiers.extend(self.shards.tier(&self.config));
+        config
+    }
+
+    fn services(&self, view: Box<dyn Fn() -> ClusterNow>, lease: Option<Lease>) -> Rc<NodeServices> {
+        Rc::new(NodeServices {
+            log: self.storage.log.clone(),
+            readers: self.readers.clone(),
+            requests: self.requests.clone(),
+            cluster: view,
+            remote: self.remote.clone(),
+            shards: self.shards.clone(),
+            lease,
+        })
+    }
+}
+
+fn view_of(replica: &Rc<Replica>) -> Box<dyn Fn() -> ClusterNow> {
+    let replica = replica.clone();
+    Box::new(move || replica.cluster_view())
+}
+
+impl LocalNode for Context {
+    fn open_shard(&self, log: Box<dyn CommitLog>, start: Persisted) -> Shard {
+        self.storage.open_shard(&self.config, log, start)
+    }
+
+    fn open_leader(&self, replica: &Rc<Replica>, shard: Shard, lease: &Lease) -> Result<Leading, BoxError> {
+        let primary = self.open_primary(shard, view_of(replica), Some(lease.clone()))?;
+        primary.core.tell_later();
+        let shared_lease = Arc::new(SharedLease::default());
+        let hosts = self.attach_cores(&primary, &self.start_cores()?, shared_lease.clone())?;
+        let standing: Rc<dyn Standing> = Rc::new(lease.clone());
+        let reception = || -> Result<Reception, Error> {
+            Ok(Reception { hosts: hosts.clone(), ..self.reception(&primary, Some(standing.clone()))? })
+        };
+        let participants = self.participant_endpoint(reception()?);
+        let clients = self.client_endpoint(reception()?, replica.access());
+        Ok(Leading { core: primary.core, clients, participants, shared_lease: hosts.is_some().then_some(shared_lease) })
+    }
+
+    fn open_follower(&self, replica: &Rc<Replica>, shard: Shard) -> Result<Rc<Core>, Box<Shard>> {
+        let (analytics, clock) = (self.analytics.clone(), Rc::new(self.storage.clock));
+        let services = self.services(view_of(replica), None);
+        Core::open_copy(self.core_config(), shard, analytics, clock, services, rand::random()).map_err(|failed| {
+            tracing::debug!(reason = %failed.reason, "cannot accept read-only sessions yet");
+            Box::new(failed.shard)
+        })
+    }
+
+    fn follower_endpoint(
+        &self,
+        core: Rc<Core>,
+        cancels: Cancels,
+        freshness: Rc<dyn Standing>,
+        access: Rc<AccessControl>,
+    ) -> Result<Rc<Endpoint>, BoxError> {
+        let reception = reception::new(&self.config, core, cancels, Some(freshness))?;
+        Ok(reception::endpoint(&self.config, reception, Some(access)))
+    }
+}

@@ -1,0 +1,126 @@
+//! Engine registration. An engine's code is stored in every space ID, so it must never change.
+
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_base::EngineCode;
+use cairn_base::seam::{Disk, RealDisk, SystemClock};
+use cairn_cluster::{BoxError, LocalStorage};
+use cairn_config::Config;
+use cairn_engine_api::{Engine, EngineError, Persisted};
+use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
+use cairn_storage::{DataDir, Registered, open_shard};
+use cairn_txn::{NoApplier, ShardConfig};
+use cairn_vinyl::{VINYL_CODE, Vinyl, VinylConfig};
+
+use crate::{Error, Options, Progress, log_driver, machine, recovery};
+
+/// A storage engine: its name, its code and its constructor.
+#[derive(Clone, Copy, Debug)]
+pub struct Registration {
+    /// The name in `CREATE TABLE ... USING`, and of the engine's directory.
+    pub name: &'static str,
+    /// The code in space IDs. memtx and vinyl use 1 and 2.
+    pub code: EngineCode,
+    /// Opens the engine. It is called for each shard at startup, and for each snapshot or backup that is received.
+    pub open: fn(&EngineLocation<'_>) -> Result<Arc<dyn Engine>, EngineError>,
+}
+
+/// The engines that every server has.
+const BUILT_IN: &[Registration] = &[
+    Registration { name: "memtx", code: MEMTX_CODE, open: open_memtx },
+    Registration { name: "vinyl", code: VINYL_CODE, open: open_vinyl },
+];
+
+/// The name and code of the engine that stores large objects, which may exceed the memory.
+pub(crate) const LARGE_OBJECTS: (&str, EngineCode) = ("vinyl", VINYL_CODE);
+
+/// Where an engine stores its files.
+#[derive(Debug)]
+pub struct EngineLocation<'a> {
+    /// The file system interface.
+    pub disk: Arc<dyn Disk>,
+    /// The engine's own directory, which may not exist yet.
+    pub directory: PathBuf,
+    /// Whether the directory outlives the node. It does not for an in-memory database.
+    pub persistent: bool,
+    config: &'a Config,
+    progress: Progress,
+}
+
+/// The built-in and registered engines of a node. Backup tools use it to open a data directory without a node.
+#[derive(Clone, Debug)]
+pub struct Engines {
+    config: Config,
+    registrations: Vec<Registration>,
+    pub(crate) progress: Progress,
+}
+
+impl Engines {
+    /// Collects the engines that a node with these options has.
+    pub fn new(options: &Options) -> Self {
+        let registrations = BUILT_IN.iter().chain(&options.engines).copied().collect();
+        Self { config: options.config.clone(), registrations, progress: options.progress }
+    }
+
+    /// Opens all engines in subdirectories of `directory`, with the memory limits of `config`.
+    pub(crate) fn open(&self, config: &Config, directory: &Path, persistent: bool) -> Result<Vec<Registered>, Error> {
+        let open = |registration: &Registration| -> Result<Registered, Error> {
+            let Registration { name, code, open } = *registration;
+            let (disk, directory) = (Arc::new(RealDisk), directory.join(name));
+            let location = EngineLocation { disk, directory, persistent, config, progress: self.progress };
+            let engine = open(&location).map_err(|source| Error::OpenEngine { engine: name, source })?;
+            Ok(Registered { name, code, engine })
+        };
+        self.registrations.iter().map(open).collect()
+    }
+}
+
+impl LocalStorage for Engines {
+    fn engine_names(&self) -> Vec<&'static str> {
+        self.registrations.iter().map(|registration| registration.name).collect()
+    }
+
+    fn open_engines(&self, directory: &Path) -> Result<Vec<Registered>, BoxError> {
+        Ok(self.open(&self.config, directory, true)?)
+    }
+
+    fn checkpoint_standalone(&self, dir: &DataDir) -> Result<Persisted, BoxError> {
+        let engines = self.open_engines(&dir.path)?;
+        let (log, _) = log_driver::new_log();
+        let clock = Rc::new(SystemClock::new());
+        let mut shard = open_shard(ShardConfig::default(), &engines, &log, Box::new(NoApplier), clock);
+        recovery::replay(&self.config, dir, &engines, &mut shard, &log, self.progress)?;
+        let last = shard.durable_point();
+        cairn_cluster::storage::checkpoint_all(&engines, last)?;
+        Ok(last)
+    }
+}
+
+/// Returns the memory limit of memtx tables, or `None` if none is configured and the machine's memory is unknown.
+pub(crate) fn memtx_limit(config: &Config) -> Option<u64> {
+    match config.memtx_memory {
+        0 => machine::memory_bytes().map(|bytes| bytes / 2),
+        bytes => Some(bytes),
+    }
+}
+
+fn open_memtx(location: &EngineLocation<'_>) -> Result<Arc<dyn Engine>, EngineError> {
+    let limit = memtx_limit(location.config);
+    let files = location.persistent.then(|| (location.disk.clone(), location.directory.clone()));
+    let progress = (location.progress)("loading the memtx checkpoint");
+    let memtx = Memtx::open(MemtxConfig { memory_bytes_max: limit }, files, &|done, total| progress(done, total))?;
+    Ok(Arc::new(memtx))
+}
+
+/// Opens vinyl. RocksDB needs a directory even in an in-memory database.
+fn open_vinyl(location: &EngineLocation<'_>) -> Result<Arc<dyn Engine>, EngineError> {
+    let settings = VinylConfig {
+        block_cache_bytes: location.config.vinyl_cache as usize,
+        write_buffer_bytes: location.config.vinyl_write_buffer as usize,
+        open_files_max: machine::vinyl_files_max(),
+        ..VinylConfig::default()
+    };
+    Ok(Arc::new(Vinyl::open(settings, &location.directory)?))
+}

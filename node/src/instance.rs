@@ -1,0 +1,287 @@
+//! An instance: one shard with its engines, its log and its background tasks. A node has one for the database, and one
+//! more for each per-core [shard](crate::shards). Only the database's log can be replicated.
+
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cairn_cluster::{AccessControl, Endpoint, Packet, RemoteSets, Replica, ReplicaParts, RestartNeeded, SharedLease};
+use cairn_config::{Config, Durability};
+use cairn_sql_session::{ClusterNow, InstanceNow, LocalFuture};
+use cairn_sql_wire::{Cancels, Reception};
+use cairn_storage::Log;
+use tokio::sync::mpsc;
+use tokio::task::{JoinSet, spawn_local};
+
+use crate::applier::Report;
+use crate::context::{Context, Primary};
+use crate::engines::Engines;
+use crate::location::Location;
+use crate::maintenance::{LocalShard, Maintenance, ReplicatedShard, ShardOwner};
+use crate::readers::Readers;
+use crate::recovery::{self, Replayed, Reports};
+use crate::resources::Resources;
+use crate::services::Request;
+use crate::shards::{self, Call, Planned, Shards};
+use crate::{Clients, Error, MemberName, busy_poll, log_driver, settings};
+
+/// Threads that perform blocking reads for the primary core.
+const READERS: usize = 2;
+/// How long a shutdown waits for terminated sessions to end.
+const DRAIN: Duration = Duration::from_secs(10);
+
+/// An open instance.
+pub(crate) struct Instance {
+    pub(crate) context: Rc<Context>,
+    mode: Mode,
+    maintenance: Rc<Maintenance>,
+}
+
+/// When a commit is durable, and who owns the shard.
+enum Mode {
+    /// A commit is durable in the local WAL, and one core owns the shard until the instance stops.
+    Local(Box<Primary>),
+    /// A commit is durable on a Raft quorum, and the replica owns the shard.
+    Replicated(Rc<Replica>, MemberName),
+}
+
+/// The inputs of an instance's background tasks.
+pub(crate) struct Inputs {
+    requests: mpsc::UnboundedReceiver<Request>,
+    reports: Reports,
+    /// Incoming Raft messages of a cluster member.
+    packets: Option<mpsc::Receiver<Packet>>,
+    /// The supervisor of a cluster member.
+    pub(crate) supervisor: Option<LocalFuture<Result<RestartNeeded, cairn_cluster::Error>>>,
+}
+
+impl Instance {
+    /// Recovers the instance in `location`. Nothing commits until [`Self::start_background`] is called.
+    pub(crate) async fn open(
+        mut config: Config,
+        engines: &Engines,
+        location: &mut Location,
+        client_address: String,
+        shards: Shards,
+        resources: &Resources,
+    ) -> Result<(Rc<Self>, Inputs), Error> {
+        let (storage, reports, replayed) = recovery::run(&mut config, engines, location, &client_address).await?;
+        resources.hold_engines(&storage.engines);
+        let readers = Readers::start(READERS).map_err(|error| Error::io("cannot start the reader threads", error))?;
+        let (sender, requests) = mpsc::unbounded_channel();
+        let context = Rc::new(Context {
+            analytics: settings::analytics(&config, location.path())?,
+            readers: Rc::new(readers),
+            requests: sender,
+            remote: RemoteSets::new(&config, matches!(replayed, Replayed::Replicated(_)))?,
+            shards,
+            cancels: Cancels::new(config.pg_connections_max),
+            resources: resources.clone(),
+            storage,
+            config,
+        });
+        let Context { config, storage, .. } = &*context;
+        let mut inputs = Inputs { requests, reports, packets: None, supervisor: None };
+        let (mode, owner, note): (Mode, Rc<dyn ShardOwner>, _) = match replayed {
+            Replayed::Local(shard, note) => {
+                let view = standalone_view(config, client_address, storage.log.clone());
+                let primary = context.open_primary(*shard, Box::new(view), None)?;
+                let owner = Rc::new(LocalShard { core: primary.core.clone(), log: storage.log.clone() });
+                (Mode::Local(Box::new(primary)), owner, note)
+            }
+            Replayed::Replicated(member) => {
+                let (membership, recovered) = *member;
+                let name = MemberName {
+                    instance: membership.instance_name().to_owned(),
+                    cluster: membership.cluster_name().to_owned(),
+                };
+                let parts = ReplicaParts {
+                    config: config.clone(),
+                    node: context.clone(),
+                    engines: storage.engines.clone(),
+                    log: storage.log.clone(),
+                    kick: storage.kick.clone(),
+                    recovered,
+                    clock: storage.clock,
+                    cancels: context.cancels.clone(),
+                    remote: context.remote.clone(),
+                };
+                let dir = location.data_dir().expect("a cluster member has a data directory");
+                let running = membership.start(dir, Rc::new(engines.clone()), parts)?;
+                (inputs.packets, inputs.supervisor) = (Some(running.packets), Some(running.supervisor));
+                (Mode::Replicated(running.replica.clone(), name), Rc::new(ReplicatedShard(running.replica)), None)
+            }
+        };
+        let maintenance = Maintenance::new(config, owner, storage, note)?;
+        Ok((Rc::new(Self { context, mode, maintenance }), inputs))
+    }
+
+    /// Returns the primary core of an instance with a local log.
+    pub(crate) fn local_primary(&self) -> Option<&Primary> {
+        match &self.mode {
+            Mode::Local(primary) => Some(primary),
+            Mode::Replicated(..) => None,
+        }
+    }
+
+    /// Prepares the database for clients. The second result completes if a per-core shard fails.
+    ///
+    /// A standalone instance starts its shards and reader cores now. A cluster member has no shards, and starts its
+    /// reader cores when it becomes the leader.
+    pub(crate) async fn start_serving(
+        &self,
+        planned: Planned,
+        engines: &Engines,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<(Clients, LocalFuture<Error>), Error> {
+        let context = &self.context;
+        let primary = match &self.mode {
+            Mode::Local(primary) => primary,
+            Mode::Replicated(replica, name) => {
+                return Ok((Clients::replicated(replica.clone(), name.clone()), Box::pin(std::future::pending())));
+            }
+        };
+        let cores = context.start_cores()?;
+        let shard_failure = planned.start(context, engines, (&primary.core, &cores)).await?;
+        let hosts = context.attach_cores(primary, &cores, Arc::new(SharedLease::unlimited()))?;
+        let reception = Reception { hosts, ..self.polling_reception(primary, tasks)? };
+        let endpoint = context.client_endpoint(reception, AccessControl::standalone(&context.config));
+        Ok((Clients::local(endpoint), shard_failure))
+    }
+
+    /// Creates the endpoint through which the database reaches a per-core shard.
+    pub(crate) fn shard_endpoint(&self, primary: &Primary, tasks: &mut JoinSet<()>) -> Result<Rc<Endpoint>, Error> {
+        Ok(self.context.participant_endpoint(self.polling_reception(primary, tasks)?))
+    }
+
+    /// Returns the protocol settings of a local instance, and starts busy polling for its sessions.
+    fn polling_reception(&self, primary: &Primary, tasks: &mut JoinSet<()>) -> Result<Reception, Error> {
+        let reception = self.context.reception(primary, None)?;
+        let duration = busy_poll::duration(self.context.config.pg_busy_poll);
+        if !duration.is_zero() {
+            tasks.spawn_local(busy_poll::run(reception.attention.clone(), self.context.analytics.clone(), duration));
+        }
+        Ok(reception)
+    }
+
+    /// Starts the log driver, maintenance and the receiver of applier reports. The result completes when the log or an
+    /// engine has failed.
+    pub(crate) fn start_background(
+        &self,
+        inputs: Inputs,
+        tasks: &mut JoinSet<()>,
+    ) -> impl Future<Output = Error> + use<> {
+        let Context { config, storage, analytics, .. } = &*self.context;
+        let (log, kick) = (storage.log.clone(), storage.kick.clone());
+        let driver = match &self.mode {
+            Mode::Local(primary) => {
+                if config.durability == Durability::Os {
+                    tasks.spawn_local(log_driver::sync_periodically(log.clone(), primary.core.clone()));
+                }
+                // With a single processor, spinning would take it from the clients whose commits the group waits for.
+                let (spins, analytics) = (!busy_poll::duration(config.pg_busy_poll).is_zero(), analytics.clone());
+                let may_spin = move || spins && !analytics.wants_time();
+                spawn_local(log_driver::drive_local(log, kick, primary.core.clone(), may_spin))
+            }
+            Mode::Replicated(replica, _) => {
+                let packets = inputs.packets.expect("a cluster member receives Raft messages");
+                spawn_local(log_driver::drive_replicated(log, kick, replica.clone(), storage.appliers.clone(), packets))
+            }
+        };
+        tasks.spawn_local(self.maintenance.clone().run(inputs.requests));
+        let receiver = spawn_local(receive_reports(self.maintenance.owner(), inputs.reports));
+        let is_local = self.local_primary().is_some();
+        async move {
+            tokio::select! {
+                biased;
+                error = driver => {
+                    let error = error.unwrap_or_else(Error::from);
+                    if is_local { Error::LogFailed(Box::new(error)) } else { error }
+                }
+                error = receiver => error.unwrap_or_else(Error::from),
+            }
+        }
+    }
+
+    /// Terminates the sessions, waits for them to end, and writes a checkpoint. A leader first transfers its
+    /// leadership.
+    pub(crate) async fn stop(&self) -> Result<(), Error> {
+        let Context { config, cancels, .. } = &*self.context;
+        match &self.mode {
+            Mode::Replicated(replica, _) => replica.stop_serving(DRAIN).await,
+            Mode::Local(_) => {
+                cancels.end_all();
+                let deadline = tokio::time::Instant::now() + DRAIN;
+                while !cancels.is_empty() && tokio::time::Instant::now() < deadline {
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+            }
+        }
+        if config.memory { Ok(()) } else { self.maintenance.checkpoint().await }
+    }
+
+    /// Stops the per-core shards after the database has stopped, and removes those that are no longer needed.
+    pub(crate) async fn stop_shards(&self, directory: &Path) -> Result<(), Error> {
+        let Context { config, cancels, shards, .. } = &*self.context;
+        let spare = match self.local_primary() {
+            Some(primary) if cancels.is_empty() && !config.memory => shards.spare(&primary.core),
+            _ => Vec::new(),
+        };
+        if !spare.is_empty() {
+            // Rebalancing runs in the background. Its last move must be durable before a shard is removed.
+            self.maintenance.checkpoint().await?;
+        }
+        shards.call_all(Call::Stop).await?;
+        for number in spare {
+            if let Err(error) = shards::remove(directory, number) {
+                tracing::warn!(number, %error, "cannot remove an empty shard");
+            }
+        }
+        Ok(())
+    }
+
+    /// Terminates the sessions that remain after a failure, including those on reader cores, and breaks the reference
+    /// cycles of the instance, so that it is freed together with its tasks.
+    pub(crate) fn close(&self) {
+        self.context.cancels.end_all();
+        if let Mode::Replicated(replica, _) = &self.mode {
+            replica.close();
+        }
+    }
+}
+
+/// Returns the source of the cluster views for a standalone instance, which appears as the leader of one replica.
+fn standalone_view(config: &Config, clients: String, log: Log) -> impl Fn() -> ClusterNow + use<> {
+    let domain = config.failure_domain.iter().map(|(key, value)| format!("{key}={value}"));
+    let instance = InstanceNow {
+        number: 1,
+        name: config.instance_name.clone(),
+        role: "leader".to_owned(),
+        votes: true,
+        online: true,
+        clients,
+        tier: config.tier.clone(),
+        failure_domain: domain.collect::<Vec<_>>().join(","),
+        ..InstanceNow::default()
+    };
+    move || {
+        let last = log.with(|wal| wal.synced()).0;
+        let instances = vec![InstanceNow { matched: Some(last), ..instance.clone() }];
+        ClusterNow { term: None, copies_wanted: 1, last, instances, ..ClusterNow::default() }
+    }
+}
+
+/// Passes the reports of the applier threads to the shard. Completes when one has failed, after poisoning the shard.
+async fn receive_reports(owner: Rc<dyn ShardOwner>, mut reports: Reports) -> Error {
+    while let Some(report) = reports.recv().await {
+        match report {
+            Report::Applied(code, index) => owner.on_shard(&mut |shard| shard.applied(code, index)),
+            Report::Failed(error) => {
+                owner.on_shard(&mut |shard| shard.poison(error.to_string()));
+                return *error;
+            }
+        }
+    }
+    std::future::pending().await
+}

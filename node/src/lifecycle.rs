@@ -1,0 +1,132 @@
+//! The startup and shutdown sequence, which is the same for a local and a replicated log.
+//!
+//! 1. Lock the data directory.
+//! 2. Open the database: join the cluster if there is one, open the engines and replay the WAL.
+//! 3. Start the other cores, the log driver and maintenance.
+//! 4. Serve until the front end returns, a snapshot requires a restart, or a component fails.
+//! 5. Only in the first case, terminate the sessions and write a checkpoint.
+//! 6. Drop all tasks, close the engines and unlock the directory.
+
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::Poll;
+
+use cairn_cluster::{BoxError, RestartNeeded};
+use tokio::task::{JoinHandle, JoinSet, LocalSet};
+
+use crate::cores::CORE_STACK_BYTES;
+use crate::engines::Engines;
+use crate::instance::Instance;
+use crate::location::Location;
+use crate::resources::Resources;
+use crate::shards::Planned;
+use crate::{Clients, Error, Options, reception};
+
+/// Why a node stopped, if not because of an [`Error`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Stop {
+    /// The caller requested the shutdown, and it is complete.
+    Requested,
+    /// This cluster member fell behind the leader's log and has received a snapshot. Open the node again to install it.
+    Restart,
+}
+
+/// Runs a node with its primary core on the calling thread, which must not be inside a tokio runtime.
+///
+/// When the node is ready, `frontend` is called inside the core's `LocalSet`. It passes accepted connections to
+/// [`Clients`], and returns to request a shutdown. If the node stops by itself, the future is dropped.
+pub fn run<F>(options: Options, frontend: impl FnOnce(Clients) -> F + 'static) -> Result<Stop, Error>
+where
+    F: Future<Output = Result<(), BoxError>> + 'static,
+{
+    reception::check(&options.config)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Error::io("cannot start the runtime", error))?;
+    let mut location = Location::open(&options.config)?;
+    let resources = Resources::default();
+    let stopped = stacker::grow(CORE_STACK_BYTES, || {
+        let (tasks, mut instance) = (LocalSet::new(), None);
+        let stopped = tasks.block_on(&runtime, serve(&options, &mut location, &resources, &mut instance, frontend));
+        // No task runs after this point, so a failed node acknowledges nothing while it is closed.
+        if options.leak_on_stop {
+            std::mem::forget((instance, tasks, runtime));
+        } else {
+            // Destructors of sessions may use timers or spawn tasks.
+            let entered = runtime.enter();
+            let local = tasks.enter();
+            instance.into_iter().for_each(|instance| instance.close());
+            drop(local);
+            drop(tasks);
+            drop(entered);
+            drop(runtime);
+        }
+        stopped
+    });
+    resources.hold_location(location);
+    let closed = resources.release(options.leak_on_stop);
+    stopped.and_then(|stop| closed.map(|()| stop))
+}
+
+/// Performs steps 2 to 5. Stores the instance in `opened`, so that the caller can close it after any failure.
+async fn serve<F>(
+    options: &Options,
+    location: &mut Location,
+    resources: &Resources,
+    opened: &mut Option<Rc<Instance>>,
+    frontend: impl FnOnce(Clients) -> F + 'static,
+) -> Result<Stop, Error>
+where
+    F: Future<Output = Result<(), BoxError>> + 'static,
+{
+    let engines = Engines::new(options);
+    let planned = Planned::of(&options.config, location)?;
+    let address = options.client_address.map(|address| address.to_string()).unwrap_or_default();
+    let (instance, mut inputs) =
+        Instance::open(options.config.clone(), &engines, location, address, planned.shards.clone(), resources).await?;
+    *opened = Some(instance.clone());
+
+    let mut tasks = JoinSet::new();
+    let (clients, shard_failure) = instance.start_serving(planned, &engines, &mut tasks).await?;
+    let supervisor = inputs.supervisor.take();
+    let failure = instance.start_background(inputs, &mut tasks);
+    let stopped = tokio::task::spawn_local(async move {
+        let restart = async move {
+            match supervisor {
+                Some(supervisor) => supervisor.await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            error = failure => Err(error),
+            error = shard_failure => Err(error),
+            served = frontend(clients) => served.map(|()| Stop::Requested).map_err(Error::Frontend),
+            needed = restart => needed.map(|RestartNeeded| Stop::Restart).map_err(Error::from),
+        }
+    });
+    let stop = join(stopped).await.inspect_err(|reason| tracing::error!(%reason, "stopping after an error"))?;
+    match stop {
+        Stop::Requested => {
+            instance.stop().await?;
+            instance.stop_shards(location.path()).await?;
+            tracing::info!("stopped");
+        }
+        Stop::Restart => tracing::info!("restarting to install a snapshot"),
+    }
+    Ok(stop)
+}
+
+/// Awaits a task from the future that `block_on` runs. That future is polled in every iteration of the core's event
+/// loop, always with the same waker, so after the first poll it only checks whether the task has finished.
+async fn join(mut task: JoinHandle<Result<Stop, Error>>) -> Result<Stop, Error> {
+    let mut has_waker = false;
+    let joined = std::future::poll_fn(|context| match has_waker && !task.is_finished() {
+        true => Poll::Pending,
+        false => {
+            has_waker = true;
+            Pin::new(&mut task).poll(context)
+        }
+    });
+    joined.await?
+}

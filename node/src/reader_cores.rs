@@ -1,0 +1,127 @@
+//! Reader cores. They run simple read-only statements against the engines that the primary core writes, and perform
+//! offloaded socket I/O. They never commit, and answer only while the lease holds.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_base::seam::{Clock, SystemClock};
+use cairn_cluster::SharedLease;
+use cairn_config::Config;
+use cairn_engine_api::{EngineError, Persisted};
+use cairn_sql_analytics::Analytics;
+use cairn_sql_session::{ClusterNow, Core, CoreConfig, Line, LocalFuture, Outlook, Services};
+use cairn_sql_types::SqlError;
+use cairn_sql_wire::{Guest, Hosts, host};
+use cairn_txn::{Encoded, Engines, NoApplier, ReadTask, Shard, ShardConfig};
+use tokio::sync::mpsc;
+
+use crate::cores::Cores;
+use crate::io_offload;
+use crate::log_driver::NoLog;
+use crate::shards::Shards;
+
+const READ_ONLY: &str = "a reader core cannot write";
+
+/// What a reader core needs from the primary core.
+#[derive(Clone)]
+struct Setup {
+    engines: Engines,
+    catalog: Arc<Outlook>,
+    lease: Arc<SharedLease>,
+    analytics: Arc<Analytics>,
+    config: CoreConfig,
+    shards: Shards,
+}
+
+/// Starts a reader on every core but the first, for the primary `core` with settings `core_config`. The readers stop
+/// when the result is dropped. Returns `None` if there is only one core.
+pub(crate) fn start(
+    config: &Config,
+    (core, core_config): (&Core, CoreConfig),
+    analytics: &Arc<Analytics>,
+    lease: Arc<SharedLease>,
+    (cores, shards): (&Cores, &Shards),
+) -> Option<Rc<Hosts>> {
+    let count = cores.count() - 1;
+    if count == 0 {
+        return None;
+    }
+    let (catalog, engines) = (core.share(count), core.with_shard(|shard| shard.engines().clone()));
+    let setup =
+        Setup { engines, catalog, lease, analytics: analytics.clone(), config: core_config, shards: shards.clone() };
+    let mut senders = Vec::new();
+    for number in 0..count {
+        let (setup, (sender, sessions)) = (setup.clone(), mpsc::unbounded_channel());
+        cores.spawn_on(number + 1, move || async move {
+            if let Err(error) = run(number, setup, sessions).await {
+                tracing::error!(%error, "cannot start a reader core; the other cores serve its clients");
+            }
+        });
+        senders.push(sender);
+    }
+    let hosts = Rc::new(Hosts::new(senders));
+    tokio::task::spawn_local(io_offload::run(config.pg_carriers, Rc::downgrade(&hosts)));
+    Some(hosts)
+}
+
+async fn run(number: usize, setup: Setup, sessions: mpsc::UnboundedReceiver<Guest>) -> Result<(), SqlError> {
+    let Setup { engines, catalog, lease, analytics, config, shards } = setup;
+    let clock: Rc<dyn Clock> = Rc::new(SystemClock::new());
+    let shard = Shard::new(
+        ShardConfig::default(),
+        engines,
+        Box::new(NoLog(READ_ONLY)),
+        Box::new(NoApplier),
+        clock.clone(),
+        Persisted::default(),
+    );
+    let core =
+        Core::open_host(config, shard, &catalog, analytics, clock, Rc::new(ReaderServices(shards)), rand::random())?;
+    let may_answer = Box::new(move || lease.holds());
+    host(core, catalog, may_answer, number, sessions).await;
+    Ok(())
+}
+
+/// The services of a reader core. It can reach per-core shards; anything else sends the statement back to the primary
+/// core.
+struct ReaderServices(Shards);
+
+fn refused<T: 'static>() -> LocalFuture<Result<T, String>> {
+    Box::pin(std::future::ready(Err(READ_ONLY.to_owned())))
+}
+
+impl Services for ReaderServices {
+    fn kick(&self) {}
+
+    fn fetch(&self, _: ReadTask) -> LocalFuture<Result<(), EngineError>> {
+        // Never completes: the session retries the statement on the primary core.
+        Box::pin(std::future::pending())
+    }
+
+    fn lay_by(&self, _: Encoded) -> LocalFuture<Result<Encoded, String>> {
+        refused()
+    }
+
+    fn checkpoint(&self) -> LocalFuture<Result<(), String>> {
+        refused()
+    }
+
+    fn collect(&self) -> LocalFuture<Result<(), String>> {
+        refused()
+    }
+
+    fn reach(&self, cluster: &str, _: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>> {
+        match self.0.reach(cluster) {
+            Some(line) => Box::pin(std::future::ready(line)),
+            None => refused(),
+        }
+    }
+
+    fn has_shard(&self, cluster: &str) -> bool {
+        self.0.has(cluster)
+    }
+
+    fn cluster(&self) -> ClusterNow {
+        ClusterNow::default()
+    }
+}

@@ -1,0 +1,55 @@
+//! The disk reader pool. Its threads perform the reads that may block, so that a core never waits for a disk.
+
+use std::thread::JoinHandle;
+
+use cairn_engine_api::EngineError;
+use cairn_txn::ReadTask;
+use crossbeam_channel::{Sender, unbounded};
+use tokio::sync::oneshot;
+
+type Job = (ReadTask, oneshot::Sender<Result<(), EngineError>>);
+
+/// A pool of reader threads. They exit when it is dropped.
+pub(crate) struct Readers {
+    jobs: Option<Sender<Job>>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl Readers {
+    /// Starts `count` threads.
+    pub(crate) fn start(count: usize) -> std::io::Result<Self> {
+        let (jobs, inbox) = unbounded::<Job>();
+        let mut threads = Vec::new();
+        for number in 0..count {
+            let inbox = inbox.clone();
+            let work = move || {
+                for (task, done) in inbox {
+                    // The statement may have been cancelled meanwhile.
+                    let _ = done.send(task.run().map(drop));
+                }
+            };
+            threads.push(std::thread::Builder::new().name(format!("read-{number}")).spawn(work)?);
+        }
+        Ok(Self { jobs: Some(jobs), threads })
+    }
+
+    /// Queues a read, and returns the channel of its result.
+    pub(crate) fn fetch(&self, task: ReadTask) -> oneshot::Receiver<Result<(), EngineError>> {
+        let (done, receiver) = oneshot::channel();
+        if let Some(jobs) = &self.jobs {
+            // If all threads have exited, the caller sees the dropped sender.
+            let _ = jobs.send((task, done));
+        }
+        receiver
+    }
+}
+
+impl Drop for Readers {
+    fn drop(&mut self) {
+        self.jobs = None;
+        for thread in self.threads.drain(..) {
+            // A panic has already failed the statement that waited for the read.
+            let _ = thread.join();
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Ordered release of what a node shares between its threads. A directory is unlocked only after all core threads have
+//! finished and all engines are closed, so another node never opens files that are still being written.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use cairn_engine_api::Engine;
+use cairn_storage::Registered;
+
+use crate::Error;
+use crate::location::Location;
+
+/// How long a stopped node waits for its other threads, such as that of a cancelled analytical query.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The engines and directories of a node and its shards. Each core thread holds a clone until it has finished.
+#[derive(Clone, Default)]
+pub(crate) struct Resources(Arc<Mutex<Held>>);
+
+#[derive(Default)]
+struct Held {
+    engines: Vec<Arc<dyn Engine>>,
+    locations: Vec<Location>,
+}
+
+impl Resources {
+    pub(crate) fn hold_engines(&self, engines: &[Registered]) {
+        self.held().engines.extend(engines.iter().map(|registered| registered.engine.clone()));
+    }
+
+    pub(crate) fn hold_location(&self, location: Location) {
+        self.held().locations.push(location);
+    }
+
+    /// Waits until no other thread uses the engines, closes them, and unlocks the directories. With `leak`, only
+    /// removes scratch directories, and leaves the rest to the end of the process.
+    pub(crate) fn release(self, leak: bool) -> Result<(), Error> {
+        if !leak && self.wait_until_unused() {
+            let mut held = self.held();
+            held.engines.clear();
+            held.locations.clear();
+            return Ok(());
+        }
+        self.held().locations.retain(|location| location.data_dir().is_some());
+        std::mem::forget(self);
+        if leak { Ok(()) } else { Err(Error::StillInUse) }
+    }
+
+    fn wait_until_unused(&self) -> bool {
+        let deadline = Instant::now() + RELEASE_TIMEOUT;
+        while Arc::strong_count(&self.0) > 1 || self.held().engines.iter().any(|engine| Arc::strong_count(engine) > 1) {
+            if Instant::now() >= deadline {
+                return false;
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        true
+    }
+
+    fn held(&self) -> MutexGuard<'_, Held> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

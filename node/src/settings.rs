@@ -1,0 +1,84 @@
+//! Translation of the configuration into the settings of the transaction, analytics and SQL layers.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use cairn_base::seam::Clock;
+use cairn_cluster::os::lower_thread_priority;
+use cairn_config::{self as config, Config};
+use cairn_sql_analytics::{Analytics, AnalyticsConfig, CopyLimits, Threads};
+use cairn_sql_session::{CoreConfig, EngineEntry};
+use cairn_storage::Registered;
+use cairn_txn::ShardConfig;
+
+use crate::engines::LARGE_OBJECTS;
+use crate::validation::validator;
+use crate::{Error, machine, tiers};
+
+/// The largest commit, in operations, that the core applies itself. It takes a few milliseconds.
+const APPLY_OPS_MAX: usize = 2_048;
+/// The default number of analytical queries that run at once.
+const QUERIES_MAX: usize = 100;
+
+/// Returns the settings of the transaction layer.
+pub(crate) fn shard_config(config: &Config) -> ShardConfig {
+    ShardConfig {
+        validator: validator(config.validation),
+        apply_ops_max: APPLY_OPS_MAX,
+        batch_bytes_max: usize::try_from(config.transaction_memory).unwrap_or(usize::MAX),
+        ..ShardConfig::default()
+    }
+}
+
+/// Starts the analytics pool, with an empty spill directory inside `directory`.
+pub(crate) fn analytics(config: &Config, directory: &Path) -> Result<Arc<Analytics>, Error> {
+    let spill_dir = directory.join("spill");
+    // A server that was killed may have left spill files.
+    let emptied = match std::fs::remove_dir_all(&spill_dir) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
+        _ => std::fs::create_dir(&spill_dir),
+    };
+    emptied.map_err(|error| Error::io(format!("cannot empty {}", spill_dir.display()), error))?;
+    let settings = AnalyticsConfig {
+        query_memory_bytes_max: config.analytics_memory as usize,
+        copies: CopyLimits::of_memory(config.analytics_copies as usize),
+        threads: Threads::of_machine(),
+        queries_max: if config.analytics_threads == 0 { QUERIES_MAX } else { config.analytics_threads },
+        spill_dir: Some(spill_dir),
+        thread_start: match config.analytics_priority {
+            config::Priority::Idle => machine::use_idle_priority,
+            config::Priority::Low => lower_thread_priority,
+        },
+    };
+    let analytics = Analytics::new(settings).map_err(|error| Error::io("cannot start analytics", error))?;
+    Ok(Arc::new(analytics.with_budget(analytics_budget(config) as usize).with_share(config.analytics_share)))
+}
+
+/// Returns the memory limit of all analytical queries together.
+pub(crate) fn analytics_budget(config: &Config) -> u64 {
+    match config.analytics_budget {
+        0 => (machine::memory_bytes().unwrap_or(0) / 4).max(config.analytics_memory.saturating_mul(2)),
+        bytes => bytes,
+    }
+}
+
+pub(crate) fn core_config(config: &Config, engines: &[Registered], clock: &dyn Clock) -> CoreConfig {
+    let entry = |registered: &Registered| EngineEntry { name: registered.name.into(), code: registered.code };
+    CoreConfig {
+        engines: engines.iter().map(entry).collect(),
+        large_objects: EngineEntry { name: LARGE_OBJECTS.0.into(), code: LARGE_OBJECTS.1 },
+        tier: config.tier.clone(),
+        far_tiers: tiers::of(config),
+        weights: config.weights.clone(),
+        rows_moved: tiers::ROWS_MOVED,
+        settings: config.settings.clone(),
+        files: config.opens_files(),
+        connections_max: config.pg_connections_max,
+        authentication_timeout: config.pg_authentication_timeout,
+        tls: config.pg_tls.is_some(),
+        fsync: !config.memory && config.durability == config::Durability::Sync,
+        database: "cairn".to_owned(),
+        owner: config.pg_user.clone(),
+        started_at: cairn_sql_session::to_postgres_micros(clock.wall_micros()),
+    }
+}

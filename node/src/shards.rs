@@ -1,0 +1,245 @@
+//! Per-core shards, which together store the tier `cores`.
+//!
+//! A shard is an instance with its own engines and WAL, in the data directory `DIR/cores/N`. It has no port. The
+//! database treats it as a remote replica set, and reaches it through in-memory pipes. Shard 1 shares the primary core.
+//! If the server restarts with fewer cores, each surplus shard shares a core, is emptied by rebalancing, and is removed
+//! at a shutdown.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cairn_base::seam::{Disk, RealDisk};
+use cairn_config::{Config, Durability};
+use cairn_sql_session::{ClusterNow, Core, FarTier, Line, LocalFuture};
+use tokio::io::DuplexStream;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::context::Context;
+use crate::cores::Cores;
+use crate::engines::Engines;
+use crate::location::Location;
+use crate::{Error, machine, shard};
+
+/// The name of the tier, and of the directory that holds the shards.
+pub(crate) const TIER: &str = "cores";
+/// Buffer size of a session's pipe, in each direction.
+const PIPE_BYTES: usize = 256 << 10;
+/// The name of a shard's directory while it is being removed.
+const LEAVING: &str = "leaving";
+
+/// The channel for the result of a call.
+pub(crate) type Reply<T> = oneshot::Sender<Result<T, Error>>;
+
+/// A call from the database to a shard.
+pub(crate) enum Call {
+    /// Opens a session, which speaks the PostgreSQL protocol on this pipe.
+    Session(DuplexStream),
+    Checkpoint(Reply<()>),
+    Collect(Reply<()>),
+    /// Returns the shard's state for the system views, as soon as the shard is open.
+    Describe(Reply<ClusterNow>),
+    Stop(Reply<()>),
+}
+
+/// The database's handle to one shard.
+struct Handle {
+    /// The number of the shard, starting at 1.
+    number: usize,
+    name: Arc<str>,
+    /// False for a surplus shard, which is being emptied.
+    is_active: bool,
+    calls: mpsc::UnboundedSender<Call>,
+}
+
+/// The handles to all shards of a node, usable from any thread. The default value has none.
+#[derive(Clone, Default)]
+pub(crate) struct Shards(Arc<[Handle]>);
+
+/// The shards of a node before they are started.
+pub(crate) struct Planned {
+    pub(crate) shards: Shards,
+    directory: PathBuf,
+    calls: Vec<mpsc::UnboundedReceiver<Call>>,
+}
+
+/// Returns the numbers of the shards in a data directory.
+fn existing_in(data: &Path) -> Result<BTreeSet<usize>, Error> {
+    let directory = data.join(TIER);
+    let unreadable = |error: std::io::Error| Error::io(format!("cannot list {}", directory.display()), error);
+    let entries = match std::fs::read_dir(&directory) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
+        entries => entries.map_err(unreadable)?,
+    };
+    let mut numbers = BTreeSet::new();
+    for entry in entries {
+        let entry = entry.map_err(unreadable)?;
+        let number = entry.file_name().to_str().and_then(|name| name.parse::<usize>().ok());
+        numbers.extend(number.filter(|number| *number > 0 && entry.path().join("FORMAT").exists()));
+    }
+    Ok(numbers)
+}
+
+/// Refuses per-core shards on a cluster member, because their rows would not be replicated.
+fn refuse_in_cluster(config: &Config, data: &Path) -> Result<(), Error> {
+    if !existing_in(data)?.is_empty() {
+        return Err(Error::Config(format!(
+            "{} has per-core shards, which a cluster member cannot have: run it standalone with -c \
+             instance.shard_per_core=off, move the tables of tier {TIER} with ALTER TABLE ... SET TIER, and stop it",
+            data.display()
+        )));
+    }
+    match config.shard_per_core {
+        Some(true) => Err(Error::Config(
+            "a cluster member cannot have per-core shards: start one instance with --tier for each core".to_owned(),
+        )),
+        _ => Ok(()),
+    }
+}
+
+impl Planned {
+    /// Plans the shards that the directory has and those that the configuration asks for.
+    pub(crate) fn of(config: &Config, location: &Location) -> Result<Self, Error> {
+        let data = location.path();
+        if location.is_replicated(config) {
+            refuse_in_cluster(config, data)?;
+        }
+        let mut numbers = existing_in(data)?;
+        let wanted =
+            if config.shard_per_core.unwrap_or(!numbers.is_empty()) { machine::cores(config.cores) } else { 0 };
+        numbers.extend(1..=wanted);
+        if !numbers.is_empty() {
+            check(config)?;
+        }
+        let handle = |number: usize| {
+            let (calls, receiver) = mpsc::unbounded_channel();
+            (Handle { number, name: format!("{TIER}/{number}").into(), is_active: number <= wanted, calls }, receiver)
+        };
+        let (handles, calls): (Vec<Handle>, _) = numbers.into_iter().map(handle).unzip();
+        Ok(Self { shards: Shards(handles.into()), directory: data.join(TIER), calls })
+    }
+
+    /// Opens all shards in parallel and waits for them. The result completes with the error of the first that fails
+    /// later.
+    pub(crate) async fn start(
+        self,
+        context: &Context,
+        engines: &Engines,
+        (database, cores): (&Core, &Cores),
+    ) -> Result<LocalFuture<Error>, Error> {
+        let Self { shards, directory, calls } = self;
+        let (failure_sender, mut failures) = mpsc::unbounded_channel();
+        let active = shards.0.iter().filter(|handle| handle.is_active).count();
+        for (handle, calls) in shards.0.iter().zip(calls) {
+            let own = directory.join(handle.number.to_string());
+            if !own.join("FORMAT").exists() {
+                if database.is_used(&handle.name) {
+                    return Err(Error::ShardMissing(own));
+                }
+                RealDisk
+                    .create_dir_all(&own)
+                    .map_err(|error| Error::io(format!("cannot create {}", own.display()), error))?;
+            }
+            let config = shard::config(
+                &context.config,
+                &handle.name,
+                own,
+                if handle.is_active { active } else { shards.0.len() },
+            );
+            let (engines, name, failure_sender) = (engines.clone(), handle.name.to_string(), failure_sender.clone());
+            let resources = context.resources.clone();
+            cores.spawn_on(handle.number - 1, move || async move {
+                let mut calls = calls;
+                if let Err(error) = shard::run(config, &engines, &resources, &mut calls).await {
+                    // Sent before `calls` is dropped, so a caller that receives no reply finds the cause.
+                    let _ = failure_sender.send(Error::Shard { name, source: Box::new(error) });
+                }
+            });
+        }
+        match shards.call_all(Call::Describe).await {
+            Ok(_) => Ok(Box::pin(async move {
+                match failures.recv().await {
+                    Some(error) => error,
+                    None => std::future::pending().await,
+                }
+            })),
+            Err(silent) => Err(failures.try_recv().unwrap_or(silent)),
+        }
+    }
+}
+
+fn check(config: &Config) -> Result<(), Error> {
+    if !config.memory && config.durability != Durability::Sync {
+        return Err(Error::Config(
+            "per-core shards need durable prepared transactions: instance.durability must be sync".to_owned(),
+        ));
+    }
+    let mut tiers = config.tiers.iter().filter_map(|(set, _)| set.split('/').next());
+    if config.tier == TIER || tiers.any(|tier| tier == TIER) {
+        return Err(Error::Config(format!("tier name {TIER} is reserved for the per-core shards")));
+    }
+    Ok(())
+}
+
+impl Shards {
+    /// Returns their tier, or `None` if there are no shards.
+    pub(crate) fn tier(&self, config: &Config) -> Option<FarTier> {
+        let weight = |handle: &Handle| if handle.is_active { config.weight_of(&handle.name) } else { 0 };
+        let clusters = self.0.iter().map(|handle| (handle.name.clone(), weight(handle))).collect();
+        let keeps_rows = self.0.iter().any(|handle| handle.is_active);
+        (!self.0.is_empty()).then(|| FarTier { clusters, keeps_rows, ..FarTier::named(TIER) })
+    }
+
+    fn handle(&self, name: &str) -> Option<&Handle> {
+        self.0.iter().find(|handle| *handle.name == *name)
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.handle(name).is_some()
+    }
+
+    /// Opens a session on the named shard. Returns `None` if there is no such shard.
+    pub(crate) fn reach(&self, name: &str) -> Option<Result<Box<dyn Line>, String>> {
+        let (handle, (own, other)) = (self.handle(name)?, tokio::io::duplex(PIPE_BYTES));
+        let sent = handle.calls.send(Call::Session(other));
+        Some(sent.map(|()| Box::new(own) as Box<dyn Line>).map_err(|_| "the shard has stopped".to_owned()))
+    }
+
+    /// Calls all shards in parallel. Waits for all replies, and then returns the first error if there is one.
+    pub(crate) async fn call_all<T>(&self, call: impl Fn(Reply<T>) -> Call) -> Result<Vec<T>, Error> {
+        let send = |handle: &Handle| {
+            let (reply, answer) = oneshot::channel();
+            // A shard that has stopped drops the reply channel.
+            let _ = handle.calls.send(call(reply));
+            answer
+        };
+        let replies: Vec<_> = self.0.iter().map(send).collect();
+        let mut answers = Vec::new();
+        for (handle, answer) in self.0.iter().zip(replies) {
+            let answer = answer.await.unwrap_or_else(|_| Err(Error::Stopped));
+            answers
+                .push(answer.map_err(|error| Error::Shard { name: handle.name.to_string(), source: Box::new(error) }));
+        }
+        answers.into_iter().collect()
+    }
+
+    /// Returns the surplus shards that the database no longer needs.
+    pub(crate) fn spare(&self, database: &Core) -> Vec<usize> {
+        self.0
+            .iter()
+            .filter(|handle| !handle.is_active && database.can_do_without(&handle.name))
+            .map(|handle| handle.number)
+            .collect()
+    }
+}
+
+/// Removes a stopped shard from a data directory. The rename makes this atomic.
+pub(crate) fn remove(data: &Path, number: usize) -> std::io::Result<()> {
+    let (directory, leaving) = (data.join(TIER), data.join(TIER).join(LEAVING));
+    if leaving.exists() {
+        std::fs::remove_dir_all(&leaving)?;
+    }
+    RealDisk.rename(&directory.join(number.to_string()), &leaving)?;
+    RealDisk.sync_dir(&directory)?;
+    std::fs::remove_dir_all(&leaving)
+}

@@ -1,0 +1,72 @@
+//! Detaches a restored database with several replica sets from its original: gives it a new identity and resolves its
+//! distributed transactions. See [`Copied`].
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use cairn_base::LogIndex;
+use cairn_base::seam::SystemClock;
+use cairn_cluster::handshake::random;
+use cairn_cluster::storage::apply_to_all;
+use cairn_engine_api::{Persisted, Stamp};
+use cairn_sql_session::{CatalogError, Copied};
+use cairn_storage::Registered;
+use cairn_txn::record::RecordView;
+use cairn_txn::{CommitLog, CommitLogError, Engines, NoApplier, Shard, ShardConfig};
+
+use crate::Error;
+
+/// Returns the other replica sets that store rows, according to the restored catalog.
+pub(crate) fn others(engines: &[Registered], last: Persisted) -> Result<BTreeSet<String>, Error> {
+    change(engines, last, Copied::others).map(|(others, _)| others)
+}
+
+/// Detaches the primary replica set. Also returns its new last commit.
+pub(crate) fn primary(engines: &[Registered], last: Persisted) -> Result<(Copied, Persisted), Error> {
+    let name = format!("cairn:{}", random());
+    change(engines, last, |shard| Copied::of_home(shard, name))
+}
+
+/// Detaches another replica set, and returns its new last commit.
+pub(crate) fn other(engines: &[Registered], last: Persisted, copied: &Copied) -> Result<Persisted, Error> {
+    change(engines, last, |shard| copied.take_over(shard)).map(|((), last)| last)
+}
+
+/// Runs `work` on a temporary shard that starts after `last`, and applies its commit records directly to the engines.
+fn change<T>(
+    engines: &[Registered],
+    mut last: Persisted,
+    work: impl FnOnce(&mut Shard) -> Result<T, CatalogError>,
+) -> Result<(T, Persisted), Error> {
+    let records = Rc::new(RefCell::new(Vec::new()));
+    let log = Records { last: last.index, records: records.clone() };
+    let table = Engines::new(engines.iter().map(|registered| (registered.code, registered.engine.clone())));
+    let clock = Rc::new(SystemClock::new());
+    let mut shard = Shard::new(ShardConfig::default(), table, Box::new(log), Box::new(NoApplier), clock, last);
+    let done = work(&mut shard)?;
+    drop(shard);
+    for (index, bytes) in records.take() {
+        let at = RecordView::parse(&bytes)?.at();
+        let stamp = Stamp { at, index, watermark: last.at };
+        apply_to_all(engines, &bytes, stamp)?;
+        last = Persisted { index, at };
+    }
+    Ok((done, last))
+}
+
+/// A commit log that collects its records in memory.
+struct Records {
+    last: LogIndex,
+    records: Rc<RefCell<Vec<Submitted>>>,
+}
+
+type Submitted = (LogIndex, Vec<u8>);
+
+impl CommitLog for Records {
+    fn submit(&mut self, record: &[u8]) -> Result<LogIndex, CommitLogError> {
+        self.last = LogIndex(self.last.0 + 1);
+        self.records.borrow_mut().push((self.last, record.to_vec()));
+        Ok(self.last)
+    }
+}

@@ -1,0 +1,87 @@
+//! Client side of the administrative commands: sends a request to the leader and formats the answer.
+
+use cairn_config::Config;
+
+use crate::Error;
+use crate::credentials::Credentials;
+use crate::handshake::{Answer, Request, TierRequest, Transfer};
+use crate::leader_lookup::ask;
+use crate::status::{Health, Status, probe};
+
+/// Prefix of the lines of an answer that belong on standard error.
+pub const WARNING: &str = "WARNING: ";
+
+/// A command that changes a running cluster.
+pub enum Command {
+    /// Permanently removes an instance.
+    Expel(String),
+    /// Sets the replication factor.
+    ReplicationFactor(u32),
+    /// Creates or changes a tier.
+    Tier(TierRequest),
+    /// Sets a replica set's rebalancing weight.
+    Weight(String, u32),
+    /// Makes another instance the leader of its replica set.
+    TransferLeadership(Transfer),
+}
+
+/// Runs a command and returns the text to print.
+pub fn command(config: &Config, peer: &str, command: &Command) -> Result<String, Error> {
+    let credentials = Credentials::read(config)?;
+    let request = || match command {
+        Command::Expel(name) => Request::Expel(name.clone()),
+        Command::ReplicationFactor(copies) => Request::ReplicationFactor(*copies),
+        Command::Tier(tier) => Request::Tier(tier.clone()),
+        Command::Weight(set, weight) => Request::Weight(set.clone(), *weight),
+        Command::TransferLeadership(transfer) => Request::TransferLeadership(transfer.clone()),
+    };
+    match (block_on(ask(peer, &credentials, request))?.1, command) {
+        (Answer::Done(text), _) => Ok(text),
+        (_, Command::ReplicationFactor(number)) => {
+            Ok(format!("The replication factor is now {number}. `cairn status` shows the progress."))
+        }
+        _ => Ok("done".to_owned()),
+    }
+}
+
+/// The result of `cairn status`.
+pub struct StatusReport {
+    /// The table or the JSON document.
+    pub output: String,
+    /// The health of the whole cluster.
+    pub health: Health,
+    /// Whether the primary replica set has a leader.
+    pub has_leader: bool,
+}
+
+/// Asks the leader of the primary replica set for the status, or all running instances if no leader is elected.
+pub fn status_report(config: &Config, peer: &str, as_json: bool) -> Result<StatusReport, Error> {
+    let credentials = Credentials::read(config)?;
+    let status = block_on(async {
+        let error = match from_leader(peer, &credentials).await {
+            Ok(status) => return Ok(status),
+            Err(error) => error,
+        };
+        let probed = probe::cluster(&credentials, peer).await.ok_or(error)?;
+        // `peer` may be cut off from a leader that this process can reach.
+        match probed.leader_address().map(str::to_owned) {
+            Some(leader) => from_leader(&leader, &credentials).await,
+            None => Ok(probed),
+        }
+    })?;
+    let output = if as_json { status.to_json() } else { status.to_text() };
+    Ok(StatusReport { output, health: status.health(), has_leader: !status.leader.is_empty() })
+}
+
+async fn from_leader(peer: &str, credentials: &Credentials) -> Result<Status, Error> {
+    match ask(peer, credentials, || Request::Status).await? {
+        (_, Answer::Status(status)) => Ok(*status),
+        _ => Err(Error::Protocol(format!("invalid answer to a status request from {peer}"))),
+    }
+}
+
+/// Runs a future to completion on a new runtime on the calling thread. The future may spawn local tasks.
+pub fn block_on<T, E: From<std::io::Error>>(work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    tokio::task::LocalSet::new().block_on(&runtime, work)
+}

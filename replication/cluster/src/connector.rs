@@ -1,0 +1,135 @@
+//! Connections to the leaders of remote replica sets. An unresponsive instance delays a connection only briefly, and a
+//! connection to an unresponsive leader fails once another leader has been elected.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use cairn_config::Config;
+use cairn_sql_wire::Line;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::Error;
+use crate::credentials::Credentials;
+use crate::handshake::{Answer, Request, dial};
+use crate::leader_lookup::{ask, ask_leader};
+use crate::watched::Watched;
+
+/// Time after which the next instance is tried in parallel with those that have not answered.
+const HEAD_START: Duration = Duration::from_millis(200);
+/// Time without a response after which the connector checks whether the leader has been replaced.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+
+/// The replica set that a session wants to reach.
+#[derive(Clone)]
+pub(crate) struct Target {
+    pub(crate) cluster: String,
+    /// The addresses of its instances.
+    pub(crate) addresses: Vec<String>,
+    /// The catalog places tables on it. A replica set without tables has then lost its data, and must refuse the
+    /// session.
+    pub(crate) has_tables: bool,
+}
+
+/// Connects to remote replica sets, which share this instance's secret or certificate authority.
+pub(crate) struct Connector {
+    credentials: Credentials,
+    /// The last known leader of each replica set, which is tried first.
+    leaders: RefCell<HashMap<String, String>>,
+}
+
+impl Connector {
+    pub(crate) fn new(config: &Config) -> Result<Self, Error> {
+        Ok(Self { credentials: Credentials::read(config)?, leaders: RefCell::default() })
+    }
+
+    pub(crate) fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
+    /// Sends a request to the leader of the replica set that `address` belongs to.
+    pub(crate) async fn ask(&self, address: &str, request: impl Fn() -> Request) -> Result<(Line, Answer), Error> {
+        ask(address, &self.credentials, request).await
+    }
+
+    /// Like [`Self::ask`], and also returns the leader's address.
+    pub(crate) async fn ask_leader(
+        &self,
+        address: &str,
+        request: impl Fn() -> Request,
+    ) -> Result<(String, Line, Answer), Error> {
+        ask_leader(address, &self.credentials, request).await
+    }
+
+    /// Returns whether the instance at `address` answers a request. The caller sets the time limit.
+    pub(crate) async fn responds(&self, address: &str) -> bool {
+        // Any instance answers this at once, and the session that a leader opens ends with the connection.
+        dial(address, &self.credentials, (None, 0), Request::RemoteSession).await.is_ok()
+    }
+
+    /// Opens a remote session on the leader of `target`. The connection carries the PostgreSQL protocol, and fails if
+    /// the leader stops responding and is replaced.
+    pub(crate) async fn reach(self: Rc<Self>, target: Target) -> Result<Watched, Error> {
+        let (leader, line) = self.find(&target).await?;
+        // Its tables may be dropped while the connection lasts.
+        let found = Rc::new((Target { has_tables: false, ..target }, leader));
+        Ok(Watched::new(line, move || {
+            let (connector, found) = (self.clone(), found.clone());
+            Box::pin(async move { connector.until_replaced(&found.0, &found.1).await })
+        }))
+    }
+
+    /// Returns the address of the leader, and a connection to it.
+    async fn find(self: &Rc<Self>, target: &Target) -> Result<(String, Line), Error> {
+        let &Target { ref cluster, ref addresses, has_tables } = target;
+        let mut untried: Vec<&String> = addresses.iter().collect();
+        untried.sort_by_key(|address| self.leaders.borrow().get(cluster) != Some(address));
+        let mut untried = untried.into_iter();
+        let (mut tries, mut refused) = (JoinSet::new(), no_address());
+        loop {
+            if let Some(address) = untried.next() {
+                let (connector, address) = (self.clone(), address.clone());
+                tries.spawn_local(async move { connector.find_by(&address, has_tables).await });
+            }
+            let Ok(ended) = timeout(HEAD_START, tries.join_next()).await else { continue };
+            match ended.ok_or(refused)?? {
+                Ok((leader, line)) => {
+                    self.leaders.borrow_mut().insert(cluster.to_owned(), leader.clone());
+                    return Ok((leader, line));
+                }
+                Err(reason) => refused = reason,
+            }
+        }
+    }
+
+    /// Finds the leader through the instance at `address`.
+    async fn find_by(&self, address: &str, has_tables: bool) -> Result<(String, Line), Error> {
+        match ask_leader(address, &self.credentials, || Request::remote_session(has_tables)).await? {
+            (leader, line, Answer::Welcome) => Ok((leader, line)),
+            _ => Err(Error::Protocol(format!("the instance at {address} does not accept remote sessions"))),
+        }
+    }
+
+    /// Completes when an instance other than `old` leads. While no leader is elected, `old` may still come back.
+    async fn until_replaced(self: &Rc<Self>, target: &Target, old: &str) {
+        loop {
+            sleep(SILENCE_MAX).await;
+            let has_moved = self.find(target).await.is_ok_and(|(leader, _)| leader != old);
+            // One instance may have two addresses.
+            if has_moved && !self.leads(old).await {
+                return;
+            }
+        }
+    }
+
+    async fn leads(&self, address: &str) -> bool {
+        let answer = timeout(SILENCE_MAX, dial(address, &self.credentials, (None, 0), Request::RemoteSession)).await;
+        matches!(answer, Ok(Ok((_, Answer::Welcome))))
+    }
+}
+
+pub(crate) fn no_address() -> Error {
+    Error::Unreachable("no address is known for the replica set".to_owned())
+}

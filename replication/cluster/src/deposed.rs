@@ -1,0 +1,57 @@
+//! Resolution of the commits that were in flight when this instance lost its leadership.
+//!
+//! The entries that the next leader commits decide them. A committed entry of the old term means that all commits up to
+//! its index succeeded. A committed entry of a later term means that the commits at and after its index are lost.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use cairn_base::Fate;
+use cairn_raft::codec::RaftEntry;
+use cairn_sql_session::Core;
+use cairn_txn::LogIndex;
+use tokio::time::Instant;
+
+/// How long clients wait for the outcome. An instance that is partitioned from the new leader never learns it.
+pub(crate) const OUTCOME_WAIT: Duration = Duration::from_secs(10);
+
+/// The cores of past terms, whose sessions may still wait for commits.
+#[derive(Default)]
+pub(crate) struct Deposed(RefCell<Vec<Former>>);
+
+struct Former {
+    core: Rc<Core>,
+    term: u64,
+    since: Instant,
+}
+
+impl Deposed {
+    /// Registers a core that led in `term`.
+    pub(crate) fn add(&self, core: Rc<Core>, term: u64) {
+        self.0.borrow_mut().push(Former { core, term, since: Instant::now() });
+    }
+
+    /// Forgets all former leaders, when the node closes.
+    pub(crate) fn clear(&self) {
+        self.0.take();
+    }
+
+    /// Resolves the waiting commits that these newly committed entries decide, and times out the others.
+    pub(crate) fn resolve(&self, committed: &[RaftEntry]) {
+        let resolve_one = |former: &Former, entry: &RaftEntry| {
+            let outcome = if entry.term <= former.term { Fate::Happened } else { Fate::DidNotHappen };
+            former.core.settle(LogIndex(entry.index), outcome);
+            outcome == Fate::DidNotHappen
+        };
+        let mut formers = self.0.borrow_mut();
+        formers.retain(|former| !committed.iter().any(|entry| resolve_one(former, entry)));
+        formers.retain(|former| {
+            let waits = former.since.elapsed() < OUTCOME_WAIT;
+            if !waits {
+                former.core.settle(LogIndex::ZERO, Fate::Unknown);
+            }
+            waits
+        });
+    }
+}

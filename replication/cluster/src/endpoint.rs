@@ -1,0 +1,86 @@
+//! Session endpoint: admits accepted connections to a core, and limits their number.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use cairn_sql_session::{AccessPolicy, CancelFlag, Core};
+use cairn_sql_wire::{ConnectionError, Reception, Stream, send_away, serve_and_report, turn_away};
+
+use crate::access::{self, AccessControl};
+use crate::forwarded::ForwardedClient;
+
+/// Serves the PostgreSQL protocol on the connections that it is given.
+pub struct Endpoint {
+    reception: Reception,
+    /// Decides which clients are admitted. `None`: only coordinators connect, which have admitted their clients.
+    access: Option<Rc<AccessControl>>,
+    /// Open connections, including those that have not sent a startup packet yet.
+    open: Cell<usize>,
+    open_max: usize,
+}
+
+impl Endpoint {
+    /// Creates an endpoint that refuses connections while `open_max` are open.
+    pub fn new(reception: Reception, access: Option<Rc<AccessControl>>, open_max: usize) -> Rc<Self> {
+        Rc::new(Self { reception, access, open: Cell::new(0), open_max })
+    }
+
+    pub(crate) fn access(&self) -> Option<&Rc<AccessControl>> {
+        self.access.as_ref()
+    }
+
+    /// Returns the core on which its sessions run.
+    pub(crate) fn core(&self) -> &Core {
+        &self.reception.core
+    }
+
+    /// Serves a client in a new task on the calling thread.
+    pub fn serve(self: &Rc<Self>, stream: Stream) {
+        self.serve_forwarded(stream, None, &[]);
+    }
+
+    /// Like [`Self::serve`]. If another instance forwards the client, the session ends when that instance stops
+    /// responding. `policies` are those of the instances that forward it.
+    pub(crate) fn serve_forwarded(
+        self: &Rc<Self>,
+        stream: Stream,
+        forwarded: Option<Rc<ForwardedClient>>,
+        policies: &[AccessPolicy],
+    ) {
+        let policies = self.access().map(|access| access.policies(self.core(), policies)).transpose();
+        let slot = Slot::acquire(self);
+        tokio::task::spawn_local(async move {
+            let Some(Slot(endpoint)) = &slot else { return turn_away(stream).await };
+            let admission = match policies {
+                Ok(policies) => policies.as_deref().map(access::admission),
+                Err(error) => return send_away(stream, error).await,
+            };
+            let report = |flag: &CancelFlag| forwarded.iter().for_each(|client| client.set_session(flag));
+            match serve_and_report(stream, &endpoint.reception, admission.as_ref(), &report).await {
+                Ok(()) => {}
+                Err(ConnectionError::Io(error)) => tracing::debug!(%error, "connection lost"),
+                Err(error) => tracing::warn!(%error, "connection ended"),
+            }
+        });
+    }
+}
+
+/// Counts one connection against the endpoint's limit until it is dropped.
+struct Slot(Rc<Endpoint>);
+
+impl Slot {
+    /// Returns `None` if the limit is reached.
+    fn acquire(endpoint: &Rc<Endpoint>) -> Option<Self> {
+        if endpoint.open.get() >= endpoint.open_max {
+            return None;
+        }
+        endpoint.open.set(endpoint.open.get() + 1);
+        Some(Self(endpoint.clone()))
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.0.open.set(self.0.open.get() - 1);
+    }
+}

@@ -1,0 +1,160 @@
+//! Follower reads with bounded staleness, on `instance.pg.read_listen`. A follower sends a result only while its data
+//! is at most `instance.pg.read_age_max` old.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use cairn_sql_session::{Core, LocalFuture};
+use cairn_sql_wire::{Cancels, Standing};
+use cairn_txn::Shard;
+use tokio::time::Instant;
+
+use crate::Error;
+use crate::endpoint::Endpoint;
+use crate::replica::Replica;
+
+/// How long a result waits for this instance to catch up before the connection is closed.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(10);
+
+/// The shard of a follower.
+pub(crate) enum FollowerShard {
+    /// The shard only applies entries.
+    Bare(Box<Shard>),
+    /// A read-only core owns the shard and serves sessions from it.
+    Read(Rc<Core>),
+}
+
+impl FollowerShard {
+    /// Runs `work` on the shard.
+    pub(crate) fn with<T>(&mut self, work: impl FnOnce(&mut Shard) -> T) -> T {
+        match self {
+            Self::Bare(shard) => work(shard),
+            Self::Read(core) => core.with_shard(work),
+        }
+    }
+}
+
+/// Tracks the staleness of a follower's data. Times are nanoseconds of this instance's monotonic clock.
+#[derive(Debug, Default)]
+pub(crate) struct Freshness {
+    /// Everything that the leader had committed at this time is applied.
+    since: Cell<u64>,
+    /// A commit index of the leader that is not applied yet, and the time at which it arrived.
+    pending: Cell<Option<(u64, u64)>>,
+}
+
+impl Freshness {
+    /// Records that the leader's commit index `committed` arrived at time `now`.
+    pub(crate) fn record_leader_commit(&self, committed: u64, now: u64) {
+        // Keeps the oldest pending index. Otherwise a follower under constant load would never reach one.
+        if self.pending.get().is_none() {
+            self.pending.set(Some((committed, now)));
+        }
+    }
+
+    /// Records that all entries up to `applied` are applied.
+    pub(crate) fn record_applied(&self, applied: u64) {
+        if let Some((_, at)) = self.pending.get().filter(|(committed, _)| *committed <= applied) {
+            self.since.set(at);
+            self.pending.set(None);
+        }
+    }
+
+    fn age(&self, now: u64) -> Duration {
+        Duration::from_nanos(now.saturating_sub(self.since.get()))
+    }
+}
+
+/// The endpoint for read-only sessions on a follower.
+#[derive(Default)]
+pub(crate) struct ReadEndpoint {
+    endpoint: RefCell<Option<Rc<Endpoint>>>,
+    cancels: RefCell<Option<Cancels>>,
+}
+
+impl ReadEndpoint {
+    /// Returns `None` also while the replica is stale: its access rule and its roles may be outdated.
+    pub(crate) fn endpoint(&self, replica: &Replica) -> Option<Rc<Endpoint>> {
+        self.endpoint.borrow().clone().filter(|_| is_recent(replica))
+    }
+
+    /// Starts to accept read-only sessions on `core`.
+    pub(crate) fn open(&self, replica: &Rc<Replica>, core: Rc<Core>) -> Result<(), Error> {
+        let config = replica.config();
+        let cancels = Cancels::new(config.pg_connections_max);
+        let recent = Rc::new(Recent { replica: replica.clone(), core: core.clone() });
+        let endpoint = replica.node.follower_endpoint(core, cancels.clone(), recent, replica.access());
+        *self.endpoint.borrow_mut() = Some(endpoint.map_err(Error::Node)?);
+        *self.cancels.borrow_mut() = Some(cancels);
+        Ok(())
+    }
+
+    /// Stops accepting read-only sessions and terminates the existing ones.
+    pub(crate) fn close(&self) {
+        self.endpoint.borrow_mut().take();
+        if let Some(cancels) = self.cancels.borrow_mut().take() {
+            cancels.terminate_all(cairn_sql_session::Termination::LeaderChange);
+        }
+    }
+}
+
+fn is_recent(replica: &Replica) -> bool {
+    replica.freshness.age(replica.now()) <= replica.config().pg_read_age_max
+}
+
+/// The staleness check that a read-only session passes before it sends a result.
+#[derive(Clone)]
+struct Recent {
+    replica: Rc<Replica>,
+    core: Rc<Core>,
+}
+
+impl std::fmt::Debug for Recent {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Recent").field("freshness", &self.replica.freshness).finish_non_exhaustive()
+    }
+}
+
+impl Standing for Recent {
+    fn holds(&self) -> bool {
+        !self.is_over() && is_recent(&self.replica)
+    }
+
+    fn regained(&self) -> LocalFuture<bool> {
+        let recent = self.clone();
+        Box::pin(async move {
+            let deadline = Instant::now() + CATCH_UP_WAIT;
+            while !recent.is_over() && Instant::now() < deadline {
+                if recent.holds() {
+                    return true;
+                }
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            false
+        })
+    }
+
+    fn is_over(&self) -> bool {
+        !self.replica.is_read_through(&self.core)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn age_counts_from_the_last_leader_commit_that_was_applied() {
+        let freshness = Freshness::default();
+        freshness.record_leader_commit(10, 1_000);
+        freshness.record_leader_commit(12, 2_000);
+        freshness.record_applied(9);
+        assert_eq!(freshness.age(3_000), Duration::from_nanos(3_000));
+        freshness.record_applied(11);
+        assert_eq!(freshness.age(3_000), Duration::from_nanos(2_000));
+        freshness.record_leader_commit(11, 4_000);
+        freshness.record_applied(11);
+        assert_eq!(freshness.age(4_000), Duration::ZERO);
+    }
+}

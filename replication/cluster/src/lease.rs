@@ -1,0 +1,133 @@
+//! Leader lease. A leader may have been replaced while it was stalled, so it sends nothing to a client or to another
+//! replica set unless its lease holds. To them, a deposed leader looks like one that has crashed.
+
+use std::cell::OnceCell;
+use std::io;
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use cairn_base::seam::{Clock, SystemClock};
+use cairn_sql_session::{Core, Line, LocalFuture};
+use cairn_sql_wire::Standing;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::replica::Replica;
+
+/// The lease of one core. It ends permanently when that core stops leading.
+#[derive(Clone)]
+pub struct Lease {
+    replica: Rc<Replica>,
+    /// Set later, because the core's services need the lease before the core exists.
+    core: Rc<OnceCell<Weak<Core>>>,
+}
+
+impl Lease {
+    /// Creates a lease that does not hold until [`Self::bind_to`] is called.
+    pub(crate) fn new(replica: Rc<Replica>) -> Self {
+        Self { replica, core: Rc::default() }
+    }
+
+    /// Assigns the lease to `core`.
+    pub(crate) fn bind_to(&self, core: &Rc<Core>) {
+        self.core.get_or_init(|| Rc::downgrade(core));
+    }
+
+    /// Wraps a connection so that writes wait while the lease has lapsed, and fail once it has ended.
+    pub fn guard(self, line: Box<dyn Line>) -> Box<dyn Line> {
+        Box::new(Guarded { line, lease: self, regains: None })
+    }
+}
+
+impl std::fmt::Debug for Lease {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Lease").finish_non_exhaustive()
+    }
+}
+
+impl Standing for Lease {
+    fn holds(&self) -> bool {
+        !self.is_over() && self.replica.has_lease()
+    }
+
+    fn regained(&self) -> LocalFuture<bool> {
+        let lease = self.clone();
+        Box::pin(async move {
+            while !lease.is_over() {
+                if lease.holds() {
+                    return true;
+                }
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            false
+        })
+    }
+
+    fn is_over(&self) -> bool {
+        let both = self.replica.core().zip(self.core.get());
+        both.is_none_or(|(leading, own)| Rc::as_ptr(&leading) != own.as_ptr())
+    }
+}
+
+/// The end of the leader's lease, in nanoseconds of the monotonic clock, published for the reader cores. The default
+/// value has expired.
+#[derive(Debug, Default)]
+pub struct SharedLease(AtomicU64);
+
+impl SharedLease {
+    /// Returns a lease that never expires, for a standalone server.
+    pub fn unlimited() -> Self {
+        Self(AtomicU64::new(u64::MAX))
+    }
+
+    /// Sets the end of the lease. `None` revokes it.
+    pub(crate) fn set(&self, until: Option<u64>) {
+        self.0.store(until.unwrap_or(0), Ordering::SeqCst);
+    }
+
+    /// Returns whether a reader core may answer now.
+    #[inline]
+    pub fn holds(&self) -> bool {
+        SystemClock::new().monotonic_nanos() < self.0.load(Ordering::SeqCst)
+    }
+}
+
+struct Guarded {
+    line: Box<dyn Line>,
+    lease: Lease,
+    /// The wait of a blocked write for the lease.
+    regains: Option<LocalFuture<bool>>,
+}
+
+impl AsyncRead for Guarded {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.line).poll_read(context, into)
+    }
+}
+
+impl AsyncWrite for Guarded {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let Self { line, lease, regains } = self.get_mut();
+        while !lease.holds() {
+            let is_back = ready!(regains.get_or_insert_with(|| lease.regained()).as_mut().poll(context));
+            *regains = None;
+            if !is_back {
+                return Poll::Ready(Err(io::Error::other(
+                    "this instance is no longer the leader of the primary replica set",
+                )));
+            }
+        }
+        *regains = None;
+        Pin::new(line).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.line).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.line).poll_shutdown(context)
+    }
+}

@@ -1,0 +1,82 @@
+//! Directory of the remote replica sets that store tiers of this database.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+
+use cairn_config::Config;
+use cairn_sql_session::{Core, Line, LocalFuture};
+
+use crate::Error;
+use crate::connector::{Connector, Target, no_address};
+
+/// The addresses of the remote replica sets, and the means to connect to them.
+pub struct RemoteSets {
+    /// The names and addresses in `cluster.tiers`.
+    configured: Vec<(String, String)>,
+    /// The configured replica sets with a positive weight. The operator may have declared the others lost.
+    weighted: Vec<String>,
+    /// The primary core, while this instance leads.
+    core: RefCell<Weak<Core>>,
+    connector: Option<Rc<Connector>>,
+}
+
+impl RemoteSets {
+    /// Creates the directory. A cluster member may find tiers in its catalog that its configuration does not name.
+    pub fn new(config: &Config, is_cluster_member: bool) -> Result<Rc<Self>, Error> {
+        let has_peers = is_cluster_member || !config.tiers.is_empty();
+        let configured = config.tiers.clone();
+        let connector = if has_peers { Some(Rc::new(Connector::new(config)?)) } else { None };
+        let weighted =
+            configured.iter().map(|(name, _)| name.clone()).filter(|name| config.weight_of(name) > 0).collect();
+        Ok(Rc::new(Self { configured, weighted, core: RefCell::default(), connector }))
+    }
+
+    /// Sets the core whose catalog shows which replica sets must have tables.
+    pub fn set_core(&self, core: &Rc<Core>) {
+        self.core.replace(Rc::downgrade(core));
+    }
+
+    /// Returns the addresses of all remote replica sets, from the configuration and the catalog.
+    pub(crate) fn addresses(&self, core: &Core) -> BTreeMap<String, Vec<String>> {
+        let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (name, address) in &self.configured {
+            all.entry(name.clone()).or_default().push(address.clone());
+        }
+        for set in core.replica_sets().iter() {
+            all.insert(set.name(), set.addresses());
+        }
+        all
+    }
+
+    /// Returns the connector, or `None` if the database cannot have remote replica sets.
+    pub(crate) fn connector(&self) -> Option<&Rc<Connector>> {
+        self.connector.as_ref()
+    }
+
+    /// Opens a remote session on the leader of a replica set. `formed` are its addresses in the catalog, if any.
+    pub fn reach(&self, cluster: &str, formed: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, Error>> {
+        let configured = self.configured.iter().filter(|(name, _)| name == cluster).map(|(_, address)| address.clone());
+        let addresses: Vec<String> = configured.chain(formed).collect();
+        let (connector, has_tables) = (self.connector.clone(), self.has_tables(cluster));
+        let target = Target { cluster: cluster.to_owned(), addresses, has_tables: has_tables() };
+        Box::pin(async move {
+            let connector = connector.ok_or_else(no_address)?;
+            let line = match connector.clone().reach(target.clone()).await {
+                // Its last table has just been dropped.
+                Err(_) if target.has_tables && !has_tables() => {
+                    connector.reach(Target { has_tables: false, ..target }).await
+                }
+                reached => reached,
+            };
+            Ok(Box::new(line?) as Box<dyn Line>)
+        })
+    }
+
+    /// Returns a test of whether a configured replica set must currently store tables. Replica sets in the catalog need
+    /// no such test, because placement never founds them twice.
+    fn has_tables(&self, cluster: &str) -> impl Fn() -> bool + use<> {
+        let (core, name) = (self.core.borrow().clone(), self.weighted.iter().find(|name| *name == cluster).cloned());
+        move || core.upgrade().zip(name.as_ref()).is_some_and(|(core, name)| core.is_used(name))
+    }
+}

@@ -1,0 +1,208 @@
+//! Client router. Every instance accepts PostgreSQL clients. A follower relays them to its leader, and the leader of a
+//! tier's replica set relays them to the primary replica set. The router reads nothing from a client before it has
+//! found the instance that serves it.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use cairn_config::Config;
+use cairn_sql_session::AccessPolicy;
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_sql_wire::{Stream, send_away};
+use tokio::time::Instant;
+
+use crate::access::{AccessControl, Scope};
+use crate::credentials::Credentials;
+use crate::deposed;
+use crate::directory::Identity;
+use crate::endpoint::Endpoint;
+use crate::forwarded::{ForwardedClient, Forwarders};
+use crate::gateway::Gateways;
+use crate::handshake::{Answer, Request, dial};
+use crate::leader_lookup::LEADER_WAIT;
+use crate::replica::Replica;
+
+/// Interval at which a waiting client checks for a leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Interval at which a relay checks whether its target still leads.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Decides which instance serves a client.
+pub(crate) struct Router {
+    pub(crate) credentials: Credentials,
+    pub(crate) cluster: String,
+    pub(crate) id: u64,
+    /// Decides which clients are admitted.
+    pub(crate) access: Rc<AccessControl>,
+    /// The endpoint for clients, while this instance serves as leader.
+    endpoint: RefCell<Option<Rc<Endpoint>>>,
+    /// The endpoint for the remote sessions of coordinators, while this instance serves as leader.
+    participants: RefCell<Option<Rc<Endpoint>>>,
+    /// The peer address of the leader, if that is another instance.
+    leader: RefCell<Option<String>>,
+    /// Connections to the coordinator, if this replica set stores a tier of another database.
+    pub(crate) gateways: Gateways,
+    /// The followers that forward clients to this leader.
+    forwarders: Forwarders,
+    /// Whether clients may be relayed to another database. An instance of the default tier always serves its own.
+    is_tier: bool,
+    /// Whether a database placed this instance. It then serves no client itself, even before a coordinator connects.
+    is_placed: bool,
+}
+
+impl Router {
+    pub(crate) fn new(credentials: Credentials, identity: &Identity, tier: &str) -> Rc<Self> {
+        let scope = if identity.sent_to.is_some() { Scope::Tier } else { Scope::Cluster };
+        let source = crate::access_sync::source(&identity.cluster, identity.id);
+        Rc::new(Self {
+            access: AccessControl::new(credentials.access.clone(), source, scope),
+            credentials,
+            cluster: identity.cluster.clone(),
+            id: identity.id,
+            endpoint: RefCell::default(),
+            participants: RefCell::default(),
+            leader: RefCell::default(),
+            gateways: Gateways::default(),
+            forwarders: Forwarders::default(),
+            is_tier: tier != Config::defaults().tier,
+            is_placed: identity.sent_to.is_some(),
+        })
+    }
+
+    /// Sets the endpoints for clients and for remote sessions. `None` stops serving.
+    pub(crate) fn open(&self, endpoints: Option<(Rc<Endpoint>, Rc<Endpoint>)>) {
+        let (endpoint, participants) = endpoints.unzip();
+        (*self.endpoint.borrow_mut(), *self.participants.borrow_mut()) = (endpoint, participants);
+        self.gateways.clear();
+    }
+
+    /// Returns the endpoint for remote sessions, which does not authenticate them.
+    pub(crate) fn participant_endpoint(&self) -> Option<Rc<Endpoint>> {
+        self.participants.borrow().clone()
+    }
+
+    pub(crate) fn endpoint(&self) -> Option<Rc<Endpoint>> {
+        self.endpoint.borrow().clone()
+    }
+
+    pub(crate) fn set_leader(&self, address: Option<String>) {
+        if *self.leader.borrow() != address {
+            *self.leader.borrow_mut() = address;
+        }
+    }
+
+    pub(crate) fn leader(&self) -> Option<String> {
+        self.leader.borrow().clone()
+    }
+
+    /// Serves a client on this instance, or relays it.
+    pub(crate) fn serve(self: &Rc<Self>, stream: Stream) {
+        let router = self.clone();
+        tokio::task::spawn_local(async move { router.route(stream, None, None).await });
+    }
+
+    /// Serves a client that `member` has forwarded, for as long as that member responds to heartbeats.
+    pub(crate) fn serve_from_member(
+        self: &Rc<Self>,
+        replica: &Rc<Replica>,
+        member: u64,
+        policy: Option<AccessPolicy>,
+        stream: Stream,
+    ) {
+        let (router, replica) = (self.clone(), replica.clone());
+        let name = replica.name_of(member);
+        let client = self.forwarders.register(name, async move || {
+            let group = replica.group();
+            !group.is_leader() || group.progress(member).is_some_and(|progress| progress.active)
+        });
+        tokio::task::spawn_local(async move {
+            tokio::select! {
+                () = router.route(stream, Some(client.clone()), policy) => {}
+                () = client.forwarder_lost() => {}
+            }
+        });
+    }
+
+    /// Serves a read-only client from this instance's own data.
+    pub(crate) fn serve_read_only(replica: &Rc<Replica>, stream: Stream) {
+        let replica = replica.clone();
+        tokio::task::spawn_local(async move {
+            let deadline = Instant::now() + LEADER_WAIT;
+            while Instant::now() < deadline {
+                // A leader has no read-only endpoint and uses its ordinary one.
+                if let Some(endpoint) = replica.read_endpoint.endpoint(&replica).or_else(|| replica.router.endpoint())
+                    && replica.router.access.knows_rule(endpoint.core())
+                {
+                    return endpoint.serve(stream);
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            let error = SqlError::new(SqlState::CANNOT_CONNECT_NOW, "this instance cannot serve reads yet").hint(
+                "It is joining, catching up, or waiting for the access rule of its database: see `cairn status`.",
+            );
+            send_away(stream, error).await;
+        });
+    }
+
+    /// Completes when another instance has led for so long that `old`, if it is alive, has sent its clients the
+    /// outcomes of their commits.
+    async fn until_leader_replaced(&self, old: &str) {
+        while self.endpoint().is_none() && self.leader().is_none_or(|leader| leader == old) {
+            tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+        }
+        tokio::time::sleep(deposed::OUTCOME_WAIT).await;
+    }
+
+    /// Serves or relays a client, waiting for a leader if necessary. `policy` is that of the member that forwarded it.
+    async fn route(&self, mut stream: Stream, forwarded: Option<Rc<ForwardedClient>>, policy: Option<AccessPolicy>) {
+        let deadline = Instant::now() + LEADER_WAIT;
+        let mut is_for_coordinator = false;
+        while Instant::now() < deadline {
+            if let Some(endpoint) = self.endpoint() {
+                let database = self.gateways.owner(endpoint.core()).filter(|_| self.is_tier || self.is_placed);
+                if database.is_none() && !self.is_placed {
+                    return endpoint.serve_forwarded(stream, forwarded, policy.as_slice());
+                }
+                if let Some(database) = database
+                    && let Ok(policies) = self.access.policies(endpoint.core(), policy.as_slice())
+                    && let Some(mut server) = self.gateways.next(&database, &policies).await
+                {
+                    tokio::select! {
+                        _ = tokio::io::copy_bidirectional(&mut stream, &mut server.stream) => return,
+                        () = self.gateways.until_replaced(&database, &server.hello.address) => return,
+                    }
+                }
+                is_for_coordinator = true;
+            }
+            if let Some(leader) = self.leader() {
+                let identity = (Some(self.cluster.as_str()), self.id);
+                let access = policy.clone().unwrap_or_else(|| self.credentials.access.clone());
+                let credentials = Credentials { access, ..self.credentials.clone() };
+                // Nothing has been read from the client yet, so a failed attempt can be repeated.
+                if let Ok((mut onward, Answer::Welcome)) = dial(&leader, &credentials, identity, Request::Client).await
+                {
+                    // Either side may close the connection at any time.
+                    tokio::select! {
+                        _ = tokio::io::copy_bidirectional(&mut stream, &mut onward) => return,
+                        () = self.until_leader_replaced(&leader) => return,
+                    }
+                }
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        let (message, hint) = match is_for_coordinator {
+            true => (
+                "cannot reach the primary replica set of the database that this tier belongs to",
+                "Start the primary replica set and check that it can reach this instance. The local data is readable \
+                 at instance.pg.read_listen.",
+            ),
+            false => (
+                "no leader elected: a majority of voters must be running and connected",
+                "Run `cairn status` to see which instances are down. If they are permanently lost, see `cairn \
+                 recover`.",
+            ),
+        };
+        send_away(stream, SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).hint(hint)).await;
+    }
+}

@@ -1,0 +1,163 @@
+//! Health assessment of a cluster. The text report, the JSON report and `cairn status --check` all derive from it.
+
+use serde::Serialize;
+
+use super::{Instance, Status};
+
+/// The condition of a replica set or of the whole cluster, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Health {
+    /// All instances are online and all replica sets have their replication factor.
+    Healthy,
+    /// All data is served, but something needs the operator's attention.
+    Degraded,
+    /// Some data is not served.
+    Unavailable,
+}
+
+/// One reason why a cluster is not healthy.
+pub(super) struct Problem {
+    /// Stable identifier for programs. The user guide lists the values.
+    pub(super) code: &'static str,
+    pub(super) health: Health,
+    /// What is wrong, and the remedy.
+    pub(super) message: String,
+}
+
+impl Status {
+    /// Returns the health of the cluster whose primary replica set this is.
+    pub(crate) fn health(&self) -> Health {
+        let of_set = |set: &Status| {
+            let health = set.problem(&[])?.health;
+            Some(if set.holds_no_rows { health.min(Health::Degraded) } else { health })
+        };
+        let rebalancing = self.rebalancing_problems().map(|problem| problem.health);
+        self.replica_sets().filter_map(of_set).chain(rebalancing).max().unwrap_or(Health::Healthy)
+    }
+
+    /// Returns why this replica set has no leader, or `None` if it has one.
+    pub(crate) fn why_no_leader(&self) -> Option<String> {
+        self.leader.is_empty().then(|| self.leaderless().message)
+    }
+
+    /// Returns the most serious problem of this replica set. `sets` are the replica sets of all tiers.
+    pub(super) fn problem(&self, sets: &[Self]) -> Option<Problem> {
+        let offline = self.offline();
+        let (code, health, message) = match () {
+            () if self.leader.is_empty() || !self.has_majority() => return Some(self.leaderless()),
+            () if self.is_closed => {
+                let remedy = if offline.is_empty() { "try again shortly" } else { "start those instances again" };
+                let message = format!("{offline}{} leads, but the database is not open yet: {remedy}.", self.leader);
+                ("starting", Health::Unavailable, message)
+            }
+            () if !offline.is_empty() => {
+                let remedy = "Start them again, or remove those that are permanently lost with `cairn expel`.";
+                ("instances_offline", Health::Degraded, format!("{offline}{remedy}"))
+            }
+            () if self.replicas_online() < self.copies_wanted => {
+                let count = format!("{} of {} replicas", self.replicas_online(), self.copies_wanted);
+                ("under_replicated", Health::Degraded, format!("{count}: {}", self.how_to_add_replicas(sets)))
+            }
+            () => return None,
+        };
+        Some(Problem { code, health, message })
+    }
+
+    pub(super) fn rebalancing_problems(&self) -> impl Iterator<Item = Problem> {
+        self.rebalancing.iter().filter(|tier| tier.state == "failed").map(|tier| Problem {
+            code: "rebalancing_failed",
+            health: Health::Degraded,
+            message: format!("Rebalancing of tier {} fails and is being retried.", tier.tier),
+        })
+    }
+
+    fn leaderless(&self) -> Problem {
+        let offline = self.offline();
+        let (running, voters) = self.voters();
+        let (code, message) = match () {
+            () if self.is_awaited => (
+                "awaiting_restore",
+                "its rows are not restored yet: start an instance on its directory from the backup, with --tier and \
+                 --peer."
+                    .to_owned(),
+            ),
+            () if self.instances.is_empty() => {
+                ("unreachable", "No known instance of this replica set responds. Start its instances again.".to_owned())
+            }
+            () if self.instances.iter().all(|instance| !instance.online) => {
+                let lost = if self.holds_no_rows { "" } else { " If all their data is lost, restore a backup." };
+                ("unreachable", format!("{offline}No instance responds. Start them again.{lost}"))
+            }
+            () if self.has_majority() => (
+                "no_leader",
+                format!(
+                    "{offline}A majority of voters is running but has not elected a leader. If this persists, check \
+                     the connections between the instances."
+                ),
+            ),
+            () => {
+                let survivor = self.most_advanced.as_ref().or(Some(&self.leader)).filter(|name| !name.is_empty());
+                let remedy = survivor.map_or_else(
+                    || "restore a backup".to_owned(),
+                    |name| format!("stop {name} and run `cairn recover` on its data directory"),
+                );
+                let message = format!(
+                    "{offline}The majority is lost: {running} of {voters} voters running. Start the others again. If \
+                     they are permanently lost, {remedy}."
+                );
+                ("no_majority", message)
+            }
+        };
+        Problem { code, health: Health::Unavailable, message }
+    }
+
+    fn how_to_add_replicas(&self, sets: &[Self]) -> String {
+        let joining = self.names(|instance| instance.role == "joining");
+        if self.is_leaving {
+            return "it is being removed, and its rows move to other replica sets.".to_owned();
+        }
+        if self.replicas_online() + joining.len() >= self.copies_wanted {
+            return format!("waiting for {} to catch up.", joining.join(", "));
+        }
+        let has_domains = self.instances.iter().any(|instance| !instance.failure_domain.is_empty());
+        let mut remedy =
+            format!("start more instances with --peer{}.", if has_domains { ", in other failure domains" } else { "" });
+        let Some((tier, _)) = self.cluster.split_once('/').filter(|_| !self.is_external) else { return remedy };
+        remedy += &format!(" They need --tier {tier}.");
+        let needs_replica =
+            |set: &&Self| set.tier() == tier && !set.holds_no_rows && set.replicas_online() < set.copies_wanted;
+        if self.holds_no_rows {
+            remedy += " It receives no rows until it is complete.";
+            if let Some(other) = sets.iter().filter(|set| !set.is_leaving).find(needs_replica) {
+                remedy += &format!(
+                    " To move one of its instances to {}, expel the instance and start it with an empty directory.",
+                    other.cluster
+                );
+            }
+        }
+        remedy
+    }
+
+    /// Returns the number of running voters, and of all voters.
+    fn voters(&self) -> (usize, usize) {
+        let voters = || self.instances.iter().filter(|instance| instance.votes);
+        (voters().filter(|instance| instance.online).count(), voters().count())
+    }
+
+    /// Returns whether more than half of the voters are running.
+    pub(crate) fn has_majority(&self) -> bool {
+        let (running, voters) = self.voters();
+        2 * running > voters
+    }
+
+    /// Returns a sentence that names the offline instances, followed by a space. Empty if there are none.
+    fn offline(&self) -> String {
+        let names = self.names(|instance| !instance.online);
+        if names.is_empty() { String::new() } else { format!("Not reached: {}. ", names.join(", ")) }
+    }
+
+    fn names(&self, selected: impl Fn(&Instance) -> bool) -> Vec<&str> {
+        self.instances.iter().filter(|instance| selected(instance)).map(|instance| instance.name.as_str()).collect()
+    }
+}

@@ -1,0 +1,61 @@
+//! Failure detection for remote sessions. A machine that loses power closes no connection, so a blocked read or write
+//! also runs a monitor, and fails when the monitor finds that the peer has been replaced.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use cairn_sql_session::LocalFuture;
+use cairn_sql_wire::Line;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// A connection whose blocked operations fail when its monitor completes.
+pub(crate) struct Watched {
+    line: Line,
+    /// Starts the monitor.
+    monitor: Box<dyn Fn() -> LocalFuture<()>>,
+    monitoring: Option<LocalFuture<()>>,
+}
+
+impl Watched {
+    pub(crate) fn new(line: Line, monitor: impl Fn() -> LocalFuture<()> + 'static) -> Self {
+        Self { line, monitor: Box::new(monitor), monitoring: None }
+    }
+
+    /// Polls `step`, and the monitor while `step` is pending. Any progress discards the monitor.
+    fn watch<T>(
+        &mut self,
+        context: &mut Context<'_>,
+        step: impl FnOnce(Pin<&mut Line>, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        let done = match step(Pin::new(&mut self.line), context) {
+            Poll::Ready(done) => done,
+            Poll::Pending => {
+                std::task::ready!(self.monitoring.get_or_insert_with(&self.monitor).as_mut().poll(context));
+                Err(io::Error::other("the remote leader stopped responding and has been replaced"))
+            }
+        };
+        self.monitoring = None;
+        Poll::Ready(done)
+    }
+}
+
+impl AsyncRead for Watched {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.watch(context, |line, context| line.poll_read(context, into))
+    }
+}
+
+impl AsyncWrite for Watched {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.watch(context, |line, context| line.poll_write(context, bytes))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.watch(context, Line::poll_flush)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.watch(context, Line::poll_shutdown)
+    }
+}

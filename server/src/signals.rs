@@ -1,0 +1,19 @@
+//! The signals that stop the server and the archiver.
+
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Waits for SIGTERM or SIGINT, and returns the name of the signal.
+pub(crate) async fn shutdown_requested() -> std::io::Result<&'static str> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    // SIGHUP must not kill the server: a closing terminal sends it, and PostgreSQL users send it to reload the
+    // configuration.
+    let mut hangup = signal(SignalKind::hangup())?;
+    loop {
+        tokio::select! {
+            _ = terminate.recv() => return Ok("SIGTERM"),
+            _ = interrupt.recv() => return Ok("SIGINT"),
+            _ = hangup.recv() => tracing::info!("SIGHUP has no effect: the configuration is read only at startup"),
+        }
+    }
+}
