@@ -132,8 +132,8 @@ fn copies_come_and_go_while_writes_go_on() {
     let told = thread::scope(|scope| {
         let writer = scope.spawn(|| pairs::write(&cluster, 0, 1, &stop, &AtomicUsize::new(0)));
         for copies in [3, 1, 4] {
-            let said = cluster.command(&["copies", &copies.to_string()]).expect("agreed");
-            assert!(said.contains(&format!("keeps {copies} cop")), "{said}");
+            let said = cluster.command(&["replication-factor", &copies.to_string()]).expect("agreed");
+            assert!(said.contains(&format!("replication factor is now {copies}.")), "{said}");
             cluster.until_well(copies);
         }
         stop.store(true, Ordering::Relaxed);
@@ -159,7 +159,7 @@ fn copies_come_and_go_while_writes_go_on() {
     cluster.instances[voter].restart().expect("comes back");
     cluster.until_well(3);
     let refused = cluster.command(&["copies", "0"]).expect_err("none is too few");
-    assert!(refused.contains("1 to 9 copies"), "{refused}");
+    assert!(refused.contains("replication factor must be between 1 and 9"), "{refused}");
 }
 
 /// Runs a statement, and answers how it ended: an SQLSTATE, nothing, or `lost` if nobody said.
@@ -251,10 +251,10 @@ fn what_is_left_of_a_lost_quorum_goes_on_alone() {
     // An old member is told; another one joins.
     let peer = format!("127.0.0.1:{}", cluster.peers[2]);
     cluster.instances[0].set_parameter("instance.peer", &peer);
-    says(&mut cluster.instances[0], "belongs to another cluster");
+    says(&mut cluster.instances[0], "belongs to a different cluster");
     std::fs::remove_dir_all(cluster.instances[0].data()).expect("removed");
     cluster.instances[0].restart().expect("joins");
-    cluster.until("2 of 3 copies");
+    cluster.until("2 of 3 replicas");
     assert_eq!(cluster.connect(0).ok("select count(*) from t").value(), "1000");
 }
 
@@ -316,17 +316,17 @@ fn strangers_and_mistakes_are_told_why() {
         let told = instance.refused();
         assert!(told.contains(reason), "{key}={value}: {told}");
     };
-    refuses(&mut cluster, "cluster.name", "other", "this cluster is called demo, not other");
-    refuses(&mut cluster, "instance.iproto.listen", "0.0.0.0:0", "instances must know each other");
+    refuses(&mut cluster, "cluster.name", "other", "the name of this cluster is demo, not other");
+    refuses(&mut cluster, "instance.iproto.listen", "0.0.0.0:0", "a non-loopback address requires authentication");
     refuses(&mut cluster, "instance.iproto.listen", "nowhere", "cannot listen on nowhere");
-    refuses(&mut cluster, "instance.name", "default_1_1", "there is an instance called default_1_1 already");
+    refuses(&mut cluster, "instance.name", "default_1_1", "instance default_1_1 already exists");
     let secret = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(secret.path(), "a secret of enough bytes\n").expect("written");
-    refuses(&mut cluster, "cluster.secret_file", secret.path().to_str().unwrap(), "secret is another one");
+    refuses(&mut cluster, "cluster.secret_file", secret.path().to_str().unwrap(), "secret does not match");
     std::fs::write(secret.path(), "short").expect("written");
     refuses(&mut cluster, "cluster.secret_file", secret.path().to_str().unwrap(), "too short");
     std::fs::set_permissions(secret.path(), std::fs::Permissions::from_mode(0o644)).expect("changed");
-    refuses(&mut cluster, "cluster.secret_file", secret.path().to_str().unwrap(), "others can read");
+    refuses(&mut cluster, "cluster.secret_file", secret.path().to_str().unwrap(), "is accessible to other users");
     refuses(&mut cluster, "cluster.secret_file", "/nowhere/secret", "copy it from the instance that founded");
     // Data of its own would be hidden.
     let mut alone = cluster.another(2);
@@ -361,12 +361,12 @@ fn an_instance_with_something_wrong_is_put_aside_and_the_others_go_on() {
     // Something else answers at the peer's address.
     let mut lost = cluster.another(0);
     lost.set_parameter("instance.peer", &format!("127.0.0.1:{}", cluster.instances[0].port()));
-    says(&mut lost, "says nothing: it hangs, wants TLS, or is no cairn instance");
+    says(&mut lost, "timed out: it hangs, requires TLS, or is not a Cairn instance");
     // Its clock is a year ahead.
     let mut early = cluster.another(0);
     Faults::new(&mut early);
     early.set_environment("CLOCK_AHEAD", "31536000");
-    says(&mut early, "minutes ahead of this instance's");
+    says(&mut early, "minutes ahead of that of its peer");
     // Its directory is in use.
     let ended = cluster.instances[1].command(0).status().expect("the cairn binary can be run");
     assert_eq!(ended.code(), Some(1));
@@ -427,7 +427,7 @@ fn the_founder_makes_the_secret() {
     let mode = std::fs::metadata(&file).expect("it is there").permissions().mode();
     assert_eq!((mode & 0o777, std::fs::read(&file).expect("readable").len()), (0o600, 65));
     let refused = cluster.ask(0, &["status"]).expect_err("without the secret");
-    assert!(refused.contains("secret is another one"), "{refused}");
+    assert!(refused.contains("secret does not match"), "{refused}");
     let status = cluster.ask(0, &["status", "--secret-file", file.to_str().expect("UTF-8")]);
     assert!(status.expect("with it").contains("default_1_2"));
 }
@@ -453,7 +453,7 @@ fn garbage_at_the_door_for_instances_harms_nobody() {
         .output()
         .expect("run");
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && told.contains("no cairn instance"), "{told}");
+    assert!(!output.status.success() && told.contains("not a Cairn instance"), "{told}");
 }
 
 #[test]

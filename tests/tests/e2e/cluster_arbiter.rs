@@ -132,7 +132,7 @@ fn an_arbiter_shows_as_what_it_is() {
     cluster.instances[burnt].kill();
     cluster.until("Not reached");
     let refused = cluster.command(&["expel", "arbiter_1_3"]).expect_err("one of two would be left");
-    assert!(refused.contains("the cluster would stop"), "{refused}");
+    assert!(refused.contains("the remaining online voters would not be a majority"), "{refused}");
     std::fs::remove_dir_all(cluster.instances[burnt].data()).expect("removed");
     cluster.instances[burnt].restart().expect("joins as a new instance");
     cluster.until(WELL);
@@ -140,13 +140,13 @@ fn an_arbiter_shows_as_what_it_is() {
 
     let arbiter = &mut cluster.instances[ARBITER];
     assert!(arbiter.terminate().success());
-    refuses(arbiter, "instance.pg.read_listen", "127.0.0.1:0", "no rows that anybody could read");
+    refuses(arbiter, "instance.pg.read_listen", "127.0.0.1:0", "an arbiter stores no rows to read");
     arbiter.set_parameter("instance.pg.read_listen", "");
-    refuses(arbiter, "instance.tier", "default", "this directory is an arbiter's");
+    refuses(arbiter, "instance.tier", "default", "the data directory belongs to an arbiter");
     arbiter.set_parameter("instance.tier", "arbiter");
     let recovered = server::command(&server::binary()).args(["recover", "--data-dir"]).arg(arbiter.data()).output();
     let told = String::from_utf8_lossy(&recovered.expect("run").stderr).into_owned();
-    assert!(told.contains("is an arbiter: it has no rows"), "{told}");
+    assert!(told.contains("is an arbiter and stores no rows"), "{told}");
     arbiter.restart().expect("as before");
     cluster.until(WELL);
 

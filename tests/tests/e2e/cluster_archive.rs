@@ -126,7 +126,7 @@ fn any_moment_comes_back() {
     assert!(refused("2001-01-01").contains("the archive begins at 20"));
     assert!(refused("tomorrow or so").contains("invalid input syntax for type timestamp with time zone"));
     let no_archive = restore(directory.path(), &directory.path().join("none"), None).expect_err("refused");
-    assert!(no_archive.contains("is no archive"), "{no_archive}");
+    assert!(no_archive.contains("is not an archive"), "{no_archive}");
 
     assert!(refused("now").contains("the last reachable time is 20"));
     // Damage is told from the end.
@@ -157,7 +157,7 @@ fn any_moment_of_several_clusters_comes_back() {
     eventually(60, "the archive has a moment of both", || {
         tries += 1;
         let newest = restore(&archive, &directory.path().join(format!("newest-{tries}")), None);
-        newest.is_ok_and(|told| told.contains("on all clusters (in tiers: hot/1, hot/2)"))
+        newest.is_ok_and(|told| told.contains("on all replica sets (in tiers: hot/1, hot/2)"))
     });
     traffic.goes_on();
     let moment = now(&mut client);
@@ -171,7 +171,7 @@ fn any_moment_of_several_clusters_comes_back() {
         let then = directory.path().join(format!("then-{tries}"));
         match restore(&archive, &then, Some(&moment)) {
             Ok(told) => {
-                assert!(told.contains("on all clusters (in tiers: hot/1, hot/2)"), "{told}");
+                assert!(told.contains("on all replica sets (in tiers: hot/1, hot/2)"), "{told}");
                 break then;
             }
             told => assert!(tries < 100, "{told:?}"),

@@ -96,7 +96,7 @@ fn a_backup_of_several_clusters_is_one_moment_of_all() {
     let path = backup.to_str().expect("UTF-8");
     // Any instance of any cluster may be asked.
     let told = cluster.ask(2, &["backup", path]).expect("a backup");
-    assert!(told.contains("on all clusters (in tiers: hot/1, hot/2)"), "{told}");
+    assert!(told.contains("on all replica sets (in tiers: hot/1, hot/2)"), "{told}");
     assert!(!directory.path().join("monday.half").exists());
     traffic.goes_on();
 

@@ -199,8 +199,8 @@ fn leadership_of_the_primary_replica_set_is_transferred() {
     for (arguments, reason) in [
         (&["default_1_3"][..], "it is offline"),
         (&["arbiter_1_5"], "it is an arbiter"),
-        (&["nobody"], "no instance called nobody"),
-        (&["--replicaset", "hot/1"], "no replica set called hot/1"),
+        (&["nobody"], "instance nobody does not exist"),
+        (&["--replicaset", "hot/1"], "replica set hot/1 does not exist"),
     ] {
         let refused = cluster.ask(0, &[&["transfer-leadership"], arguments].concat()).expect_err("it cannot lead");
         assert!(refused.contains(reason), "{arguments:?}: {refused}");

@@ -120,7 +120,7 @@ fn instances_know_each_other_by_certificates() {
     }
     let strange: Vec<String> = others.parameters().iter().map(|(key, file)| format!("{key}={file}")).collect();
     let refused = status(&strange).expect_err("signed by somebody else");
-    assert!(refused.contains("do not agree on TLS"), "{refused}");
+    assert!(refused.contains("TLS handshake with"), "{refused}");
     let refused = status(&[]).expect_err("without a certificate");
-    assert!(refused.contains("wants TLS"), "{refused}");
+    assert!(refused.contains("requires TLS"), "{refused}");
 }

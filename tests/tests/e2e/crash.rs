@@ -61,7 +61,7 @@ fn acknowledged_transactions_survive_sigkill() {
     }
     let said = server.stderr();
     let count = |words: &str| said.matches(words).count();
-    println!("{} checkpoints, {} torn tails cut", count("checkpoint written"), count("cut the unfinished end"));
+    println!("{} checkpoints, {} torn tails cut", count("checkpoint written"), count("truncated an incomplete record"));
     assert!(met.acknowledged > 0, "the load did nothing");
     assert_eq!(count("panicked"), 0, "{said}");
 }

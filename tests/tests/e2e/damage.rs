@@ -143,7 +143,7 @@ fn a_torn_tail_is_cut() {
     let (segment, written) = last_segment(&server.data());
     cut(&segment, written - 3);
     server.restart().expect("a torn tail is no reason to refuse");
-    assert!(server.stderr().contains("cut the unfinished end of the log"), "{}", server.stderr());
+    assert!(server.stderr().contains("truncated an incomplete record at the end of the WAL"), "{}", server.stderr());
     let mut client = server.connect();
     for engine in ENGINES {
         assert_eq!(client.ok(&format!("select count(*) from {engine}_t where id < 99")).value(), "99");

@@ -45,7 +45,7 @@ fn new_instances_take_their_share_and_give_it_back() {
         client.query("select count(*), sum(v) from item").is_ok_and(|answer| answer.text() == "3000,4501500")
     });
 
-    assert!(cluster.command(&["expel", "hot_2_1"]).expect("it may go").contains("gives its rows to others"));
+    assert!(cluster.command(&["expel", "hot_2_1"]).expect("it may go").contains("are moving to other replica sets"));
     eventually(60, "the other has everything", || shares(&mut client) == "hot/1,3000,3000");
     eventually(30, "nobody speaks of it", || !cluster.status().contains("hot_2_1"));
     cluster.instances[2].kill();
@@ -63,14 +63,14 @@ fn a_set_gets_rows_once_it_has_all_its_copies() {
     let mut cluster = Cluster::with_hot_tier(2);
     let mut client = cluster.connect(0);
     cluster.add_hot();
-    cluster.until("hot/1: 1 of 2 copies");
+    cluster.until("hot/1: 1 of 2 replicas");
     assert_eq!(client.err("create table item (id int) distributed by (id) in tier hot"), "55000");
     cluster.add_hot();
     cluster.until("All is well: 1 copy; hot/1: 2 copies.");
     client.ok("create table item (id int primary key) distributed by (id) in tier hot");
     client.ok("insert into item select generate_series(1, 100)");
     cluster.add_hot();
-    cluster.until("hot/2: 1 of 2 copies");
+    cluster.until("hot/2: 1 of 2 replicas");
     assert_eq!(shares(&mut client), "hot/1,3000,3000", "one more is needed");
     // One of two copies may go, and another takes its place.
     cluster.command(&["expel", "hot_2_1"]).expect("nobody needs it");

@@ -100,10 +100,10 @@ fn a_start_that_could_lose_rows_is_refused() {
     };
     assert!(refusal(&mut server, "instance.durability", ["os", "sync"]).contains("instance.durability must be sync"));
     let said = refusal(&mut server, "cluster.default_replication_factor", ["2", "1"]);
-    assert!(said.contains("which an instance of a cluster cannot have"), "{said}");
+    assert!(said.contains("which a cluster member cannot have"), "{said}");
     let (second, aside) = (server.data().join("cores/2"), server.data().join("aside"));
     std::fs::rename(&second, &aside).expect("moved");
-    assert!(server.refused().contains("cores/2 is gone"));
+    assert!(server.refused().contains("cores/2 is missing"));
     std::fs::rename(&aside, &second).expect("moved back");
     server.restart().expect("nothing was harmed");
     assert_eq!(value(&mut server.connect(), "select count(*) from account"), ACCOUNTS);

@@ -40,7 +40,7 @@ fn a_tier_is_made_and_changed_without_a_restart() {
     idle.ok("update near set v = 1");
     assert_eq!(early.ok("begin isolation level repeatable read; select v from near").value(), "1");
 
-    assert!(cluster.command(&["tier", "warm"]).expect("it is new").contains("Tier warm keeps 1 copy"));
+    assert!(cluster.command(&["tier", "warm"]).expect("it is new").contains("replication factor of tier warm is 1."));
     (0..2).for_each(|_| join(&mut cluster, &[("instance.tier", "warm")]));
     cluster.until("warm/1: 1 copy; warm/2: 1 copy.");
     client.ok("create table item (id int primary key) distributed by (id) in tier warm");
@@ -59,7 +59,7 @@ fn a_tier_is_made_and_changed_without_a_restart() {
 
     // Any instance takes the command, and all is still known after a restart.
     cluster.ask(1, &["tier", "warm", "--copies", "2"]).expect("its sets hear of it");
-    cluster.until("warm/1: 1 of 2 copies");
+    cluster.until("warm/1: 1 of 2 replicas");
     cluster.instances[0].restart().expect("it starts again");
     join(&mut cluster, &[("instance.tier", "warm")]);
     let mut client = cluster.connect(0);
@@ -72,11 +72,11 @@ fn a_tier_is_made_and_changed_without_a_restart() {
 
     for (command, reason) in [
         (&["tier", "warm", "--rows", "false"][..], "tier warm has rows"),
-        (&["tier", "warm", "--copies", "0"], "1 to 9 copies"),
-        (&["tier", "default", "--copies", "2"], "own cluster"),
+        (&["tier", "warm", "--copies", "0"], "replication factor must be between 1 and 9"),
+        (&["tier", "default", "--copies", "2"], "belongs to the primary replica set"),
         (&["tier", "a/b"], "letters, digits"),
         (&["weight", "warm/3", "1"], "no replica set called warm/3"),
-        (&["weight", "warm/1", "5000"], "0 to 1000"),
+        (&["weight", "warm/1", "5000"], "between 0 and 1000"),
     ] {
         let said = cluster.command(command).expect_err("it makes no sense");
         assert!(said.contains(reason), "{command:?}: {said}");
@@ -115,7 +115,7 @@ fn copies_are_not_put_where_they_fail_together() {
     for rack in ["rack=1", "rack=1", "rack=2"] {
         join(&mut cluster, &[("instance.tier", "hot"), ("instance.failure_domain", rack)]);
     }
-    cluster.until("hot/2: 1 of 2 copies: start more instances with --peer, in other failure domains.");
+    cluster.until("hot/2: 1 of 2 replicas: start more instances with --peer, in other failure domains.");
     let places = "select replicaset, failure_domain from cairn_instance where tier = 'hot' order by 1, 2";
     until(&mut cluster.connect(0), places, "hot/1,rack=1;hot/1,rack=2;hot/2,rack=1");
 }

@@ -57,7 +57,7 @@ fn a_tier_finds_the_database_when_its_founder_has_gone() {
 fn an_instance_that_never_came_to_its_place_can_be_sent_away() {
     let mut cluster = Cluster::with_hot_tier(3);
     (0..2).for_each(|_| cluster.add_hot());
-    cluster.until("hot/1: 2 of 3 copies");
+    cluster.until("hot/1: 2 of 3 replicas");
     cluster.instances[1..].iter_mut().for_each(Server::kill);
     let mut lost = hot_instance(&mut cluster);
     cluster.peers.pop();
