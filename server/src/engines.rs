@@ -10,4 +10,10 @@ pub(crate) const OPTIONAL: &[Registration] = &[
         code: cairn_redb::REDB_CODE,
         open: |location| Ok(std::sync::Arc::new(cairn_redb::Redb::open(&location.directory)?)),
     },
+    #[cfg(feature = "congee-engine")]
+    Registration {
+        name: "congee",
+        code: cairn_congee::CONGEE_CODE,
+        open: |location| Ok(std::sync::Arc::new(cairn_congee::Congee::open(&location.directory)?)),
+    },
 ];
