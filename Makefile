@@ -244,7 +244,7 @@ bench-tools:
 
 # Builds the suite and the server together, so that RocksDB is compiled once. The server gets the research engines.
 bench-build: test-tools
-	cargo build --release -p cairn -p cairn-bench-suite --features cairn/redb-engine
+	cargo build --release -p cairn -p cairn-bench-suite --features cairn/redb-engine,cairn/congee-engine
 
 # Criterion benchmarks. `--workspace` selects the same features as the tests, so DataFusion is not compiled again.
 # BENCH selects benchmarks by name. OPTIONS is passed to criterion, for example OPTIONS=--quick.
