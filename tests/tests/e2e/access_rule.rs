@@ -106,7 +106,7 @@ fn plain_instances_enforce_the_rule_whichever_leads() {
     assert_password(&[ports(&cluster.instances), read_ports.clone()].concat(), "secret");
     psql(cluster.instances[1].port(), "postgres", "secret", "create role ann login password 'own'").expect("created");
 
-    // Only the stored rule is left after this.
+    // After this restart only the stored rule enforces the password.
     cluster.instances.iter_mut().for_each(Server::kill);
     cluster.instances[1..].iter_mut().for_each(|instance| instance.restart().expect("it starts"));
     let all = [ports(&cluster.instances[1..]), read_ports].concat();
@@ -168,12 +168,12 @@ fn instances_of_tiers_enforce_the_rule_and_add_to_it() {
         read_ports.push(read_port);
     }
     assert_no_files(&[cluster.instances[2].port()], "secret", &cluster.instances[0]);
-    eventually(60, "the database hears of the restriction", || {
+    eventually(60, "the primary replica set learns of the restriction", || {
         cluster.instances[0].stderr().contains("denies_files=true")
     });
     assert_no_files(&ports(&cluster.instances), "secret", &cluster.instances[0]);
 
-    // The tier remembers the rule while its database is down.
+    // The tier remembers the rule while the primary replica set is down.
     cluster.instances.iter_mut().for_each(Server::kill);
     cluster.instances[1..].iter_mut().for_each(|instance| instance.restart().expect("it starts"));
     assert_password(&read_ports, "secret");
@@ -189,14 +189,14 @@ fn a_cluster_that_the_configuration_names_adds_its_own_restrictions() {
     far.restart().expect("it starts");
     assert_password(&[far.port()], "theirs");
     assert_no_files(&[far.port()], "theirs", &tiers.home);
-    assert!(accepts(tiers.home.port(), "any"), "another cluster does not change the database's rule");
+    assert!(accepts(tiers.home.port(), "any"), "a remote replica set does not change the cluster's rule");
 
     far.set_parameter("instance.pg.auth", "trust");
     far.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{read_port}"));
     far.restart().expect("it starts");
     require_password(&mut tiers.home, "ours");
     tiers.home.restart().expect("it starts");
-    eventually(60, "the database sends its rule", || !accepts(read_port, "wrong"));
+    eventually(60, "the coordinator sends its rule", || !accepts(read_port, "wrong"));
     assert_password(&[read_port, far.port()], "ours");
 }
 

@@ -1,17 +1,17 @@
-//! A client cannot tell where its tables are: random transactions on the tables of one node, and on tables that other clusters keep, have the
-//! same answers. `CAIRN_SCRIPTS` (80) says how many, `CAIRN_SEED` repeats a run.
+//! Table placement is transparent: random transactions return the same results on local and on distributed tables.
+//! `CAIRN_SCRIPTS` (80) sets the number of scripts, and `CAIRN_SEED` repeats a run.
 
 use cairn_tests::{Answer, Client, Failure, Server, Tiers, number, seed};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-/// Tables, and where one of the two clients has them.
+/// The tables and their placement in the distributed database.
 const TABLES: [(&str, &str); 4] =
     [("a", "in tier cold"), ("b", "distributed by (id) in tier hot"), ("c", "distributed globally"), ("d", "")];
-/// Scripts after which all tables are made anew.
+/// Number of scripts after which the tables are recreated.
 const SCRIPTS_BETWEEN: u64 = 10;
-/// What only one of them may be told: not supported there, to try again, and that constraints are still to be looked at.
+/// Errors that only one side may return: unsupported feature, serialization failure, and pending constraint checks.
 const EXPECTED: [&str; 3] = ["0A000", "40001", "55006"];
 
 fn make_tables(clients: &mut [Client; 2]) {
@@ -68,7 +68,7 @@ fn statement(rng: &mut StdRng) -> String {
     all.choose(rng).expect("a statement").clone()
 }
 
-/// Statements, some of them in transactions with savepoints.
+/// Generates statements, some of them in transactions with savepoints.
 fn script(rng: &mut StdRng) -> Vec<String> {
     let (mut script, mut in_block) = (Vec::new(), false);
     for _ in 0..rng.random_range(4..16) {
@@ -94,7 +94,7 @@ fn script(rng: &mut StdRng) -> Vec<String> {
 
 type Rows = Vec<Vec<Option<String>>>;
 
-/// Tag and rows, in any order.
+/// Returns the command tag and the sorted rows.
 fn said(answer: Result<Answer, Failure>) -> Result<(String, Rows), Failure> {
     let mut answer = answer?;
     answer.rows.sort();
@@ -122,7 +122,7 @@ fn tables_elsewhere_answer_as_those_here() {
                 continue;
             }
             let is_expected = codes.iter().flatten().any(|code| EXPECTED.contains(code));
-            assert!(is_expected, "{};\n\nhere: {here:?}\nelsewhere: {there:?}", said_before.join(";\n"));
+            assert!(is_expected, "{};\n\nlocal: {here:?}\ndistributed: {there:?}", said_before.join(";\n"));
             make_tables(&mut clients);
             said_before.clear();
             break;

@@ -1,4 +1,4 @@
-//! Constraints about rows that several clusters keep: as if all of them were in one place.
+//! Unique and foreign key constraints across replica sets behave as on a single node.
 
 use std::process::Command;
 use std::thread;
@@ -9,7 +9,7 @@ use cairn_tests::{Client, Tiers, eventually, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// People by their numbers, whose names are on other clusters as a rule.
+/// Creates a table sharded by `id`, with a unique column that is not the sharding key.
 fn people(client: &mut Client) {
     client.ok("create table person (id int primary key, email text unique, team int, name text not null) \
                distributed by (id) in tier hot");
@@ -31,7 +31,7 @@ fn unique_keys_hold_over_clusters() {
     assert_eq!(client.err("insert into person values (1001, 'new@x', 1, 'n'), (1002, 'new@x', 1, 'n')"), "23505");
     assert_eq!(client.ok("select count(*) from person").value(), "200");
 
-    // NULL is like nothing; what has gone can come again.
+    // NULLs do not conflict, and a deleted key can be reused.
     client.ok("insert into person (id, name) select i, 'n' from generate_series(2001, 2010) i");
     client.ok("delete from person where id = 7");
     client.ok("insert into person values (3007, 'p7@x', 1, 'n')");
@@ -43,7 +43,7 @@ fn unique_keys_hold_over_clusters() {
                insert into person values (4002, 'saved@x', 1, 'n'); commit");
     assert_eq!(client.run_copy("copy person from stdin", Some("5001\tp12@x\t1\tn\n")).1.expect("taken").code, "23505");
 
-    // Other keys: made later, over several columns, over some rows, over expressions.
+    // Keys that are added later, span several columns, are partial or use expressions.
     assert_eq!(client.err("create unique index on person (team)"), "23505");
     client.ok("alter table person add constraint both_key unique (team, id)");
     client.ok("create unique index lower_email on person (lower(email)) where team = 1");
@@ -69,10 +69,10 @@ fn unique_keys_hold_over_clusters() {
     client.ok("truncate person");
     client.ok("insert into person values (1, 'p12@x', 1, 'n')");
 
-    // Nothing is left of it.
+    // Dropping the table also drops its global unique indexes.
     client.ok("drop table person");
     assert_eq!(client.ok("select count(*) from pg_class where relnamespace = 'pg_cairn'::regnamespace").value(), "0");
-    eventually(10, "the lists are gone", || {
+    eventually(10, "the global unique indexes are dropped", || {
         let left = "select count(*) from pg_class where relnamespace = 'pg_cairn'::regnamespace and relkind = 'r'";
         tiers.inside(0).ok(left).value() == "0"
     });
@@ -118,7 +118,7 @@ fn upserts_find_rows_on_other_clusters() {
         client.ok("insert into person values (6001, 'p6000@x', 1, 'n') on conflict do nothing").tag,
         "INSERT 0 1"
     );
-    // What was not written after all is free.
+    // A key whose row was skipped remains free.
     client.ok("insert into person values (6001, 'free@x', 1, 'n') on conflict do nothing");
     client.ok("insert into person values (6002, 'free@x', 1, 'n')");
     assert_eq!(
@@ -127,7 +127,7 @@ fn upserts_find_rows_on_other_clusters() {
     );
 }
 
-/// Many clients want the same names; each name has one owner, whoever gets it.
+/// Several clients race to insert the same names. Exactly one insert of each name succeeds.
 #[test]
 fn a_name_has_one_owner_whoever_is_first() {
     let tiers = Tiers::spread(&[]);
@@ -171,7 +171,7 @@ fn references_hold_over_clusters() {
                editor int references person (id) on delete set null on update cascade, by_mail text references person (email)) \
                distributed by (id) in tier hot");
     client.ok("insert into post (author, editor) select i, 1 + i % 200 from generate_series(1, 200) i");
-    let missing = client.query("insert into post (author) values (777)").expect_err("nobody");
+    let missing = client.query("insert into post (author) values (777)").expect_err("the author does not exist");
     assert_eq!(missing.code, "23503");
     assert_eq!(
         missing.message,
@@ -183,7 +183,7 @@ fn references_hold_over_clusters() {
         assert_eq!(client.err(&format!("update post set editor = {author} where id = 3")), "23503");
     }
     client.ok("insert into post (author, by_mail) values (1, 'p50@x')");
-    assert_eq!(client.err("insert into post (author, by_mail) values (1, 'nobody')"), "23503");
+    assert_eq!(client.err("insert into post (author, by_mail) values (1, 'unknown')"), "23503");
     let kept = client.query("delete from person where email = 'p50@x'").expect_err("it is referred to");
     assert_eq!(
         (kept.code.as_str(), kept.message.as_str()),
@@ -194,19 +194,19 @@ fn references_hold_over_clusters() {
     );
     assert_eq!(kept.detail, "Key (email)=(p50@x) is still referenced from table \"post\".");
 
-    // Those who refer follow.
+    // Referential actions apply to the referencing rows.
     client.ok("delete from person where id between 100 and 109");
     assert_eq!(client.ok("select count(*), count(editor) from post").text(), "191,189");
     assert_eq!(client.ok("select count(*) from post where author between 100 and 109").value(), "0");
     client.ok("update person set id = 5000 where id = 20");
     assert_eq!(client.err("select 1 / (count(*) - 1) from post where editor = 5000"), "22012");
 
-    // One after the other, in one transaction, and not at all.
+    // A parent and its child in one transaction, and a cascade that is rolled back.
     client.ok("begin; insert into person values (900, 'n@x', 1, 'n'); insert into post (author) values (900); commit");
     client.ok("begin; delete from person where id = 900; rollback");
     assert_eq!(client.ok("select count(*) from post where author = 900").value(), "1");
 
-    // Tables here and there.
+    // Foreign keys between local and sharded tables.
     client.ok("create table team (id int primary key, head int references person deferrable initially deferred)");
     client.ok("insert into team select i, i + 1 from generate_series(0, 9) i");
     client.ok("begin; insert into team values (70, 7000); insert into person values (7000, 'h@x', 70, 'head'); commit");
@@ -225,7 +225,7 @@ fn references_hold_over_clusters() {
     client.ok("insert into post (author, team) values (1, 88)");
     assert_eq!(client.err("alter table post add foreign key (team) references team"), "23503");
 
-    // Tables with foreign keys move.
+    // Tables with foreign keys migrate between tiers.
     client.ok("update team set head = null");
     client.ok("alter table team set tier hot distributed by (id)");
     assert_eq!(client.err("insert into person values (7002, null, 88, 'n')"), "23503");
@@ -240,7 +240,7 @@ fn references_hold_over_clusters() {
     client.ok("insert into post (author) values (777)");
 }
 
-/// Parents go while children come, on all isolation levels. Nobody is left alone.
+/// Concurrent deletes of parents and inserts of children leave no orphan at any isolation level.
 #[test]
 fn no_orphan_comes_about() {
     let tiers = Tiers::spread(&[]);
@@ -304,7 +304,7 @@ fn rows_follow_their_distribution_key() {
     assert_eq!(client.ok("select id from item where owner = 1234").value(), "90");
 }
 
-/// A cluster comes while names are given away and taken back.
+/// Constraints hold while a new replica set receives its rows.
 #[test]
 fn keys_hold_while_rows_move() {
     let mut tiers = Tiers::spread(&[]);
@@ -319,7 +319,7 @@ fn keys_hold_while_rows_move() {
     let mut client = tiers.home.connect();
     let all_moved = "select count(*) from cairn_share where buckets <> 1000";
     let mut id = 10_000;
-    eventually(90, "all have their share", || {
+    eventually(90, "rebalancing has finished", || {
         let name = 1 + id % 3_000;
         id += 1;
         for text in [
@@ -338,7 +338,8 @@ fn keys_hold_while_rows_move() {
     assert_eq!(client.err("insert into person values (4000, 'p2999@x', 1, 'n')"), "23505");
 }
 
-/// Tables change together with rows while either server dies. `CAIRN_CRASHES` (4) says how often.
+/// Transactions with DDL and DML are atomic when the coordinator or a participant crashes. `CAIRN_CRASHES` (4) sets the
+/// number of crashes.
 #[test]
 fn migrations_happen_whole() {
     let mut tiers = Tiers::spread(&[]);
@@ -365,19 +366,22 @@ fn migrations_happen_whole() {
                     Err(_) => return (number + 1, answered),
                 }
             }
-            unreachable!("it goes on until somebody dies")
+            unreachable!("the loop ends when a server crashes")
         });
         thread::sleep(Duration::from_millis(rng.random_range(300..2_500)));
         let victim =
             if crash % 2 == 0 { &mut tiers.home } else { &mut tiers.far[(crash / 2 % 2) as usize].instances[0] };
         victim.kill();
         let (last, answered) = migrates.join().expect("it ends");
-        victim.restart().expect("it starts again");
+        victim.restart().expect("the server restarts");
         next = last;
         let mut client = tiers.home.connect();
         let done = "select string_agg(id::text, ',' order by id) from migration";
-        // A cluster may come back in doubt about the last migration: who has waited for its `thing` hears 40001.
-        eventually(60, "everybody answers", || client.query(done).is_ok() && client.query("table thing").is_ok());
+        // A participant may restart with the last migration in doubt. A statement that waits for `thing` then gets
+        // 40001.
+        eventually(60, "all replica sets respond", || {
+            client.query(done).is_ok() && client.query("table thing").is_ok()
+        });
         let done: Vec<String> = client.ok(done).value().split(',').map(str::to_owned).collect();
         assert!(answered.iter().all(|number: &i32| done.contains(&number.to_string())), "{answered:?} {done:?}");
         let columns = "select string_agg(substr(attname, 2), ',' order by substr(attname, 2)::int) from pg_attribute \
@@ -429,7 +433,7 @@ fn others_than_the_owner_work_with_spread_tables_and_dumps_bring_them_back() {
     assert_eq!(client.err("insert into post (author) values (1000)"), "23503");
 }
 
-/// What Django and SQLAlchemy do in `drivers/`, with every table spread by its `id`.
+/// Runs the Django and SQLAlchemy scripts of `drivers/` with every table sharded by `id`.
 #[test]
 fn web_applications_spread_all_their_tables() {
     let tiers = Tiers::spread(&[]);
@@ -445,7 +449,7 @@ fn web_applications_spread_all_their_tables() {
     }
 }
 
-/// The transaction has seen a child, and comes to the parent's cluster when both have gone.
+/// The transaction reads a child, and first accesses the parent's replica set after both rows were deleted.
 #[test]
 fn a_reference_is_not_called_broken_for_rows_of_two_moments() {
     let tiers = Tiers::start_with(&["hot", "cold"], &["instance.durability=os"]);
@@ -471,7 +475,7 @@ fn a_reference_is_not_called_broken_for_rows_of_two_moments() {
             assert_eq!(late.err("insert into child values (2, 7); commit"), "23503", "{place} {when}");
             late.ok("rollback");
 
-            // The other way round: the child that holds on to its parent has gone.
+            // The reverse case: the child that blocks the deletion of its parent has been deleted.
             late.ok("begin; select from child");
             other.ok("delete from child");
             let ended = late.query("delete from parent; commit").err().map(|failure| failure.code);

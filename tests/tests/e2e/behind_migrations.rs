@@ -1,6 +1,6 @@
-//! Statements that wait for a table while its definition changes mean what they would mean afterwards.
+//! A statement that waits for a table lock held by DDL uses the table's new definition.
 //!
-//! `CAIRN_DRIVER_PORT` names a running server instead (PostgreSQL itself), to see that it answers the same.
+//! Set `CAIRN_DRIVER_PORT` to run the same checks against a running PostgreSQL server.
 
 use cairn_tests::{Client, Server, Tiers, eventually};
 
@@ -21,19 +21,19 @@ fn with_sessions<const N: usize>(schema: &str, check: impl FnOnce(&mut [Client; 
 }
 
 fn until_waiting(observer: &mut Client, sessions: u32) {
-    // A transaction of PostgreSQL's goes on seeing the activity that it has seen first.
+    // PostgreSQL caches `pg_stat_activity` for the duration of a transaction.
     let waits = "select pg_stat_clear_snapshot(); select count(*) from pg_stat_activity where wait_event_type = 'Lock'";
-    eventually(30, "they wait", || observer.ok(waits).value() == sessions.to_string());
+    eventually(30, "the sessions wait for a lock", || observer.ok(waits).value() == sessions.to_string());
 }
 
-/// What `work` answers, which has to wait for a migration.
+/// Runs `work` while an open transaction executes `migration`, commits once `work` is blocked, and returns its result.
 fn behind<T: Send>(migrator: &mut Client, migration: &str, work: impl FnOnce() -> T + Send) -> T {
     migrator.ok(&format!("begin; {migration}"));
     std::thread::scope(|scope| {
         let waiting = scope.spawn(work);
         until_waiting(migrator, 1);
         migrator.ok("commit");
-        waiting.join().expect("it is answered")
+        waiting.join().expect("the statement completes")
     })
 }
 
@@ -121,7 +121,7 @@ fn also_behind_a_migration_that_still_waits_itself() {
             let waiting = scope.spawn(|| late.run_extended("table t", None));
             until_waiting(user, 2);
             user.ok("commit");
-            waiting.join().expect("it is answered")
+            waiting.join().expect("the statement completes")
         });
         assert_eq!(answers.iter().map(|answer| answer.text()).collect::<Vec<_>>(), ["1,7"]);
     });

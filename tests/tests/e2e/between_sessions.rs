@@ -1,17 +1,17 @@
-//! What one session says or holds and another hears or waits for: notifications, advisory locks, databases, timeouts.
+//! Interactions between sessions: notifications, advisory locks, lock timeouts, cancellation and databases.
 
 use std::time::Duration;
 
 use cairn_tests::{Client, Server};
 
-/// Sends a statement without waiting for its answer.
+/// Sends a statement without waiting for its response.
 fn begin(client: &mut Client, text: &str) {
     client.ask(text);
-    // It must have begun to wait before the other side goes on.
+    // Give the statement time to block before the other session continues.
     std::thread::sleep(Duration::from_millis(200));
 }
 
-/// Channel and payload of the next message, which is a notification.
+/// Reads a notification and returns its channel and payload.
 fn heard(client: &mut Client) -> String {
     let message = client.read().expect("a message");
     assert_eq!(message.kind, b'A', "{message:?}");
@@ -25,7 +25,7 @@ fn notifications_come_at_commit_in_order_once_and_between_transactions() {
     let (mut speaker, mut listener) = (server.connect(), server.connect());
     listener.ok("listen a");
     speaker.ok("begin");
-    for text in ["notify a, 'one'", "notify b, 'nobody'", "notify a, 'one'", "savepoint x", "notify a, 'never'"] {
+    for text in ["notify a, 'one'", "notify b, 'ignored'", "notify a, 'one'", "savepoint x", "notify a, 'never'"] {
         speaker.ok(text);
     }
     speaker.ok("rollback to x");
@@ -35,14 +35,14 @@ fn notifications_come_at_commit_in_order_once_and_between_transactions() {
     listener.set_patience(Duration::from_secs(30));
     speaker.ok("commit");
     assert_eq!([(); 3].map(|()| heard(&mut listener)), ["a one", "a 2", "a 3"]);
-    // In a transaction they wait for its end.
+    // A listener receives notifications only after its transaction ends.
     listener.ok("begin");
     speaker.ok("notify a, 'later'");
     listener.ok("select 1");
     begin(&mut listener, "commit");
     let kinds: Vec<u8> = listener.read_to_ready().expect("an answer").iter().map(|message| message.kind).collect();
     assert_eq!(kinds, b"CAZ");
-    // One's own, too; not after UNLISTEN.
+    // A session receives its own notifications, and none after UNLISTEN.
     begin(&mut listener, "notify a, 'self'");
     assert_eq!(listener.read_to_ready().expect("an answer").len(), 3);
     listener.ok("unlisten *");
@@ -65,7 +65,7 @@ fn advisory_locks_are_waited_for_with_timeout_and_deadlock() {
     assert_eq!(one.ok(waits).text(), format!("{},t", two.key.0));
     one.ok("select pg_advisory_unlock(1)");
     assert_eq!(two.outcome(), "ok");
-    // A circle of an advisory lock and a row.
+    // A deadlock between an advisory lock and a row lock.
     one.ok("create table t (id int primary key, n int)");
     one.ok("insert into t values (1, 0)");
     one.ok("begin");
@@ -77,7 +77,7 @@ fn advisory_locks_are_waited_for_with_timeout_and_deadlock() {
     two.ok("select pg_advisory_unlock_all()");
     assert_eq!(one.outcome(), "ok");
     one.ok("commit");
-    // Whoever leaves lets go.
+    // Disconnecting releases the lock.
     begin(&mut two, "select pg_advisory_lock(1)");
     drop(one);
     assert_eq!(two.outcome(), "ok");
@@ -145,7 +145,7 @@ fn tables_that_foreign_keys_change_keep_their_shape_until_the_end() {
         }
         writer.ok("rollback");
     }
-    // What leaves the keys as they are holds up nobody.
+    // Writes that do not change keys do not lock the referencing tables.
     writer.ok("begin; update a set v = 1; insert into a values (3, 0) on conflict (id) do update set v = 2");
     other.ok("create index on c (b)");
     writer.ok("update a set id = 5 where id = 1; prepare transaction 'x'");
@@ -170,7 +170,7 @@ fn sessions_can_be_seen_cancelled_and_ended_by_others() {
     std::thread::sleep(Duration::from_millis(50));
     assert_eq!(one.ok(&state).text(), "idle in transaction,select 1");
     one.ok("select pg_terminate_backend(pid) from pg_stat_activity where pid <> pg_backend_pid()");
-    assert_eq!(cairn_tests::client::failure(&two.read().expect("last words").body).code, "57P01");
+    assert_eq!(cairn_tests::client::failure(&two.read().expect("a termination message").body).code, "57P01");
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn a_role_stops_its_own_sessions_and_no_superuser_s() {
     }
 }
 
-/// Connects to a database of this name; the refusal where there is one.
+/// Connects to the named database, or returns the error message.
 fn enter(server: &Server, database: &str) -> Result<Client, String> {
     Client::connect_to(server.port(), database).map_err(|error| error.to_string())
 }
@@ -215,7 +215,7 @@ fn databases_are_separate_and_outlive_a_restart() {
     assert_eq!(main.ok("select a from postgres.public.t").text(), "1");
     assert_eq!(main.err("drop database postgres"), "55006");
     drop((main, other));
-    server.restart().expect("it starts again");
+    server.restart().expect("the server restarts");
     let (mut main, mut other) = (server.connect(), enter(&server, "other").expect("it is still there"));
     assert_eq!(main.ok("select * from t").text(), "1");
     other.ok("insert into t (b) values ('y')");
@@ -242,7 +242,7 @@ fn a_copy_of_a_database_has_its_rows_and_goes_its_own_way() {
         source.ok(&format!("insert into {engine}_t (m, v) select 'glad', n::text from generate_series(1, 2500) n"));
     }
     source.ok("create view v as select count(*) as n from memtx_t where m = 'glad'");
-    assert_eq!(main.err("create database copy template nobody"), "3D000");
+    assert_eq!(main.err("create database copy template missing"), "3D000");
     drop(source);
     main.ok("create database copy template source");
     let (mut source, mut copy) = (enter(&server, "source").expect("source"), enter(&server, "copy").expect("copy"));
@@ -256,13 +256,13 @@ fn a_copy_of_a_database_has_its_rows_and_goes_its_own_way() {
         assert_eq!(copy.ok(&format!("select count(*) from {engine}_t")).value(), "1501");
         assert_eq!(source.ok(&format!("select count(*) from {engine}_t")).value(), "2501");
     }
-    // DDL of one does not wait for those who use a table with the same number in the other.
+    // DDL in one database does not wait for users of the table with the same OID in the other.
     source.ok("begin; select * from memtx_t where id = 1");
     copy.set_patience(Duration::from_secs(20));
     copy.ok("alter table memtx_t add column more int");
     source.ok("commit");
     source.ok("drop table memtx_t cascade");
     drop((main, source, copy));
-    server.restart().expect("it starts again");
+    server.restart().expect("the server restarts");
     assert_eq!(enter(&server, "copy").expect("copy").ok("select count(*) from memtx_t").value(), "1501");
 }

@@ -1,4 +1,4 @@
-//! ALTER TABLE ... SET ACCESS METHOD: a table moves to another engine with everything that belongs to it.
+//! ALTER TABLE ... SET ACCESS METHOD moves a table to another engine, with its indexes, constraints and views.
 
 use cairn_tests::Server;
 
@@ -32,7 +32,7 @@ fn a_table_moves_to_another_engine() {
     client.ok("delete from part where id = 5");
     assert_eq!(client.ok("select count(*) from used").value(), "99");
 
-    // Like any change of the schema it can be taken back.
+    // Like other DDL, it can be rolled back.
     client.ok(
         "begin; update part set price = 0 where id = 7; alter table part set using memtx, alter since type timestamp",
     );
@@ -41,7 +41,7 @@ fn a_table_moves_to_another_engine() {
     assert_eq!(client.ok(ENGINE).value(), "vinyl");
     assert_eq!(client.ok("select price from part where id = 7").value(), "7");
 
-    // Rows without a key, and stored results of queries.
+    // Tables without a primary key, and materialized views.
     client
         .ok("create table unkeyed using vinyl as select i % 3 as a, repeat('x', i) as b from generate_series(1, 50) i");
     client.ok("create index on unkeyed (b)");
@@ -56,7 +56,7 @@ fn a_table_moves_to_another_engine() {
     assert_eq!(client.err("alter view dear set access method memtx"), "42809");
 
     drop(client);
-    server.restart().expect("the new spaces are as good as the old ones");
+    server.restart().expect("the server restarts with the rewritten tables");
     let mut client = server.connect();
     assert_eq!(client.ok("select count(*), sum(price) from part").text(), "4999,12502495");
     assert_eq!(client.ok("select count(*) from names").value(), "4999");

@@ -1,4 +1,4 @@
-//! Changes of rows and tables that other clusters keep happen whole, and only where they may.
+//! DML and DDL on remote tables are atomic and respect read-only transactions.
 
 use std::thread;
 
@@ -12,7 +12,7 @@ fn tables(client: &mut Client) {
     }
 }
 
-/// Rows of one cluster stand against a change, those of the other do not.
+/// A row on one replica set violates the change, and the rows on the other do not.
 #[test]
 fn definitions_change_on_all_clusters_or_none() {
     let mut tiers = Tiers::spread(&[]);
@@ -25,7 +25,7 @@ fn definitions_change_on_all_clusters_or_none() {
         "alter table far add column w int default 5, add check (v is not null)",
         "alter table far add foreign key (id) references far (id), add constraint k check (id < 21)",
     ] {
-        // Some of these rows are on one cluster, some on the other.
+        // These ids are distributed over both replica sets.
         for id in 21..25 {
             client.ok(&format!("insert into far values ({id}, null, 0)"));
             client.err(change);
@@ -41,13 +41,13 @@ fn definitions_change_on_all_clusters_or_none() {
     for change in ["truncate far", "delete from far", "alter table far add column gone int"] {
         client.err(change);
     }
-    tiers.far[1].instances[0].restart().expect("it starts again");
+    tiers.far[1].instances[0].restart().expect("the server restarts");
     eventually(30, "all rows are there", || client.query(all).is_ok_and(|answer| answer.value() == count));
     assert_eq!(client.ok("truncate far").tag, "TRUNCATE TABLE");
     assert_eq!(client.ok(all).value(), "0");
 }
 
-/// UPDATE and DELETE of rows elsewhere look at rows of other clusters, too.
+/// UPDATE and DELETE of remote rows can join tables on other replica sets.
 #[test]
 fn changes_elsewhere_depend_on_any_rows() {
     let tiers = Tiers::spread(&[]);
@@ -72,7 +72,7 @@ fn changes_elsewhere_depend_on_any_rows() {
         assert_eq!(client.ok("select * from far").text(), "3,9,null", "{level}");
     }
 
-    // RETURNING has the new row, and what was found beside it.
+    // RETURNING can use the new row and the joined rows.
     client.ok(
         "truncate far, near; insert into near values (1, 1), (2, 2); insert into far values (1, 5, 'a'), (2, 6, 'b')",
     );
@@ -88,7 +88,7 @@ fn changes_elsewhere_depend_on_any_rows() {
         assert_eq!(client.ok(&change.replace("$1", "1")).text(), rows, "{change}");
     }
 
-    // Nobody's change is lost.
+    // Concurrent updates are not lost.
     client.ok("truncate far, near; insert into near values (1, 1); insert into far values (1, 0)");
     let port = tiers.home.port();
     let add = move || {
@@ -101,7 +101,7 @@ fn changes_elsewhere_depend_on_any_rows() {
     assert_eq!(client.ok("select v from far").value(), "150");
 }
 
-/// Whatever is said between an error and the way back to a savepoint.
+/// Statements sent between an error and ROLLBACK TO do not affect the work before the savepoint.
 #[test]
 fn what_was_done_before_a_savepoint_stays() {
     let tiers = Tiers::start(&[]);

@@ -1,8 +1,9 @@
-//! Circles of waits through several clusters end as any deadlock, whichever statement closes them.
+//! Deadlocks across replica sets are detected, whichever statement closes the cycle.
 
 use cairn_tests::{Client, Tiers};
 
-/// Who waits here has done something there, and who has the row here says something that waits for it there.
+/// One session runs `held` on the remote table and then waits for a local row. The holder of that row runs `waiting`,
+/// which blocks on the remote table and must fail with 40P01.
 fn circle(held: &str, before: &str, waiting: &str, copied: Option<&str>) {
     let tiers = Tiers::start(&[]);
     let [mut one, mut other, mut observer]: [Client; 3] = std::array::from_fn(|_| tiers.home.connect());

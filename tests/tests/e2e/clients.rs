@@ -1,7 +1,7 @@
-//! `make clients`: programs that others have written for PostgreSQL against the real binary, one script each in `clients/`.
+//! `make clients`: third-party PostgreSQL tools against the real binary, with one script each in `clients/`.
 //!
-//! Each installs a schema, changes it by a second migration, writes, reads, rolls back and takes everything down. They are not part of
-//! `make test`, because their packages take a while to install: `scripts/install-tools clients`. All scripts pass on PostgreSQL 15 too.
+//! Each script creates a schema, migrates it, writes, reads, rolls back and drops everything. They are not part of
+//! `make test`, because `scripts/install-tools clients` takes a while. All scripts also pass on PostgreSQL 15.
 
 use std::path::Path;
 use std::process::Command;
@@ -19,7 +19,7 @@ fn clients_work_unmodified() {
     let mut failed = Vec::new();
     for name in NODE {
         let mut command = Command::new("node");
-        // Packages are sought from where a script lies: the scripts are copied beside them by `install-tools`.
+        // Node.js resolves packages relative to the script, so `install-tools` copies the scripts next to them.
         command.arg(tool("node").join(format!("{name}.js")));
         run(name, command, &mut failed);
     }
@@ -31,7 +31,7 @@ fn clients_work_unmodified() {
     assert!(failed.is_empty(), "{} failed", failed.join(", "));
 }
 
-/// A database of its own for each: their tools list all tables that there are.
+/// Runs a script against its own server, because some tools list all tables.
 fn run(name: &'static str, command: Command, failed: &mut Vec<&str>) {
     let server = Server::start(&["instance.durability=none"]);
     let mut command = server.client_command(command);

@@ -1,4 +1,5 @@
-//! Three copies: any instance may go at any time, and everything that was answered stays. `CAIRN_CRASHES=1000` kills more often.
+//! Replication with three replicas: any instance may fail at any time without losing an acknowledged commit.
+//! `CAIRN_CRASHES` (5) sets the number of kills.
 
 use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -14,7 +15,7 @@ use rand::{Rng, SeedableRng};
 
 const WRITERS: usize = 3;
 
-/// One instance of three, the leader more often than others; now and then all of them at once.
+/// Chooses the instances to kill: usually the leader, sometimes a random instance, and sometimes all three.
 fn victims(cluster: &Cluster, rng: &mut StdRng) -> Vec<usize> {
     match rng.random_range(0..6) {
         0 => vec![0, 1, 2],
@@ -39,7 +40,7 @@ fn instances_may_be_killed_and_nothing_answered_is_lost() {
         let some_more = |than: usize| {
             let deadline = Instant::now() + Duration::from_secs(60);
             while commits.load(Ordering::Relaxed) < than + 3 {
-                assert!(Instant::now() < deadline, "nothing is written any more: {}", cluster.status());
+                assert!(Instant::now() < deadline, "commits have stopped: {}", cluster.status());
                 thread::sleep(Duration::from_millis(10));
             }
         };
@@ -55,15 +56,15 @@ fn instances_may_be_killed_and_nothing_answered_is_lost() {
             thread::sleep(Duration::from_millis(rng.random_range(0..500)));
             victims.iter().for_each(|victim| cluster.instances[*victim].signal(libc::SIGKILL));
             if victims.len() == 1 {
-                // The others must agree on a new leader, and go on.
+                // The other two must elect a leader and continue.
                 some_more(commits.load(Ordering::Relaxed));
             }
             stop.store(true, Ordering::Relaxed);
-            writers.into_iter().map(|writer| writer.join().expect("no panic")).collect()
+            writers.into_iter().map(|writer| writer.join().expect("the thread does not panic")).collect()
         });
         heard.into_iter().for_each(|heard| told.add(heard));
         for victim in victims {
-            cluster.instances[victim].restart().unwrap_or_else(|error| panic!("it does not come back: {error}"));
+            cluster.instances[victim].restart().unwrap_or_else(|error| panic!("the instance did not restart: {error}"));
         }
         cluster.until_well(3);
         if kill % 50 == 49 || kill + 1 == kills as usize {
@@ -94,17 +95,17 @@ fn a_single_node_becomes_a_cluster_and_an_emptied_instance_comes_back_as_a_new_o
         cluster.instances.push(another);
     }
     cluster.until_well(3);
-    // The disk of the last one is gone.
+    // The last instance loses its disk.
     cluster.instances[2].kill();
     std::fs::remove_dir_all(cluster.instances[2].data()).expect("removed");
     cluster.instances[2].restart().expect("joins as a new instance");
     cluster.until_well(3);
     assert!(cluster.status().contains("default_1_4"), "a number is never used again:\n{}", cluster.status());
-    // Planned stops hand the leadership over, until the last one to join leads.
+    // Each clean shutdown transfers the leadership. Repeat until the newest instance leads.
     while cluster.leader() != 2 {
         let leader = cluster.leader();
         assert!(cluster.instances[leader].terminate().success());
-        cluster.instances[leader].restart().expect("comes back");
+        cluster.instances[leader].restart().expect("the instance restarts");
         cluster.until_well(3);
     }
     let mut client = cluster.connect(2);
@@ -132,12 +133,12 @@ fn copies_come_and_go_while_writes_go_on() {
     let told = thread::scope(|scope| {
         let writer = scope.spawn(|| pairs::write(&cluster, 0, 1, &stop, &AtomicUsize::new(0)));
         for copies in [3, 1, 4] {
-            let said = cluster.command(&["replication-factor", &copies.to_string()]).expect("agreed");
+            let said = cluster.command(&["replication-factor", &copies.to_string()]).expect("the command succeeds");
             assert!(said.contains(&format!("replication factor is now {copies}.")), "{said}");
             cluster.until_well(copies);
         }
         stop.store(true, Ordering::Relaxed);
-        writer.join().expect("no panic")
+        writer.join().expect("the thread does not panic")
     });
     assert!(
         told.unknown.is_empty() && told.committed.len() > 10,
@@ -146,8 +147,8 @@ fn copies_come_and_go_while_writes_go_on() {
         told.unknown
     );
     assert_eq!(client.ok("select count(*) from memtx_t").value(), told.committed.len().to_string());
-    // One that does not come back loses its vote to a spare one.
-    cluster.command(&["copies", "3"]).expect("agreed");
+    // A spare instance takes over the vote of an instance that stays down.
+    cluster.command(&["copies", "3"]).expect("the command succeeds");
     cluster.until_well(3);
     let voter = (0..4).find(|nth| {
         let address = format!("127.0.0.1:{} ", cluster.peers[*nth]);
@@ -156,17 +157,18 @@ fn copies_come_and_go_while_writes_go_on() {
     let voter = voter.expect("two follow");
     cluster.instances[voter].kill();
     cluster.until("  spare     offline");
-    cluster.instances[voter].restart().expect("comes back");
+    cluster.instances[voter].restart().expect("the instance restarts");
     cluster.until_well(3);
     let refused = cluster.command(&["copies", "0"]).expect_err("none is too few");
     assert!(refused.contains("replication factor must be between 1 and 9"), "{refused}");
 }
 
-/// Runs a statement, and answers how it ended: an SQLSTATE, nothing, or `lost` if nobody said.
+/// Runs a statement and returns its SQLSTATE, an empty string on success, or `lost` if the connection broke without a
+/// response.
 fn ended(client: &mut Client, text: &str) -> String {
     let mut code = String::new();
     if client.send(b'Q', &[text.as_bytes(), &[0]].concat()).is_err() && code.is_empty() {
-        // It may have been told before.
+        // The server may have sent an error before it closed the connection.
         code = "lost".to_owned();
     }
     loop {
@@ -189,7 +191,7 @@ fn a_commit_on_its_way_hears_from_the_next_leader_what_became_of_it() {
         let others: Vec<usize> = (0..3).filter(|nth| *nth != leader).collect();
         let mut clients: Vec<Client> = (0..4).map(|_| cluster.instances[leader].connect()).collect();
         let mut idle = cluster.instances[leader].connect();
-        // Instances may take their time to start on a busy machine.
+        // Instances can be slow to start on a busy machine.
         clients.iter_mut().for_each(|client| client.set_patience(Duration::from_secs(300)));
         idle.ok("begin");
         others.iter().for_each(|nth| cluster.instances[*nth].signal(libc::SIGSTOP));
@@ -200,10 +202,10 @@ fn a_commit_on_its_way_hears_from_the_next_leader_what_became_of_it() {
             let writers: Vec<_> = clients.iter_mut().enumerate().map(|one| scope.spawn(move || insert(one))).collect();
             thread::sleep(Duration::from_millis(500));
             if forgotten {
-                // The others never hear of these rows, and go on without them.
+                // The followers never receive these rows and continue without them.
                 cluster.instances[leader].signal(libc::SIGSTOP);
                 for nth in &others {
-                    cluster.instances[*nth].restart().expect("comes back");
+                    cluster.instances[*nth].restart().expect("the instance restarts");
                 }
                 while cluster.ask(others[0], &["status"]).is_err() {}
                 cluster.instances[leader].signal(libc::SIGCONT);
@@ -211,9 +213,9 @@ fn a_commit_on_its_way_hears_from_the_next_leader_what_became_of_it() {
                 thread::sleep(Duration::from_secs(2));
                 others.iter().for_each(|nth| cluster.instances[*nth].signal(libc::SIGCONT));
             }
-            writers.into_iter().map(|writer| writer.join().expect("no panic")).collect()
+            writers.into_iter().map(|writer| writer.join().expect("the thread does not panic")).collect()
         });
-        assert_eq!(ended(&mut idle, "select 1"), "57P01", "an idle session hears why it ends");
+        assert_eq!(ended(&mut idle, "select 1"), "57P01", "an idle session receives the reason for its termination");
         cluster.until_well(3);
         let mut client = cluster.connect(leader);
         for (id, code) in &told {
@@ -248,7 +250,7 @@ fn what_is_left_of_a_lost_quorum_goes_on_alone() {
     assert!(told.contains("only instance of a new cluster"), "{told}");
     cluster.instances[2].restart().expect("starts alone");
     assert_eq!(cluster.connect(2).ok("select count(*), sum(n) from t").text(), "1000,500500");
-    // An old member is told; another one joins.
+    // An old member is rejected until its data is removed, and then joins as a new one.
     let peer = format!("127.0.0.1:{}", cluster.peers[2]);
     cluster.instances[0].set_parameter("instance.peer", &peer);
     says(&mut cluster.instances[0], "belongs to a different cluster");
@@ -297,7 +299,7 @@ fn views_show_who_keeps_the_data() {
         let streams =
             "select state, sync_state, client_addr, replay_lsn <= pg_current_wal_lsn() + 1 from pg_stat_replication";
         assert_eq!(client.ok(streams).text(), "streaming,quorum,127.0.0.1,t");
-        // Whoever answers leads, whatever the port.
+        // Every port forwards to the leader, so clients always see a primary.
         assert_eq!(client.ok(primary).text(), "f,off,off");
         for wanted in ["read-write", "primary", "prefer-standby"] {
             let target = format!("host=127.0.0.1 port={} target_session_attrs={wanted}", cluster.instances[nth].port());
@@ -328,7 +330,7 @@ fn strangers_and_mistakes_are_told_why() {
     std::fs::set_permissions(secret.path(), std::fs::Permissions::from_mode(0o644)).expect("changed");
     refuses(&mut cluster, "cluster.secret_file", secret.path().to_str().unwrap(), "is accessible to other users");
     refuses(&mut cluster, "cluster.secret_file", "/nowhere/secret", "copy it from the instance that founded");
-    // Data of its own would be hidden.
+    // Joining would hide the instance's existing data.
     let mut alone = cluster.another(2);
     let peer = format!("127.0.0.1:{}", cluster.peers[0]);
     alone.set_parameter("instance.peer", "");
@@ -336,12 +338,12 @@ fn strangers_and_mistakes_are_told_why() {
     alone.kill();
     alone.set_parameter("instance.peer", &peer);
     assert!(alone.refused().contains("holds data of its own"));
-    // The cluster has noticed nothing.
+    // The rejected instances have not affected the cluster.
     cluster.connect(0).ok("select 1");
     assert!(cluster.instances[0].lives());
 }
 
-/// Starts an instance that cannot go on, and waits until it has said why.
+/// Starts an instance that cannot proceed, and waits until it has logged `reason`.
 fn says(instance: &mut Server, reason: &str) {
     let mut process = instance.command(0).spawn().expect("the cairn binary can be run");
     let deadline = std::time::Instant::now() + Duration::from_secs(30);
@@ -349,7 +351,7 @@ fn says(instance: &mut Server, reason: &str) {
         assert!(std::time::Instant::now() < deadline, "waited for {reason:?}, but:\n{}", instance.stderr());
         thread::sleep(Duration::from_millis(50));
     }
-    // It may have ended by itself.
+    // The process may have exited already.
     let _ = process.kill();
     process.wait().expect("it was started here");
 }
@@ -358,7 +360,7 @@ fn says(instance: &mut Server, reason: &str) {
 fn an_instance_with_something_wrong_is_put_aside_and_the_others_go_on() {
     let mut cluster = Cluster::start(2);
     cluster.connect(0).ok("create table t (id int primary key)");
-    // Something else answers at the peer's address.
+    // The peer address belongs to another service.
     let mut lost = cluster.another(0);
     lost.set_parameter("instance.peer", &format!("127.0.0.1:{}", cluster.instances[0].port()));
     says(&mut lost, "timed out: it hangs, requires TLS, or is not a Cairn instance");
@@ -440,7 +442,7 @@ fn garbage_at_the_door_for_instances_harms_nobody() {
     for length in [0, 1, 15, 16, 17, 100, 5_000] {
         let mut stream = std::net::TcpStream::connect(("127.0.0.1", cluster.peers[0])).expect("it listens");
         let garbage: Vec<u8> = (0..length).map(|_| rng.random()).collect();
-        // It may have hung up already.
+        // The server may have closed the connection already.
         let _ = stream.write_all(&garbage);
         let _ = stream.shutdown(std::net::Shutdown::Write);
         let _ = stream.read_to_end(&mut Vec::new());

@@ -1,4 +1,5 @@
-//! Two copies and an arbiter: either copy may go, and everything that was answered stays. `CAIRN_CRASHES=1000` kills more often.
+//! Two replicas and an arbiter: either replica may fail without losing an acknowledged commit. `CAIRN_CRASHES` (3) sets
+//! the number of kills.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -8,7 +9,7 @@ use cairn_tests::pairs::{self, Told};
 use cairn_tests::{Cluster, Server, number, seed, server};
 
 const WELL: &str = "All is well: 2 copies and an arbiter.";
-/// The place of the arbiter among the instances.
+/// The arbiter's index among the instances.
 const ARBITER: usize = 2;
 
 fn start() -> Cluster {
@@ -23,10 +24,10 @@ fn start() -> Cluster {
     cluster
 }
 
-/// Who dies.
+/// The instances to kill.
 #[derive(Clone, Copy, Debug)]
 enum Loss {
-    /// The leader, while the other copy lacks what was committed last: only the arbiter has that.
+    /// The leader, while only the arbiter has the latest commits and the other replica lags.
     LeaderAlone,
     Leader,
     Follower,
@@ -48,7 +49,7 @@ fn either_copy_may_be_killed_and_nothing_answered_is_lost() {
         let some_more = || {
             let (before, deadline) = (commits.load(Ordering::Relaxed), Instant::now() + Duration::from_secs(60));
             while commits.load(Ordering::Relaxed) < before + 5 {
-                assert!(Instant::now() < deadline, "nothing is written any more: {}", cluster.status());
+                assert!(Instant::now() < deadline, "commits have stopped: {}", cluster.status());
                 thread::sleep(Duration::from_millis(5));
             }
         };
@@ -70,7 +71,7 @@ fn either_copy_may_be_killed_and_nothing_answered_is_lost() {
             some_more();
             if let Loss::LeaderAlone = loss {
                 cluster.instances[other].signal(libc::SIGSTOP);
-                // What was sent before may have reached it.
+                // Wait twice, because entries sent before the stop may still reach the follower.
                 some_more();
                 some_more();
             }
@@ -82,11 +83,11 @@ fn either_copy_may_be_killed_and_nothing_answered_is_lost() {
             }
             println!("{loss:?}: clients go on after {:?}", died.elapsed());
             stop.store(true, Ordering::Relaxed);
-            writers.into_iter().map(|writer| writer.join().expect("no panic")).collect()
+            writers.into_iter().map(|writer| writer.join().expect("the thread does not panic")).collect()
         });
         heard.into_iter().for_each(|heard| told.add(heard));
         for victim in victims {
-            cluster.instances[victim].restart().unwrap_or_else(|error| panic!("it does not come back: {error}"));
+            cluster.instances[victim].restart().unwrap_or_else(|error| panic!("the instance did not restart: {error}"));
         }
         cluster.until(WELL);
     }
@@ -104,7 +105,7 @@ fn an_arbiter_shows_as_what_it_is() {
         "arbiter,arbiter,t"
     );
     assert_eq!(client.ok("select copies, copies_wanted, arbiters from cairn_replicaset").text(), "2,2,1");
-    let refused = client.query("create table u (id int) in tier arbiter").expect_err("nobody would keep the rows");
+    let refused = client.query("create table u (id int) in tier arbiter").expect_err("an arbiter stores no rows");
     assert_eq!(
         (refused.code.as_str(), refused.message.contains("does not store rows")),
         ("0A000", true),
@@ -112,20 +113,20 @@ fn an_arbiter_shows_as_what_it_is() {
     );
     assert!(!cluster.instances[ARBITER].data().join("shards/0/memtx").exists());
 
-    // A third copy makes its vote needless, and the loss of one makes it count again.
+    // With three replicas the arbiter does not vote. With two it votes again.
     let mut third = cluster.another(0);
     third.restart().expect("joins");
     cluster.instances.push(third);
-    cluster.command(&["copies", "3"]).expect("agreed");
+    cluster.command(&["copies", "3"]).expect("the command succeeds");
     cluster.until("All is well: 3 copies.");
     assert!(cluster.status().contains("  spare arbiter "), "{}", cluster.status());
-    cluster.command(&["copies", "2"]).expect("agreed");
+    cluster.command(&["copies", "2"]).expect("the command succeeds");
     cluster.until(WELL);
     let spare =
         cluster.status().lines().find(|line| line.contains("  spare ")).map(str::to_owned).expect("the third one");
-    cluster.command(&["expel", spare.split(' ').next().expect("a name")]).expect("agreed");
+    cluster.command(&["expel", spare.split(' ').next().expect("a name")]).expect("the command succeeds");
 
-    // One copy has burnt.
+    // One replica is lost permanently.
     let leader = cluster.leader();
     let burnt = (0..4).find(|at| *at != leader && *at != ARBITER && !spare.contains(&cluster.peers[*at].to_string()));
     let burnt = burnt.expect("two copies were left");

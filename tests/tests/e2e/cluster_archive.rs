@@ -1,4 +1,4 @@
-//! An archive brings back any moment: across the loss of a leader, of the archiving process, and of the end of its last file.
+//! Point-in-time restore from an archive, across a leader change, a crash of the archiver and a truncated last file.
 
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ impl Drop for Archiver {
     }
 }
 
-/// Runs `cairn restore`. An error is what it says.
+/// Runs `cairn restore`. Returns its standard output, or its standard error on failure.
 fn restore(archive: &Path, into: &Path, until: Option<&str>) -> Result<String, String> {
     let mut command = server::command(&server::binary());
     command.arg("restore").arg(archive).arg(into).args(until.map(|until| format!("--until={until}")));
@@ -33,7 +33,7 @@ fn restore(archive: &Path, into: &Path, until: Option<&str>) -> Result<String, S
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-/// A node over what an archive brings back.
+/// Restores an archive and starts a node on the result.
 fn as_it_was(archive: &Path, until: Option<&str>) -> Server {
     let mut node = Server::prepare(&[]);
     let told = restore(archive, &node.data(), until).expect("it can be restored");
@@ -42,7 +42,7 @@ fn as_it_was(archive: &Path, until: Option<&str>) -> Server {
     node
 }
 
-/// What is in both tables.
+/// Returns the contents of both tables.
 fn contents(client: &mut Client) -> String {
     let [one, other] = ENGINES.map(|engine| format!("(select string_agg(id || v, ',' order by id) from {engine}_t)"));
     client.ok(&format!("select {one} || ' ' || {other}")).value().to_owned()
@@ -59,7 +59,8 @@ fn now(client: &mut Client) -> String {
     client.ok("select clock_timestamp() at time zone 'utc'").value().to_owned()
 }
 
-/// Waits until the archive has this row. It asks the table that is never dropped: the archive may end at any moment before.
+/// Waits until the archive contains this row. It queries the table that is never dropped, because the archive may still
+/// end at any earlier point.
 fn until_archived(archive: &Path, id: u32) {
     eventually(60, "the archive has the newest row", || {
         let mut node = as_it_was(archive, None);
@@ -87,7 +88,7 @@ fn any_moment_comes_back() {
     let archiver = Archiver::start(&cluster, 0, &archive);
     eventually(60, "the archive begins", || archive.exists() && !parts(&archive).is_empty());
     write(&mut client, 2);
-    // More than one entry of the history.
+    // This commit spans several Raft entries.
     client.ok("create table large as select i, repeat(md5(i::text), 20) as v from generate_series(1, 5000) i");
     let before = now(&mut client);
     let expected = contents(&mut client);
@@ -95,14 +96,14 @@ fn any_moment_comes_back() {
     client.ok("create table memtx_t (id int primary key, v text) using memtx");
     write(&mut client, 3);
 
-    // The leader dies: the archive goes on with the next one.
+    // The leader crashes, and the archiver continues with its successor.
     let leader = cluster.leader();
     cluster.instances[leader].kill();
     let mut client = cluster.connect((leader + 1) % 3);
     write(&mut client, 4);
     until_archived(&archive, 4);
 
-    // The archiving process dies, and the end of its last write is gone.
+    // The archiver crashes, and the end of its last write is lost.
     drop(archiver);
     let part = parts(&archive).pop().expect("one");
     let last = files::files(&part.join("log"), "log").pop().expect("a file");
@@ -129,7 +130,7 @@ fn any_moment_comes_back() {
     assert!(no_archive.contains("is not an archive"), "{no_archive}");
 
     assert!(refused("now").contains("the last reachable time is 20"));
-    // Damage is told from the end.
+    // Corruption in the middle of a file is distinguished from a truncated end.
     let last = files::files(&part.join("log"), "log").pop().expect("a file");
     let mut bytes = std::fs::read(&last).expect("it can be read");
     let middle = bytes.len() / 2;
@@ -148,13 +149,13 @@ fn any_moment_of_several_clusters_comes_back() {
     let archive = directory.path().join("archive");
     let archiver = Archiver::start(&cluster, 0, &archive);
     let traffic = Traffic::begin(cluster.instances[0].port(), seed());
-    // One more comes while the archive is kept.
+    // A replica set joins while the archiver is running.
     cluster.add_hot();
     let mut client = cluster.connect(0);
     let halves = "select count(*) from cairn_share where buckets = 1500 and tablename = 'purse'";
     eventually(60, "each has half", || client.ok(halves).value() == "2");
     let mut tries = 0;
-    eventually(60, "the archive has a moment of both", || {
+    eventually(60, "the archive has a consistent point of both replica sets", || {
         tries += 1;
         let newest = restore(&archive, &directory.path().join(format!("newest-{tries}")), None);
         newest.is_ok_and(|told| told.contains("on all replica sets (in tiers: hot/1, hot/2)"))
@@ -183,7 +184,7 @@ fn any_moment_of_several_clusters_comes_back() {
     assert!((1..=before).contains(&transfers), "{transfers} of {before}");
 }
 
-/// `fixtures/archive-1.tar.gz`: `tests/fixtures/README.md` says what is in it.
+/// `tests/fixtures/README.md` describes the contents of `fixtures/archive-1.tar.gz`.
 #[test]
 fn an_archive_of_an_earlier_version_comes_back() {
     let directory = tempfile::tempdir().expect("a temporary directory");

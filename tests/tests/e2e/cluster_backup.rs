@@ -1,11 +1,12 @@
-//! A backup is taken while clients write, holds one moment of all tables, on all clusters, and opens as data directories like any others.
+//! Online backups. A backup is a consistent snapshot of all tables on all replica sets, and consists of ordinary data
+//! directories.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread;
 
 use cairn_tests::{Client, Cluster, ENGINES, Server, Traffic, eventually, seed};
 
-/// How many pairs there are, if both tables hold the same.
+/// Asserts that both tables hold the same ids, and returns their number.
 fn pairs(client: &mut Client) -> i64 {
     let [one, other] = ENGINES;
     let both = format!(
@@ -14,7 +15,7 @@ fn pairs(client: &mut Client) -> i64 {
     let counted = client.ok(&both);
     let counted: Vec<i64> =
         counted.rows[0].iter().map(|it| it.as_ref().expect("a number").parse().expect("a number")).collect();
-    assert!(counted.iter().all(|one| one == &counted[0]), "half a transaction: {counted:?}");
+    assert!(counted.iter().all(|one| one == &counted[0]), "partially applied transaction: {counted:?}");
     counted[0]
 }
 
@@ -49,7 +50,7 @@ fn a_backup_is_one_moment_and_opens_alone_or_as_a_cluster() {
             thread::sleep(std::time::Duration::from_millis(5));
         }
         let before = written.load(Ordering::SeqCst);
-        // The one that is asked need not lead.
+        // The command also works through a follower.
         let told = cluster.ask(1, &["backup", path]);
         stop.store(true, Ordering::Relaxed);
         assert!(told.as_ref().is_ok_and(|told| told.contains("everything that was committed by")), "{told:?}");
@@ -94,7 +95,7 @@ fn a_backup_of_several_clusters_is_one_moment_of_all() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let backup = directory.path().join("monday");
     let path = backup.to_str().expect("UTF-8");
-    // Any instance of any cluster may be asked.
+    // The command works through an instance of any replica set.
     let told = cluster.ask(2, &["backup", path]).expect("a backup");
     assert!(told.contains("on all replica sets (in tiers: hot/1, hot/2)"), "{told}");
     assert!(!directory.path().join("monday.half").exists());
@@ -104,11 +105,11 @@ fn a_backup_of_several_clusters_is_one_moment_of_all() {
     let mut client = copy.connect(0);
     let transfers = Traffic::check(&mut client);
     assert!(transfers > 20, "{transfers}");
-    // Both databases go on, each with its own clusters.
+    // The original and the restored cluster are independent.
     client.ok("update purse set amount = amount - 5 where id = 1; update box set amount = amount + 5 where id = 1");
     assert!(Traffic::check(&mut cluster.connect(0)) > transfers);
 
-    // Another number of instances.
+    // The restored cluster can be resized.
     copy.add_hot();
     copy.until("hot/3: 1 copy.");
     let shares = "select coalesce(string_agg(cluster || ' ' || buckets, ' ' order by cluster), '') from cairn_share \
@@ -118,7 +119,7 @@ fn a_backup_of_several_clusters_is_one_moment_of_all() {
     eventually(60, "the others have everything", || client.ok(shares).value() == "hot/2 1500 hot/3 1500");
     assert_eq!(Traffic::check(&mut client), transfers);
 
-    // Who is missing is named, and nothing is left that looks whole.
+    // A failed backup names the unreachable replica set and leaves no directory that looks complete.
     drop(traffic);
     cluster.instances[1].kill();
     let missing = cluster.ask(0, &["backup", &format!("{path}2")]).expect_err("hot/1 is away");
@@ -151,7 +152,7 @@ fn a_copy_leaves_the_clusters_of_the_first_database_alone() {
     let backup = directory.path().join("monday");
     home.ask(0, &["backup", backup.to_str().expect("UTF-8")]).expect("a backup");
 
-    // With the configuration of the first one.
+    // Start the backup with the original's configuration.
     let mut copy = founds("cluster.tiers", &known);
     copy.instances[0].take_copy(&backup);
     start(&mut copy);
@@ -165,6 +166,6 @@ fn a_copy_leaves_the_clusters_of_the_first_database_alone() {
     start(&mut copy);
     assert_eq!(copy.connect(0).ok("delete from old").tag, "DELETE 2");
     assert_eq!(client.ok("select count(*) from old").value(), "2");
-    // Its clients are led to the copy.
+    // The restored replica set forwards its clients to the restored coordinator.
     assert_eq!(cold_copy.connect(0).ok("select count(*) from old").value(), "0");
 }

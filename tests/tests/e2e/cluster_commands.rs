@@ -151,7 +151,7 @@ fn status_lists_the_instances_of_a_primary_replica_set_without_a_majority() {
             statuses.find(|(_, status)| status["replicasets"][0]["leader"].is_null()).expect("it steps down")
         });
         let plain = (0..1_000).map(|_| run(&cluster, 0, &["status"])).find(|outcome| outcome.code != 0);
-        (plain.expect("it steps down"), through_tier.join().expect("no panic"))
+        (plain.expect("it steps down"), through_tier.join().expect("the thread does not panic"))
     });
     assert_eq!(plain.code, 1, "{plain:?}");
     assert!(plain.stderr.contains("no leader elected"), "{plain:?}");

@@ -1,5 +1,5 @@
-//! Instances that stand still and go on as if nothing had happened, networks that lose or delay what they say, and clocks that differ:
-//! nothing answered is lost, and no answer is older than what others have been told. `CAIRN_TROUBLES=200` makes more of it.
+//! Process pauses, network faults and clock skew. No acknowledged commit is lost and no read is stale. `CAIRN_TROUBLES`
+//! (6) sets the number of faults.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread;
@@ -11,20 +11,20 @@ use cairn_tests::{Client, Cluster, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// What happens to an instance for a while.
+/// A temporary fault of one instance.
 #[derive(Clone, Copy, Debug)]
 enum Trouble {
-    /// Its process gets no processor.
+    /// Its process is paused.
     Stands,
-    /// Nothing that others send gets to it.
+    /// Its peers' requests do not reach it.
     Deaf,
-    /// It hears everything, and others get no answer.
+    /// Its responses do not reach its peers.
     Mute,
-    /// Both: only what it says by itself gets through.
+    /// Both directions are blocked, except on connections that it opens itself.
     Alone,
-    /// Everything reaches it late.
+    /// Its traffic is delayed.
     Late,
-    /// It is cut off again and again.
+    /// It is repeatedly disconnected.
     Flaps,
 }
 
@@ -36,7 +36,7 @@ const CLOCKS: [&str; 3] = ["0", "600", "-600"];
 struct Shared {
     cluster: Cluster,
     relays: Vec<Relay>,
-    /// The greatest number whose commit was answered.
+    /// The highest number whose commit was acknowledged.
     newest: AtomicI64,
     stop: AtomicBool,
 }
@@ -55,7 +55,7 @@ impl Shared {
             }
             instance.restart().expect("starts");
             cluster.instances.push(instance);
-            // By this address `cairn status` knows it.
+            // `cairn status` shows the advertised address.
             cluster.peers[nth] = relay.port;
             relays.push(relay);
         }
@@ -75,7 +75,7 @@ impl Shared {
         client
     }
 
-    /// Commits one number after the other. Answers those that were answered.
+    /// Commits consecutive numbers and returns those that were acknowledged.
     fn write(&self, mut rng: StdRng) -> Vec<i64> {
         let mut told = Vec::new();
         let mut client = None;
@@ -96,7 +96,8 @@ impl Shared {
         told
     }
 
-    /// Asks for the greatest number, through one connection as long as it lasts: its leader may have been replaced meanwhile.
+    /// Repeatedly reads the highest number. It keeps each connection as long as possible, so that it may be reading
+    /// from a deposed leader.
     fn read(&self, mut rng: StdRng) -> u64 {
         let mut reads = 0;
         let mut client = None;
@@ -109,7 +110,7 @@ impl Shared {
             match connection.query("select coalesce(max(id), 0) from t") {
                 Ok(found) => {
                     let found: i64 = found.value().parse().expect("a number");
-                    assert!(found >= told, "{told} was committed before somebody asked, and {found} is the answer");
+                    assert!(found >= told, "stale read: {told} was committed before the query, which returned {found}");
                     reads += 1;
                 }
                 Err(_) => client = None,
@@ -172,15 +173,15 @@ fn no_answer_is_older_than_what_others_were_told() {
             shared.trouble(trouble, victim, lasts);
             let deadline = Instant::now() + Duration::from_secs(60);
             while shared.newest.load(Ordering::SeqCst) < before + 20 {
-                assert!(Instant::now() < deadline, "nothing is written any more: {}", shared.cluster.status());
+                assert!(Instant::now() < deadline, "commits have stopped: {}", shared.cluster.status());
                 thread::sleep(Duration::from_millis(10));
             }
         }
         shared.stop.store(true, Ordering::Relaxed);
-        let reads: u64 = readers.into_iter().map(|reader| reader.join().expect("no old answer")).sum();
-        (writer.join().expect("no panic"), reads)
+        let reads: u64 = readers.into_iter().map(|reader| reader.join().expect("no stale read")).sum();
+        (writer.join().expect("the thread does not panic"), reads)
     });
-    println!("{} numbers were written, and {reads} answers were new enough", told.len());
+    println!("{} numbers were written, and {reads} reads were current", told.len());
     assert!(reads > 10 * troubles, "hardly anything was read: {reads}");
     shared.cluster.until_well(3);
     let rows = shared.cluster.connect(1).ok("select id from t");

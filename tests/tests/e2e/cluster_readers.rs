@@ -1,11 +1,11 @@
-//! Sessions that read from an instance's own copy: every answer is one recent state, new tables included, and nobody writes there.
+//! Read-only sessions on a follower. They see a consistent, recent state, including schema changes, and cannot write.
 
 use std::time::{Duration, Instant};
 
 use cairn_tests::server::free_port;
 use cairn_tests::{Client, Cluster};
 
-/// Asks until the copy has caught up.
+/// Repeats a query until the replica has caught up.
 fn until(client: &mut Client, query: &str, wanted: &str) {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
@@ -28,7 +28,7 @@ fn an_instance_that_follows_answers_queries() {
     let port = free_port();
     cluster.instances[follower].set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{port}"));
     cluster.instances[follower].kill();
-    cluster.instances[follower].restart().expect("it comes back");
+    cluster.instances[follower].restart().expect("the instance restarts");
     cluster.until_well(3);
 
     let mut writer = cluster.connect(leader);
@@ -40,8 +40,8 @@ fn an_instance_that_follows_answers_queries() {
     assert_eq!(reader.ok("select pg_is_in_recovery()").value(), "t");
     assert_eq!(reader.ok("show in_hot_standby").value(), "on");
     assert_eq!(reader.ok("show transaction_read_only").value(), "on");
-    assert_eq!(reader.run("insert into a values (0, 0)").1.expect("nobody writes here").code, "25006");
-    // From the third query on, a large table is read from its copy in columns.
+    assert_eq!(reader.run("insert into a values (0, 0)").1.expect("a follower rejects writes").code, "25006");
+    // From the third query on, a large table is read from the column cache.
     writer.ok("create table many (id int primary key, v int); insert into many select generate_series(1, 30000), 1");
     for round in 1..=5 {
         writer.ok(&format!("update many set v = 0 where id = {round}; delete from many where id = 100 + {round}"));
@@ -51,9 +51,9 @@ fn an_instance_that_follows_answers_queries() {
     std::fs::write(&file, "id,n\n5,2\n6,3\n").expect("write a file");
     let joined = format!("select sum(n) from a join read_csv('{}') f using (id)", file.display());
     assert_eq!(reader.ok(&joined).value(), "5");
-    assert_eq!(reader.run("begin read write").1.expect("nor plans to").code, "0A000");
+    assert_eq!(reader.run("begin read write").1.expect("a follower rejects read-write transactions").code, "0A000");
 
-    // What one transaction sees stays, whatever arrives; the next one sees it, new columns and tables, too.
+    // A transaction keeps its snapshot. The next one sees the new rows, columns and tables.
     reader.ok("begin isolation level repeatable read");
     assert_eq!(reader.ok("select sum(v) from a").value(), "0");
     writer.ok(
@@ -64,15 +64,15 @@ fn an_instance_that_follows_answers_queries() {
     until(&mut reader, "select sum(v) from a", "100");
     until(&mut reader, "select count(*) from b", "7");
     assert_eq!(reader.ok("select w from a where id = 5").value(), "new");
-    // A commit that another thread reads first brings its table, too.
+    // A large commit, which a background thread reads first, also updates the catalog.
     writer.ok("create table large as select i, repeat('x', 100) from generate_series(1, 20000) i");
     until(&mut reader, "select count(*) from large", "20000");
 
-    // Its readers go when it leads; then the port serves the newest data of all.
+    // A follower disconnects its readers when it becomes the leader. The port then serves the latest data.
     cluster.instances[leader].kill();
     let other = (leader + 2) % 3;
     cluster.instances[other].kill();
-    cluster.instances[other].restart().expect("it comes back");
+    cluster.instances[other].restart().expect("the instance restarts");
     let mut writer = cluster.connect(follower);
     writer.ok("insert into a values (1000, 7)");
     let deadline = Instant::now() + Duration::from_secs(20);

@@ -1,4 +1,4 @@
-//! Instances that know each other by certificates, and a client whose own encryption travels inside theirs.
+//! Mutual TLS between instances, and client TLS tunnelled through it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use cairn_tests::tools::{program, require};
 use cairn_tests::{Cluster, Server};
 
-/// What an authority signs, and with what.
+/// A certificate authority and the directory of its files.
 struct Authority {
     directory: PathBuf,
 }
@@ -48,7 +48,8 @@ impl Authority {
     }
 }
 
-/// Encrypted sessions through an instance read for long enough to go to another core of the `server`, and come back for a large answer.
+/// Runs TLS sessions through `instance` that read long enough to move to a reader core of `server`, and then move back
+/// for a large result.
 fn use_other_cores(instance: &Server, server: &Server, directory: &Path) {
     const READS: usize = 1_000;
     let script = directory.join("script.sql");
@@ -58,7 +59,7 @@ fn use_other_cores(instance: &Server, server: &Server, directory: &Path) {
     std::fs::write(&script, format!("{make}\n{reads}{large}\ndrop table t;")).expect("writable");
     let wanted = "one\n".repeat(READS) + &("x".repeat(999) + "\n").repeat(20_000);
     let before = server.time_of_other_cores();
-    // Cores take turns.
+    // Sessions are assigned to cores in turn.
     for _ in 0..2 {
         let mut psql = instance.client_program("psql");
         let output = psql.env("PGSSLMODE", "require").arg("-XAtqf").arg(&script).output().expect("psql is there");
@@ -104,7 +105,7 @@ fn instances_know_each_other_by_certificates() {
         assert!(Instant::now() < deadline, "{:?}", status(&settings));
         std::thread::sleep(Duration::from_millis(100));
     }
-    // Both instances encrypt for clients, whoever of them leads: one of the two connections is handed on.
+    // Both instances offer TLS to clients. The follower forwards its connection to the leader.
     for instance in &cluster.instances {
         let mut psql = instance.client_command(Command::new(program("psql")));
         psql.env("PGSSLMODE", "require").args(["-XAtc", "select ssl from pg_stat_ssl where pid = pg_backend_pid()"]);
@@ -119,7 +120,7 @@ fn instances_know_each_other_by_certificates() {
         use_other_cores(instance, leader, directory.path());
     }
     let strange: Vec<String> = others.parameters().iter().map(|(key, file)| format!("{key}={file}")).collect();
-    let refused = status(&strange).expect_err("signed by somebody else");
+    let refused = status(&strange).expect_err("signed by another authority");
     assert!(refused.contains("TLS handshake with"), "{refused}");
     let refused = status(&[]).expect_err("without a certificate");
     assert!(refused.contains("requires TLS"), "{refused}");

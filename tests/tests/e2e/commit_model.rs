@@ -1,12 +1,12 @@
-//! The commit of transactions over several clusters, as a model: every order of steps, messages and crashes is tried.
+//! An exhaustive model check of distributed commit: every order of steps, messages and crashes.
 //!
-//! One part is the database's own, which has the session; two are on other clusters. Each has a log that is written at some time, and a crash
-//! loses what was not. The steps are those of `sql/session/src/far/commit.rs` and `settle.rs`. Mistakes that the model must notice are steps
-//! taken too early.
+//! Part 0 is the coordinator, and parts 1 and 2 are participants. Each has a log that is flushed asynchronously, and a
+//! crash may lose the unflushed records. The steps mirror the server's commit and in-doubt resolution. Each `Mistake`
+//! takes a step too early, and the model must detect it.
 
 use std::collections::{BTreeSet, HashSet};
 
-/// Crashes in one life of the model.
+/// Maximum number of crashes per execution.
 const CRASHES: u8 = 4;
 const OTHERS: [usize; 2] = [1, 2];
 const ALL: u8 = 0b110;
@@ -16,7 +16,7 @@ enum Record {
     Promise,
     Commit,
     Abort,
-    /// Everybody knows that it has committed.
+    /// All participants know that the transaction has committed.
     Forgotten,
 }
 use Record::{Abort, Commit, Forgotten, Promise};
@@ -25,7 +25,7 @@ use Record::{Abort, Commit, Forgotten, Promise};
 struct Part {
     log: Vec<Record>,
     written: usize,
-    /// Somebody waits until the promise is written.
+    /// The coordinator is waiting for the prepare record to be flushed.
     awaited: bool,
 }
 
@@ -47,16 +47,16 @@ enum Message {
     Rollback(usize),
 }
 
-/// What the database's server is doing about the transaction.
+/// The coordinator's state for the transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 enum Work {
     #[default]
     Begin,
-    /// These have promised.
+    /// Collecting votes. The mask holds the participants that have prepared.
     Waits(u8),
     TakesBack,
     Tells,
-    /// Nobody is at work on it. These were asked, or told for good.
+    /// Background resolution. The mask holds the participants that were queried or have the decision durably.
     Settles(u8),
 }
 
@@ -75,13 +75,13 @@ struct World {
     parts: [Part; 3],
     messages: BTreeSet<Message>,
     work: Work,
-    /// What the client was told.
+    /// The result that the client received.
     answer: Option<bool>,
     crashes: u8,
 }
 
 impl World {
-    /// All that can happen next.
+    /// Returns all successor states.
     fn next(&self, mistake: Option<Mistake>) -> Vec<World> {
         let mut next = Vec::new();
         let mut can = |change: &dyn Fn(&mut World)| {
@@ -95,7 +95,7 @@ impl World {
                 can(&|world| world.write(at));
             }
             if self.crashes < CRASHES {
-                // What was on its way to the disk may have arrived.
+                // Unflushed records may or may not have reached the disk.
                 for kept in [self.parts[at].written, self.parts[at].log.len()] {
                     can(&|world| world.crash(at, kept));
                 }
@@ -178,7 +178,7 @@ impl World {
         part.log.truncate(kept);
         (part.written, part.awaited) = (kept, false);
         if at == 0 {
-            // What it has sent may still arrive; nobody hears the answers.
+            // The coordinator's requests may still arrive, but the responses are lost.
             self.messages.retain(|message| !matches!(message, Message::Promised(_)));
             self.work = Work::Settles(0);
         }
@@ -207,7 +207,7 @@ impl World {
         }
     }
 
-    /// Has this part promised?
+    /// Asks a participant whether it has prepared.
     fn ask(&mut self, at: usize, careless: bool) {
         if self.parts[at].last() != Some(Promise) {
             return self.conclude(Abort);
@@ -218,7 +218,7 @@ impl World {
         self.done(at);
     }
 
-    /// Tells a part what has become of its promise, if it has made one.
+    /// Sends the decision to a participant, which applies it if it has prepared.
     fn settle(&mut self, at: usize, decision: Record, careless: bool) {
         self.decide(at, decision);
         if !careless {
@@ -238,7 +238,7 @@ impl World {
         self.work = Work::Settles(0);
     }
 
-    /// Some have it, and some never will; or the client was told something else.
+    /// Returns whether atomicity is violated or the client received the wrong result.
     fn is_broken(&self) -> bool {
         let somebody = |record| self.parts.iter().any(|part| part.log.contains(&record));
         let (done, undone) = (somebody(Commit), somebody(Abort));
@@ -247,7 +247,7 @@ impl World {
     }
 }
 
-/// Tries everything. Answers how many states there are, and whether one of them is broken.
+/// Explores all states. Returns their number and the first broken one, if any.
 fn explore(mistake: Option<Mistake>) -> (usize, Option<World>) {
     let mut seen = HashSet::from([World::default()]);
     let mut open = vec![World::default()];
@@ -256,7 +256,7 @@ fn explore(mistake: Option<Mistake>) -> (usize, Option<World>) {
             if next.is_broken() {
                 return (seen.len(), Some(next));
             }
-            // Late messages would let a settled transaction begin again for ever.
+            // Bound the logs, because delayed messages could restart a resolved transaction indefinitely.
             if next.parts.iter().all(|part| part.log.len() < 5) && seen.insert(next.clone()) {
                 open.push(next);
             }

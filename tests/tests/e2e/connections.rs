@@ -1,5 +1,4 @@
-//! Who gets in: the limit on sessions, the time to authenticate, connections that never speak; and what a server refuses to
-//! start with.
+//! Connection admission: the session limit, the authentication timeout and idle polling. Also invalid startup settings.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -18,10 +17,10 @@ fn the_session_after_the_last_one_is_told_that_there_is_no_room() {
     assert_eq!(clients[0].ok("show max_connections").value(), SESSIONS.to_string());
     let refused = server.try_connect().err().expect("no room").to_string();
     assert_eq!(refused, "53300: sorry, too many clients already");
-    // A cancel request needs no place.
+    // A cancel request needs no connection slot.
     clients[0].ask("select pg_sleep(60)");
     std::thread::sleep(Duration::from_millis(300));
-    cancel(server.port(), clients[0].key).expect("the request is heard");
+    cancel(server.port(), clients[0].key).expect("the cancel request is delivered");
     let answers = clients[0].read_to_ready().expect("the statement ends");
     let error = answers.iter().find(|message| message.kind == b'E').expect("it was cancelled");
     assert_eq!(failure(&error.body).code, "57014");
@@ -37,7 +36,7 @@ fn connections_that_never_speak_are_bounded_and_dropped() {
     assert_eq!(client.ok("show authentication_timeout").value(), "2s");
     let began = Instant::now();
     let mut silent: Vec<_> = (0..2 * SESSIONS - 1).map(|_| connect(&server)).collect();
-    // Some of a start-up packet is not enough.
+    // A partial startup packet does not stop the timeout.
     silent[0].write_all(&[0, 0, 0, 50, 0, 3]).expect("written");
     let mut answer = Vec::new();
     connect(&server).read_to_end(&mut answer).expect("an answer");
@@ -61,11 +60,11 @@ fn the_core_looks_for_the_next_message_for_as_long_as_it_is_told() {
     server.connect().ok("select 1");
     let mut looks = 0;
     while began.elapsed() < long / 2 {
-        assert!(!vitals.sleeps() || began.elapsed() >= long, "it sleeps too early, at look {looks}");
+        assert!(!vitals.sleeps() || began.elapsed() >= long, "the core stopped polling too early, at check {looks}");
         looks += 1;
         std::thread::sleep(Duration::from_millis(5));
     }
-    eventually(10, "it sleeps when nobody speaks", || vitals.sleeps());
+    eventually(10, "the idle core sleeps", || vitals.sleeps());
 }
 
 #[test]
@@ -94,7 +93,7 @@ fn a_password_must_come_in_time() {
     let mut request = [0; 5];
     half_open.read_exact(&mut request).expect("asked for a password");
     assert_eq!(request[0], b'R');
-    // It holds the only place.
+    // The unauthenticated connection holds the only slot.
     assert!(server.try_connect().err().expect("no room").to_string().starts_with("53300"));
     let mut rest = Vec::new();
     half_open.read_to_end(&mut rest).expect("ended in time");

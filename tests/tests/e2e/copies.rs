@@ -1,4 +1,4 @@
-//! Large tables are read from copies in columns. Whatever is written meanwhile, a query sees what its snapshot sees.
+//! The column cache of large tables. Under concurrent writes, a cached scan returns exactly the rows of its snapshot.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -9,7 +9,7 @@ const ROWS: u64 = 150_000;
 /// Rounds of each reader.
 const ROUNDS: u64 = 12;
 
-/// A small generator: the same numbers for the same seed.
+/// A small deterministic random generator.
 struct Dice(u64);
 
 impl Dice {
@@ -29,7 +29,7 @@ fn create(client: &mut Client, engine: &str) {
     ));
 }
 
-/// Everything that two readings of the same rows agree about.
+/// Returns aggregates over all columns, for comparing two scans.
 fn digest(client: &mut Client, engine: &str, condition: &str) -> String {
     client
         .ok(&format!(
@@ -45,7 +45,7 @@ fn write_often(client: &mut Client, engine: &str, seed: u64, done: &AtomicBool) 
     let mut next = ROWS + 1 + seed % 1000 * 1_000_000;
     while !done.load(Ordering::Relaxed) {
         let id = dice.roll(ROWS) + 1;
-        // Two writers meet now and then.
+        // The two writers sometimes conflict.
         let _ = match dice.roll(10) {
             0 => client.query(&format!("delete from {engine}_t where id = {id}")),
             1 => client.query(&format!(
@@ -85,13 +85,13 @@ fn copies_agree_with_the_rows() {
                     ));
                 }
                 let copied = digest(&mut client, engine, "true");
-                // A range is read from the rows.
+                // A key range is read from the row store.
                 assert_eq!(copied, digest(&mut client, engine, "id > -1000"), "round {round}, {engine}");
                 client.ok("rollback");
             }
             done.store(true, Ordering::Relaxed);
         });
-        // Another form of the table, and no rows.
+        // The cache follows ALTER TABLE and TRUNCATE.
         let mut client = server.connect();
         client.ok(&format!("alter table {engine}_t add column more int default 5"));
         assert_eq!(client.ok(&format!("select sum(more) = 5 * count(*) from {engine}_t")).value(), "t");
@@ -111,7 +111,7 @@ fn long_queries_show_how_far_they_are() {
         let shown = format!(
             "select rows_read > 30000, rows_expected, percent between 51 and 100, query like '%from t a, t b%' from cairn_progress where pid = {process}"
         );
-        // One of both is read as a whole; then pairs are looked at, some rows of the other at a time.
+        // The join reads one input completely, and then the other in batches.
         eventually(60, "the query has read a table", || watcher.ok(&shown).text() == "t,60000,t,t");
         watcher.ok(&format!("select pg_cancel_backend({process})"));
         assert_eq!(work.join().expect("it answers").expect_err("canceled").code, "57014");

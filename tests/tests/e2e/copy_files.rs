@@ -1,4 +1,4 @@
-//! COPY with files of the server: whole files or none, and only where SQL may touch files.
+//! COPY to and from server files. Output files appear atomically, and file access can be disabled.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! Sessions that only read go on on other cores, and nobody notices: what was answered before is there, and of one moment.
+//! Read-only sessions on reader cores. They see consistent snapshots that include every acknowledged commit.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
@@ -9,24 +9,24 @@ use cairn_tests::client::failure;
 use cairn_tests::frames::{bind, execute, parse_as, query, sync};
 use cairn_tests::{Client, Cluster, Server, Tiers, eventually, number};
 
-/// More plain reads in a row than a session runs before it goes to another core.
+/// Enough consecutive reads for a session to be offloaded to a reader core.
 const READS: usize = 300;
 /// Rounds of each reader.
 const ROUNDS: u64 = 1_000;
-/// After so many of them each reader has a table changed: they are elsewhere then.
+/// Each reader requests a schema change after this many rounds, by which time it has been offloaded.
 const ROUNDS_BETWEEN: u64 = 200;
 
-/// Connections that the server has open.
+/// Returns the number of the server's open sockets.
 fn sockets(server: &Server) -> usize {
     let files = std::fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("it runs").flatten();
     let names = files.filter_map(|file| std::fs::read_link(file.path()).ok());
     names.filter(|name| name.to_string_lossy().starts_with("socket:")).count()
 }
 
-/// Less than so many reads take anywhere.
+/// A lower bound for the CPU time of `READS` reads on any machine.
 const SOME_READS: Duration = Duration::from_micros(500);
 
-/// What two accounts have, between which money moves.
+/// The total of two accounts between which money is transferred.
 const BOTH: &str = "select a.balance + b.balance from account a, account b where a.id = 1 and b.id = 2";
 
 fn read_often(client: &mut Client, text: &str) {
@@ -46,7 +46,7 @@ fn so_do_those_of_a_leader() {
     read_beside_writers(&cluster.instances[cluster.leader()]);
 }
 
-/// Instances whose other cores do nothing but read.
+/// Starts a cluster without I/O offload, so that the other cores only run reads.
 fn without_carriers(copies: usize) -> Cluster {
     let mut cluster = Cluster::default();
     for _ in 0..copies {
@@ -109,13 +109,13 @@ fn read_beside_writers(server: &Server) {
                     for round in 1..=rounds {
                         let known = counted.load(Ordering::SeqCst);
                         let seen = value(&mut client, "select n from counter where id = 1");
-                        assert!(seen >= known, "{known} was answered, {seen} is seen");
+                        assert!(seen >= known, "{known} was acknowledged, but {seen} was read");
                         assert_eq!(value(&mut client, BOTH), 1_000);
                         let known = shaped.load(Ordering::SeqCst);
                         let seen = value(&mut client, "select generation::bigint from shape where id = 1");
-                        assert!(seen >= known, "generation {known} was answered, {seen} is seen");
+                        assert!(seen >= known, "generation {known} was acknowledged, but {seen} was read");
                         if round % ROUNDS_BETWEEN == 0 {
-                            change.send(()).expect("somebody changes tables");
+                            change.send(()).expect("the DDL thread is running");
                         }
                     }
                 })
@@ -125,10 +125,10 @@ fn read_beside_writers(server: &Server) {
         done.store(true, Ordering::SeqCst);
         assert!(ended.into_iter().all(|reader| reader.is_ok()), "a reader has failed");
     });
-    assert!(server.time_of_other_cores() > before + SOME_READS, "nobody read elsewhere");
+    assert!(server.time_of_other_cores() > before + SOME_READS, "no session was offloaded");
 }
 
-/// Sessions of which every second one is on the other core.
+/// Opens sessions, of which every second one is offloaded to the reader core.
 fn readers(server: &Server, count: usize, text: &str) -> Vec<Client> {
     let before = server.time_of_other_cores();
     let mut readers: Vec<Client> = (0..count).map(|_| server.connect()).collect();
@@ -136,7 +136,7 @@ fn readers(server: &Server, count: usize, text: &str) -> Vec<Client> {
         read_often(reader, text);
         read_often(reader, text);
     }
-    assert!(server.time_of_other_cores() > before + SOME_READS, "nobody read elsewhere");
+    assert!(server.time_of_other_cores() > before + SOME_READS, "no session was offloaded");
     readers
 }
 
@@ -150,7 +150,7 @@ fn other_cores_of_a_leader_that_has_stood_still_answer_nothing_old() {
     let mut readers = readers(old, 8, VALUE);
     old.signal(libc::SIGSTOP);
     let change = || cluster.connect((leader + 1) % 3).query("update t set v = 'new'");
-    eventually(60, "another one leads", || change().is_ok());
+    eventually(60, "another instance becomes the leader", || change().is_ok());
     readers.iter_mut().for_each(|reader| reader.ask(VALUE));
     old.signal(libc::SIGCONT);
     for reader in &mut readers {
@@ -158,7 +158,7 @@ fn other_cores_of_a_leader_that_has_stood_still_answer_nothing_old() {
             .map(|message| message.kind)
             .take_while(|kind| *kind != b'Z')
             .collect();
-        assert!(!said.contains(&b'D'), "it has answered");
+        assert!(!said.contains(&b'D'), "the deposed leader returned a row");
     }
     drop(readers);
     eventually(60, "a follower has no other cores", || old.time_of_other_cores().is_zero());
@@ -186,21 +186,23 @@ fn what_is_in_doubt_is_read_on_no_core() {
     writer.ok("begin; update here set n = 1; update there set n = 1");
     tiers.far[0].instances[0].signal(libc::SIGSTOP);
     writer.ask("commit");
-    eventually(60, "it has promised here", || other.ok("select count(*) from pg_prepared_xacts").value() == "1");
+    eventually(60, "the coordinator has prepared", || {
+        other.ok("select count(*) from pg_prepared_xacts").value() == "1"
+    });
     other.ok("insert into certain values (1)");
     tiers.home.kill();
-    tiers.home.restart().expect("it starts again");
+    tiers.home.restart().expect("the server restarts");
     for _ in 0..2 {
         let mut reader = tiers.home.connect();
         reader.ok("set default_transaction_isolation = 'read committed'");
         read_often(&mut reader, "select id from certain where id = 1");
         reader.ask("select n from here where id = 1");
         reader.set_patience(Duration::from_secs(1));
-        assert!(reader.read().is_err(), "nobody knows the answer");
+        assert!(reader.read().is_err(), "the read must wait for the in-doubt transaction");
     }
 }
 
-/// Makes a row in the database's own cluster, and one in another.
+/// Creates one local and one remote table, each with a row.
 fn here_and_there(tiers: &Tiers) -> Client {
     let mut client = tiers.home.connect();
     for (name, place) in [("here", ""), ("there", "in tier cold")] {
@@ -216,7 +218,7 @@ fn a_session_takes_its_things_along_and_brings_them_back() {
     let mut first = server.connect();
     first.ok("create table day (id int primary key, d date)");
     first.ok("insert into day values (1, '2026-02-01')");
-    // Cores take turns: the first reader stays, the second goes.
+    // Cores are assigned in turn, so the first reader stays and the second is offloaded.
     read_often(&mut first, "select d from day where id = 1");
     let mut client = server.connect();
     client.ok("set datestyle = 'German'");
@@ -226,8 +228,8 @@ fn a_session_takes_its_things_along_and_brings_them_back() {
     for _ in 0..READS {
         assert_eq!(client.ok("select d from day where id = 1").value(), "01.02.2026");
     }
-    assert!(server.time_of_other_cores() > before + SOME_READS, "it did not go");
-    // Prepared there, used there and at home.
+    assert!(server.time_of_other_cores() > before + SOME_READS, "the session was not offloaded");
+    // A statement prepared on the reader core works on both cores.
     let mut messages = [
         parse_as("there", "select d from day where id = 1", &[]),
         parse_as("", "select d + 1 from day where id = 1", &[]),
@@ -240,14 +242,14 @@ fn a_session_takes_its_things_along_and_brings_them_back() {
     let rows =
         |messages: &[cairn_tests::client::Message]| messages.iter().filter(|message| message.kind == b'D').count();
     assert_eq!(rows(&client.read_to_ready().expect("an answer")), 1);
-    // Others see what it does.
+    // `pg_stat_activity` shows the offloaded session.
     let seen = "select query from pg_stat_activity where query like 'select d + 1%'";
     assert_eq!(first.ok(seen).value(), "select d + 1 from day where id = 1");
-    // This needs a writer: home again, with everything.
+    // These statements need the primary core, so the session moves back with all its state.
     assert_eq!(client.ok("select count(*) from pg_prepared_statements where name in ('here', 'there')").value(), "2");
     assert_eq!(client.ok("execute here('2026-01-01')").value(), "01.02.2026");
     assert_eq!(client.ok("insert into day values (2, '2026-03-01') returning d").value(), "01.03.2026");
-    // An error and a transaction are as ever, wherever the session is.
+    // Errors and transactions behave the same on an offloaded session.
     read_often(&mut client, "select d from day where id = 1");
     assert!(client.err("select 1 / (d - d) from day where id = 1").starts_with("22012"));
     read_often(&mut client, "select d from day where id = 1");
@@ -270,7 +272,7 @@ fn a_reader_elsewhere_can_be_ended_and_leaves_nothing_behind() {
     read_often(&mut client, "select v from t where id = 1");
     let process = client.key.0;
     assert_eq!(first.ok(&format!("select pg_terminate_backend({process})")).value(), "t");
-    // What it asks at that very moment may still be answered.
+    // A query that races with the termination may still succeed.
     assert!((0..10).any(|_| client.query("select v from t where id = 1").is_err()), "it was not ended");
     let mut another = server.connect();
     read_often(&mut another, "select v from t where id = 1");
@@ -289,7 +291,7 @@ fn who_has_said_half_of_something_holds_nobody_up() {
     let (half, rest) = message.split_at(message.len() / 2);
     client.write(half).unwrap();
     for _ in 0..READS {
-        // When it is answered, half of the next one is there already.
+        // The server always has half of the next message when it responds.
         client.write(&[rest, half].concat()).unwrap();
         client.read_to_ready().unwrap();
     }
@@ -304,12 +306,12 @@ fn a_connection_that_another_core_carries_is_like_any() {
     let mut client = server.connect();
     client.ok("create table t (id int primary key, v text)");
     let before = server.time_of_other_cores();
-    // Much more than is under way between two cores, each way.
+    // Transfer much more than the buffers between the cores hold, in both directions.
     let rows: String = (1..=20_000).map(|id| format!("{id}\t{}\n", "x".repeat(100))).collect();
     assert_eq!(client.run_copy("copy t from stdin", Some(&rows)).1, None);
-    assert!(client.ok("copy t to stdout").copied == rows, "the rows are others");
-    assert!(server.time_of_other_cores() > before + SOME_READS, "nobody carries it");
-    // It comes home to read on another core, and is carried again.
+    assert!(client.ok("copy t to stdout").copied == rows, "COPY returned different rows");
+    assert!(server.time_of_other_cores() > before + SOME_READS, "socket I/O was not offloaded");
+    // The connection returns to the primary core to be offloaded for reads, and its I/O is offloaded again afterwards.
     for round in 0..3 {
         read_often(&mut client, "select v from t where id = 1");
         client.ok(&format!("update t set v = '{round}' where id = 1"));
@@ -317,11 +319,11 @@ fn a_connection_that_another_core_carries_is_like_any() {
     }
     let mut other = server.connect();
     other.ok("select 1");
-    client.ok("listen news");
-    other.ok("notify news, 'now'");
+    client.ok("listen chan");
+    other.ok("notify chan, 'now'");
     assert_eq!(client.read().unwrap().kind, b'A', "a notification while it waits");
     other.ok(&format!("select pg_terminate_backend({})", client.key.0));
-    assert_eq!(failure(&client.read().unwrap().body).code, "57P01", "its last words");
+    assert_eq!(failure(&client.read().unwrap().body).code, "57P01", "the termination message");
     let others = "select count(*) from pg_stat_activity where pid <> pg_backend_pid()";
     drop(server.connect());
     eventually(10, "the other sessions are gone", || other.ok(others).value() == "0");
@@ -329,7 +331,7 @@ fn a_connection_that_another_core_carries_is_like_any() {
     let mut deaf = server.connect();
     deaf.ok("select 1");
     deaf.write(&query("select repeat('x', 1000) from generate_series(1, 100000)")).unwrap();
-    eventually(10, "it does not listen", || other.ok(others).value() == "1");
+    eventually(10, "the client that does not read is connected", || other.ok(others).value() == "1");
     other.ok(&format!("select pg_terminate_backend({})", deaf.key.0));
-    eventually(20, "nobody holds its connection", || sockets(&server) == before);
+    eventually(20, "its socket is closed", || sockets(&server) == before);
 }

@@ -1,14 +1,14 @@
-//! SIGKILL at random moments: under load, during checkpoints, DDL and COPY, and while a start recovers from the kill before.
-//! Nothing acknowledged is lost, nothing is half there, and every table answers the same by all its ways.
+//! SIGKILL at random times: under load, during checkpoints, DDL and COPY, and during recovery. No acknowledged commit
+//! is lost, every transaction is atomic, and indexes agree with their tables.
 //!
-//! `CAIRN_CRASHES` (3) sets the number of cycles; the full bar is 1,000 (`make crash`). A cycle:
+//! `CAIRN_CRASHES` (3) sets the number of cycles, and `make crash` runs 1,000. One cycle:
 //!
 //! ```text
-//!   start -> load ............ SIGKILL -> [start .. SIGKILL] 0 to 2 times -> start -> check -> empty the tables
-//!            0.02 to 0.4 s                 within a start's usual time
+//!   start -> load ............ SIGKILL -> [start .. SIGKILL] 0 or more times -> start -> check -> empty the tables
+//!            0.02 to 0.4 s                 within the usual startup time
 //! ```
-//! [`bank`](cairn_tests::bank) has the load and the checks. Each start draws how the log is written and what an acknowledgement
-//! promises: `durability = os` survives a killed process, too.
+//! [`bank`](cairn_tests::bank) provides the load and the checks. Each cycle draws the WAL device and the durability
+//! level, since `durability = os` must also survive a process crash.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -18,10 +18,10 @@ use cairn_tests::{Bank, Client, ENGINES, Server, bank, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// Cycles between two lines about the progress.
+/// Number of cycles between progress reports.
 const REPORT: u64 = 25;
 
-/// What the kills met.
+/// Counts of the situations that the kills hit.
 #[derive(Debug, Default)]
 struct Met {
     kills: u64,
@@ -55,7 +55,7 @@ fn acknowledged_transactions_survive_sigkill() {
         bank.tidy(&mut client);
         if (cycle + 1) % REPORT == 0 || cycle + 1 == cycles {
             println!("{} of {cycles} cycles in {:.0} s: {met:?}", cycle + 1, began.elapsed().as_secs_f64());
-            // A line at a time, also into a file.
+            // Flush each line, even if the output is a file.
             let _ = std::io::stdout().flush();
         }
     }
@@ -75,7 +75,8 @@ impl Met {
     }
 }
 
-/// Cutting synced bytes may lose what was acknowledged, but what is there must be a consistent prefix, or nothing is served.
+/// Truncating synced WAL may lose acknowledged commits. The server must then recover a consistent prefix or refuse to
+/// start.
 #[test]
 fn a_cut_log_gives_a_consistent_prefix_or_a_refusal() {
     let mut rng = StdRng::seed_from_u64(seed());
@@ -109,13 +110,13 @@ fn crash_under_load(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, met:
     server.kill();
     let mut failures = load.end();
     failures.retain(|failure| failure.code != "lost");
-    assert!(failures.is_empty(), "a client sees no error but conflicts and the end: {failures:?}");
+    assert!(failures.is_empty(), "clients may see only conflicts and the lost connection: {failures:?}");
     met.kills += 1;
     met.images_half_written += files(&server.data().join("memtx"), "tmp").len() as u64;
     met.segments_half_prepared += files(&server.data().join("log"), "tmp").len() as u64;
 }
 
-/// As [`Bank::check`], for a log that may have lost what was acknowledged, and the creation of the bank.
+/// Like [`Bank::check`], for a WAL that may have lost acknowledged commits and even the bank's creation.
 fn consistent_if_created(client: &mut Client, bank: &Bank) {
     let loaded = |table: &str| {
         ENGINES.iter().all(|engine| match client.query(&format!("select count(*) from {engine}_{table}")) {
@@ -126,7 +127,7 @@ fn consistent_if_created(client: &mut Client, bank: &Bank) {
             }
         })
     };
-    // The bank is filled table by table, these last.
+    // The bank's setup fills these tables last.
     if ["account", "wide"].into_iter().all(loaded) {
         bank.check_what_is_left(client);
     } else {
@@ -134,7 +135,7 @@ fn consistent_if_created(client: &mut Client, bank: &Bank) {
     }
 }
 
-/// Cuts the last segment at a random byte of its written part.
+/// Truncates the last segment at a random offset in its written part.
 fn cut_last_segment(server: &Server, rng: &mut StdRng) -> u64 {
     let (last, written) = last_segment(&server.data());
     let at = rng.random_range(0..written);

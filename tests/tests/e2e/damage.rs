@@ -1,5 +1,5 @@
-//! Files that are not what was written: a newer format, flipped bits, a cut end, a directory that belongs to somebody else.
-//! Each is refused with a reason and exit code 1, and when the cause is gone, everything is there again.
+//! Invalid data directories: newer formats, flipped bits, truncated files and foreign contents. The server exits with
+//! status 1 and a reason, and all data is intact once the cause is removed.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng};
 
 const ROWS: u32 = 2000;
 
-/// A server that was killed with rows in both engines: the first half in a checkpoint, the others in the log.
+/// Returns a killed server with rows in both engines, half in a checkpoint and half only in the WAL.
 fn killed() -> Server {
     let mut server = Server::start(&[]);
     let mut client = server.connect();
@@ -35,7 +35,7 @@ fn insert(client: &mut cairn_tests::Client, engine: &str, ids: std::ops::Range<u
     client.ok(&format!("insert into {engine}_t select i, md5(i::text) from generate_series({first}, {last}) i"));
 }
 
-/// Starts the server and looks at every row, by both indexes.
+/// Starts the server and verifies every row through both indexes.
 fn is_whole(server: &mut Server) {
     server.restart().unwrap_or_else(|error| panic!("no start after the repair: {error}"));
     let mut client = server.connect();
@@ -81,7 +81,7 @@ fn newer_formats_are_refused() {
     is_whole(&mut server);
 }
 
-/// Any flipped bit of an image is found before a row of it is served.
+/// Any flipped bit in a checkpoint file is detected before a row is served.
 #[test]
 fn a_corrupt_image_is_refused_with_file_and_offset() {
     let mut rng = StdRng::seed_from_u64(seed());
@@ -106,7 +106,7 @@ fn a_log_corrupt_in_its_middle_is_refused_with_file_and_offset() {
     let (segment, written) = last_segment(&server.data());
     let single = single_rows_begin(&segment);
     for _ in 0..number("CAIRN_FLIPS", 12) {
-        // Behind this byte stand batches that were written after it had been synced.
+        // Later batches record that this byte was already synced.
         let (at, mask) = (rng.random_range(single..single + 500), 1 << rng.random_range(0..8));
         assert!(at + 2000 < written, "the log is long enough");
         flip(&segment, at, mask);
@@ -119,14 +119,14 @@ fn a_log_corrupt_in_its_middle_is_refused_with_file_and_offset() {
     is_whole(&mut server);
 }
 
-/// Where the first row behind the checkpoint stands in the log: its text is in no other place.
+/// Returns the WAL offset of the first row after the checkpoint, whose text is unique.
 fn single_rows_begin(segment: &Path) -> u64 {
     let md5_of_1000 = b"a9b7ba70783b617e9998dc4dd82eb3c5";
     let bytes = std::fs::read(segment).expect("read");
     bytes.windows(32).position(|window| window == md5_of_1000).expect("the row is in the log") as u64
 }
 
-/// A log that ends in the middle of its last batch: a crash looks like this, and only that batch goes.
+/// A crash can leave an incomplete last batch. Recovery discards only that batch.
 #[test]
 fn a_torn_tail_is_cut() {
     let mut server = Server::start(&[]);
@@ -151,7 +151,7 @@ fn a_torn_tail_is_cut() {
     }
 }
 
-/// RocksDB's tables carry checksums: a damaged one is never taken for the truth.
+/// RocksDB's SST files have checksums, so corruption causes an error and never a wrong result.
 #[test]
 fn a_corrupt_vinyl_table_never_answers_wrongly() {
     let mut rng = StdRng::seed_from_u64(seed());
@@ -205,14 +205,14 @@ fn a_directory_that_cannot_be_written_is_refused() {
     let told = server.stderr();
     assert!(told.contains("cairn: cannot lock the data directory") && told.contains("Permission denied"), "{told}");
 
-    // A file stands where the directory should be.
+    // The data directory's path is a file.
     std::fs::remove_dir(&closed).expect("removed");
     std::fs::write(&closed, "a file").expect("written");
     let output = server.command(0).output().expect("the binary runs");
     assert_eq!(output.status.code(), Some(1));
     assert!(server.stderr().contains("data: Not a directory"), "{}", server.stderr());
 
-    // A directory of somebody else's.
+    // The directory belongs to another program.
     std::fs::remove_file(&closed).expect("removed");
     std::fs::create_dir(&closed).expect("made");
     std::fs::write(closed.join("PG_VERSION"), "15").expect("written");
@@ -221,7 +221,7 @@ fn a_directory_that_cannot_be_written_is_refused() {
     assert!(server.stderr().contains("is not empty and is no cairn data directory"), "{}", server.stderr());
 }
 
-/// Root may write everywhere. Without this capability it obeys permissions like everybody.
+/// Drops the capability with which root bypasses file permissions.
 fn obey_permissions() -> std::io::Result<()> {
     const CAP_DAC_OVERRIDE: libc::c_ulong = 1;
     // SAFETY: geteuid(2) and prctl(2) with plain numbers.
@@ -229,7 +229,7 @@ fn obey_permissions() -> std::io::Result<()> {
     if failed { Err(std::io::Error::last_os_error()) } else { Ok(()) }
 }
 
-/// A second server finds the first one's lock, whatever happens to the first one's files meanwhile.
+/// The directory lock excludes a second server, even while the first keeps writing.
 #[test]
 fn a_second_server_is_refused_while_the_first_lives() {
     let mut server = Server::start(&[]);

@@ -1,5 +1,4 @@
-//! Deferred foreign and unique keys under concurrency: whatever the interleaving, no row refers to nothing and no key is there
-//! twice when everybody has committed.
+//! Deferred foreign and unique keys under concurrency. No interleaving may commit an orphan or a duplicate key.
 
 use std::thread;
 
@@ -7,7 +6,7 @@ use cairn_tests::{Client, ENGINES, LEVELS, Server};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// Parents, and transactions of each client.
+/// Number of parent keys.
 const PARENTS: u64 = 6;
 const TRANSACTIONS: u64 = 150;
 
@@ -42,14 +41,14 @@ fn nothing_dangles() {
             assert!(committed > 0, "nothing was committed on {engine}, {level}");
             let dangling = "select count(*) from ch where pa not in (select id from pa) \
                             or code not in (select code from pa where code is not null)";
-            assert_eq!(client.ok(dangling).value(), "0", "rows refer to nothing on {engine}, {level}");
+            assert_eq!(client.ok(dangling).value(), "0", "orphan rows on {engine}, {level}");
             let twice = "select count(*) from (select v from uk group by v having count(*) > 1) x";
-            assert_eq!(client.ok(twice).value(), "0", "keys are there twice on {engine}, {level}");
+            assert_eq!(client.ok(twice).value(), "0", "duplicate keys on {engine}, {level}");
         }
     }
 }
 
-/// Runs random transactions; answers how many were committed.
+/// Runs random transactions and returns how many committed.
 fn transactions(client: &mut Client, level: &str, seed: u64) -> u64 {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut next = move |below: u64| rng.random_range(0..below);
@@ -77,7 +76,7 @@ fn transactions(client: &mut Client, level: &str, seed: u64) -> u64 {
         committed += u64::from(done && failure.is_none());
         if let Some(failure) = failure {
             let expected = ["23503", "23505", "40001", "40P01"].contains(&failure.code.as_str());
-            assert!(expected, "a commit failed otherwise: {failure}");
+            assert!(expected, "unexpected commit error: {failure}");
             assert_eq!(client.status, b'I', "a failed COMMIT ends the transaction");
         }
     }

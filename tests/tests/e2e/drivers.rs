@@ -1,10 +1,9 @@
-//! Drivers of other languages against the real binary, one script each in `drivers/`: psycopg 3, SQLAlchemy Core, asyncpg,
-//! Django, pgjdbc.
+//! Drivers for other languages against the real binary, with one script each in `drivers/`: psycopg 3, SQLAlchemy Core,
+//! asyncpg, Django and pgjdbc. `tokio_driver.rs` covers tokio-postgres.
 //!
-//! Each script runs on memtx and on vinyl over a plain trusted connection, once with all tables spread over other clusters, and once over
-//! TLS with a SCRAM-SHA-256 password. The same scripts pass on PostgreSQL 15 (`PGHOST=... PGPORT=... python psycopg_driver.py`),
-//! so that they ask nothing that PostgreSQL does not do.
-//! tokio-postgres has its own file, `tokio_driver.rs`.
+//! Each script runs on memtx and on vinyl with trust authentication, once with all tables sharded, and once over TLS
+//! with SCRAM-SHA-256. The scripts also pass on PostgreSQL 15 (`PGHOST=... PGPORT=... python psycopg_driver.py`), so
+//! they require only PostgreSQL's behaviour.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -55,7 +54,7 @@ fn script(name: &str) -> PathBuf {
 fn python_script(name: &str) -> Command {
     require(Command::new(python()).args(["-c", "import asyncpg, django, psycopg, sqlalchemy"]));
     let mut command = Command::new(python());
-    // Nothing is written beside the sources.
+    // `-B` keeps bytecode files out of the source tree.
     command.arg("-B").arg(script(name));
     command
 }
@@ -83,7 +82,7 @@ fn on_every_server(command: &dyn Fn() -> Command) {
     run(command.env("DRIVER_ENGINE", "memtx").env("PGPASSWORD", PASSWORD).env("PGSSLMODE", "require"));
 }
 
-/// A certificate that signs itself, and its key.
+/// Creates a self-signed certificate and its key.
 fn certificate(directory: &Path) -> (PathBuf, PathBuf) {
     let (certificate, key) = (directory.join("certificate.pem"), directory.join("key.pem"));
     let mut command = Command::new(program("openssl"));

@@ -1,7 +1,7 @@
-//! pg_dump and its kin: what a dump brings back, dumps the same again.
+//! pg_dump round trips: a restored dump must produce the same dump again.
 //!
-//! `dumps/everything.sql` has one of everything and goes every way that a dump can go. Schemas made up from a seed go one way each:
-//! `CAIRN_DUMPS` (6) says how many, `CAIRN_SEED` repeats them.
+//! `dumps/everything.sql` has one object of every kind and is tested with every dump method. Each generated schema is
+//! tested with one method. `CAIRN_DUMPS` (6) sets their number, and `CAIRN_SEED` repeats them.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,10 +12,10 @@ use rand::{Rng, SeedableRng};
 
 mod generated;
 
-/// Dumps one server into another, by way of a directory.
+/// Dumps one server and restores into another, using a scratch directory.
 type Way = fn(&Server, &Server, &Path);
 
-/// How a dump is written and read.
+/// The dump and restore methods.
 const WAYS: [(&str, Way); 6] = [
     ("plain", |from, to, at| {
         run(from.client_program("pg_dump").args(["-f", &file(at, "all")]));
@@ -51,7 +51,7 @@ const WAYS: [(&str, Way); 6] = [
     ("over an older one", |from, to, at| {
         run(from.client_program("pg_dump").args(["-f", &file(at, "older")]));
         run(from.client_program("pg_dump").args(["--clean", "--if-exists", "-f", &file(at, "all")]));
-        // First of all such a dump empties views that group by a key: their schemas must be there.
+        // A `--clean` dump first replaces views that group by a key, so their schemas must exist.
         load(to, &file(at, "older"));
         load(to, &file(at, "all"));
     }),
@@ -183,7 +183,7 @@ fn load(server: &Server, file: &str) {
     run(server.client_program("psql").args(["-X", "-q", "-v", "ON_ERROR_STOP=1", "-f", file]));
 }
 
-/// The whole database as text, without what differs from run to run.
+/// Returns a plain dump without the lines that differ between runs.
 fn dump(server: &Server) -> String {
     let text = run(&mut server.client_program("pg_dump"));
     text.lines().filter(|line| !line.starts_with("\\restrict") && !line.starts_with("\\unrestrict")).fold(

@@ -1,14 +1,14 @@
-//! A device that fails: the n-th write, sync, open, rename or read of a kind of file is refused, torn, or done and reported as
-//! failed. Every such error ends in a clear error and a consistent reopen:
+//! Disk fault injection. The n-th write, sync, open, rename or read of some kind of file fails, is torn, or succeeds
+//! but reports an error. Every fault must lead to a clear error and a consistent restart:
 //!
 //! ```text
-//!   arm -> (start) -> load -> the server lives on, and whoever failed was told a SQLSTATE
-//!                          or it stops: exit code 1, and its last line says why and names the file
-//!   disarm -> start -> nothing acknowledged is lost, nothing is half there
+//!   arm -> (start) -> load -> the server keeps running, and each failed statement has a SQLSTATE,
+//!                             or it exits with status 1, and its last line gives the reason and the file
+//!   disarm -> start -> no acknowledged commit is lost, and every transaction is atomic
 //! ```
-//! `CAIRN_FAULTS` (20) sets the number of rounds; `make faults` runs 500. Each draws a point from [`POINTS`] and a place in time.
-//! Writes through io_uring can't be caught by the library; there, the kernel itself is made to refuse them, by a limit on the size
-//! of files.
+//! `CAIRN_FAULTS` (20) sets the number of rounds, and `make faults` runs 500. Each round draws an entry of [`POINTS`]
+//! and a call number. The preloaded library cannot intercept io_uring, so a file size limit makes the kernel fail those
+//! writes.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -19,12 +19,12 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-/// Time that a load has to meet its fault.
+/// How long a load may run before it must have triggered the fault.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Time for what follows from a fault to be seen.
+/// How long to wait for a fault's effects.
 const CONSEQUENCES: Duration = Duration::from_millis(150);
 
-/// What may fail: operation, paths, how, and the latest place of the first failure in a start or a load.
+/// The fault points: operation, path pattern, failure modes, and the highest call number of the first failure.
 const POINTS: &[(&str, &str, &[&str], u64)] = &[
     ("write", "*/log/*.log", &["eio", "enospc", "torn", "short"], 300),
     ("sync", "*/log/*.log", &["eio", "lie"], 300),
@@ -62,10 +62,10 @@ const POINTS: &[(&str, &str, &[&str], u64)] = &[
     ("grow", "*/data/*", &["eio", "enospc"], 30),
 ];
 
-/// SQLSTATEs that a client may be told: disk full, I/O error, unknown fate, shutting down, damaged data.
+/// SQLSTATEs that a client may receive: disk full, I/O error, unknown outcome, shutdown and corruption.
 const CODES: [&str; 7] = ["53100", "58030", "40003", "08007", "57P01", "57P02", "XX001"];
 
-/// How the rounds ended.
+/// Counts of the rounds' outcomes.
 #[derive(Debug, Default)]
 struct Ends {
     rounds: u64,
@@ -82,7 +82,7 @@ fn every_io_error_ends_in_a_clear_error_and_a_consistent_reopen() {
     let (began, rounds) = (Instant::now(), number("CAIRN_FAULTS", 20));
     let mut ends = Ends::default();
     for round in 0..rounds {
-        // Its own generator, so that a round can be repeated alone: CAIRN_SEED=seed+round CAIRN_FAULTS=1.
+        // Each round has its own seed, so `CAIRN_SEED=seed+round CAIRN_FAULTS=1` repeats it.
         let seed = seed + round;
         let mut rng = StdRng::seed_from_u64(seed);
         let fault = draw(&mut rng);
@@ -95,13 +95,13 @@ fn every_io_error_ends_in_a_clear_error_and_a_consistent_reopen() {
             println!("{} of {rounds} rounds in {:.0} s: {ends:?}", round + 1, began.elapsed().as_secs_f64());
         }
     }
-    assert!(rounds < 10 || ends.not_met < ends.rounds / 2, "too few faults were met: {ends:?}");
+    assert!(rounds < 10 || ends.not_met < ends.rounds / 2, "too few faults were triggered: {ends:?}");
 }
 
 fn draw(rng: &mut StdRng) -> Fault {
-    let (operation, pattern, answers, latest) = POINTS.choose(rng).expect("there are some");
-    let answer = answers.choose(rng).expect("there are some");
-    // Early ones are met more often, and there is more to break.
+    let (operation, pattern, answers, latest) = POINTS.choose(rng).expect("the list is not empty");
+    let answer = answers.choose(rng).expect("the list is not empty");
+    // Prefer early calls, which are more likely to be reached and affect more.
     let first = rng.random_range(1..=*latest).min(rng.random_range(1..=*latest));
     Fault { operation, answer, first, count: u64::from(rng.random_bool(0.5)), pattern }
 }
@@ -146,7 +146,7 @@ impl Ends {
     }
 }
 
-/// Files of all kinds, before anything fails.
+/// Runs a load and a checkpoint, so that files of all kinds exist before the fault.
 fn settle_something(server: &mut Server, bank: &mut Bank, rng: &mut StdRng) {
     let load = bank.load(server, rng);
     std::thread::sleep(Duration::from_millis(100));
@@ -161,7 +161,7 @@ fn no_failures(failures: &[Failure]) {
     assert!(failures.is_empty(), "nothing fails yet: {failures:?}");
 }
 
-/// Lets the disk be full for a while, and then no more.
+/// Keeps the disk full for a while after the fault has fired, and then frees it.
 fn disarm_when_fired(faults: &Faults, deadline: Instant) {
     while faults.fired().is_empty() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(10));
@@ -170,15 +170,15 @@ fn disarm_when_fired(faults: &Faults, deadline: Instant) {
     faults.disarm();
 }
 
-/// How a load with a fault ended.
+/// The outcome of a load under a fault.
 enum Met {
     Nothing,
     Told,
     Stopped,
 }
 
-/// Works until the fault is met and its consequences are seen, or for a while. A full disk is waited out: committed batches stay in
-/// line until there is space; queries that must see them, and VACUUM, too.
+/// Runs a load until the fault has fired and taken effect, or until the timeout. A full disk is temporary, because
+/// committed batches wait for space, and so do VACUUM and queries that must see them.
 fn meet(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, faults: &Faults, full: bool) -> Met {
     let said = server.stderr().len();
     let Ok(mut client) = server.try_connect() else { return stopped(server, said, faults) };
@@ -187,7 +187,7 @@ fn meet(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, faults: &Faults,
     let mut failures = Vec::new();
     std::thread::scope(|scope| {
         if full {
-            // A query that waits for space must not keep the space from coming back.
+            // Free the disk from another thread, because a query may be blocked waiting for space.
             scope.spawn(|| disarm_when_fired(faults, deadline));
         }
         while load.goes_on() && Instant::now() < deadline && faults.fired().is_empty() {
@@ -212,7 +212,7 @@ fn meet(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, faults: &Faults,
     if failures.is_empty() { Met::Nothing } else { Met::Told }
 }
 
-/// Does the server live on? A lost connection means that it is about to end.
+/// Returns whether the server keeps running. A lost connection means that it is about to exit.
 fn lives(server: &mut Server, failures: &[Failure]) -> bool {
     let deadline = Instant::now() + Duration::from_secs(5);
     while failures.iter().any(|failure| failure.code == "lost") && server.lives() && Instant::now() < deadline {
@@ -221,7 +221,7 @@ fn lives(server: &mut Server, failures: &[Failure]) -> bool {
     server.lives()
 }
 
-/// The server has ended, or is about to: it must say why.
+/// Waits for the server to exit and checks that it reports the reason.
 fn stopped(server: &mut Server, said: usize, faults: &Faults) -> Met {
     let status = server.wait_for_end();
     let told = server.stderr().split_off(said);
@@ -234,12 +234,12 @@ fn last_line(told: &str) -> &str {
     told.trim_end().lines().last().unwrap_or_default()
 }
 
-/// The line says that it is an error of ours, and names a file on which something failed (or its directory).
+/// Asserts that the line is a Cairn error that names a failed file or its directory.
 fn names_a_file(line: &str, faults: &Faults) {
     assert!(line.starts_with("cairn: "), "no reason at the end: {line}");
     let names = |path: &Path| {
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-        // What is written under another name first may be called by its last one.
+        // A temporary file may be reported under its final name.
         line.contains(&name) || line.contains(name.trim_end_matches(".tmp").trim_end_matches(".new"))
     };
     let fired = faults.fired();
@@ -248,7 +248,7 @@ fn names_a_file(line: &str, faults: &Faults) {
     assert!(named, "the reason names none of {fired:?}: {line}");
 }
 
-/// Now that nothing fails any more, all is there.
+/// Restarts the server without faults and verifies the data.
 fn reopen(server: &mut Server, bank: &Bank) {
     server.restart().unwrap_or_else(|told| panic!("no start after the fault is gone: {told}"));
     let mut client = server.connect();
@@ -259,14 +259,15 @@ fn reopen(server: &mut Server, bank: &Bank) {
     server.connect().ok("select count(*) from vinyl_account");
 }
 
-/// What was harmed can be written to again.
+/// Checks that the server accepts writes again.
 fn goes_on(client: &mut Client, bank: &Bank) {
     client.ok("checkpoint");
     bank.tidy(client);
 }
 
-/// The device that a server takes by itself: the kernel refuses every write behind some byte of a file, halfway through a write
-/// at that byte. Now and then an engine's file gets there before the log's: that round has to end as well, and does not count.
+/// Tests the default WAL device. A file size limit makes the kernel reject writes beyond an offset and cut short the
+/// write that crosses it. If an engine's file reaches the limit before the WAL, the round must also end cleanly but is
+/// not counted.
 #[test]
 fn the_kernel_refuses_the_logs_writes() {
     let mut rng = StdRng::seed_from_u64(seed());
@@ -279,7 +280,7 @@ fn the_kernel_refuses_the_logs_writes() {
         settle_something(&mut server, &mut bank, &mut rng);
         let said = server.stderr().len();
         let load = bank.load(&server, &mut rng);
-        // Standard error is a file, too, and has far less.
+        // The limit also applies to the file of standard error, which is much smaller.
         limit_files(server.pid(), rng.random_range(20_000..60_000));
         let status = server.wait_for_end();
         let mut failures = load.end();
@@ -297,7 +298,7 @@ fn the_kernel_refuses_the_logs_writes() {
     }
 }
 
-/// From now on no file of this process grows beyond so many bytes.
+/// Limits the size of all files that the process writes.
 fn limit_files(pid: u32, bytes: u64) {
     let limit = libc::rlimit64 { rlim_cur: bytes, rlim_max: libc::RLIM64_INFINITY };
     let pid = libc::pid_t::try_from(pid).expect("process ids fit");

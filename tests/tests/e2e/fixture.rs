@@ -1,5 +1,5 @@
-//! Data directories of older versions, and of this one, open with every row; newer ones are refused by the name of the file that is
-//! newer. `tests/fixtures/README.md` says what is in them and how another one is made (`make fixture NAME=...`).
+//! On-disk compatibility. Data directories of this and earlier versions open with all their rows, and a newer format is
+//! refused with the file's name. `tests/fixtures/README.md` describes the fixtures and `make fixture NAME=...`.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ fn file(name: &str) -> PathBuf {
     Path::new(FIXTURES).join(name)
 }
 
-/// Settings of a server for a fixture. Those of clusters are the directory of an instance.
+/// Configures a server for a fixture. A `cluster` fixture is the directory of one instance.
 fn prepare(name: &str) -> Server {
     let mut server = Server::prepare(&["instance.wal.segment_bytes=1M", "instance.vinyl.write_buffer=1M"]);
     if name.starts_with("cluster") {
@@ -35,7 +35,7 @@ fn prepare(name: &str) -> Server {
     server
 }
 
-/// A server on a copy of a fixture. It does not run yet.
+/// Returns a server, not yet started, on a copy of a fixture.
 fn unpack(name: &str) -> Server {
     let server = prepare(name);
     std::fs::create_dir(server.data()).expect("the directory is ours");
@@ -63,7 +63,7 @@ fn every_directory_opens_with_all_its_rows() {
         server.restart().unwrap_or_else(|error| panic!("{name} does not open: {error}"));
         let mut client = server.connect();
         assert_same(&name, &(dump(&mut client) + &next_values(&mut client)), &expected);
-        // It goes on: what is written now is found beside what was there.
+        // The directory accepts new writes and keeps its old data.
         client.ok("insert into memtx_heap (a) values (4711)");
         client.ok("insert into vinyl_heap (a) values (4711)");
         client.ok("checkpoint");
@@ -83,17 +83,17 @@ fn assert_same(name: &str, found: &str, expected: &str) {
     assert_eq!(found.lines().count(), expected.lines().count(), "lines of {name}.out");
 }
 
-/// Everything that a client can see of the schemas `public` and `other`: definitions, rows, rows by each index, sequences.
+/// Dumps the schemas `public` and `other`: definitions, rows, index scans and sequences.
 fn dump(client: &mut Client) -> String {
     let mut out = String::new();
     // Directories before format-5 have none of these.
     let has_types = client.ok("select to_regclass('typed') is not null").value() == "t";
     let mut tell = |query: &str| {
         let answer = client.ok(query);
-        writeln!(out, "> {query}").expect("a String takes everything");
+        writeln!(out, "> {query}").expect("writing to a String cannot fail");
         for row in answer.rows {
             let values: Vec<_> = row.into_iter().map(|value| value.map_or("null".to_owned(), escape)).collect();
-            writeln!(out, "{}", values.join(" | ")).expect("a String takes everything");
+            writeln!(out, "{}", values.join(" | ")).expect("writing to a String cannot fail");
         }
     };
     tell(
@@ -139,14 +139,14 @@ fn dump(client: &mut Client) -> String {
     out
 }
 
-/// The next values of sequences, behind what a crash skips.
+/// Returns the next value of each sequence, after the gap that a crash leaves.
 fn next_values(client: &mut Client) -> String {
     let sequences = ["steps", "other.plain", "vinyl_late_id_seq"];
     let next = |name: &str| format!("{name}: {}\n", client.ok(&format!("select nextval('{name}')")).value());
     sequences.map(next).concat()
 }
 
-/// A value in one line.
+/// Escapes a value so that it fits on one line.
 fn escape(value: String) -> String {
     value.replace('\\', "\\\\").replace('\n', "\\n").replace('\t', "\\t")
 }
@@ -177,7 +177,7 @@ fn write_a_fixture() {
     }
     server.kill();
     let archive = std::env::current_dir().expect("a directory").join(file(&format!("{name}.tar.gz")));
-    // Neither the lock nor RocksDB's own diary belong to the data.
+    // The lock file and RocksDB's info log are not data.
     let _ = std::fs::remove_file(server.data().join("LOCK"));
     tar(&["--exclude=vinyl/LOG*", "-czf"], &archive, &server.data());
     server.restart().expect("the directory opens");
@@ -190,16 +190,16 @@ fn run_checkpoint(server: &Server) {
     server.connect().ok("checkpoint");
 }
 
-/// One kind of file, its version raised.
+/// A patch that raises the format version of one file.
 struct Raised {
     path: PathBuf,
     offset: u64,
     bytes: Vec<u8>,
-    /// What the refusal must say beside the file's name.
+    /// The text that the error must contain in addition to the file's name.
     says: &'static str,
 }
 
-/// The first bytes of a file with another version at 8, and a checksum over `covered` bytes put behind them.
+/// Builds a header with `version` at offset 8, followed by the checksum of its first `covered` bytes.
 fn raised(path: PathBuf, version: u8, covered: usize, says: &'static str) -> Raised {
     let mut bytes = std::fs::read(&path).expect("the file can be read")[..covered + 4].to_vec();
     bytes[8] = version;
@@ -208,7 +208,8 @@ fn raised(path: PathBuf, version: u8, covered: usize, says: &'static str) -> Rai
     Raised { path, offset: 0, bytes, says }
 }
 
-/// The version of a segment's last commit record raised, with all the checksums above it right: nothing but replay sees it.
+/// Raises the version of a segment's last commit record and fixes the frame checksums, so that only replay can detect
+/// it.
 fn raised_record(path: PathBuf) -> Raised {
     const FRAME_HEADER: usize = 16;
     const RECORD_VERSION: usize = FRAME_HEADER + 20 + 7;

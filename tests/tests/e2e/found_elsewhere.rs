@@ -1,4 +1,4 @@
-//! What was found in other databases when their instances died, stood still or changed places, tried here: `docs/found-elsewhere.md`.
+//! Failure scenarios that exposed bugs in other databases: crashes, pauses and leader changes.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -33,9 +33,9 @@ fn a_leader_dies_while_it_sends_its_rows() {
         eventually(60, "the first rows arrive", || image.exists());
         thread::sleep(Duration::from_millis(rng.random_range(0..200)));
         cluster.instances[leader].signal(libc::SIGKILL);
-        joins.join().expect("no panic").expect("the next leader sends them all");
+        joins.join().expect("the thread does not panic").expect("the next leader sends them all");
     });
-    cluster.instances[leader].restart().expect("it comes back");
+    cluster.instances[leader].restart().expect("the instance restarts");
     cluster.until_well(3);
     for engine in ENGINES {
         let sum = format!("select count(*), sum(id) from {engine}_t where v = repeat(md5(id::text), 10)");
@@ -71,7 +71,7 @@ fn who_held_a_lock_hears_that_another_may_have_it() {
     assert_eq!(after.ok("select pg_advisory_unlock(1)").value(), "t");
 }
 
-/// Inserts numbers into a table as soon as there is one. Answers those that were answered.
+/// Inserts numbers into a table once it exists. Returns those that were acknowledged.
 fn insert(
     cluster: &Cluster,
     through: usize,
@@ -94,7 +94,7 @@ fn insert(
                 answered.push(id);
                 told.fetch_add(1, Ordering::Relaxed);
             }
-            // There is no such table yet, or another transaction was first.
+            // The table does not exist yet, or the insert conflicted.
             Err(failure) if ["42P01", "40001"].contains(&failure.code.as_str()) => {}
             Err(_) => client = None,
         }
@@ -131,10 +131,10 @@ fn rows_race_with_changes_of_their_table() {
             }
             some_more();
             stop.store(true, Ordering::Relaxed);
-            writers.into_iter().flat_map(|writer| writer.join().expect("no panic")).collect()
+            writers.into_iter().flat_map(|writer| writer.join().expect("the thread does not panic")).collect()
         });
         if round == 1 {
-            cluster.instances[leader].restart().expect("it comes back");
+            cluster.instances[leader].restart().expect("the instance restarts");
             cluster.until_well(3);
         }
         let rows = cluster.connect(0).ok(&format!("select id from {table} where v = 7"));
@@ -142,7 +142,7 @@ fn rows_race_with_changes_of_their_table() {
             rows.rows.iter().map(|row| row[0].as_ref().expect("a key").parse().expect("a number")).collect();
         let lost: Vec<_> = answered.difference(&rows).collect();
         assert!(lost.is_empty(), "{table}: answered rows are lost or lack a column: {lost:?}");
-        // A lost answer may hide a row, one of each connection that broke.
+        // Each broken connection may have committed one unacknowledged row.
         assert!(rows.len() <= answered.len() + 3, "{table}: {} rows, {} answers", rows.len(), answered.len());
     }
 }

@@ -1,4 +1,4 @@
-//! No room left on disk: a clear error, nothing lost, and everything works again when there is room.
+//! A full disk causes a clear error and loses no data, and writes resume once there is space.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ fn tables(client: &mut Client) {
     }
 }
 
-/// A text of noise, quoted: compression would make a small disk large.
+/// Returns a quoted random text. Compressible data would not fill the disk.
 fn noise(id: u32) -> String {
     let mut rng = StdRng::seed_from_u64(id.into());
     let letters = (0..ROW_BYTES).map(|_| char::from(rng.random_range(b'0'..=b'z')));
@@ -38,8 +38,8 @@ fn a_full_disk_refuses_writes_until_there_is_space() {
     fill_and_free(&mut server, &disk);
 }
 
-/// The same on a real file system, with the device that the server would choose. Needs the right to mount; where that is
-/// missing, the test above has shown it.
+/// Uses a real file system and the default WAL device. It needs permission to mount; without that, only the test above
+/// runs.
 #[test]
 fn a_full_tmpfs_refuses_writes_until_there_is_space() {
     let mut server = Server::prepare(&SMALL_FILES);
@@ -55,14 +55,14 @@ fn fill_and_free(server: &mut Server, disk: &dyn FillDisk) {
     let mut done = BTreeSet::new();
     (0..50).for_each(|id| assert!(write(&mut client, id, &mut done).is_ok()));
     disk.fill();
-    // What is allocated is used up first.
+    // Writes first use up the preallocated space.
     let refused = (50..2000).find_map(|id| write(&mut client, id, &mut done).err()).expect("the disk is full");
     assert_eq!(refused.code, "53100", "{refused}\n{}", server.stderr());
     assert!(refused.message.contains("No space left on device"), "{refused}");
     assert_eq!(client.ok("rollback").tag, "ROLLBACK");
 
-    // Reads go on; only a large query waits until vinyl has taken in what it would see, and its timeout ends that, or it says
-    // what is in the way.
+    // Reads continue. An analytical query waits until vinyl has applied its snapshot, so it may time out or report the
+    // full disk.
     assert_eq!(ids(&mut client, "memtx"), done);
     for id in &done {
         assert_eq!(client.ok(&format!("select id from vinyl_t where id = {id}")).value(), id.to_string());
@@ -77,11 +77,11 @@ fn fill_and_free(server: &mut Server, disk: &dyn FillDisk) {
         "{large:?}"
     );
     client.ok("reset statement_timeout");
-    // A checkpoint has no space either: it fails, and the log stays.
+    // A checkpoint also fails, and the WAL is kept.
     let failed = client.query("checkpoint").expect_err("there is no space for an image");
     assert!(["53100", "58030", "lost"].contains(&failed.code.as_str()), "{failed}");
 
-    // Whatever became of the server, nothing is lost.
+    // No data is lost, whether or not the server survived.
     server.kill();
     match server.restart() {
         Ok(()) => {}
@@ -96,7 +96,7 @@ fn fill_and_free(server: &mut Server, disk: &dyn FillDisk) {
     }
     (2000..2200).for_each(|id| assert!(write(&mut client, id, &mut done).is_ok()));
 
-    // The same without an end of the process between.
+    // Repeat without a restart in between.
     disk.fill();
     let refused = (3000..5000).find_map(|id| write(&mut client, id, &mut done).err()).expect("the disk is full");
     assert_eq!(refused.code, "53100", "{refused}\n{}", server.stderr());
@@ -116,7 +116,7 @@ fn fill_and_free(server: &mut Server, disk: &dyn FillDisk) {
     }
 }
 
-/// One row in each engine, in one transaction.
+/// Inserts one row into each engine in one transaction.
 fn write(client: &mut Client, id: u32, done: &mut BTreeSet<u32>) -> Result<(), cairn_tests::Failure> {
     client.query("begin")?;
     for engine in ENGINES {

@@ -1,4 +1,4 @@
-//! No room left in memory: a clear error, nothing lost, and everything works again when there is room.
+//! Reaching the memtx memory limit causes a clear error and loses no data, and writes resume once there is room.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ fn tables(client: &mut Client) {
     }
 }
 
-/// A text of noise, quoted: compression would make a small disk large.
+/// Returns a quoted random text, which does not compress.
 fn noise(id: u32) -> String {
     let mut rng = StdRng::seed_from_u64(id.into());
     let letters = (0..ROW_BYTES).map(|_| char::from(rng.random_range(b'0'..=b'z')));
@@ -45,7 +45,7 @@ fn full_memtx_refuses_writes_and_nothing_else() {
     assert!(last > 1000, "{last} rows of {ROW_BYTES} bytes fill 24 MiB");
     let all: BTreeSet<_> = (0..last).collect();
 
-    // Reads go on, the other engine goes on, a transaction across both is refused whole.
+    // Reads and vinyl writes continue. A transaction over both engines fails as a whole.
     assert_eq!(ids(&mut client, "memtx"), all);
     client.ok("insert into vinyl_t values (1, 'room')");
     client.ok("begin");
@@ -54,7 +54,7 @@ fn full_memtx_refuses_writes_and_nothing_else() {
     assert_eq!(client.ok("commit").tag, "ROLLBACK");
     assert_eq!(ids(&mut client, "vinyl"), BTreeSet::from([1]));
 
-    // Being full is no state to lose: it survives a crash and an orderly end.
+    // A full memtx survives both a crash and a clean shutdown.
     server.kill();
     server.restart().expect("full is no reason not to start");
     let mut client = server.connect();
@@ -64,7 +64,7 @@ fn full_memtx_refuses_writes_and_nothing_else() {
     let mut client = server.connect();
     assert_eq!(ids(&mut client, "memtx"), all);
 
-    // Deletes go on and make room, without anybody asking for a collection.
+    // Deletes succeed and free memory without an explicit VACUUM.
     assert_eq!(client.err(&format!("insert into memtx_t values ({last}, {})", noise(last))), "53200");
     assert_eq!(client.ok(&format!("delete from memtx_t where id < {}", last / 2)).tag, format!("DELETE {}", last / 2));
     eventually(20, "there is room again", || {
@@ -73,7 +73,7 @@ fn full_memtx_refuses_writes_and_nothing_else() {
     assert_eq!(ids(&mut client, "memtx"), (last / 2..=last).collect());
 }
 
-/// One statement that alone is larger than the memory is refused, and leaves no trace.
+/// A statement that exceeds the limit by itself fails and has no effect.
 #[test]
 fn a_statement_larger_than_memtx_is_refused_whole() {
     let server = Server::start(&["instance.memtx.memory=24M"]);
@@ -84,7 +84,7 @@ fn a_statement_larger_than_memtx_is_refused_whole() {
     assert_eq!(client.err(much), "53200");
     assert_eq!(client.ok("select count(*) from memtx_t").value(), "1");
     client.ok("insert into memtx_t select i, repeat('x', 1000) from generate_series(1, 10000) i");
-    // A table that goes makes room, too.
+    // TRUNCATE and DROP also free memory.
     client.ok("truncate memtx_t");
     eventually(20, "there is room again", || {
         client.query("insert into memtx_t select i, repeat('x', 1000) from generate_series(1, 10000) i").is_ok()

@@ -1,4 +1,5 @@
-//! Instances of other tiers come and go, and their rows find places by themselves. `CAIRN_INSTANCES=6` lets more of them come.
+//! Instances join and leave a tier, and rows are rebalanced automatically. `CAIRN_INSTANCES` sets the number of
+//! instances.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +11,7 @@ use cairn_tests::{Client, Cluster, eventually, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// Which clusters have how many of the 3000 buckets, and whether any move.
+/// Returns each replica set's current and target share of the 3000 buckets.
 fn shares(client: &mut Client) -> String {
     client.ok("select cluster, buckets, buckets_wanted from cairn_share where tablename = 'item' order by 1").text()
 }
@@ -20,7 +21,7 @@ fn new_instances_take_their_share_and_give_it_back() {
     let mut cluster = Cluster::with_hot_tier(1);
     let mut client = cluster.connect(0);
     let create = "create table item (id int primary key, v int) distributed by (id) in tier hot";
-    assert_eq!(client.err(create), "55000", "nobody is there to keep it");
+    assert_eq!(client.err(create), "55000", "the tier has no instances");
     assert_eq!(client.err("create table item (id int) in tier warm"), "42704");
 
     cluster.add_hot();
@@ -32,8 +33,8 @@ fn new_instances_take_their_share_and_give_it_back() {
     eventually(60, "each has half", || shares(&mut client) == "hot/1,1500,1500;hot/2,1500,1500");
     assert_eq!(client.ok("select count(*), sum(v) from item").text(), "3000,4501500");
 
-    // Any instance takes clients and questions, and all is still known after a restart.
-    assert!(cluster.ask(2, &["status"]).expect("it knows whom to ask").contains("default_1_1"));
+    // Every instance accepts clients and commands, and the topology survives a restart.
+    assert!(cluster.ask(2, &["status"]).expect("the command is forwarded").contains("default_1_1"));
     assert_eq!(cluster.connect(2).ok("select count(*) from item").value(), "3000");
     cluster.instances.iter_mut().for_each(cairn_tests::Server::kill);
     for instance in &mut cluster.instances {
@@ -47,14 +48,14 @@ fn new_instances_take_their_share_and_give_it_back() {
 
     assert!(cluster.command(&["expel", "hot_2_1"]).expect("it may go").contains("are moving to other replica sets"));
     eventually(60, "the other has everything", || shares(&mut client) == "hot/1,3000,3000");
-    eventually(30, "nobody speaks of it", || !cluster.status().contains("hot_2_1"));
+    eventually(30, "the instance is no longer listed", || !cluster.status().contains("hot_2_1"));
     cluster.instances[2].kill();
     assert_eq!(client.ok("select count(*), sum(v) from item").text(), "3000,4501500");
     let last = cluster.command(&["expel", "hot_1_1"]).expect_err("it has rows");
     assert!(last.contains("hot_1_1 is the last instance of tier hot and has rows"), "{last}");
     client.ok("alter table item set tier default");
     cluster.command(&["expel", "hot_1_1"]).expect("it has none now");
-    eventually(30, "nobody speaks of it", || !cluster.status().contains("hot_1_1"));
+    eventually(30, "the instance is no longer listed", || !cluster.status().contains("hot_1_1"));
     assert_eq!(client.ok("select count(*), sum(v) from item").text(), "3000,4501500");
 }
 
@@ -72,13 +73,13 @@ fn a_set_gets_rows_once_it_has_all_its_copies() {
     cluster.add_hot();
     cluster.until("hot/2: 1 of 2 replicas");
     assert_eq!(shares(&mut client), "hot/1,3000,3000", "one more is needed");
-    // One of two copies may go, and another takes its place.
-    cluster.command(&["expel", "hot_2_1"]).expect("nobody needs it");
-    eventually(30, "nobody speaks of it", || !cluster.status().contains("hot_2_1"));
+    // The only instance of an incomplete replica set can be expelled.
+    cluster.command(&["expel", "hot_2_1"]).expect("it stores no rows");
+    eventually(30, "the instance is no longer listed", || !cluster.status().contains("hot_2_1"));
     assert_eq!(client.ok("select count(*) from item").value(), "100");
-    // A set that has rows keeps them with one copy less, also after a restart.
+    // A replica set keeps its rows with one replica less, including after a restart.
     cluster.command(&["expel", "hot_1_2"]).expect("the other has everything");
-    cluster.instances[0].restart().expect("it starts again");
+    cluster.instances[0].restart().expect("the server restarts");
     let mut client = cluster.connect(0);
     eventually(30, "the rows are there", || {
         client.query("select count(*) from item").is_ok_and(|all| all.value() == "100")
@@ -86,17 +87,17 @@ fn a_set_gets_rows_once_it_has_all_its_copies() {
     assert_eq!(shares(&mut client), "hot/1,3000,3000");
 }
 
-/// Rows of one writer: how often each was changed, as far as it was told; and how often it was not.
+/// One writer's results. For each row, the number of acknowledged updates and of updates with an unknown outcome.
 struct Told {
     changes: Vec<(u32, u32)>,
-    /// Longest time in which no change was answered.
+    /// The longest time between two acknowledged updates.
     longest: Duration,
 }
 
 const WRITERS: usize = 4;
 const ROWS_EACH: usize = 500;
 
-/// Changes rows that nobody else changes, one by one.
+/// Updates this writer's own rows, one at a time.
 fn write(port: u16, writer: usize, seed: u64, stop: &AtomicBool) -> Told {
     let mut rng = StdRng::seed_from_u64(seed ^ writer as u64);
     let mut told = Told { changes: vec![(0, 0); ROWS_EACH], longest: Duration::ZERO };
@@ -129,7 +130,7 @@ fn write(port: u16, writer: usize, seed: u64, stop: &AtomicBool) -> Told {
     told
 }
 
-/// A tier of one instance grows to so many, and back. Each time all rows get to their places.
+/// Grows a tier from one instance to `instances` and back, waiting for rebalancing after each step.
 fn come_and_go(cluster: &mut Cluster, instances: usize) {
     let mut client = cluster.connect(0);
     let mut at_rest = |clusters: usize| {
@@ -137,7 +138,7 @@ fn come_and_go(cluster: &mut Cluster, instances: usize) {
             "select bool_and(n = {clusters} and rests) from \
              (select count(*) n, bool_and(buckets = buckets_wanted) rests from cairn_share group by tablename) each"
         );
-        eventually(240, "rows are at their places", || client.ok(&shares).value() == "t");
+        eventually(240, "rebalancing has finished", || client.ok(&shares).value() == "t");
     };
     for number in 2..=instances {
         cluster.add_hot();
@@ -146,7 +147,7 @@ fn come_and_go(cluster: &mut Cluster, instances: usize) {
     for number in (2..=instances).rev() {
         cluster.command(&["expel", &format!("hot_{number}_1")]).expect("its rows can go");
         at_rest(number - 1);
-        eventually(60, "nobody speaks of it", || !cluster.status().contains(&format!("hot_{number}_1")));
+        eventually(60, "the instance is no longer listed", || !cluster.status().contains(&format!("hot_{number}_1")));
         cluster.instances[number].kill();
     }
 }
@@ -172,7 +173,7 @@ fn nothing_is_lost_while_instances_come_and_go() {
         let writers: Vec<_> = (0..WRITERS).map(write).collect();
         come_and_go(&mut cluster, instances);
         stop.store(true, Ordering::Relaxed);
-        writers.into_iter().map(|writer| writer.join().expect("no panic")).collect()
+        writers.into_iter().map(|writer| writer.join().expect("the thread does not panic")).collect()
     });
     let mut changes = 0;
     for (writer, told) in told.iter().enumerate() {
@@ -180,7 +181,10 @@ fn nothing_is_lost_while_instances_come_and_go() {
         assert_eq!(rows.rows.len(), ROWS_EACH);
         for (row, (answered, unknown)) in rows.text().split(';').zip(&told.changes) {
             let found: u32 = row.parse().expect("a number");
-            assert!((*answered..=answered + unknown).contains(&found), "{found} of {answered} and {unknown} perhaps");
+            assert!(
+                (*answered..=answered + unknown).contains(&found),
+                "{found} updates applied, {answered} acknowledged, {unknown} unknown"
+            );
             changes += answered;
         }
     }
@@ -212,7 +216,8 @@ fn pgbench_goes_on_while_instances_come_and_go() {
             output(&mut pgbench);
         }
     });
-    // A line for each transaction: the third word is its time in microseconds, or that it was given up at the end of a run.
+    // pgbench logs one line per transaction. The third field is the latency in microseconds, or a word if the
+    // transaction was abandoned at the end of a run.
     let files = std::fs::read_dir(logs.path()).expect("it is there").flatten();
     let lines: String = files.map(|file| std::fs::read_to_string(file.path()).expect("a log")).collect();
     let times: Vec<u64> = lines.lines().filter_map(|line| line.split(' ').nth(2)?.parse().ok()).collect();
@@ -225,14 +230,15 @@ fn pgbench_goes_on_while_instances_come_and_go() {
     println!("1 to {instances} instances and back: {} transactions, the longest took {longest} ms", times.len());
 }
 
-/// A cluster stands still when it is to get its part of a table `used`. Meanwhile others use that.
+/// Freezes a replica set while it is receiving its part of the table `used`, and checks that writes to that table
+/// continue.
 fn a_silent_newcomer_holds_nobody_up(place: &str) {
     let mut cluster = Cluster::with_hot_tier(1);
     for set in ["hot/1: 1 copy", "hot/2: 1 copy"] {
         cluster.add_hot();
         cluster.until(set);
     }
-    cluster.command(&["weight", "hot/2", "0"]).expect("there is such a set");
+    cluster.command(&["weight", "hot/2", "0"]).expect("the replica set exists");
     let mut client = cluster.connect(0);
     for (table, place) in [("used", place), ("item", "distributed by (id) in tier hot")] {
         client.ok(&format!("create table {table} (id int primary key, v int) {place}"));
@@ -243,7 +249,7 @@ fn a_silent_newcomer_holds_nobody_up(place: &str) {
     eventually(60, "the first has its part", || client.ok(&format!("explain {joined}")).text().starts_with("On hot/1"));
     eventually(60, "nothing moves", || client.ok(moves).value() == "0");
     cluster.instances[2].signal(libc::SIGSTOP);
-    cluster.command(&["weight", "hot/2", "1"]).expect("there is such a set");
+    cluster.command(&["weight", "hot/2", "1"]).expect("the replica set exists");
     eventually(60, "the move begins", || client.ok(moves).value() == "1");
     client.ok("set lock_timeout = '1s'");
     for id in 1..=100 {
@@ -251,7 +257,7 @@ fn a_silent_newcomer_holds_nobody_up(place: &str) {
     }
     client.ok("reset lock_timeout");
     cluster.instances[2].signal(libc::SIGCONT);
-    // Copies come first. Each cluster joins its own rows.
+    // Global tables are copied before rows move. Each replica set then joins its own rows.
     eventually(60, "each has half", || shares(&mut client) == "hot/1,1500,1500;hot/2,1500,1500");
     assert_eq!(client.ok(joined).text(), "3000,100");
 }

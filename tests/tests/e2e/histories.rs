@@ -1,10 +1,10 @@
-//! Random list-append histories, checked for cycles.
+//! Random list-append histories, checked for dependency cycles.
 //!
-//! A list is made by its first append, and transactions read single lists and ranges of them, so a range that misses a list is a
-//! phantom in the making. Even keys live on memtx, odd ones on vinyl.
+//! The first append creates a list, and transactions read single lists and key ranges, so the workload produces
+//! phantoms. Even keys are in memtx and odd keys in vinyl.
 //!
-//! `CAIRN_TRANSACTIONS` (500) and `CAIRN_CLIENTS` (8) set the size; the full bar is 10,000 and 16. `CAIRN_SEED` repeats the choice of
-//! operations (not the interleaving).
+//! `CAIRN_TRANSACTIONS` (500) and `CAIRN_CLIENTS` (8) set the size; a long run uses 10,000 and 16. `CAIRN_SEED` repeats
+//! the operations but not their interleaving.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -30,7 +30,7 @@ fn serializable_histories_have_no_cycles() {
     check(&history).unwrap_or_else(|anomaly| panic!("{anomaly}"));
 }
 
-/// The same where every other list lives on another cluster.
+/// The odd lists are on a remote replica set.
 #[test]
 fn serializable_histories_over_tiers_have_no_cycles() {
     let tiers = Tiers::start(&["instance.durability=os"]);
@@ -42,7 +42,7 @@ fn serializable_histories_over_tiers_have_no_cycles() {
     check(&history).unwrap_or_else(|anomaly| panic!("{anomaly}"));
 }
 
-/// And where the lists are spread over two clusters.
+/// The odd lists are sharded over two replica sets.
 #[test]
 fn serializable_histories_over_clusters_have_no_cycles() {
     let tiers = Tiers::spread(&["instance.durability=os"]);
@@ -52,7 +52,7 @@ fn serializable_histories_over_clusters_have_no_cycles() {
     check(&history).unwrap_or_else(|anomaly| panic!("{anomaly}"));
 }
 
-/// Or over the shards of two cores.
+/// The odd lists are sharded over two cores.
 #[test]
 fn serializable_histories_over_cores_have_no_cycles() {
     let server = Server::start(&["instance.memory=true", "instance.cores=2", "instance.shard_per_core=on"]);
@@ -62,22 +62,22 @@ fn serializable_histories_over_cores_have_no_cycles() {
     check(&history).unwrap_or_else(|anomaly| panic!("{anomaly}"));
 }
 
-/// The net catches fish: snapshot isolation admits write skew, so the same load at that level must turn the checker red.
+/// Tests the checker. Snapshot isolation allows write skew, so the same load must produce a cycle at REPEATABLE READ.
 #[test]
 fn repeatable_read_histories_have_cycles() {
     let server = Server::start(&["instance.durability=os"]);
     must_have_cycles(&server, "repeatable read");
 }
 
-/// A server whose validation takes every read for good is not serializable, and the checker says so.
+/// The checker must detect a server that validates no reads.
 #[test]
 fn without_validation_histories_have_cycles() {
     let server = Server::start(&["instance.memory=true", "instance.debug.validation=none"]);
-    assert!(server.stderr().contains("BROKEN ON PURPOSE"), "the server says nothing:\n{}", server.stderr());
+    assert!(server.stderr().contains("BROKEN ON PURPOSE"), "the server logged no warning:\n{}", server.stderr());
     must_have_cycles(&server, "serializable");
 }
 
-/// A server that validates rows and forgets ranges lets phantoms through, and the checker says so.
+/// The checker must detect the phantoms of a server that validates rows but not ranges.
 #[test]
 fn without_validation_of_ranges_histories_have_cycles() {
     let server = Server::start(&["instance.memory=true", "instance.debug.validation=rows_only"]);
@@ -98,7 +98,7 @@ fn must_have_cycles(server: &Server, level: &str) {
     panic!("20 histories at {level} without a cycle: the load or the checker is too weak");
 }
 
-/// Where the lists with odd keys are.
+/// The engine and placement of the lists with odd keys.
 #[derive(Clone, Copy)]
 struct Place {
     odd: &'static str,
@@ -130,12 +130,12 @@ fn table(key: Key) -> &'static str {
     if key.is_multiple_of(2) { "memtx_list" } else { "vinyl_list" }
 }
 
-/// Runs transactions and returns what those did that were acknowledged.
+/// Runs transactions and returns the operations of those that committed.
 fn work(client: &mut Client, level: &str, worker: u64, transactions: u64, seed: u64) -> Vec<Vec<Operation>> {
     let mut rng = StdRng::seed_from_u64(seed ^ (worker << 32));
     let mut history = Vec::new();
     for number in 0..transactions {
-        // Nobody appends 0: to the checker it is what was there before.
+        // 0 is reserved for the checker's initial version.
         let first = (worker * transactions + number) * 10 + 1;
         client.ok(&format!("begin isolation level {level}"));
         match attempt(client, &mut rng, first) {
@@ -176,7 +176,7 @@ fn read(client: &mut Client, key: Key) -> Result<Vec<Element>, Failure> {
     Ok(answer.rows.first().map_or_else(Vec::new, |row| elements(row[0].as_deref())))
 }
 
-/// Reads the lists from `low` up to below `low + width` that live in the table of `low`.
+/// Reads the lists in `low..low + width` that are in the same table as `low`.
 fn read_range(client: &mut Client, low: Key, width: Key) -> Result<Vec<Operation>, Failure> {
     let high = (low + width).min(KEYS);
     let query = format!("select id, items from {} where id >= {low} and id < {high}", table(low));

@@ -1,14 +1,15 @@
-//! One script per anomaly, at each level, on memtx, on vinyl and across both.
+//! One script per isolation anomaly, run at each level on memtx, on vinyl and across both.
 //!
-//! The scripts follow Hermitage (Martin Kleppmann) and Adya's thesis. Each interleaves two or three connections and tells whether
-//! the anomaly was *seen*; the table [`ANOMALIES`] tells from which level on it must not be, after chapter 13.2 of PostgreSQL's
-//! manual. A level may be stronger than it must. Items 1 and 2 live in tables `a` and `b`, which are one table on one engine or two
-//! tables on two engines.
+//! The scripts follow Hermitage (Martin Kleppmann) and Adya's thesis. Each interleaves two or three sessions and
+//! returns whether the anomaly occurred. [`ANOMALIES`] gives the weakest level that must prevent it, following section
+//! 13.2 of the PostgreSQL manual. A level may be stronger than required. Items 1 and 2 are in tables `a` and `b`, which
+//! are either the same table or two tables in different engines.
 //!
-//! The scripts are tested, too: with validation broken on purpose they see what it let through, and `CAIRN_ISOLATION_PORT` runs them
-//! on PostgreSQL itself, where every anomaly that a weaker level allows is seen.
+//! The scripts themselves are tested in two ways. They must detect anomalies when validation is deliberately broken,
+//! and with `CAIRN_ISOLATION_PORT` they must observe every anomaly that PostgreSQL's weaker levels allow.
 //!
-//! A step that does not answer within [`STEP`] is taken to wait for a lock; the script goes on and the answer is collected later.
+//! A step that does not respond within [`STEP`] is assumed to be waiting for a lock. The script continues and collects
+//! the result later.
 
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
@@ -53,7 +54,7 @@ fn across_both() {
     must_be_isolated(["vinyl", "memtx"]);
 }
 
-/// Validation that takes every read for good leaves a serializable transaction with locks alone.
+/// Without validation, only locks protect a serializable transaction.
 #[test]
 fn without_validation_the_scripts_see_anomalies() {
     let server = Server::start(&["instance.memory=true", "instance.debug.validation=none"]);
@@ -65,7 +66,7 @@ fn without_validation_the_scripts_see_anomalies() {
     }
 }
 
-/// Validation that forgets ranges lets phantoms through, and nothing else.
+/// Without range validation, phantoms are the only anomalies.
 #[test]
 fn without_validation_of_ranges_the_scripts_see_phantoms() {
     let server = Server::start(&["instance.memory=true", "instance.debug.validation=rows_only"]);
@@ -76,7 +77,7 @@ fn without_validation_of_ranges_the_scripts_see_phantoms() {
     }
 }
 
-/// PostgreSQL shows every anomaly at the levels that do not prevent it: no script is blind.
+/// Each script must observe its anomaly on PostgreSQL at the levels that allow it.
 #[test]
 #[ignore = "needs a PostgreSQL, at CAIRN_ISOLATION_PORT"]
 fn postgresql_shows_what_its_levels_allow() {
@@ -98,7 +99,7 @@ fn must_be_isolated(engines: [&str; 2]) {
     assert!(wrong.is_empty(), "on {engines:?}: seen {wrong:?}");
 }
 
-/// Runs every script at these levels; the anomalies that were seen, with their levels.
+/// Runs every script at these levels, and returns the observed anomalies with their levels.
 fn seen(port: u16, engines: [&str; 2], levels: &[&'static str]) -> Vec<(&'static str, &'static str)> {
     let mut admin = Client::connect(port).expect("a connection");
     let mut seen = Vec::new();
@@ -130,7 +131,7 @@ fn create(admin: &mut Client, engines: [&str; 2], suffix: &str) -> [String; 2] {
     tables
 }
 
-/// What a script plays in.
+/// The server, tables and isolation level of one script run.
 struct World {
     port: u16,
     tables: [String; 2],
@@ -142,14 +143,14 @@ impl World {
         Client::connect(self.port).expect("a connection")
     }
 
-    /// A connection inside a transaction of the world's level.
+    /// Opens a session and begins a transaction at the script's level.
     fn begin(&self) -> Session {
         let mut session = Session::new(self.connect(), self.tables.clone());
         session.step(&format!("begin isolation level {}", self.level));
         session
     }
 
-    /// The values of both items now.
+    /// Returns the current values of both items.
     fn items(&self) -> [String; 2] {
         let mut client = self.connect();
         let mut value = |id: usize| {
@@ -182,7 +183,8 @@ impl Session {
         Self { tables, statements, answers, got: Vec::new(), sent: 0 }
     }
 
-    /// Sends a statement (`$a` and `$b` are the tables) and gives it time to answer. Returns its index.
+    /// Sends a statement, with `$a` and `$b` replaced by the tables, and waits briefly for its result. Returns its
+    /// index.
     fn step(&mut self, statement: &str) -> usize {
         let statement = statement.replace("$a", &self.tables[0]).replace("$b", &self.tables[1]);
         self.statements.send(statement).expect("the session's thread lives");
@@ -204,7 +206,7 @@ impl Session {
         self.step(&format!("update {} set value = {value} where id = {id}", ["$a", "$b"][id - 1]))
     }
 
-    /// Waits for everything that was sent.
+    /// Waits for all outstanding results.
     fn finish(&mut self) {
         while self.got.len() < self.sent {
             let answer = self.answers.recv_timeout(END).expect("a statement waits for ever");
@@ -225,7 +227,7 @@ impl Session {
         self.got.iter().any(|answer| answer.as_ref().is_ok_and(|answer| answer.tag == "COMMIT"))
     }
 
-    /// What the statement with this index read; `failed` when it did not.
+    /// Returns the result of the statement with this index, or `failed`.
     fn saw(&mut self, index: usize) -> String {
         self.finish();
         self.got[index].as_ref().map_or_else(|_| "failed".to_owned(), Answer::text)

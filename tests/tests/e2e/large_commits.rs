@@ -1,4 +1,4 @@
-//! Commits of many megabytes. Their records stand in files beside the log, which only names them.
+//! Commits of many megabytes. Their records are stored in separate files that the WAL references.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,7 +11,7 @@ fn large(server: &Server) -> Vec<PathBuf> {
     files::files(&server.data().join("log"), "large")
 }
 
-/// Two tables, filled by one transaction of some 15 MB.
+/// Fills two tables in one transaction of about 15 MB.
 fn filled(server: &Server) -> Client {
     let mut client = server.connect();
     client.set_patience(Duration::from_secs(120));
@@ -25,10 +25,10 @@ fn filled(server: &Server) -> Client {
     client
 }
 
-/// The file goes with the first checkpoint after every engine has applied its commit.
+/// Checkpoints until the file is deleted, which requires every engine to have applied its commit.
 fn checkpoint(server: &Server) {
     let mut client = server.connect();
-    eventually(60, "the file goes with a checkpoint", || {
+    eventually(60, "a checkpoint deletes the file", || {
         client.ok("checkpoint");
         large(server).is_empty()
     });
@@ -48,7 +48,7 @@ fn a_large_commit_survives_and_its_file_goes_with_a_checkpoint() {
     let mut server = Server::start(&[]);
     let mut client = filled(&server);
     assert_eq!(large(&server).len(), 1);
-    // The log goes on behind it.
+    // Ordinary records follow the large one.
     client.ok("update warm set s = 'y' where id = 7");
     client.ok("update cold set s = 'y' where id = 7");
     check(&server, "at once");

@@ -1,4 +1,4 @@
-//! Tables and indexes of more than a transaction may hold (here 1 MB): filled, made and moved in one.
+//! Bulk loads, index builds and table rewrites that exceed the transaction memory limit, which these tests set to 1 MB.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use cairn_tests::{Client, ENGINES, Server};
 
 const ROWS: u32 = 12_000;
-/// 3 MB of rows.
+/// Padding per row, for 3 MB in total.
 const PAD: usize = 250;
 
 fn server() -> Server {
@@ -19,7 +19,7 @@ fn connect(server: &Server) -> Client {
     client
 }
 
-/// A file with rows: a number, one of seven parents, and a text.
+/// Writes a COPY file whose rows have an id, one of seven parents, and padding.
 fn data(server: &Server, last: &str) -> PathBuf {
     let path = server.data().with_extension("rows");
     let rows = (1..=ROWS).map(|id| format!("{id}\t{}\t{id:0PAD$}\n", id % 7));
@@ -60,7 +60,7 @@ fn tables_are_filled_indexed_and_moved() {
         client.ok(&format!("insert into {engine}_t values (0, 1, '', {ROWS})"));
         assert_eq!(client.err(&format!("delete from {engine}_t where id = {ROWS}")), "23503");
         client.ok(&format!("delete from {engine}_t where id = 0"));
-        // Rows without a key go on counting.
+        // In a table without a primary key, row ids continue after the load.
         client.ok(&format!("create table {engine}_u (id int, parent int, pad text) using {engine}"));
         copy(&mut client, &format!("{engine}_u"), &path);
         client.ok(&format!("insert into {engine}_u values (-1, -1, '')"));
@@ -117,7 +117,7 @@ fn what_fails_leaves_nothing() {
         check(&mut client, "t");
         client.ok("rollback");
         assert_eq!(client.ok("select count(*) from t").value(), "0");
-        // The process dies when some rows have gone ahead, and right before the commit.
+        // The process crashes after the bulk load has written rows, just before the commit.
         client.ok("begin");
         copy(&mut client, "t", &path);
         server.kill();
@@ -138,9 +138,9 @@ fn a_table_with_rows_takes_as_much_as_a_transaction_may_hold() {
     let path = data(&server, "");
     let refused = client.query(&format!("copy t from '{}'", path.display())).expect_err("too much");
     assert_eq!(refused.code, "54000");
-    assert!(refused.hint.contains("empty table"), "it says what helps: {}", refused.hint);
+    assert!(refused.hint.contains("empty table"), "the hint names the remedy: {}", refused.hint);
     assert_eq!(client.ok("select count(*) from t").value(), "1");
-    // Much, but not too much: others go on using the table.
+    // A large load below the limit does not lock out other sessions.
     client.ok("begin; insert into t select i, 0, repeat('x', 250) from generate_series(1, 1000) i");
     let path = server.data().with_extension("some");
     std::fs::write(&path, (2000..3500).map(|id| format!("{id}\t0\t{id:0PAD$}\n")).collect::<String>())
@@ -171,7 +171,7 @@ fn whoever_uses_the_table_is_waited_for_and_sees_nothing_half() {
     reader.ok("commit");
     let mut client = loading.join().expect("loaded");
     check(&mut client, "t");
-    // An older snapshot knows nothing of these rows.
+    // An older snapshot must not see the loaded rows.
     match other.query("select count(*) from t") {
         Ok(seen) => assert_eq!(seen.value(), "0"),
         Err(error) => assert_eq!(error.code, "40001"),

@@ -1,9 +1,9 @@
-//! A transaction changes a table that others have written to since its snapshot. No row may be lost, lack its index entry or escape a
-//! new constraint: the change sees them all, or fails with 40001.
+//! DDL on a table that other transactions have written since the snapshot. No row may be lost, miss an index entry or
+//! escape a new constraint, so the DDL either sees all rows or fails with 40001.
 
 use cairn_tests::{Client, LEVELS, Server, Tiers};
 
-/// Each with the error that the newer rows cause, if any.
+/// Each statement with the error that the newer rows cause, if any.
 const CHANGES: [(&str, Option<&str>); 14] = [
     ("alter table t alter id type bigint", None),
     ("alter table t alter n type text", None),

@@ -183,7 +183,8 @@ fn keep_connecting(port: u16, done: &AtomicBool) {
 
 #[test]
 fn sigterm_of_the_leader_does_not_wait_for_connecting_clients() {
-    // The default only tells a transfer from the ten seconds that a shutdown allows its sessions.
+    // The default limit only distinguishes a leadership transfer from the ten seconds that a shutdown grants its
+    // sessions.
     let stall_max = Duration::from_millis(number("CAIRN_STALL_MS", 8_000));
     let mut cluster = Cluster::start(3);
     cluster.connect(0).ok("create table t (n int)");

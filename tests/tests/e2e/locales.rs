@@ -1,5 +1,5 @@
-//! A database with `LC_CTYPE = 'C'` gives a case and a character class to ASCII characters only. With
-//! `CAIRN_COMPARE_PORT` set (see `scripts/with-postgres`), PostgreSQL must give the same answers.
+//! In a database with `LC_CTYPE = 'C'`, only ASCII characters have a case and a character class. With
+//! `CAIRN_COMPARE_PORT` set (see `scripts/with-postgres`), PostgreSQL must return the same results.
 
 use cairn_tests::{Client, Server, Tiers};
 
@@ -86,7 +86,7 @@ fn functions_follow_the_databases_ctype() {
     create_databases(server.port());
     check_databases(server.port());
     server.kill();
-    server.restart().expect("it starts again");
+    server.restart().expect("the server restarts");
     check_databases(server.port());
 }
 

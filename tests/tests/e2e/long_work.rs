@@ -1,5 +1,5 @@
-//! Statements over very many rows: others go on meanwhile, cancel requests and timeouts are heard, and a table larger than
-//! its cache is no obstacle.
+//! Statements over many rows. They yield to other sessions, honour cancel requests and timeouts, and work on tables
+//! larger than the cache.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use cairn_tests::{Client, Server};
 
 const ROWS: u32 = 300_000;
 
-/// A table without any index, so that DDL has to look at all of it.
+/// Creates a table without indexes, so that DDL must scan all of it.
 fn heap(client: &mut Client, engine: &str, rows: u32) {
     client.set_patience(Duration::from_secs(120));
     client.ok(&format!("create table heap (id int not null, text text not null) using {engine}"));
@@ -20,11 +20,11 @@ fn heap(client: &mut Client, engine: &str, rows: u32) {
     }
 }
 
-/// Cancels a statement while it runs, then lets it run into `statement_timeout`: 57014 both times.
+/// Asserts that a statement fails with 57014, first by a cancel request and then by `statement_timeout`.
 fn cancelled_and_timed_out(server: &Server, client: &mut Client, statement: &str) {
     client.ask(statement);
     thread::sleep(Duration::from_millis(30));
-    cancel(server.port(), client.key).expect("the request is heard");
+    cancel(server.port(), client.key).expect("the cancel request is delivered");
     let answers = client.read_to_ready().expect("an answer");
     let error = answers.iter().find(|message| message.kind == b'E').map(|message| message.body.clone());
     let error = error.unwrap_or_else(|| panic!("not cancelled: {statement}"));
@@ -50,7 +50,7 @@ fn ddl_over_many_rows_is_cancelled_and_times_out() {
     for statement in SCANS {
         cancelled_and_timed_out(&server, &mut client, statement);
     }
-    // Nothing of what was cancelled is left.
+    // The cancelled statements have no effect.
     assert_eq!(client.ok("select count(*) from pg_indexes where tablename = 'heap'").value(), "0");
     assert_eq!(client.ok("select count(*) from heap").value(), ROWS.to_string());
     SCANS.iter().for_each(|statement| drop(client.ok(statement)));
@@ -83,7 +83,7 @@ fn writes_of_many_rows_are_cancelled_and_time_out() {
     assert_eq!(client.ok(WRITES[2]).tag, format!("DELETE {}", 2 * ROWS));
 }
 
-/// Rows that others change in between make the statement begin again, or fail, but never write what it should not.
+/// A long UPDATE yields to concurrent writers. It may restart or fail, but must never lose or repeat an update.
 #[test]
 fn turns_see_one_snapshot() {
     let server = Server::start(&[]);
@@ -150,7 +150,7 @@ fn others_go_on_while_ddl_walks_over_many_rows() {
         answered += 1;
     }
     let took = walker.join().expect("the walk ends");
-    // One stretch of work would let two or three through, whatever the machine.
+    // Without yielding, only two or three statements would complete, on any machine.
     assert!(answered > 20, "{answered} statements in {took:?}");
 }
 
@@ -169,7 +169,7 @@ fn a_table_larger_than_its_cache_is_no_obstacle() {
     assert_eq!(client.ok("select count(*) from heap where stamp between 0 and 1").value(), "100000");
 }
 
-/// The statement runs again after each call, none of which waits for anything.
+/// The statement restarts after each function call, and none of the calls blocks.
 #[test]
 fn a_statement_with_very_many_calls_hears_a_cancel_request_and_its_timeout() {
     let server = Server::start(&[]);
@@ -180,7 +180,7 @@ fn a_statement_with_very_many_calls_hears_a_cancel_request_and_its_timeout() {
     cancelled_and_timed_out(&server, &mut client, statement);
 }
 
-/// What a function has written cannot be taken back alone, so the write cannot begin again.
+/// A function's writes cannot be rolled back separately, so the statement fails instead of restarting.
 #[test]
 fn a_write_with_calls_that_waits_for_a_row_does_nothing_twice() {
     let server = Server::start(&[]);

@@ -1,10 +1,12 @@
-//! Statements in which every row could meet every other. There are so many that no client would wait for that.
+//! Statements that a naive plan would run in quadratic time. The table is large enough that such a plan exceeds the
+//! client's timeout.
 
 use cairn_tests::{Client, Server};
 
 const ROWS: u64 = 100_000;
 
-/// `v` and `s` are the id once more, `tags` has it and the next one; one more row has NULLs.
+/// Creates a table in which `v` and `s` equal the id, and `tags` holds the id and its successor. One extra row has
+/// NULLs.
 fn table(server: &Server, tail: &str) -> Client {
     let mut client = server.connect();
     client.ok(&format!("create table t (id int, v int, s varchar, tags int[], d date{tail}"));
@@ -84,7 +86,7 @@ fn frames_and_sets_cost_each_row_once() {
     );
 }
 
-/// Such rows are found on the first core, and changed on their shards by `ctid`.
+/// The primary core finds the rows, and their shards change them by `ctid`.
 #[test]
 fn rows_without_a_key_are_changed_on_other_shards() {
     let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
@@ -93,7 +95,7 @@ fn rows_without_a_key_are_changed_on_other_shards() {
     assert_counts(&mut client, &[("delete from t using gone where gone.id = t.v", 30_000)]);
 }
 
-/// Workers that take jobs from a queue read no rows but theirs, so none of them fails.
+/// Workers that take jobs from a queue read only their own rows, so none gets a serialization failure.
 #[test]
 fn a_write_finds_the_rows_of_a_subquery_by_its_index() {
     const TAKE: &str =

@@ -1,4 +1,4 @@
-//! SET USING and SET TIER while others use the table: they go on, and what they write arrives.
+//! Online table migration. Other sessions keep working during SET USING and SET TIER, and their writes are preserved.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use rand::{Rng, SeedableRng};
 
 const ROWS: u32 = 10_000;
 
-/// Makes `item`, and `model` with the same rows, which never moves.
+/// Creates `item`, and the reference table `model`, which has the same rows and never moves.
 fn fill(client: &mut Client, place: &str) {
     client.ok(&format!("create table item (id int primary key, code int, pad text, unique (id, code)) {place}"));
     client.ok("create index on item (pad); create table model (id int primary key, code int, pad text)");
@@ -23,7 +23,7 @@ fn fill(client: &mut Client, place: &str) {
     }
 }
 
-/// The table has what the model has, by its rows and by an index.
+/// Asserts that `item` equals `model`, by full scans and through an index.
 fn check(client: &mut Client) {
     for rows in ["", "where pad between '0' and '1'"] {
         let all = |table| format!("select count(*), md5(string_agg(t::text, '' order by id)) from {table} t {rows}");
@@ -35,14 +35,14 @@ fn check(client: &mut Client) {
     }
 }
 
-/// One transaction that does the same to the table and to the model.
+/// Applies the same random change to both tables in one transaction.
 fn write(client: &mut Client, rng: &mut StdRng) {
     let (id, other, new) = (rng.random_range(0..ROWS + 500), rng.random_range(0..ROWS), rng.random::<u32>() >> 2);
     let change = match rng.random_range(0..4) {
         0 => format!("delete from @ where id = {id}"),
         1 => format!("insert into @ values ({id}, {ROWS} + {new}, 'new {id} {new}') on conflict do nothing"),
         2 => format!("update @ set pad = 'new {id} {new}' where id = {id}"),
-        // A value goes from one row to another.
+        // Move a unique value from one row to another.
         _ => format!("update @ set code = null where code = -1; update @ set code = -1 where id = {other}"),
     };
     let both = format!("{}; {}", change.replace('@', "item"), change.replace('@', "model"));
@@ -51,7 +51,8 @@ fn write(client: &mut Client, rng: &mut StdRng) {
     }
 }
 
-/// Begins a move, which gets as far as waiting for an open transaction. Answers who moves, and who has that transaction.
+/// Starts a migration and lets it run until it waits for an open transaction. Returns the migrating session and the
+/// blocking one.
 fn held_up(server: &Server, change: &str) -> (Client, Client) {
     let (mut mover, mut open, mut watcher) = (server.connect(), server.connect(), server.connect());
     open.ok("begin isolation level read committed; select * from item where id = 0");
@@ -61,14 +62,14 @@ fn held_up(server: &Server, change: &str) -> (Client, Client) {
     (mover, open)
 }
 
-/// Somebody writes all the time, also while the move waits for another transaction, which writes last.
+/// Migrates the table under continuous writes. The transaction that blocks the migration writes last.
 fn move_while_written(server: &Server, change: &str, rng: &mut StdRng) {
     let (mut writer, stop) = (server.connect(), AtomicBool::new(false));
     let mut own = StdRng::seed_from_u64(rng.random());
     thread::scope(|scope| {
         let moves = scope.spawn(|| {
             let (mut mover, mut open) = held_up(server, change);
-            // Behind a lock that waits for good this would never end.
+            // This read would hang if the migration's lock request stayed queued.
             server.connect().ok("select * from item where id = 1");
             open.ok("insert into item values (-1, -2, 'last') on conflict (id) do update set pad = item.pad || '!'");
             open.ok("insert into model values (-1, -2, 'last') on conflict (id) do update set pad = model.pad || '!'");
@@ -89,7 +90,7 @@ const PLACE: &str = "select engine, clusters from cairn_table where tablename = 
 #[test]
 fn a_table_changes_its_engine_while_it_is_written() {
     let mut rng = StdRng::seed_from_u64(seed());
-    // The table is larger than a transaction may be.
+    // The table exceeds the transaction memory limit.
     let mut server = Server::start(&["instance.transaction.memory=1M"]);
     let mut client = server.connect();
     fill(&mut client, "");
@@ -99,7 +100,7 @@ fn a_table_changes_its_engine_while_it_is_written() {
         assert_eq!(client.ok(PLACE).text(), format!("{engine},{{}}"));
     }
     server.kill();
-    server.restart().expect("it starts again");
+    server.restart().expect("the server restarts");
     check(&mut server.connect());
 }
 
@@ -121,7 +122,7 @@ fn a_table_leaves_for_other_clusters_and_changes_its_engine_there() {
     }
 }
 
-/// Clusters and a node of which none lets a transaction hold all of the table.
+/// Starts a coordinator and replica sets whose transaction memory limit is smaller than the table.
 fn narrow_tiers() -> Tiers {
     let sets = ["cold", "hot/1", "hot/2"];
     Tiers::start_all(&sets, &["instance.transaction.memory=1M"], &[("instance.transaction.memory", "1M")])
@@ -140,10 +141,10 @@ fn a_table_goes_between_other_clusters_and_comes_back() {
         assert_eq!(client.ok(PLACE).text(), format!("memtx,{clusters}"));
     }
     for nth in 0..3 {
-        eventually(60, "nothing stays behind", || tiers.inside(nth).ok(PLACE).text().is_empty());
+        eventually(60, "the old replica sets drop the table", || tiers.inside(nth).ok(PLACE).text().is_empty());
     }
     tiers.home.kill();
-    tiers.home.restart().expect("it starts again");
+    tiers.home.restart().expect("the server restarts");
     check(&mut tiers.home.connect());
 }
 
@@ -166,7 +167,7 @@ fn unique_keys_hold_over_clusters_in_another_engine() {
     client.ok("insert into item values (0, 0)");
     for engine in ["vinyl", "memtx"] {
         client.ok(&format!("alter table item set using {engine}"));
-        // Some of these belong to another cluster than the first row.
+        // Some of these ids belong to a different replica set than the first row.
         (1..20).for_each(|id| assert_eq!(client.err(&format!("insert into item values ({id}, 0)")), "23505"));
     }
 }
@@ -179,7 +180,7 @@ fn rows_without_a_key_move_while_they_are_written() {
     let both = |client: &mut Client, change: &str| {
         drop(client.ok(&format!("{}; {}", change.replace('@', "item"), change.replace('@', "model"))))
     };
-    // Each row is there five times.
+    // Each row occurs five times.
     for _ in 0..5 {
         both(&mut client, "insert into @ select i, repeat(md5(i::text), 4) from generate_series(0, 1999) i");
     }
@@ -230,7 +231,7 @@ fn a_move_between_clusters_that_is_cut_off_leaves_the_table_as_it_was() {
     }
     let _both = held_up(&tiers.home, "set tier default");
     tiers.home.kill();
-    tiers.home.restart().expect("it starts again");
+    tiers.home.restart().expect("the server restarts");
     let mut client = tiers.home.connect();
     assert_eq!(client.ok(PLACE).text(), "memtx,{cold}");
     assert_eq!(tiers.inside(1).ok(PLACE).text(), "");
@@ -242,7 +243,7 @@ fn a_move_between_clusters_that_is_cut_off_leaves_the_table_as_it_was() {
 fn a_table_that_is_not_spread_leaves_a_cluster_without_weight_while_it_is_used() {
     let mut tiers = Tiers::spread(&[]);
     fill(&mut tiers.home.connect(), "in tier hot");
-    // The move cannot make the table there before somebody uses it.
+    // Block the creation of the table on the target until another session is using the table.
     let mut there = tiers.inside(1);
     there.ok("begin; create table obstacle ()");
     tiers.home.set_parameter("cluster.weights", "hot/1=0");
@@ -294,7 +295,7 @@ fn a_cluster_lets_others_work_while_it_changes_an_engine() {
     assert_eq!(mover.outcome(), "ok");
     check(&mut client);
 
-    // The move has the catalog, and its cluster waits for somebody who wants it.
+    // Deadlock: the migration holds the catalog lock, and the participant waits for a session that needs it.
     there.ok("begin; select * from item where id = 0");
     mover.ask("alter table item set using memtx");
     watcher.until_one_waits(60);
@@ -316,7 +317,7 @@ fn a_move_that_is_cut_off_leaves_the_table_as_it_was() {
     mover.ok("set lock_timeout = '50ms'");
     assert_eq!(mover.err("alter table item set using vinyl"), "55P03");
 
-    // The move has the catalog, and waits for somebody who wants it.
+    // Deadlock: the migration holds the catalog lock, and waits for a session that needs it.
     let (mut mover, mut open) = held_up(&server, "set using vinyl");
     open.ok("create table more (id int)");
     assert_eq!(mover.outcome(), "40P01");
@@ -324,7 +325,7 @@ fn a_move_that_is_cut_off_leaves_the_table_as_it_was() {
 
     let _both = held_up(&server, "set using vinyl");
     server.kill();
-    server.restart().expect("it starts again");
+    server.restart().expect("the server restarts");
     let mut client = server.connect();
     assert_eq!(client.ok(PLACE).text(), "memtx,{}");
     check(&mut client);
@@ -355,7 +356,7 @@ fn rows_may_refer_to_those_that_move_later() {
     }
 }
 
-/// Three clusters, of which the second of tier `hot` has no weight yet; and a table of tier `cold`.
+/// Starts three replica sets, of which `hot/2` has weight 0, and creates a table in the tier `cold`.
 fn with_an_idle_cluster() -> Tiers {
     let tiers = Tiers::start_with(&["cold", "hot/1", "hot/2"], &["cluster.weights=hot/2=0"]);
     fill(&mut tiers.home.connect(), "in tier cold");
@@ -369,7 +370,7 @@ fn a_table_that_somebody_holds_keeps_no_other_one_from_moving() {
     tiers.home.connect().ok("create database other");
     let other = |tiers: &Tiers, text: &str| tiers.home.psql(&["-d", "other", "-Atc", text]).stdout;
     other(&tiers, "create table t (id int primary key) distributed by (id) in tier hot");
-    // Nothing moves before the table is held.
+    // Keep rebalancing from starting until the table is locked.
     tiers.far[2].instances[0].signal(libc::SIGSTOP);
     tiers.home.set_parameter("cluster.weights", "hot/2=1");
     tiers.learn();
@@ -390,7 +391,7 @@ fn a_table_that_somebody_holds_keeps_no_other_one_from_moving() {
 #[test]
 fn tables_move_in_whatever_order_their_users_lock_them() {
     let mut tiers = with_an_idle_cluster();
-    // Those with keys of one type move together.
+    // Tables whose keys have the same type move together.
     let families = [("int", ["a1", "a2", "a3"]), ("smallint", ["b3", "b2", "b1"])];
     for (ty, tables) in families {
         for table in BTreeSet::from(tables) {
@@ -400,7 +401,7 @@ fn tables_move_in_whatever_order_their_users_lock_them() {
                 .ok(&format!("create table {table} (id {ty} primary key) distributed by (id) in tier hot"));
         }
     }
-    // Nothing moves before they are used.
+    // Keep rebalancing from starting until the tables are in use.
     tiers.far[2].instances[0].signal(libc::SIGSTOP);
     tiers.home.set_parameter("cluster.weights", "hot/2=1");
     tiers.learn();

@@ -1,7 +1,8 @@
-//! Mutated protocol messages: no crash, no hang, no internal error, no leak.
+//! Mutated protocol messages must cause no crash, hang, internal error or leak.
 //!
-//! `CAIRN_MUTATIONS` (20,000) sets how many are sent; the full bar is 1,000,000. `CAIRN_SEED` repeats them. With `CAIRN_COMPARE_PORT`
-//! each conversation also goes to a PostgreSQL on that port, and the test prints where the answers' kinds or SQLSTATEs differ.
+//! `CAIRN_MUTATIONS` (20,000) sets their number, `make torture` sends 1,000,000, and `CAIRN_SEED` repeats a run. With
+//! `CAIRN_COMPARE_PORT`, each conversation is also sent to PostgreSQL on that port, and the test prints differences in
+//! message types and SQLSTATEs.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
@@ -17,9 +18,9 @@ use cairn_tests::{Client, Server, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// A server that says nothing for this long, with everything read and the other side closed, hangs.
+/// The server is considered hung if it is silent for this long after the client has closed its side.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Mutations on one connection. The first broken length ends it, so more would be wasted.
+/// Mutations per connection. The first invalid length closes the connection, so more would be wasted.
 const PER_CONNECTION: u64 = 8;
 const MIB: u64 = 1 << 20;
 
@@ -77,7 +78,7 @@ fn prepare(client: &mut Client) {
     client.ok("insert into witness values (1, 'one')");
 }
 
-/// A whole connection: start-up packet, mutated messages, Sync.
+/// Generates the bytes of one connection: a startup packet, mutated messages and Sync.
 fn conversation(rng: &mut StdRng) -> Vec<u8> {
     let templates = templates();
     let mut bytes = startup(&[("user", "postgres"), ("database", "postgres"), ("application_name", "mutated")]);
@@ -94,7 +95,7 @@ fn conversation(rng: &mut StdRng) -> Vec<u8> {
         let at = rng.random_range(0..messages.len());
         mutate(rng, &mut messages[at]);
         if rng.random_bool(0.6) {
-            // The frame stays whole, so that what is inside is looked at.
+            // Keep the frame valid, so that the server parses its body.
             mend(&mut messages[at]);
         }
         bytes.extend(messages.concat());
@@ -103,7 +104,7 @@ fn conversation(rng: &mut StdRng) -> Vec<u8> {
     bytes
 }
 
-/// Lists of messages, each valid by itself.
+/// Returns valid message sequences to mutate.
 fn templates() -> Vec<Vec<Vec<u8>>> {
     let every = "select $1::bool, $2::int2, $3::int4, $4::int8, $5::float8, $6::numeric, $7::text, $8::bytea, $9::date, \
                  $10::timestamptz, $11::interval, $12::uuid, $13::json, $14::jsonb, $15::int4[], $16::text[]";
@@ -160,7 +161,7 @@ fn templates() -> Vec<Vec<Vec<u8>>> {
     ]
 }
 
-/// A few small injuries.
+/// Applies one to three small mutations.
 fn mutate(rng: &mut StdRng, bytes: &mut Vec<u8>) {
     const LENGTHS: [i32; 10] = [0, -1, 1, 3, 4, 5, 0x7f, 0xffff, i32::MAX, i32::MIN];
     for _ in 0..rng.random_range(1..4) {
@@ -188,19 +189,19 @@ fn mutate(rng: &mut StdRng, bytes: &mut Vec<u8>) {
     }
 }
 
-/// Sets the length of a message to what it is.
+/// Corrects a message's length field.
 fn mend(message: &mut Vec<u8>) {
     message.resize(message.len().max(5), 0);
     let length = i32::try_from(message.len() - 1).expect("a short message");
     message[1..5].copy_from_slice(&length.to_be_bytes());
 }
 
-/// Sends all of it, closes its own side, and reads to the end.
+/// Sends the bytes, shuts down the write side, and reads until the server closes.
 fn talk(port: u16, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the server accepts connections");
     stream.set_read_timeout(Some(PATIENCE)).expect("a positive duration");
     stream.set_write_timeout(Some(PATIENCE)).expect("a positive duration");
-    // The server may have closed already: it need not listen to the end.
+    // The server may close the connection before it has read everything.
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(Shutdown::Write);
     let mut answer = Vec::new();
@@ -208,12 +209,12 @@ fn talk(port: u16, bytes: &[u8]) -> Vec<u8> {
         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
             panic!("the server hangs after {}", bytes.escape_ascii())
         }
-        // A reset loses what was on its way; what came is looked at.
+        // A reset discards data in flight. Check what has arrived.
         _ => answer,
     }
 }
 
-/// Kinds of the messages and SQLSTATEs of the errors of an answer, counting the latter.
+/// Summarizes a response as its message types and SQLSTATEs, and counts the SQLSTATEs in `codes`.
 fn shape(answer: &[u8], bytes: &[u8], codes: &mut BTreeMap<String, u64>) -> String {
     let mut shape = String::new();
     let mut rest = answer;

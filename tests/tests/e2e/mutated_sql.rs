@@ -1,9 +1,9 @@
-//! Mutated SQL texts: no crash, no hang, no internal error, no leak.
+//! Mutated SQL must cause no crash, hang, internal error or leak.
 //!
-//! The statements of the corpus run in order on each engine, so that their tables are there; before each one, mutations of it run in a
-//! block of their own that is rolled back, and with them queries over every function with arguments at the edges of its types.
-//! `CAIRN_TEXTS` (4,000) sets how many; the full bar is 100,000. `CAIRN_SEED` repeats them. With `CAIRN_COMPARE_PORT` each text also goes
-//! to a PostgreSQL on that port, and the test prints which SQLSTATEs differ.
+//! The corpus runs in order on each engine, so that its tables exist. Before each statement, mutations of it and random
+//! function calls with boundary values run in a transaction that is rolled back. `CAIRN_TEXTS` (4,000) sets their
+//! number, `make torture` runs 100,000, and `CAIRN_SEED` repeats a run. With `CAIRN_COMPARE_PORT`, each text is also
+//! sent to PostgreSQL on that port, and the test prints the SQLSTATEs that differ.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ use rand::{Rng, SeedableRng};
 /// After this long a statement is cancelled; it must then end within [`END`].
 const PATIENCE: Duration = Duration::from_secs(10);
 const END: Duration = Duration::from_secs(20);
-/// What takes longer is printed.
+/// Statements that take longer than this are printed.
 const SLOW: Duration = Duration::from_secs(2);
 const MIB: u64 = 1 << 20;
 
@@ -52,7 +52,7 @@ fn mutated_texts_hurt_nobody() {
     run.report();
 }
 
-/// What to say before and after a text so that nothing of it stays, by the transaction status.
+/// Returns the statements that surround a text to undo its effects, given the transaction status.
 fn brackets(status: u8) -> (&'static str, &'static str) {
     match status {
         b'T' => ("savepoint mutant", "rollback to mutant"),
@@ -65,14 +65,14 @@ struct Run {
     rng: StdRng,
     client: Client,
     port: u16,
-    /// PostgreSQL, where it is compared.
+    /// The connection to PostgreSQL, if results are compared.
     compared: Option<Client>,
     functions: Vec<String>,
     last: String,
     codes: BTreeMap<String, u64>,
-    /// Internal errors, all of which the report shows.
+    /// The internal errors, for the final report.
     bugs: Vec<String>,
-    /// (PostgreSQL's SQLSTATE, Cairn's): how often, and one text.
+    /// A count and an example for each pair of differing SQLSTATEs, PostgreSQL's first.
     differences: BTreeMap<(String, String), (u64, String)>,
 }
 
@@ -97,7 +97,7 @@ impl Run {
         }
     }
 
-    /// A new session in an empty schema.
+    /// Opens a new session in an empty schema.
     fn begin_file(&mut self, server: &Server, engine: &str) {
         self.client = server.connect();
         self.client.ok(&format!("set default_table_access_method = {engine}"));
@@ -105,7 +105,7 @@ impl Run {
         self.client.ok(&format!("set cairn.executor = {executor}"));
         for client in std::iter::once(&mut self.client).chain(&mut self.compared) {
             client.ok("rollback");
-            // A text may have prepared its block under a name that nothing else knows, and that keeps its locks.
+            // A mutated text may have prepared its transaction under an unknown name, which would keep its locks.
             let ends = "select 'rollback prepared ' || quote_literal(gid) from pg_prepared_xacts where database = current_database()";
             for end in client.ok(ends).rows.into_iter().flatten().flatten() {
                 client.ok(&end);
@@ -122,7 +122,7 @@ impl Run {
         self.client.set_patience(PATIENCE);
     }
 
-    /// One mutated or generated text, in a block that is rolled back.
+    /// Runs one mutated or generated text and rolls it back.
     fn one(&mut self, text: &str, other: &str) {
         let text = match self.rng.random_bool(0.3) {
             true => generated(&mut self.rng, &self.functions),
@@ -163,7 +163,7 @@ impl Run {
         failed
     }
 
-    /// No answer in time: a cancel must end the statement. Anything else is a crash or a hang.
+    /// Cancels a statement that timed out. If that does not end it, the server has crashed or hangs.
     fn recover(&mut self, text: &str, failure: &Failure) -> Failure {
         cancel(self.port, self.client.key).unwrap_or_else(|error| panic!("{failure}, then {error}, after\n{text}"));
         self.client.set_patience(END);
@@ -174,7 +174,7 @@ impl Run {
         error.map(|message| cairn_tests::client::failure(&message.body)).unwrap_or_default()
     }
 
-    /// The SQLSTATE of a failure, which must be none of a bug.
+    /// Returns a failure's SQLSTATE, and records it as a bug if it is an internal error.
     fn judge(&mut self, text: &str, failure: Failure) -> String {
         assert_eq!(failure.code.len(), 5, "{failure} after\n{text}");
         // PostgreSQL 15 calls a malformed hstore an internal error, too.
@@ -186,7 +186,7 @@ impl Run {
         failure.code
     }
 
-    /// The statement as it is, so that those behind it find what they need. Its answer is the corpus test's business.
+    /// Runs the original statement, because later ones depend on it. The corpus test checks its result.
     fn original(&mut self, statement: &Statement) {
         let (_, failed) = self.client.run_copy(&statement.text, statement.data.as_deref());
         let lost = failed.is_some_and(|failure| failure.code == "lost");

@@ -1,4 +1,4 @@
-//! Nobody is held up by a neighbour: whatever one client asks for, or does not read, others get their answers.
+//! Workload isolation. Long statements and clients that do not read their results must not block other sessions.
 
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use cairn_tests::client::{cancel, failure};
 use cairn_tests::vitals::Vitals;
 use cairn_tests::{Client, Server};
 
-/// A table whose rows are found by key, and some rows to join with each other.
+/// Starts a server with a small table for key lookups and a larger one for joins.
 fn prepared() -> (Server, Client) {
     let server = Server::start(&[]);
     let mut client = server.connect();
@@ -19,7 +19,7 @@ fn prepared() -> (Server, Client) {
     (server, client)
 }
 
-/// Counts what gets through while `busy` is at work: reads and writes by key, and queries for the pool.
+/// Counts the point statements and analytical queries that complete while `busy` is running.
 fn served_beside(server: &Server, busy: &JoinHandle<()>) -> (usize, usize) {
     let (mut client, mut analyst) = (server.connect(), server.connect());
     let (mut short, mut large) = (0, 0);
@@ -35,7 +35,7 @@ fn served_beside(server: &Server, busy: &JoinHandle<()>) -> (usize, usize) {
     (short, large)
 }
 
-/// Does something on a connection of its own.
+/// Runs `work` on its own connection and thread.
 fn beside(server: &Server, work: impl FnOnce(&mut Client) + Send + 'static) -> JoinHandle<()> {
     let mut client = server.connect();
     client.set_patience(Duration::from_secs(300));
@@ -51,12 +51,12 @@ fn clients_that_do_not_read_hold_nobody_up() {
     }
     assert_eq!(client.ok("select count(*) from pg_class where relname = 'small'").value(), "1");
     assert_eq!(client.ok("select count(*) from big where s like '%'").value(), "20000");
-    // They get all of it in the end.
+    // A slow client eventually receives all rows.
     let rows = lazy[0].read_to_ready().expect("the answer").iter().filter(|message| message.kind == b'D').count();
     assert_eq!(rows, 100_000);
 }
 
-/// Locks and sequences are the core's. Where it would take long to find the rows, others do that.
+/// Locks and sequences need the primary core, but the worker pool finds the rows if that would take long.
 #[test]
 fn what_only_the_core_can_do_holds_nobody_up() {
     let (server, mut client) = prepared();
@@ -101,28 +101,28 @@ fn queries_without_end_share_the_processors_with_others() {
         assert_eq!(client.ok("select count(*) from big where s like '%'").value(), "20000");
     }
     for join in &mut joins {
-        cancel(server.port(), join.key).expect("the request is heard");
+        cancel(server.port(), join.key).expect("the cancel request is delivered");
         let answers = join.read_to_ready().expect("an answer");
         let error = answers.iter().find(|message| message.kind == b'E').expect("it was cancelled");
         assert_eq!(failure(&error.body).code, "57014");
     }
-    // Their threads stop, too: nobody computes for nobody.
+    // The worker threads of cancelled queries also stop.
     let until = Instant::now() + Duration::from_secs(60);
     while computing(&server) > 0 && Instant::now() < until {
         thread::sleep(Duration::from_millis(20));
     }
-    assert_eq!(computing(&server), 0, "threads at work for nobody");
+    assert_eq!(computing(&server), 0, "worker threads still run after the cancellation");
 }
 
-/// Threads of the pool that use a processor.
+/// Returns the number of running threads in the analytical pool.
 fn computing(server: &Server) -> usize {
     let tasks = std::fs::read_dir(format!("/proc/{}/task", server.pid())).expect("it runs");
-    // A thread may have ended meanwhile.
+    // A thread may exit while this reads the directory.
     let stats = tasks.flatten().filter_map(|task| std::fs::read_to_string(task.path().join("stat")).ok());
     stats.filter(|stat| stat.contains("(analytics) R")).count()
 }
 
-/// Statements that would hold the core for a second or more.
+/// Returns statements that would occupy the core for a second or more if they did not yield.
 fn long_statements() -> Vec<(&'static str, String)> {
     let values: Vec<String> = (0..100_000).map(|i| format!("({i}, 'row {i}')")).collect();
     let json: Vec<String> = (0..200_000).map(|i| format!("{{\"number\": {i}, \"text\": \"{i}\"}}")).collect();
@@ -161,7 +161,7 @@ fn a_long_statement_leaves_the_core_to_others() {
         let busy = beside(&server, move |client| drop(client.ok(&statement)));
         let (short, _) = served_beside(&server, &busy);
         busy.join().unwrap_or_else(|_| panic!("{what} failed"));
-        // Held up, two or three would come through.
+        // If the core were blocked, only two or three would complete.
         assert!(short > 3, "{short} beside {what}");
     }
     assert_eq!(client.ok("select length(s) from wide").value(), "3000000");
@@ -177,7 +177,7 @@ fn a_long_statement_hears_its_cancel_request() {
     for statement in ["select length(regexp_replace(repeat('ab ', 30000000), 'b', 'c', 'g'))", JOIN] {
         client.ask(statement);
         thread::sleep(Duration::from_millis(100));
-        cancel(server.port(), client.key).expect("the request is heard");
+        cancel(server.port(), client.key).expect("the cancel request is delivered");
         let answers = client.read_to_ready().expect("an answer");
         let error = answers.iter().find(|message| message.kind == b'E').expect("it was cancelled");
         assert_eq!(failure(&error.body).code, "57014", "{statement}");
@@ -207,7 +207,7 @@ fn cursors_take_rows_as_they_are_fetched() {
     }
 }
 
-/// A cursor sees what its DECLARE saw, whatever comes then.
+/// A cursor reads the snapshot of its DECLARE, regardless of later commits.
 #[test]
 fn cursors_see_one_snapshot() {
     let (server, mut client) = prepared();
@@ -227,7 +227,7 @@ fn cursors_see_one_snapshot() {
     }
 }
 
-/// What a cursor has read counts for a serializable transaction, though it moves on.
+/// A cursor's reads belong to the read set of a serializable transaction, even if it is still open.
 #[test]
 fn a_cursor_s_reads_are_validated() {
     let (server, mut client) = prepared();

@@ -1,13 +1,13 @@
 //! `make run` and `make test` share the compiled dependencies.
 //!
-//! Cargo compiles a crate again for every set of features that it is asked for. Tests and measurements bring crates along
-//! that ask for more features of crates far below DataFusion; then `make test` would build DataFusion a second time, which
-//! takes longer than everything else. So production code asks for these features too, and this test says when it does not.
+//! Cargo compiles a crate once per feature set. If a test or benchmark dependency enabled another feature of a crate
+//! below DataFusion, `make test` would compile DataFusion a second time, which takes longer than everything else.
+//! Production code therefore enables those features too, and this test detects any difference.
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// What each line of `cargo tree` shows.
+/// The output format of `cargo tree`.
 const CRATE_AND_FEATURES: &str = "{p} [{f}]";
 
 #[test]
@@ -30,7 +30,7 @@ fn the_test_build_overrides_every_workspace_crate() {
     assert_eq!(listed, members, ".cargo/fast.toml must list every workspace member");
 }
 
-/// A crate with its features, and the features that it has in tests.
+/// Formats a crate's features in the server next to its features in tests.
 fn beside(line: &str, everything: &BTreeSet<String>) -> String {
     let name = line.split(" [").next().unwrap_or(line);
     let other = everything.iter().filter(|other| other.split(" [").next() == Some(name));

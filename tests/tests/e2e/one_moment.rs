@@ -1,4 +1,4 @@
-//! What a statement reads of several clusters is one moment of all of them, at every isolation level.
+//! A statement reads a consistent snapshot across all replica sets, at every isolation level.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -19,7 +19,7 @@ fn tables(client: &mut Client) {
     client.ok("insert into step select i, 0 from generate_series(1, 20) i");
 }
 
-/// Takes money from somewhere and puts it somewhere else.
+/// Runs random transfers until stopped, and returns how many committed.
 fn transfer(port: u16, seed: u64, stop: &AtomicBool) -> u32 {
     let mut client = Client::connect(port).expect("a connection");
     let mut rng = StdRng::seed_from_u64(seed);
@@ -42,7 +42,7 @@ fn transfer(port: u16, seed: u64, stop: &AtomicBool) -> u32 {
     done
 }
 
-/// Writes the same number into one row after the other.
+/// Writes the same number to each row in turn.
 fn walk(port: u16, stop: &AtomicBool) {
     let mut client = Client::connect(port).expect("a connection");
     for n in 1.. {
@@ -55,7 +55,7 @@ fn walk(port: u16, stop: &AtomicBool) {
     }
 }
 
-/// What lies in all purses and boxes of a dump.
+/// Dumps `purse` and `box` and returns the total amount in the dump.
 fn dumped(server: &Server, options: &[&str]) -> u32 {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("dump");
@@ -90,7 +90,7 @@ fn every_answer_is_one_moment_of_all_clusters() {
     let readers =
         ["read committed", "repeatable read", "repeatable read, read only", "serializable, read only", "serializable"];
     let seconds = number("CAIRN_SECONDS", 3);
-    // A reader that fails lets the others end.
+    // Stops the writers even if a reader panics.
     struct Stop<'a>(&'a AtomicBool);
     impl Drop for Stop<'_> {
         fn drop(&mut self) {
@@ -137,25 +137,25 @@ fn every_answer_is_one_moment_of_all_clusters() {
                 answers += 1;
             }
             assert!(answers > 2, "{mode}: {answers}");
-            println!("{mode}: {answers} times right");
+            println!("{mode}: {answers} consistent rounds");
         }
         for options in [&["-Fp"][..], &["-Fd", "-j2"]] {
             let sum = dumped(&tiers.home, options);
             assert_eq!(sum.to_string(), all, "pg_dump {options:?}");
         }
         drop(stopped);
-        let done: u32 = writers.into_iter().map(|writer| writer.join().expect("no panic")).sum();
+        let done: u32 = writers.into_iter().map(|writer| writer.join().expect("the thread does not panic")).sum();
         println!("{done} transfers");
     });
 }
 
-/// A table moves while a transaction lasts, which has seen neither its rows nor their new place.
+/// A table migrates during a transaction that has not yet accessed it or its new placement.
 #[test]
 fn a_moment_stays_when_tables_move() {
     let tiers = Tiers::spread(&[]);
     let [mut client, mut admin, mut user, mut observer] = [(); 4].map(|()| tiers.home.connect());
     tables(&mut client);
-    // REPEATABLE READ checks what it has read where a constraint is about rows of two clusters.
+    // REPEATABLE READ validates its reads if a constraint spans two replica sets.
     client.ok("create table label (purse int references purse)");
     let levels = ["repeatable read", "repeatable read read only", "serializable", "serializable read only"];
     let cases = levels.into_iter().flat_map(|level| [(level, false), (level, true)]);
@@ -167,7 +167,7 @@ fn a_moment_stays_when_tables_move() {
         admin.ok(&format!(
             "begin; update purse set amount = {number} where id = 2; insert into t{number} values (0); commit"
         ));
-        // Whoever uses the table keeps the move from ending.
+        // A session that uses the table keeps the migration from finishing.
         user.ok(&format!("begin; select from t{number} where id = 1"));
         let moving = thread::spawn(move || {
             admin.ok(&format!("alter table t{number} set tier hot distributed by (id)"));
@@ -185,7 +185,7 @@ fn a_moment_stays_when_tables_move() {
             let amount = client.query("select amount from purse where id = 2")?.value().to_owned();
             let (then, now) =
                 (seen == "7" && amount != number.to_string(), seen == "0;7" && amount == number.to_string());
-            // Whoever might write finds out only at the end.
+            // A read-write transaction is validated only at commit.
             if level == "serializable" {
                 client.query("commit")?;
             }
@@ -201,7 +201,7 @@ fn a_moment_stays_when_tables_move() {
     }
 }
 
-/// What was read behind a savepoint counts, whatever is taken back.
+/// Rolling back to a savepoint affects neither the snapshot nor the read set.
 #[test]
 fn savepoints_take_no_moment_away() {
     let tiers = Tiers::spread(&[]);
@@ -220,7 +220,7 @@ fn savepoints_take_no_moment_away() {
         client.ok("rollback to \"a \"\" b\"");
         let now = if level == "read committed" { before + 1 } else { before };
         assert_eq!(client.ok(sum).value(), now.to_string(), "{level}");
-        // Whoever might have written finds out only at the end.
+        // A read-write transaction is validated only at commit.
         let ended = client.query("commit").map_err(|failure| failure.code);
         assert!(ended.is_ok() || level == "serializable" && ended == Err("40001".to_owned()), "{level}: {ended:?}");
     }
@@ -229,10 +229,10 @@ fn savepoints_take_no_moment_away() {
     other.ok("update purse set amount = amount + 1 where id = 1");
     client.ok("rollback to a");
     let ended = client.query("update step set n = 1 where id = 1").and_then(|_| client.query("commit"));
-    assert_eq!(ended.unwrap_err().code, "40001", "it has written after what it has read had changed");
+    assert_eq!(ended.unwrap_err().code, "40001", "the transaction wrote after its reads had changed");
 }
 
-/// The first look is at the rows here, or at none; then money goes from here to there.
+/// The first statement reads local rows or none. Money then moves from a local table to a remote one.
 #[test]
 fn the_first_statement_decides_the_moment_whatever_it_is() {
     let tiers = Tiers::spread(&[]);
@@ -242,14 +242,14 @@ fn the_first_statement_decides_the_moment_whatever_it_is() {
         declare here bigint := (select sum(amount) from box); \
         begin perform pg_advisory_xact_lock(1); return here + (select sum(amount) from purse); end $$");
     let total = "select (select sum(amount) from box) + (select sum(amount) from purse)";
-    // Each comes to a halt on its way, at the table or at the advisory lock.
+    // Each text blocks partway, on this table or on the advisory lock.
     client.ok("create table gate ()");
     let halt = "lock table gate in access share mode";
     let after = |first: &str| format!("begin; {first}; {halt}; {total}; rollback");
     let texts = [
         after("lock table box in access share mode"),
         after("explain table box"),
-        after("create role somebody"),
+        after("create role some_role"),
         format!("table box; table gate; {total}"),
         "select total()".to_owned(),
     ];
@@ -260,7 +260,7 @@ fn the_first_statement_decides_the_moment_whatever_it_is() {
             let asking = scope.spawn(|| client.run(&text));
             other.until_one_waits(30);
             other.ok("update box set amount = amount - 1 where id = 1; update purse set amount = amount + 1 where id = 1; commit");
-            asking.join().expect("it is answered")
+            asking.join().expect("the statement completes")
         });
         assert_eq!(failure.map(|failure| failure.message), None, "{text}");
         assert_eq!(
@@ -271,7 +271,7 @@ fn the_first_statement_decides_the_moment_whatever_it_is() {
     }
 }
 
-/// Cursors and COPY do not look for rows at a place that they have come to later.
+/// Cursors and COPY fail instead of reading a placement that is newer than their snapshot.
 #[test]
 fn rows_that_have_moved_are_not_missed() {
     let tiers = Tiers::spread(&[]);
@@ -288,7 +288,7 @@ fn rows_that_have_moved_are_not_missed() {
     }
 }
 
-/// Each takes from one account, since the other one has enough.
+/// Write skew: each transaction empties one account after reading the other.
 #[test]
 fn what_a_cursor_has_read_here_counts_for_a_commit_elsewhere() {
     let tiers = Tiers::spread(&[]);

@@ -1,7 +1,7 @@
-//! Too long, too deep, too many: each ends in PostgreSQL's error or in an answer, and the server lives.
+//! Oversized and deeply nested input. Each case returns a result or PostgreSQL's error, and the server keeps running.
 //!
-//! `CAIRN_OVERSIZED_PORT` runs the same on a PostgreSQL, to see that the expected SQLSTATEs are its own. Where Cairn's limit is another
-//! (and `docs/user/compatibility.md` says so) the expectation names both.
+//! `CAIRN_OVERSIZED_PORT` runs the statements on PostgreSQL, to verify the expected SQLSTATEs. Where
+//! `docs/user/compatibility.md` documents a different limit, the expectation lists both.
 
 use std::time::{Duration, Instant};
 
@@ -10,15 +10,15 @@ use cairn_tests::frames::{bind, bind_binary, execute, parse_as, startup, sync};
 use cairn_tests::vitals::Vitals;
 use cairn_tests::{Client, Server};
 
-/// What must come back: success, or one of these SQLSTATEs.
+/// The expected outcome of a statement.
 #[derive(Clone, Copy)]
 enum Expect {
     Ok,
-    /// From both servers.
+    /// This SQLSTATE on both servers.
     Error(&'static str),
-    /// PostgreSQL's, Cairn's; `00000` is success.
+    /// PostgreSQL's SQLSTATE, then Cairn's. `00000` is success.
     Differs(&'static str, &'static str),
-    /// Success or 54001: where the stack ends is nobody's promise.
+    /// Success or a limit error such as 54001, because the maximum depth is unspecified.
     OkOrDeep,
 }
 
@@ -130,7 +130,7 @@ fn statements() -> Vec<(&'static str, String, Expect)> {
             (
                 "join",
                 format!("select count(*) from {}", vec!["(values (1)) v"; depth].join(" natural join ")),
-                // The names are alike, which is seen first where the stack suffices.
+                // If the stack suffices, the duplicate alias is detected first.
                 if depth == 1_000 { Error("42712") } else { OkOrDeep },
             ),
             ("statements", "select 1;".repeat(depth), OkOrDeep),
@@ -176,7 +176,8 @@ fn statements_of_every_size_are_answered() {
     assert!(wrong.is_empty(), "{wrong}");
 }
 
-/// An answer to nested text: success, 54001, or an error that PostgreSQL's parser or limits give at some depth.
+/// Returns whether deeply nested text may end with this code: success, 54001, or another error that PostgreSQL returns
+/// at some depth.
 fn deep(code: &str) -> bool {
     matches!(code, "00000" | "54001" | "54000" | "42601" | "22P02" | "2201B" | "53200" | "54011" | "57014")
 }
@@ -225,7 +226,7 @@ fn bytes_that_are_no_text_are_refused() {
     assert_eq!(client.ok("select 1").value(), "1");
 }
 
-/// The length word is the client's word only.
+/// The server must not allocate memory based on a message's declared length.
 #[test]
 fn announced_bytes_cost_nothing() {
     let server = Server::start(&[]);
@@ -264,7 +265,7 @@ fn messages_above_their_limits_end_the_connection() {
     {
         let mut client = server.connect();
         client.write(&[&[kind][..], &length.to_be_bytes(), &[0; 16]].concat()).expect("sent");
-        // PostgreSQL tells its log only.
+        // PostgreSQL also reports this only in its log.
         assert!(client.read().is_err(), "the connection is closed");
     }
     assert_eq!(server.connect().ok("select 1").value(), "1");
@@ -297,7 +298,7 @@ fn many_statements_portals_and_savepoints_are_kept_and_given_back() {
     }
 }
 
-/// [`startup`] is used by other tests only through [`Client`]; here its packets are cut.
+/// Sends truncated and malformed versions of the [`startup`] packet.
 #[test]
 fn startup_packets_of_every_size_are_refused_or_answered() {
     use std::io::{Read, Write};
@@ -309,7 +310,7 @@ fn startup_packets_of_every_size_are_refused_or_answered() {
         stream.write_all(bytes).expect("sent");
         stream.shutdown(std::net::Shutdown::Write).expect("half closed");
         let mut answer = Vec::new();
-        // A reset is an answer, too.
+        // A connection reset is also acceptable.
         let _ = stream.read_to_end(&mut answer);
         answer
     };
@@ -345,7 +346,7 @@ fn requests_in_the_wrong_order_hurt_nobody() {
         stream
     };
     let hello = startup(&[("user", "postgres")]);
-    // Each may be asked once, as in PostgreSQL.
+    // As in PostgreSQL, each kind of encryption may be requested once.
     let mut stream = connect();
     stream.write_all(&[TLS, GSS].concat()).expect("sent");
     let mut no = [0; 2];
@@ -362,11 +363,11 @@ fn requests_in_the_wrong_order_hurt_nobody() {
         assert_eq!(answer[..2], *b"NE");
         assert_eq!(failure(&answer[6..]).code, "0A000");
     }
-    // Whatever follows Terminate is not read.
+    // Bytes after Terminate are ignored.
     let mut client = server.connect();
     client.write(&[frame(b'X', b""), vec![0xff; 100_000]].concat()).expect("sent");
     assert!(client.read().is_err(), "the connection is closed");
-    // Connections that come and go.
+    // Connections that close during the startup packet.
     for number in 0..500 {
         let mut stream = connect();
         stream.write_all(&hello[..number % (hello.len() + 1)]).expect("sent");

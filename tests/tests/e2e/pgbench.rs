@@ -1,6 +1,7 @@
-//! pgbench as Debian ships it: three scripts, three protocols, two engines, no failed transaction, equal sums.
+//! Unmodified pgbench with three scripts, three protocols and two engines. No transaction may fail, and the balances
+//! must add up.
 //!
-//! `CAIRN_PGBENCH_SCALE` (1) and `CAIRN_PGBENCH_TRANSACTIONS` per client (100) set the size; the full bar is scale 10.
+//! `CAIRN_PGBENCH_SCALE` (1) and `CAIRN_PGBENCH_TRANSACTIONS` (100 per client) set the size. A long run uses scale 10.
 
 use cairn_tests::tools::require_program;
 use cairn_tests::{Client, ENGINES, Server, number};

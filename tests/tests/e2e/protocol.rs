@@ -1,4 +1,4 @@
-//! The protocol below the drivers: order of messages, skipping, cancel, COPY, portals, SCRAM.
+//! The wire protocol without a driver: message order, error recovery, cancellation, COPY, portals and SCRAM.
 
 use std::thread;
 use std::time::Duration;
@@ -131,7 +131,7 @@ fn a_write_whose_rows_come_in_portions_keeps_its_tag() {
     client.write(&[insert, bind(), execute(2), execute(2), sync()].concat()).expect("sent");
     let answers = client.read_to_ready().expect("answers");
     assert_eq!(kinds(&answers), "12DDsDCZ");
-    // As in PostgreSQL, it counts the last portion.
+    // As in PostgreSQL, the tag counts only the rows of the last Execute.
     assert_eq!(answers[6].body, b"INSERT 0 1\0");
 }
 
@@ -148,7 +148,7 @@ fn cancel_ends_a_waiting_statement() {
     thread::sleep(Duration::from_millis(100));
     assert!(!waiting.is_finished(), "a wrong secret cancels nothing");
     cancel(server.port(), key).expect("asked");
-    assert_eq!(waiting.join().expect("no panic").expect_err("cancelled").code, "57014");
+    assert_eq!(waiting.join().expect("the thread does not panic").expect_err("cancelled").code, "57014");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn copy_goes_in_and_out() {
 fn copy_in(client: &mut Client, statement: &str, data: &[u8]) {
     client.ask(statement);
     assert_eq!(client.read().expect("answered").kind, b'G', "{statement}");
-    // Cut anywhere: the server puts lines together.
+    // CopyData messages need not end at line boundaries.
     for piece in data.chunks(3) {
         client.send(b'd', piece).expect("sent");
     }
@@ -225,7 +225,8 @@ fn a_role_comes_in_with_its_own_password() {
     assert!(ask("postgres", "open sesame", made).0);
     assert_eq!(ask("clerk", "abacus", "SELECT current_user"), (true, "clerk\n".to_owned()));
     assert!(!ask("clerk", "abacus", "SELECT * FROM till").0, "it may not read");
-    // A wrong password, the configuration's, none, one that is over, and a role without LOGIN.
+    // A wrong password, the configured superuser password, a role without a password, an expired password, and a role
+    // without LOGIN.
     for (user, password) in [
         ("clerk", "abacus2"),
         ("clerk", "open sesame"),

@@ -1,10 +1,9 @@
-//! psql's backslash commands: their catalog queries run, and their answers name what is there. EXPLAIN's first line, as programs
-//! read it.
+//! psql's backslash commands return the expected objects, and EXPLAIN's first line has the format that programs parse.
 
 use cairn_tests::Server;
 use cairn_tests::tools::require_program;
 
-/// Command, and what its answer must hold.
+/// Each command with the texts that its output must contain.
 const COMMANDS: &[(&str, &[&str])] = &[
     ("\\d", &["author", "book", "book_id_seq", "sequence", "public"]),
     ("\\dt", &["author", "book", "table"]),
@@ -51,7 +50,7 @@ fn backslash_commands_answer() {
     assert!(wrong.is_empty(), "{wrong}");
 }
 
-/// `postgres_fdw` reads rows and costs from there.
+/// `postgres_fdw` parses the row estimate and the costs from the first line.
 #[test]
 fn a_plan_begins_with_costs_unless_they_are_off() {
     require_program("psql");

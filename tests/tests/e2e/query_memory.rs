@@ -1,8 +1,8 @@
-//! All large queries have one budget of memory, and go to disk only without it.
+//! Analytical queries share one memory budget and spill to disk only when it is exhausted.
 
 use cairn_tests::{Server, eventually};
 
-/// It has to hold all rows at once: 60 MB.
+/// A query that must hold all 60 MB of rows in memory.
 const WHOLE: &str = "select ntile(2) over (order by id desc) as half, pad from wide";
 
 #[test]
@@ -13,7 +13,7 @@ fn queries_share_one_budget_and_go_to_disk_without() {
     let whole = format!("select sum(half), max(length(pad)) from ({WHOLE}) halves");
     assert_eq!(client.ok(&whole).text(), "300000,320");
 
-    // Cursors keep what they have until somebody reads on.
+    // An open cursor holds its memory until it is fetched further.
     let mut holders = Vec::new();
     let refused = loop {
         assert!(holders.len() < 10, "more than the budget is held");

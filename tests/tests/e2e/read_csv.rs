@@ -1,4 +1,4 @@
-//! `read_csv`: files as people save them, read by SQL.
+//! `read_csv`: format detection, type inference, options and errors.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use cairn_tests::client::cancel;
 use cairn_tests::{Client, Server};
 use tempfile::TempDir;
 
-/// A server, a client, and a place for files.
+/// A server, a client and a temporary directory.
 struct World {
     server: Server,
     client: Client,
@@ -21,7 +21,7 @@ impl World {
         Self { server, client, place: TempDir::new().expect("a directory") }
     }
 
-    /// Writes a file and answers its path.
+    /// Writes a file and returns its path.
     fn file(&self, name: &str, bytes: impl AsRef<[u8]>) -> PathBuf {
         let path = self.place.path().join(name);
         std::fs::create_dir_all(path.parent().expect("a parent")).expect("create a directory");
@@ -29,7 +29,7 @@ impl World {
         path
     }
 
-    /// Columns with their types, and the rows.
+    /// Writes a file, reads it with `read_csv`, and returns the column types and rows.
     fn read(&mut self, name: &str, bytes: impl AsRef<[u8]>) -> String {
         let path = self.file(name, bytes);
         self.select(&format!("select * from read_csv('{}')", path.display()))
@@ -120,7 +120,7 @@ fn what_is_wrong_is_named_and_not_guessed() {
         let failure = world.client.query(&text).expect_err(name);
         (failure.code, failure.context.replace(&*path.to_string_lossy(), "F"))
     };
-    // Between two pieces of the sample, and in the last one.
+    // The invalid value lies between two sampled parts of the file. `total.csv` below has it in the last part.
     let many = "id,n\n".to_owned() + &"1,2\n".repeat(1_072_324) + "1,x\n" + &"1,2\n".repeat(1_000_000);
     for (name, text, options, code, context) in [
         ("missing.csv", "id,n\n1,2\n\n3\n4,5\n", "", "22P04", "file \"F\", line 4"),
@@ -183,7 +183,7 @@ fn a_cancel_request_ends_the_reading() {
     let (port, key) = (world.server.port(), world.client.key);
     let canceller = std::thread::spawn(move || {
         std::thread::sleep(Duration::from_millis(1500));
-        cancel(port, key).expect("the request is heard");
+        cancel(port, key).expect("the cancel request is delivered");
     });
     let text =
         format!("select count(*) from read_csv('{0}') a, read_csv('{0}') b where a.name < b.name", path.display());
@@ -199,7 +199,7 @@ fn prepared_statements_follow_their_files() {
     assert_eq!(world.client.ok("execute p").text(), "1");
     world.file("t.csv", "id\n1\n2\n");
     assert_eq!(world.client.ok("execute p").text(), "1;2");
-    // A table that comes or goes binds it again.
+    // Creating or dropping any table makes the statement be bound again.
     world.client.ok("create table other ()");
     assert_eq!(world.client.ok("execute p").text(), "1;2");
     world.file("t.csv", "id,n\n1,2\n");

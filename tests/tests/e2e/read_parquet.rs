@@ -1,11 +1,11 @@
-//! `read_parquet` and COPY with Parquet files. `fixtures/parquet/make.py` has written those of other programs.
+//! `read_parquet`, and COPY with Parquet files. `fixtures/parquet/make.py` generates the files of other writers.
 
 use std::path::{Path, PathBuf};
 
 use cairn_tests::{Client, Server};
 use tempfile::TempDir;
 
-/// A server, a client, and a place for files.
+/// A server, a client and a temporary directory.
 struct World {
     _server: Server,
     client: Client,
@@ -23,7 +23,7 @@ impl World {
         self.place.path().join(name)
     }
 
-    /// SQLSTATE, message and context, with `F` for the directory.
+    /// Runs a failing statement and returns its SQLSTATE, message and context, with `F` for the directory.
     fn fail(&mut self, text: &str) -> String {
         let failure = self.client.query(text).expect_err(text);
         let place = self.place.path().display().to_string();
@@ -272,7 +272,7 @@ fn copy_matches_columns_by_name() {
     ] {
         assert_eq!(world.client.err(text), code, "{text}");
     }
-    // What fails leaves the file as it was.
+    // A failed COPY leaves the file unchanged.
     let failing =
         format!("copy (select 1 / (900 - i) as i from generate_series(1, 1000) i) to '{path}' (format parquet)");
     assert_eq!(world.client.err(&failing), "22012");

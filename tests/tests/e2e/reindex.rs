@@ -1,4 +1,5 @@
-//! REINDEX mends an index that does not match its rows. Here the text of a float makes them differ, which depends on a setting.
+//! REINDEX repairs an index that does not match its table. The tests create the mismatch with an index on a float's
+//! text, which depends on `extra_float_digits`.
 
 use cairn_tests::{Client, Server, Tiers};
 
@@ -48,7 +49,7 @@ fn checks_that_are_due_stay_so() {
     client.ok("insert into a values (1); insert into b values (1)");
     client.ok("begin; delete from a; reindex table a");
     assert_eq!(client.err("commit"), "23503");
-    // Equal keys are allowed until the end, and a new index would refuse them now.
+    // Duplicates are allowed until commit, although a new index would reject them now.
     client.ok("create table u (k int unique initially deferred)");
     client.ok("begin; insert into u values (1), (1); reindex table u");
     assert_eq!(client.err("commit"), "23505");
@@ -61,7 +62,7 @@ fn other_clusters_make_theirs_anew_and_keys_hold_over_all() {
     client.ok("create table t (id int primary key, email text unique, v int) distributed by (id) in tier hot");
     client.ok("create index on t (v); insert into t select i, 'p' || i, i from generate_series(1, 200) i");
     for (round, reindex) in (1..).zip(["index t_email_key", "index t_v_idx", "table t", "database postgres"]) {
-        // A snapshot from before cannot read what has been made anew.
+        // An older snapshot cannot read the rebuilt index.
         let mut old = [0, 1].map(|nth| tiers.inside(nth));
         old.iter_mut().for_each(|old| drop(old.ok("begin isolation level repeatable read read only; select 1")));
         client.ok(&format!("reindex {reindex}"));

@@ -1,5 +1,5 @@
-//! Statements that must wait begin again with the world as it is then: a write whose rows a large query finds finds them again, and
-//! COPY and DECLARE see the catalog that the DDL they waited for has left.
+//! Statement restarts after a lock wait. A write whose rows come from an analytical query repeats that query, and COPY
+//! and DECLARE see the catalog left by the DDL that they waited for.
 
 use std::thread;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use cairn_tests::{Client, ENGINES, LEVELS, Server};
 /// Long enough for a statement to reach the row that it waits for.
 const A_MOMENT: Duration = Duration::from_millis(300);
 
-/// The window function keeps the reading out of the short executor.
+/// The window function forces the analytical executor.
 const UPDATE: &str = "update target set v = target.v + s.total \
     from (select id, sum(w) over () as total from source) s where s.id = target.id";
 
@@ -21,7 +21,7 @@ fn rows_are_found_again_after_a_wait() {
             let mut first = server.connect();
             create(&mut first, engine);
             let plan = first.ok(&format!("explain {UPDATE}")).text();
-            assert!(plan.contains("analytics"), "this test wants another back end:\n{plan}");
+            assert!(plan.contains("analytics"), "this test needs the analytical executor:\n{plan}");
             first.ok("begin; update target set v = v + 100 where id = 1; update source set w = 2 where id = 1");
             let mut second = server.connect();
             second.ok(&format!("begin isolation level {level}"));
@@ -32,11 +32,11 @@ fn rows_are_found_again_after_a_wait() {
             thread::sleep(A_MOMENT);
             assert!(!waiting.is_finished(), "{engine}, {level}: it did not wait");
             first.ok("commit");
-            let (mut second, updated) = waiting.join().expect("no panic");
+            let (mut second, updated) = waiting.join().expect("the thread does not panic");
             match updated {
                 Ok(_) => {
                     second.ok("commit");
-                    // All of the first transaction was seen: 10 + 100 and 20, plus a sum of 2 + 1 + 1.
+                    // The restart saw the whole first transaction: 10 + 100 and 20, each plus the sum 2 + 1 + 1.
                     assert_eq!(rows(&mut first), "114 24", "{engine}, {level}");
                 }
                 Err(failure) => {
@@ -49,7 +49,8 @@ fn rows_are_found_again_after_a_wait() {
     }
 }
 
-/// Without it, COPY would write into an index that is gone: a record that no engine can apply, and no later start could get past.
+/// With a stale catalog, COPY would write to a dropped index. No engine could apply that WAL record, so every later
+/// start would fail.
 #[test]
 fn copy_and_cursors_see_the_catalog_that_they_waited_for() {
     let mut server = Server::start(&[]);
@@ -76,8 +77,8 @@ fn copy_and_cursors_see_the_catalog_that_they_waited_for() {
         thread::sleep(A_MOMENT);
         assert!(!copying.is_finished() && !declaring.is_finished(), "{engine}: they did not wait");
         ddl.ok("commit");
-        assert_eq!(copying.join().expect("no panic"), None, "{engine}");
-        let read = declaring.join().expect("no panic");
+        assert_eq!(copying.join().expect("the thread does not panic"), None, "{engine}");
+        let read = declaring.join().expect("the thread does not panic");
         assert!(["", "2"].contains(&read.as_str()), "{engine}: the cursor sees {read}");
     }
     server.kill();

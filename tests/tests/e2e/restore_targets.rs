@@ -141,7 +141,7 @@ fn a_time_after_the_end_or_in_a_gap_is_refused() {
     // After a checkpoint and a restart the leader lacks the missed entries, so the archiver takes a new base backup.
     client.ok("insert into t values (4)");
     assert!(cluster.instances[0].terminate().success());
-    cluster.instances[0].restart().expect("it starts again");
+    cluster.instances[0].restart().expect("the server restarts");
     let resumed = now(&mut cluster.connect(0));
     let _archiver = Archiver::start(&cluster, within);
     eventually(60, "the archive continues", || restore(within, &resumed).is_ok());

@@ -1,4 +1,4 @@
-//! A shard for each core: tables are spread over them as over clusters, and sessions on any core reach their rows.
+//! One shard per core. Tables are sharded over cores as over replica sets, and sessions on any core can reach all rows.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,7 +8,7 @@ use std::time::Duration;
 use cairn_tests::client::cancel;
 use cairn_tests::{Client, Server, eventually, number};
 
-/// More statements in a row than a session runs before it goes to another core.
+/// Enough consecutive statements for a session to be offloaded to another core.
 const IN_A_ROW: usize = 300;
 const ACCOUNTS: u64 = 40;
 
@@ -25,7 +25,8 @@ fn value(client: &mut Client, text: &str) -> u64 {
     client.ok(text).value().parse().expect("a number")
 }
 
-/// A session whose statements come to shards from another core than the first, which no session does that has its turn there.
+/// Returns a session that runs on a core other than the primary one. It retries, because some sessions are assigned to
+/// the primary core.
 fn guest(server: &Server, watcher: &mut Client) -> Client {
     let mut found = None;
     eventually(60, "a session goes to another core", || {
@@ -36,10 +37,10 @@ fn guest(server: &Server, watcher: &mut Client) -> Client {
         found = is_away(&mut client, watcher).then_some(client);
         found.is_some()
     });
-    found.expect("it was waited for")
+    found.expect("the wait has succeeded")
 }
 
-/// Home counts a session's commits when it is back.
+/// Returns whether the session is offloaded. The primary core counts its commits only after it returns.
 fn is_away(client: &mut Client, watcher: &mut Client) -> bool {
     const COMMITS: &str = "select sum(xact_commit) from pg_stat_database";
     let before = value(watcher, COMMITS);
@@ -60,7 +61,7 @@ fn shards_on_disk(server: &Server) -> usize {
 fn restart_with(server: &mut Server, key: &str, value: &str) -> Client {
     assert!(server.terminate().success(), "{}", server.stderr());
     server.set_parameter(key, value);
-    server.restart().expect("it starts again");
+    server.restart().expect("the server restarts");
     server.connect()
 }
 
@@ -124,11 +125,15 @@ fn errands_answer_as_home_does() {
         assert_eq!(value(&mut client, &format!("update account set n = n + 1 where id = {id} returning n")), 6);
     }
     assert_eq!(client.ok("delete from account where id = 110").tag, "DELETE 1");
-    assert!(is_away(&mut client, &mut watcher), "none of this was for home");
+    assert!(is_away(&mut client, &mut watcher), "the session stayed offloaded");
     for id in 101..110 {
-        assert_eq!(value(&mut watcher, &format!("select n from account where id = {id}")), 6, "it is in its place");
+        assert_eq!(
+            value(&mut watcher, &format!("select n from account where id = {id}")),
+            6,
+            "the row is on the right shard"
+        );
     }
-    // This is, and so is a query with very many rows.
+    // This query needs the primary core, and so does one with very many rows.
     assert_eq!(value(&mut client, "select count(*) from account"), ACCOUNTS + 9);
     let many = "select g from account, generate_series(1, 2500) g where id = 1";
     assert_eq!(guest(&server, &mut watcher).ok(many).rows.len(), 2_500);
@@ -168,7 +173,7 @@ fn an_errand_can_be_cancelled() {
     assert_eq!(cairn_tests::client::failure(&first.expect("it has ended").body).code, "57014");
 }
 
-/// Requests come all the time, so some meet a commit that is under way.
+/// Cancel requests arrive continuously, so some hit a commit in progress.
 #[test]
 fn a_change_that_is_cancelled_has_not_happened() {
     const CHANGES: [&str; 3] = [
@@ -184,14 +189,14 @@ fn a_change_that_is_cancelled_has_not_happened() {
         scope.spawn(move || {
             for pause in (0..40).cycle().take_while(|_| !done.load(Ordering::SeqCst)) {
                 cancel(port, key).expect("sent");
-                // Nothing is waited for: pauses of all lengths let requests meet every step of a statement.
+                // Vary the pause so that requests hit every stage of a statement.
                 thread::sleep(Duration::from_micros(pause * pause * 20));
             }
         });
         for change in CHANGES.iter().cycle().take(600) {
             let outcome = client.query(change).map_or_else(|failure| failure.code, |_| "done".to_owned());
             *outcomes.entry(outcome).or_default() += 1;
-            // A block that was cancelled is still open.
+            // A cancelled transaction block is still open.
             while client.query("rollback").is_err_and(|failure| failure.code == "57014") {}
         }
         done.store(true, Ordering::SeqCst);
@@ -199,7 +204,7 @@ fn a_change_that_is_cancelled_has_not_happened() {
     let count = |outcome: &str| outcomes.get(outcome).copied().unwrap_or(0);
     assert!(count("done") > 0 && count("57014") > 0, "{outcomes:?}");
     let found = value(&mut server.connect(), "select n from account where id = 1");
-    // A disk may stall for longer than a cancelled commit is waited for.
+    // A disk stall can outlast the wait for a cancelled commit, whose outcome is then unknown.
     assert!((count("done")..=count("done") + count("40003")).contains(&found), "{found} happened: {outcomes:?}");
 }
 
@@ -231,7 +236,8 @@ fn any_number_of_rows_comes_and_is_counted() {
     assert_eq!(value(&mut client, "select count(*) from account where id = 1"), 1);
 }
 
-/// Writers on all cores count in rows of their own. Another session counts in all rows at once, changes the table, and moves it.
+/// Writers on all cores increment their own rows, while another session updates all rows, alters the table and migrates
+/// it.
 #[test]
 fn nothing_is_missed_lost_or_doubled_while_the_table_changes() {
     const CHANGES: [&str; 5] = [
@@ -249,10 +255,10 @@ fn nothing_is_missed_lost_or_doubled_while_the_table_changes() {
         let count = |(id, count): (u64, _)| scope.spawn(move || count_up(server.connect(), id, count, all, done));
         let writers: Vec<_> = (1..).zip(&counts).map(count).collect();
         let mut client = server.connect();
-        let least = || counts.iter().map(|count| count.load(Ordering::SeqCst)).min().expect("there are some");
+        let least = || counts.iter().map(|count| count.load(Ordering::SeqCst)).min().expect("the list is not empty");
         for change in CHANGES.iter().cycle().take(number("CAIRN_CHANGES", 6) as usize) {
             let wanted = least() + IN_A_ROW as u64;
-            // Not `eventually`, whose panic would leave the writers at work for ever.
+            // Avoid `eventually`, because its panic would leave the writers running.
             while least() < wanted && writers.iter().all(|writer| !writer.is_finished()) {
                 thread::sleep(Duration::from_millis(10));
             }
@@ -265,7 +271,7 @@ fn nothing_is_missed_lost_or_doubled_while_the_table_changes() {
         done.store(true, Ordering::SeqCst);
     });
     server.kill();
-    server.restart().expect("it starts again");
+    server.restart().expect("the server restarts");
     for (id, count) in (1..).zip(&counts) {
         let expected = all.load(Ordering::SeqCst) * 1_000_000 + count.load(Ordering::SeqCst);
         assert_eq!(value(&mut server.connect(), &format!("select n from account where id = {id}")), expected);
@@ -279,7 +285,7 @@ fn count_up(mut client: Client, id: u64, count: &AtomicU64, all: &AtomicU64, don
             Ok(answer) => {
                 let seen: u64 = answer.value().parse().expect("a number");
                 assert_eq!(seen % 1_000_000, count.fetch_add(1, Ordering::SeqCst) + 1);
-                assert!(seen / 1_000_000 >= known, "a commit that was answered is not seen");
+                assert!(seen / 1_000_000 >= known, "an acknowledged commit is not visible");
             }
             Err(failure) => assert!(failure.is_retryable(), "{failure:?}"),
         }
@@ -290,7 +296,7 @@ fn count_up(mut client: Client, id: u64, count: &AtomicU64, all: &AtomicU64, don
 fn a_guest_sees_a_commit_over_shards_once_it_is_answered() {
     let server = start(2);
     let mut writer = server.connect();
-    // By keys: a statement about all shards would keep guests away by itself.
+    // Update by key, because a statement on all shards would itself block the fast path.
     let changes: String = (1..=ACCOUNTS).map(|id| format!("update account set n = n + 1 where id = {id};")).collect();
     for round in 1..=10 {
         let mut reader = guest(&server, &mut writer);
@@ -311,11 +317,11 @@ fn transfers_stay_whole_when_the_server_is_killed() {
         }
         last.ask("update account set n = n + 1");
         server.kill();
-        server.restart().expect("it starts again");
+        server.restart().expect("the server restarts");
         let mut client = server.connect();
         assert_eq!(value(&mut client, "select count(distinct n) from account"), 1);
         let found = value(&mut client, "select max(n) from account");
-        assert!(found == answered || found == answered + 1, "{answered} were answered, {found} are there");
+        assert!(found == answered || found == answered + 1, "{answered} were acknowledged, {found} were applied");
         answered = found;
     }
 }
@@ -337,7 +343,7 @@ fn the_single_shard_fast_path_follows_schema_privileges() {
         found = is_away(&mut client, &mut admin).then_some(client);
         found.is_some()
     });
-    let mut client = found.expect("it was waited for");
+    let mut client = found.expect("the wait has succeeded");
     for (change, expected) in [
         ("grant usage on schema closed to app", "-1"),
         ("revoke usage on schema closed from app", "0"),

@@ -1,4 +1,5 @@
-//! TPC-C and TPC-H with tables spread over clusters: what one node answers, and TPC-C's consistency conditions, whoever dies.
+//! TPC-C and TPC-H on sharded tables. Results equal those of a single node, and TPC-C's consistency conditions hold
+//! across crashes.
 
 use std::collections::BTreeSet;
 use std::fmt::{Display, Write};
@@ -24,7 +25,7 @@ fn copy(client: &mut Client, table: &str, rows: &str) {
     assert_eq!(failure, None, "copy {table}");
 }
 
-/// TPC-C's tables.
+/// Creates and loads TPC-C's tables.
 fn wholesaler(tiers: &Tiers) -> Client {
     let mut client = tiers.home.connect();
     client.ok(&spread_schema(tpcc::SCHEMA, &tpcc::BY_WAREHOUSE, tiers.far.len()));
@@ -37,10 +38,10 @@ fn wholesaler(tiers: &Tiers) -> Client {
     client
 }
 
-/// No row breaks a condition.
+/// Asserts that no row violates a consistency condition.
 fn check(client: &mut Client) {
     for (condition, query) in CONDITIONS {
-        eventually(60, "all clusters answer", || match client.query(query) {
+        eventually(60, "all replica sets respond", || match client.query(query) {
             Ok(found) => {
                 assert_eq!(found.value(), "0", "consistency condition {condition}");
                 true
@@ -53,7 +54,7 @@ fn check(client: &mut Client) {
     }
 }
 
-/// What TPC-C's tables hold after some transactions of each terminal, one after the other.
+/// Runs a few transactions of each terminal serially and returns the contents of TPC-C's tables.
 fn orders(tiers: &Tiers) -> Vec<Vec<Vec<Option<String>>>> {
     let mut client = wholesaler(tiers);
     let mut tally = Tally::default();
@@ -62,19 +63,19 @@ fn orders(tiers: &Tiers) -> Vec<Vec<Vec<Option<String>>>> {
         (0..8).for_each(|_| terminal.transact(&mut tally).unwrap_or_else(|failure| panic!("{failure:?}")));
     }
     check(&mut client);
-    // When it happened is no part of the answer.
+    // Timestamps differ between runs.
     client.ok("update orders set o_entry_d = null");
     client.ok("update history set h_date = null");
     client.ok("update order_line set ol_delivery_d = '2026-01-01' where ol_delivery_d is not null");
     tpcc::TABLES.iter().map(|table| client.ok(&format!("select * from {table} order by {table}")).rows).collect()
 }
 
-/// What TPC-H's queries answer.
+/// Returns the results of TPC-H's queries.
 fn reports(tiers: &Tiers) -> Vec<Vec<Vec<Option<String>>>> {
     let mut client = warehouse(tiers);
     let answer = |(number, text): (u8, String)| {
         let (answers, failure) = client.run(&text);
-        assert_eq!(failure, None, "query {number} over {} clusters", tiers.far.len());
+        assert_eq!(failure, None, "query {number} over {} replica sets", tiers.far.len());
         answers.into_iter().flat_map(|answer| answer.rows).collect()
     };
     tpch::benchmark().queries.into_iter().map(answer).collect()
@@ -88,15 +89,15 @@ fn answers_are_the_same_over_any_number_of_clusters() {
         let found = (orders(&tiers), reports(&tiers));
         let (orders, reports) = alone.get_or_insert_with(|| found.clone());
         for ((table, alone), spread) in tpcc::TABLES.iter().zip(orders).zip(&found.0) {
-            assert!(alone == spread, "{table} over {clusters} clusters");
+            assert!(alone == spread, "{table} over {clusters} replica sets");
         }
         for ((query, alone), spread) in (1..).zip(reports).zip(&found.1) {
-            assert_eq!(alone, spread, "query {query} over {clusters} clusters");
+            assert_eq!(alone, spread, "query {query} over {clusters} replica sets");
         }
     }
 }
 
-/// Clients order and pay while servers die. `CAIRN_CRASHES` (2) says how often.
+/// Runs TPC-C while servers crash. `CAIRN_CRASHES` (2) sets the number of crashes.
 #[test]
 fn orders_stay_whole_whoever_dies() {
     let mut tiers = Tiers::spread(&[]);
@@ -114,7 +115,7 @@ fn orders_stay_whole_whoever_dies() {
         thread::sleep(Duration::from_millis(rng.random_range(1_000..2_500)));
         let victim = if crash % 2 == 0 { &mut tiers.far[1].instances[0] } else { &mut tiers.home };
         victim.kill();
-        victim.restart().expect("it starts again");
+        victim.restart().expect("the server restarts");
         let done: u64 = terminals.into_iter().map(|terminal| terminal.join().expect("a terminal")).sum();
         let seen = watcher.join().expect("a watcher");
         println!("crash {crash}: {done} transactions, {seen} conditions held meanwhile");
@@ -122,7 +123,7 @@ fn orders_stay_whole_whoever_dies() {
     }
 }
 
-/// Transactions of one terminal. Connections may break, and clusters be away.
+/// Runs one terminal, tolerating lost connections and unreachable replica sets.
 fn work(port: u16, number: usize, seed: u64, until: Instant) -> u64 {
     let mut tally = Tally::default();
     while Instant::now() < until {
@@ -146,7 +147,7 @@ fn work(port: u16, number: usize, seed: u64, until: Instant) -> u64 {
     tally.transactions
 }
 
-/// Asks for the conditions while others work. Answers how often it was answered.
+/// Checks the consistency conditions under load. Returns the number of completed checks.
 fn watch(port: u16, until: Instant) -> usize {
     let Ok(mut client) = Client::connect(port) else { return 0 };
     let mut answered = 0;
@@ -167,12 +168,13 @@ fn watch(port: u16, until: Instant) -> usize {
     answered
 }
 
-/// TPC-H's tables, in a schema of their own. `CAIRN_TPCH_PERMILLE` (2) says how large: thousandths of scale factor 1.
+/// Creates and loads TPC-H's tables in their own schema. `CAIRN_TPCH_PERMILLE` (2) sets the scale factor in
+/// thousandths.
 fn warehouse(tiers: &Tiers) -> Client {
     fn rows(rows: impl Iterator<Item = impl Display>) -> String {
         rows.fold(String::new(), |mut text, row| {
             let row = row.to_string();
-            writeln!(text, "{}", row.strip_suffix('|').unwrap_or(&row)).expect("a text takes all");
+            writeln!(text, "{}", row.strip_suffix('|').unwrap_or(&row)).expect("writing to a String cannot fail");
             text
         })
     }
@@ -186,7 +188,7 @@ fn warehouse(tiers: &Tiers) -> Client {
     copy(&mut client, "supplier", &rows(SupplierGenerator::new(scale, 1, 1).iter()));
     copy(&mut client, "customer", &rows(CustomerGenerator::new(scale, 1, 1).iter()));
     copy(&mut client, "part", &rows(PartGenerator::new(scale, 1, 1).iter()));
-    // Where there are few suppliers, one comes twice for a part.
+    // With few suppliers, the generator repeats a supplier for a part.
     let mut known = BTreeSet::new();
     let offers = PartSuppGenerator::new(scale, 1, 1);
     let offers = offers.iter().filter(|offer| known.insert((offer.ps_partkey, offer.ps_suppkey)));
@@ -197,9 +199,9 @@ fn warehouse(tiers: &Tiers) -> Client {
     client
 }
 
-/// Queries of `a`, `b` and `c`, which have the key (k, i) and a number x.
+/// Queries over the tables `a`, `b` and `c`, which have the key (k, i) and a number x.
 const QUERIES: &[&str] = &[
-    // Which cluster has the rows follows from a join, as far as it is one that leaves out other rows.
+    // Shard pruning through join conditions, which is valid only if the join filters the other rows out.
     "select * from a join b on a.k = b.k and a.i = b.i where a.k = 8",
     "select * from a, b where a.k = b.k and b.k = a.i and a.i = 2",
     "select * from a left join b on a.k = b.k and a.k = 8",
@@ -214,7 +216,7 @@ const QUERIES: &[&str] = &[
     "select * from a where k = 8 union all select * from b where k = 6",
     "select * from a join b on a.k = b.k where a.k = 8 and b.k = 6",
     "select * from a join b on a.k = b.k where b.k = 8.5",
-    // Rows that stand together are joined where they are, and the answers put together.
+    // Colocated joins run on the shards, and the coordinator merges their results.
     "select a.k, count(*), avg(b.x), sum(a.x) / count(*) from a join b on a.k = b.k group by a.k",
     "select avg(x), avg(x::float8), sum(x) * 2 + count(*), max(x) - min(k) from a",
     "select x, avg(k) as mean from a group by x having avg(k) > 3 order by mean desc, x limit 2",
@@ -222,7 +224,7 @@ const QUERIES: &[&str] = &[
     "select count(*) from a where not exists (select from b where b.k = a.k)",
     "select count(*) from a where k not in (select k from b)",
     "select a.k, b.x from a join b using (k, i) order by a.k desc, b.x, a.i limit 5",
-    // Of other clusters' rows those come that can match the ones that are here.
+    // The coordinator fetches only the remote rows that can match the rows it has.
     "select * from near.a n join a on n.k = a.k where n.i = 1 and n.k < 9",
     "select * from near.a n left join a on n.k = a.k and a.i = 2 where n.i = 1 and n.k < 9",
     "select * from a left join near.a n on n.k = a.x and n.i = 1 where a.i = 2",
@@ -232,7 +234,7 @@ const QUERIES: &[&str] = &[
     "select a.k, b.k from a right join b on a.x = b.k and a.i = 1 where b.i = 2 and b.k < 5",
     "select count(*) from a a1, a a2 where a1.k = a2.x",
     "select * from near.a n join b on n.x = b.x and n.k = 77",
-    // Other tables are read wherever a query can stand.
+    // Subqueries on other tables in every position.
     "select count(*) filter (where i in (select i from b where x = 1)) from a",
     "select string_agg(k::text, ',' order by (select -max(b.k * 10 + a.i) from b where b.k = a.k), k, i) from a",
     "select k, row_number() over (partition by (select max(b.x) from b where b.k = a.k) order by k, i) from a",
@@ -242,7 +244,7 @@ const QUERIES: &[&str] = &[
     "select count(*) from a",
 ];
 
-/// Tables `a`, `b` and `c`, in schema `near` on one node and in schema `far` on two clusters.
+/// Creates the tables `a`, `b` and `c`, locally in the schema `near` and sharded in the schema `far`.
 fn three_tables(tiers: &Tiers) -> Client {
     let mut client = tiers.home.connect();
     for (schema, place) in [("near", ""), ("far", "distributed by (k) in tier hot")] {
@@ -274,7 +276,7 @@ fn queries_find_rows_wherever_they_are() {
         assert_eq!(near, far, "{query}");
     }
 
-    // So are they by changes, as far as these are made here.
+    // Writes can also have subqueries on sharded tables.
     let all = client.ok("select count(*) from b").value().to_owned();
     let row = "insert into near.a values (1, 1, 0) on conflict (k, i) do update set x = (select count(*) from b)";
     assert_eq!(client.ok(&format!("{row} returning x")).value(), all);
@@ -283,7 +285,7 @@ fn queries_find_rows_wherever_they_are() {
     assert_eq!(client.ok(&format!("{} returning x", row.replace("near.a", "a"))).value(), all);
     client.ok("rollback");
 
-    // What others do to the catalog meanwhile is none of a query's business.
+    // Concurrent DDL on other tables does not affect a query.
     thread::scope(|scope| {
         let mut other = tiers.home.connect();
         let until = Instant::now() + Duration::from_secs(1);
@@ -306,7 +308,7 @@ fn transactions_see_what_was_committed_before_them() {
     let mut client = three_tables(&tiers);
     for level in cairn_tests::LEVELS {
         for round in 0..50 {
-            // The second transaction comes to the cluster for another row first.
+            // The second transaction first accesses the replica set for a different row.
             let text = format!(
                 "begin isolation level {level}; update a set x = {round} where k = 1; update near.a set x = {round}; commit; \
                  begin isolation level {level}; select x from a where k = 2; select x from a where k = 1 and i = 1"

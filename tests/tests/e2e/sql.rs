@@ -1,8 +1,9 @@
-//! The differential corpus: `sql/*.sql` on memtx and vinyl, and on each back end, against PostgreSQL 15's recorded answers.
+//! The differential SQL corpus. `sql/*.sql` runs on memtx and vinyl and on each executor, and must match the results
+//! recorded from PostgreSQL 15.
 //!
-//! `make record` runs the statements on PostgreSQL and writes the answers to `.out`: notices, column names with type ids, rows
-//! and tag, or the error with SQLSTATE, position, message, detail and hint. A forced back end may answer 0A000 where the automatic
-//! one does not: not every statement can run on both. A last pass sends every statement through the extended protocol.
+//! `make record` runs the statements on PostgreSQL and writes `.out` files with the notices, column names and type
+//! OIDs, rows and tag, or with the error's SQLSTATE, position, message, detail and hint. A forced executor may return
+//! 0A000, because neither executor supports every statement. A last pass uses the extended protocol.
 
 use std::fmt::Write;
 
@@ -31,7 +32,8 @@ fn answers_are_the_same_on_three_instances() {
     compare(|| cluster.connect(follower), &["auto"]);
 }
 
-/// Every table lies on other clusters, by its primary key where it has one. So rows that no ORDER BY sorts may come in any order.
+/// Every table is remote, and sharded by its primary key if it has one. Without ORDER BY, rows may therefore come in
+/// any order.
 #[test]
 fn answers_are_the_same_where_tables_are_spread() {
     let tiers = Tiers::spread(&[]);
@@ -44,7 +46,7 @@ fn answers_are_the_same_where_each_core_has_a_shard() {
     compare(|| server.connect(), &[CORES]);
 }
 
-/// The ways of these tests, and their tiers.
+/// The names of the sharded modes, which are also their tiers.
 const SPREAD: &str = "hot";
 const CORES: &str = "cores";
 
@@ -52,7 +54,7 @@ fn is_spread(way: &str) -> bool {
     [SPREAD, CORES].contains(&way)
 }
 
-/// Runs all files on both engines in these ways.
+/// Runs all files on both engines in each mode.
 fn compare(connect: impl Fn() -> Client, ways: &[&str]) {
     let (mut wrong, mut compared, mut failures) = (String::new(), 0, 0);
     for file in files() {
@@ -79,7 +81,7 @@ fn compare(connect: impl Fn() -> Client, ways: &[&str]) {
     assert!(wrong.is_empty(), "{failures} of {compared} answers differ:\n{wrong}");
 }
 
-/// What is wrong with an answer.
+/// Describes how a result differs from the expected one, if it does.
 fn problem(statement: &Statement, answer: &str, expected: &str, way: &str) -> Option<&'static str> {
     let sorted = |text: &str| {
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
@@ -100,7 +102,7 @@ fn problem(statement: &Statement, answer: &str, expected: &str, way: &str) -> Op
     }
 }
 
-/// One pass over a file, on an engine: on both back ends, on one that is forced, or by the extended protocol.
+/// One pass over a file on one engine, with automatic executor choice, a forced executor or the extended protocol.
 struct Run<'a> {
     client: Client,
     way: &'a str,
@@ -114,8 +116,8 @@ impl<'a> Run<'a> {
         Self { client, way }
     }
 
-    /// The answer as text. The back end is forced outside of transaction blocks only, and a statement that it can't run is
-    /// run again unforced: so what later statements find is the same everywhere.
+    /// Returns the result as text. The executor is forced only outside transaction blocks, and a statement that it
+    /// rejects is run again unforced, so that later statements see the same data in every mode.
     fn answer(&mut self, statement: &Statement) -> String {
         if self.way == "extended" {
             return answer(&mut self.client, statement, !has_parameter(statement));
@@ -138,12 +140,12 @@ fn is_begin(statement: &Statement) -> bool {
     ["begin", "start", "set", "reset"].iter().any(|word| statement.text.starts_with(word))
 }
 
-/// A parameter that no PREPARE declares means something else in the two protocols.
+/// Returns whether the statement has a parameter outside PREPARE, which the two protocols treat differently.
 fn has_parameter(statement: &Statement) -> bool {
     statement.text.contains("$1") && !statement.text.starts_with("prepare")
 }
 
-/// A schema of its own, empty.
+/// Recreates the empty schema `corpus`.
 fn prepare(client: &mut Client) {
     client.ok("set client_min_messages = warning");
     client.ok("drop schema if exists corpus cascade");
@@ -152,7 +154,7 @@ fn prepare(client: &mut Client) {
     client.ok("reset client_min_messages");
 }
 
-/// Runs one statement and shows all that the server said.
+/// Runs one statement and formats the server's whole response.
 fn answer(client: &mut Client, statement: &Statement, extended: bool) -> String {
     let data = statement.data.as_deref();
     let (mut answers, failure) = match extended {
@@ -172,19 +174,19 @@ fn answer(client: &mut Client, statement: &Statement, extended: bool) -> String 
 fn message(kind: &str, failure: &Failure) -> String {
     let mut text = format!("{kind} {}", failure.code);
     if failure.position > 0 {
-        write!(text, " at {}", failure.position).expect("a string takes all");
+        write!(text, " at {}", failure.position).expect("writing to a String cannot fail");
     }
-    writeln!(text, ": {}", failure.message).expect("a string takes all");
+    writeln!(text, ": {}", failure.message).expect("writing to a String cannot fail");
     for (name, line) in [("DETAIL", &failure.detail), ("HINT", &failure.hint)] {
         if !line.is_empty() {
-            writeln!(text, "{name}: {}", line.replace('\n', "\\n")).expect("a string takes all");
+            writeln!(text, "{name}: {}", line.replace('\n', "\\n")).expect("writing to a String cannot fail");
         }
     }
     text
 }
 
 fn rows(answer: &Answer, any_order: bool) -> String {
-    // Types that users define have other numbers on every server.
+    // The OIDs of user-defined types differ between servers.
     let ty = |id: u32| if id < 16384 { id.to_string() } else { "own".to_owned() };
     let columns: Vec<_> = answer.columns.iter().map(|(name, id)| format!("{name}:{}", ty(*id))).collect();
     let value = |value: &Option<String>| match value.as_deref() {

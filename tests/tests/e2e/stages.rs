@@ -1,11 +1,11 @@
-//! Row locks and writes inside larger statements, with somebody else at work on the same rows.
+//! Row locks and writes in subqueries and CTEs, under contention from another session.
 
 use std::thread;
 use std::time::Duration;
 
 use cairn_tests::{Client, ENGINES, Server};
 
-/// The ways in which programs take the next job of a queue. Each must give the row that nobody has.
+/// Common ways to take the next job from a queue. Each must return the first unlocked row.
 const NEXT_JOB: [&str; 6] = [
     "select id from (select id from job order by id limit 1 for update skip locked) x",
     "with next as (select id from job order by id limit 1 for update skip locked) select id from next",
@@ -35,7 +35,7 @@ fn nobody_gets_a_row_that_somebody_has() {
             holder.ok("select id from job where id = 1 for update");
             client.ok("begin");
             assert_eq!(client.ok(statement).value(), "2", "{engine}: {statement}");
-            // It is taken now.
+            // The statement has locked row 2.
             assert_eq!(
                 holder.ok("select id from job order by id limit 1 offset 1 for update skip locked").value(),
                 "3"
@@ -90,7 +90,7 @@ fn cursors_and_copies_lock_and_write_what_they_read() {
     let (answers, failure) =
         client.run_copy("copy (select id from job order by id limit 2 for update) to stdout", None);
     assert!(failure.is_none() && answers.len() == 1, "{failure:?}");
-    // A second one finds other rows than the first.
+    // A second cursor with the same name sees the updated rows.
     client.ok("update job set id = id + 10");
     client.ok("begin");
     client.ok("declare mine cursor for select id from job where id < 13 order by id for update");

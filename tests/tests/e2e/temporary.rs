@@ -1,4 +1,4 @@
-//! Temporary tables between sessions: nobody sees them, nobody waits for them, nothing is left of them.
+//! Temporary tables are private to their session, block no other session, and disappear after a crash.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ fn they_belong_to_one_session_and_hold_nobody_up() {
         two.set_patience(Duration::from_secs(20));
         one.ok(&format!("begin; create temp table t (id serial primary key, v text unique) using {engine}"));
         one.ok("insert into t (v) values ('mine')");
-        // The transaction with the temporary table is open.
+        // The transaction that created the temporary table is still open.
         two.ok(&format!("create table shared (a int) using {engine}"));
         two.ok("create temp table t (a int)");
         assert_eq!(two.ok("select count(*) from t").value(), "0");
         two.ok("drop table shared");
         one.ok("commit");
         assert_eq!(one.ok("select v from t where id = 1").value(), "mine");
-        // A plan that is cached under the same text means another table elsewhere.
+        // A plan cached for the same text in another session refers to a different table.
         two.ok("drop table t");
         two.err("select v from t where id = 1");
         drop(one);

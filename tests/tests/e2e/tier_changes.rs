@@ -1,4 +1,4 @@
-//! Tiers, their replica sets and the places of tables change while the database works.
+//! Online changes of tiers, replica sets and table placement.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -8,7 +8,7 @@ use cairn_tests::{Client, Cluster, Tiers, eventually};
 const SETS: &str =
     "select name, copies, copies_wanted, weight from cairn_replicaset where tier <> 'default' order by 1";
 
-/// Starts an instance that knows nothing but an address, and these parameters.
+/// Starts an instance with a peer address and these settings.
 fn join(cluster: &mut Cluster, parameters: &[(&str, &str)]) {
     let mut instance = cluster.another(1);
     parameters.iter().for_each(|(key, value)| instance.set_parameter(key, value));
@@ -16,7 +16,7 @@ fn join(cluster: &mut Cluster, parameters: &[(&str, &str)]) {
     cluster.instances.push(instance);
 }
 
-/// A cluster of one instance that has never heard of tiers.
+/// Starts a cluster of one instance without tiers.
 fn alone() -> Cluster {
     let mut cluster = Cluster::default();
     let mut first = cluster.another(1);
@@ -45,22 +45,22 @@ fn a_tier_is_made_and_changed_without_a_restart() {
     cluster.until("warm/1: 1 copy; warm/2: 1 copy.");
     client.ok("create table item (id int primary key) distributed by (id) in tier warm");
     client.ok("begin; update near set v = 2; insert into item select generate_series(1, 3000); commit");
-    assert_eq!(early.ok("select v from near").value(), "1", "its moment stays");
-    assert_eq!(early.err("select count(*) from item"), "40001", "the new clusters have no such moment");
+    assert_eq!(early.ok("select v from near").value(), "1", "the snapshot is unchanged");
+    assert_eq!(early.err("select count(*) from item"), "40001", "the new replica sets cannot serve the old snapshot");
     assert_eq!(cluster.connect(2).ok("select count(*) from item").value(), "3000");
     assert_eq!(idle.ok("select count(*) from item").value(), "3000", "its last transaction knew no tiers");
 
-    cluster.command(&["weight", "warm/2", "2"]).expect("there is such a set");
+    cluster.command(&["weight", "warm/2", "2"]).expect("the replica set exists");
     let shares = "select cluster, buckets, buckets_wanted from cairn_share order by 1";
     until(&mut client, shares, "warm/1,1000,1000;warm/2,2000,2000");
     assert_eq!(client.ok("select replicaset from cairn_share order by 1").text(), "warm/1;warm/2");
     let rows = "select sum(rows), max(rows) > 1.5 * min(rows) from cairn_replicaset where tier = 'warm'";
     until(&mut client, rows, "3000,t");
 
-    // Any instance takes the command, and all is still known after a restart.
-    cluster.ask(1, &["tier", "warm", "--copies", "2"]).expect("its sets hear of it");
+    // Any instance accepts the command, and the change survives a restart.
+    cluster.ask(1, &["tier", "warm", "--copies", "2"]).expect("the tier exists");
     cluster.until("warm/1: 1 of 2 replicas");
-    cluster.instances[0].restart().expect("it starts again");
+    cluster.instances[0].restart().expect("the server restarts");
     join(&mut cluster, &[("instance.tier", "warm")]);
     let mut client = cluster.connect(0);
     until(&mut client, SETS, "warm/1,2,2,1;warm/2,1,2,2");
@@ -78,7 +78,7 @@ fn a_tier_is_made_and_changed_without_a_restart() {
         (&["weight", "warm/3", "1"], "no replica set called warm/3"),
         (&["weight", "warm/1", "5000"], "between 0 and 1000"),
     ] {
-        let said = cluster.command(command).expect_err("it makes no sense");
+        let said = cluster.command(command).expect_err("the command is invalid");
         assert!(said.contains(reason), "{command:?}: {said}");
     }
 
@@ -106,7 +106,7 @@ fn instances_without_rows_take_clients_or_vote() {
     join(&mut cluster, &[tiers, ("instance.tier", "witness")]);
     cluster.until("2 copies and an arbiter; compute/1: 1 copy.");
     cluster.command(&["expel", "compute_1_1"]).expect("it has nothing");
-    eventually(30, "nobody speaks of it", || !cluster.status().contains("compute_1_1"));
+    eventually(30, "the instance is no longer listed", || !cluster.status().contains("compute_1_1"));
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_table_changes_its_tier_and_its_engine_while_it_is_written() {
             ["set using vinyl", "set tier cold"].map(|change| client.query(&format!("alter table item {change}")));
         stop.store(true, Ordering::Relaxed);
         changes.into_iter().for_each(|done| drop(done.expect("the table changes")));
-        writes.join().expect("no panic")
+        writes.join().expect("the thread does not panic")
     });
     assert_eq!(client.ok("select engine, tier, clusters from cairn_table").text(), "vinyl,cold,{cold/1}");
     assert_eq!(client.ok("select replicasets from cairn_table").text(), "{cold/1}");
@@ -219,8 +219,8 @@ fn a_copy_that_has_missed_changes_is_made_anew() {
         "create table small (id int primary key, v text) distributed globally; insert into small values (1, 'old')",
     );
     let has_copy = |tiers: &Tiers| tiers.inside(0).query("select v from small").is_ok();
-    eventually(60, "the cluster has a copy", || has_copy(&tiers));
-    // The copy counts when the catalog is free again.
+    eventually(60, "the replica set has a replica of the table", || has_copy(&tiers));
+    // Wait for the catalog lock. The replica is registered once that is released.
     client.ok("create table later (id int)");
     tiers.home.set_parameter("cluster.tiers", "");
     tiers.home.kill();
@@ -244,11 +244,15 @@ fn what_was_left_on_a_cluster_gives_way_to_a_new_name() {
     let mut client = tiers.home.connect();
     client.ok("create schema next; create table one (id int primary key) distributed globally; \
                create table next.one (id int primary key) distributed globally");
-    eventually(60, "the cluster has copies", || tiers.inside(0).query("select from one, next.one").is_ok());
+    eventually(60, "the replica set has replicas of the tables", || {
+        tiers.inside(0).query("select from one, next.one").is_ok()
+    });
     tiers.home.set_parameter("cluster.tiers", "");
     tiers.home.restart().expect("it starts without the cluster");
     let mut client = tiers.home.connect();
-    eventually(60, "they are dropped here alone", || client.query("drop table one, next.one").is_ok());
+    eventually(60, "the tables are dropped only on the coordinator", || {
+        client.query("drop table one, next.one").is_ok()
+    });
     tiers.learn();
 
     let mut client = tiers.home.connect();
@@ -260,16 +264,17 @@ fn what_was_left_on_a_cluster_gives_way_to_a_new_name() {
     assert_eq!(tiers.inside(0).ok("select id from theirs").value(), "7");
 }
 
-/// Such a transaction cannot promise here, and commits here when the others have.
+/// A transaction with NOTIFY cannot be prepared on the coordinator, which therefore commits after the participants have
+/// prepared.
 #[test]
 fn changes_beside_a_notification_happen_whole_or_not_at_all() {
     let tiers = Tiers::start(&[]);
     let [mut client, mut other] = [(); 2].map(|()| tiers.home.connect());
     client.ok("create table here (n int); create table there (n int) in tier cold; insert into there values (1)");
-    client.ok("begin; table here; drop table there; notify news");
+    client.ok("begin; table here; drop table there; notify chan");
     other.ok("insert into here values (1)");
     assert_eq!(client.err("commit"), "40001");
     assert_eq!(client.ok("table there").text(), "1");
-    client.ok("begin; alter table there add m int; update there set m = 2; notify news; commit");
+    client.ok("begin; alter table there add m int; update there set m = 2; notify chan; commit");
     assert_eq!(other.ok("table there").text(), "1,2");
 }

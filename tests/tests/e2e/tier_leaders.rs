@@ -1,4 +1,5 @@
-//! Only the instance that leads the database decides anything on the clusters of its tiers, and one that stands still holds nobody up.
+//! Coordinator fencing. Only the current leader of the primary replica set can commit on participants, and a frozen
+//! leader blocks no other session.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -10,7 +11,7 @@ fn signal_all(cluster: &Cluster, signal: i32) {
     cluster.instances.iter().for_each(|instance| instance.signal(signal));
 }
 
-/// The leader stands still in the middle of transactions, each of which has inserted one row of these. Answers their clients.
+/// Freezes the leader during eight transactions that have each inserted one remote row. Returns their clients.
 fn stop_leader_of_writers(old: &Server) -> Vec<Client> {
     old.connect().ok("create table t (id int primary key) in tier cold");
     let begin = |id: u32| {
@@ -23,12 +24,14 @@ fn stop_leader_of_writers(old: &Server) -> Vec<Client> {
     writers
 }
 
-/// It waits for all of these transactions, and fails if one has committed.
+/// This statement waits for all eight transactions and fails if any has committed.
 const SAME_ROWS: &str = "insert into t select generate_series(0, 7)";
 
 fn until_another_leads(home: &Cluster, old: usize) -> Client {
     let other = || home.connect((old + 1) % 3);
-    eventually(60, "another one leads", || other().query("create table if not exists here ()").is_ok());
+    eventually(60, "another instance becomes the leader", || {
+        other().query("create table if not exists here ()").is_ok()
+    });
     other()
 }
 
@@ -45,7 +48,7 @@ fn a_leader_that_has_stood_still_commits_nothing_elsewhere() {
     let (home, far) = Cluster::with_tiers(&["cold"], 2);
     let (leader, old) = (home.leader(), &home.instances[home.leader()]);
     let mut writers = stop_leader_of_writers(old);
-    // So the new leader cannot end their branches first.
+    // Freeze the participant, so that the new leader cannot terminate the old remote sessions first.
     signal_all(&far[0], libc::SIGSTOP);
     let mut other = until_another_leads(&home, leader);
     writers.iter_mut().for_each(|writer| writer.ask("commit"));
@@ -66,7 +69,7 @@ fn a_leader_of_a_tier_that_stands_still_is_not_waited_for() {
     cold.instances[cold.leader()].signal(libc::SIGSTOP);
     assert_eq!(client.err("insert into t values (2)"), "40001");
     client.ok("rollback");
-    // Such a transaction gives each cluster a second.
+    // Such a transaction waits up to a second for each replica set's snapshot.
     home.connect(0).ok("begin isolation level repeatable read; insert into t values (1); commit");
 }
 
@@ -78,10 +81,10 @@ fn statements_wait_for_the_next_leader_of_a_tier() {
     let leader = cold.leader();
     cold.instances[leader].kill();
     home.connect(0).ok("insert into t values (1)");
-    cold.instances[leader].restart().expect("it comes back");
+    cold.instances[leader].restart().expect("the instance restarts");
     cold.until_well(3);
 
-    // This time the session has a connection to the old leader, on which its transaction has not begun yet.
+    // This time the session has a connection to the old leader, but has not begun its transaction on it.
     client.ok("table t");
     cold.instances[cold.leader()].signal(libc::SIGSTOP);
     assert_eq!(client.err("begin; insert into t values (2)"), "40001");
@@ -115,19 +118,19 @@ fn a_reader_of_a_copy_takes_no_promise_back() {
     let follower = &mut home.instances[(leader + 1) % 3];
     follower.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{port}"));
     follower.kill();
-    follower.restart().expect("it comes back");
+    follower.restart().expect("the instance restarts");
     home.until_well(3);
     let mut writer = home.connect(leader);
     writer.ok("create table t (id int primary key) in tier cold; create table u (id int primary key) in tier slow");
     writer.ok("create table last ()");
     let mut reader = Client::connect(port).expect("it takes readers");
-    eventually(60, "the copy has the tables", || reader.query("table last").is_ok());
+    eventually(60, "the follower has the tables", || reader.query("table last").is_ok());
 
     writer.ok("begin; insert into t values (1); insert into u values (1)");
     signal_all(&far[1], libc::SIGSTOP);
     writer.ask("commit");
     let mut cold = far[0].connect(0);
-    eventually(60, "one has promised", || cold.ok("select count(*) from pg_prepared_xacts").value() == "1");
+    eventually(60, "one participant has prepared", || cold.ok("select count(*) from pg_prepared_xacts").value() == "1");
     assert_eq!(reader.ok("select count(*) from t").value(), "0");
     signal_all(&far[1], libc::SIGCONT);
     assert_eq!(writer.outcome(), "ok");

@@ -1,4 +1,4 @@
-//! A database and the instances of its tiers find each other, whoever has come and gone.
+//! The primary replica set and the instances of its tiers find each other across membership changes.
 
 use std::thread;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use cairn_tests::{Cluster, Server, Tiers, eventually};
 
 const HOT: (&str, &str) = ("cluster.tier.hot.replication_factor", "2");
 
-/// Instance 0 has the database, 1 and 2 keep tier `hot`.
+/// Starts a cluster in which instance 0 is the primary replica set and instances 1 and 2 form `hot/1`.
 fn start() -> Cluster {
     let mut cluster = Cluster::start_with(1, &[HOT]);
     (0..2).for_each(|_| cluster.add_hot());
@@ -15,7 +15,7 @@ fn start() -> Cluster {
     cluster
 }
 
-/// Starts another copy of the database that knows only this instance.
+/// Adds a replica to the primary replica set, with `peer` as its only known address.
 fn add_copy(cluster: &mut Cluster, peer: usize) {
     let mut copy = cluster.another(0);
     copy.set_parameter(HOT.0, HOT.1);
@@ -30,12 +30,12 @@ fn a_copy_of_the_database_joins_by_way_of_a_tier() {
     add_copy(&mut cluster, 2);
     cluster.until("All is well: 2 copies; hot/1: 2 copies.");
 
-    // It is back before the other one, and hears only from an instance of another cluster.
+    // The new replica restarts while the other is down, so it can reach only an instance of another replica set.
     cluster.instances[0].kill();
-    cluster.instances[3].restart().expect("it comes back");
+    cluster.instances[3].restart().expect("the instance restarts");
     thread::sleep(Duration::from_secs(8));
     assert!(cluster.instances[3].lives());
-    cluster.instances[0].restart().expect("it comes back");
+    cluster.instances[0].restart().expect("the instance restarts");
     cluster.until("All is well: 2 copies; hot/1: 2 copies.");
 }
 
@@ -47,7 +47,7 @@ fn a_tier_finds_the_database_when_its_founder_has_gone() {
     cluster.until_well(3);
     assert!(cluster.instances[0].terminate().success());
     for instance in [1, 2] {
-        eventually(60, "the tier knows whom to ask", || {
+        eventually(60, "the tier's instances find the new leader", || {
             cluster.ask(instance, &["status"]).is_ok_and(|status| status.contains("Not reached: default_1_1."))
         });
     }
@@ -65,9 +65,9 @@ fn an_instance_that_never_came_to_its_place_can_be_sent_away() {
         lost.start_and_kill(Duration::from_secs(1));
         cluster.status().contains("hot_1_3")
     });
-    cluster.instances[1..].iter_mut().for_each(|instance| instance.restart().expect("it comes back"));
+    cluster.instances[1..].iter_mut().for_each(|instance| instance.restart().expect("the instance restarts"));
     cluster.until("hot/1: Not reached: hot_1_3.");
-    cluster.command(&["expel", "hot_1_3"]).expect("nobody misses it");
+    cluster.command(&["expel", "hot_1_3"]).expect("the instance never became a member");
     cluster.add_hot();
     cluster.until("All is well: 1 copy; hot/1: 3 copies.");
 }
@@ -128,10 +128,10 @@ fn the_only_instance_of_a_set_with_rows_needs_its_directory() {
 
     cluster.instances[1].kill();
     std::fs::remove_dir_all(&data).expect("it is there");
-    cluster.command(&["weight", "hot/1", "0"]).expect("there is such a set");
+    cluster.command(&["weight", "hot/1", "0"]).expect("the replica set exists");
     cluster.instances[1].restart().expect("its rows are given up");
     cluster.connect(0).ok("drop table t");
-    cluster.command(&["weight", "hot/1", "1"]).expect("there is such a set");
+    cluster.command(&["weight", "hot/1", "1"]).expect("the replica set exists");
     fill(&cluster);
     assert_all_rows(&cluster);
 }
@@ -145,7 +145,7 @@ fn a_cluster_of_the_configuration_does_not_answer_without_its_rows() {
     let (data, aside) = (hot.data(), hot.data().with_file_name("aside"));
     hot.kill();
     std::fs::rename(&data, &aside).expect("it is there");
-    hot.restart().expect("it knows of nothing");
+    hot.restart().expect("the instance starts with an empty directory");
     for _ in ["while the database runs", "after its start"] {
         for statement in [create("lost").as_str(), "select count(*) from t"] {
             let error = tiers.home.connect().query(statement).expect_err("the rows would not stay");
@@ -164,7 +164,7 @@ fn a_cluster_of_the_configuration_does_not_answer_without_its_rows() {
     let hot = &mut tiers.far[1].instances[0];
     hot.kill();
     std::fs::remove_dir_all(&data).expect("it is there");
-    hot.restart().expect("it knows of nothing");
+    hot.restart().expect("the instance starts with an empty directory");
     tiers.home.set_parameter("cluster.weights", "hot/2=0");
     tiers.learn();
     tiers.home.connect().ok("drop table t");
@@ -181,7 +181,7 @@ fn with_two_sets() -> Cluster {
     cluster
 }
 
-/// Nobody stops its process.
+/// Expels `hot_2_1` and leaves its process running.
 fn send_second_away(cluster: &Cluster) {
     cluster.command(&["expel", "hot_2_1"]).expect("hot/1 takes its rows");
     eventually(60, "it has left", || !cluster.status().contains("hot_2_1"));
@@ -200,7 +200,7 @@ fn a_session_does_not_take_a_set_that_has_left_for_the_next_one_of_its_name() {
     assert_all_rows(&cluster);
 }
 
-/// Unique keys over clusters make it a transaction in which all that it has a snapshot of have a say.
+/// With a global unique index, every replica set in the transaction's snapshot takes part in its commit.
 #[test]
 fn a_set_that_has_left_takes_no_part_in_a_commit() {
     let cluster = with_two_sets();

@@ -1,4 +1,4 @@
-//! Tables that another cluster keeps: like any others, and part of the same transactions.
+//! Remote and sharded tables behave like local ones and take part in the same transactions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -53,7 +53,7 @@ fn tables_of_another_tier_are_like_others() {
     client.ok("begin; update person set name = 'X'; update event set note = 'X'; rollback");
     assert_eq!(client.ok("select count(*) from event join person on note = name").value(), "0");
 
-    // What a session has set counts there, too.
+    // Session settings apply on the participant.
     client
         .ok("set timezone = 'Asia/Tokyo'; update event set at = '2026-01-01 00:00' where id = 1; set timezone = 'UTC'");
     assert_eq!(client.ok("select at from event where id = 1").value(), "2025-12-31 15:00:00+00");
@@ -70,7 +70,7 @@ fn tables_of_another_tier_are_like_others() {
     client.ok("update person set name = upper(note) from event where person = person.id and note = 'kept'");
     assert_eq!(client.ok("select name from person where id = 3").value(), "KEPT");
 
-    // The table's definition is here, and changes here and there.
+    // DDL changes the table on both the coordinator and the participant.
     client.ok("alter table event add column kind text default 'new', add check (kind <> 'bad')");
     assert_eq!(client.ok("select distinct kind from event").value(), "new");
     assert_eq!(client.err("update event set kind = 'bad'"), "23514");
@@ -82,7 +82,7 @@ fn tables_of_another_tier_are_like_others() {
     let newest = client.ok("select currval('event_id_seq')").value().to_owned();
     assert_eq!(client.ok("select max(id) from event").value(), newest);
 
-    // Deferred constraints wait for the end there, too.
+    // Deferred constraints on remote tables are checked at commit.
     client.ok("create table whole (id int primary key) in tier cold");
     client.ok("create table piece (id int references whole deferrable) in tier cold");
     client
@@ -104,7 +104,7 @@ fn tables_of_another_tier_are_like_others() {
     assert_eq!(client.ok("select distinct x from event").value(), "1");
     client.ok("truncate event");
     assert_eq!(client.ok("select count(*) from event").value(), "0");
-    // Whoever depends on a table keeps it, here or there.
+    // Both local and remote dependencies prevent DROP TABLE.
     client.ok("create table part (id int primary key, event int references event) in tier cold");
     client.ok("insert into event (id, note) values (77, 'kept')");
     assert_eq!(client.err("drop table event"), "2BP01");
@@ -122,7 +122,7 @@ fn tables_of_another_tier_are_like_others() {
 fn definitions_change_in_transactions() {
     let tiers = Tiers::start(&[]);
     let mut client = tiers.home.connect();
-    // As a dump is restored in one transaction.
+    // These statements resemble the restore of a dump in one transaction.
     let made = "begin; create table a (id int not null, v text) in tier cold; create table b (id int, a int) in tier cold; \
                 create table near (like a); insert into near values (1, 'x'); \
                 insert into a values (1, 'x'), (2, 'y'); insert into b select id, id from a; \
@@ -141,7 +141,7 @@ fn definitions_change_in_transactions() {
     client.ok("begin; drop table b; drop table a; commit");
     assert_eq!(tiers.inside(0).err("select from a"), "42P01");
 
-    // What only this catalog knows counts elsewhere, too.
+    // Definitions that only the coordinator's catalog has also work for remote tables.
     client.ok("create table like_near (like near including all) in tier cold");
     client.ok("insert into like_near values (1, 'a')");
     assert_eq!(client.ok("select tableoid::regclass, count(*) from like_near group by 1").text(), "like_near,1");
@@ -161,7 +161,7 @@ fn what_a_session_has_set_counts_everywhere() {
         assert_eq!(client.ok(&there).text(), client.ok(&here).text(), "{query}");
     }
 
-    // What a savepoint takes back is taken back there.
+    // ROLLBACK TO also reverts settings on the participant.
     let tokyo = "set timezone = 'Asia/Tokyo'; select at::text from there";
     client.ok("begin; select from there; savepoint one");
     assert_eq!(client.ok(tokyo).text(), "2026-01-01 09:00:00+09");
@@ -169,7 +169,7 @@ fn what_a_session_has_set_counts_everywhere() {
     assert_eq!(client.ok(tokyo).text(), "2026-01-01 09:00:00+09");
     client.ok("rollback");
 
-    // A transaction has one time.
+    // `now()` is the same on all replica sets.
     client.ok("begin");
     client.ok("select pg_sleep(0.01)");
     client.ok("update here set at = now()");
@@ -192,7 +192,7 @@ fn what_others_have_made_on_a_cluster_stays() {
     client.ok("create index on other (note)");
     assert_eq!(there.ok("select note from precious").value(), "kept");
 
-    // What only this cluster knows of a table.
+    // Schemas, views and cursors that exist only on the coordinator.
     client.ok("create schema one");
     client.ok("create table one.other (id int) in tier cold");
     client.ok("create table near (id int primary key)");
@@ -225,14 +225,14 @@ fn a_cluster_that_was_away_is_not_missed() {
     tables(&mut client);
     assert_eq!(client.ok("select balance from there where id = 1").value(), "100");
     tiers.far[0].instances[0].kill();
-    tiers.far[0].instances[0].restart().expect("it starts again");
+    tiers.far[0].instances[0].restart().expect("the server restarts");
     tiers.far[0].leader();
     assert_eq!(client.ok("update there set balance = 7 where id = 1 returning balance").value(), "7");
 
     client.ok("begin; update here set balance = 1; update there set balance = 1");
     tiers.far[0].instances[0].kill();
     assert_eq!(client.err("commit"), "40001");
-    tiers.far[0].instances[0].restart().expect("it starts again");
+    tiers.far[0].instances[0].restart().expect("the server restarts");
     tiers.far[0].leader();
     assert_eq!(client.ok("select (select sum(balance) from here) + (select sum(balance) from there)").value(), "1507");
 }
@@ -242,7 +242,7 @@ fn rows_elsewhere_are_never_taken_for_none() {
     let mut tiers = Tiers::start(&["instance.cores=2"]);
     let mut client = tiers.home.connect();
     tables(&mut client);
-    // A session that only reads moves to another core, which has the rows of this cluster alone.
+    // A read-only session moves to a reader core, which has only the local rows.
     for _ in 0..600 {
         assert_eq!(client.ok("select balance from there where id = 1").value(), "100");
     }
@@ -261,22 +261,22 @@ fn any_instance_serves_the_whole_database() {
     let mut tiers = Tiers::start(&[]);
     tables(&mut tiers.home.connect());
     let all = "select count(*) from here join there using (id)";
-    // One after the other, and many at once.
+    // Open many forwarded connections and use them in turn.
     let many: Vec<Client> = (0..20).map(|_| tiers.far[0].connect(0)).collect();
     for mut client in many {
         assert_eq!(client.ok(all).value(), ACCOUNTS.to_string());
     }
     assert_eq!(tiers.inside(0).err("select from here"), "42P01");
-    // Whoever starts again finds the other.
+    // Either side reconnects after a restart.
     tiers.far[0].instances[0].kill();
-    tiers.far[0].instances[0].restart().expect("it starts again");
+    tiers.far[0].instances[0].restart().expect("the server restarts");
     assert_eq!(tiers.far[0].connect(0).ok(all).value(), ACCOUNTS.to_string());
     tiers.home.kill();
     thread::scope(|scope| {
-        // Nobody is served by the wrong one meanwhile.
+        // While the coordinator is down, a client waits instead of being served by the participant.
         let waits = scope.spawn(|| tiers.far[0].instances[0].connect().ok(all).value().to_owned());
         thread::sleep(Duration::from_millis(500));
-        tiers.home.restart().expect("it starts again");
+        tiers.home.restart().expect("the server restarts");
         assert_eq!(waits.join().expect("it is served"), ACCOUNTS.to_string());
     });
 }
@@ -293,7 +293,7 @@ fn clients_find_the_database_when_its_leader_changes() {
         }
         let leader = home.leader();
         home.instances[leader].kill();
-        home.instances[leader].restart().expect("it starts again");
+        home.instances[leader].restart().expect("the server restarts");
         home.until_well(3);
     }
 }
@@ -305,7 +305,7 @@ fn what_was_answered_is_seen_by_all() {
     one.ok("create table note (id int primary key, v int) distributed by (id) in tier hot");
     one.ok("create table list (id int primary key, v int) distributed by (id) in tier hot");
     for i in 0..150 {
-        // Rows that were not there, rows that were, by their keys and by what they hold.
+        // Read new and updated rows, by key and by scan.
         one.ok(&format!(
             "begin; insert into note values ({i}, 0), (-{i} - 1, 0); insert into list values ({i}, {i}); commit"
         ));
@@ -319,7 +319,8 @@ fn what_was_answered_is_seen_by_all() {
     }
 }
 
-/// The same as below, with copies that take over. `CAIRN_CRASHES` (3) says how often.
+/// Like `distributed_transactions_are_atomic_across_crashes`, with failover to replicas. `CAIRN_CRASHES` (3) sets the
+/// number of crashes.
 #[test]
 fn transactions_outlive_changes_of_leaders() {
     let (mut home, mut far) = Cluster::with_tiers(&["cold"], 3);
@@ -334,9 +335,9 @@ fn transactions_outlive_changes_of_leaders() {
         thread::sleep(Duration::from_millis(rng.random_range(500..1_500)));
         let (cluster, victim) = if rng.random() { (&mut home, leader) } else { (&mut *cold, far_leader) };
         cluster.instances[victim].kill();
-        // Somebody else goes on.
+        // Let another instance take over.
         thread::sleep(Duration::from_millis(rng.random_range(1_000..4_000)));
-        let answered = transfers.end(|| cluster.instances[victim].restart().expect("it starts again"));
+        let answered = transfers.end(|| cluster.instances[victim].restart().expect("the server restarts"));
         cluster.until_well(3);
         check(&mut home.connect(leader), BOTH_SIDES, &answered);
     }
@@ -357,7 +358,7 @@ fn rows_are_spread_over_clusters() {
     let shares: Vec<u32> = (0..2).map(share).collect();
     assert!(shares.iter().sum::<u32>() == 1_000 && shares.iter().all(|share| *share > 300), "{shares:?}");
 
-    // One owner is in one place; a statement about all of them goes everywhere.
+    // A lookup by sharding key goes to one replica set, and other statements to all.
     let asked = |client: &mut Client, statement: &str| {
         let plan = client.ok(&format!("explain {statement}")).text();
         ["hot/1", "hot/2"].into_iter().filter(|set| plan.contains(set)).count()
@@ -378,7 +379,7 @@ fn rows_are_spread_over_clusters() {
     assert_eq!(client.err("update item set owner = 1 where owner = 2"), "23505");
     assert_eq!(client.err("insert into item (note) values ('whose?')"), "23502");
 
-    // Every cluster sums up its own rows.
+    // Aggregates are pushed down to the replica sets.
     client.ok("create table plain as select * from item");
     for query in [
         "select count(*), sum(id), min(note), max(owner), sum(id::numeric) from TABLE",
@@ -393,7 +394,7 @@ fn rows_are_spread_over_clusters() {
         assert_eq!(client.ok(&spread).text(), client.ok(&plain).text(), "{query}");
     }
 
-    // All or nothing, wherever the rows are.
+    // Writes to several replica sets are atomic.
     client.ok("begin; update item set note = 'never'; rollback");
     client.ok("begin; update item set note = 'all'; commit");
     assert_eq!(client.ok("select distinct note from item").text(), "all");
@@ -404,7 +405,7 @@ fn rows_are_spread_over_clusters() {
     client.ok(
         "insert into item (owner, note) select i, case when i % 10 > 0 then 'n' end from generate_series(1, 100) i",
     );
-    // The groups of NULL of all clusters are one.
+    // The NULL groups of all replica sets are merged.
     assert_eq!(
         client.ok("select note, count(*) from item group by note order by note nulls first").text(),
         "null,10;n,90"
@@ -444,11 +445,11 @@ fn tables_move_to_other_tiers_and_back() {
         client.ok("insert into \"Order\" (customer, price) values (1000, 3)");
         assert_eq!(client.ok("delete from \"Order\" where customer = 1000 returning note, double").text(), "none,6.00");
     }
-    // Nothing is left where it was.
+    // The old replica sets have dropped the table.
     for nth in 0..2 {
         assert_eq!(tiers.inside(nth).err("select from \"Order\""), "42P01");
     }
-    // A table that somebody has made there keeps its name and its rows.
+    // A table created directly on the participant keeps its name and its rows.
     tiers.inside(0).ok("create table plain as select 1 as theirs");
     client.ok("create table plain as select 2 as ours");
     assert_eq!(client.err("alter table plain set tier hot"), "42P07");
@@ -494,19 +495,19 @@ fn a_table_has_copies_as_long_as_it_has_a_primary_key() {
     let has_copy = || tiers.inside(0).ok("select to_regclass('country') is not null").text() == "t";
     client.ok("create table country (id int primary key, code text unique) distributed globally");
     client.ok("insert into country values (1, 'a'), (2, 'b')");
-    eventually(30, "there is a copy", has_copy);
+    eventually(30, "the table is replicated", has_copy);
     client.ok(
         "create table person (country text references country (code)) in tier cold; insert into person values ('a')",
     );
     for loss in ["drop constraint country_pkey", "drop column id"] {
         client.ok(&format!("alter table country {loss}"));
-        eventually(30, "the copy has gone", || !has_copy());
+        eventually(30, "the replica is dropped", || !has_copy());
         assert_eq!(client.ok("select code from person join country on code = country").text(), "a");
         assert_eq!(client.err("insert into person values ('c')"), "23503");
         assert_eq!(client.err("delete from country where code = 'a'"), "23503");
         client.ok("alter table country add column if not exists id int; update country set id = ascii(code)");
         client.ok("alter table country add primary key (id)");
-        eventually(30, "the copy is back", has_copy);
+        eventually(30, "the replica is recreated", has_copy);
     }
 }
 
@@ -524,22 +525,22 @@ fn small_tables_are_everywhere() {
         |client: &mut Client, nth: usize, query: &str| (tiers.inside(nth).ok(query).text(), client.ok(query).text());
     let all = "select id, name from country order by id";
     for nth in 0..2 {
-        eventually(30, "there is a copy", || {
+        eventually(30, "the table is replicated", || {
             tiers.inside(nth).run("select count(*) from city").0.iter().any(|answer| answer.text() == "10")
         });
     }
 
-    // These rows have more values than one message can carry.
+    // These rows have more parameters than one message can carry.
     let columns: Vec<String> = (0..200).map(|number| format!("c{number} int")).collect();
     client.ok(&format!("create table wide (id int primary key, {}) distributed globally", columns.join(", ")));
-    eventually(30, "there is a copy", || {
+    eventually(30, "the table is replicated", || {
         tiers.inside(1).run("select count(*) from wide").0.iter().any(|answer| answer.text() == "0")
     });
     client.ok("insert into wide (id) select generate_series(1, 500)");
 
-    // Rows change their keys, exchange unique values, and take those of rows that have gone.
+    // Rows change their keys, swap unique values, and reuse the values of deleted rows.
     client.ok("create table coin (id int primary key, code text unique) distributed globally");
-    eventually(30, "there is a copy", || {
+    eventually(30, "the table is replicated", || {
         tiers.inside(1).run("select count(*) from coin").0.iter().any(|answer| answer.text() == "0")
     });
     for (change, left) in [
@@ -557,7 +558,7 @@ fn small_tables_are_everywhere() {
     let all_of_them = ("500".to_owned(), "500".to_owned());
     assert_eq!(copies(&mut client, 1, "select count(*) from wide"), all_of_them);
 
-    // Joins stay where the rows are.
+    // Joins with a global table run on the shards.
     client
         .ok("create table person (id int primary key, country int references country) distributed by (id) in tier hot");
     client.ok("insert into person select i, 1 + i % 5 from generate_series(1, 1000) i");
@@ -569,7 +570,7 @@ fn small_tables_are_everywhere() {
     let one = "select name from person join country on country.id = country where person.id = 7";
     assert!(client.ok(&format!("explain {one}")).text().starts_with("On hot/"));
     assert_eq!(client.ok(one).value(), "c3");
-    // Countries without people would come twice.
+    // If this outer join ran on each shard, countries without people would be duplicated.
     client.ok("insert into country values (6, 'empty')");
     let outer = "select name, count(person.id) from country left join person on country.id = country group by name order by 2, 1 limit 2";
     assert_eq!(client.ok(outer).text(), "empty,0;c1,200");
@@ -579,7 +580,7 @@ fn small_tables_are_everywhere() {
         "UPDATE 200"
     );
 
-    // A transaction sees what it has changed, wherever it looks, and all copies change together.
+    // A transaction sees its own changes on every replica set, and all replicas change atomically.
     client.ok("begin; update country set name = 'Chad' where id = 3; savepoint s; delete from country where id = 5");
     assert_eq!(client.ok(one).value(), "Chad");
     client.ok("rollback to s; update country set name = upper(name) where id = 1; commit");
@@ -589,13 +590,13 @@ fn small_tables_are_everywhere() {
         assert_eq!(copy, own);
         assert_eq!(own, "1,C1;2,c2;3,Chad;4,c4;5,c5;6,empty");
     }
-    // Who is referred to from elsewhere stays; the others go with those that refer to them.
+    // A row referenced by a remote table cannot be deleted. Other deletions cascade.
     assert_eq!(client.err("delete from country where id = 2"), "23503");
     assert_eq!(client.err("insert into person values (0, 77)"), "23503");
     client.ok("delete from country where id = 5");
     assert_eq!(copies(&mut client, 1, "select count(*) from city"), ("8".to_owned(), "8".to_owned()));
 
-    // Changes of its definition, too; and a cluster that comes gets a copy.
+    // DDL reaches the replicas, and a new replica set receives its own.
     client.ok("alter table country add column size int default 7");
     client.ok("create index on country (size)");
     client.ok("insert into country (id, name) values (8, 'new')");
@@ -603,14 +604,15 @@ fn small_tables_are_everywhere() {
     tiers.start_cluster("hot/3");
     tiers.learn();
     let mut client = tiers.home.connect();
-    eventually(30, "the new cluster has a copy", || {
+    eventually(30, "the new replica set has a replica", || {
         tiers.inside(2).run("select sum(size) from country").0.iter().any(|answer| answer.text() == "42")
     });
     client.ok("drop table city");
     assert_eq!(tiers.inside(2).err("select from city"), "42P01");
 }
 
-/// Money goes from one side to the other while either server dies. `CAIRN_CRASHES` (6) says how often.
+/// Transfers between a local and a remote table while either server crashes. `CAIRN_CRASHES` (6) sets the number of
+/// crashes.
 #[test]
 fn transactions_over_tiers_happen_whole() {
     let mut tiers = Tiers::start(&[]);
@@ -624,17 +626,18 @@ fn transactions_over_tiers_happen_whole() {
         let victim = if crash % 2 == 0 { &mut tiers.home } else { &mut tiers.far[0].instances[0] };
         victim.kill();
         thread::sleep(Duration::from_millis(rng.random_range(0..300)));
-        let answered = transfers.end(|| victim.restart().expect("it starts again"));
+        let answered = transfers.end(|| victim.restart().expect("the server restarts"));
         let mut client = tiers.home.connect();
         check(&mut client, BOTH_SIDES, &answered);
-        // Whoever was away at the end of a transaction hears of it.
+        // A participant that was down during a commit learns the outcome.
         eventually(60, "nothing is left undecided", || {
             tiers.inside(0).ok("select count(*) from pg_prepared_xacts").value() == "0"
         });
     }
 }
 
-/// Clusters come and leave while money goes from row to row and any server may die. `CAIRN_CRASHES` (4) says how often.
+/// Replica sets join and leave during transfers, and any server may crash. `CAIRN_CRASHES` (4) sets the number of
+/// crashes.
 #[test]
 fn rows_find_their_places_by_themselves() {
     let mut tiers = Tiers::spread(&[]);
@@ -670,22 +673,22 @@ fn rows_find_their_places_by_themselves() {
             far => &mut tiers.far[far].instances[0],
         };
         victim.kill();
-        let answered = transfers.end(|| victim.restart().expect("it starts again"));
+        let answered = transfers.end(|| victim.restart().expect("the server restarts"));
         check(&mut tiers.home.connect(), "select sum(balance) from purse", &answered);
     }
     let mut client = tiers.home.connect();
     let third = "hot/1 1000, hot/2 1000, hot/3 1000";
-    eventually(60, "all have their share", || client.ok(shares).text() == [third; 3].join(";"));
+    eventually(60, "rebalancing has finished", || client.ok(shares).text() == [third; 3].join(";"));
     assert_eq!(client.ok(rows).text(), before);
     assert!(number_of(&mut tiers.inside(2), "select count(*) from item") > 500);
     assert_eq!(client.err("insert into part values ('o1', 77, 1)"), "23503");
     assert_eq!(client.ok("delete from item where owner = 'o7' returning price").text(), "2;4;6");
     assert_eq!(client.ok("select count(*) from part where owner = 'o7'").value(), "0");
-    // A new table joins the others where they are.
+    // A new table is colocated with the existing ones.
     client.ok("create table note (owner text primary key) distributed by (owner) in tier hot");
     assert_eq!(client.ok(shares).text(), [third; 4].join(";"));
 
-    // One leaves, and takes nothing with it.
+    // A replica set is drained without losing rows.
     tiers.home.set_parameter("cluster.weights", "hot/1=0");
     tiers.learn();
     let mut client = tiers.home.connect();
@@ -708,20 +711,20 @@ fn number_of(client: &mut Client, query: &str) -> u32 {
 
 const BOTH_SIDES: &str = "select (select sum(balance) from here) + (select sum(balance) from there)";
 
-/// A row here and one there.
+/// Chooses one local and one remote row.
 fn between_tiers(rng: &mut StdRng) -> [(&'static str, u32); 2] {
     let (from, to) = if rng.random() { ("here", "there") } else { ("there", "here") };
     [from, to].map(|table| (table, rng.random_range(1..=ACCOUNTS)))
 }
 
-/// Clients that move amounts from row to row until they are told to stop.
+/// Clients that run transfers until they are stopped.
 struct Transfers {
     stop: Arc<AtomicBool>,
     workers: Vec<thread::JoinHandle<Vec<u64>>>,
 }
 
 impl Transfers {
-    /// `choose`: two rows, each a table and a number.
+    /// Starts the clients. `choose` returns two rows, each as a table name and an id.
     fn begin(
         home: u16,
         round: u64,
@@ -753,7 +756,7 @@ impl Transfers {
         Self { workers: (0..4).map(worker).collect(), stop }
     }
 
-    /// Answers the numbers of the transfers that were answered.
+    /// Stops the clients, runs `meanwhile`, and returns the numbers of the acknowledged transfers.
     fn end(self, meanwhile: impl FnOnce()) -> Vec<u64> {
         self.stop.store(true, Ordering::Relaxed);
         meanwhile();
@@ -761,7 +764,8 @@ impl Transfers {
     }
 }
 
-/// Moves an amount, and notes that it has. Answers whether it happened; `None`: the connection is gone.
+/// Runs one transfer and records its number. Returns whether it committed, or `None` if the outcome is unknown or the
+/// connection was lost.
 fn transfer(client: &mut Client, rows: [(&str, u32); 2], amount: u64, number: u64) -> Option<bool> {
     let [(from, id), (to, other)] = rows;
     let moved = client.query(&format!(
@@ -775,18 +779,18 @@ fn transfer(client: &mut Client, rows: [(&str, u32); 2], amount: u64, number: u6
     }
 }
 
-/// No money is gone, and nothing that was answered.
+/// Asserts that the total is unchanged and that every acknowledged transfer is present.
 fn check(client: &mut Client, sum: &str, answered: &[u64]) {
     assert_eq!(answer(client, sum), (ACCOUNTS * 200).to_string());
     let numbers: Vec<String> = answered.iter().map(u64::to_string).collect();
     let known = format!("select count(*) from done where id = any('{{{}}}')", numbers.join(","));
-    assert_eq!(answer(client, &known), answered.len().to_string(), "what was answered is lost");
+    assert_eq!(answer(client, &known), answered.len().to_string(), "an acknowledged transfer is lost");
 }
 
-/// What a query finds as soon as all clusters have a leader again.
+/// Retries a query until all replica sets have a leader again, and returns its value.
 fn answer(client: &mut Client, query: &str) -> String {
     let mut found = String::new();
-    eventually(60, "all clusters answer", || match client.query(query) {
+    eventually(60, "all replica sets respond", || match client.query(query) {
         Ok(answer) => {
             found = answer.value().to_owned();
             true

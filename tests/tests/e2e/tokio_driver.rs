@@ -1,6 +1,7 @@
-//! tokio-postgres against the real binary: every type in binary both ways and in text, batches, transactions, retries, COPY, cancel.
+//! tokio-postgres against the real binary: binary and text formats of every type, pipelining, transactions, retries,
+//! COPY and cancellation.
 //!
-//! `CAIRN_DRIVER_PORT` names a running server instead (PostgreSQL itself), to see that the checks ask nothing that it does not do.
+//! Set `CAIRN_DRIVER_PORT` to run the same checks against a running PostgreSQL server.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -13,11 +14,11 @@ use tokio_postgres::types::private::BytesMut;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 use tokio_postgres::{Client, IsolationLevel, NoTls, SimpleQueryMessage};
 
-/// Where one check runs.
+/// The server and engine on which a check runs.
 #[derive(Clone, Copy)]
 struct Place {
     port: u16,
-    /// `using ...`, or nothing.
+    /// The `using ...` clause, or an empty string.
     using: &'static str,
 }
 
@@ -168,7 +169,7 @@ fn wrong_binary_values_are_refused() {
             let statement = client.prepare(&format!("select $1::{ty}")).await.expect(ty);
             let error = client.query(&statement, &[&bytes(image)]).await.expect_err(ty);
             let found = error.code().map(SqlState::code);
-            // A bug of PostgreSQL's own that is not worth copying: it calls an unknown version an internal error.
+            // PostgreSQL reports an unknown jsonb version as an internal error. Cairn deliberately differs.
             let expected = if place.using.is_empty() || state != "XX000" { state } else { "22P03" };
             assert_eq!(found, Some(expected), "{ty} from {image}: {error:?}");
         }
@@ -272,12 +273,12 @@ fn a_serialization_failure_is_retried() {
         let (mut one, mut two) = (place.connect().await, place.connect().await);
         place.table(&one, "r_skew", "id int primary key, value int not null").await;
         one.batch_execute("insert into r_skew values (1, 10), (2, 20)").await.expect("inserted");
-        let first = copying(&mut one, 1, 2).await.expect("nobody is in the way");
-        let second = copying(&mut two, 2, 1).await.expect("nobody is in the way");
+        let first = copying(&mut one, 1, 2).await.expect("there is no conflict");
+        let second = copying(&mut two, 2, 1).await.expect("there is no conflict");
         first.commit().await.expect("the first one wins");
         let error = second.commit().await.expect_err("the second one read what the first one wrote");
         assert_eq!(error.code(), Some(&SqlState::T_R_SERIALIZATION_FAILURE));
-        let again = copying(&mut two, 2, 1).await.expect("nobody is in the way");
+        let again = copying(&mut two, 2, 1).await.expect("there is no conflict");
         again.commit().await.expect("the second try");
         let values = one.query("select value from r_skew order by id", &[]).await.expect("rows");
         assert_eq!(values.iter().map(|row| row.get(0)).collect::<Vec<i32>>(), [10, 10]);

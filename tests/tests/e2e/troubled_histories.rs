@@ -1,5 +1,5 @@
-//! Histories of real processes, where the simulator of tiers does not reach: leaders that are replaced, followers, and other cores.
-//! Tables and rows move all the while. `CAIRN_ROUNDS=100` makes more of it.
+//! Serializability of real processes under faults that the sharding simulator does not model: leader changes, followers
+//! and multiple cores. Tables and rows move throughout. `CAIRN_ROUNDS` (1) sets the number of rounds.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -12,10 +12,10 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-/// Instances in the database's own cluster, and in each replica set.
+/// Instances per replica set, including the primary one.
 const COPIES: usize = 3;
 const SETS: usize = 2;
-/// Troubles between two checks.
+/// Number of faults between two checks.
 const TROUBLES: usize = 3;
 
 const HABITS: [Habit; 8] = [
@@ -29,13 +29,13 @@ const HABITS: [Habit; 8] = [
     Habit::Lone(1, 30),
 ];
 
-/// What befalls some instances at the same moment.
+/// A fault that hits several instances at once.
 #[derive(Clone, Copy, Debug)]
 enum Trouble {
     Die,
-    /// For less than an election takes, or for longer.
+    /// A pause that may be shorter or longer than an election.
     StandStill,
-    /// They are told to end.
+    /// A clean shutdown.
     Leave,
 }
 
@@ -43,7 +43,8 @@ fn pause(rng: &mut StdRng, most_millis: u64) {
     thread::sleep(Duration::from_millis(rng.random_range(0..=most_millis)));
 }
 
-/// The database's own instances come first, then those of each set of tier `hot`. Their clocks are up to ten seconds apart.
+/// Configures an instance. The primary replica set comes first, then the replica sets of the tier `hot`. Clocks differ
+/// by up to ten seconds.
 fn prepare(instance: &mut Server, number: usize, rng: &mut StdRng) {
     match number {
         ..COPIES => instance.set_parameter("cluster.tier.hot.replication_factor", &COPIES.to_string()),
@@ -68,7 +69,7 @@ fn until_well(cluster: &Cluster) {
     cluster.until("All is well: 3 copies; hot/1: 3 copies; hot/2: 3 copies.");
 }
 
-/// Mostly leaders; now and then any instances, or all.
+/// Chooses the instances to hit: usually leaders, and sometimes random instances or all.
 fn victims(cluster: &Cluster, rng: &mut StdRng) -> Vec<usize> {
     let (all, leaders): (Vec<usize>, _) = ((0..cluster.instances.len()).collect(), cluster.leaders());
     let (among, count) = match rng.random_range(0..10) {
@@ -81,7 +82,7 @@ fn victims(cluster: &Cluster, rng: &mut StdRng) -> Vec<usize> {
 }
 
 fn befall(instances: &mut [Server], victims: &[usize], rng: &mut StdRng) {
-    let trouble = *[Trouble::Die, Trouble::StandStill, Trouble::Leave].choose(rng).expect("there are some");
+    let trouble = *[Trouble::Die, Trouble::StandStill, Trouble::Leave].choose(rng).expect("the list is not empty");
     println!("{victims:?}: {trouble:?}");
     let signal = match trouble {
         Trouble::Die => libc::SIGKILL,
@@ -91,22 +92,22 @@ fn befall(instances: &mut [Server], victims: &[usize], rng: &mut StdRng) {
     victims.iter().for_each(|&victim| instances[victim].signal(signal));
     pause(rng, 4000);
     thread::scope(|scope| {
-        // An instance may not get ready without the others.
+        // Restart them in parallel, because an instance may need the others to become ready.
         for (_, instance) in instances.iter_mut().enumerate().filter(|(number, _)| victims.contains(number)) {
             scope.spawn(move || match trouble {
                 Trouble::StandStill => instance.signal(libc::SIGCONT),
-                Trouble::Die | Trouble::Leave => instance.restart().expect("it comes back"),
+                Trouble::Die | Trouble::Leave => instance.restart().expect("the instance restarts"),
             });
         }
     });
 }
 
-/// Sends `list_2` from place to place, and tables from engine to engine. What fails has left a table where it was.
+/// Migrates `list_2` between placements, and tables between engines. A failed migration leaves the table unchanged.
 fn move_tables(lists: &Lists, places: &[&str], mut rng: StdRng, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         let change = match rng.random_ratio(1, 4) {
             true => format!("list_{} set using {}", rng.random_range(1..=2), ENGINES[rng.random_range(0..2)]),
-            false => format!("list_2 set tier {}", places.choose(&mut rng).expect("there are some")),
+            false => format!("list_2 set tier {}", places.choose(&mut rng).expect("the list is not empty")),
         };
         if let Some(mut client) = lists.connect(&mut rng)
             && let Err(failure) = client.query(&format!("alter table {change}"))
@@ -118,7 +119,7 @@ fn move_tables(lists: &Lists, places: &[&str], mut rng: StdRng, stop: &AtomicBoo
     }
 }
 
-/// Checks round after round, each with some troubles.
+/// Runs rounds of faults and checks the history of each.
 fn check_rounds(lists: &Lists, places: &[&str], rng: &mut StdRng, mut trouble: impl FnMut(&mut StdRng) + Send) {
     for _ in 0..number("CAIRN_ROUNDS", 1) {
         let (stop, mover) = (AtomicBool::new(false), StdRng::from_rng(rng));
@@ -134,7 +135,7 @@ fn check_rounds(lists: &Lists, places: &[&str], rng: &mut StdRng, mut trouble: i
                 });
                 let done = troubles.join();
                 stop.store(true, Ordering::Relaxed);
-                done.expect("no panic");
+                done.expect("the thread does not panic");
             });
         });
     }
@@ -153,7 +154,7 @@ fn histories_are_serial_while_leaders_are_replaced() {
     lists.serve_at(cluster.instances.iter().map(Server::port).collect());
     check_rounds(&lists, &["default", "hot", "hot distributed by (id)"], &mut rng, |rng| {
         let (set, weight) = (format!("hot/{}", rng.random_range(1..=SETS)), rng.random_range(1..=3).to_string());
-        // A cluster may have no leader just now.
+        // A replica set may currently have no leader.
         let _ = cluster.command(&["weight", &set, &weight]);
         pause(rng, 2500);
         let victims = victims(&cluster, rng);
@@ -166,7 +167,7 @@ fn histories_are_serial_while_leaders_are_replaced() {
         lists.serve_at(cluster.instances.iter().map(Server::port).collect());
         until_well(&cluster);
     });
-    // The last one while most instances of a set are away.
+    // 08000 occurs while a replica set has lost its majority.
     lists.assert_no_errors_but(&["40001", "40P01", "08000"]);
     assert_no_panics(&cluster.instances);
 }
@@ -188,7 +189,7 @@ fn histories_are_serial_while_the_cores_of_a_node_change() {
     assert_no_panics(&node);
 }
 
-/// The net catches fish: a server that takes every read for good turns the same check red.
+/// Tests the checker, which must detect a server that validates no reads.
 #[test]
 #[should_panic(expected = "no serial order")]
 fn without_validation_histories_are_not_serial() {

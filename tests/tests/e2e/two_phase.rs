@@ -1,4 +1,4 @@
-//! Two-phase commit while others work, and over the death of the server between the phases.
+//! Two-phase commit under concurrency and across crashes between the phases.
 
 use std::thread;
 use std::time::Duration;
@@ -25,7 +25,7 @@ fn what_is_prepared_outlives_the_server_in_the_log_and_in_a_checkpoint() {
     let mut client = server.connect();
     for engine in ENGINES {
         client.ok(&format!("create table {engine}_t (id int primary key, v int) using {engine}"));
-        // Hidden row ids: those of a prepared transaction must not be given to anybody else after a start.
+        // A restart must not reassign the hidden row ids of a prepared transaction.
         client.ok(&format!("create table {engine}_bare (v int) using {engine}"));
         client.ok(&format!("insert into {engine}_t values (1, 1), (2, 2); insert into {engine}_bare values (0)"));
     }
@@ -81,9 +81,9 @@ fn others_wait_for_the_decision_where_they_would_disturb_it() {
     let mut client = server.connect();
     client.ok("create table t (id int primary key, v int); insert into t values (1, 1), (2, 2)");
     prepare(&server, "x", "insert into t select 3, sum(v) from t");
-    // Readers go on, and see nothing of it.
+    // Readers are not blocked and do not see the prepared changes.
     assert_eq!(client.ok("select sum(v) from t").text(), "3");
-    // A row of what it has summed up: its own sum would be wrong.
+    // Updating a row that the prepared transaction has read would invalidate its sum.
     let mut writer = server.connect();
     let waiting = thread::spawn(move || writer.ok("update t set v = 5 where id = 2"));
     thread::sleep(A_MOMENT);
@@ -92,7 +92,7 @@ fn others_wait_for_the_decision_where_they_would_disturb_it() {
     client.ok("commit prepared 'x'");
     waiting.join().expect("the writer goes on");
     assert_eq!(client.ok("select v from t order by id").text(), "1;5;3");
-    // Waiting ends with lock_timeout, too, and a transaction below SERIALIZABLE has read nothing that must stay.
+    // `lock_timeout` ends the wait. A prepared transaction below SERIALIZABLE does not protect its reads.
     prepare(&server, "y", "select sum(v) from t");
     client.ok("set lock_timeout = '50ms'");
     assert_eq!(client.err("update t set v = 6 where id = 2"), "55P03");
@@ -113,7 +113,8 @@ fn there_are_no_more_than_the_server_allows() {
     assert_eq!(client.err("set max_prepared_transactions = 5"), "55P02");
 }
 
-/// The name of a part of a transaction over several clusters, whose client may have been answered before the decision arrives.
+/// The name of a participant's part of a distributed transaction, which may have been acknowledged before the decision
+/// arrives.
 const PART: &str = "cairn:0123456789abcdef0123456789abcdef:1";
 
 #[test]
@@ -127,10 +128,13 @@ fn who_has_read_what_a_part_replaces_does_not_commit_ahead_of_it() {
         client.ok("begin isolation level serializable; select v from t where id = 1; update t set v = 1 where id = 2");
         thread::scope(|scope| {
             let commit = scope.spawn(|| client.query("commit").err().map(|failure| failure.code));
-            // That a commit does not end shows only by time. A slow machine makes the test miss a fault, never fail.
+            // Only a delay can show that a commit blocks. On a slow machine the test may miss a bug, but never fails
+            // spuriously.
             match gid {
                 PART => thread::sleep(A_MOMENT),
-                _ => eventually(60, "others are overtaken", || commit.is_finished()),
+                _ => eventually(60, "the commit does not wait for an ordinary prepared transaction", || {
+                    commit.is_finished()
+                }),
             }
             assert_eq!(commit.is_finished(), gid != PART);
             other.ok(&format!("{decision} prepared '{gid}'"));
@@ -156,11 +160,11 @@ fn a_schema_in_doubt_is_waited_for() {
     for (promised, next, holds) in cases {
         prepare(&server, PART, promised);
         server.kill();
-        server.restart().expect("it starts again");
+        server.restart().expect("the server restarts");
         let (mut early, mut other) = (server.connect(), server.connect());
         thread::scope(|scope| {
             scope.spawn(|| early.ok(next));
-            // Time for a statement that does not wait to go wrong. One that comes after the decision passes, too.
+            // Give a statement that does not wait time to fail. A statement that starts after the decision also passes.
             thread::sleep(A_MOMENT);
             other.ok(&format!("commit prepared '{PART}'"));
         });
@@ -168,7 +172,7 @@ fn a_schema_in_doubt_is_waited_for() {
     }
 }
 
-/// That is where it has to be decided.
+/// A prepared transaction must be resolved in its own database.
 #[test]
 fn the_view_names_the_database_of_each() {
     let server = Server::start(&[]);

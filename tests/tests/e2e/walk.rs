@@ -1,4 +1,4 @@
-//! The thinnest walk: psql, two engines, one transaction across both, SIGKILL, restart; and the edges of the process.
+//! Smoke tests: psql, both engines, a transaction across them, SIGKILL, restart and the command line.
 
 use std::process::Command;
 

@@ -1,11 +1,11 @@
-//! Schemas made up from random numbers: tables with rows, keys between them, indexes, views upon views, comments, odd names.
+//! Random schemas: tables with rows, foreign keys, indexes, nested views, comments and unusual names.
 
 use std::fmt::Write;
 
 use rand::Rng;
 use rand::rngs::StdRng;
 
-/// Type, defaults, values. All are SQL.
+/// Each type with possible defaults and values, as SQL.
 const TYPES: &[(&str, &[&str], &[&str])] = &[
     ("integer", &["7", "-1", "2 * 3", "length('abc')"], &["0", "-2147483648", "2147483647"]),
     ("bigint", &["5", "9999999999"], &["-9223372036854775808", "1"]),
@@ -46,7 +46,7 @@ struct Table {
     columns: Vec<(String, usize)>,
 }
 
-/// A name that is new in its table or schema.
+/// Returns a quoted name that is unique in its table or schema.
 fn name(rng: &mut StdRng, at: usize) -> String {
     let base = NAMES[rng.random_range(0..NAMES.len())];
     format!("\"{}{at}\"", base.replace('"', "\"\""))
@@ -56,7 +56,7 @@ fn pick<'a>(rng: &mut StdRng, from: &[&'a str]) -> &'a str {
     from[rng.random_range(0..from.len())]
 }
 
-/// The statements that make a schema and its rows.
+/// Returns the statements that create a schema and its rows.
 pub(super) fn schema(rng: &mut StdRng) -> String {
     let own = name(rng, 0);
     let mut text = format!("create schema {own};\nset search_path = {own}, public;\n");
@@ -70,7 +70,7 @@ pub(super) fn schema(rng: &mut StdRng) -> String {
         indexes(rng, table, &mut text);
         seen.push(view(rng, at, table, &mut text));
     }
-    // A view upon two views.
+    // A view over two views.
     let names = seen.iter().take(2).enumerate().map(|(at, name)| format!("{name} v{at}")).collect::<Vec<_>>();
     let _ =
         writeln!(text, "create view top (n, \"m m\") as select count(*), max(1) from {};", names.join(" cross join "));
@@ -118,7 +118,7 @@ fn indexes(rng: &mut StdRng, table: &Table, text: &mut String) {
     for (column, ty) in &table.columns {
         let sorted = pick(rng, &["", "desc", "nulls first", "desc nulls last"]);
         let condition = pick(rng, &["", "where id > 1", "include (id)"]);
-        // Those have no order that a key could keep, or none that everybody agrees on.
+        // These types have no order-preserving key encoding, or no agreed sort order.
         if rng.random_bool(0.4) && !matches!(TYPES[*ty].0, "jsonb" | "int4range" | "integer[]" | "text[]") {
             let _ = writeln!(text, "create index on {} ({column} {sorted}) {condition};", table.name);
         }

@@ -1,4 +1,4 @@
-//! Random expressions of a given type over the columns in reach.
+//! Random expressions of a given type over the columns in scope.
 
 use rand::Rng;
 use rand::prelude::IndexedRandom;
@@ -7,14 +7,14 @@ use rand::rngs::StdRng;
 use super::query;
 use super::tables::{KINDS, Kind, Table};
 
-/// What an expression may name.
+/// The tables and columns that an expression may reference.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scope<'a> {
     /// Tables for subqueries.
     pub(crate) tables: &'a [Table],
-    /// Columns as they are written.
+    /// Qualified column names and their types.
     pub(crate) columns: Vec<(String, Kind)>,
-    /// How many queries stand around.
+    /// The number of enclosing queries.
     pub(crate) level: usize,
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn expression(rng: &mut StdRng, scope: &Scope<'_>, kind: Kind, depth:
     }
 }
 
-/// What exists for every type.
+/// Generates a construct that works for every type.
 fn any_kind(rng: &mut StdRng, scope: &Scope<'_>, kind: Kind, depth: usize) -> String {
     let next = |rng: &mut StdRng| expression(rng, scope, kind, depth);
     match rng.random_range(0..5) {
@@ -137,7 +137,7 @@ fn text(rng: &mut StdRng, scope: &Scope<'_>, depth: usize) -> String {
     }
 }
 
-/// A truth value, mostly of a comparison.
+/// Generates a boolean expression, usually a comparison.
 pub(crate) fn condition(rng: &mut StdRng, scope: &Scope<'_>, depth: usize) -> String {
     let kind = *KINDS.choose(rng).expect("kinds");
     let (left, below) = (expression(rng, scope, kind, depth), depth.saturating_sub(1));

@@ -1,8 +1,9 @@
-//! Random tables, rows and queries: every engine and every back end must give one answer, with copies in columns and without.
+//! Differential testing with random tables and queries. All engines and executors must return the same result, with and
+//! without the column cache.
 //!
-//! `CAIRN_QUERIES` and `CAIRN_SPREAD_QUERIES` say how many, `CAIRN_SEED` repeats a run. With `CAIRN_COMPARE_PORT` the answer is that of a PostgreSQL on this
-//! port (`make compare` starts one). Where a value cannot be computed, PostgreSQL does not promise whether a query meets it; so an
-//! error about data is no difference.
+//! `CAIRN_QUERIES` and `CAIRN_SPREAD_QUERIES` set the number of queries, and `CAIRN_SEED` repeats a run. With
+//! `CAIRN_COMPARE_PORT`, the reference is PostgreSQL on that port, which `make compare` starts. PostgreSQL does not
+//! specify whether a query evaluates an expression that would fail, so a data exception is not counted as a difference.
 
 mod expression;
 mod query;
@@ -14,13 +15,13 @@ use cairn_tests::{Answer, Client, ENGINES, Failure, Server, Tiers, number, seed}
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-/// Queries over the same tables.
+/// Number of queries per set of tables.
 const QUERIES_PER_WORLD: u64 = 50;
 
-/// Differences after which a run ends.
+/// A run stops after this many differences.
 const DIFFERENCES_MAX: usize = 20;
 
-/// Where tables are made, and which back end is asked.
+/// A table access method and an executor.
 type Way = (&'static str, &'static str);
 
 #[test]
@@ -57,7 +58,7 @@ struct Totals {
     differences: usize,
 }
 
-/// One set of tables, and queries over it.
+/// Creates one set of tables and compares the results of queries over it.
 fn compare(server: &Server, ways: &[Way], peer: Option<u16>, seed: u64, totals: &mut Totals) {
     let mut rng = StdRng::seed_from_u64(seed);
     let (tables, statements) = tables::tables(&mut rng, seed.is_multiple_of(16));
@@ -80,7 +81,7 @@ fn compare(server: &Server, ways: &[Way], peer: Option<u16>, seed: u64, totals: 
     let mut texts = Vec::new();
     for number in 0..QUERIES_PER_WORLD {
         let text = query::statement(&mut rng, &tables);
-        // The third time there is a plan, which was made for other numbers.
+        // Run variants first, so that the original reuses a plan cached for other constants.
         if number % 12 == 0 {
             texts.extend([(); 2].map(|()| query::with_other_numbers(&mut rng, &text)));
         }
@@ -108,7 +109,7 @@ fn compare(server: &Server, ways: &[Way], peer: Option<u16>, seed: u64, totals: 
     }
 }
 
-/// Who answers: a connection with tables of its own.
+/// A configuration under test: a connection with its own tables.
 struct Subject {
     name: String,
     client: Client,
@@ -125,7 +126,7 @@ impl Subject {
         for statement in statements {
             client.ok(statement);
         }
-        // Some queries join everything with everything.
+        // Some queries are very large cross joins.
         client.ok("set statement_timeout = '300ms'");
         Self { name, client, schema }
     }
@@ -140,7 +141,7 @@ impl Subject {
 
 impl Drop for Subject {
     fn drop(&mut self) {
-        // A connection that broke has been reported.
+        // A broken connection has already been reported.
         let _ = self.client.query(&format!("drop schema {} cascade", self.schema));
     }
 }
@@ -159,7 +160,7 @@ impl Outcome {
         }
     }
 
-    /// No answer: a value that cannot be computed, or the query took too long.
+    /// Returns whether there is no result to compare, because of a data exception or a timeout.
     fn is_nothing(&self) -> bool {
         self.is_late() || matches!(self, Self::Error(failure) if failure.code.starts_with("22"))
     }
@@ -185,7 +186,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Rows in one order, and equal numbers as one text: groups show any of 1.0 and 1.00.
+/// Sorts the rows and normalizes numbers, because a group may show either 1.0 or 1.00.
 fn normal(answer: Answer) -> Vec<String> {
     const FLOAT8: u32 = 701;
     const NUMERIC: u32 = 1700;

@@ -1,5 +1,5 @@
-//! Random queries whose answers are the same wherever they are computed: rows in any order, but no ties that a LIMIT or a window
-//! could break in one way or another.
+//! Random queries with deterministic results. Row order is unspecified, but no LIMIT or window function depends on how
+//! ties are broken.
 
 use rand::Rng;
 use rand::prelude::{IndexedRandom, SliceRandom};
@@ -18,11 +18,11 @@ pub(crate) fn statement(rng: &mut StdRng, tables: &[Table]) -> String {
     format!("{item} {}", rows(rng, &Scope { tables: &tables, ..Scope::default() }, &kinds))
 }
 
-/// The same statement with other first digits in the numbers that it compares, computes with, or limits its rows by.
+/// Returns the statement with different first digits in its numeric operands and limits.
 pub(crate) fn with_other_numbers(rng: &mut StdRng, text: &str) -> String {
     let is_operand =
         |at: usize| ["= ", "< ", "> ", "+ ", "* ", "between ", "limit "].iter().any(|word| text[..at].ends_with(word));
-    // A window has one answer only while its argument is what it is ordered by. There equal digits stay equal.
+    // A window function is deterministic only if its argument equals its sort key, so map equal digits to equal digits.
     let alike = text.contains(" over (").then(|| [(); 10].map(|()| rng.random_range('0'..='4')));
     let mut other = |(at, sign): (usize, char)| match sign.to_digit(10).filter(|_| is_operand(at)) {
         Some(digit) => alike.map_or_else(|| rng.random_range('0'..='4'), |alike| alike[digit as usize]),
@@ -43,7 +43,7 @@ fn with_item(rng: &mut StdRng, tables: &[Table]) -> Option<(String, Table)> {
     Some((item, Table { name: "w".to_owned(), columns }))
 }
 
-/// The item `w` of these rows and a few steps, each of which has no more rows than the one before.
+/// Generates a recursive CTE `w` from these rows. No iteration has more rows than the previous one.
 fn recursion(rng: &mut StdRng, tables: &[Table], columns: &[(String, Kind)], first: &str) -> String {
     let table = tables.choose(rng).expect("tables");
     let joined = table.columns.iter().map(|(name, kind)| (format!("a1.{name}"), *kind));
@@ -62,7 +62,7 @@ fn recursion(rng: &mut StdRng, tables: &[Table], columns: &[(String, Kind)], fir
     )
 }
 
-/// Rows of these types: a SELECT, several of them combined, or some of their rows.
+/// Generates a query with these column types: a SELECT or set operation, possibly with ORDER BY, LIMIT and OFFSET.
 fn rows(rng: &mut StdRng, scope: &Scope<'_>, kinds: &[Kind]) -> String {
     let mut text = select(rng, scope, kinds);
     if rng.random_bool(0.12) {
@@ -99,7 +99,7 @@ fn select(rng: &mut StdRng, scope: &Scope<'_>, kinds: &[Kind]) -> String {
     let (from, inner) = from(rng, scope);
     let filter = match rng.random_range(0..10) {
         0..5 => format!(" where {}", condition(rng, &inner, 2)),
-        // Rows without a partner.
+        // After an outer join, this selects the unmatched rows.
         5 => format!(" where {} is null", inner.columns.choose(rng).expect("columns").0),
         _ => String::new(),
     };
@@ -119,10 +119,10 @@ fn select(rng: &mut StdRng, scope: &Scope<'_>, kinds: &[Kind]) -> String {
     }
 }
 
-/// Relations with their joins, and the scope inside.
+/// Generates a FROM clause and returns it with its scope.
 fn from<'a>(rng: &mut StdRng, scope: &Scope<'a>) -> (String, Scope<'a>) {
     let mut inner = Scope { level: scope.level + 1, ..scope.clone() };
-    // An inner column hides an outer one of the same name, so names tell the level.
+    // Aliases encode the nesting level, so that an inner column never hides an outer one.
     let name = |at: usize| format!("{}{at}", ["a", "b", "c", "d", "e", "f"][scope.level.min(5)]);
     let (mut text, columns) = relation(rng, scope, &name(0));
     inner.columns.extend(columns.clone());
@@ -170,7 +170,7 @@ fn relation(rng: &mut StdRng, scope: &Scope<'_>, name: &str) -> (String, Vec<(St
     (text, names.iter().zip(kinds).map(|(column, kind)| (format!("{name}.{column}"), kind)).collect())
 }
 
-/// Groups, or one total.
+/// Generates an aggregate query, with or without GROUP BY.
 fn grouped(rng: &mut StdRng, scope: &Scope<'_>, kinds: &[Kind], from: &str) -> String {
     let mut keys = Vec::new();
     let values: Vec<_> = kinds
@@ -241,7 +241,7 @@ fn aggregate(rng: &mut StdRng, scope: &Scope<'_>, kind: Kind) -> String {
     }
 }
 
-/// A window function of this type. Peers see the same.
+/// Generates a window function of this type that returns the same value for all peers.
 fn window(rng: &mut StdRng, scope: &Scope<'_>, kind: Kind) -> String {
     let own = Scope { level: 9, ..scope.clone() };
     let key = |rng: &mut StdRng| {
@@ -281,7 +281,7 @@ pub(crate) fn subquery(rng: &mut StdRng, scope: &Scope<'_>, kinds: &[Kind]) -> S
     rows(rng, scope, kinds)
 }
 
-/// A subquery that gives one value: a total.
+/// Generates a scalar subquery with an aggregate.
 pub(crate) fn single_value(rng: &mut StdRng, scope: &Scope<'_>, kind: Kind) -> String {
     let (from, inner) = from(rng, scope);
     let value =

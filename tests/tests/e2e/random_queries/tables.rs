@@ -23,7 +23,7 @@ pub(crate) const KINDS: [Kind; 8] =
     [Kind::Int4, Kind::Int8, Kind::Numeric, Kind::Float8, Kind::Text, Kind::Bool, Kind::Date, Kind::Timestamp];
 
 impl Kind {
-    /// As CREATE TABLE and casts write it.
+    /// Returns the type's SQL name.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::Int4 => "int",
@@ -37,7 +37,7 @@ impl Kind {
         }
     }
 
-    /// A value that is not NULL, as SQL. `n` chooses it.
+    /// Returns a non-null SQL literal determined by `n`.
     fn value(self, n: u32) -> String {
         match self {
             Kind::Int4 => (i64::from(n % 12) - 4).to_string(),
@@ -61,17 +61,17 @@ impl Kind {
     }
 }
 
-/// A table, or whatever has columns with names.
+/// A table or other relation with named columns.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     pub(crate) name: String,
     pub(crate) columns: Vec<(String, Kind)>,
 }
 
-/// Rows of a table that analytics reads from its copy in columns.
+/// Enough rows for the analytical executor to use the column cache.
 const MANY: u32 = 10_500;
 
-/// Three tables, and the statements that make them. One in a few has many rows.
+/// Generates three tables and the statements that create them. With `has_large`, the first has `MANY` rows.
 pub(crate) fn tables(rng: &mut StdRng, has_large: bool) -> (Vec<Table>, Vec<String>) {
     let (mut tables, mut statements) = (Vec::new(), Vec::new());
     for number in 0..3 {
@@ -99,10 +99,10 @@ fn insert(rng: &mut StdRng, name: &str, columns: &[(String, Kind)], ids: std::op
     let mut text = format!("insert into {name} values ");
     for id in ids.clone() {
         let separator = if id == ids.start { "" } else { ", " };
-        write!(text, "{separator}({id}").expect("a string takes all");
+        write!(text, "{separator}({id}").expect("writing to a String cannot fail");
         for (_, kind) in &columns[1..] {
             let value = if rng.random_bool(0.15) { "null".to_owned() } else { kind.value(rng.random_range(0..100)) };
-            write!(text, ", {value}").expect("a string takes all");
+            write!(text, ", {value}").expect("writing to a String cannot fail");
         }
         text.push(')');
     }
