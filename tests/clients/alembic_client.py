@@ -1,4 +1,4 @@
-"""Alembic: two revisions up and down, autogenerate that finds nothing to do, rows and a transaction between them."""
+"""Alembic: two revisions up and down, an empty autogenerate, and rows and a transaction in between."""
 
 import pathlib
 import tempfile
@@ -62,7 +62,7 @@ sa.Index("al_player_score", player.c.score.desc(), postgresql_where=player.c.sco
 
 
 def project():
-    """A migration environment as `alembic init` makes it."""
+    """A migration environment as created by `alembic init`."""
     directory = pathlib.Path(tempfile.mkdtemp())
     (directory / "versions").mkdir()
     (directory / "env.py").write_text(ENV)

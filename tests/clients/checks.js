@@ -1,5 +1,5 @@
-// Runs the checks of one client's script in order, each on its own. The exit status is 0 when every check passed.
-// Where to connect comes from libpq's variables.
+// Runs the checks of one client's script in order and independently. The exit status is 0 when every check passed.
+// libpq's environment variables select the server.
 'use strict';
 
 const assert = require('node:assert/strict');

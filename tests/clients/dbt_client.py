@@ -1,6 +1,6 @@
 """dbt: seeds, a view, a table, an incremental model run twice, a snapshot, tests, documentation kept in the database.
 
-DBT names the program; it has an environment of its own.
+DBT names the dbt executable, which is installed in its own virtual environment.
 """
 
 import os
@@ -49,7 +49,7 @@ for name, text in FILES.items():
 
 
 def dbt(*arguments):
-    """Runs dbt in the project; what it prints belongs to its failure."""
+    """Runs dbt in the project; a failure includes its output."""
     command = [os.environ["DBT"], "--no-use-colors", *arguments, "--profiles-dir", "."]
     done = subprocess.run(command, cwd=project, text=True, capture_output=True, check=False)
     assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-1000:]

@@ -1,4 +1,4 @@
-// knex: two migrations forth and back, the query builder, a transaction that is rolled back.
+// knex: two migrations up and down, the query builder, a transaction that is rolled back.
 'use strict';
 
 const { assert, connection, main, sqlstate } = require('./checks');

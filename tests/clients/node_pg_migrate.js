@@ -1,4 +1,4 @@
-// node-pg-migrate over node-postgres: two migrations forth and back, rows between them.
+// node-pg-migrate over node-postgres: two migrations up and down, rows between them.
 'use strict';
 
 const fs = require('node:fs');

@@ -1,4 +1,4 @@
-"""pandas: frames written, replaced, appended and read back; a frame that does not fit leaves nothing."""
+"""pandas: frames written, replaced, appended and read back; a failed write is rolled back."""
 
 import pandas as pd
 import sqlalchemy as sa

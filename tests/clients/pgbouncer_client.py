@@ -1,4 +1,4 @@
-"""PgBouncer between psycopg and the server: its three ways of pooling, the reset between clients, settings it keeps.
+"""PgBouncer between psycopg and the server: its three pool modes, the reset query and tracked settings.
 
 PGBOUNCER names the program.
 """
@@ -46,7 +46,7 @@ class Pool:
         (self.directory / "users").write_text(f'"{os.environ["PGUSER"]}" ""\n')
 
     def __enter__(self):
-        # PgBouncer refuses to be root.
+        # PgBouncer refuses to run as root.
         user = {}
         if os.getuid() == 0:
             nobody = pwd.getpwnam("nobody")

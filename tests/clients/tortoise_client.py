@@ -40,7 +40,7 @@ async def _connect():
 
 
 def steps(function):
-    """A check that runs connected."""
+    """Marks a check that runs with an open connection."""
 
     async def connected():
         await _connect()

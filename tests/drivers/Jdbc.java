@@ -1,8 +1,8 @@
 // pgjdbc against a server: types both ways and in both formats, batches, portals with row limits, savepoints, retries, COPY,
 // cancel, metadata. Run as `java -cp postgresql.jar Jdbc.java`; exit status 0 means that every check passed.
 //
-// Where to connect comes from libpq's variables (PGHOST, PGPORT, PGUSER, PGDATABASE, PGPASSWORD, PGSSLMODE). DRIVER_ENGINE names
-// the storage engine of the tables; without it (PostgreSQL itself) no engine is named.
+// libpq's environment variables (PGHOST, PGPORT, PGUSER, PGDATABASE, PGPASSWORD, PGSSLMODE) select the server.
+// DRIVER_ENGINE names the tables' storage engine. Leave it unset for PostgreSQL.
 
 import java.io.StringReader;
 import java.io.StringWriter;
@@ -197,7 +197,7 @@ public class Jdbc {
     }
 
     static void types(String mode) throws Exception {
-        // Thresholds of 1 and -1: a named statement at once, results in binary at once.
+        // Thresholds of 1 and -1: use a named statement, or binary results, from the first execution.
         for (String threshold : List.of("0", "1", "-1")) {
             try (Connection connection = connect("preferQueryMode", mode, "prepareThreshold", threshold)) {
                 for (Case item : cases(mode)) {
@@ -227,7 +227,7 @@ public class Jdbc {
         }
     }
 
-    /** A value as this class. */
+    /** Reads a value as an instance of this class. */
     static Object get(ResultSet rows, int column, Class<?> as) throws SQLException {
         return as == byte[].class ? rows.getBytes(column) : rows.getObject(column, as);
     }

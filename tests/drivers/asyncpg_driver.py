@@ -1,4 +1,4 @@
-"""asyncpg against a server: its pool and what that sends between users, arrays and types it looks up, COPY, notifications."""
+"""asyncpg against a server: the pool's reset query, type introspection, arrays, COPY, notifications."""
 
 import asyncio
 import datetime as dt
@@ -10,7 +10,7 @@ import asyncpg
 
 from checks import USING, check, equal, main
 
-# asyncpg reads PGHOST and its kin, but knows `require` only as a parameter.
+# asyncpg reads PGHOST and the related variables, but accepts `require` only as a parameter.
 OPTIONS = {"ssl": "require"} if os.environ.get("PGSSLMODE") == "require" else {}
 
 

@@ -1,8 +1,8 @@
-"""Runs the checks of one driver script: every function that `@check` marks, in order, each on its own.
+"""Runs the checks of one driver script: every function that `@check` marks, in order and independently.
 
-A script ends with `main(NAME)`. Its exit status is 0 when every check passed; the lines on standard output say which did.
-Where to connect comes from libpq's variables (PGHOST, PGPORT, PGUSER, PGDATABASE, PGPASSWORD, PGSSLMODE). DRIVER_ENGINE names the
-storage engine of the tables; without it (PostgreSQL itself) no engine is named.
+A script ends with `main(NAME)`. Its exit status is 0 when every check passed, and it prints each result.
+libpq's environment variables (PGHOST, PGPORT, PGUSER, PGDATABASE, PGPASSWORD, PGSSLMODE) select the server.
+DRIVER_ENGINE names the tables' storage engine. Leave it unset for PostgreSQL.
 """
 
 import os
@@ -33,7 +33,7 @@ def main(name):
         try:
             function()
             print(f"ok {function.__name__}", flush=True)
-        except Exception:  # Whatever it was, the other checks still have something to say.
+        except Exception:  # Report any failure and continue with the other checks.
             failed += 1
             print(f"FAILED {function.__name__}\n{traceback.format_exc()}", flush=True)
     print(f"{name}: {len(_checks) - failed} of {len(_checks)} checks passed", flush=True)

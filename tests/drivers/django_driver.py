@@ -113,7 +113,7 @@ sys.path.insert(0, folder.name)
 
 
 def in_new_process(models, *commands):
-    """Runs management commands with these models: a process of its own, as Django reads models once."""
+    """Runs management commands with these models in a new process, because Django loads models only once."""
     (app / "models.py").write_text(models)
     process = os.fork()
     if process == 0:
@@ -133,7 +133,7 @@ def in_new_process(models, *commands):
 
 
 def start():
-    """Makes Django ready."""
+    """Initializes Django."""
     import django
     from django.conf import settings
 
@@ -225,7 +225,7 @@ def a_test_case_leaves_nothing_behind():
             Author.objects.create(name="Test", email="test@example.org")
             self.assertEqual(Author.objects.count(), before + 1)
 
-    # Only a suite calls what a class sets up: the transaction around its tests.
+    # Only a suite runs the class-level setup, which opens the transaction around the tests.
     result = unittest.TestResult()
     unittest.TestSuite([Writes()]).run(result)
     assert result.wasSuccessful(), result.errors + result.failures

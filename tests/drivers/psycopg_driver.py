@@ -18,7 +18,7 @@ from checks import USING, check, equal, main
 UTC = dt.timezone.utc
 Dec = decimal.Decimal
 
-# Type, and values that must come back as they went.
+# Each type with values that must round-trip.
 VALUES = [
     ("bool", [True, False]),
     ("int2", [-32768, 0, 32767]),
@@ -38,23 +38,23 @@ VALUES = [
     ("interval", [dt.timedelta(0), dt.timedelta(days=-3, seconds=4, microseconds=5), dt.timedelta(days=40, hours=5)]),
     ("uuid", [uuid.UUID(int=0), uuid.UUID("a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11")]),
 ]
-# How the driver's own value is wrapped where it has to be told the type.
+# Wrappers for values whose type the driver cannot infer.
 JSON = [None, True, 12, 1.5, "text", [1, "two", None], {"a": {"b": [1, 2]}, "ü": "é"}]
 
 
 def connect(**options):
-    """A connection by libpq's environment."""
+    """Connects using libpq's environment variables."""
     return psycopg.connect(**options)
 
 
 def scalar(connection, query, parameters=None, binary=False):
-    """The one value of a query."""
+    """Returns the single value of a query."""
     with connection.cursor(binary=binary) as cursor:
         return cursor.execute(query, parameters).fetchone()[0]
 
 
 def fresh(connection, name, columns):
-    """An empty table of this name."""
+    """Creates an empty table with this name."""
     connection.execute(f"drop table if exists {name}")
     connection.execute(f"create table {name} ({columns}){USING}")
 

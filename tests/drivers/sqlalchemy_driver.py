@@ -45,7 +45,7 @@ book = sa.Table(
     sa.UniqueConstraint("author_id", "title", name="sa_book_once"),
     sa.Index("sa_book_title", "title"),
 )
-# Column name, type, and values that must come back as they went.
+# Column name, type, and values that must round-trip.
 TYPES = [
     ("flag", sa.Boolean, [True, False]),
     ("small", sa.SmallInteger, [-32768, 32767]),
@@ -81,7 +81,7 @@ every = sa.Table(
 def tables_are_created():
     metadata.drop_all(engine)
     metadata.create_all(engine)
-    metadata.create_all(engine)  # Finds them and does nothing.
+    metadata.create_all(engine)  # The tables exist, so this does nothing.
     for table in (author, book, every):
         assert sa.inspect(engine).has_table(table.name), table.name
     assert not sa.inspect(engine).has_table("sa_not_there")
@@ -241,7 +241,7 @@ def a_serialization_failure_is_retried():
     strict = engine.execution_options(isolation_level="SERIALIZABLE")
 
     def move(connection, reader, writer):
-        """Writes one row because of what it read in another."""
+        """Writes one row based on a read of another."""
         day = connection.execute(sa.select(author.c.born).where(author.c.id == reader)).scalar()
         connection.execute(sa.update(author).where(author.c.id == writer).values(born=day + dt.timedelta(days=1)))
 

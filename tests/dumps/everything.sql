@@ -1,4 +1,4 @@
--- One of everything that a dump must bring back. PostgreSQL takes all but the last part as well.
+-- One object of every kind that a dump must preserve. PostgreSQL also accepts all but the last part.
 create schema "Odd name.1";
 create schema app;
 comment on schema app is 'it''s the app''s';

@@ -1,18 +1,19 @@
-/* A disk that fails on demand, for processes that preload this library. The file that FAULT_PLAN names says how, a line each:
+/* Disk fault injection for processes that preload this library. Each line of the file named by FAULT_PLAN is a fault:
  *
  *     OPERATION ANSWER FIRST COUNT PATTERN
  *
- *     OPERATION  open, read, write, grow (a write or an allocation behind the end of a file), sync, rename, unlink
- *     ANSWER     eio, enospc: not done, and said so;    torn: half of a write done, then EIO
- *                lie: done, but EIO is said;            short: half of a read or write done, and said so
- *     FIRST      the how manieth operation on a path like PATTERN is the first to fail, from 1
- *     COUNT      how many fail from then on; 0: all
- *     PATTERN    fnmatch(3)
+ *     OPERATION  open, read, write, grow (a write or allocation past the end of a file), sync, rename, unlink
+ *     ANSWER     eio, enospc: fails with this error;      torn: writes half of the data, then fails with EIO
+ *                lie: succeeds but returns EIO;           short: reads or writes half, and returns that count
+ *     FIRST      the number of the first failing call on a matching path, from 1
+ *     COUNT      the number of failing calls, or 0 for all later calls
+ *     PATTERN    a path pattern for fnmatch(3)
  *
- * CLOCK_AHEAD: seconds by which the wall clock is ahead.
+ * CLOCK_AHEAD shifts the wall clock by a number of seconds.
  *
- * A new plan takes effect, and counts from 1, when the file is replaced; without the file nothing fails. What failed is appended
- * to FAULT_PLAN with ".fired": operation, answer, path. io_uring and mapped memory go past the C library and past this file. */
+ * Replacing the file activates the new plan and resets the call counts. Without the file nothing fails. Each injected
+ * fault is appended to FAULT_PLAN.fired as operation, answer and path. io_uring and memory-mapped I/O bypass the C
+ * library and therefore this file. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -50,7 +51,7 @@ static struct fault plan[FAULTS_MAX];
 static int faults;
 static struct stat loaded;
 
-/* System calls of our own go around our own functions. */
+/* This library's own system calls bypass its wrappers. */
 static long raw_open(const char *path, int flags) { return syscall(SYS_openat, AT_FDCWD, path, flags | O_CLOEXEC, 0644); }
 
 static int place_in(const char *const *names, int count, const char *name) {
@@ -74,7 +75,7 @@ static void parse(char *text) {
     }
 }
 
-/* Reads the plan if it is another one than last time. */
+/* Reloads the plan if the file has changed. */
 static void load(const char *name) {
     struct stat now;
     if (syscall(SYS_newfstatat, AT_FDCWD, name, &now, 0) != 0) {
@@ -105,8 +106,8 @@ static void tell(const char *name, enum operation operation, enum answer answer,
     syscall(SYS_close, fd);
 }
 
-/* What is to become of this operation? Sets errno for answers that say something. */
-static enum answer fate_of(enum operation operation, const char *path) {
+/* Returns the fault to inject into this operation, and sets errno if that fault reports an error. */
+static enum answer fault_for(enum operation operation, const char *path) {
     const char *name = getenv("FAULT_PLAN");
     enum answer answer = NONE;
     if (name == NULL) return NONE;
@@ -126,8 +127,8 @@ static enum answer fate_of(enum operation operation, const char *path) {
     return answer;
 }
 
-/* The same for an open file. Standard output and error are not on this disk, sockets and pipes neither. */
-static enum answer fate_of_file(enum operation operation, int fd) {
+/* Returns the fault for an open file. Standard output, standard error, sockets and pipes never fail. */
+static enum answer fault_for_file(enum operation operation, int fd) {
     char link[64], path[PATH_BYTES];
     if (fd <= 2 || getenv("FAULT_PLAN") == NULL) return NONE;
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
@@ -136,16 +137,16 @@ static enum answer fate_of_file(enum operation operation, int fd) {
     errno = before;
     if (bytes <= 0 || path[0] != '/') return NONE;
     path[bytes] = 0;
-    return fate_of(operation, path);
+    return fault_for(operation, path);
 }
 
-/* A write up to `end`: it may fail as a write, and as one that makes the file grow. */
-static enum answer fate_of_write(int fd, off64_t end) {
-    enum answer answer = fate_of_file(WRITE, fd);
+/* Returns the fault for a write up to `end`, which matches `write` and, if it extends the file, `grow`. */
+static enum answer fault_for_write(int fd, off64_t end) {
+    enum answer answer = fault_for_file(WRITE, fd);
     struct stat file;
     if (answer != NONE || fd <= 2) return answer;
     if (syscall(SYS_fstat, fd, &file) != 0 || !S_ISREG(file.st_mode) || end <= file.st_size) return NONE;
-    return fate_of_file(GROW, fd);
+    return fault_for_file(GROW, fd);
 }
 
 static off64_t end_of_append(int fd, size_t bytes) {
@@ -154,13 +155,13 @@ static off64_t end_of_append(int fd, size_t bytes) {
 }
 
 #define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
-/* Half of something, but something. */
+/* Half of a byte count, but not zero. */
 #define HALF(count) ((count) > 1 ? (count) / 2 : (count))
 
-/* Carries out `call`, which uses `count`, as `fate` wants it. Bytes that are transferred are counted by the result. */
-#define TRANSFER(fate, count, call)                                                                                        \
+/* Runs `call`, which transfers `count` bytes and returns their number, under the fault `fault`. */
+#define TRANSFER(fault, count, call)                                                                                       \
     do {                                                                                                                   \
-        enum answer answer = (fate);                                                                                       \
+        enum answer answer = (fault);                                                                                      \
         if (answer == EIO_SAID || answer == ENOSPC_SAID) return -1;                                                        \
         if (answer == TORN || answer == SHORT) count = HALF(count);                                                        \
         ssize_t done = (call);                                                                                             \
@@ -169,10 +170,10 @@ static off64_t end_of_append(int fd, size_t bytes) {
         return -1;                                                                                                         \
     } while (0)
 
-/* The same for what is done whole or not at all. */
-#define WHOLE(fate, call)                                                                                                  \
+/* Runs an all-or-nothing `call` under the fault `fault`. */
+#define WHOLE(fault, call)                                                                                                 \
     do {                                                                                                                   \
-        enum answer answer = (fate);                                                                                       \
+        enum answer answer = (fault);                                                                                      \
         if (answer == NONE || answer == SHORT) return (call);                                                              \
         if (answer == LIE) (void)(call);                                                                                   \
         errno = answer == ENOSPC_SAID ? ENOSPC : EIO;                                                                      \
@@ -180,72 +181,72 @@ static off64_t end_of_append(int fd, size_t bytes) {
     } while (0)
 
 ssize_t write(int fd, const void *bytes, size_t count) {
-    TRANSFER(fate_of_write(fd, end_of_append(fd, count)), count, REAL(write)(fd, bytes, count));
+    TRANSFER(fault_for_write(fd, end_of_append(fd, count)), count, REAL(write)(fd, bytes, count));
 }
 
 ssize_t writev(int fd, const struct iovec *parts, int count) {
     size_t bytes = 0;
     for (int i = 0; i < count; i++) bytes += parts[i].iov_len;
-    WHOLE(fate_of_write(fd, end_of_append(fd, bytes)), REAL(writev)(fd, parts, count));
+    WHOLE(fault_for_write(fd, end_of_append(fd, bytes)), REAL(writev)(fd, parts, count));
 }
 
 ssize_t pwrite(int fd, const void *bytes, size_t count, off_t at) {
-    TRANSFER(fate_of_write(fd, at + (off64_t)count), count, REAL(pwrite)(fd, bytes, count, at));
+    TRANSFER(fault_for_write(fd, at + (off64_t)count), count, REAL(pwrite)(fd, bytes, count, at));
 }
 
 ssize_t pwrite64(int fd, const void *bytes, size_t count, off64_t at) {
-    TRANSFER(fate_of_write(fd, at + (off64_t)count), count, REAL(pwrite64)(fd, bytes, count, at));
+    TRANSFER(fault_for_write(fd, at + (off64_t)count), count, REAL(pwrite64)(fd, bytes, count, at));
 }
 
 ssize_t read(int fd, void *bytes, size_t count) {
-    TRANSFER(fate_of_file(READ, fd), count, REAL(read)(fd, bytes, count));
+    TRANSFER(fault_for_file(READ, fd), count, REAL(read)(fd, bytes, count));
 }
 
 ssize_t pread(int fd, void *bytes, size_t count, off_t at) {
-    TRANSFER(fate_of_file(READ, fd), count, REAL(pread)(fd, bytes, count, at));
+    TRANSFER(fault_for_file(READ, fd), count, REAL(pread)(fd, bytes, count, at));
 }
 
 ssize_t pread64(int fd, void *bytes, size_t count, off64_t at) {
-    TRANSFER(fate_of_file(READ, fd), count, REAL(pread64)(fd, bytes, count, at));
+    TRANSFER(fault_for_file(READ, fd), count, REAL(pread64)(fd, bytes, count, at));
 }
 
 #undef fread_unlocked
-/* RocksDB reads its manifest with this one; an error is told by ferror(), which a file closed under it brings about. */
+/* RocksDB reads its manifest with this function and detects errors with ferror(), so set the stream's error flag. */
 size_t fread_unlocked(void *bytes, size_t size, size_t count, FILE *file) {
-    enum answer answer = fate_of_file(READ, fileno(file));
+    enum answer answer = fault_for_file(READ, fileno(file));
     if (answer == NONE || answer == SHORT) return REAL(fread_unlocked)(bytes, size, count, file);
     file->_flags |= 0x20; /* _IO_ERR_SEEN */
     errno = EIO;
     return 0;
 }
 
-int fsync(int fd) { WHOLE(fate_of_file(SYNC, fd), REAL(fsync)(fd)); }
+int fsync(int fd) { WHOLE(fault_for_file(SYNC, fd), REAL(fsync)(fd)); }
 
-int fdatasync(int fd) { WHOLE(fate_of_file(SYNC, fd), REAL(fdatasync)(fd)); }
+int fdatasync(int fd) { WHOLE(fault_for_file(SYNC, fd), REAL(fdatasync)(fd)); }
 
-int ftruncate(int fd, off_t length) { WHOLE(fate_of_write(fd, length), REAL(ftruncate)(fd, length)); }
+int ftruncate(int fd, off_t length) { WHOLE(fault_for_write(fd, length), REAL(ftruncate)(fd, length)); }
 
-int ftruncate64(int fd, off64_t length) { WHOLE(fate_of_write(fd, length), REAL(ftruncate64)(fd, length)); }
+int ftruncate64(int fd, off64_t length) { WHOLE(fault_for_write(fd, length), REAL(ftruncate64)(fd, length)); }
 
 int fallocate(int fd, int mode, off_t at, off_t length) {
-    WHOLE(fate_of_write(fd, at + length), REAL(fallocate)(fd, mode, at, length));
+    WHOLE(fault_for_write(fd, at + length), REAL(fallocate)(fd, mode, at, length));
 }
 
 int fallocate64(int fd, int mode, off64_t at, off64_t length) {
-    WHOLE(fate_of_write(fd, at + length), REAL(fallocate64)(fd, mode, at, length));
+    WHOLE(fault_for_write(fd, at + length), REAL(fallocate64)(fd, mode, at, length));
 }
 
 int posix_fallocate(int fd, off_t at, off_t length) {
-    enum answer answer = fate_of_write(fd, at + length);
+    enum answer answer = fault_for_write(fd, at + length);
     return answer == NONE ? REAL(posix_fallocate)(fd, at, length) : answer == ENOSPC_SAID ? ENOSPC : EIO;
 }
 
 int posix_fallocate64(int fd, off64_t at, off64_t length) {
-    enum answer answer = fate_of_write(fd, at + length);
+    enum answer answer = fault_for_write(fd, at + length);
     return answer == NONE ? REAL(posix_fallocate64)(fd, at, length) : answer == ENOSPC_SAID ? ENOSPC : EIO;
 }
 
-/* An open that has happened and is reported lost would leave a descriptor behind: `lie` is the same as `eio` here. */
+/* Reporting a successful open as failed would leak a descriptor, so `lie` behaves like `eio`. */
 #define OPENING(path, call)                                                                                                \
     do {                                                                                                                   \
         mode_t mode = 0;                                                                                                   \
@@ -253,7 +254,7 @@ int posix_fallocate64(int fd, off64_t at, off64_t length) {
         va_start(more, flags);                                                                                             \
         if (flags & (O_CREAT | O_TMPFILE)) mode = va_arg(more, mode_t);                                                    \
         va_end(more);                                                                                                      \
-        enum answer answer = fate_of(OPEN, path);                                                                          \
+        enum answer answer = fault_for(OPEN, path);                                                                          \
         return answer == NONE || answer == SHORT ? (call) : -1;                                                            \
     } while (0)
 
@@ -265,9 +266,9 @@ int openat(int dir, const char *path, int flags, ...) { OPENING(path, REAL(opena
 
 int openat64(int dir, const char *path, int flags, ...) { OPENING(path, REAL(openat64)(dir, path, flags, mode)); }
 
-int rename(const char *from, const char *to) { WHOLE(fate_of(RENAME, to), REAL(rename)(from, to)); }
+int rename(const char *from, const char *to) { WHOLE(fault_for(RENAME, to), REAL(rename)(from, to)); }
 
-int unlink(const char *path) { WHOLE(fate_of(UNLINK, path), REAL(unlink)(path)); }
+int unlink(const char *path) { WHOLE(fault_for(UNLINK, path), REAL(unlink)(path)); }
 
 int clock_gettime(clockid_t clock, struct timespec *now) {
     const char *ahead = getenv("CLOCK_AHEAD");
