@@ -9,21 +9,21 @@
 use cairn_sql_types::functions::{is_of_large_objects, procedure};
 use cairn_sql_types::{Datum, SqlError, Type};
 
-use crate::stages::{LATER, Visit};
+use crate::stages::{SYNTHETIC_ID_BASE, Visit};
 use crate::tree::{Body, Distinct, Expr, OutputColumn, Query, RelId, Target};
 
-const ROWS: RelId = RelId(LATER - 1);
+const ROWS: RelId = RelId(SYNTHETIC_ID_BASE - 1);
 
 /// Such a query in two parts.
 #[derive(Clone, Debug)]
-pub struct CallsApart {
+pub struct SplitCalls {
     /// What does not need the core.
     pub rows: Query,
     calls: Vec<Expr>,
     columns: Vec<OutputColumn>,
 }
 
-impl CallsApart {
+impl SplitCalls {
     /// `false`: [`Self::rows`] are the answer.
     pub fn has_calls(&self) -> bool {
         !self.calls.is_empty()
@@ -46,10 +46,10 @@ fn with_values(expr: Expr, row: &[Datum]) -> Expr {
 
 impl Query {
     /// Takes the calls that it returns and only the core can carry out apart from its rows. `None`: there are others elsewhere.
-    pub fn calls_apart(&self) -> Option<CallsApart> {
+    pub fn split_core_calls(&self) -> Option<SplitCalls> {
         let mut rows = self.clone();
         if !Calls::are_in(&mut rows, &mut needs_core) {
-            return Some(CallsApart { rows, calls: Vec::new(), columns: self.columns.clone() });
+            return Some(SplitCalls { rows, calls: Vec::new(), columns: self.columns.clone() });
         }
         let visible = rows.columns.len();
         let Body::Select(select) = &mut rows.body else { return None };
@@ -75,7 +75,7 @@ impl Query {
         for sort in &mut rows.order_by {
             sort.target += if sort.target >= visible { added } else { 0 };
         }
-        (!Calls::are_in(&mut rows, &mut needs_core)).then(|| CallsApart { rows, calls, columns: self.columns.clone() })
+        (!Calls::are_in(&mut rows, &mut needs_core)).then(|| SplitCalls { rows, calls, columns: self.columns.clone() })
     }
 }
 
@@ -102,19 +102,19 @@ pub(crate) fn needs_core(expr: &Expr) -> bool {
 
 /// Looks for calls of some kind, subqueries included.
 pub(crate) struct Calls<'a> {
-    is_meant: &'a mut dyn FnMut(&Expr) -> bool,
+    predicate: &'a mut dyn FnMut(&Expr) -> bool,
     found: bool,
 }
 
 impl Calls<'_> {
-    pub(crate) fn are_in(query: &mut Query, is_meant: &mut dyn FnMut(&Expr) -> bool) -> bool {
-        let mut calls = Calls { is_meant, found: false };
+    pub(crate) fn are_in(query: &mut Query, predicate: &mut dyn FnMut(&Expr) -> bool) -> bool {
+        let mut calls = Calls { predicate, found: false };
         calls.query(query);
         calls.found
     }
 
-    pub(crate) fn are_in_expr(expr: &mut Expr, is_meant: &mut dyn FnMut(&Expr) -> bool) -> bool {
-        let mut calls = Calls { is_meant, found: false };
+    pub(crate) fn are_in_expr(expr: &mut Expr, predicate: &mut dyn FnMut(&Expr) -> bool) -> bool {
+        let mut calls = Calls { predicate, found: false };
         calls.expr(expr);
         calls.found
     }
@@ -122,7 +122,7 @@ impl Calls<'_> {
 
 impl Visit for Calls<'_> {
     fn expr(&mut self, expr: &mut Expr) {
-        self.found = self.found || (self.is_meant)(expr);
+        self.found = self.found || (self.predicate)(expr);
         if !self.found {
             self.inside_expr(expr);
         }

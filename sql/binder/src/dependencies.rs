@@ -42,7 +42,9 @@ pub fn view_text(source: &ViewSource, columns: &[Arc<str>], catalog: &Catalog) -
         tables_as(query, &mut |name, alias| {
             let [.., schema, last] = name.parts.as_slice() else { return true };
             let read = source.reads.iter().find(|read| *read.schema == *schema.text && *read.name == *last.text);
-            let Some((read, now)) = read.and_then(|read| Some((read, Now::of(read, catalog)?))) else { return true };
+            let Some((read, now)) = read.and_then(|read| Some((read, CurrentNames::of(read, catalog)?))) else {
+                return true;
+            };
             let after_name = end_of(last.pos);
             if now.name != (read.schema.clone(), read.name.clone()) {
                 let name = format!("{}.{}", quote_ident(&now.name.0), quote_ident(&now.name.1));
@@ -78,13 +80,13 @@ pub fn view_text(source: &ViewSource, columns: &[Arc<str>], catalog: &Catalog) -
 }
 
 /// A relation as it is called now.
-struct Now {
+struct CurrentNames {
     name: (Arc<str>, Arc<str>),
     /// Names of its columns in the text and now.
     columns: Vec<(Arc<str>, Arc<str>)>,
 }
 
-impl Now {
+impl CurrentNames {
     fn of(read: &ViewRead, catalog: &Catalog) -> Option<Self> {
         let relation = catalog.relation_by_oid(read.oid)?;
         let (schema, name, _) = relation.identity();

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_stand_where_names_differ() {
+    fn aliases_are_added_where_names_differ() {
         assert_eq!(
             shown("select a, count(*) from t group by a", &["a", "count"]),
             "select a, count(*) from t group by a"

@@ -14,15 +14,15 @@ pub fn plan_constants(statement: &Statement, params: &[Datum], context: &EvalCon
     match statement {
         Statement::Insert(insert) => {
             match &insert.source {
-                InsertSource::Values(rows) => rows.iter().flatten().for_each(|value| constants.look(value)),
+                InsertSource::Values(rows) => rows.iter().flatten().for_each(|value| constants.fold(value)),
                 InsertSource::Query(query) => constants.query(&mut query.clone()),
             }
-            insert.defaults.iter().for_each(|(_, value)| constants.look(value));
-            insert.returning.iter().for_each(|target| constants.look(&target.expr));
+            insert.defaults.iter().for_each(|(_, value)| constants.fold(value));
+            insert.returning.iter().for_each(|target| constants.fold(&target.expr));
             if let Some(ConflictAction::Update { assignments, filter, .. }) =
                 insert.on_conflict.as_ref().map(|conflict| &conflict.action)
             {
-                assignments.iter().map(|(_, value)| value).chain(filter).for_each(|expr| constants.look(expr));
+                assignments.iter().map(|(_, value)| value).chain(filter).for_each(|expr| constants.fold(expr));
             }
         }
         other => other.clone().visit(&mut constants),
@@ -39,13 +39,13 @@ struct Constants<'a> {
 
 impl Visit for Constants<'_> {
     fn expr(&mut self, expr: &mut Expr) {
-        self.look(expr);
+        self.fold(expr);
     }
 }
 
 impl Constants<'_> {
     /// At an expression, and into its subqueries.
-    fn look(&mut self, expr: &Expr) {
+    fn fold(&mut self, expr: &Expr) {
         if self.failed.is_none() {
             self.failed = self.value(expr).err().filter(|error| !large::is_elsewhere(error));
         }
@@ -89,8 +89,8 @@ impl Constants<'_> {
                     Body::Host | Body::Set(..) | Body::Window => Ok(None),
                 }
             }
-            Expr::And(args) => self.until(args, false),
-            Expr::Or(args) => self.until(args, true),
+            Expr::And(args) => self.fold_until(args, false),
+            Expr::Or(args) => self.fold_until(args, true),
             Expr::Coalesce(args, _) => {
                 for arg in args {
                     match self.value(arg)? {
@@ -137,7 +137,7 @@ impl Constants<'_> {
     }
 
     /// What stands behind a constant that decides is not computed.
-    fn until(&mut self, args: &[Expr], decides: bool) -> Result<Option<Datum>, SqlError> {
+    fn fold_until(&mut self, args: &[Expr], decides: bool) -> Result<Option<Datum>, SqlError> {
         for arg in args {
             if matches!(self.value(arg)?, Some(Datum::Bool(value)) if value == decides) {
                 return Ok(Some(Datum::Bool(decides)));

@@ -10,6 +10,8 @@ use cairn_sql_types::{TypeId, operators};
 
 use crate::tree::Expr;
 
+pub use crate::compat::quantified_names::*;
+
 /// Fewer members are compared one by one.
 pub const MEMBERS_MIN: usize = 8;
 
@@ -25,14 +27,14 @@ pub struct Compared<'e> {
 
 /// What a test asks.
 #[derive(Clone, Debug)]
-pub enum Question<'e> {
+pub enum QuantifiedTest<'e> {
     /// `= ANY`, or its opposite `<> ALL`: is there a member that equals the operands?
     Among(Vec<Compared<'e>>),
     /// Any other comparison of one value: the least member, the greatest and a NULL answer for all.
     Beyond(Compared<'e>),
 }
 
-impl<'e> Question<'e> {
+impl<'e> QuantifiedTest<'e> {
     /// `None`: it is neither.
     pub fn of(test: &'e Expr, all: bool) -> Option<Self> {
         let tests = match (test, all) {
@@ -60,9 +62,14 @@ impl<'e> Compared<'e> {
     fn of(test: &'e Expr) -> Option<Self> {
         let Expr::Call { function, args, .. } = test else { return None };
         let [operand, member] = args.as_slice() else { return None };
-        let is_in_sight = |part: &Expr| matches!(part, Expr::Element(_) | Expr::SubColumn(..));
-        let is_member = member.any(is_in_sight) && !member.any(|part| !is_in_sight(part) && !is_steady(part));
-        (function.strict && is_member && !operand.any(is_in_sight)).then_some(Self { operand, member, function })
+        let is_member_reference = |part: &Expr| matches!(part, Expr::Element(_) | Expr::SubColumn(..));
+        let is_member = member.any(is_member_reference)
+            && !member.any(|part| !is_member_reference(part) && !is_deterministic(part));
+        (function.strict && is_member && !operand.any(is_member_reference)).then_some(Self {
+            operand,
+            member,
+            function,
+        })
     }
 
     /// The type by which both sides are hashed and ordered, if they have one.
@@ -70,7 +77,7 @@ impl<'e> Compared<'e> {
         Members::kind(self.operand.ty().id, self.member.ty().id)
     }
 
-    /// The comparison as an expression: in [`Question::Among`] an equality.
+    /// The comparison as an expression: in [`QuantifiedTest::Among`] an equality.
     pub fn test(&self) -> Expr {
         let args = vec![self.operand.clone(), self.member.clone()];
         Expr::Call { function: self.function, args, ty: cairn_sql_types::Type::plain(TypeId::BOOL) }
@@ -90,10 +97,10 @@ pub fn is_fixed(expr: &Expr) -> bool {
         Expr::Param(..) => true,
         Expr::Scalar(subquery, _) | Expr::ArraySubquery(subquery, _) => subquery.outer.is_empty(),
         Expr::ArrayCast { arg, element, .. } => {
-            is_fixed(arg) && !element.any(|part| !matches!(part, Expr::Element(_)) && !is_steady(part))
+            is_fixed(arg) && !element.any(|part| !matches!(part, Expr::Element(_)) && !is_deterministic(part))
         }
         other => {
-            let mut fixed = is_steady(other);
+            let mut fixed = is_deterministic(other);
             other.for_each_child(&mut |child| fixed = fixed && is_fixed(child));
             fixed
         }
@@ -101,7 +108,7 @@ pub fn is_fixed(expr: &Expr) -> bool {
 }
 
 /// Does a node give the same for the same children?
-fn is_steady(node: &Expr) -> bool {
+fn is_deterministic(node: &Expr) -> bool {
     match node {
         Expr::Call { function, .. } => function.volatility != Volatility::Volatile,
         Expr::Const(..) | Expr::Relabel(..) | Expr::ViaText(..) | Expr::Length { .. } | Expr::Array { .. } => true,

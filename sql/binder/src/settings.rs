@@ -12,12 +12,13 @@ use cairn_sql_types::Type;
 
 use crate::tree::{OutputColumn, Statement};
 
-// Only `bind/` uses this path.
+// Only `bind/` uses these paths.
+pub(crate) use self::RemoteTier as FarTier;
 pub(crate) use cairn_sql_parser::Parameter;
 
 /// A tier of this one's tables that other clusters keep.
 #[derive(Clone, Debug)]
-pub struct FarTier {
+pub struct RemoteTier {
     /// Its name.
     pub name: String,
     /// The clusters by name, and how much of the rows each is to have in comparison. None: its instances have still to come.
@@ -26,14 +27,14 @@ pub struct FarTier {
     pub keeps_rows: bool,
 }
 
-impl FarTier {
+impl RemoteTier {
     /// One that keeps rows, when it has clusters.
     pub fn named(name: &str) -> Self {
         Self { name: name.to_owned(), clusters: Vec::new(), keeps_rows: true }
     }
 
     /// The tier of a name, which is added where there is none.
-    pub fn among<'t>(tiers: &'t mut Vec<Self>, name: &str) -> &'t mut Self {
+    pub fn find_or_insert<'t>(tiers: &'t mut Vec<Self>, name: &str) -> &'t mut Self {
         let at = tiers.iter().position(|tier| tier.name == name).unwrap_or_else(|| {
             tiers.push(Self::named(name));
             tiers.len() - 1
@@ -73,7 +74,7 @@ pub struct BindSettings {
     /// The tier of this cluster's own tables.
     pub tier: String,
     /// Others that IN TIER may name.
-    pub far_tiers: Arc<[FarTier]>,
+    pub far_tiers: Arc<[RemoteTier]>,
     /// The schema of the session's temporary objects, whether it exists or not: `pg_temp`.
     pub temporary: Oid,
     /// `check_function_bodies`

@@ -23,7 +23,7 @@ use crate::utility::Utility;
 use crate::writes::ConflictAction;
 
 /// Relations and WITH items that are made here are numbered from here: above what a text can bring, below analytics' own.
-pub(crate) const LATER: u32 = 1 << 29;
+pub(crate) const SYNTHETIC_ID_BASE: u32 = 1 << 29;
 
 impl Statement {
     /// What INSERT, UPDATE or DELETE returns, or a query.
@@ -91,7 +91,7 @@ impl Statement {
     /// WITH new AS (INSERT INTO t ... RETURNING *) SELECT id, (SELECT x FROM u WHERE u.id = new.u) FROM new
     /// ```
     /// `None`: it has none, or RETURNING reads more than the table's row.
-    pub fn returning_apart(&self) -> Option<Statement> {
+    pub fn split_returning(&self) -> Option<Statement> {
         let mut write = self.clone();
         if write.with_items().is_some_and(|items| !items.is_empty()) {
             return None;
@@ -131,7 +131,7 @@ impl Statement {
         let all = all.into_iter().map(|expr| Target { expr, hidden: false }).collect();
         let targets = std::mem::replace(targets, all).into_iter().map(|target| target.expr).collect();
         let columns = std::mem::replace(columns, returned.clone());
-        let id = CteId(LATER);
+        let id = CteId(SYNTHETIC_ID_BASE);
         let new = FromItem::Cte { rel, cte: id, columns: types, outer: Vec::new() };
         let mut query = select(vec![new], None, targets, columns);
         let item = Cte::of(id, Query::without_rows(returned));
@@ -157,7 +157,7 @@ impl Statement {
             };
         }
         let Some(items) = self.with_items() else { return false };
-        let mut lift = Lift { next: LATER + items.len() as u32, lifted: Vec::new(), expressions };
+        let mut lift = Lift { next: SYNTHETIC_ID_BASE + items.len() as u32, lifted: Vec::new(), expressions };
         let mut all = Vec::with_capacity(items.len());
         for mut item in std::mem::take(items) {
             lift.inside(&mut item.query);
@@ -203,7 +203,7 @@ impl Statement {
 
     /// Shows the visitor every query in the statement, but not those of WITH items that write.
     pub(crate) fn visit(&mut self, visitor: &mut impl Visit) {
-        self.visit_frame(visitor);
+        self.visit_conflict_and_returning(visitor);
         match self {
             Statement::Query(query) => visitor.query(query),
             Statement::Insert(insert) => match &mut insert.source {
@@ -231,7 +231,7 @@ impl Statement {
     }
 
     /// Shows what a write says about rows that it has found or made: ON CONFLICT and RETURNING.
-    pub(crate) fn visit_frame(&mut self, visitor: &mut impl Visit) {
+    pub(crate) fn visit_conflict_and_returning(&mut self, visitor: &mut impl Visit) {
         if let Statement::Insert(insert) = self
             && let Some(conflict) = &mut insert.on_conflict
             && let ConflictAction::Update { assignments, filter, .. } = &mut conflict.action
@@ -320,7 +320,7 @@ impl Query {
         columns: Vec<OutputColumn>,
         outer: Vec<(RelId, usize, Type)>,
     ) -> Self {
-        let rel = RelId(LATER + item.0);
+        let rel = RelId(SYNTHETIC_ID_BASE + item.0);
         let types: Vec<Type> = columns.iter().map(|column| column.ty).collect();
         let targets = types.iter().enumerate().map(|(at, ty)| Expr::Column(rel, at, *ty)).collect();
         select(vec![FromItem::Cte { rel, cte: item, columns: types, outer }], None, targets, columns)

@@ -16,14 +16,14 @@ use cairn_sql_types::{Datum, Type};
 use crate::bind::equality;
 use crate::core_calls::needs_core;
 use crate::key_query::KeyQuery;
-use crate::stages::LATER;
+use crate::stages::SYNTHETIC_ID_BASE;
 use crate::tree::{
     Body, ConflictAction, Delete, Expr, FromItem, Insert, InsertSource, LockStrength, LockWait, Locking, OnConflict,
     OutputColumn, Query, RelId, Statement, Subquery, Target, Update,
 };
 
 /// The rows of an INSERT's source.
-const SOURCE: RelId = RelId(LATER - 2);
+const SOURCE: RelId = RelId(SYNTHETIC_ID_BASE - 2);
 
 /// A write and the query for its rows.
 #[derive(Clone, Debug)]

@@ -45,7 +45,7 @@ impl Variables {
     }
 
     /// Are these variables the same, in name and type?
-    pub fn are_as(&self, other: &Self) -> bool {
+    pub fn has_same_declarations(&self, other: &Self) -> bool {
         self.known == other.known
     }
 
@@ -75,22 +75,22 @@ impl Variables {
 
     /// A name in the text means a variable.
     pub(crate) fn note(&self, parts: &[Name], source: &str, variable: usize) {
-        if let Some((from, to)) = place_of(parts, source) {
+        if let Some((from, to)) = range_of(parts, source) {
             self.add_whole(from, to, variable);
         }
     }
 
     /// `record.*` in the text means the record as one value.
     pub(crate) fn note_row(&self, parts: &[Name], source: &str, record: usize) {
-        if let Some((from, to)) = place_of(parts, source) {
-            self.add_whole(from, behind_star(source, to), record);
+        if let Some((from, to)) = range_of(parts, source) {
+            self.add_whole(from, end_of_star(source, to), record);
         }
     }
 
     /// `record.*` in the text means its fields.
     pub(crate) fn note_star(&self, parts: &[Name], source: &str, variables: Vec<usize>) {
-        if let Some((from, to)) = place_of(parts, source) {
-            self.add(Use { from, to: behind_star(source, to), variables, record: false });
+        if let Some((from, to)) = range_of(parts, source) {
+            self.add(Use { from, to: end_of_star(source, to), variables, record: false });
         }
     }
 
@@ -145,13 +145,13 @@ impl Variables {
 }
 
 /// From where to where a name stands in the text.
-fn place_of(parts: &[Name], source: &str) -> Option<(usize, usize)> {
+fn range_of(parts: &[Name], source: &str) -> Option<(usize, usize)> {
     let (first, last) = (parts.first()?, parts.last()?);
     Some((first.pos as usize, end_of_name(source, last.pos)))
 }
 
 /// The end of `.*` behind a name.
-fn behind_star(source: &str, end: usize) -> usize {
+fn end_of_star(source: &str, end: usize) -> usize {
     source.get(end..).and_then(|rest| rest.find('*')).map_or(end, |at| end + at + 1)
 }
 

@@ -60,7 +60,7 @@ fn long_and_flat_is_fine() {
 }
 
 #[test]
-fn an_identifier_is_cut_with_a_notice() {
+fn a_long_identifier_is_truncated_with_a_notice() {
     let long = "x".repeat(70);
     let bound = world().bind(&format!("select 1 as {long}"), &[]).expect("binds");
     assert_eq!(bound.columns.expect("columns")[0].name.len(), 63);
@@ -68,7 +68,7 @@ fn an_identifier_is_cut_with_a_notice() {
 }
 
 #[test]
-fn plans_with_constants_of_the_session_say_so() {
+fn session_dependent_constants_set_the_session_flag() {
     let world = world();
     let session = |text: &str| world.bind(text, &[]).expect("binds").flags.session;
     assert!(session("select a from t where d > timestamp 'now'") && session("select 1 from v where ts = '2020-01-01'"));

@@ -22,12 +22,12 @@
 //! **Missing on purpose.** Compressed CSV, addresses on the network, the formats of COPY (they are in `cairn-sql-protocol`).
 
 mod column_names;
+mod copy_file;
 mod csv;
-mod names;
 mod options;
 mod parquet;
 mod partition;
-mod whole;
+mod paths;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{SqlError, SqlState};
 
 pub use self::parquet::{ParquetColumns, ParquetReader, ParquetWriter};
-pub use whole::{FileReader, FileWriter};
+pub use copy_file::{FileReader, FileWriter};
 
 /// Files as this process sees them.
 #[derive(Debug)]
@@ -47,8 +47,8 @@ pub struct ServerFiles;
 impl Files for ServerFiles {
     fn look(&self, call: &FileCall, _: &EvalContext<'_>) -> Result<Arc<dyn FileRelation>, SqlError> {
         match call.format {
-            FileFormat::Csv => Ok(Arc::new(csv::Relation::look(call)?)),
-            FileFormat::Parquet => Ok(Arc::new(parquet::Relation::look(call)?)),
+            FileFormat::Csv => Ok(Arc::new(csv::Relation::inspect(call)?)),
+            FileFormat::Parquet => Ok(Arc::new(parquet::Relation::inspect(call)?)),
         }
     }
 }
@@ -64,7 +64,7 @@ impl Files for NoFiles {
 }
 
 /// Tells of a column that not all files have.
-pub(crate) fn is_in_some(name: &str) -> Notice {
+pub(crate) fn missing_in_some_files(name: &str) -> Notice {
     let message = format!("only some of the files have a column \"{name}\"; it is NULL in the others");
     notice(message)
 }

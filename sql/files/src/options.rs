@@ -36,7 +36,7 @@ impl CsvOptions {
                 "quote" => options.quote = Some(Some(byte(option)?)),
                 "escape" => options.escape = Some(byte(option)?),
                 "null" | "nullstr" => options.null = Some(text(option)?.to_owned()),
-                "header" => options.header = Some(truth(option)?),
+                "header" => options.header = Some(boolean(option)?),
                 "encoding" => options.encoding = Some(encoding(text(option)?)?),
                 "skip" => options.skip = Some(count(option)?),
                 "decimal" => {
@@ -54,8 +54,8 @@ impl CsvOptions {
                         _ => return Err(invalid(option, "'dmy', 'mdy' or 'ymd'")),
                     });
                 }
-                "all_text" => options.all_text = truth(option)?,
-                "hive_partitioning" => options.hive_partitioning = Some(truth(option)?),
+                "all_text" => options.all_text = boolean(option)?,
+                "hive_partitioning" => options.hive_partitioning = Some(boolean(option)?),
                 name => return Err(unknown(name, call, NAMES)),
             }
         }
@@ -74,7 +74,7 @@ impl ParquetOptions {
         let mut options = Self { hive_partitioning: true };
         for option in &call.options {
             match &*option.name {
-                "hive_partitioning" => options.hive_partitioning = truth(option)?,
+                "hive_partitioning" => options.hive_partitioning = boolean(option)?,
                 name => return Err(unknown(name, call, "hive_partitioning")),
             }
         }
@@ -108,7 +108,7 @@ fn byte(option: &FileOption) -> Result<u8, SqlError> {
     }
 }
 
-fn truth(option: &FileOption) -> Result<bool, SqlError> {
+fn boolean(option: &FileOption) -> Result<bool, SqlError> {
     match &option.value {
         Datum::Bool(value) => Ok(*value),
         Datum::Text(text) => cairn_sql_types::io::parse_bool(text).ok_or_else(|| invalid(option, "true or false")),

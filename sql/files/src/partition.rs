@@ -10,8 +10,8 @@ use cairn_sql_types::io::truncate_name;
 use cairn_sql_types::{Datum, Type, TypeId};
 use percent_encoding::percent_decode_str;
 
-use crate::csv::{Order, moment};
-use crate::is_in_some;
+use crate::csv::{Order, parse_datetime};
+use crate::missing_in_some_files;
 
 /// The directory value that stands for NULL.
 const NULL_VALUE: &str = "__HIVE_DEFAULT_PARTITION__";
@@ -40,7 +40,7 @@ impl Partitions {
             // The innermost directory wins if a path repeats a key.
             let pairs = files.iter().map(|pairs| pairs.iter().rfind(|(other, _)| other == key));
             if pairs.clone().any(|pair| pair.is_none()) {
-                notices.push(is_in_some(key));
+                notices.push(missing_in_some_files(key));
             }
             let texts: Vec<Option<&str>> =
                 pairs.map(|pair| pair.map(|(_, value)| value.as_str()).filter(|value| *value != NULL_VALUE)).collect();
@@ -88,7 +88,7 @@ fn parse(text: &str, ty: TypeId) -> Option<Datum> {
     if ty == TypeId::INT8 {
         return text.parse::<i64>().ok().filter(|number| number.to_string() == text).map(Datum::Int8);
     }
-    let parsed = moment(text, Order::Ymd).filter(|parsed| parsed.zone.is_none())?;
+    let parsed = parse_datetime(text, Order::Ymd).filter(|parsed| parsed.zone.is_none())?;
     match ty == TypeId::DATE {
         true => parsed.time.is_none().then_some(Datum::Date(parsed.days)),
         false => Some(Datum::Timestamp(parsed.micros())),

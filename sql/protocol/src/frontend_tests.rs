@@ -29,7 +29,7 @@ fn incomplete_messages_wait() {
 }
 
 #[test]
-fn bind_gives_back_its_values() {
+fn bind_decodes_its_values() {
     let body = b"p\0s\0\0\x01\0\x01\0\x02\0\0\0\x04\0\0\0\x07\xff\xff\xff\xff\0\x01\0\x01";
     let bytes = message(b'B', body);
     let Ok(Frontend::Bind(bind)) = decoded(&bytes) else { panic!("no Bind") };

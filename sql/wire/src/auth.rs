@@ -54,14 +54,14 @@ impl Verifier {
     /// For a user that does not exist: the exchange looks the same, each time, and fails at its end, so that nobody learns which
     /// users exist. Costs a hash, and not the thousands of a password.
     fn mock(user: &str, secret: &[u8; 32]) -> Self {
-        let made_up = |what: &[u8]| {
+        let derive = |what: &[u8]| {
             Sha256::new().chain_update(secret).chain_update(what).chain_update(user.as_bytes()).finalize().to_vec()
         };
         Self(password::Verifier {
             iterations: SCRAM_ITERATIONS,
-            salt: made_up(b"salt")[..16].to_vec(),
-            stored_key: made_up(b"stored key"),
-            server_key: made_up(b"server key"),
+            salt: derive(b"salt")[..16].to_vec(),
+            stored_key: derive(b"stored key"),
+            server_key: derive(b"server key"),
         })
     }
 

@@ -8,21 +8,21 @@ use cairn_sql_session::LocalFuture;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::carrier::Carried;
-use crate::guest::Guest;
-use crate::stream::{Road, Stream};
+use crate::io_offload::RelayedStream;
+use crate::reader_core::OffloadTask;
+use crate::stream::{DetachedStream, Stream};
 
 /// Read buffer to begin with; it grows to the largest message and shrinks back.
 const READ_BYTES: usize = 16 << 10;
 /// Answers of a long result are sent whenever this much has gathered.
-const RELIEF_BYTES: usize = 64 << 10;
+const FLUSH_BYTES: usize = 64 << 10;
 /// So many times of what has come of a message is believed to follow.
-const TRUST: usize = 64;
+const GROWTH_FACTOR_MAX: usize = 64;
 /// Buffers that grew beyond this are given back when they are empty.
 const KEEP_BYTES: usize = 1 << 20;
 
 /// Says whether this server still speaks for the database. One that leads a cluster may have been replaced while it stood still.
-pub trait Standing: std::fmt::Debug {
+pub trait LeaderLease: std::fmt::Debug {
     /// May answers leave now?
     fn holds(&self) -> bool;
     /// Waits until they may; `false`: never again.
@@ -43,17 +43,17 @@ pub(crate) struct Buffered {
     /// Bytes of `output` that have left already, when sending it was given up.
     sent: usize,
     /// `None`: nobody else could speak for this database.
-    pub(crate) standing: Option<Rc<dyn Standing>>,
+    pub(crate) standing: Option<Rc<dyn LeaderLease>>,
     /// Answers up to here are true whoever speaks for it.
     proven: usize,
     /// Answers may yet be taken back, however many they are.
-    pub(crate) holds_back: bool,
+    pub(crate) holds_output: bool,
 }
 
 impl Buffered {
     pub(crate) fn new(stream: Stream) -> Self {
         let (input, output) = (Vec::with_capacity(READ_BYTES), Vec::with_capacity(READ_BYTES));
-        Self { stream, input, consumed: 0, output, sent: 0, standing: None, proven: 0, holds_back: false }
+        Self { stream, input, consumed: 0, output, sent: 0, standing: None, proven: 0, holds_output: false }
     }
 
     /// Is there nothing to carry out and nothing to say?
@@ -61,24 +61,24 @@ impl Buffered {
         self.consumed == self.input.len() && self.output.is_empty()
     }
 
-    /// Takes the connection away, which [`Self::come_back`] returns.
-    pub(crate) fn lend(&mut self) -> io::Result<Road> {
-        std::mem::replace(&mut self.stream, Stream::Elsewhere).leave()
+    /// Takes the connection away, which [`Self::restore_socket`] returns.
+    pub(crate) fn take_socket(&mut self) -> io::Result<DetachedStream> {
+        std::mem::replace(&mut self.stream, Stream::Elsewhere).detach()
     }
 
     /// Gives the connection to another core, which passes on what is said.
-    pub(crate) fn hand(&mut self, way: &UnboundedSender<Guest>) -> io::Result<()> {
-        self.stream = Stream::Carried(Box::new(Carried::hand(self.lend()?, way)?));
+    pub(crate) fn start_relay(&mut self, channel: &UnboundedSender<OffloadTask>) -> io::Result<()> {
+        self.stream = Stream::Carried(Box::new(RelayedStream::start_relay(self.take_socket()?, channel)?));
         Ok(())
     }
 
     /// Takes it back. Answers whether the client has spoken meanwhile.
-    pub(crate) async fn take_home(&mut self) -> io::Result<bool> {
+    pub(crate) async fn stop_relay(&mut self) -> io::Result<bool> {
         if let Stream::Carried(_) = &self.stream
             && let Stream::Carried(carried) = std::mem::replace(&mut self.stream, Stream::Elsewhere)
         {
-            let (road, input) = carried.take_back().await?;
-            self.stream = Stream::arrive(road)?;
+            let (socket, input) = carried.reclaim().await?;
+            self.stream = Stream::attach(socket)?;
             self.input.extend_from_slice(&input);
             return Ok(!input.is_empty());
         }
@@ -86,32 +86,32 @@ impl Buffered {
     }
 
     /// The connection is back, with what its client has said meanwhile.
-    pub(crate) fn come_back(&mut self, road: Road, input: Vec<u8>) -> io::Result<()> {
-        self.stream = Stream::arrive(road)?;
+    pub(crate) fn restore_socket(&mut self, socket: DetachedStream, input: Vec<u8>) -> io::Result<()> {
+        self.stream = Stream::attach(socket)?;
         (self.input, self.consumed) = (input, 0);
         Ok(())
     }
 
     /// Takes leave of this core, with what is not carried out.
-    pub(crate) fn leave(mut self) -> io::Result<(Road, Vec<u8>)> {
+    pub(crate) fn detach(mut self) -> io::Result<(DetachedStream, Vec<u8>)> {
         self.input.drain(..self.consumed);
-        Ok((self.stream.leave()?, self.input))
+        Ok((self.stream.detach()?, self.input))
     }
 
-    /// Where messages and answers stand, for [`Self::take_up`].
+    /// Where messages and answers stand, for [`Self::roll_back_to`].
     pub(crate) fn mark(&self) -> (usize, usize) {
         (self.consumed, self.output.len())
     }
 
     /// The last messages that were carried out, so many bytes of them. Only valid when nothing was read since.
-    pub(crate) fn carried_out(&self, length: usize) -> &[u8] {
+    pub(crate) fn last_consumed(&self, length: usize) -> &[u8] {
         &self.input[self.consumed - length..self.consumed]
     }
 
     /// What was carried out since [`Self::mark`] is to be carried out again. Only valid when nothing was read or sent since.
-    pub(crate) fn take_up(&mut self, (consumed, said): (usize, usize)) {
+    pub(crate) fn roll_back_to(&mut self, (consumed, written): (usize, usize)) {
         self.consumed = consumed;
-        self.output.truncate(said);
+        self.output.truncate(written);
     }
 
     /// The bytes that are not carried out yet.
@@ -125,7 +125,7 @@ impl Buffered {
     }
 
     /// The messages that are not carried out yet, and where their answers go.
-    pub(crate) fn halves(&mut self) -> (&[u8], &mut Vec<u8>) {
+    pub(crate) fn input_and_output(&mut self) -> (&[u8], &mut Vec<u8>) {
         (&self.input[self.consumed..], &mut self.output)
     }
 
@@ -153,7 +153,7 @@ impl Buffered {
     /// Room for what comes next. A buffer that grows copies what it has, so a long message gets its room soon; but not for its word alone.
     fn room(&self) -> usize {
         let missing = frontend::announced(&self.input).saturating_sub(self.input.len());
-        missing.min(TRUST * self.input.len()).max(self.input.len()).max(READ_BYTES)
+        missing.min(GROWTH_FACTOR_MAX * self.input.len()).max(self.input.len()).max(READ_BYTES)
     }
 
     /// Are all answers true, whoever speaks for the database?
@@ -169,7 +169,7 @@ impl Buffered {
     }
 
     /// Does somebody else speak for the database by now? Then answers that nothing proves are taken back.
-    pub(crate) fn take_back(&mut self) -> bool {
+    pub(crate) fn discard_if_deposed(&mut self) -> bool {
         let over = self.standing.as_ref().is_some_and(|standing| standing.is_over());
         if over && self.sent == 0 {
             self.output.truncate(self.proven);
@@ -202,13 +202,13 @@ impl Buffered {
     }
 
     /// Have many answers gathered?
-    pub(crate) fn is_laden(&self) -> bool {
-        self.output.len() >= RELIEF_BYTES && !self.holds_back
+    pub(crate) fn is_full(&self) -> bool {
+        self.output.len() >= FLUSH_BYTES && !self.holds_output
     }
 
     /// Sends answers if many have gathered.
-    pub(crate) async fn relieve(&mut self) -> io::Result<()> {
-        if self.is_laden() { self.flush().await } else { Ok(()) }
+    pub(crate) async fn flush_if_full(&mut self) -> io::Result<()> {
+        if self.is_full() { self.flush().await } else { Ok(()) }
     }
 
     /// Waits for a start-up packet. `None`: the client has gone.
@@ -239,7 +239,7 @@ impl Buffered {
 
     pub(crate) async fn shutdown(&mut self) {
         // The client may have closed first; there is nobody left to tell.
-        if self.take_home().await.is_ok() {
+        if self.stop_relay().await.is_ok() {
             let _ = self.stream.shutdown().await;
         }
     }

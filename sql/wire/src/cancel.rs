@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng};
 
 /// The sessions that can be cancelled, those that still authenticate included. One for the whole server.
 #[derive(Clone, Debug)]
-pub struct Cancels {
+pub struct CancelRegistry {
     entries: Arc<Mutex<Entries>>,
     sessions_max: usize,
 }
@@ -33,7 +33,7 @@ struct Entry {
 /// A session's place in the list; leaves it when dropped.
 #[derive(Debug)]
 pub struct Registration {
-    cancels: Cancels,
+    cancels: CancelRegistry,
     /// The session's "process id".
     pub process: i32,
     /// What a cancel request must know.
@@ -42,7 +42,7 @@ pub struct Registration {
     pub flag: CancelFlag,
 }
 
-impl Cancels {
+impl CancelRegistry {
     /// Room for this many sessions at a time.
     pub fn new(sessions_max: usize) -> Self {
         Self::with_rng(sessions_max, StdRng::from_os_rng())
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_place_is_free_again_when_its_session_ends() {
-        let cancels = Cancels::new(2);
+        let cancels = CancelRegistry::new(2);
         let (one, two) = (cancels.register().unwrap(), cancels.register().unwrap());
         assert!(cancels.register().is_none());
         drop(one);
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_session_that_registers_during_termination_is_terminated() {
-        let cancels = Cancels::new(2);
+        let cancels = CancelRegistry::new(2);
         cancels.terminate_all(Termination::LeaderChange);
         assert!(cancels.register().unwrap().flag.is_raised());
         cancels.reopen();
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn only_the_right_secret_cancels() {
-        let cancels = Cancels::new(1);
+        let cancels = CancelRegistry::new(1);
         let session = cancels.register().unwrap();
         let wrong = session.secret.map(|byte| !byte);
         cancels.cancel(session.process, &wrong);

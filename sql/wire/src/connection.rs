@@ -13,18 +13,18 @@ use cairn_sql_types::large::is_elsewhere;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 use tokio_rustls::TlsAcceptor;
 
-use crate::answers::{Answers, describe};
-use crate::attention::Attention;
 use crate::auth::{Admission, Auth, Binding};
-use crate::buffer::{Buffered, Standing};
-use crate::cancel::{Cancels, Registration};
+use crate::buffer::{Buffered, LeaderLease};
+use crate::cancel::{CancelRegistry, Registration};
 use crate::encoding::{incoming, outgoing};
-use crate::guest::{Back, Hosts, READS_BEFORE, travel};
-use crate::handshake::{Hello, Outcome, shake};
+use crate::handshake::{Outcome, StartupParameters, handshake};
+use crate::reader_core::{READS_BEFORE_OFFLOAD, ReaderCores, ReturnedSession, offload_session};
+use crate::response_signal::ResponseSignal;
+use crate::responses::{Responses, describe};
 use crate::stream::Stream;
 
 /// Longest time for a client to take its last answers.
-const PARTING: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a connection ended other than by the client's wish.
 #[derive(Debug, thiserror::Error)]
@@ -41,7 +41,7 @@ pub enum ConnectionError {
 }
 
 /// What every new connection meets.
-pub struct Reception {
+pub struct ListenerContext {
     /// Where its session will run.
     pub core: Rc<Core>,
     /// The TLS side; `None`: clients that ask for TLS are told to go on in the clear.
@@ -55,51 +55,51 @@ pub struct Reception {
     /// Longest time from the first byte to the end of authentication.
     pub authentication_timeout: Duration,
     /// The sessions there are.
-    pub cancels: Cancels,
+    pub cancels: CancelRegistry,
     /// Hears of answers.
-    pub attention: Rc<Attention>,
+    pub attention: Rc<ResponseSignal>,
     /// Asked before answers leave; `None`: they always may.
-    pub standing: Option<Rc<dyn Standing>>,
+    pub standing: Option<Rc<dyn LeaderLease>>,
     /// Other cores, which carry connections' bytes and answer short reads.
-    pub hosts: Option<Rc<Hosts>>,
+    pub hosts: Option<Rc<ReaderCores>>,
     /// Sessions work for other clusters, which count on the newest rows: they read these, and nowhere but on their own core.
     pub keeps_readers: bool,
 }
 
 /// Serves one connection to its end.
-pub async fn serve(stream: Stream, reception: &Reception) -> Result<(), ConnectionError> {
-    serve_and_report(stream, reception, None, &|_| {}).await
+pub async fn serve(stream: Stream, listener: &ListenerContext) -> Result<(), ConnectionError> {
+    serve_and_report(stream, listener, None, &|_| {}).await
 }
 
 /// Like [`serve`]. Once the client is authenticated, `report` receives the flag that terminates its session.
 /// `admission` is `None` for the sessions that a coordinator opens on a participant.
 pub async fn serve_and_report(
     stream: Stream,
-    reception: &Reception,
+    listener: &ListenerContext,
     admission: Option<&Admission>,
     report: &dyn Fn(&CancelFlag),
 ) -> Result<(), ConnectionError> {
-    let auth = admission.map_or(&reception.auth, |admission| &admission.auth);
-    let Outcome::Session { buffered, hello, registration } = shake(stream, reception, auth).await? else {
+    let auth = admission.map_or(&listener.auth, |admission| &admission.auth);
+    let Outcome::Session { buffered, client, registration } = handshake(stream, listener, auth).await? else {
         return Ok(());
     };
     report(&registration.flag);
     let mut buffered = *buffered;
-    buffered.standing = reception.standing.clone();
+    buffered.standing = listener.standing.clone();
     let origin = buffered.stream().origin();
-    match open(&reception.core, hello, admission, origin, &registration) {
+    match open(&listener.core, client, admission, origin, &registration) {
         Ok((session, warning)) => {
             if let Some(warning) = warning {
                 let start = buffered.output.len();
                 backend::notice(&mut buffered.output, Severity::Warning.as_str(), &warning);
                 outgoing(&mut buffered.output, start, 0, session.encoding());
             }
-            greet(&mut buffered.output, &session, &registration);
-            let attention = reception.attention.clone();
+            send_session_start(&mut buffered.output, &session, &registration);
+            let attention = listener.attention.clone();
             let mut connection = Connection::new(buffered, session, attention);
-            connection.hosts.clone_from(&reception.hosts);
-            if reception.keeps_readers {
-                connection.stays = true;
+            connection.hosts.clone_from(&listener.hosts);
+            if listener.keeps_readers {
+                connection.stays_on_primary = true;
                 connection.session.show_newest();
             }
             let ended = connection.run().await;
@@ -119,21 +119,21 @@ pub async fn serve_and_report(
 /// Opens the session of an authenticated client, and returns it with a warning for the client, if any.
 fn open(
     core: &Rc<Core>,
-    hello: Hello,
+    client: StartupParameters,
     admission: Option<&Admission>,
     origin: Origin,
     registration: &Registration,
 ) -> Result<(Session, Option<SqlError>), SqlError> {
     let warning = match admission {
         Some(Admission { auth: Auth::Trust, first_role_names, .. }) => {
-            core.check_trusted_user(&hello.user, first_role_names)?
+            core.check_trusted_user(&client.user, first_role_names)?
         }
         _ => None,
     };
     let info = ConnectInfo {
-        user: hello.user,
-        database: hello.database,
-        settings: hello.settings,
+        user: client.user,
+        database: client.database,
+        settings: client.settings,
         origin,
         process: registration.process,
         cancel: registration.flag.clone(),
@@ -146,7 +146,7 @@ fn open(
     Ok((session, warning))
 }
 
-fn greet(out: &mut Vec<u8>, session: &Session, registration: &Registration) {
+fn send_session_start(out: &mut Vec<u8>, session: &Session, registration: &Registration) {
     for (name, value) in session.reported_settings() {
         backend::parameter_status(out, name, &value);
     }
@@ -159,7 +159,7 @@ pub(crate) struct Connection {
     session: Session,
     /// An error in the extended protocol: messages are skipped until Sync.
     skipping: bool,
-    attention: Rc<Attention>,
+    attention: Rc<ResponseSignal>,
     /// `tcp_keepalives_idle`, `_interval` and `_count` as the connection has them; 0: the system's.
     keepalive: [u32; 3],
     /// Commits of the session whose answers are proven.
@@ -167,11 +167,11 @@ pub(crate) struct Connection {
     /// The client was told of an error.
     failed: bool,
     /// Other cores, where its session may read and which may carry its bytes.
-    hosts: Option<Rc<Hosts>>,
+    hosts: Option<Rc<ReaderCores>>,
     /// The session reads nowhere else.
-    stays: bool,
+    stays_on_primary: bool,
     /// The core that it goes to. It is chosen once: whoever chose anew would end on this one, which nobody leaves again.
-    place: Option<usize>,
+    reader_core: Option<usize>,
 }
 
 /// What is left to do after a message was decoded: the part that may wait.
@@ -192,7 +192,7 @@ enum Action {
 }
 
 impl Connection {
-    fn new(buffered: Buffered, session: Session, attention: Rc<Attention>) -> Self {
+    fn new(buffered: Buffered, session: Session, attention: Rc<ResponseSignal>) -> Self {
         let keepalive = [0; 3];
         Self {
             buffered,
@@ -203,14 +203,14 @@ impl Connection {
             commits: 0,
             failed: false,
             hosts: None,
-            stays: false,
-            place: None,
+            stays_on_primary: false,
+            reader_core: None,
         }
     }
 
     /// One whose session only reads, for another.
-    pub(crate) fn double(mut buffered: Buffered, session: Session) -> Self {
-        buffered.holds_back = true;
+    pub(crate) fn offloaded(mut buffered: Buffered, session: Session) -> Self {
+        buffered.holds_output = true;
         Self { keepalive: session.keepalive(), ..Self::new(buffered, session, Rc::default()) }
     }
 
@@ -218,18 +218,18 @@ impl Connection {
         self.buffered
     }
 
-    pub(crate) fn fared(&self) -> Fared {
+    pub(crate) fn fast_path_outcome(&self) -> Fared {
         self.session.fared()
     }
 
-    /// [`Self::carry_out`] after an error that stays told.
-    pub(crate) async fn go_on(&mut self, end: usize) -> Result<bool, ConnectionError> {
+    /// [`Self::process_until`] after an error that stays told.
+    pub(crate) async fn resume_after_error(&mut self, end: usize) -> Result<bool, ConnectionError> {
         self.failed = false;
-        self.carry_out(end).await
+        self.process_until(end).await
     }
 
     /// Carries out messages, all of which are here, until so many bytes are left. `false`: some are for another kind of session, or failed.
-    pub(crate) async fn carry_out(&mut self, end: usize) -> Result<bool, ConnectionError> {
+    pub(crate) async fn process_until(&mut self, end: usize) -> Result<bool, ConnectionError> {
         while self.buffered.pending().len() > end && !self.failed {
             match self.step()? {
                 Some(Action::Simple(text)) => self.simple(&text).await?,
@@ -242,28 +242,29 @@ impl Connection {
     }
 
     /// Lets a session that only reads go on on another core, until it wants something else. `false`: it stays.
-    async fn visit(&mut self) -> Result<bool, ConnectionError> {
-        if self.session.reads_in_a_row() < READS_BEFORE || self.stays || self.hosts.is_none() {
+    async fn run_on_reader_core(&mut self) -> Result<bool, ConnectionError> {
+        if self.session.reads_in_a_row() < READS_BEFORE_OFFLOAD || self.stays_on_primary || self.hosts.is_none() {
             return Ok(false);
         }
-        if self.buffered.take_home().await? {
+        if self.buffered.stop_relay().await? {
             return Ok(true);
         }
         // It may have said half of something.
         let Some(hosts) = self.hosts.clone().filter(|_| self.buffered.is_idle()) else { return Ok(false) };
-        let place = *self.place.get_or_insert_with(|| hosts.choose());
-        let Some(way) = hosts.way(place).filter(|_| self.buffered.stream().can_leave()) else {
-            self.stays = true;
+        let core = *self.reader_core.get_or_insert_with(|| hosts.choose());
+        let Some(channel) = hosts.channel(core).filter(|_| self.buffered.stream().can_detach()) else {
+            self.stays_on_primary = true;
             return Ok(false);
         };
-        let Some(luggage) = self.session.pack() else { return Ok(false) };
-        let road = self.buffered.lend()?;
-        let Back { road, input, statements, reads, is_odd } = travel(way, road, luggage).await?;
-        self.buffered.come_back(road, input)?;
+        let Some(state) = self.session.pack() else { return Ok(false) };
+        let socket = self.buffered.take_socket()?;
+        let ReturnedSession { socket, input, statements, reads, needs_primary } =
+            offload_session(channel, socket, state).await?;
+        self.buffered.restore_socket(socket, input)?;
         self.session.return_home(reads);
-        if is_odd && reads < READS_BEFORE.into() {
+        if needs_primary && reads < READS_BEFORE_OFFLOAD.into() {
             // It would go there and back for ever.
-            self.stays = true;
+            self.stays_on_primary = true;
         }
         for (name, message) in statements {
             self.session.close_statement(&name);
@@ -282,21 +283,21 @@ impl Connection {
     }
 
     /// Lets another core carry the connection's bytes, or no more: as this one has time. Answers whether the client has spoken meanwhile.
-    async fn settle_carriage(&mut self) -> io::Result<bool> {
+    async fn update_io_offload(&mut self) -> io::Result<bool> {
         let Some(hosts) = &self.hosts else { return Ok(false) };
         let stream = self.buffered.stream();
-        if !stream.is_carried() {
-            if hosts.carries() && stream.can_leave() {
-                self.buffered.hand(hosts.carrier())?;
+        if !stream.is_relayed() {
+            if hosts.offloads_io() && stream.can_detach() {
+                self.buffered.start_relay(hosts.next_relay())?;
             }
             return Ok(false);
         }
-        if hosts.carries() && self.keepalive == self.session.keepalive() {
+        if hosts.offloads_io() && self.keepalive == self.session.keepalive() {
             return Ok(false);
         }
-        let has_spoken = self.buffered.take_home().await?;
-        self.follow_keepalive();
-        Ok(has_spoken)
+        let has_input = self.buffered.stop_relay().await?;
+        self.apply_keepalive();
+        Ok(has_input)
     }
 
     async fn run(&mut self) -> Result<(), ConnectionError> {
@@ -312,8 +313,8 @@ impl Connection {
                 None => {
                     self.buffered.flush().await?;
                     self.commits = self.session.proof().commits;
-                    let has_spoken = self.visit().await? || self.settle_carriage().await?;
-                    if !has_spoken && !self.wait_for_bytes().await? {
+                    let has_input = self.run_on_reader_core().await? || self.update_io_offload().await?;
+                    if !has_input && !self.wait_for_bytes().await? {
                         return Ok(());
                     }
                 }
@@ -332,12 +333,12 @@ impl Connection {
                 error = session.idle() => return Err(ConnectionError::Fatal(error)),
                 () = session.mail_comes() => {}
             }
-            self.bring_mail();
+            self.send_notifications();
             self.buffered.flush().await?;
         }
     }
 
-    fn bring_mail(&mut self) {
+    fn send_notifications(&mut self) {
         for note in self.session.take_mail() {
             let out = &mut self.buffered.output;
             let start = out.len();
@@ -349,7 +350,7 @@ impl Connection {
     /// Carries out messages up to one with a part that may wait, which is left to be done. `None`: no complete message is here.
     fn step(&mut self) -> Result<Option<Action>, ConnectionError> {
         loop {
-            let (pending, output) = self.buffered.halves();
+            let (pending, output) = self.buffered.input_and_output();
             let Some(frame) = frontend::next(pending)? else { return Ok(None) };
             let length = frame.length;
             if self.skipping && !matches!(frame.kind, b'S' | b'X') {
@@ -402,22 +403,22 @@ impl Connection {
     }
 
     async fn simple(&mut self, text: &str) -> Result<(), ConnectionError> {
-        let mut answers = Answers::new(&mut self.buffered, &self.session);
-        let outcome = self.session.simple_query(text, &mut answers).await;
-        self.settle(outcome)?;
+        let mut responses = Responses::new(&mut self.buffered, &self.session);
+        let outcome = self.session.simple_query(text, &mut responses).await;
+        self.report_outcome(outcome)?;
         self.ready();
-        if self.buffered.is_laden() {
+        if self.buffered.is_full() {
             self.buffered.flush().await?;
         }
         Ok(())
     }
 
     async fn execute(&mut self, portal: &str, rows_max: i32, last: bool) -> Result<(), ConnectionError> {
-        let mut answers = Answers::new(&mut self.buffered, &self.session);
+        let mut responses = Responses::new(&mut self.buffered, &self.session);
         let rows_max = u64::try_from(rows_max).ok().filter(|rows| *rows > 0);
-        let outcome = self.session.execute(portal, rows_max, last, &mut answers).await;
+        let outcome = self.session.execute(portal, rows_max, last, &mut responses).await;
         self.skipping = matches!(outcome, Err(Failure::Sql(_)));
-        self.settle(outcome)
+        self.report_outcome(outcome)
     }
 
     async fn long(&mut self, message: Vec<u8>) -> Result<(), ConnectionError> {
@@ -426,16 +427,16 @@ impl Connection {
         self.skipping = outcome.is_err();
         match outcome {
             Ok(answer) => backend::bare(&mut self.buffered.output, answer),
-            Err(error) => self.settle(Err(error.into()))?,
+            Err(error) => self.report_outcome(Err(error.into()))?,
         }
         Ok(())
     }
 
     async fn call(&mut self, message: &[u8]) -> Result<(), ConnectionError> {
-        let mut answers = Answers::new(&mut self.buffered, &self.session);
-        match call(&mut self.session, message, &mut answers).await {
+        let mut responses = Responses::new(&mut self.buffered, &self.session);
+        match call(&mut self.session, message, &mut responses).await {
             Ok(result) => backend::function_call_response(&mut self.buffered.output, result.as_deref()),
-            Err(failure) => self.settle(Err(failure))?,
+            Err(failure) => self.report_outcome(Err(failure))?,
         }
         self.ready();
         Ok(())
@@ -443,18 +444,18 @@ impl Connection {
 
     async fn sync(&mut self) -> Result<(), ConnectionError> {
         let failed = std::mem::take(&mut self.skipping);
-        let mut answers = Answers::new(&mut self.buffered, &self.session);
-        let outcome = self.session.sync(failed, &mut answers).await;
-        self.settle(outcome)?;
+        let mut responses = Responses::new(&mut self.buffered, &self.session);
+        let outcome = self.session.sync(failed, &mut responses).await;
+        self.report_outcome(outcome)?;
         self.ready();
-        if self.buffered.is_laden() {
+        if self.buffered.is_full() {
             self.buffered.flush().await?;
         }
         Ok(())
     }
 
     /// Tells the client about an error; a fatal one ends the connection.
-    fn settle(&mut self, outcome: Result<(), Failure>) -> Result<(), ConnectionError> {
+    fn report_outcome(&mut self, outcome: Result<(), Failure>) -> Result<(), ConnectionError> {
         match outcome {
             Ok(()) => Ok(()),
             Err(Failure::Sql(error)) if error.fields().fatal => Err(ConnectionError::Fatal(error)),
@@ -474,7 +475,7 @@ impl Connection {
         let error = self.session.named_error(error);
         self.session.statement_failed();
         // That a commit never happened is known from whoever leads now.
-        let proven = error.state() == SqlState::SERIALIZATION_FAILURE && self.buffered.take_back();
+        let proven = error.state() == SqlState::SERIALIZATION_FAILURE && self.buffered.discard_if_deposed();
         let out = &mut self.buffered.output;
         let start = out.len();
         backend::error(out, &error);
@@ -485,9 +486,9 @@ impl Connection {
     }
 
     /// `tcp_keepalives_*` have changed.
-    fn follow_keepalive(&mut self) {
+    fn apply_keepalive(&mut self) {
         let wanted = self.session.keepalive();
-        if self.keepalive != wanted && !self.buffered.stream().is_carried() {
+        if self.keepalive != wanted && !self.buffered.stream().is_relayed() {
             self.keepalive = wanted;
             self.buffered.stream().keep_alive(wanted);
         }
@@ -499,9 +500,9 @@ impl Connection {
             for (name, value) in self.session.take_news() {
                 backend::parameter_status(&mut self.buffered.output, name, &value);
             }
-            self.bring_mail();
+            self.send_notifications();
         }
-        self.follow_keepalive();
+        self.apply_keepalive();
         let status = match (self.session.in_block(), self.session.is_failed()) {
             (false, _) => TransactionStatus::Idle,
             (true, false) => TransactionStatus::Block,
@@ -526,7 +527,7 @@ impl Connection {
 
     /// Last words, where there is somebody to hear them.
     async fn finish(mut self, mut ended: Result<(), ConnectionError>) -> Result<(), ConnectionError> {
-        let replaced = self.buffered.take_back();
+        let replaced = self.buffered.discard_if_deposed();
         if replaced && let Err(ConnectionError::Io(_)) = &ended {
             // Perhaps only because nothing was to be said any more.
             ended = Err(ConnectionError::Fatal(self.replaced()));
@@ -546,13 +547,13 @@ impl Connection {
             self.buffered.prove();
         }
         if !matches!(ended, Err(ConnectionError::Io(_))) {
-            let parting = async {
+            let closing = async {
                 // The client may have gone without listening.
                 let _ = self.buffered.flush().await;
                 self.buffered.shutdown().await;
             };
             // Or it does not read what it is told.
-            let _ = tokio::time::timeout(PARTING, parting).await;
+            let _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
         }
         ended
     }
@@ -612,11 +613,11 @@ async fn long(session: &mut Session, message: &Arc<Vec<u8>>) -> Result<u8, SqlEr
         }
         Frontend::Bind(bind) => {
             let parameter_formats = parameter_formats(&bind)?;
-            let place = |value: &[u8]| {
+            let range = |value: &[u8]| {
                 let start = value.as_ptr().addr() - message.as_ptr().addr();
                 start..start + value.len()
             };
-            let values = bind.parameters.iter().map(|value| value.map(place)).collect();
+            let values = bind.parameters.iter().map(|value| value.map(range)).collect();
             let result_formats = formats(&bind.result_formats)?;
             let (portal, statement) = (bind.portal, bind.statement);
             let message = message.clone();
@@ -685,5 +686,5 @@ fn formats(codes: &Fields<'_, i16>) -> Result<Formats, SqlError> {
 /// Compile-time proof that what a session is told implements what it asks for.
 const _: fn() = || {
     fn is_client<C: Client>() {}
-    is_client::<Answers<'static>>();
+    is_client::<Responses<'static>>();
 };

@@ -12,7 +12,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::auth::{Auth, Exchange, Verifier};
 use crate::buffer::Buffered;
 use crate::cancel::Registration;
-use crate::connection::Reception;
+use crate::connection::ListenerContext;
 use crate::stream::Stream;
 
 /// Protocol 3.0, as PostgreSQL 15.
@@ -20,7 +20,7 @@ const NEWEST_VERSION: u32 = 3 << 16;
 
 /// Who the client says it is.
 #[derive(Debug)]
-pub(crate) struct Hello {
+pub(crate) struct StartupParameters {
     pub(crate) user: String,
     pub(crate) database: Option<String>,
     /// Other start-up parameters: initial settings.
@@ -30,13 +30,13 @@ pub(crate) struct Hello {
 /// How the first phase ended.
 pub(crate) enum Outcome {
     /// A session begins. It has its place.
-    Session { buffered: Box<Buffered>, hello: Hello, registration: Registration },
+    Session { buffered: Box<Buffered>, client: StartupParameters, registration: Registration },
     /// The connection has done its work (a cancel request) or has gone.
     Over,
 }
 
 /// What a start-up packet asked for.
-enum Opening {
+enum FirstPacket {
     /// A session, with this protocol version.
     Session { buffered: Box<Buffered>, version: u32, parameters: Vec<(String, String)> },
     /// Something that is done now.
@@ -45,13 +45,13 @@ enum Opening {
 
 /// Runs the first phase, in the time that it may take. Errors have been told to the client. One that sends no start-up
 /// packet in time is dropped without a word, as in PostgreSQL.
-pub(crate) async fn shake(stream: Stream, reception: &Reception, auth: &Auth) -> io::Result<Outcome> {
-    let deadline = Instant::now() + reception.authentication_timeout;
-    match timeout_at(deadline, introduce(stream, reception)).await {
-        Ok(Ok(Opening::Session { buffered, version, parameters })) => {
-            begin(*buffered, version, parameters, reception, auth, deadline).await
+pub(crate) async fn handshake(stream: Stream, listener: &ListenerContext, auth: &Auth) -> io::Result<Outcome> {
+    let deadline = Instant::now() + listener.authentication_timeout;
+    match timeout_at(deadline, read_startup(stream, listener)).await {
+        Ok(Ok(FirstPacket::Session { buffered, version, parameters })) => {
+            begin(*buffered, version, parameters, listener, auth, deadline).await
         }
-        Ok(Ok(Opening::Over)) => Ok(Outcome::Over),
+        Ok(Ok(FirstPacket::Over)) => Ok(Outcome::Over),
         Ok(Err(error)) => Err(error),
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "no start-up packet came in time")),
     }
@@ -59,22 +59,22 @@ pub(crate) async fn shake(stream: Stream, reception: &Reception, auth: &Auth) ->
 
 /// Reads up to the packet that says what the client wants. Encryption may be asked for once of each kind; as in PostgreSQL, a
 /// second request is taken for a protocol version.
-async fn introduce(stream: Stream, reception: &Reception) -> io::Result<Opening> {
+async fn read_startup(stream: Stream, listener: &ListenerContext) -> io::Result<FirstPacket> {
     let mut buffered = Buffered::new(stream);
     let (mut tls_asked, mut gss_asked) = (false, false);
     loop {
         match buffered.startup().await? {
             // As in PostgreSQL, nothing is said to who cannot count.
-            None | Some(Err(ProtocolError::Length)) => return Ok(Opening::Over),
+            None | Some(Err(ProtocolError::Length)) => return Ok(FirstPacket::Over),
             Some(Err(error)) => {
                 refuse(buffered, SqlError::new(SqlState::PROTOCOL_VIOLATION, error.to_string())).await?;
-                return Ok(Opening::Over);
+                return Ok(FirstPacket::Over);
             }
             Some(Ok(Startup::Tls)) if !tls_asked => {
                 tls_asked = true;
-                match start_tls(buffered, reception.tls.as_ref()).await? {
+                match start_tls(buffered, listener.tls.as_ref()).await? {
                     Some(stream) => buffered = stream,
-                    None => return Ok(Opening::Over),
+                    None => return Ok(FirstPacket::Over),
                 }
             }
             Some(Ok(Startup::Gss)) if !gss_asked => {
@@ -83,16 +83,16 @@ async fn introduce(stream: Stream, reception: &Reception) -> io::Result<Opening>
                 buffered.flush().await?;
             }
             Some(Ok(Startup::Cancel { process, secret })) => {
-                reception.cancels.cancel(process, &secret);
-                return Ok(Opening::Over);
+                listener.cancels.cancel(process, &secret);
+                return Ok(FirstPacket::Over);
             }
             Some(Ok(Startup::Session { version, parameters })) => {
-                return Ok(Opening::Session { buffered: Box::new(buffered), version, parameters });
+                return Ok(FirstPacket::Session { buffered: Box::new(buffered), version, parameters });
             }
             Some(Ok(again @ (Startup::Tls | Startup::Gss))) => {
                 let version = if again == Startup::Tls { TLS_REQUEST } else { GSS_REQUEST };
                 refuse(buffered, unsupported_version(version)).await?;
-                return Ok(Opening::Over);
+                return Ok(FirstPacket::Over);
             }
         }
     }
@@ -124,7 +124,7 @@ async fn begin(
     mut buffered: Buffered,
     version: u32,
     parameters: Vec<(String, String)>,
-    reception: &Reception,
+    listener: &ListenerContext,
     auth: &Auth,
     deadline: Instant,
 ) -> io::Result<Outcome> {
@@ -137,18 +137,18 @@ async fn begin(
     if minor > 0 || !unknown.is_empty() {
         backend::negotiate(&mut buffered.output, NEWEST_VERSION, &unknown);
     }
-    let hello = match read_hello(parameters) {
-        Ok(hello) => hello,
+    let client = match parse_startup_parameters(parameters) {
+        Ok(client) => client,
         Err(error) => return refuse(buffered, error).await,
     };
     // Before authentication: half-open connections count, too.
-    let Some(registration) = reception.cancels.register() else { return refuse(buffered, too_many()).await };
+    let Some(registration) = listener.cancels.register() else { return refuse(buffered, too_many()).await };
     if let Auth::Scram(users) = auth {
-        let binding = reception.binding.as_ref().filter(|_| buffered.stream().is_tls());
+        let binding = listener.binding.as_ref().filter(|_| buffered.stream().is_tls());
         // A role has its own password; the configuration's users are for names that are no role's.
-        let role = reception.core.verifier(&hello.user).map(|own| own.map(Verifier::from));
-        let known = role.unwrap_or_else(|| users.get(&hello.user).cloned());
-        let exchange = Exchange::new(known, &hello.user, &reception.secret, binding);
+        let role = listener.core.verifier(&client.user).map(|own| own.map(Verifier::from));
+        let known = role.unwrap_or_else(|| users.get(&client.user).cloned());
+        let exchange = Exchange::new(known, &client.user, &listener.secret, binding);
         let done = tokio::select! {
             done = timeout_at(deadline, authenticate(&mut buffered, exchange)) => done,
             // Nobody can cancel a session that has no key yet: the server ends.
@@ -167,7 +167,7 @@ async fn begin(
         }
     }
     backend::authentication(&mut buffered.output, 0, &[]);
-    Ok(Outcome::Session { buffered: Box::new(buffered), hello, registration })
+    Ok(Outcome::Session { buffered: Box::new(buffered), client, registration })
 }
 
 fn unsupported_version(version: u32) -> SqlError {
@@ -180,26 +180,26 @@ fn too_many() -> SqlError {
     SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already")
 }
 
-fn read_hello(parameters: Vec<(String, String)>) -> Result<Hello, SqlError> {
-    let mut hello = Hello { user: String::new(), database: None, settings: Vec::new() };
+fn parse_startup_parameters(parameters: Vec<(String, String)>) -> Result<StartupParameters, SqlError> {
+    let mut client = StartupParameters { user: String::new(), database: None, settings: Vec::new() };
     for (name, value) in parameters {
         match name.as_str() {
-            "user" => hello.user = value,
-            "database" => hello.database = Some(value).filter(|name| !name.is_empty()),
-            "options" => hello.settings.extend(command_line(&value)?),
+            "user" => client.user = value,
+            "database" => client.database = Some(value).filter(|name| !name.is_empty()),
+            "options" => client.settings.extend(command_line(&value)?),
             "replication" if !matches!(value.as_str(), "false" | "off" | "no" | "0") => {
                 return Err(SqlError::unsupported("the replication protocol"));
             }
             "replication" => {}
             _ if name.starts_with("_pq_.") => {}
-            _ => hello.settings.push((name, value)),
+            _ => client.settings.push((name, value)),
         }
     }
-    if hello.user.is_empty() {
+    if client.user.is_empty() {
         let message = "no PostgreSQL user name specified in startup packet";
         return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION, message));
     }
-    Ok(hello)
+    Ok(client)
 }
 
 /// `-c name=value` and `--name=value` out of the `options` parameter; a backslash keeps a space.
@@ -280,13 +280,13 @@ async fn password(buffered: &mut Buffered) -> io::Result<Option<Result<Vec<u8>, 
 }
 
 /// Tells a client that there is no room, without listening to it.
-pub async fn turn_away(stream: Stream) {
+pub async fn reject_over_limit(stream: Stream) {
     // It may have gone; then there is nobody to tell.
     let _ = refuse(Buffered::new(stream), too_many()).await;
 }
 
 /// Tells a client why nobody can serve it now, without listening to it.
-pub async fn send_away(stream: Stream, why: SqlError) {
+pub async fn reject_with_error(stream: Stream, why: SqlError) {
     // As above.
     let _ = refuse(Buffered::new(stream), why).await;
 }
@@ -314,6 +314,6 @@ mod tests {
 
     #[test]
     fn a_user_is_required() {
-        assert_eq!(read_hello(vec![]).unwrap_err().state().as_str(), "28000");
+        assert_eq!(parse_startup_parameters(vec![]).unwrap_err().state().as_str(), "28000");
     }
 }

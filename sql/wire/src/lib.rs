@@ -20,26 +20,28 @@
 //!
 //! **Missing.** GSSAPI, the function call protocol (0A000), protocol 3.2's long cancel keys.
 
-mod answers;
-mod attention;
 pub mod auth;
 mod binding;
 mod buffer;
 mod cancel;
-mod carrier;
+mod compat;
 mod connection;
 mod encoding;
-mod guest;
 mod handshake;
-mod line;
+mod io_offload;
+mod reader_core;
+mod response_signal;
+mod responses;
 mod stream;
+mod transport;
 
-pub use attention::Attention;
 pub use auth::{Admission, Auth, Binding, Verifier};
-pub use buffer::Standing;
-pub use cancel::{Cancels, Registration};
-pub use connection::{ConnectionError, Reception, serve, serve_and_report};
-pub use guest::{Guest, Hosts, host};
-pub use handshake::{send_away, turn_away};
-pub use line::Line;
+pub use buffer::LeaderLease;
+pub use cancel::{CancelRegistry, Registration};
+pub use compat::*;
+pub use connection::{ConnectionError, ListenerContext, serve, serve_and_report};
+pub use handshake::{reject_over_limit, reject_with_error};
+pub use reader_core::{OffloadTask, ReaderCores, serve_reader_core};
+pub use response_signal::ResponseSignal;
 pub use stream::{Pipe, Stream};
+pub use transport::TcpTransport;

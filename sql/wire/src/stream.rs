@@ -12,22 +12,22 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::server::TlsStream;
 
-use crate::carrier::Carried;
-use crate::line::Line;
+use crate::io_offload::RelayedStream;
+use crate::transport::TcpTransport;
 
 /// A client's connection.
 #[derive(Debug)]
 pub enum Stream {
     /// Plain TCP.
-    Tcp(Line),
+    Tcp(TcpTransport),
     /// A Unix socket.
     Unix(UnixStream),
     /// TLS over TCP.
-    Tls(Box<TlsStream<Line>>),
+    Tls(Box<TlsStream<TcpTransport>>),
     /// The client is in this process: a simulation.
     Inside(Box<dyn Pipe>),
     /// Another core has the socket, and passes on what is said.
-    Carried(Box<Carried>),
+    Carried(Box<RelayedStream>),
     /// On another core for the moment.
     Elsewhere,
 }
@@ -39,9 +39,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin + fmt::Debug> Pipe for T {}
 
 /// A connection on its way to another core's runtime.
 #[derive(Debug)]
-pub(crate) enum Road {
-    Tcp(Line),
-    Tls(Box<TlsStream<Line>>),
+pub(crate) enum DetachedStream {
+    Tcp(TcpTransport),
+    Tls(Box<TlsStream<TcpTransport>>),
     Unix(std::os::unix::net::UnixStream),
 }
 
@@ -56,37 +56,37 @@ impl Stream {
     }
 
     /// Can it move to another core?
-    pub(crate) fn can_leave(&self) -> bool {
+    pub(crate) fn can_detach(&self) -> bool {
         matches!(self, Stream::Tcp(_) | Stream::Tls(_) | Stream::Unix(_))
     }
 
     /// Has another core the socket, and passes on what is said?
-    pub(crate) fn is_carried(&self) -> bool {
+    pub(crate) fn is_relayed(&self) -> bool {
         matches!(self, Stream::Carried(_))
     }
 
     /// Takes leave of this core's runtime.
-    pub(crate) fn leave(self) -> io::Result<Road> {
+    pub(crate) fn detach(self) -> io::Result<DetachedStream> {
         match self {
-            Stream::Tcp(line) => Ok(Road::Tcp(line)),
-            Stream::Tls(tls) => Ok(Road::Tls(tls)),
-            Stream::Unix(unix) => unix.into_std().map(Road::Unix),
+            Stream::Tcp(line) => Ok(DetachedStream::Tcp(line)),
+            Stream::Tls(tls) => Ok(DetachedStream::Tls(tls)),
+            Stream::Unix(unix) => unix.into_std().map(DetachedStream::Unix),
             _ => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 
     /// Joins this core's runtime.
-    pub(crate) fn arrive(road: Road) -> io::Result<Self> {
-        Ok(match road {
-            Road::Tcp(mut line) => {
+    pub(crate) fn attach(socket: DetachedStream) -> io::Result<Self> {
+        Ok(match socket {
+            DetachedStream::Tcp(mut line) => {
                 line.join_runtime();
                 Stream::Tcp(line)
             }
-            Road::Tls(mut tls) => {
+            DetachedStream::Tls(mut tls) => {
                 tls.get_mut().0.join_runtime();
                 Stream::Tls(tls)
             }
-            Road::Unix(unix) => Stream::Unix(UnixStream::from_std(unix)?),
+            DetachedStream::Unix(unix) => Stream::Unix(UnixStream::from_std(unix)?),
         })
     }
 

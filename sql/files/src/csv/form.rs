@@ -7,7 +7,7 @@ use cairn_sql_types::numeric::Numeric;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use super::excerpt;
-use super::value::{Moment, Order, fits_float, is_ipv4, is_large_integer, is_null_marker, moment, number};
+use super::value::{DateTime, Order, fits_float, is_ipv4, is_large_integer, is_null_marker, number, parse_datetime};
 
 /// How a column's values are read.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -62,14 +62,14 @@ impl Form {
         let text = utf8(bytes)?;
         let wrong = |name| invalid_syntax(name, text);
         let time = |name: &str, order| {
-            moment(text, order).ok_or_else(|| {
+            parse_datetime(text, order).ok_or_else(|| {
                 let message = format!("invalid input syntax for type {name}: \"{text}\"");
                 SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
             })
         };
         Ok(match self {
             Form::Text => Datum::text(text),
-            Form::Bool => Datum::Bool(truth(text).ok_or_else(|| wrong("boolean"))?),
+            Form::Bool => Datum::Bool(boolean(text).ok_or_else(|| wrong("boolean"))?),
             Form::Int8(decimal) => {
                 let parts = number(text, decimal.unwrap_or('.'), scratch);
                 parts.filter(|parts| decimal.is_some() || !parts.grouped).ok_or_else(|| wrong("bigint"))?;
@@ -96,15 +96,15 @@ impl Form {
                 }
             },
             Form::Date(order) => match time("date", order)? {
-                Moment { days, time: None, .. } => Datum::Date(days),
+                DateTime { days, time: None, .. } => Datum::Date(days),
                 _ => return Err(wrong("date")),
             },
             Form::Timestamp(order) => match time("timestamp", order)? {
-                moment @ Moment { zone: None, .. } => Datum::Timestamp(moment.micros()),
+                datetime @ DateTime { zone: None, .. } => Datum::Timestamp(datetime.micros()),
                 _ => return Err(wrong("timestamp")),
             },
             Form::Timestamptz(order) => match time("timestamp with time zone", order)? {
-                moment @ Moment { zone: Some(_), .. } => Datum::Timestamptz(moment.micros()),
+                datetime @ DateTime { zone: Some(_), .. } => Datum::Timestamptz(datetime.micros()),
                 _ => return Err(wrong("timestamp with time zone")),
             },
             Form::Given(ty) => input(context, ty, text).and_then(|value| coerce_length(value, ty, false))?,
@@ -112,7 +112,7 @@ impl Form {
     }
 }
 
-fn truth(text: &str) -> Option<bool> {
+fn boolean(text: &str) -> Option<bool> {
     let text = text.trim();
     match text.eq_ignore_ascii_case("true") {
         true => Some(true),
@@ -193,7 +193,7 @@ pub(super) struct Evidence {
     /// Numbers that are not only special ones.
     digits: bool,
     numbers: [Numbers; 2],
-    truth: bool,
+    boolean: bool,
     orders: [(Order, bool); 3],
     /// With a time of day, and without.
     times: (bool, bool),
@@ -219,7 +219,7 @@ impl Default for Evidence {
             values: 0,
             digits: false,
             numbers: [Numbers::new('.'), Numbers::new(',')],
-            truth: true,
+            boolean: true,
             orders: [(Order::Ymd, true), (Order::Dmy, true), (Order::Mdy, true)],
             times: (false, false),
             zones: (false, false),
@@ -235,7 +235,7 @@ impl Default for Evidence {
 
 /// What other columns and the user say about the file.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Habits {
+pub(super) struct Conventions {
     pub(super) decimal: Option<char>,
     pub(super) order: Option<Order>,
     /// `decimal` comes from the option, so no column may use the other separator.
@@ -255,7 +255,7 @@ pub(super) enum Kind {
 
 /// A value that can be read in two ways, and the option that decides it.
 #[derive(Debug)]
-pub(super) struct Doubt {
+pub(super) struct Ambiguity {
     pub(super) value: String,
     pub(super) readings: &'static str,
     pub(super) hint: &'static str,
@@ -280,7 +280,8 @@ impl Evidence {
     /// A value of a column that is text.
     fn note_odd(&mut self, text: &str, scratch: &mut String) {
         let is_number = ['.', ','].iter().any(|decimal| number(text, *decimal, scratch).is_some());
-        if is_number || [Order::Ymd, Order::Dmy, Order::Mdy].iter().any(|order| moment(text, *order).is_some()) {
+        if is_number || [Order::Ymd, Order::Dmy, Order::Mdy].iter().any(|order| parse_datetime(text, *order).is_some())
+        {
             self.typed += 1;
             return;
         }
@@ -301,7 +302,7 @@ impl Evidence {
 
     fn narrow(&mut self, text: &str, scratch: &mut String) {
         self.digits |= text.bytes().any(|byte| byte.is_ascii_digit());
-        self.truth = self.truth && truth(text).is_some();
+        self.boolean = self.boolean && boolean(text).is_some();
         self.addresses = self.addresses && is_ipv4(text);
         self.numbers.iter_mut().for_each(|numbers| numbers.see(text, scratch));
         let is_separated = self.numbers.iter().any(|numbers| numbers.possible && numbers.separated);
@@ -311,7 +312,7 @@ impl Evidence {
         }
         let mut readings = [None; 3];
         for ((order, possible), reading) in self.orders.iter_mut().zip(&mut readings).filter(|(order, _)| order.1) {
-            *reading = moment(text, *order);
+            *reading = parse_datetime(text, *order);
             *possible = reading.is_some();
         }
         if let [_, Some(one), Some(other)] = readings
@@ -319,24 +320,24 @@ impl Evidence {
         {
             self.date.get_or_insert_with(|| text.to_owned());
         }
-        if let Some(moment) = readings.into_iter().flatten().next() {
-            self.times.0 |= moment.time.is_some();
-            self.times.1 |= moment.time.is_none();
-            self.zones.0 |= moment.zone.is_some();
-            self.zones.1 |= moment.zone.is_none();
+        if let Some(datetime) = readings.into_iter().flatten().next() {
+            self.times.0 |= datetime.time.is_some();
+            self.times.1 |= datetime.time.is_none();
+            self.zones.0 |= datetime.zone.is_some();
+            self.zones.1 |= datetime.zone.is_none();
         }
     }
 
     /// Can the values be nothing but text?
     fn is_text(&self) -> bool {
         let numbers = self.digits && self.numbers.iter().any(|numbers| numbers.possible);
-        self.values == 0 || !numbers && !self.truth && !self.orders.iter().any(|(_, possible)| *possible)
+        self.values == 0 || !numbers && !self.boolean && !self.orders.iter().any(|(_, possible)| *possible)
     }
 
     pub(super) fn kind(&self) -> Kind {
         if self.is_text() || self.addresses {
             Kind::Text
-        } else if self.truth {
+        } else if self.boolean {
             Kind::Bool
         } else if self.digits && self.numbers.iter().any(|numbers| numbers.possible) {
             Kind::Number
@@ -373,23 +374,23 @@ impl Evidence {
     }
 
     /// The form that all values have. `delimiter` tells where a file comes from: with `;` commas are decimal.
-    pub(super) fn form(&self, habits: Habits, delimiter: Option<u8>) -> Result<Form, Doubt> {
+    pub(super) fn form(&self, conventions: Conventions, delimiter: Option<u8>) -> Result<Form, Ambiguity> {
         match self.kind() {
             Kind::Text => Ok(Form::Text),
             Kind::Bool => Ok(Form::Bool),
-            Kind::Number => self.number_form(habits, delimiter),
-            Kind::Date => self.date_form(habits),
+            Kind::Number => self.number_form(conventions, delimiter),
+            Kind::Date => self.date_form(conventions),
         }
     }
 
     /// The rest of a notice that begins with the column's name, if `form` is not the only plausible reading.
-    pub(super) fn assumption(&self, form: Form, habits: Habits, delimiter: Option<u8>) -> Option<String> {
+    pub(super) fn assumption(&self, form: Form, conventions: Conventions, delimiter: Option<u8>) -> Option<String> {
         if let Some(odd) = self.odd() {
             return Some(format!("is text because of values like \"{}\"", excerpt(odd)));
         }
         if let Form::Date(order) | Form::Timestamp(order) | Form::Timestamptz(order) = form {
             let first = if order == Order::Dmy { "day" } else { "month" };
-            let differs = habits.order_is_option && order != Order::Ymd && habits.order != Some(order);
+            let differs = conventions.order_is_option && order != Order::Ymd && conventions.order != Some(order);
             return differs.then(|| format!("does not match the option \"dates\" and is read with the {first} first"));
         }
         let value = excerpt(self.number.as_deref().filter(|_| self.kind() == Kind::Number)?);
@@ -398,10 +399,10 @@ impl Evidence {
             _ => return Some(format!("is text because values like \"{value}\" do not match the option \"decimal\"")),
         };
         let reading = match self.with_decimal(decimal).fraction {
-            _ if habits.decimal_is_option && value.contains(['.', ',']) => return None,
+            _ if conventions.decimal_is_option && value.contains(['.', ',']) => return None,
             // Telephone numbers, identifiers and lists of numbers look the same.
             false => "integers with thousands separators",
-            true if decimal == ',' && (delimiter == Some(b',') || habits.decimal != Some(',')) => {
+            true if decimal == ',' && (delimiter == Some(b',') || conventions.decimal != Some(',')) => {
                 "numbers with a decimal comma"
             }
             true => return None,
@@ -413,10 +414,10 @@ impl Evidence {
         &self.numbers[usize::from(decimal == ',')]
     }
 
-    fn number_form(&self, habits: Habits, delimiter: Option<u8>) -> Result<Form, Doubt> {
-        match habits.decimal.map(|decimal| self.with_decimal(decimal)) {
+    fn number_form(&self, conventions: Conventions, delimiter: Option<u8>) -> Result<Form, Ambiguity> {
+        match conventions.decimal.map(|decimal| self.with_decimal(decimal)) {
             Some(numbers) if numbers.possible => return Ok(numbers.form(true)),
-            Some(_) if habits.decimal_is_option => return Ok(Form::Text),
+            Some(_) if conventions.decimal_is_option => return Ok(Form::Text),
             _ => {}
         }
         let [point, comma] = &self.numbers;
@@ -431,7 +432,7 @@ impl Evidence {
         };
         match comma.possible && is_ambiguous {
             false => Ok(point.form(false)),
-            true => Err(Doubt {
+            true => Err(Ambiguity {
                 value: value.to_owned(),
                 readings: "with a decimal separator or one of thousands",
                 hint: "Say which is the decimal separator: decimal => ',' or decimal => '.'.",
@@ -439,15 +440,15 @@ impl Evidence {
         }
     }
 
-    fn date_form(&self, habits: Habits) -> Result<Form, Doubt> {
+    fn date_form(&self, conventions: Conventions) -> Result<Form, Ambiguity> {
         let mut orders = self.orders.iter().filter(|(_, possible)| *possible).map(|(order, _)| *order);
         let order = match (orders.next(), orders.next()) {
             (Some(order), None) => order,
-            (Some(order), _) => match (&self.date, habits.order.filter(|order| *order != Order::Ymd)) {
+            (Some(order), _) => match (&self.date, conventions.order.filter(|order| *order != Order::Ymd)) {
                 (_, Some(order)) => order,
                 (None, None) => order,
                 (Some(value), None) => {
-                    return Err(Doubt {
+                    return Err(Ambiguity {
                         value: value.clone(),
                         readings: "with the day or the month first",
                         hint: "Say which comes first: dates => 'dmy' or dates => 'mdy'.",
@@ -473,7 +474,7 @@ mod tests {
     fn form(values: &[&str], delimiter: u8) -> Result<Form, String> {
         let (mut evidence, mut scratch) = (Evidence::default(), String::new());
         values.iter().for_each(|value| evidence.see(value, &mut scratch));
-        evidence.form(Habits::default(), Some(delimiter)).map_err(|doubt| doubt.value)
+        evidence.form(Conventions::default(), Some(delimiter)).map_err(|ambiguity| ambiguity.value)
     }
 
     #[test]
@@ -506,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_odd_values_are_named() {
+    fn a_few_outliers_are_reported() {
         let odd = |values: &[&str]| {
             let (mut evidence, mut scratch) = (Evidence::default(), String::new());
             values.iter().for_each(|value| evidence.see(value, &mut scratch));
@@ -520,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nothing_decides_is_a_doubt() {
+    fn undecided_values_are_ambiguous() {
         assert_eq!(form(&["01/02/2026", "03/04/2026"], b','), Err("01/02/2026".to_owned()));
         assert_eq!(form(&["05/05/2026"], b','), Ok(Form::Date(Order::Dmy)));
         assert_eq!(form(&["1", "1.234"], b';'), Err("1.234".to_owned()));

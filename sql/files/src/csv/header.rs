@@ -20,7 +20,7 @@ pub(super) enum Header {
 }
 
 impl Header {
-    pub(super) fn is_one(self) -> bool {
+    pub(super) fn is_header(self) -> bool {
         self != Header::No
     }
 

@@ -173,13 +173,13 @@ impl Layout {
             Some(false) => Header::No,
             None => Header::detect(&filled[first..], width, null),
         };
-        let mut doubt = 0.0;
+        let mut penalty = 0.0;
         if unlike > 0
             && !has_row_names
             && !(unlike <= TITLE_LINES_MAX && is_title(&filled[..first], &filled[first..], header))
         {
             // They are rows, though faulty ones; or this is not the separator.
-            doubt = if filled[..unlike].iter().all(|line| line.fields.len() == 1) { 1.0 } else { 0.2 };
+            penalty = if filled[..unlike].iter().all(|line| line.fields.len() == 1) { 1.0 } else { 0.2 };
             first = 0;
             header = if options.header == Some(true) { Header::Yes } else { Header::No };
         }
@@ -187,21 +187,21 @@ impl Layout {
         let fitting = rows.iter().filter(|line| fits(line)).count() + usize::from(has_row_names);
         let share = fitting as f64 / rows.len() as f64;
         let sure = if header.has_evidence() { 0.2 } else { 0.0 };
-        let score = share + sure + width.min(20) as f64 / 100.0 - doubt;
-        let (names, truncated_names) = names(header.is_one().then(|| rows[0]), usize::from(has_row_names), width);
+        let score = share + sure + width.min(20) as f64 / 100.0 - penalty;
+        let (names, truncated_names) = names(header.is_header().then(|| rows[0]), usize::from(has_row_names), width);
         let layout = Self {
             dialect: Dialect { spaced: is_spaced(rows), ..dialect },
             other_delimiter: None,
             lines_above: rows[0].above,
             has_title: first > 0,
-            header: header.is_one(),
+            header: header.is_header(),
             is_guess: options.header.is_none() && header != Header::Yes,
             may_be_one_column: options.delimiter.is_none() && dialect.delimiter == Some(b',') && is_one_column(rows),
             has_row_names,
             names,
             truncated_names,
         };
-        let share = if doubt > 0.0 { 0.0 } else { share };
+        let share = if penalty > 0.0 { 0.0 } else { share };
         Some(Candidate { layout, score, share, stray: stray_delimiters(rows), splits_first: rows[0].fields.len() > 1 })
     }
 }
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_laid_out_as_people_save_them() {
+    fn common_layouts_are_detected() {
         for (text, delimiter, above, header, names) in [
             ("id,name\n1,a\n2,b\n", Some(','), 0, true, "id|name"),
             ("id;price\n1;1,50\n2;2,50\n", Some(';'), 0, true, "id|price"),

@@ -25,15 +25,15 @@ use cairn_sql_parser::files::{FileCall, FileRelation, FileRows};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
-use self::form::{Evidence, Form, Habits};
+use self::form::{Conventions, Evidence, Form};
 use self::layout::{COLUMNS_MAX, Layout};
 use self::record::{Record, bad, line_length, skip_lines};
 use self::text::Charset;
-pub(crate) use self::value::{Order, moment};
-use crate::names::{Stamp, are_current, failed, files_of, fill, opened};
+pub(crate) use self::value::{Order, parse_datetime};
 use crate::options::CsvOptions;
 use crate::partition::Partitions;
-use crate::{distinct, is_in_some, notice};
+use crate::paths::{Stamp, are_current, failed, fill, open_file, resolve_paths};
+use crate::{distinct, missing_in_some_files, notice};
 
 /// Bytes of a file's beginning that are looked at. Most files are shorter.
 const HEAD_BYTES: usize = 4 << 20;
@@ -70,23 +70,23 @@ struct CsvFile {
     /// For each of them, whether it has numbers that `float8` would round.
     needs_numeric: Vec<bool>,
     /// The relation's columns that these are.
-    places: Vec<usize>,
+    positions: Vec<usize>,
     rows_about: usize,
 }
 
 impl Relation {
-    pub(crate) fn look(call: &FileCall) -> Result<Self, SqlError> {
+    pub(crate) fn inspect(call: &FileCall) -> Result<Self, SqlError> {
         let options = CsvOptions::new(call)?;
-        let paths = files_of(&call.names)?;
+        let paths = resolve_paths(&call.names)?;
         let head_bytes = (HEADS_BYTES / paths.len().max(1)).clamp(1 << 16, HEAD_BYTES);
         let mut notices = Vec::new();
         let mut files = Vec::with_capacity(paths.len());
         for path in paths {
-            files.push(CsvFile::look(path, head_bytes, &options, call, &mut notices)?);
+            files.push(CsvFile::inspect(path, head_bytes, &options, call, &mut notices)?);
         }
         let mut columns = match &call.columns {
             Some(columns) => columns.clone(),
-            None => unite(&mut files, &mut notices),
+            None => union_columns(&mut files, &mut notices),
         };
         if columns.is_empty() {
             let shown = files[0].path.display();
@@ -131,7 +131,7 @@ impl FileRelation for Relation {
         if are_current(&self.call.names, self.files.iter().map(|file| (&file.path, file.stamp))) {
             return Ok(Box::new(rows::Rows::new(self, columns)));
         }
-        let now = Self::look(&self.call)?;
+        let now = Self::inspect(&self.call)?;
         match now.columns == self.columns {
             true => Ok(Box::new(rows::Rows::new(Arc::new(now), columns))),
             false => Err(crate::changed()),
@@ -140,14 +140,14 @@ impl FileRelation for Relation {
 }
 
 impl CsvFile {
-    fn look(
+    fn inspect(
         path: PathBuf,
         head_bytes: usize,
         options: &CsvOptions,
         call: &FileCall,
         notices: &mut Vec<Notice>,
     ) -> Result<Self, SqlError> {
-        let (mut file, stamp) = opened(&path)?;
+        let (mut file, stamp) = open_file(&path)?;
         let length = usize::try_from(stamp.bytes).unwrap_or(usize::MAX).saturating_add(1).min(head_bytes);
         let mut head = vec![0; length];
         let read = fill(&mut file, &mut head).map_err(|error| failed(&error, "read", &path, ""))?;
@@ -181,7 +181,7 @@ impl CsvFile {
             None => {
                 if !whole {
                     let rest = read as u64..stamp.bytes;
-                    seen.total = look_into(&mut file, rest, &charset, &layout, options, &mut evidence)
+                    seen.total = sample_rest(&mut file, rest, &charset, &layout, options, &mut evidence)
                         .map_err(|error| failed(&error, "read", &path, ""))?;
                 }
                 let within = || format!("file \"{}\"", path.display());
@@ -193,10 +193,10 @@ impl CsvFile {
             notices.append(&mut layout.truncated_names);
         }
         let needs_numeric = evidence.iter().map(Evidence::needs_numeric).collect();
-        let places = (0..forms.len()).collect();
+        let positions = (0..forms.len()).collect();
         let rows_about = stamp.bytes.saturating_mul(seen.rows) / text.len().max(1) as u64;
         let rows_about = usize::try_from(rows_about).unwrap_or(usize::MAX).max(1);
-        Ok(Self { path, stamp, charset, layout, forms, needs_numeric, places, rows_about })
+        Ok(Self { path, stamp, charset, layout, forms, needs_numeric, positions, rows_about })
     }
 }
 
@@ -205,7 +205,7 @@ fn check_empty(path: &Path, text: &str, whole: bool, layout: &Layout) -> Result<
     let mut rest = skip_lines(text, layout.lines_above).as_bytes();
     let (mut record, mut line) = (Record::default(), layout.lines_above + 1);
     while !rest.is_empty() {
-        let taken = record.take(rest, whole, &layout.dialect).map_err(|error| error.within(|| place(path, line)))?;
+        let taken = record.take(rest, whole, &layout.dialect).map_err(|error| error.within(|| location(path, line)))?;
         let Some(taken) = taken else { break };
         rest = &rest[taken.bytes..];
         line += taken.lines;
@@ -218,11 +218,11 @@ fn check_empty(path: &Path, text: &str, whole: bool, layout: &Layout) -> Result<
 }
 
 /// What was taken for granted, for notices.
-fn assumptions(path: &Path, charset: &Charset, layout: &Layout, seen: &Seen, call: &FileCall) -> Vec<String> {
+fn assumptions(path: &Path, charset: &Charset, layout: &Layout, seen: &SampleSummary, call: &FileCall) -> Vec<String> {
     let file = format!("file \"{}\"", path.display());
-    let mut told = Vec::new();
+    let mut messages = Vec::new();
     if charset.is_guess {
-        told.push(format!("{file} is not UTF-8 and is read as {}", charset.encoding.name()));
+        messages.push(format!("{file} is not UTF-8 and is read as {}", charset.encoding.name()));
     }
     if let Some(other) = layout.other_delimiter {
         let quoted = |delimiter: u8| match delimiter {
@@ -233,16 +233,16 @@ fn assumptions(path: &Path, charset: &Charset, layout: &Layout, seen: &Seen, cal
             Some(delimiter) => format!("is split at {}", quoted(delimiter)),
             None => "is read as one column because its lines have different numbers of fields".to_owned(),
         };
-        told.push(format!("{file} {read}; delimiter => {0} splits it at {0}", quoted(other)));
+        messages.push(format!("{file} {read}; delimiter => {0} splits it at {0}", quoted(other)));
     }
     if layout.may_be_one_column {
-        told.push(format!("{file} is split at ','; delimiter => ';' reads it as one column with decimal commas"));
+        messages.push(format!("{file} is split at ','; delimiter => ';' reads it as one column with decimal commas"));
     }
     if layout.has_row_names {
-        told.push(format!("the header of {file} lacks one field; the first column is read as row names"));
+        messages.push(format!("the header of {file} lacks one field; the first column is read as row names"));
     }
     if layout.has_title {
-        told.push(format!("{file} has a title above its header, which is skipped"));
+        messages.push(format!("{file} has a title above its header, which is skipped"));
     }
     let names_match = call.columns.as_ref().is_some_and(|columns| {
         layout.header && columns.iter().zip(&layout.names).all(|((given, _), name)| given.eq_ignore_ascii_case(name))
@@ -252,22 +252,22 @@ fn assumptions(path: &Path, charset: &Charset, layout: &Layout, seen: &Seen, cal
             true => ("its header", "header => false makes it a row"),
             false => ("a row", "header => true makes it the header"),
         };
-        told.push(format!("the first line of {file} is taken for {taken}; {option}"));
+        messages.push(format!("the first line of {file} is taken for {taken}; {option}"));
     }
     if seen.empty > 0 {
-        told.push(format!("{file} has rows without any value; they are kept"));
+        messages.push(format!("{file} has rows without any value; they are kept"));
     }
     if seen.headers > 0 {
-        told.push(format!("{file} repeats its header; the repetitions are kept as rows"));
+        messages.push(format!("{file} repeats its header; the repetitions are kept as rows"));
     }
     if let Some(label) = &seen.total {
-        told.push(format!("the last row of {file} begins with \"{label}\" and may hold totals; it is kept"));
+        messages.push(format!("the last row of {file} begins with \"{label}\" and may hold totals; it is kept"));
     }
-    told
+    messages
 }
 
-/// Looks at pieces from all over the rest of a file. Returns [`Seen::total`] of the last piece.
-fn look_into(
+/// Looks at pieces from all over the rest of a file. Returns [`SampleSummary::total`] of the last piece.
+fn sample_rest(
     file: &mut File,
     rest: Range<u64>,
     charset: &Charset,
@@ -295,7 +295,7 @@ fn look_into(
 
 /// Rows of a sample.
 #[derive(Default)]
-struct Seen {
+struct SampleSummary {
     rows: u64,
     /// Those without any value.
     empty: u64,
@@ -316,9 +316,9 @@ fn total_label(record: &Record) -> Option<&str> {
 }
 
 /// Shows the values of a piece of text to their columns.
-fn sample(text: &str, whole: bool, layout: &Layout, options: &CsvOptions, evidence: &mut [Evidence]) -> Seen {
+fn sample(text: &str, whole: bool, layout: &Layout, options: &CsvOptions, evidence: &mut [Evidence]) -> SampleSummary {
     let mut rest = skip_lines(text, layout.lines_above).as_bytes();
-    let (mut record, mut scratch, mut seen) = (Record::default(), String::new(), Seen::default());
+    let (mut record, mut scratch, mut seen) = (Record::default(), String::new(), SampleSummary::default());
     let mut header = layout.header;
     while !rest.is_empty() {
         // What is wrong with a row is told when it is read.
@@ -359,20 +359,20 @@ fn forms(
 ) -> Result<Vec<Form>, SqlError> {
     let delimiter = layout.dialect.delimiter;
     let decimals = evidence.iter().filter_map(|evidence| evidence.decimal(delimiter));
-    let habits = Habits {
-        decimal: options.decimal.map(char::from).or_else(|| one_of(decimals)),
+    let conventions = Conventions {
+        decimal: options.decimal.map(char::from).or_else(|| unanimous(decimals)),
         decimal_is_option: options.decimal.is_some(),
         order_is_option: options.dates.is_some(),
-        order: options.dates.or_else(|| one_of(evidence.iter().filter_map(Evidence::order))),
+        order: options.dates.or_else(|| unanimous(evidence.iter().filter_map(Evidence::order))),
     };
     let form = |(evidence, name): (&Evidence, &String)| -> Result<Form, SqlError> {
-        let form = evidence.form(habits, delimiter).map_err(|doubt| {
-            let message = format!("\"{}\" in column \"{name}\" can be read {}", doubt.value, doubt.readings);
+        let form = evidence.form(conventions, delimiter).map_err(|ambiguity| {
+            let message = format!("\"{}\" in column \"{name}\" can be read {}", ambiguity.value, ambiguity.readings);
             SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
                 .detail("No value in the sample decides it.")
-                .hint(doubt.hint)
+                .hint(ambiguity.hint)
         })?;
-        let assumption = evidence.assumption(form, habits, delimiter);
+        let assumption = evidence.assumption(form, conventions, delimiter);
         notices.extend(assumption.map(|assumption| notice(format!("column \"{name}\" {assumption}"))));
         Ok(form)
     };
@@ -380,22 +380,22 @@ fn forms(
 }
 
 /// The value that all agree on.
-fn one_of<T: PartialEq + Copy>(mut values: impl Iterator<Item = T>) -> Option<T> {
+fn unanimous<T: PartialEq + Copy>(mut values: impl Iterator<Item = T>) -> Option<T> {
     let first = values.next()?;
     values.all(|other| other == first).then_some(first)
 }
 
 /// The columns of all files, matched by their names.
-fn unite(files: &mut [CsvFile], notices: &mut Vec<Notice>) -> Vec<(Arc<str>, Type)> {
+fn union_columns(files: &mut [CsvFile], notices: &mut Vec<Notice>) -> Vec<(Arc<str>, Type)> {
     let mut columns: Vec<(Arc<str>, Type)> = Vec::new();
     for (number, file) in files.iter_mut().enumerate() {
         for (at, name) in file.layout.names.iter().enumerate() {
             let ty = file.forms[at].ty();
             let known = columns.iter().position(|(known, _)| **known == **name);
             if known.is_none() && number > 0 {
-                notices.push(is_in_some(name));
+                notices.push(missing_in_some_files(name));
             }
-            file.places[at] = known.unwrap_or(columns.len());
+            file.positions[at] = known.unwrap_or(columns.len());
             match known {
                 Some(known) => columns[known].1 = common(columns[known].1, ty),
                 None => columns.push((Arc::from(&**name), ty)),
@@ -403,22 +403,22 @@ fn unite(files: &mut [CsvFile], notices: &mut Vec<Notice>) -> Vec<(Arc<str>, Typ
         }
     }
     for file in &*files {
-        for (place, needs_numeric) in file.places.iter().zip(&file.needs_numeric) {
+        for (place, needs_numeric) in file.positions.iter().zip(&file.needs_numeric) {
             if *needs_numeric && columns[*place].1.id == TypeId::FLOAT8 {
                 columns[*place].1 = Type::plain(TypeId::NUMERIC);
             }
         }
     }
     for file in &mut *files {
-        for (form, place) in file.forms.iter_mut().zip(&file.places) {
+        for (form, place) in file.forms.iter_mut().zip(&file.positions) {
             *form = form.widened(columns[*place].1);
         }
     }
     for (at, (name, _)) in columns.iter().enumerate() {
-        let lacks = |file: &CsvFile| !file.places.contains(&at);
-        let told = |notice: &Notice| notice.message.contains(&format!("column \"{name}\";"));
-        if files.iter().any(lacks) && !notices.iter().any(told) {
-            notices.push(is_in_some(name));
+        let lacks = |file: &CsvFile| !file.positions.contains(&at);
+        let is_reported = |notice: &Notice| notice.message.contains(&format!("column \"{name}\";"));
+        if files.iter().any(lacks) && !notices.iter().any(is_reported) {
+            notices.push(missing_in_some_files(name));
         }
     }
     columns
@@ -446,7 +446,7 @@ fn excerpt(text: &str) -> &str {
 }
 
 /// `file "x", line 7`
-fn place(path: &Path, line: u64) -> String {
+fn location(path: &Path, line: u64) -> String {
     format!("file \"{}\", line {line}", path.display())
 }
 

@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn records_end_as_people_end_them() {
+    fn both_line_endings_end_a_record() {
         let expected = vec![vec!["a", "b"], vec!["1", ""]];
         for end in ["\n", "\r\n"] {
             assert_eq!(records(&format!("a,b{end}1,{end}"), &CSV), expected);
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_have_names() {
+    fn malformed_records_are_reported() {
         let fault = |text: &str| Record::default().take(text.as_bytes(), true, &CSV).unwrap_err().to_string();
         assert_eq!(fault("\"a"), "22P04: unterminated CSV quoted field");
         assert_eq!(fault("1,\"a\"b"), "22P04: text behind the closing quote of field 2");

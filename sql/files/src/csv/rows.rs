@@ -9,7 +9,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use super::form::Form;
 use super::record::{Record, bad, line_length};
 use super::text::TextReader;
-use super::{CsvFile, Relation, excerpt, place};
+use super::{CsvFile, Relation, excerpt, location};
 
 /// Bytes that are read at once; more where a row is longer.
 const READ_BYTES: usize = 256 << 10;
@@ -52,15 +52,15 @@ impl Rows {
         let Some(Reading { record, .. }) = &self.reading else { return Err(SqlError::internal("no file is open")) };
         let width = file.forms.len();
         if !record.has_width(width) {
-            let error = match file.places.get(record.len()) {
+            let error = match file.positions.get(record.len()) {
                 Some(column) => bad(format!("missing data for column \"{}\"", self.relation.columns[*column].0)),
                 None => bad("extra data after last expected column"),
             };
             let detail = format!("Expected {width} fields, but the line has {}.", record.len());
-            return Err(error.detail(detail).context(|| place(&file.path, line)));
+            return Err(error.detail(detail).context(|| location(&file.path, line)));
         }
         let mut row = vec![Datum::Null; self.relation.columns.len()];
-        for (field, (form, column)) in file.forms.iter().zip(&file.places).enumerate() {
+        for (field, (form, column)) in file.forms.iter().zip(&file.positions).enumerate() {
             if !self.wanted[*column] {
                 continue;
             }
@@ -79,7 +79,7 @@ impl Rows {
                     Form::Given(_) => error,
                     _ => error.hint(HINT),
                 };
-                error.within(|| format!("{}, column {name}: \"{}\"", place(&file.path, line), excerpt(&shown)))
+                error.within(|| format!("{}, column {name}: \"{}\"", location(&file.path, line), excerpt(&shown)))
             })?;
         }
         self.relation.partitions.fill(self.file, &mut row);
@@ -109,7 +109,7 @@ impl FileRows for Rows {
                 None => self.reading.insert(Reading::new(file, check)?),
             };
             let before = reading.line;
-            let taken = reading.next(file, check).map_err(|error| error.within(|| place(&file.path, before + 1)))?;
+            let taken = reading.next(file, check).map_err(|error| error.within(|| location(&file.path, before + 1)))?;
             let Some(taken) = taken else {
                 self.reading = None;
                 self.file += 1;
@@ -142,7 +142,7 @@ impl Reading {
             }
         }
         if file.layout.header {
-            reading.next(file, check).map_err(|error| error.within(|| place(&file.path, reading.line + 1)))?;
+            reading.next(file, check).map_err(|error| error.within(|| location(&file.path, reading.line + 1)))?;
         }
         Ok(reading)
     }

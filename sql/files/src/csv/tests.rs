@@ -12,17 +12,17 @@ use rand::{Rng, SeedableRng};
 
 use super::Relation;
 
-struct Nobody;
+struct NoHost;
 
-impl Host for Nobody {
+impl Host for NoHost {
     fn call(&self, _: &'static Function, _: &EvalContext<'_>, _: &[Datum]) -> Result<Datum, SqlError> {
-        Err(SqlError::internal("nobody is there"))
+        Err(SqlError::internal("no host in this test"))
     }
     fn reg_out(&self, _: TypeId, _: u32) -> Option<String> {
         None
     }
     fn reg_in(&self, _: TypeId, _: &str) -> Result<u32, SqlError> {
-        Err(SqlError::internal("nobody is there"))
+        Err(SqlError::internal("no host in this test"))
     }
     fn clock(&self) -> i64 {
         0
@@ -38,9 +38,9 @@ fn read(bytes: &[u8]) -> Result<usize, SqlError> {
     std::fs::write(place.path(), bytes).expect("write it");
     let names = vec![Arc::from(place.path().to_string_lossy())];
     let call = FileCall { format: FileFormat::Csv, names, options: Vec::new(), columns: None };
-    let relation = Arc::new(Relation::look(&call)?);
+    let relation = Arc::new(Relation::inspect(&call)?);
     let all: Vec<usize> = (0..relation.columns().len()).collect();
-    let context = EvalContext { settings: &EvalSettings::default(), host: &Nobody };
+    let context = EvalContext { settings: &EvalSettings::default(), host: &NoHost };
     let mut rows = relation.open(&all, &context)?;
     let mut count = 0;
     while let Some(batch) = rows.next(&context, &|| Ok(()))? {
@@ -50,7 +50,7 @@ fn read(bytes: &[u8]) -> Result<usize, SqlError> {
 }
 
 #[test]
-fn pieces_of_files_in_any_order_give_rows_or_errors() {
+fn random_fragments_yield_rows_or_errors() {
     const PIECES: [&[u8]; 32] = [
         b",",
         b";",
@@ -96,7 +96,7 @@ fn pieces_of_files_in_any_order_give_rows_or_errors() {
 }
 
 #[test]
-fn odd_shapes_take_no_time() {
+fn extreme_shapes_are_read_quickly() {
     let begun = Instant::now();
     let wide = "a,".repeat(200_000) + "\n" + &"1,".repeat(200_000);
     let long = "x".repeat(3 << 20) + "\n1\n";

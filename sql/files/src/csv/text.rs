@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use cairn_sql_types::{SqlError, SqlState};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-use crate::names::{failed, fill, opened};
+use crate::paths::{failed, fill, open_file};
 
 /// How a file's bytes are to be read.
 #[derive(Clone, Copy, Debug)]
@@ -30,13 +30,13 @@ const OTHERS: [(&[u8], &str, &str); 5] = [
 
 impl Charset {
     /// By the first bytes of a file, and by what the user says.
-    pub(super) fn of(head: &[u8], said: Option<&'static Encoding>, path: &Path) -> Result<Self, SqlError> {
+    pub(super) fn of(head: &[u8], specified: Option<&'static Encoding>, path: &Path) -> Result<Self, SqlError> {
         if let Some((_, what, hint)) = OTHERS.iter().find(|(mark, _, _)| head.starts_with(mark)) {
             let message = format!("file \"{}\" is {what}", path.display());
             return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message).hint(*hint));
         }
         let marked = Encoding::for_bom(head);
-        if let Some(encoding) = said {
+        if let Some(encoding) = specified {
             let same = |marked: &Encoding| marked == encoding || encoding == UTF_16LE && marked == UTF_16BE;
             return Ok(match marked {
                 Some((marked, mark)) if same(marked) => Self { encoding: marked, mark, is_guess: false },
@@ -49,7 +49,13 @@ impl Charset {
         let zeros = |first: usize| head.iter().skip(first).step_by(2).filter(|byte| **byte == 0).count();
         let (even, odd) = (zeros(0), zeros(1));
         let encoding = match (even, odd) {
-            (0, 0) => return Ok(Self { encoding: one_byte(head), mark: 0, is_guess: one_byte(head) != UTF_8 }),
+            (0, 0) => {
+                return Ok(Self {
+                    encoding: guess_ascii_compatible(head),
+                    mark: 0,
+                    is_guess: guess_ascii_compatible(head) != UTF_8,
+                });
+            }
             // Letters of most languages have a zero in the same half.
             (even, odd) if odd > head.len() / 8 && even < odd / 8 => UTF_16LE,
             (even, odd) if even > head.len() / 8 && odd < even / 8 => UTF_16BE,
@@ -77,7 +83,7 @@ impl Charset {
 }
 
 /// UTF-8, or what Windows writes in the west. A single wrong byte in UTF-8 is a fault that the reading names.
-fn one_byte(head: &[u8]) -> &'static Encoding {
+fn guess_ascii_compatible(head: &[u8]) -> &'static Encoding {
     let (mut right, mut wrong) = (0, 0);
     for chunk in head.utf8_chunks() {
         right += chunk.valid().chars().filter(|letter| !letter.is_ascii()).count();
@@ -105,7 +111,7 @@ pub(super) struct TextReader {
 
 impl TextReader {
     pub(super) fn new(path: &Path, charset: &Charset) -> Result<Self, SqlError> {
-        let (mut file, _) = opened(path)?;
+        let (mut file, _) = open_file(path)?;
         file.seek(SeekFrom::Start(charset.mark as u64)).map_err(|error| failed(&error, "read", path, ""))?;
         let decoder = (charset.encoding != UTF_8).then(|| charset.encoding.new_decoder_without_bom_handling());
         Ok(Self { path: path.to_owned(), file, decoder, raw: Vec::new(), ended: false })

@@ -129,7 +129,7 @@ pub(super) fn is_null_marker(text: &str) -> bool {
 
 /// A date, perhaps with a time of day and a zone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct DateTime {
     /// Days since 2000-01-01.
     pub(crate) days: i32,
     /// Microseconds since midnight.
@@ -138,7 +138,7 @@ pub(crate) struct Moment {
     pub(crate) zone: Option<i64>,
 }
 
-impl Moment {
+impl DateTime {
     /// Microseconds since 2000-01-01, there or, with a zone, in UTC.
     pub(crate) fn micros(&self) -> i64 {
         i64::from(self.days) * DAY + self.time.unwrap_or(0) - self.zone.unwrap_or(0)
@@ -146,15 +146,15 @@ impl Moment {
 }
 
 /// Reads a date of this order.
-pub(crate) fn moment(text: &str, order: Order) -> Option<Moment> {
+pub(crate) fn parse_datetime(text: &str, order: Order) -> Option<DateTime> {
     let text = text.trim();
     let end = text.find(['T', ' ']).unwrap_or(text.len());
     let days = date(&text[..end], order)?;
     match text.get(end + 1..) {
-        None => Some(Moment { days, time: None, zone: None }),
+        None => Some(DateTime { days, time: None, zone: None }),
         Some(clock) => {
             let (time, zone) = time(clock.trim_start())?;
-            Some(Moment { days, time: Some(time), zone })
+            Some(DateTime { days, time: Some(time), zone })
         }
     }
 }
@@ -279,16 +279,17 @@ mod tests {
             ("31/12/2026", Order::Dmy),
             ("12/31/2026", Order::Mdy),
         ] {
-            assert_eq!(moment(text, order).map(|moment| moment.days), day, "{text}");
+            assert_eq!(parse_datetime(text, order).map(|datetime| datetime.days), day, "{text}");
         }
         for text in ["31/12/2026", "12.31.2026", "2026-12-31", "1/2/26", "12/32/2026", "1/2/2026/3", "x"] {
-            assert_eq!(moment(text, Order::Mdy), None, "{text}");
+            assert_eq!(parse_datetime(text, Order::Mdy), None, "{text}");
         }
     }
 
     #[test]
-    fn times_may_have_halves_fractions_and_zones() {
-        let time = |text: &str| moment(&format!("2000-01-01 {text}"), Order::Ymd).map(|moment| moment.micros());
+    fn times_accept_am_pm_fractions_and_zones() {
+        let time =
+            |text: &str| parse_datetime(&format!("2000-01-01 {text}"), Order::Ymd).map(|datetime| datetime.micros());
         assert_eq!(time("01:02"), Some(HOUR + 2 * MINUTE));
         assert_eq!(time("01:02:03.5"), Some(HOUR + 2 * MINUTE + 3 * SECOND + SECOND / 2));
         assert_eq!(time("12:00 AM"), Some(0));

@@ -3,8 +3,8 @@
 use parquet::errors::Result;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 
-use super::claims::{PageClaims, page_length};
 use super::source::Source;
+use super::thrift::{PageHeader, page_length};
 
 /// No page starts before the end of the magic number `PAR1`.
 const FIRST_PAGE_OFFSET: i64 = 4;
@@ -42,7 +42,7 @@ fn measured_length(source: &Source, chunk: &ColumnChunkMetaData) -> Option<i64> 
     let (mut end, mut values_left) = (start, u64::try_from(chunk.num_values()).ok()?);
     while values_left > 0 {
         let header = source.page_header(end).ok()?;
-        values_left = values_left.checked_sub(PageClaims::read(&header)?.values.unwrap_or(0))?;
+        values_left = values_left.checked_sub(PageHeader::read(&header)?.values.unwrap_or(0))?;
         end = end.checked_add(page_length(&header)?)?;
     }
     i64::try_from(end - start).ok()

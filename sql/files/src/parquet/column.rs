@@ -13,7 +13,7 @@ use parquet::file::properties::ReaderProperties;
 use parquet::file::serialized_reader::SerializedPageReader;
 
 use super::schema::{Leaf, Shape};
-use super::source::{Opened, Pages, Source, external};
+use super::source::{PageStats, Pages, Source, external};
 use super::value::Stored;
 
 /// Values that are decoded at once.
@@ -40,14 +40,14 @@ pub(super) fn column(
         Shape::Nested(what) => return Err(ParquetError::NYI(what.to_owned())),
     };
     let about = group.column(at);
-    let opened = Arc::new(Opened::new(list.is_some(), about.compression()));
-    let pages = Arc::new(Pages { source: source.clone(), opened: opened.clone() });
+    let stats = Arc::new(PageStats::new(list.is_some(), about.compression()));
+    let pages = Arc::new(Pages { source: source.clone(), stats: stats.clone() });
     let rows = usize::try_from(group.num_rows())?;
     // Writers have used the codec LZ4 for three formats: Hadoop's framing, raw blocks and LZ4 frames.
     let properties = ReaderProperties::builder().set_backward_compatible_lz4(true).build();
     let pages = SerializedPageReader::new_with_properties(pages, about, rows, None, properties.into())?;
     let levels = about.column_descr().max_def_level();
-    let part = Part { levels, leaf, list, opened };
+    let part = Part { levels, leaf, list, stats };
     Ok(match get_column_reader(about.column_descr_ptr(), Box::new(pages)) {
         ColumnReader::BoolColumnReader(reader) => Box::new(Typed::new(reader, part)),
         ColumnReader::Int32ColumnReader(reader) => Box::new(Typed::new(reader, part)),
@@ -66,7 +66,7 @@ struct Part {
     levels: i16,
     leaf: Leaf,
     list: Option<List>,
-    opened: Arc<Opened>,
+    stats: Arc<PageStats>,
 }
 
 #[derive(Clone, Copy)]
@@ -115,9 +115,9 @@ where
     /// Decodes the next rows of a column without lists, all of one page: what is held is never more than that.
     fn more(&mut self) -> Result<()> {
         loop {
-            self.part.opened.last.store(u64::MAX, Ordering::Relaxed);
+            self.part.stats.last.store(u64::MAX, Ordering::Relaxed);
             self.decode(self.left.clamp(1, VALUES) as usize)?;
-            let last = self.part.opened.last.load(Ordering::Relaxed);
+            let last = self.part.stats.last.load(Ordering::Relaxed);
             let before = if last == u64::MAX { self.left } else { last };
             self.left = before.saturating_sub(self.rows as u64);
             match self.rows {
@@ -136,7 +136,7 @@ where
     }
 
     fn list(&mut self, list: List) -> Result<Datum> {
-        self.part.opened.all.store(0, Ordering::Relaxed);
+        self.part.stats.all.store(0, Ordering::Relaxed);
         let levels = self.decode(1)?;
         match self.definitions.first() {
             None => return Err(too_short()),
@@ -146,8 +146,8 @@ where
         }
         let mut elements = Vec::with_capacity(levels);
         for at in 0..levels {
-            let is_there = self.definitions[at] == self.part.levels;
-            elements.push(if is_there { self.value()? } else { Datum::Null });
+            let is_present = self.definitions[at] == self.part.levels;
+            elements.push(if is_present { self.value()? } else { Datum::Null });
         }
         Ok(array(list.element, elements))
     }
@@ -165,9 +165,9 @@ where
             self.more()?;
         }
         // Where no value may be missing, there are no levels.
-        let is_there = self.part.levels == 0 || self.definitions.get(self.row) == Some(&self.part.levels);
+        let is_present = self.part.levels == 0 || self.definitions.get(self.row) == Some(&self.part.levels);
         self.row += 1;
-        if is_there { self.value() } else { Ok(Datum::Null) }
+        if is_present { self.value() } else { Ok(Datum::Null) }
     }
 
     fn skip(&mut self, rows: usize) -> Result<usize> {

@@ -8,12 +8,12 @@
 
 mod arrow_types;
 mod chunk;
-mod claims;
 mod column;
 mod reader;
 mod rows;
 mod schema;
 mod source;
+mod thrift;
 mod value;
 mod write;
 
@@ -29,10 +29,10 @@ pub use self::reader::ParquetReader;
 use self::schema::{FileColumn, Leaf, Shape};
 use self::source::Source;
 pub use self::write::{ParquetColumns, ParquetWriter};
-use crate::names::{Stamp, are_current, files_of};
 use crate::options::ParquetOptions;
 use crate::partition::Partitions;
-use crate::{distinct, is_in_some};
+use crate::paths::{Stamp, are_current, resolve_paths};
+use crate::{distinct, missing_in_some_files};
 
 /// Parquet files as they were when they were looked at.
 #[derive(Debug)]
@@ -53,18 +53,18 @@ struct ParquetFile {
     stamp: Stamp,
     columns: Vec<FileColumn>,
     /// The relation's columns that these are.
-    places: Vec<usize>,
+    positions: Vec<usize>,
 }
 
 impl Relation {
-    pub(crate) fn look(call: &FileCall) -> Result<Self, SqlError> {
+    pub(crate) fn inspect(call: &FileCall) -> Result<Self, SqlError> {
         let options = ParquetOptions::new(call)?;
         if call.columns.is_some() {
             let message = "a column definition list is redundant for read_parquet";
             let hint = "The file says what its columns are. Rename them: AS t(a, b).";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).hint(hint));
         }
-        Self::of(call.names.clone(), files_of(&call.names)?, options)
+        Self::of(call.names.clone(), resolve_paths(&call.names)?, options)
     }
 
     fn of(names: Vec<Arc<str>>, paths: Vec<PathBuf>, options: ParquetOptions) -> Result<Self, SqlError> {
@@ -82,9 +82,9 @@ impl Relation {
                 return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message));
             }
             rows = rows.saturating_add(u64::try_from(about.num_rows()).unwrap_or(0));
-            files.push(ParquetFile { path, stamp, columns, places: Vec::new() });
+            files.push(ParquetFile { path, stamp, columns, positions: Vec::new() });
         }
-        let mut columns = unite(&mut files, &mut notices)?;
+        let mut columns = union_columns(&mut files, &mut notices)?;
         let paths = files.iter().map(|file| file.path.as_path());
         let partitions = match options.hive_partitioning {
             true => Partitions::append_columns(paths, false, &mut columns, &mut notices),
@@ -97,7 +97,7 @@ impl Relation {
     /// 0A000 for a column whose values have no type here.
     fn check_readable(&self, columns: &[usize]) -> Result<(), SqlError> {
         for file in &self.files {
-            for (column, place) in file.columns.iter().zip(&file.places) {
+            for (column, place) in file.columns.iter().zip(&file.positions) {
                 if let Shape::Nested(what) = column.shape
                     && columns.contains(place)
                 {
@@ -135,7 +135,7 @@ impl FileRelation for Relation {
         if are_current(&self.names, self.files.iter().map(|file| (&file.path, file.stamp))) {
             return Ok(Box::new(self.rows(columns)?));
         }
-        let now = Self::of(self.names.clone(), files_of(&self.names)?, self.options)?;
+        let now = Self::of(self.names.clone(), resolve_paths(&self.names)?, self.options)?;
         match now.columns == self.columns {
             true => Ok(Box::new(Arc::new(now).rows(columns)?)),
             false => Err(crate::changed()),
@@ -144,14 +144,14 @@ impl FileRelation for Relation {
 }
 
 /// The columns of all files, matched by their names.
-fn unite(files: &mut [ParquetFile], notices: &mut Vec<Notice>) -> Result<Vec<(Arc<str>, Type)>, SqlError> {
+fn union_columns(files: &mut [ParquetFile], notices: &mut Vec<Notice>) -> Result<Vec<(Arc<str>, Type)>, SqlError> {
     // `None`: so far there were only NULLs without a type.
     let mut columns: Vec<(Arc<str>, Option<Type>, usize)> = Vec::new();
     for file in &mut *files {
         for column in &file.columns {
             let ty = (!matches!(column.shape, Shape::Plain(_, Leaf::Null))).then_some(column.ty);
             let known = columns.iter().position(|(name, ..)| **name == *column.name);
-            file.places.push(known.unwrap_or(columns.len()));
+            file.positions.push(known.unwrap_or(columns.len()));
             let Some(known) = known else {
                 columns.push((Arc::from(&*column.name), ty, 1));
                 continue;
@@ -169,7 +169,9 @@ fn unite(files: &mut [ParquetFile], notices: &mut Vec<Notice>) -> Result<Vec<(Ar
             };
         }
     }
-    notices.extend(columns.iter().filter(|(.., count)| *count < files.len()).map(|(name, ..)| is_in_some(name)));
+    notices.extend(
+        columns.iter().filter(|(.., count)| *count < files.len()).map(|(name, ..)| missing_in_some_files(name)),
+    );
     let column = |(name, ty, _): (Arc<str>, Option<Type>, usize)| (name, ty.unwrap_or(Type::plain(TypeId::TEXT)));
     Ok(columns.into_iter().map(column).collect())
 }

@@ -7,8 +7,8 @@ use cairn_sql_types::{Datum, SqlError, Type};
 
 use super::Relation;
 use super::rows::Rows;
+use crate::copy_file::with_client_side_hint;
 use crate::options::ParquetOptions;
-use crate::whole::elsewhere;
 
 /// COPY FROM with FORMAT parquet.
 pub struct ParquetReader {
@@ -21,7 +21,7 @@ impl ParquetReader {
     pub fn open(path: &str) -> Result<Self, SqlError> {
         let relation =
             Relation::of(vec![Arc::from(path)], vec![PathBuf::from(path)], ParquetOptions { hive_partitioning: false });
-        let relation = relation.map_err(|error| elsewhere(error, "COPY FROM", "read"))?;
+        let relation = relation.map_err(|error| with_client_side_hint(error, "COPY FROM", "read"))?;
         Ok(Self { relation: Arc::new(relation), rows: None })
     }
 

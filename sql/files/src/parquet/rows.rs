@@ -94,7 +94,7 @@ impl Reading {
         let Some(group) = self.metadata.row_groups().get(self.group) else { return Ok(false) };
         self.group += 1;
         self.columns.clear();
-        for (stored, place) in file.columns.iter().zip(&file.places) {
+        for (stored, place) in file.columns.iter().zip(&file.positions) {
             if !wanted.contains(place) {
                 continue;
             }
@@ -139,15 +139,17 @@ fn rows_of(
     source: &Arc<Source>,
     group: &RowGroupMetaData,
     file: &ParquetFile,
-    is_alone: bool,
+    reads_no_column: bool,
 ) -> Result<u64, ParquetError> {
     let rows = usize::try_from(group.num_rows())?;
     let plain = |shape: &Shape| match shape {
-        Shape::Plain(at, _) if is_read(group.column(*at).compression()) => Some(group.column(*at).compressed_size()),
+        Shape::Plain(at, _) if is_readable(group.column(*at).compression()) => {
+            Some(group.column(*at).compressed_size())
+        }
         _ => None,
     };
     let shapes = file.columns.iter().map(|column| column.shape);
-    if is_alone && let Some(lightest) = shapes.filter(|shape| plain(shape).is_some()).min_by_key(plain) {
+    if reads_no_column && let Some(lightest) = shapes.filter(|shape| plain(shape).is_some()).min_by_key(plain) {
         let found = column(source, group, lightest, TypeId::TEXT)?.skip(rows)?;
         if found < rows {
             return Err(ParquetError::EOF(format!("there are {found} rows where {rows} should be")));
@@ -157,7 +159,7 @@ fn rows_of(
 }
 
 /// Is this build able to read it?
-fn is_read(compression: Compression) -> bool {
+fn is_readable(compression: Compression) -> bool {
     !matches!(compression, Compression::BROTLI(_) | Compression::LZO)
 }
 

@@ -17,8 +17,8 @@ use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::{FooterTail, ParquetMetaData, ParquetMetaDataReader};
 use parquet::file::reader::{ChunkReader, Length};
 
-use super::claims::{PageClaims, is_shallow};
-use crate::names::{failed, fill, opened};
+use super::thrift::{PageHeader, is_shallow};
+use crate::paths::{failed, fill, open_file};
 
 /// A footer's length. One of this length describes some hundred thousand pieces of columns.
 const FOOTER_BYTES_MAX: usize = 64 << 20;
@@ -40,8 +40,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn open(path: &Path) -> std::result::Result<(Arc<Self>, crate::names::Stamp), SqlError> {
-        let (file, stamp) = opened(path)?;
+    pub(super) fn open(path: &Path) -> std::result::Result<(Arc<Self>, crate::paths::Stamp), SqlError> {
+        let (file, stamp) = open_file(path)?;
         Ok((Arc::new(Self { path: path.to_owned(), file, bytes: stamp.bytes }), stamp))
     }
 
@@ -122,7 +122,7 @@ impl Source {
 
 /// How many values the pages have that were opened.
 #[derive(Debug, Default)]
-pub(super) struct Opened {
+pub(super) struct PageStats {
     /// The last page.
     pub(super) last: AtomicU64,
     /// All pages since somebody set this to 0.
@@ -135,7 +135,7 @@ pub(super) struct Opened {
     plain: AtomicU64,
 }
 
-impl Opened {
+impl PageStats {
     pub(super) fn new(is_list: bool, compression: Compression) -> Self {
         Self { is_list, compression: Some(compression), ..Self::default() }
     }
@@ -145,7 +145,7 @@ impl Opened {
 #[derive(Debug)]
 pub(super) struct Pages {
     pub(super) source: Arc<Source>,
-    pub(super) opened: Arc<Opened>,
+    pub(super) stats: Arc<PageStats>,
 }
 
 impl Length for Pages {
@@ -155,10 +155,10 @@ impl Length for Pages {
 }
 
 impl ChunkReader for Pages {
-    type T = BufReader<Head>;
+    type T = BufReader<HeaderReader>;
 
     fn get_read(&self, start: u64) -> Result<Self::T> {
-        let head = Head { source: self.source.clone(), at: start, opened: Some(self.opened.clone()) };
+        let head = HeaderReader { source: self.source.clone(), at: start, stats: Some(self.stats.clone()) };
         Ok(BufReader::with_capacity(HEAD_BYTES, head))
     }
 
@@ -170,10 +170,10 @@ impl ChunkReader for Pages {
         let read = self.source.file.read_exact_at(&mut bytes, start);
         read.map_err(|error| external(failed(&error, "read", &self.source.path, "")))?;
         if length > UNVERIFIED_BYTES_MAX {
-            let most = self.opened.bytes.load(Ordering::Relaxed);
-            let plain = usize::try_from(self.opened.plain.load(Ordering::Relaxed))?.min(length);
+            let most = self.stats.bytes.load(Ordering::Relaxed);
+            let plain = usize::try_from(self.stats.plain.load(Ordering::Relaxed))?.min(length);
             // The library decodes gzip and LZ4 frames to the end of the data, whatever size the page declares.
-            let exceeds = match self.opened.compression {
+            let exceeds = match self.stats.compression {
                 Some(Compression::GZIP(_)) => is_longer(MultiGzDecoder::new(&bytes[plain..]), most),
                 Some(Compression::LZ4) => is_longer(FrameDecoder::new(&bytes[plain..]), most),
                 _ => false,
@@ -188,41 +188,41 @@ impl ChunkReader for Pages {
 
 /// Reads a page's head.
 #[derive(Debug)]
-pub(super) struct Head {
+pub(super) struct HeaderReader {
     source: Arc<Source>,
     at: u64,
     /// Until the head was looked at.
-    opened: Option<Arc<Opened>>,
+    stats: Option<Arc<PageStats>>,
 }
 
-impl Read for Head {
+impl Read for HeaderReader {
     fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
         let mut rest = At { file: &self.source.file, at: self.at };
         let length = fill(&mut rest, room)?;
         self.at = rest.at;
         // The library reads on where the head of a page is long, which has statistics behind all that matters here.
-        if let Some(opened) = self.opened.take() {
-            check(&room[..length], &opened, &self.source.path)?;
+        if let Some(stats) = self.stats.take() {
+            check(&room[..length], &stats, &self.source.path)?;
         }
         Ok(length)
     }
 }
 
-fn check(head: &[u8], opened: &Opened, path: &Path) -> io::Result<()> {
+fn check(head: &[u8], stats: &PageStats, path: &Path) -> io::Result<()> {
     let refuse = |what: String| {
         let message = format!("file \"{}\" has {what}", path.display());
         io::Error::other(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
     };
-    let claims = PageClaims::read(head).ok_or_else(|| io::Error::other("the head of a page is damaged"))?;
-    if claims.bytes > PAGE_BYTES_MAX {
+    let declared = PageHeader::read(head).ok_or_else(|| io::Error::other("the head of a page is damaged"))?;
+    if declared.bytes > PAGE_BYTES_MAX {
         return Err(refuse(format!("a page of more than {} MiB", PAGE_BYTES_MAX >> 20)));
     }
-    opened.bytes.store(claims.bytes, Ordering::Relaxed);
-    opened.plain.store(claims.plain, Ordering::Relaxed);
-    if let Some(values) = claims.values {
-        opened.last.store(values, Ordering::Relaxed);
-        let all = opened.all.fetch_add(values, Ordering::Relaxed).saturating_add(values);
-        if opened.is_list && all > ELEMENTS_MAX {
+    stats.bytes.store(declared.bytes, Ordering::Relaxed);
+    stats.plain.store(declared.plain, Ordering::Relaxed);
+    if let Some(values) = declared.values {
+        stats.last.store(values, Ordering::Relaxed);
+        let all = stats.all.fetch_add(values, Ordering::Relaxed).saturating_add(values);
+        if stats.is_list && all > ELEMENTS_MAX {
             return Err(refuse(format!("a list of more than {ELEMENTS_MAX} elements")));
         }
     }
@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gzip_is_not_believed() {
+    fn decompressed_size_is_verified() {
         let mut data = GzEncoder::new(Vec::new(), Compression::fast());
         data.write_all(&[0; 100_000]).unwrap();
         let data = data.finish().unwrap();

@@ -15,8 +15,8 @@ fn fixtures() -> PathBuf {
 /// All rows of a file, of its columns that can be read.
 fn read(path: &Path) -> Result<Vec<Vec<Datum>>, SqlError> {
     let mut reader = ParquetReader::open(&path.display().to_string())?;
-    let is_read = |at: &usize| reader.relation.check_readable(&[*at]).is_ok();
-    let columns: Vec<usize> = (0..reader.columns().len()).filter(is_read).collect();
+    let is_readable = |at: &usize| reader.relation.check_readable(&[*at]).is_ok();
+    let columns: Vec<usize> = (0..reader.columns().len()).filter(is_readable).collect();
     reader.want(&columns)?;
     let mut rows = Vec::new();
     while let Some(more) = reader.batch()? {
@@ -37,7 +37,7 @@ fn count(path: &Path) -> Result<usize, SqlError> {
 }
 
 #[test]
-fn damage_is_an_error_and_never_more() {
+fn corruption_causes_errors_and_no_panics() {
     let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().expect("a number"));
     println!("SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
@@ -77,7 +77,7 @@ fn damage_is_an_error_and_never_more() {
 }
 
 #[test]
-fn rows_are_counted_and_not_believed() {
+fn row_counts_are_verified() {
     for name in ["snappy", "gzip", "lz4", "encodings", "none"] {
         let path = fixtures().join(name).with_extension("parquet");
         assert_eq!((count(&path).unwrap(), read(&path).unwrap().len()), (300, 300), "{name}");

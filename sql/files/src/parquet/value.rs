@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_cut_to_microseconds_and_have_an_end() {
+    fn timestamps_are_truncated_and_range_checked() {
         let epoch = UNIX_EPOCH_SECONDS * 1_000_000;
         assert_eq!(timestamp(1, Unit::Milli).unwrap(), 1000 - epoch);
         assert_eq!(timestamp(1999, Unit::Nano).unwrap(), 1 - epoch);

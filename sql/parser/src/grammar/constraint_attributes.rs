@@ -45,7 +45,7 @@ pub(super) fn column_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Pa
     loop {
         let pos = p.pos();
         let Some(clause) = deferral_clause(p) else { break };
-        if !can_wait(kind) {
+        if !is_deferrable_kind(kind) {
             return Err(syntax(&format!("misplaced {} clause", clause.words()), pos));
         }
         match clause {
@@ -95,7 +95,7 @@ pub(super) fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Par
     }
     attributes.deferral = deferral(deferrable, deferred);
     let refused = match kind {
-        _ if attributes.deferral.is_deferrable() && !can_wait(kind) => "DEFERRABLE",
+        _ if attributes.deferral.is_deferrable() && !is_deferrable_kind(kind) => "DEFERRABLE",
         ConstraintKind::Check(_) => return Ok(attributes),
         _ if attributes.no_inherit => "NO INHERIT",
         ConstraintKind::Foreign(_) => return Ok(attributes),
@@ -117,7 +117,7 @@ fn deferral(deferrable: Option<bool>, deferred: Option<bool>) -> Deferral {
     }
 }
 
-fn can_wait(kind: &ConstraintKind) -> bool {
+fn is_deferrable_kind(kind: &ConstraintKind) -> bool {
     matches!(
         kind,
         ConstraintKind::PrimaryKey(_)

@@ -1,7 +1,7 @@
 //! GRANT and REVOKE, of privileges on objects and of roles; ALTER DEFAULT PRIVILEGES.
 
 use super::ddl::drop_behavior;
-use super::object::{Form, object_spec, object_type};
+use super::object::{NameSyntax, object_spec, object_type};
 use super::types::type_name;
 use super::{Parsed, Parser};
 use crate::ast::ddl::{Ddl, Utility};
@@ -101,7 +101,7 @@ fn grant_on(p: &mut Parser<'_>) -> Parsed<GrantOn> {
         return Ok(GrantOn::LargeObjects(p.list(Parser::signed_integer)?));
     }
     if p.eat_words(&["foreign", "server"]) {
-        return Ok(GrantOn::Things(p.list(|p| object_spec(p, "server", Form::Named))?));
+        return Ok(GrantOn::Things(p.list(|p| object_spec(p, "server", NameSyntax::Named))?));
     }
     // A table may be called like a kind; then no name follows it.
     let is_table = matches!(p.word_ahead(1), Some("to" | "from")) || p.is_ahead(1, ',') || p.is_ahead(1, '.');

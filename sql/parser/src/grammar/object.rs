@@ -10,7 +10,7 @@ use crate::lexer::token::TokenKind;
 
 /// How the objects of a kind are named.
 #[derive(Clone, Copy)]
-pub(super) enum Form {
+pub(super) enum NameSyntax {
     Named,
     Routine,
     On,
@@ -22,65 +22,70 @@ pub(super) enum Form {
 }
 
 /// Kinds: the words of the statement, PostgreSQL's word in messages, the tag of DROP, the form. Longer ones come first.
-const KINDS: &[(&[&str], &str, &str, Form)] = &[
-    (&["access", "method"], "access method", "DROP ACCESS METHOD", Form::Named),
-    (&["aggregate"], "aggregate", "DROP AGGREGATE", Form::Routine),
-    (&["cast"], "cast", "DROP CAST", Form::Cast),
-    (&["collation"], "collation", "DROP COLLATION", Form::Named),
-    (&["conversion"], "conversion", "DROP CONVERSION", Form::Named),
-    (&["database"], "database", "DROP DATABASE", Form::Named),
-    (&["event", "trigger"], "event trigger", "DROP EVENT TRIGGER", Form::Named),
-    (&["extension"], "extension", "DROP EXTENSION", Form::Named),
-    (&["foreign", "data", "wrapper"], "foreign-data wrapper", "DROP FOREIGN DATA WRAPPER", Form::Named),
-    (&["foreign", "table"], "foreign table", "DROP FOREIGN TABLE", Form::Named),
-    (&["function"], "function", "DROP FUNCTION", Form::Routine),
-    (&["group"], "role", "DROP ROLE", Form::Named),
-    (&["language"], "language", "DROP LANGUAGE", Form::Named),
-    (&["operator", "class"], "operator class", "DROP OPERATOR CLASS", Form::OfMethod),
-    (&["operator", "family"], "operator family", "DROP OPERATOR FAMILY", Form::OfMethod),
-    (&["operator"], "operator", "DROP OPERATOR", Form::Operator),
-    (&["policy"], "policy", "DROP POLICY", Form::On),
-    (&["procedural", "language"], "language", "DROP LANGUAGE", Form::Named),
-    (&["procedure"], "procedure", "DROP PROCEDURE", Form::Routine),
-    (&["publication"], "publication", "DROP PUBLICATION", Form::Named),
-    (&["role"], "role", "DROP ROLE", Form::Named),
-    (&["routine"], "routine", "DROP ROUTINE", Form::Routine),
-    (&["rule"], "rule", "DROP RULE", Form::On),
-    (&["server"], "server", "DROP SERVER", Form::Named),
-    (&["statistics"], "statistics object", "DROP STATISTICS", Form::Named),
-    (&["subscription"], "subscription", "DROP SUBSCRIPTION", Form::Named),
-    (&["tablespace"], "tablespace", "DROP TABLESPACE", Form::Named),
-    (&["text", "search", "configuration"], "text search configuration", "DROP TEXT SEARCH CONFIGURATION", Form::Named),
-    (&["text", "search", "dictionary"], "text search dictionary", "DROP TEXT SEARCH DICTIONARY", Form::Named),
-    (&["text", "search", "parser"], "text search parser", "DROP TEXT SEARCH PARSER", Form::Named),
-    (&["text", "search", "template"], "text search template", "DROP TEXT SEARCH TEMPLATE", Form::Named),
-    (&["transform"], "transform", "DROP TRANSFORM", Form::Transform),
-    (&["trigger"], "trigger", "DROP TRIGGER", Form::On),
-    (&["user", "mapping"], "user mapping", "DROP USER MAPPING", Form::Mapping),
-    (&["user"], "role", "DROP ROLE", Form::Named),
+const KINDS: &[(&[&str], &str, &str, NameSyntax)] = &[
+    (&["access", "method"], "access method", "DROP ACCESS METHOD", NameSyntax::Named),
+    (&["aggregate"], "aggregate", "DROP AGGREGATE", NameSyntax::Routine),
+    (&["cast"], "cast", "DROP CAST", NameSyntax::Cast),
+    (&["collation"], "collation", "DROP COLLATION", NameSyntax::Named),
+    (&["conversion"], "conversion", "DROP CONVERSION", NameSyntax::Named),
+    (&["database"], "database", "DROP DATABASE", NameSyntax::Named),
+    (&["event", "trigger"], "event trigger", "DROP EVENT TRIGGER", NameSyntax::Named),
+    (&["extension"], "extension", "DROP EXTENSION", NameSyntax::Named),
+    (&["foreign", "data", "wrapper"], "foreign-data wrapper", "DROP FOREIGN DATA WRAPPER", NameSyntax::Named),
+    (&["foreign", "table"], "foreign table", "DROP FOREIGN TABLE", NameSyntax::Named),
+    (&["function"], "function", "DROP FUNCTION", NameSyntax::Routine),
+    (&["group"], "role", "DROP ROLE", NameSyntax::Named),
+    (&["language"], "language", "DROP LANGUAGE", NameSyntax::Named),
+    (&["operator", "class"], "operator class", "DROP OPERATOR CLASS", NameSyntax::OfMethod),
+    (&["operator", "family"], "operator family", "DROP OPERATOR FAMILY", NameSyntax::OfMethod),
+    (&["operator"], "operator", "DROP OPERATOR", NameSyntax::Operator),
+    (&["policy"], "policy", "DROP POLICY", NameSyntax::On),
+    (&["procedural", "language"], "language", "DROP LANGUAGE", NameSyntax::Named),
+    (&["procedure"], "procedure", "DROP PROCEDURE", NameSyntax::Routine),
+    (&["publication"], "publication", "DROP PUBLICATION", NameSyntax::Named),
+    (&["role"], "role", "DROP ROLE", NameSyntax::Named),
+    (&["routine"], "routine", "DROP ROUTINE", NameSyntax::Routine),
+    (&["rule"], "rule", "DROP RULE", NameSyntax::On),
+    (&["server"], "server", "DROP SERVER", NameSyntax::Named),
+    (&["statistics"], "statistics object", "DROP STATISTICS", NameSyntax::Named),
+    (&["subscription"], "subscription", "DROP SUBSCRIPTION", NameSyntax::Named),
+    (&["tablespace"], "tablespace", "DROP TABLESPACE", NameSyntax::Named),
+    (
+        &["text", "search", "configuration"],
+        "text search configuration",
+        "DROP TEXT SEARCH CONFIGURATION",
+        NameSyntax::Named,
+    ),
+    (&["text", "search", "dictionary"], "text search dictionary", "DROP TEXT SEARCH DICTIONARY", NameSyntax::Named),
+    (&["text", "search", "parser"], "text search parser", "DROP TEXT SEARCH PARSER", NameSyntax::Named),
+    (&["text", "search", "template"], "text search template", "DROP TEXT SEARCH TEMPLATE", NameSyntax::Named),
+    (&["transform"], "transform", "DROP TRANSFORM", NameSyntax::Transform),
+    (&["trigger"], "trigger", "DROP TRIGGER", NameSyntax::On),
+    (&["user", "mapping"], "user mapping", "DROP USER MAPPING", NameSyntax::Mapping),
+    (&["user"], "role", "DROP ROLE", NameSyntax::Named),
 ];
 
 /// The kind that is named here: its word, DROP's tag, the form of its names.
-pub(super) fn object_type(p: &mut Parser<'_>) -> Option<(&'static str, &'static str, Form)> {
+pub(super) fn object_type(p: &mut Parser<'_>) -> Option<(&'static str, &'static str, NameSyntax)> {
     let (words, kind, tag, form) = KINDS.iter().find(|(words, ..)| p.are_words(words))?;
     p.skip(words.len());
     Some((kind, tag, *form))
 }
 
-pub(super) fn object_spec(p: &mut Parser<'_>, kind: &'static str, form: Form) -> Parsed<ObjectSpec> {
+pub(super) fn object_spec(p: &mut Parser<'_>, kind: &'static str, form: NameSyntax) -> Parsed<ObjectSpec> {
     Ok(match form {
-        Form::Named => ObjectSpec::Named(kind, p.object_name()?),
-        Form::Routine => {
+        NameSyntax::Named => ObjectSpec::Named(kind, p.object_name()?),
+        NameSyntax::Routine => {
             let name = p.object_name()?;
             let args = if p.is('(') { Some(argument_types(p)?) } else { None };
             ObjectSpec::Routine { kind, name, args }
         }
-        Form::On => {
+        NameSyntax::On => {
             let name = p.name()?;
             p.expect_word("on")?;
             ObjectSpec::On { kind, name, table: p.object_name()? }
         }
-        Form::Cast => {
+        NameSyntax::Cast => {
             p.expect('(')?;
             let from = type_name(p)?;
             p.expect_word("as")?;
@@ -88,7 +93,7 @@ pub(super) fn object_spec(p: &mut Parser<'_>, kind: &'static str, form: Form) ->
             p.expect(')')?;
             ObjectSpec::Cast(from, to)
         }
-        Form::Operator => {
+        NameSyntax::Operator => {
             let TokenKind::Operator(symbol) = p.kind().clone() else { return Err(p.unexpected()) };
             p.skip(1);
             p.expect('(')?;
@@ -98,18 +103,18 @@ pub(super) fn object_spec(p: &mut Parser<'_>, kind: &'static str, form: Form) ->
             p.expect(')')?;
             ObjectSpec::Operator(symbol, [left, right])
         }
-        Form::OfMethod => {
+        NameSyntax::OfMethod => {
             let name = p.object_name()?;
             p.expect_word("using")?;
             ObjectSpec::OfMethod { kind, name, method: p.name()? }
         }
-        Form::Transform => {
+        NameSyntax::Transform => {
             p.expect_word("for")?;
             let ty = type_name(p)?;
             p.expect_word("language")?;
             ObjectSpec::Transform(ty, p.name()?)
         }
-        Form::Mapping => {
+        NameSyntax::Mapping => {
             p.expect_word("for")?;
             p.label()?;
             p.expect_word("server")?;

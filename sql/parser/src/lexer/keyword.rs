@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_printed_without_quotes_may_be_written_without_them() {
+    fn quote_ident_agrees_with_keyword_classes() {
         for word in ["between", "bigint", "select", "user", "left", "table", "authorization", "values", "xmlelement"] {
             assert_ne!((class(word), word), (Class::Unreserved, word));
             assert_eq!(quote_ident(word), format!("\"{word}\""));

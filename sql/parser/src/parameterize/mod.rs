@@ -119,7 +119,7 @@ pub fn parameterize(text: &str) -> Option<Parameterized> {
 
 /// What the previous token allows here.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Before {
+enum Previous {
     /// An operator, `(`, `,` or a keyword after which a value stands.
     Value,
     /// An operand, or a word that may be a type.
@@ -136,7 +136,7 @@ struct Scanner<'a> {
     copied: usize,
     out: String,
     literals: Vec<Literal>,
-    before: Before,
+    previous: Previous,
     /// Between ORDER BY and what ends it.
     sorting: bool,
     /// `sorting` outside of each open parenthesis, a bit each, the innermost last.
@@ -159,7 +159,7 @@ impl<'a> Scanner<'a> {
             copied: 0,
             out: String::with_capacity(text.len()),
             literals: Vec::new(),
-            before: Before::Operand,
+            previous: Previous::Operand,
             sorting: false,
             sorting_outside: 0,
             depth: 0,
@@ -198,17 +198,17 @@ impl<'a> Scanner<'a> {
                 b'-' if self.is_sign() => self.number(self.at)?,
                 b'(' => self.open()?,
                 b')' | b']' => self.close(byte),
-                b'.' | b'[' => self.token(Before::Operand, 1),
+                b'.' | b'[' => self.token(Previous::Operand, 1),
                 b'$' | b'\\' | b'{' | b'}' => return None,
-                _ => self.token(Before::Value, 1),
+                _ => self.token(Previous::Value, 1),
             }
         }
         Some(())
     }
 
-    fn token(&mut self, before: Before, length: usize) {
+    fn token(&mut self, previous: Previous, length: usize) {
         self.at += length;
-        self.before = before;
+        self.previous = previous;
         self.type_word = false;
     }
 
@@ -223,7 +223,7 @@ impl<'a> Scanner<'a> {
     fn is_sign(&self) -> bool {
         let digit = self.byte(1).is_ascii_digit() || self.byte(1) == b'.' && self.byte(2).is_ascii_digit();
         let glued = self.at > 0 && b"~!@#%^&|?`<>=*/+-".contains(&self.bytes[self.at - 1]);
-        digit && self.before == Before::Value && !glued
+        digit && self.previous == Previous::Value && !glued
     }
 
     /// Within parentheses ORDER BY goes on (`ORDER BY (1)` is a position); behind them it is as it was before.
@@ -232,7 +232,7 @@ impl<'a> Scanner<'a> {
         self.modifier_depth += usize::from(modifier);
         self.depth += 1;
         self.sorting_outside = self.sorting_outside << 1 | u128::from(self.sorting);
-        self.token(Before::Value, 1);
+        self.token(Previous::Value, 1);
         (self.depth <= u128::BITS).then_some(())
     }
 
@@ -243,11 +243,11 @@ impl<'a> Scanner<'a> {
             self.sorting = self.sorting_outside & 1 == 1;
             self.sorting_outside >>= 1;
         }
-        self.token(Before::Operand, 1);
+        self.token(Previous::Operand, 1);
     }
 
-    fn may_lift(&self) -> bool {
-        self.before == Before::Value && !self.sorting && self.modifier_depth == 0
+    fn may_parameterize(&self) -> bool {
+        self.previous == Previous::Value && !self.sorting && self.modifier_depth == 0
     }
 
     /// Puts a parameter in the place of the bytes from `start` to here.
@@ -279,10 +279,10 @@ impl<'a> Scanner<'a> {
         if next == Some(&b'\'') || content.contains('\0') {
             return None;
         }
-        if self.may_lift() {
+        if self.may_parameterize() {
             self.replace(start, LiteralKind::Unknown, content)?;
         }
-        self.before = Before::Operand;
+        self.previous = Previous::Operand;
         self.type_word = false;
         Some(())
     }
@@ -290,7 +290,7 @@ impl<'a> Scanner<'a> {
     /// `"identifier"`
     fn quoted(&mut self) -> Option<()> {
         let length = self.bytes[self.at + 1..].iter().position(|byte| *byte == b'"')?;
-        self.token(Before::Operand, length + 2);
+        self.token(Previous::Operand, length + 2);
         Some(())
     }
 
@@ -328,8 +328,8 @@ impl<'a> Scanner<'a> {
         if matches!(text.trim_start_matches('-'), "2147483648" | "9223372036854775808") {
             return None;
         }
-        if signed_cast || !self.may_lift() {
-            self.before = Before::Operand;
+        if signed_cast || !self.may_parameterize() {
+            self.previous = Previous::Operand;
             self.type_word = false;
             return Some(());
         }
@@ -340,7 +340,7 @@ impl<'a> Scanner<'a> {
             false => LiteralKind::Numeric,
         };
         self.replace(start, kind, text.to_owned())?;
-        self.before = Before::Operand;
+        self.previous = Previous::Operand;
         self.type_word = false;
         Some(())
     }
@@ -355,7 +355,7 @@ impl<'a> Scanner<'a> {
         if matches!(self.byte(0), b'\'') || self.byte(0) == b'&' && matches!(self.byte(1), b'\'' | b'"') {
             return None;
         }
-        self.before = Before::Operand;
+        self.previous = Previous::Operand;
         self.type_word = false;
         let length = self.at - start;
         if length > LONGEST_WORD {
@@ -373,18 +373,18 @@ impl<'a> Scanner<'a> {
             }
             b"limit" | b"offset" => {
                 self.sorting = false;
-                self.before = Before::Value;
+                self.previous = Previous::Value;
                 Some(())
             }
             b"select" => {
                 // A query of its own, also inside of ORDER BY.
                 self.sorting = false;
-                self.before = Before::Value;
+                self.previous = Previous::Value;
                 Some(())
             }
             b"where" | b"and" | b"or" | b"not" | b"like" | b"ilike" | b"between" | b"then" | b"else" | b"when"
             | b"case" | b"on" | b"returning" => {
-                self.before = Before::Value;
+                self.previous = Previous::Value;
                 Some(())
             }
             b"varchar" | b"char" | b"character" | b"varying" | b"numeric" | b"decimal" | b"dec" | b"float" | b"bit"

@@ -29,7 +29,7 @@ fn pgbench_statements_share_their_texts() {
 }
 
 #[test]
-fn what_the_binder_must_see_stays() {
+fn literals_that_the_binder_needs_stay_in_the_text() {
     for text in [
         "select date '2020-01-01'",
         "select a::numeric(10,2) from t",
@@ -63,7 +63,7 @@ fn what_the_binder_must_see_stays() {
 }
 
 #[test]
-fn texts_that_are_not_simple_are_left_alone() {
+fn complex_statements_are_not_parameterized() {
     for text in [
         "select a from t where a = $1 and b = 2",
         "select 1; select 2",

@@ -36,12 +36,12 @@ impl Reader<'_> {
             }
         }
         self.expect("end")?;
-        self.end_label(label.as_deref())?;
+        self.closing_label(label.as_deref())?;
         Ok(Block { tag: None, label, variables, steps, handlers })
     }
 
     /// Behind END: the label may stand there again.
-    fn end_label(&mut self, label: Option<&str>) -> Parsed<()> {
+    fn closing_label(&mut self, label: Option<&str>) -> Parsed<()> {
         if !matches!(self.kind(), TokenKind::Word(_) | TokenKind::Quoted(_)) {
             return Ok(());
         }
@@ -149,7 +149,7 @@ impl Reader<'_> {
             let steps = self.steps(&["end"])?;
             self.expect("end")?;
             self.expect("loop")?;
-            self.end_label(label.as_deref())?;
+            self.closing_label(label.as_deref())?;
             self.expect_end()?;
             return Ok(Some(Step::Loop { label, over, steps }));
         }
@@ -251,7 +251,7 @@ impl Reader<'_> {
         let Some(from) = self.text_until_dots()? else {
             return Ok(Some(Over::Rows(targets, self.text_until(&["loop"])?)));
         };
-        let to = self.text_behind_dots(&["by", "loop"])?;
+        let to = self.text_after_dots(&["by", "loop"])?;
         let by = if self.eat("by") { Some(self.text_until(&["loop"])?) } else { None };
         match (targets.pop(), targets.is_empty()) {
             (Some(mut target), true) if target.len() == 1 => {

@@ -174,7 +174,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Behind `from`: `.. to`. The second dot may be a part of the number behind it.
-    pub(super) fn text_behind_dots(&mut self, words: &[&str]) -> Parsed<String> {
+    pub(super) fn text_after_dots(&mut self, words: &[&str]) -> Parsed<String> {
         let start = self.start() + 2;
         self.at += 1;
         self.at += usize::from(*self.kind() == TokenKind::Punct('.'));

@@ -140,8 +140,8 @@ fn fields(row: &[u8], width: usize, last: bool) -> Result<Option<Fields>, BadRow
     let mut fields = Vec::with_capacity(width);
     let mut at = 2;
     for field in 0..width {
-        let here = |message: &str| BadRow { field: Some(field), ..bad(message) };
-        let missing = || if last { Err(here("unexpected EOF in COPY data")) } else { Ok(None) };
+        let at_field = |message: &str| BadRow { field: Some(field), ..bad(message) };
+        let missing = || if last { Err(at_field("unexpected EOF in COPY data")) } else { Ok(None) };
         let Some(length) = row.get(at..at + 4) else { return missing() };
         let length = i32::from_be_bytes([length[0], length[1], length[2], length[3]]);
         at += 4;
@@ -149,7 +149,7 @@ fn fields(row: &[u8], width: usize, last: bool) -> Result<Option<Fields>, BadRow
             fields.push(None);
             continue;
         }
-        let Ok(length) = usize::try_from(length) else { return Err(here("invalid field size")) };
+        let Ok(length) = usize::try_from(length) else { return Err(at_field("invalid field size")) };
         if row.len() - at < length {
             return missing();
         }
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_come_back_however_they_are_cut() {
+    fn rows_do_not_depend_on_chunk_boundaries() {
         let mut out = Vec::new();
         write_head(&mut out);
         write_row(&mut out, [Some(b"ab".as_slice()), None].into_iter());
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_such_file_is_refused() {
+    fn invalid_input_is_rejected() {
         for input in [b"".as_slice(), b"1,2\n", b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\0\x03"] {
             let mut reader = RowReader::default();
             reader.push(input);

@@ -28,7 +28,7 @@ pub struct LineReader {
     /// How lines end: as the first one did.
     ending: Option<Ending>,
     /// Line ends inside quotes, up to `searched`.
-    within: u64,
+    quoted_lines: u64,
     line: u64,
     /// Where that line stands in `buffer`.
     last: Range<usize>,
@@ -46,7 +46,7 @@ enum Ending {
 pub type Field = Option<String>;
 
 /// A complete line: its bytes, and its bytes with its end.
-type Found = (usize, usize);
+type LineLengths = (usize, usize);
 
 impl LineReader {
     /// Nothing read yet.
@@ -61,7 +61,7 @@ impl LineReader {
             quoted: false,
             ended: false,
             ending: None,
-            within: 0,
+            quoted_lines: 0,
             line: 0,
             last: 0..0,
         }
@@ -108,7 +108,7 @@ impl LineReader {
             (found, _) => found,
         };
         if !matches!(found, Ok(None)) {
-            self.line += 1 + std::mem::take(&mut self.within);
+            self.line += 1 + std::mem::take(&mut self.quoted_lines);
         }
         let Some((line, length)) = found? else { return Ok(None) };
         let start = self.consumed;
@@ -144,7 +144,7 @@ impl LineReader {
     }
 
     /// The next line, from `consumed` on. PostgreSQL's `CopyReadLineText`.
-    fn find_line(&mut self, last: bool) -> Result<Option<Found>, SqlError> {
+    fn find_line(&mut self, last: bool) -> Result<Option<LineLengths>, SqlError> {
         let csv = self.format.csv;
         let (quote, escape) = (self.format.quote, self.format.escape);
         let plain = |byte: &u8| !matches!(*byte, b'\\' | b'\r' | b'\n') && *byte != quote && *byte != escape;
@@ -171,7 +171,7 @@ impl LineReader {
                 }
                 b'\r' | b'\n' if self.quoted => {
                     let counted = if self.ending == Some(Ending::Newline) { b'\n' } else { b'\r' };
-                    self.within += u64::from(byte == counted);
+                    self.quoted_lines += u64::from(byte == counted);
                     self.searched += 1;
                 }
                 b'\r' if next == Some(b'\n') && self.ending != Some(Ending::Return) => {
@@ -206,7 +206,7 @@ impl LineReader {
     }
 
     /// A line ends at `at` like this; all must end alike.
-    fn end_line(&mut self, ending: Ending, at: usize, bytes: usize) -> Result<Option<Found>, SqlError> {
+    fn end_line(&mut self, ending: Ending, at: usize, bytes: usize) -> Result<Option<LineLengths>, SqlError> {
         if *self.ending.get_or_insert(ending) == ending {
             return Ok(Some((at, at + bytes)));
         }

@@ -25,7 +25,7 @@ fn check(format: &CopyFormat, input: &str, expected: &[&[Option<&str>]]) {
 }
 
 #[test]
-fn text_rows_however_they_are_cut() {
+fn text_rows_do_not_depend_on_chunk_boundaries() {
     check(&CopyFormat::text(), "1\tab\n2\t\\N\n", &[&[Some("1"), Some("ab")], &[Some("2"), None]]);
 }
 
@@ -50,7 +50,7 @@ fn the_end_mark_ends_the_data() {
 }
 
 #[test]
-fn a_last_line_needs_no_end_and_carriage_returns_go() {
+fn the_last_line_needs_no_terminator() {
     check(&CopyFormat::text(), "1\r\n2", &[&[Some("1")], &[Some("2")]]);
 }
 
@@ -76,7 +76,7 @@ fn bytes_that_are_not_text_are_refused() {
 }
 
 #[test]
-fn lines_may_end_in_three_ways_but_all_alike() {
+fn line_endings_must_be_consistent() {
     let two: &[&[Option<&str>]] = &[&[Some("1")], &[Some("2")]];
     for format in [CopyFormat::text(), CopyFormat::csv()] {
         for input in ["1\r2\r", "1\r\n2\r\n", "1\n2\n", "1\r2", "1\r\n2"] {
@@ -96,7 +96,7 @@ fn the_end_mark_within_a_line_is_an_error() {
 }
 
 #[test]
-fn lines_are_counted_as_an_editor_does_once_their_end_is_known() {
+fn line_numbers_count_quoted_newlines() {
     let mut reader = LineReader::new(CopyFormat::csv());
     reader.push(b"a\n\"b\nc\"\nd\n");
     let mut lines = Vec::new();

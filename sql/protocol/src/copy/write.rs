@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn text_escapes_what_the_reader_would_take_apart() {
+    fn text_escapes_delimiters_and_backslashes() {
         assert_eq!(written(&CopyFormat::text(), &[Some("a\tb\\"), None]), "a\\tb\\\\\t\\N\n");
     }
 

@@ -1,7 +1,7 @@
 //! Parquet files for COPY TO, row group by row group.
 
+mod buffer;
 mod form;
-mod sheet;
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::Type as Node;
 
+use self::buffer::{ColumnBuffer, column_buffer};
 pub use self::form::ParquetColumns;
-use self::sheet::{Sheet, sheet};
 
 /// Rows of a row group. Readers share out work by row groups.
 const GROUP_ROWS: usize = 128 << 10;
@@ -24,7 +24,7 @@ const GROUP_BYTES: usize = 64 << 20;
 pub struct ParquetWriter {
     file: SerializedFileWriter<Vec<u8>>,
     names: Vec<Arc<str>>,
-    sheets: Vec<Box<dyn Sheet>>,
+    buffers: Vec<Box<dyn ColumnBuffer>>,
     rows: usize,
     bytes: usize,
 }
@@ -43,15 +43,15 @@ impl ParquetWriter {
             .build();
         let file = schema().and_then(|schema| SerializedFileWriter::new(Vec::new(), schema.into(), properties.into()));
         let names = columns.columns.iter().map(|(name, _)| name.clone()).collect();
-        let sheets = columns.columns.iter().map(|(_, written)| sheet(*written)).collect();
-        Ok(Self { file: file.map_err(failed)?, names, sheets, rows: 0, bytes: 0 })
+        let buffers = columns.columns.iter().map(|(_, written)| column_buffer(*written)).collect();
+        Ok(Self { file: file.map_err(failed)?, names, buffers, rows: 0, bytes: 0 })
     }
 
     /// Takes rows that [`ParquetColumns::prepare`] has seen, and gives the bytes that are ready.
     pub fn write(&mut self, rows: &[Vec<Datum>]) -> Result<Vec<u8>, SqlError> {
         for row in rows {
-            for ((value, sheet), name) in row.iter().zip(&mut self.sheets).zip(&self.names) {
-                self.bytes += sheet.push(value).map_err(|error| error.context(|| format!("column {name}")))?;
+            for ((value, buffer), name) in row.iter().zip(&mut self.buffers).zip(&self.names) {
+                self.bytes += buffer.push(value).map_err(|error| error.context(|| format!("column {name}")))?;
             }
             self.rows += 1;
             if self.rows == GROUP_ROWS || self.bytes >= GROUP_BYTES {
@@ -69,9 +69,9 @@ impl ParquetWriter {
 
     fn write_group(&mut self) -> LibraryResult<()> {
         let mut group = self.file.next_row_group()?;
-        for sheet in &mut self.sheets {
+        for buffer in &mut self.buffers {
             let Some(mut column) = group.next_column()? else { break };
-            sheet.write(&mut column)?;
+            buffer.write(&mut column)?;
             column.close()?;
         }
         group.close()?;

@@ -15,45 +15,47 @@ use crate::tree::{Expr, FromItem, Query, RelId, Statement};
 
 impl Statement {
     /// Does its text mean the same there? `tables`: those that it uses.
-    pub fn stands_alone(&mut self, text: &str, catalog: &Catalog, tables: &[Arc<Table>]) -> bool {
-        let mut seen = Seen::default();
-        seen.statement(self);
+    pub fn is_shippable(&mut self, text: &str, catalog: &Catalog, tables: &[Arc<Table>]) -> bool {
+        let mut features = Features::default();
+        features.statement(self);
         // The fields of a record travel with the numbers of their types.
         let is_record = |ty: TypeId| ty.element().unwrap_or(ty) == TypeId::RECORD;
         let has_records = self.returned_columns().into_iter().flatten().any(|column| is_record(column.ty.id));
-        !(seen.needs_here || has_records && seen.users_types || names_own(text, catalog, tables, seen.subqueries))
+        !(features.needs_coordinator
+            || has_records && features.users_types
+            || names_local_object(text, catalog, tables, features.subqueries))
     }
 
     /// The same for ON CONFLICT and RETURNING alone, which read no tables then.
-    pub fn frame_stands_alone(&mut self, text: &str, catalog: &Catalog, table: &Arc<Table>) -> bool {
-        let mut seen = Seen::default();
-        self.visit_frame(&mut seen);
+    pub fn insert_clauses_are_shippable(&mut self, text: &str, catalog: &Catalog, table: &Arc<Table>) -> bool {
+        let mut features = Features::default();
+        self.visit_conflict_and_returning(&mut features);
         let has_checks = matches!(self, Statement::Insert(insert) if insert.checks.iter().any(|check| check.view));
-        let is_own = seen.needs_here || seen.queries || seen.records || has_checks;
-        !is_own && !names_own(text, catalog, std::slice::from_ref(table), false)
+        let is_own = features.needs_coordinator || features.queries || features.records || has_checks;
+        !is_own && !names_local_object(text, catalog, std::slice::from_ref(table), false)
     }
 
     /// The relations whose rows queries in it lock.
     pub fn locked_relations(&mut self) -> Vec<RelId> {
-        let mut seen = Seen::default();
-        self.visit(&mut seen);
-        seen.locked
+        let mut features = Features::default();
+        self.visit(&mut features);
+        features.locked
     }
 }
 
 impl Expr {
     /// Can only this server compute it, whatever its types?
-    pub fn needs_here(&self) -> bool {
-        self.any(is_of_here)
+    pub fn needs_coordinator(&self) -> bool {
+        self.any(is_coordinator_only)
     }
 }
 
 /// Functions about sessions, sequences and the catalog; numbers of objects; addresses of rows.
-fn is_of_here(expr: &Expr) -> bool {
+fn is_coordinator_only(expr: &Expr) -> bool {
     let is_address = |function: &'static Function| {
         [&row_address::ADDRESS, &row_address::VERSION, &row_address::KEY].iter().any(|own| std::ptr::eq(*own, function))
     };
-    let asks = |function: &'static Function, args: &[Expr]| match function.name {
+    let needs_session = |function: &'static Function, args: &[Expr]| match function.name {
         "pg_sleep" => false,
         "current_setting" => !matches!(args.first(), Some(Expr::Const(Datum::Text(name), _)) if is_forwarded(name)),
         _ => matches!(function.body, Kernel::Host),
@@ -61,7 +63,7 @@ fn is_of_here(expr: &Expr) -> bool {
     let ty = expr.ty().id;
     match expr {
         Expr::Call { function, args, .. } | Expr::SetCall { function, args, .. }
-            if asks(function, args) || is_address(function) =>
+            if needs_session(function, args) || is_address(function) =>
         {
             true
         }
@@ -77,7 +79,7 @@ fn is_forwarded(setting: &str) -> bool {
 }
 
 /// Has a text the name of something that the tables' clusters do not have? `views`: it may read some.
-fn names_own(text: &str, catalog: &Catalog, tables: &[Arc<Table>], views: bool) -> bool {
+fn names_local_object(text: &str, catalog: &Catalog, tables: &[Arc<Table>], views: bool) -> bool {
     let needed = catalog.types_needed(tables);
     let types = catalog.user_types().filter(|ty| needed.iter().all(|known| known.id != ty.id)).map(|ty| &*ty.name);
     let collations = catalog.collations().filter(|own| own.schema != Oid::PG_CATALOG.0).map(|own| own.name.as_str());
@@ -93,8 +95,8 @@ fn names_own(text: &str, catalog: &Catalog, tables: &[Arc<Table>], views: bool) 
 
 /// What stands in a statement.
 #[derive(Default)]
-struct Seen {
-    needs_here: bool,
+struct Features {
+    needs_coordinator: bool,
     queries: bool,
     /// In FROM: a view looks like one.
     subqueries: bool,
@@ -103,15 +105,15 @@ struct Seen {
     locked: Vec<RelId>,
 }
 
-impl Seen {
+impl Features {
     /// With what its WITH writes, and with the defaults that it uses.
     fn statement(&mut self, statement: &mut Statement) {
         statement.visit(self);
         let defaults = match statement {
             Statement::Insert(insert) => &mut insert.defaults[..],
             Statement::Merge(merge) => {
-                self.needs_here |= merge.table.columns.iter().any(|column| column.draws());
-                self.needs_here |= merge.values().any(|value| value.needs_here());
+                self.needs_coordinator |= merge.table.columns.iter().any(|column| column.draws());
+                self.needs_coordinator |= merge.values().any(|value| value.needs_coordinator());
                 &mut []
             }
             _ => &mut [],
@@ -124,7 +126,7 @@ impl Seen {
     }
 }
 
-impl Visit for Seen {
+impl Visit for Features {
     fn query(&mut self, query: &mut Query) {
         self.queries = true;
         self.locked.extend(query.locking.iter().flat_map(|locking| &locking.relations));
@@ -133,14 +135,15 @@ impl Visit for Seen {
     }
 
     fn source(&mut self, item: &mut FromItem) {
-        self.needs_here |= matches!(item, FromItem::System { .. } | FromItem::Sequence { .. } | FromItem::File { .. });
+        self.needs_coordinator |=
+            matches!(item, FromItem::System { .. } | FromItem::Sequence { .. } | FromItem::File { .. });
         self.subqueries |= matches!(item, FromItem::Subquery { .. });
         self.inside_source(item);
     }
 
     fn expr(&mut self, expr: &mut Expr) {
         let ty = expr.ty().id;
-        self.needs_here |= is_of_here(expr);
+        self.needs_coordinator |= is_coordinator_only(expr);
         self.records |= ty.element().unwrap_or(ty).is_record();
         self.users_types |= ty.is_users();
         self.inside_expr(expr);

@@ -14,8 +14,8 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::guest::{Guest, lost};
-use crate::stream::{Road, Stream};
+use crate::reader_core::{OffloadTask, core_stopped};
+use crate::stream::{DetachedStream, Stream};
 
 /// What may be under way between two cores, each way.
 const PIPE_BYTES: usize = 64 << 10;
@@ -23,51 +23,54 @@ const PIPE_BYTES: usize = 64 << 10;
 const PIECE_BYTES: usize = 16 << 10;
 
 /// A connection for another core to carry.
-pub struct Load {
-    road: Road,
+pub struct RelayTask {
+    socket: DetachedStream,
     pipe: DuplexStream,
-    back: oneshot::Sender<(Road, Vec<u8>)>,
+    back: oneshot::Sender<(DetachedStream, Vec<u8>)>,
 }
 
 /// Home's end of it.
 #[derive(Debug)]
-pub struct Carried {
+pub struct RelayedStream {
     pub(crate) pipe: DuplexStream,
-    back: oneshot::Receiver<(Road, Vec<u8>)>,
+    back: oneshot::Receiver<(DetachedStream, Vec<u8>)>,
 }
 
-impl Carried {
+impl RelayedStream {
     /// Gives a connection to another core.
-    pub(crate) fn hand(road: Road, way: &mpsc::UnboundedSender<Guest>) -> io::Result<Self> {
+    pub(crate) fn start_relay(
+        socket: DetachedStream,
+        channel: &mpsc::UnboundedSender<OffloadTask>,
+    ) -> io::Result<Self> {
         let (pipe, other) = tokio::io::duplex(PIPE_BYTES);
         let (back, returned) = oneshot::channel();
-        let load = Load { road, pipe: other, back };
-        way.send(Guest::Connection(load)).map_err(|_| lost())?;
+        let load = RelayTask { socket, pipe: other, back };
+        channel.send(OffloadTask::Connection(load)).map_err(|_| core_stopped())?;
         Ok(Self { pipe, back: returned })
     }
 
     /// Takes it back when everything that was said has left. Answers also what its client has said meanwhile.
-    pub(crate) async fn take_back(mut self) -> io::Result<(Road, Vec<u8>)> {
+    pub(crate) async fn reclaim(mut self) -> io::Result<(DetachedStream, Vec<u8>)> {
         self.pipe.shutdown().await?;
-        let mut said = Vec::new();
-        self.pipe.read_to_end(&mut said).await?;
-        let (road, rest) = self.back.await.map_err(|_| lost())?;
-        said.extend(rest);
-        Ok((road, said))
+        let mut input = Vec::new();
+        self.pipe.read_to_end(&mut input).await?;
+        let (socket, rest) = self.back.await.map_err(|_| core_stopped())?;
+        input.extend(rest);
+        Ok((socket, input))
     }
 }
 
 /// Carries a connection's bytes until home wants it back, or has gone.
-pub(crate) async fn carry(Load { road, mut pipe, mut back }: Load) {
-    let Ok(mut stream) = Stream::arrive(road) else { return };
-    let (mut up, mut down) = (Way::new(), Way::new());
+pub(crate) async fn relay(RelayTask { socket, mut pipe, mut back }: RelayTask) {
+    let Ok(mut stream) = Stream::attach(socket) else { return };
+    let (mut up, mut down) = (RelayBuffer::new(), RelayBuffer::new());
     let done = poll_fn(|context| {
         // Where the client has ended, home learns of it when it has read everything.
-        if let Poll::Ready(done) = up.carry(&mut stream, &mut pipe, context) {
+        if let Poll::Ready(done) = up.pump(&mut stream, &mut pipe, context) {
             done?;
             ready!(Pin::new(&mut pipe).poll_shutdown(context))?;
         }
-        down.carry(&mut pipe, &mut stream, context)
+        down.pump(&mut pipe, &mut stream, context)
     });
     let done = tokio::select! {
         done = done => done,
@@ -75,28 +78,28 @@ pub(crate) async fn carry(Load { road, mut pipe, mut back }: Load) {
         () = back.closed() => return,
     };
     if done.is_ok()
-        && let Ok(road) = stream.leave()
+        && let Ok(socket) = stream.detach()
     {
         drop(pipe);
         // Or home does not want it any more, and it closes.
-        let _ = back.send((road, up.rest()));
+        let _ = back.send((socket, up.rest()));
     }
 }
 
 /// What is under way in one direction.
-struct Way {
+struct RelayBuffer {
     bytes: Box<[u8]>,
     done: usize,
     end: usize,
 }
 
-impl Way {
+impl RelayBuffer {
     fn new() -> Self {
         Self { bytes: vec![0; PIECE_BYTES].into(), done: 0, end: 0 }
     }
 
     /// Ready when the one side has ended and the other has everything.
-    fn carry(
+    fn pump(
         &mut self,
         from: &mut (impl AsyncRead + Unpin),
         to: &mut (impl AsyncWrite + Unpin),

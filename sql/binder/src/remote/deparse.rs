@@ -11,13 +11,13 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
-use super::Mention;
+use super::TableReference;
 use crate::bind::Binder;
 use crate::settings::BindSettings;
 use crate::tree::{ConflictAction, Expr, Insert, RelId};
 
 /// Writes expressions down, with values in the place of parameters.
-pub struct Writer<'a> {
+pub struct RemoteDeparser<'a> {
     /// Names of types.
     pub catalog: &'a Catalog,
     /// The session's.
@@ -37,16 +37,16 @@ impl Binder<'_> {
     }
 }
 
-impl Writer<'_> {
+impl RemoteDeparser<'_> {
     /// Those of a mention's conditions that the clusters of its table can compute. `None`: there is none.
-    pub fn conditions(&self, mention: &Mention) -> Option<String> {
-        let name = |_, column: usize| mention.table.columns.get(column).map(|column| quote_ident(&column.name));
-        let known = self.catalog.types_needed([&mention.table]);
-        let is_strange = |part: &Expr| {
+    pub fn conditions(&self, reference: &TableReference) -> Option<String> {
+        let name = |_, column: usize| reference.table.columns.get(column).map(|column| quote_ident(&column.name));
+        let known = self.catalog.types_needed([&reference.table]);
+        let has_unknown_type = |part: &Expr| {
             let ty = part.ty().id;
             ty.is_users() && known.iter().all(|own| own.id != ty.element().unwrap_or(ty))
         };
-        let conditions = mention.conditions.iter().filter(|condition| !condition.any(is_strange));
+        let conditions = reference.conditions.iter().filter(|condition| !condition.any(has_unknown_type));
         let texts: Vec<String> = conditions.filter_map(|condition| self.named(condition, &name).ok()).collect();
         (!texts.is_empty()).then(|| texts.join(" AND "))
     }
@@ -91,7 +91,7 @@ impl Writer<'_> {
     }
 
     fn stored(&self, expr: &Expr, column: &dyn Fn(RelId, usize) -> Option<String>) -> Result<String, SqlError> {
-        if expr.needs_here() || expr.any(Expr::is_subquery) {
+        if expr.needs_coordinator() || expr.any(Expr::is_subquery) {
             return Err(SqlError::unsupported("this expression for each row of a table of another tier"));
         }
         let expr = with_values(expr.clone(), self.params)?;

@@ -15,8 +15,8 @@ type Rows = Vec<Vec<Datum>>;
 
 impl Statement {
     /// The relations that are a few rows of constants. Subqueries for one column of them become values.
-    pub fn take_in_constants(&mut self) -> BTreeMap<RelId, Rows> {
-        let mut known = Known::default();
+    pub fn inline_constant_relations(&mut self) -> BTreeMap<RelId, Rows> {
+        let mut known = Constants::default();
         if let Statement::Query(query) = self {
             known.items = query.with.iter().filter_map(|item| Some((item.id, constants(&item.query)?))).collect();
         }
@@ -32,12 +32,12 @@ fn constants(query: &Query) -> Option<Rows> {
 }
 
 #[derive(Default)]
-struct Known {
+struct Constants {
     items: BTreeMap<CteId, Rows>,
     relations: BTreeMap<RelId, Rows>,
 }
 
-impl Known {
+impl Constants {
     /// The answer to `SELECT column FROM item`.
     fn column(&self, query: &Query) -> Option<(Vec<Datum>, Type)> {
         let Query { body: Body::Select(select), limit: None, offset: None, .. } = query else { return None };
@@ -67,7 +67,7 @@ impl Known {
     }
 }
 
-impl Visit for Known {
+impl Visit for Constants {
     fn source(&mut self, item: &mut FromItem) {
         let rows = match item {
             FromItem::Cte { rel, cte, .. } => self.items.get(cte).map(|rows| (*rel, rows.clone())),

@@ -109,7 +109,7 @@ impl Bytes<'_> {
 
 /// What a page's head announces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct PageClaims {
+pub(super) struct PageHeader {
     /// Bytes when it is no longer compressed.
     pub(super) bytes: u64,
     /// Values and NULLs, of a page of data.
@@ -118,7 +118,7 @@ pub(super) struct PageClaims {
     pub(super) plain: u64,
 }
 
-impl PageClaims {
+impl PageHeader {
     /// From the beginning of a page. `None`: nobody who writes Parquet begins a page like this.
     pub(super) fn read(head: &[u8]) -> Option<Self> {
         let mut head = Bytes(head);
@@ -214,25 +214,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_says_how_large_it_is() {
+    fn page_headers_are_parsed() {
         // type 0, 300 bytes, 20 compressed, a data page of 100 values.
         let head = [0x15, 0, 0x15, 0xd8, 0x04, 0x15, 40, 0x2c, 0x15, 0xc8, 0x01, 0x15, 0];
-        assert_eq!(PageClaims::read(&head), Some(PageClaims { bytes: 300, values: Some(100), plain: 0 }));
+        assert_eq!(PageHeader::read(&head), Some(PageHeader { bytes: 300, values: Some(100), plain: 0 }));
         // The newer kind: 100 values, no NULLs, 100 rows, encoding 0, levels of 3 and 1 bytes.
         let head = [
             0x15, 6, 0x15, 0xd8, 0x04, 0x15, 40, 0x5c, 0x15, 0xc8, 0x01, 0x15, 0, 0x15, 0xc8, 0x01, 0x15, 0, 0x15, 6,
             0x15, 2, 0,
         ];
-        assert_eq!(PageClaims::read(&head), Some(PageClaims { bytes: 300, values: Some(100), plain: 4 }));
+        assert_eq!(PageHeader::read(&head), Some(PageHeader { bytes: 300, values: Some(100), plain: 4 }));
         // A dictionary of more values than bytes.
         let head = [0x15, 4, 0x15, 8, 0x15, 40, 0x4c, 0x15, 0xc8, 0x01, 0x15, 0];
-        assert_eq!(PageClaims::read(&head), None);
-        assert_eq!(PageClaims::read(&[0x15, 0, 0x15]), None);
-        assert_eq!(PageClaims::read(b"id,name\n1,2\n"), None);
+        assert_eq!(PageHeader::read(&head), None);
+        assert_eq!(PageHeader::read(&[0x15, 0, 0x15]), None);
+        assert_eq!(PageHeader::read(b"id,name\n1,2\n"), None);
     }
 
     #[test]
-    fn groups_within_groups_have_an_end() {
+    fn schema_depth_is_limited() {
         let schema = |depth: u8| {
             let mut footer = vec![0x15, 2, 0x19, 0xfc, depth];
             (0..depth).for_each(|_| footer.extend([0x55, 2, 0]));

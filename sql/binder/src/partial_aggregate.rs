@@ -17,13 +17,13 @@ use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 
 use crate::bind::Binder;
 use crate::settings::BindSettings;
-use crate::stages::LATER;
+use crate::stages::SYNTHETIC_ID_BASE;
 use crate::tree::{AggregateCall, Body, Expr, FromItem, Grouping, OutputColumn, Query, RelId, Select, Subquery};
 
 /// Parameters, as columns of a relation.
-const PARAMS: RelId = RelId(LATER - 2);
+const PARAMS: RelId = RelId(SYNTHETIC_ID_BASE - 2);
 /// The groups.
-const GROUPS: RelId = RelId(LATER - 3);
+const GROUPS: RelId = RelId(SYNTHETIC_ID_BASE - 3);
 
 /// What becomes of a value that several servers have for the same group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,7 +40,7 @@ pub enum Combine {
 
 /// Such a query in two parts.
 #[derive(Clone, Debug)]
-pub struct GroupsApart {
+pub struct PartialAggregation {
     /// What each server is asked.
     pub text: String,
     /// The columns of its answer.
@@ -51,11 +51,11 @@ pub struct GroupsApart {
 
 impl Query {
     /// Takes a query apart that has this text and groups rows. `None`: not every aggregate can go on with parts of itself.
-    pub fn groups_apart(
+    pub fn partial_aggregation(
         &self,
         text: &str,
         (catalog, settings, eval): (&Catalog, &BindSettings, &EvalContext<'_>),
-    ) -> Option<GroupsApart> {
+    ) -> Option<PartialAggregation> {
         let Body::Select(select) = &self.body else { return None };
         let grouping = select.grouping.as_ref().filter(|grouping| grouping.is_plain())?;
         let mut tables = BTreeMap::new();
@@ -87,10 +87,10 @@ impl Query {
         let by: Vec<String> = (1..=grouping.keys.len()).map(|number| number.to_string()).collect();
         let by = if by.is_empty() { String::new() } else { format!(" GROUP BY {}", by.join(", ")) };
         let text = format!("SELECT {} {}{by}", values.join(", "), rows_text(text)?);
-        Some(GroupsApart { text, columns, means })
+        Some(PartialAggregation { text, columns, means })
     }
 
-    /// Does a query that was bound to [`GroupsApart::text`] compute what this one needs?
+    /// Does a query that was bound to [`PartialAggregation::text`] compute what this one needs?
     pub fn has_parts_in(&self, other: &Query) -> bool {
         let (Body::Select(own), Body::Select(other)) = (&self.body, &other.body) else { return false };
         let (Some(grouping), Some(others)) = (&own.grouping, &other.grouping) else { return false };
@@ -115,9 +115,9 @@ impl Query {
     }
 }
 
-impl GroupsApart {
+impl PartialAggregation {
     /// The rest of the query, over groups that are whole. `None`: it needs more than these.
-    pub fn rest(&self, query: &Query, groups: Vec<Vec<Datum>>) -> Result<Option<Query>, SqlError> {
+    pub fn final_query(&self, query: &Query, groups: Vec<Vec<Datum>>) -> Result<Option<Query>, SqlError> {
         let Body::Select(select) = &query.body else { return Ok(None) };
         let Some(grouping) = &select.grouping else { return Ok(None) };
         let types = grouping.keys.iter().map(Expr::ty).chain(grouping.aggregates.iter().map(|call| call.ty));
@@ -225,7 +225,7 @@ fn names(item: &FromItem, found: &mut BTreeMap<RelId, (String, Vec<String>)>) {
 
 /// FROM and WHERE of a query's text.
 fn rows_text(text: &str) -> Option<&str> {
-    const BEHIND: [&str; 8] = ["group", "having", "window", "order", "limit", "offset", "fetch", "for"];
+    const LATER_CLAUSES: [&str; 8] = ["group", "having", "window", "order", "limit", "offset", "fetch", "for"];
     let tokens = tokenize(text).ok()?;
     let (mut depth, mut from, mut end) = (0, None, text.trim_end().trim_end_matches(';').len());
     for (at, token) in tokens.iter().enumerate() {
@@ -237,7 +237,7 @@ fn rows_text(text: &str) -> Option<&str> {
                 let is_distinct = at > 0 && tokens[at - 1].kind == TokenKind::Word("distinct".into());
                 if from.is_none() && &**word == "from" && !is_distinct {
                     from = Some(token.start as usize);
-                } else if from.is_some() && BEHIND.contains(&&**word) {
+                } else if from.is_some() && LATER_CLAUSES.contains(&&**word) {
                     end = token.start as usize;
                     break;
                 }

@@ -23,7 +23,7 @@ pub(crate) struct Stamp {
 }
 
 /// A file that can be read, and its stamp. Errors: 58P01, 42501, 42809 as PostgreSQL's COPY has them.
-pub(crate) fn opened(path: &Path) -> Result<(File, Stamp), SqlError> {
+pub(crate) fn open_file(path: &Path) -> Result<(File, Stamp), SqlError> {
     let failed = |error| failed(&error, "open", path, "for reading");
     // Opening a pipe would wait for whoever writes into it.
     let about = std::fs::metadata(path).map_err(failed)?;
@@ -41,7 +41,7 @@ fn stamp(path: &Path) -> Option<Stamp> {
 
 /// Do these names still stand for the files that were looked at, and are those unchanged?
 pub(crate) fn are_current<'a>(names: &[Arc<str>], files: impl Iterator<Item = (&'a PathBuf, Stamp)> + Clone) -> bool {
-    files_of(names).is_ok_and(|paths| paths.iter().eq(files.clone().map(|(path, _)| path)))
+    resolve_paths(names).is_ok_and(|paths| paths.iter().eq(files.clone().map(|(path, _)| path)))
         && files.into_iter().all(|(path, known)| stamp(path) == Some(known))
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn fill(file: &mut impl Read, room: &mut [u8]) -> io::Result<usize> {
 }
 
 /// All files that these names and patterns mean, those of a pattern in the order of their names.
-pub(crate) fn files_of(names: &[Arc<str>]) -> Result<Vec<PathBuf>, SqlError> {
+pub(crate) fn resolve_paths(names: &[Arc<str>]) -> Result<Vec<PathBuf>, SqlError> {
     let mut files = Vec::new();
     for name in names {
         let path = Path::new(&**name);

@@ -1,4 +1,4 @@
-//! Connections whose sessions read on other cores: see `cairn_sql_session`'s `guest`.
+//! Connections whose sessions read on other cores: see `cairn_sql_session`'s `task`.
 //!
 //! ```text
 //!   home                         host
@@ -22,40 +22,40 @@ use cairn_sql_types::SqlError;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::buffer::Buffered;
-use crate::carrier::{Load, carry};
 use crate::connection::{Connection, ConnectionError};
-use crate::stream::{Road, Stream};
+use crate::io_offload::{RelayTask, relay};
+use crate::stream::{DetachedStream, Stream};
 
 /// A session that has run so many plain reads in a row may go on elsewhere.
-pub(crate) const READS_BEFORE: u32 = 256;
+pub(crate) const READS_BEFORE_OFFLOAD: u32 = 256;
 /// Longer series are for home.
-const SERIES_BYTES_MAX: usize = 64 << 10;
+const BATCH_BYTES_MAX: usize = 64 << 10;
 
 /// What comes to another core.
-pub enum Guest {
+pub enum OffloadTask {
     /// A session that reads there.
-    Session(Box<Visit>),
+    Session(Box<OffloadedSession>),
     /// A connection whose bytes it carries.
-    Connection(Load),
+    Connection(RelayTask),
 }
 
 /// A session on its way to another core.
-pub struct Visit {
-    road: Road,
-    luggage: Luggage,
-    back: oneshot::Sender<Back>,
+pub struct OffloadedSession {
+    socket: DetachedStream,
+    state: Luggage,
+    back: oneshot::Sender<ReturnedSession>,
 }
 
 /// What comes back of it.
-pub(crate) struct Back {
-    pub(crate) road: Road,
+pub(crate) struct ReturnedSession {
+    pub(crate) socket: DetachedStream,
     /// What the client has said and nobody has answered.
     pub(crate) input: Vec<u8>,
     /// Statements that it has prepared or closed.
     pub(crate) statements: Statements,
     pub(crate) reads: u64,
     /// What it wants now is for home, and not only because tables change just then.
-    pub(crate) is_odd: bool,
+    pub(crate) needs_primary: bool,
 }
 
 /// By name: the Parse message, or `None` where it was closed.
@@ -63,154 +63,162 @@ pub(crate) type Statements = BTreeMap<String, Option<Vec<u8>>>;
 
 /// The other cores, as the one sees them where clients come in.
 #[derive(Debug)]
-pub struct Hosts {
-    ways: Vec<mpsc::UnboundedSender<Guest>>,
+pub struct ReaderCores {
+    channels: Vec<mpsc::UnboundedSender<OffloadTask>>,
     next: Cell<usize>,
-    carry: Cell<bool>,
+    io_offload: Cell<bool>,
 }
 
-impl Hosts {
-    /// One way to each: its other end is for [`host`].
-    pub fn new(ways: Vec<mpsc::UnboundedSender<Guest>>) -> Self {
-        Self { ways, next: Cell::new(0), carry: Cell::new(false) }
+impl ReaderCores {
+    /// One way to each: its other end is for [`serve_reader_core`].
+    pub fn new(channels: Vec<mpsc::UnboundedSender<OffloadTask>>) -> Self {
+        Self { channels, next: Cell::new(0), io_offload: Cell::new(false) }
     }
 
     /// Says whether they carry the bytes of this core's connections from now on.
-    pub fn set_carry(&self, carry: bool) {
-        self.carry.set(carry);
+    pub fn set_io_offload(&self, io_offload: bool) {
+        self.io_offload.set(io_offload);
     }
 
     /// Do they?
-    pub(crate) fn carries(&self) -> bool {
-        self.carry.get()
+    pub(crate) fn offloads_io(&self) -> bool {
+        self.io_offload.get()
     }
 
     /// Who carries the next connection.
-    pub(crate) fn carrier(&self) -> &mpsc::UnboundedSender<Guest> {
-        self.next.set((self.next.get() + 1) % (self.ways.len() + 1));
-        &self.ways[self.next.get() % self.ways.len()]
+    pub(crate) fn next_relay(&self) -> &mpsc::UnboundedSender<OffloadTask> {
+        self.next.set((self.next.get() + 1) % (self.channels.len() + 1));
+        &self.channels[self.next.get() % self.channels.len()]
     }
 
     /// Which core the next reader goes to; 0: it stays. All cores take turns, this one included.
     pub(crate) fn choose(&self) -> usize {
-        self.next.replace((self.next.get() + 1) % (self.ways.len() + 1))
+        self.next.replace((self.next.get() + 1) % (self.channels.len() + 1))
     }
 
     /// The way to one that was chosen. `None`: it is this one.
-    pub(crate) fn way(&self, core: usize) -> Option<&mpsc::UnboundedSender<Guest>> {
-        core.checked_sub(1).map(|way| &self.ways[way])
+    pub(crate) fn channel(&self, core: usize) -> Option<&mpsc::UnboundedSender<OffloadTask>> {
+        core.checked_sub(1).map(|channel| &self.channels[channel])
     }
 }
 
 /// Nobody answers there any more.
-pub(crate) fn lost() -> io::Error {
+pub(crate) fn core_stopped() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, "the other core has gone")
 }
 
 /// Sends a session away and waits until it is back.
-pub(crate) async fn travel(way: &mpsc::UnboundedSender<Guest>, road: Road, luggage: Luggage) -> io::Result<Back> {
+pub(crate) async fn offload_session(
+    channel: &mpsc::UnboundedSender<OffloadTask>,
+    socket: DetachedStream,
+    state: Luggage,
+) -> io::Result<ReturnedSession> {
     let (back, returned) = oneshot::channel();
-    way.send(Guest::Session(Box::new(Visit { road, luggage, back }))).map_err(|_| lost())?;
-    returned.await.map_err(|_| lost())
+    channel
+        .send(OffloadTask::Session(Box::new(OffloadedSession { socket, state, back })))
+        .map_err(|_| core_stopped())?;
+    returned.await.map_err(|_| core_stopped())
 }
 
 /// Serves guests until nobody has a way here any more. `number`: which of the hosts this is.
-pub async fn host(
+pub async fn serve_reader_core(
     core: Rc<Core>,
-    outlook: Arc<Outlook>,
+    shared: Arc<Outlook>,
     may_answer: Box<dyn Fn() -> bool>,
     number: usize,
-    mut guests: mpsc::UnboundedReceiver<Guest>,
+    mut tasks: mpsc::UnboundedReceiver<OffloadTask>,
 ) {
-    let host = Rc::new(Host { core, outlook, may_answer, number, era: Cell::new(0) });
-    while let Some(guest) = guests.recv().await {
+    let host = Rc::new(ReaderCore { core, shared, may_answer, number, catalog_version: Cell::new(0) });
+    while let Some(task) = tasks.recv().await {
         let host = host.clone();
-        match guest {
-            Guest::Session(visit) => tokio::task::spawn_local(async move { host.serve(*visit).await }),
-            Guest::Connection(load) => tokio::task::spawn_local(carry(load)),
+        match task {
+            OffloadTask::Session(run_on_reader_core) => {
+                tokio::task::spawn_local(async move { host.serve(*run_on_reader_core).await })
+            }
+            OffloadTask::Connection(load) => tokio::task::spawn_local(relay(load)),
         };
     }
 }
 
-struct Host {
+struct ReaderCore {
     core: Rc<Core>,
-    outlook: Arc<Outlook>,
+    shared: Arc<Outlook>,
     /// Does this server still speak for the database? Asked after reading, not before: the process may have stood still in between.
     may_answer: Box<dyn Fn() -> bool>,
     number: usize,
     /// Of the tables that this core knows.
-    era: Cell<u64>,
+    catalog_version: Cell<u64>,
 }
 
-impl Host {
-    async fn serve(&self, Visit { road, luggage, back }: Visit) {
+impl ReaderCore {
+    async fn serve(&self, OffloadedSession { socket, state, back }: OffloadedSession) {
         // Whoever waits at home learns that the connection is lost.
-        let Ok(stream) = Stream::arrive(road) else { return };
+        let Ok(stream) = Stream::attach(socket) else { return };
         let mut buffered = Buffered::new(stream);
-        let (mut statements, mut reads, mut is_odd) = (Statements::new(), 0, false);
-        match self.unpack(luggage) {
+        let (mut statements, mut reads, mut needs_primary) = (Statements::new(), 0, false);
+        match self.unpack(state) {
             Some(Ok(session)) => {
-                let mut double = Connection::double(buffered, session);
-                while let Some(series) = next_series(&mut double).await {
-                    let Ok(answered) = self.answer(&mut double, &series).await else { return };
+                let mut connection = Connection::offloaded(buffered, session);
+                while let Some(batch) = next_batch(&mut connection).await {
+                    let Ok(answered) = self.answer(&mut connection, &batch).await else { return };
                     if answered != Some(true) {
-                        is_odd = answered.is_some();
+                        needs_primary = answered.is_some();
                         break;
                     }
                     reads += 1;
-                    note(double.buffered.carried_out(series.length), series.prepares, &mut statements);
+                    record_statements(connection.buffered.last_consumed(batch.length), batch.prepares, &mut statements);
                 }
-                buffered = double.into_buffered();
+                buffered = connection.into_buffered();
                 // Where this fails, home will find the client gone.
                 let _ = buffered.flush().await;
             }
-            Some(Err(_)) => is_odd = true,
+            Some(Err(_)) => needs_primary = true,
             None => {}
         }
-        if let Ok((road, input)) = buffered.leave() {
+        if let Ok((socket, input)) = buffered.detach() {
             // Home may have been told to end meanwhile.
-            let _ = back.send(Back { road, input, statements, reads, is_odd });
+            let _ = back.send(ReturnedSession { socket, input, statements, reads, needs_primary });
         }
     }
 
-    fn unpack(&self, luggage: Luggage) -> Option<Result<Session, SqlError>> {
-        self.look()?;
-        let session = Session::unpack(&self.core, luggage);
-        self.outlook.tide.done(self.number);
+    fn unpack(&self, state: Luggage) -> Option<Result<Session, SqlError>> {
+        self.begin_snapshot()?;
+        let session = Session::unpack(&self.core, state);
+        self.shared.tide.done(self.number);
         Some(session)
     }
 
     /// Lets the core stand at a moment, until it is done. `None`: there is none now.
-    fn look(&self) -> Option<Look> {
-        let look = self.outlook.tide.look(self.number)?;
-        let reshaped = self.era.replace(look.era) != look.era;
-        self.core.stand_at(look, reshaped, &self.outlook);
+    fn begin_snapshot(&self) -> Option<Look> {
+        let look = self.shared.tide.look(self.number)?;
+        let catalog_changed = self.catalog_version.replace(look.era) != look.era;
+        self.core.stand_at(look, catalog_changed, &self.shared);
         Some(look)
     }
 
     /// Answers a series from one moment, without waiting for anything but an errand. `Some(false)`: this core cannot; `None`: not now. Then
     /// nothing has happened. An error: something has, and the connection cannot go on.
-    async fn answer(&self, double: &mut Connection, series: &Series) -> Result<Option<bool>, ConnectionError> {
-        let Some(look) = self.look() else { return Ok(None) };
-        let tide = &self.outlook.tide;
-        let begun = double.buffered.mark();
-        let end = double.buffered.pending().len() - series.length;
-        let (mut answered, errand) = {
-            let mut work = pin!(double.carry_out(end));
+    async fn answer(&self, connection: &mut Connection, batch: &Batch) -> Result<Option<bool>, ConnectionError> {
+        let Some(look) = self.begin_snapshot() else { return Ok(None) };
+        let watermark = &self.shared.tide;
+        let begun = connection.buffered.mark();
+        let end = connection.buffered.pending().len() - batch.length;
+        let (mut answered, fast_path) = {
+            let mut work = pin!(connection.process_until(end));
             let done = work.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-            let counts = tide.still(look) && (self.may_answer)();
-            tide.done(self.number);
+            let is_valid = watermark.still(look) && (self.may_answer)();
+            watermark.done(self.number);
             match (self.core.began_errand(), done) {
-                (false, done) => (counts.then_some(matches!(done, Poll::Ready(Ok(true)))), None),
+                (false, done) => (is_valid.then_some(matches!(done, Poll::Ready(Ok(true)))), None),
                 (true, Poll::Ready(done)) => (None, Some(done)),
                 (true, Poll::Pending) => (None, Some(work.await)),
             }
         };
-        match errand.map(|done| (double.fared(), done)) {
+        match fast_path.map(|done| (connection.fast_path_outcome(), done)) {
             Some((Fared::Answered, done)) => {
                 if !done? {
                     // Its error is the answer, and the Sync is still to come.
-                    Box::pin(double.go_on(end)).await?;
+                    Box::pin(connection.resume_after_error(end)).await?;
                 }
                 answered = Some(true);
             }
@@ -218,46 +226,46 @@ impl Host {
             Some((Fared::Hindered, _)) | None => {}
         }
         if answered != Some(true) {
-            double.buffered.take_up(begun);
+            connection.buffered.roll_back_to(begun);
         }
         Ok(answered)
     }
 }
 
 /// Messages up to a Sync, or a simple query.
-struct Series {
+struct Batch {
     length: usize,
     /// Does it prepare or close statements?
     prepares: bool,
 }
 
 /// Waits for a whole one. `None`: what comes is for home.
-async fn next_series(double: &mut Connection) -> Option<Series> {
+async fn next_batch(connection: &mut Connection) -> Option<Batch> {
     loop {
-        let pending = double.buffered.pending();
-        let mut series = Series { length: 0, prepares: false };
-        while let Some(frame) = frontend::next(&pending[series.length..]).ok()? {
-            series.length += frame.length;
+        let pending = connection.buffered.pending();
+        let mut batch = Batch { length: 0, prepares: false };
+        while let Some(frame) = frontend::next(&pending[batch.length..]).ok()? {
+            batch.length += frame.length;
             match frame.kind {
-                b'S' => return Some(series),
-                b'Q' => return Some(Series { prepares: true, ..series }),
-                b'P' | b'C' => series.prepares = true,
+                b'S' => return Some(batch),
+                b'Q' => return Some(Batch { prepares: true, ..batch }),
+                b'P' | b'C' => batch.prepares = true,
                 b'B' | b'D' | b'E' => {}
                 _ => return None,
             }
         }
-        if pending.len() > SERIES_BYTES_MAX {
+        if pending.len() > BATCH_BYTES_MAX {
             return None;
         }
-        double.buffered.flush().await.ok()?;
-        if !double.wait_for_bytes().await.ok()? {
+        connection.buffered.flush().await.ok()?;
+        if !connection.wait_for_bytes().await.ok()? {
             return None;
         }
     }
 }
 
 /// Remembers what a series has done to prepared statements.
-fn note(messages: &[u8], prepares: bool, statements: &mut Statements) {
+fn record_statements(messages: &[u8], prepares: bool, statements: &mut Statements) {
     let mut rest = if prepares { messages } else { &[] };
     while let Ok(Some(frame)) = frontend::next(rest) {
         let (message, behind) = rest.split_at(frame.length);

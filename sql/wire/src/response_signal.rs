@@ -8,14 +8,14 @@ use tokio::sync::Notify;
 
 /// Marks that clients were answered.
 #[derive(Debug, Default)]
-pub struct Attention {
+pub struct ResponseSignal {
     answered: Cell<bool>,
     /// How often. Only this thread writes it.
     answers: Arc<AtomicU64>,
     notify: Notify,
 }
 
-impl Attention {
+impl ResponseSignal {
     /// One that also counts the answers, for other threads to see.
     pub fn counting(answers: Arc<AtomicU64>) -> Self {
         Self { answers, ..Self::default() }

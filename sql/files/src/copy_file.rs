@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use cairn_sql_types::{SqlError, SqlState};
 
-use crate::names::{UNDEFINED_FILE, check_kind, failed, fill, opened};
+use crate::paths::{UNDEFINED_FILE, check_kind, failed, fill, open_file};
 
 /// The mode of a file that COPY TO creates. As in PostgreSQL, the server's umask does not apply.
 const NEW_FILE_MODE: u32 = 0o644;
@@ -23,7 +23,7 @@ impl FileReader {
     /// Errors: 58P01 and others, see [`crate`].
     pub fn open(path: &str) -> Result<Self, SqlError> {
         let path = PathBuf::from(path);
-        let (file, _) = opened(&path).map_err(|error| elsewhere(error, "COPY FROM", "read"))?;
+        let (file, _) = open_file(&path).map_err(|error| with_client_side_hint(error, "COPY FROM", "read"))?;
         Ok(Self { path, file })
     }
 
@@ -37,7 +37,7 @@ impl FileReader {
 }
 
 /// Who misses a file may have looked for it on the client's machine.
-pub(crate) fn elsewhere(error: SqlError, command: &str, verb: &str) -> SqlError {
+pub(crate) fn with_client_side_hint(error: SqlError, command: &str, verb: &str) -> SqlError {
     match error.state() {
         UNDEFINED_FILE | SqlState::INSUFFICIENT_PRIVILEGE => error.hint(format!(
             "{command} instructs the PostgreSQL server process to {verb} a file. \
@@ -59,7 +59,7 @@ pub struct FileWriter {
 impl FileWriter {
     /// Errors: 42602 for a path that is relative to nobody knows what, and others, see [`crate`].
     pub fn create(path: &str) -> Result<Self, SqlError> {
-        Self::new(path).map_err(|error| elsewhere(error, "COPY TO", "write"))
+        Self::new(path).map_err(|error| with_client_side_hint(error, "COPY TO", "write"))
     }
 
     fn new(path: &str) -> Result<Self, SqlError> {

@@ -11,14 +11,14 @@ use tokio_rustls::TlsStream;
 
 /// What bytes travel on.
 #[derive(Debug)]
-pub enum Line {
+pub enum TcpTransport {
     /// As they are.
     Open(TcpStream),
     /// Encrypted, between instances that know each other's certificates.
     Sealed(Box<TlsStream<TcpStream>>),
 }
 
-impl Line {
+impl TcpTransport {
     /// The TCP connection beneath.
     pub fn tcp(&self) -> &TcpStream {
         match self {
@@ -43,19 +43,19 @@ impl Line {
 macro_rules! delegate {
     ($self:ident, $line:ident => $call:expr) => {
         match $self.get_mut() {
-            Line::Open($line) => $call,
-            Line::Sealed($line) => $call,
+            TcpTransport::Open($line) => $call,
+            TcpTransport::Sealed($line) => $call,
         }
     };
 }
 
-impl AsyncRead for Line {
+impl AsyncRead for TcpTransport {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         delegate!(self, line => Pin::new(line).poll_read(context, buffer))
     }
 }
 
-impl AsyncWrite for Line {
+impl AsyncWrite for TcpTransport {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         delegate!(self, line => Pin::new(line).poll_write(context, bytes))
     }

@@ -16,14 +16,14 @@ use parquet::file::writer::SerializedColumnWriter;
 use super::form::{Form, Written};
 
 /// A column being gathered.
-pub(super) trait Sheet: Send {
+pub(super) trait ColumnBuffer: Send {
     /// Adds a row's value; how many bytes that takes.
     fn push(&mut self, value: &Datum) -> Result<usize, SqlError>;
     /// Writes all values, and forgets them.
     fn write(&mut self, column: &mut SerializedColumnWriter<'_>) -> LibraryResult<()>;
 }
 
-pub(super) fn sheet(written: Written) -> Box<dyn Sheet> {
+pub(super) fn column_buffer(written: Written) -> Box<dyn ColumnBuffer> {
     match written.form.physical() {
         Physical::BOOLEAN => Box::new(Typed::<BoolType>::new(written, |_, value| match value {
             Datum::Bool(value) => Ok(*value),
@@ -87,7 +87,7 @@ impl<T: DataType> Typed<T> {
     }
 }
 
-impl<T: DataType> Sheet for Typed<T> {
+impl<T: DataType> ColumnBuffer for Typed<T> {
     fn push(&mut self, value: &Datum) -> Result<usize, SqlError> {
         let Datum::Array(array) = value else { return self.add(value, 1, 0) };
         match array.dimensions[..] {

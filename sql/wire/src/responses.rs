@@ -20,13 +20,13 @@ const ROW_BYTES_MAX: usize = 1 << 30;
 
 /// A session's answers on their way out.
 #[derive(Debug)]
-pub(crate) struct Answers<'a> {
+pub(crate) struct Responses<'a> {
     buffered: &'a mut Buffered,
     min_messages: Severity,
     encoding: Encoding,
 }
 
-impl<'a> Answers<'a> {
+impl<'a> Responses<'a> {
     pub(crate) fn new(buffered: &'a mut Buffered, session: &Session) -> Self {
         Self { buffered, min_messages: session.min_messages(), encoding: session.encoding() }
     }
@@ -133,7 +133,7 @@ fn value(
     Ok(())
 }
 
-impl Client for Answers<'_> {
+impl Client for Responses<'_> {
     fn row_description(&mut self, columns: &[OutputColumn], formats: &Formats) {
         describe(&mut self.buffered.output, Some(columns), formats, self.encoding);
     }
@@ -203,11 +203,11 @@ impl Client for Answers<'_> {
     }
 
     fn is_laden(&self) -> bool {
-        self.buffered.is_laden()
+        self.buffered.is_full()
     }
 
     async fn relieve(&mut self) -> io::Result<()> {
-        self.buffered.relieve().await
+        self.buffered.flush_if_full().await
     }
 
     async fn copy_input(&mut self) -> io::Result<CopyInput> {

@@ -1,9 +1,9 @@
 //! Statements about tables that other servers keep: what can be sent there as it is, to which of several, and rows in the place of a table.
 
-mod known;
-mod meaning;
+mod constants;
+mod deparse;
 mod sequences;
-mod texts;
+mod shippable;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::{SqlError, TypeId};
 
-pub use self::texts::{Writer, explained_text, with_named_types};
+pub use self::deparse::{RemoteDeparser, explained_text, with_named_types};
 use crate::key_query::ROW_ID_TYPE;
 use crate::stages::Visit;
 use crate::tree::{
@@ -27,14 +27,14 @@ use crate::tree::{
 pub type TableRows = BTreeMap<RelId, Arc<dyn FileRelation>>;
 
 /// A column of a relation.
-pub type Place = (RelId, usize);
+pub type ColumnId = (RelId, usize);
 
 /// Conditions that give columns a value, by these columns.
-type Pins = BTreeMap<Place, Expr>;
+type FixedColumns = BTreeMap<ColumnId, Expr>;
 
 /// One place where a statement names a table.
 #[derive(Clone, Debug)]
-pub struct Mention {
+pub struct TableReference {
     /// Which.
     pub rel: RelId,
     /// The table.
@@ -42,16 +42,16 @@ pub struct Mention {
     /// Conditions on it alone that hold for every row that counts.
     pub conditions: Vec<Expr>,
     /// Columns that equal those of other relations, in every row that counts.
-    pub equal: Vec<(usize, Place)>,
+    pub equal: Vec<(usize, ColumnId)>,
 }
 
-impl Mention {
+impl TableReference {
     fn new(rel: RelId, table: &Arc<Table>) -> Self {
         Self { rel, table: table.clone(), conditions: Vec::new(), equal: Vec::new() }
     }
 
     /// The value that a column must have, if the conditions say so.
-    pub fn pinned(&self, column: usize) -> Option<&Expr> {
+    pub fn fixed_value(&self, column: usize) -> Option<&Expr> {
         let is_column = |expr: &Expr| as_column(expr).is_some_and(|(place, _)| place == (self.rel, column));
         self.conditions.iter().find_map(|condition| {
             let Expr::Call { function, args, .. } = condition else { return None };
@@ -68,25 +68,25 @@ impl Mention {
     }
 
     /// The values of which a column must have one, if the conditions say so.
-    pub fn among(&self, column: usize) -> Option<Among<'_>> {
+    pub fn allowed_values(&self, column: usize) -> Option<AllowedValues<'_>> {
         let is_column = |expr: &Expr| as_column(expr).is_some_and(|(place, _)| place == (self.rel, column));
         let listed = self.conditions.iter().find_map(|condition| match condition {
             Expr::InList { arg, list, negated: false, .. } if is_column(arg) => {
-                list.iter().all(|value| value.columns().is_empty()).then_some(Among::Values(list))
+                list.iter().all(|value| value.columns().is_empty()).then_some(AllowedValues::Values(list))
             }
             Expr::Quantified { array, test, all: false } if array.columns().is_empty() => match sides(test)? {
-                [own, Expr::Element(_)] if is_column(own) => Some(Among::Array(array)),
+                [own, Expr::Element(_)] if is_column(own) => Some(AllowedValues::Array(array)),
                 _ => None,
             },
             _ => None,
         });
-        self.pinned(column).map(|value| Among::Values(std::slice::from_ref(value))).or(listed)
+        self.fixed_value(column).map(|value| AllowedValues::Values(std::slice::from_ref(value))).or(listed)
     }
 }
 
-/// See [`Mention::among`].
+/// See [`TableReference::allowed_values`].
 #[derive(Clone, Copy, Debug)]
-pub enum Among<'a> {
+pub enum AllowedValues<'a> {
     /// `= value`, `IN (values)`
     Values(&'a [Expr]),
     /// `= ANY (array)`
@@ -95,32 +95,32 @@ pub enum Among<'a> {
 
 impl Statement {
     /// Where it names tables, its target included.
-    pub fn mentions(&mut self) -> Vec<Mention> {
+    pub fn table_references(&mut self) -> Vec<TableReference> {
         let mut found = Vec::new();
         let target = match self {
             Statement::Update(update) => Some((update.rel, &update.table)),
             Statement::Delete(delete) => Some((delete.rel, &delete.table)),
             _ => None,
         };
-        let target = target.map(|(rel, table)| Mention::new(rel, table));
+        let target = target.map(|(rel, table)| TableReference::new(rel, table));
         let changed = target.as_ref().map(|target| target.rel);
         found.extend(target);
         self.visit(&mut Sources(&mut |item| {
             if let FromItem::Table { rel, table, .. } = item {
-                found.push(Mention::new(*rel, table));
+                found.push(TableReference::new(*rel, table));
             }
         }));
-        let mut pins = Pins::new();
+        let mut fixed = FixedColumns::new();
         match self {
             Statement::Update(update) => {
-                Joined { from: &update.from, changed, filter: &update.filter }.conclude(&mut found, &mut pins);
+                Joined { from: &update.from, changed, filter: &update.filter }.annotate(&mut found, &mut fixed);
             }
             Statement::Delete(delete) => {
-                Joined { from: &delete.using, changed, filter: &delete.filter }.conclude(&mut found, &mut pins);
+                Joined { from: &delete.using, changed, filter: &delete.filter }.annotate(&mut found, &mut fixed);
             }
             _ => {}
         }
-        self.visit(&mut Selects(&mut |select| Joined::of(select).conclude(&mut found, &mut pins)));
+        self.visit(&mut Selects(&mut |select| Joined::of(select).annotate(&mut found, &mut fixed)));
         found
     }
 
@@ -128,14 +128,14 @@ impl Statement {
     /// the values, in the same order for each.
     pub fn joins_by(&mut self, relations: &[(RelId, Vec<usize>)]) -> bool {
         let Some((first, columns)) = relations.first() else { return false };
-        let mut known: BTreeMap<Place, usize> = columns.iter().map(|column| (*first, *column)).zip(0..).collect();
+        let mut known: BTreeMap<ColumnId, usize> = columns.iter().map(|column| (*first, *column)).zip(0..).collect();
         self.visit(&mut Selects(&mut |select| {
             let joined = Joined::of(select);
-            let always = joined.always();
+            let common_conditions = joined.common_conditions();
             for (rel, _) in relations {
-                let Some(holding) = joined.holding(*rel, &always) else { continue };
+                let Some(conditions_on) = joined.conditions_on(*rel, &common_conditions) else { continue };
                 let mut found = known.clone();
-                follow(&equalities(&holding), &mut found, |number, _| *number);
+                propagate(&equalities(&conditions_on), &mut found, |number, _| *number);
                 known.extend(found.into_iter().filter(|((of, _), _)| of == rel));
             }
         }));
@@ -153,7 +153,7 @@ impl Statement {
     }
 
     /// Reads these rows wherever it names their tables. A relation may stand in several places: BETWEEN, for one, copies its operand.
-    pub fn put_rows(&mut self, tables: &TableRows) {
+    pub fn substitute_rows(&mut self, tables: &TableRows) {
         let row_ids = tables.iter().map(|(rel, rows)| (*rel, rows.columns().len() - 1)).collect();
         self.visit(&mut RowIds(row_ids));
         self.visit(&mut Sources(&mut |item| {
@@ -188,17 +188,17 @@ impl InsertSource {
 }
 
 /// Is a table's row without a match none of the result's? Else a condition on it would decide too early.
-pub fn decides(item: &FromItem, rel: RelId) -> bool {
+pub fn is_preserved(item: &FromItem, rel: RelId) -> bool {
     match item {
         FromItem::Table { rel: own, .. } => *own == rel,
         FromItem::Join { kind, left, right, .. } => {
-            let (near, far) = match kind {
+            let (keeps_left, keeps_right) = match kind {
                 JoinKind::Inner | JoinKind::Cross => (true, true),
                 JoinKind::Left => (true, false),
                 JoinKind::Right => (false, true),
                 JoinKind::Full => (false, false),
             };
-            (near && decides(left, rel)) || (far && decides(right, rel))
+            (keeps_left && is_preserved(left, rel)) || (keeps_right && is_preserved(right, rel))
         }
         _ => false,
     }
@@ -212,29 +212,29 @@ struct Joined<'a> {
 }
 
 impl<'a> Joined<'a> {
-    /// Tells the relations' mentions which conditions hold for every row of theirs that counts. `pins`: what holds outside of the query, and
+    /// Tells the relations' references which conditions hold for every row of theirs that counts. `fixed`: what holds outside of the query, and
     /// then inside, too.
-    fn conclude(&self, mentions: &mut [Mention], pins: &mut Pins) {
-        let always = self.always();
-        for mention in mentions {
-            let Some(holding) = self.holding(mention.rel, &always) else { continue };
+    fn annotate(&self, references: &mut [TableReference], fixed: &mut FixedColumns) {
+        let common_conditions = self.common_conditions();
+        for reference in references {
+            let Some(conditions_on) = self.conditions_on(reference.rel, &common_conditions) else { continue };
             let own = |part: &&&Expr| {
                 let columns = part.columns();
-                !columns.is_empty() && columns.iter().all(|(rel, ..)| *rel == mention.rel)
+                !columns.is_empty() && columns.iter().all(|(rel, ..)| *rel == reference.rel)
             };
-            let both_ways = |[one, other]: [Place; 2]| [(one, other), (other, one)];
-            let equal = equalities(&holding).into_iter().flat_map(both_ways);
-            let equal = equal.filter(|((rel, _), (other, _))| *rel == mention.rel && other != rel);
-            mention.equal = equal.map(|((_, column), other)| (column, other)).collect();
-            mention.conditions = holding.iter().filter(own).map(|part| (*part).clone()).collect();
-            for ((rel, column), condition) in pinned(&holding, pins) {
-                if rel != mention.rel {
+            let both_ways = |[one, other]: [ColumnId; 2]| [(one, other), (other, one)];
+            let equal = equalities(&conditions_on).into_iter().flat_map(both_ways);
+            let equal = equal.filter(|((rel, _), (other, _))| *rel == reference.rel && other != rel);
+            reference.equal = equal.map(|((_, column), other)| (column, other)).collect();
+            reference.conditions = conditions_on.iter().filter(own).map(|part| (*part).clone()).collect();
+            for ((rel, column), condition) in fixed_columns(&conditions_on, fixed) {
+                if rel != reference.rel {
                     continue;
                 }
-                if mention.pinned(column).is_none() {
-                    mention.conditions.push(condition.clone());
+                if reference.fixed_value(column).is_none() {
+                    reference.conditions.push(condition.clone());
                 }
-                pins.insert((rel, column), condition);
+                fixed.insert((rel, column), condition);
             }
         }
     }
@@ -244,39 +244,39 @@ impl<'a> Joined<'a> {
     }
 
     /// What holds for every row of the result.
-    fn always(&self) -> Vec<&'a Expr> {
-        let mut always = Vec::new();
-        self.filter.iter().for_each(|filter| parts(filter, &mut always));
-        self.from.iter().for_each(|item| inner_conditions(item, &mut always));
-        always
+    fn common_conditions(&self) -> Vec<&'a Expr> {
+        let mut common_conditions = Vec::new();
+        self.filter.iter().for_each(|filter| immutable_conjuncts(filter, &mut common_conditions));
+        self.from.iter().for_each(|item| inner_conditions(item, &mut common_conditions));
+        common_conditions
     }
 
     /// What holds for every row of a relation that counts. `None`: the relation is not here.
-    fn holding(&self, rel: RelId, always: &[&'a Expr]) -> Option<Vec<&'a Expr>> {
-        if self.decides(rel) {
-            return Some(always.to_vec());
+    fn conditions_on(&self, rel: RelId, common_conditions: &[&'a Expr]) -> Option<Vec<&'a Expr>> {
+        if self.is_preserved(rel) {
+            return Some(common_conditions.to_vec());
         }
-        let mut holding = Vec::new();
-        let is_here = self.from.iter().any(|item| outer_conditions(item, rel, &mut holding));
-        let is_certain = |part: &&&Expr| part.columns().iter().all(|(rel, ..)| self.decides(*rel));
-        holding.extend(always.iter().filter(is_certain));
-        is_here.then_some(holding)
+        let mut conditions_on = Vec::new();
+        let is_nullable_side = self.from.iter().any(|item| outer_conditions(item, rel, &mut conditions_on));
+        let is_certain = |part: &&&Expr| part.columns().iter().all(|(rel, ..)| self.is_preserved(*rel));
+        conditions_on.extend(common_conditions.iter().filter(is_certain));
+        is_nullable_side.then_some(conditions_on)
     }
 
-    fn decides(&self, rel: RelId) -> bool {
-        self.changed == Some(rel) || self.from.iter().any(|item| decides(item, rel))
+    fn is_preserved(&self, rel: RelId) -> bool {
+        self.changed == Some(rel) || self.from.iter().any(|item| is_preserved(item, rel))
     }
 }
 
 /// The parts of a condition that mean the same everywhere.
-fn parts<'a>(condition: &'a Expr, found: &mut Vec<&'a Expr>) {
-    let is_of_here = |expr: &Expr| match expr {
+fn immutable_conjuncts<'a>(condition: &'a Expr, found: &mut Vec<&'a Expr>) {
+    let is_coordinator_only = |expr: &Expr| match expr {
         Expr::Call { function, .. } => function.volatility != Volatility::Immutable,
         expr => expr.is_subquery(),
     };
     match condition {
-        Expr::And(all) => all.iter().for_each(|part| parts(part, found)),
-        part if part.any(is_of_here) => {}
+        Expr::And(all) => all.iter().for_each(|part| immutable_conjuncts(part, found)),
+        part if part.any(is_coordinator_only) => {}
         part => found.push(part),
     }
 }
@@ -284,7 +284,7 @@ fn parts<'a>(condition: &'a Expr, found: &mut Vec<&'a Expr>) {
 /// What inner joins say about every row of the result.
 fn inner_conditions<'a>(item: &'a FromItem, found: &mut Vec<&'a Expr>) {
     if let FromItem::Join { kind: JoinKind::Inner | JoinKind::Cross, left, right, on } = item {
-        on.iter().for_each(|on| parts(on, found));
+        on.iter().for_each(|on| immutable_conjuncts(on, found));
         inner_conditions(left, found);
         inner_conditions(right, found);
     }
@@ -298,16 +298,16 @@ fn outer_conditions<'a>(item: &'a FromItem, rel: RelId, found: &mut Vec<&'a Expr
         JoinKind::Right => Some(left),
         JoinKind::Inner | JoinKind::Cross | JoinKind::Full => None,
     };
-    let outer = outer.filter(|outer| decides(outer, rel));
+    let outer = outer.filter(|outer| is_preserved(outer, rel));
     if let Some(outer) = outer {
-        on.iter().for_each(|on| parts(on, found));
+        on.iter().for_each(|on| immutable_conjuncts(on, found));
         inner_conditions(outer, found);
     }
     outer.is_some() || outer_conditions(left, rel, found) || outer_conditions(right, rel, found)
 }
 
 /// The columns that have a value, because conditions say so or because they equal others that have one.
-fn pinned(conditions: &[&Expr], outside: &Pins) -> Pins {
+fn fixed_columns(conditions: &[&Expr], outside: &FixedColumns) -> FixedColumns {
     let mut found = outside.clone();
     for condition in conditions {
         let Some([left, right]) = sides(condition) else { continue };
@@ -317,12 +317,12 @@ fn pinned(conditions: &[&Expr], outside: &Pins) -> Pins {
             }
         }
     }
-    follow(&equalities(conditions), &mut found, |condition, to| about(condition.clone(), to));
+    propagate(&equalities(conditions), &mut found, |condition, to| with_column(condition.clone(), to));
     found
 }
 
 /// The column that an operand is, and its type. A `varchar` is compared as text.
-fn as_column(operand: &Expr) -> Option<(Place, TypeId)> {
+fn as_column(operand: &Expr) -> Option<(ColumnId, TypeId)> {
     match operand {
         Expr::Column(rel, column, ty) => Some(((*rel, *column), ty.id)),
         Expr::Relabel(inner, ty) if ty.id == TypeId::TEXT => {
@@ -343,7 +343,7 @@ fn sides(condition: &Expr) -> Option<&[Expr; 2]> {
 }
 
 /// The columns that conditions say are equal.
-fn equalities(conditions: &[&Expr]) -> Vec<[Place; 2]> {
+fn equalities(conditions: &[&Expr]) -> Vec<[ColumnId; 2]> {
     let columns = |condition: &&Expr| {
         let [left, right] = sides(condition)?;
         let ((one, ty), (other, their)) = (as_column(left)?, as_column(right)?);
@@ -353,14 +353,14 @@ fn equalities(conditions: &[&Expr]) -> Vec<[Place; 2]> {
 }
 
 /// What is known of a column is known of its equals, too.
-fn follow<T>(equal: &[[Place; 2]], known: &mut BTreeMap<Place, T>, about: impl Fn(&T, Place) -> T) {
+fn propagate<T>(equal: &[[ColumnId; 2]], known: &mut BTreeMap<ColumnId, T>, derive: impl Fn(&T, ColumnId) -> T) {
     let mut before = usize::MAX;
     while before != known.len() {
         before = known.len();
         for [one, other] in equal {
             for (from, to) in [(one, other), (other, one)] {
                 if let (Some(what), false) = (known.get(from), known.contains_key(to)) {
-                    let what = about(what, *to);
+                    let what = derive(what, *to);
                     known.insert(*to, what);
                 }
             }
@@ -369,16 +369,16 @@ fn follow<T>(equal: &[[Place; 2]], known: &mut BTreeMap<Place, T>, about: impl F
 }
 
 /// The same about another column.
-fn about(condition: Expr, place: Place) -> Expr {
+fn with_column(condition: Expr, place: ColumnId) -> Expr {
     match condition {
         Expr::Column(_, _, ty) => Expr::Column(place.0, place.1, ty),
-        other => other.map_children(&mut |part| Ok(about(part, place))).expect("nothing here fails"),
+        other => other.map_children(&mut |part| Ok(with_column(part, place))).expect("nothing here fails"),
     }
 }
 
 /// What an INSERT says beside its rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct InsertFrame<'t> {
+pub struct InsertClauses<'t> {
     /// The table's other name, as it is written; or empty.
     pub alias: &'t str,
     /// What stands behind the rows: ON CONFLICT and RETURNING.
@@ -386,13 +386,13 @@ pub struct InsertFrame<'t> {
 }
 
 /// Takes the rows out of an INSERT's text.
-pub fn insert_frame(text: &str) -> Result<InsertFrame<'_>, SqlError> {
+pub fn insert_clauses(text: &str) -> Result<InsertClauses<'_>, SqlError> {
     let tokens = tokenize(text)?;
     let word = |at: usize| match tokens.get(at).map(|token| &token.kind) {
         Some(TokenKind::Word(word)) => &**word,
         _ => "",
     };
-    let (mut frame, mut depth, mut named) = (InsertFrame::default(), 0, false);
+    let (mut clauses, mut depth, mut named) = (InsertClauses::default(), 0, false);
     for (at, token) in tokens.iter().enumerate() {
         match &token.kind {
             TokenKind::Punct('(') => depth += 1,
@@ -402,18 +402,18 @@ pub fn insert_frame(text: &str) -> Result<InsertFrame<'_>, SqlError> {
             _ if !named && word(at) == "as" => {
                 let alias = tokens.get(at + 1);
                 let alias = alias.and_then(|alias| text.get(alias.start as usize..alias.end as usize));
-                (frame.alias, named) = (alias.unwrap_or_default(), true);
+                (clauses.alias, named) = (alias.unwrap_or_default(), true);
             }
             _ if ["values", "select", "with", "default", "overriding"].contains(&word(at)) => named = true,
             _ if word(at) == "returning" || (word(at) == "on" && word(at + 1) == "conflict") => {
                 let end = text.trim_end().trim_end_matches(';').len();
-                frame.tail = text.get(token.start as usize..end).unwrap_or_default();
+                clauses.tail = text.get(token.start as usize..end).unwrap_or_default();
                 break;
             }
             _ => {}
         }
     }
-    Ok(frame)
+    Ok(clauses)
 }
 
 /// Shows every item of every FROM, the inner ones first.
@@ -489,17 +489,17 @@ impl Visit for Selects<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::{InsertFrame, insert_frame};
+    use super::{InsertClauses, insert_clauses};
 
     #[test]
-    fn an_insert_without_its_rows() {
-        let frame = |text| insert_frame(text).expect("it can be read");
-        let tail = |tail| InsertFrame { alias: "", tail };
-        assert_eq!(frame("insert into t values (1, 'on conflict (returning')"), tail(""));
-        assert_eq!(frame("insert into t values ((select 1 as b)) Returning *; "), tail("Returning *"));
+    fn insert_clauses_exclude_the_rows() {
+        let clauses = |text| insert_clauses(text).expect("it can be read");
+        let tail = |tail| InsertClauses { alias: "", tail };
+        assert_eq!(clauses("insert into t values (1, 'on conflict (returning')"), tail(""));
+        assert_eq!(clauses("insert into t values ((select 1 as b)) Returning *; "), tail("Returning *"));
         let upsert = "insert into t (a) select b as c from d on conflict (a) do nothing";
-        assert_eq!(frame(upsert), tail("on conflict (a) do nothing"));
-        let named = InsertFrame { alias: "\"T\"", tail: "returning \"T\".a" };
-        assert_eq!(frame("insert into t as \"T\" (a) values (1) returning \"T\".a"), named);
+        assert_eq!(clauses(upsert), tail("on conflict (a) do nothing"));
+        let named = InsertClauses { alias: "\"T\"", tail: "returning \"T\".a" };
+        assert_eq!(clauses("insert into t as \"T\" (a) values (1) returning \"T\".a"), named);
     }
 }
