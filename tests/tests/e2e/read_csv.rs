@@ -272,7 +272,7 @@ fn an_ambiguous_delimiter_causes_a_notice() {
 #[test]
 fn an_ambiguous_first_line_causes_a_notice() {
     let mut world = World::new();
-    let (header, row) = (["taken for its header"], ["taken for a row"]);
+    let (header, row) = (["read as its header"], ["read as a row"]);
     world.check("c,2026-01-01,2026-01-02\nDE,1,2\n", "", "c text, 2026-01-01 int8, 2026-01-02 int8: DE,1,2", &header);
     world.check("c,2026,2025\nDE,1,2\n", "", "c text, 2026 int8, 2025 int8: DE,1,2", &header);
     world.check("c,01,02\nDE,1,2\n", "", "c text, 01 int8, 02 int8: DE,1,2", &header);
@@ -310,7 +310,7 @@ fn only_an_empty_file_is_called_empty() {
     let mut world = World::new();
     for (text, options, message) in [
         ("\"a,b\n1,2\n", "", "unterminated CSV quoted field"),
-        ("\"a\"b,c\n1,2\n", "", "text behind the closing quote of field 1"),
+        ("\"a\"b,c\n1,2\n", "", "unexpected text after the closing quote of field 1"),
         ("a,b\n1,2\n", ", skip => 9000000000000", "has no rows after line 9000000000000"),
         ("\n\n", "", "is empty"),
     ] {

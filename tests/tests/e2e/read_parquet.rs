@@ -291,8 +291,8 @@ fn what_is_no_parquet_file_is_named() {
     for (name, bytes, expected) in [
         ("empty", Vec::new(), "22P04 file \"F/empty\" is not a Parquet file | "),
         ("csv", b"id,name\n1,Zoe\n2,Max\n".to_vec(), "22P04 file \"F/csv\" is not a Parquet file | "),
-        ("cut", whole[..end].to_vec(), "22P04 file \"F/cut\" is cut off or damaged | "),
-        ("claims", footer_of_a_gigabyte, "22P04 file \"F/claims\" is cut off or damaged | "),
+        ("cut", whole[..end].to_vec(), "22P04 file \"F/cut\" is truncated or damaged | "),
+        ("claims", footer_of_a_gigabyte, "22P04 file \"F/claims\" is truncated or damaged | "),
         ("encrypted", encrypted, "0A000 file \"F/encrypted\" is encrypted, which is not supported | "),
     ] {
         let path = world.path(name);
