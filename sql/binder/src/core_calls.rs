@@ -40,7 +40,7 @@ impl SplitCalls {
 fn with_values(expr: Expr, row: &[Datum]) -> Expr {
     match expr {
         Expr::Column(ROWS, at, ty) => Expr::Const(row[at].clone(), ty),
-        expr => expr.map_children(&mut |child| Ok(with_values(child, row))).expect("nothing here fails"),
+        expr => expr.map_children(&mut |child| Ok(with_values(child, row))).expect("the callback never fails"),
     }
 }
 
@@ -153,7 +153,7 @@ fn over_rows(expr: Expr, visible: usize, used: &mut Vec<Expr>) -> Result<Expr, S
             column(expr, ty, used)
         }
         expr if expr.is_subquery() || matches!(expr, Expr::SetCall { .. } | Expr::RowId(_) | Expr::SubColumn(..)) => {
-            Err(SqlError::unsupported("this call beside a large query"))
+            Err(SqlError::unsupported("this function call in an analytical query"))
         }
         expr => expr.map_children(&mut |child| over_rows(child, visible, used)),
     }

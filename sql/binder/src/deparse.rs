@@ -30,7 +30,7 @@ impl Deparser<'_, '_> {
             Expr::Const(value, ty) => self.constant(value, *ty)?,
             Expr::Column(rel, column, _) => match (self.column)(*rel, *column) {
                 Some(name) => name,
-                None => return Err(SqlError::internal("a column without a name")),
+                None => return Err(SqlError::internal("cannot deparse a column that has no name")),
             },
             // Only a domain's check sees one outside of an array's test.
             Expr::Element(_) => "VALUE".to_owned(),

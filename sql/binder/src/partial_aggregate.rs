@@ -197,14 +197,14 @@ fn over_groups(expr: Expr, keys: usize) -> Expr {
         Expr::Group(at, ty) => Expr::Column(GROUPS, at, ty),
         Expr::Aggregate(at, ty) => Expr::Column(GROUPS, keys + at, ty),
         Expr::GroupingId(_) => Expr::Const(Datum::Int4(0), Type::plain(TypeId::INT4)),
-        expr => expr.map_children(&mut |child| Ok(over_groups(child, keys))).expect("nothing here fails"),
+        expr => expr.map_children(&mut |child| Ok(over_groups(child, keys))).expect("the callback never fails"),
     }
 }
 
 fn with_params_named(expr: Expr) -> Expr {
     match expr {
         Expr::Param(at, ty) => Expr::Column(PARAMS, at, ty),
-        expr => expr.map_children(&mut |child| Ok(with_params_named(child))).expect("nothing here fails"),
+        expr => expr.map_children(&mut |child| Ok(with_params_named(child))).expect("the callback never fails"),
     }
 }
 

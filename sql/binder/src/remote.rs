@@ -372,7 +372,7 @@ fn propagate<T>(equal: &[[ColumnId; 2]], known: &mut BTreeMap<ColumnId, T>, deri
 fn with_column(condition: Expr, place: ColumnId) -> Expr {
     match condition {
         Expr::Column(_, _, ty) => Expr::Column(place.0, place.1, ty),
-        other => other.map_children(&mut |part| Ok(with_column(part, place))).expect("nothing here fails"),
+        other => other.map_children(&mut |part| Ok(with_column(part, place))).expect("the callback never fails"),
     }
 }
 

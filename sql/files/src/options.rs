@@ -96,7 +96,7 @@ fn invalid(option: &FileOption, wanted: &str) -> SqlError {
 fn text(option: &FileOption) -> Result<&str, SqlError> {
     match &option.value {
         Datum::Text(text) => Ok(text),
-        _ => Err(invalid(option, "a text")),
+        _ => Err(invalid(option, "a string")),
     }
 }
 
@@ -133,8 +133,8 @@ fn encoding(name: &str) -> Result<&'static encoding_rs::Encoding, SqlError> {
         _ => lower,
     };
     encoding_rs::Encoding::for_label(web.as_bytes()).ok_or_else(|| {
-        let message = format!("encoding \"{name}\" is not known");
+        let message = format!("unrecognized encoding \"{name}\"");
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
-            .hint("For example 'utf-8', 'utf-16' or 'windows-1252'.")
+            .hint("Valid encodings include 'utf-8', 'utf-16' or 'windows-1252'.")
     })
 }

@@ -89,7 +89,7 @@ pub(crate) fn resolve_paths(names: &[Arc<str>]) -> Result<Vec<PathBuf>, SqlError
         let path = Path::new(&**name);
         if path.is_dir() {
             let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is a directory"));
-            return Err(error.hint("Name its files with a pattern, such as 'dir/*.csv' or 'dir/**/*.parquet'."));
+            return Err(error.hint("Specify its files with a pattern, such as 'dir/*.csv' or 'dir/**/*.parquet'."));
         }
         // A name can have a star in it.
         if !name.contains(['*', '?', '[']) || path.exists() {

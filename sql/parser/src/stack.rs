@@ -53,5 +53,5 @@ fn left() -> usize {
 /// PostgreSQL's words for it.
 pub fn too_deep() -> SqlError {
     SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
-        .hint("The statement nests too deeply; write it with fewer levels.")
+        .hint("Rewrite the statement with fewer levels of nesting.")
 }

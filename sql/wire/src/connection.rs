@@ -519,8 +519,10 @@ impl Connection {
     /// Why the session ends if another server speaks for the database now.
     fn replaced(&self) -> SqlError {
         if self.session.proof().commits != self.commits {
-            let message = "another instance has taken over, and the answer to a commit was lost";
-            return SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message);
+            let message = "could not confirm the commit because the leader changed";
+            return SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
+                .detail("Another instance became the leader before the response to a commit was sent.")
+                .hint("Reconnect and check whether the transaction committed before retrying it.");
         }
         Termination::LeaderChange.error()
     }
@@ -596,7 +598,7 @@ fn extended(session: &mut Session, message: Frontend<'_>, out: &mut Vec<u8>) -> 
         | Frontend::Flush
         | Frontend::Terminate
         | Frontend::FunctionCall(_)
-        | Frontend::Password(_) => unreachable!("carried out or refused by the connection"),
+        | Frontend::Password(_) => unreachable!("`Connection::step` handles these messages"),
     }
     Ok(())
 }
@@ -604,7 +606,7 @@ fn extended(session: &mut Session, message: Frontend<'_>, out: &mut Vec<u8>) -> 
 /// Carries out a long Parse or Bind, which takes its time. Answers what the client is told.
 async fn long(session: &mut Session, message: &Arc<Vec<u8>>) -> Result<u8, SqlError> {
     let violated = |error: ProtocolError| SqlError::new(error.state(), error.to_string());
-    let frame = frontend::next(message).map_err(violated)?.expect("all of it is here");
+    let frame = frontend::next(message).map_err(violated)?.expect("the message is complete");
     match frame.decode().map_err(violated)? {
         Frontend::Parse { name, query, types } => {
             let types: Vec<TypeId> = types.iter().map(TypeId).collect();
@@ -624,16 +626,16 @@ async fn long(session: &mut Session, message: &Arc<Vec<u8>>) -> Result<u8, SqlEr
             session.bind_long(portal, statement, message, values, &parameter_formats, result_formats).await?;
             Ok(backend::BIND_COMPLETE)
         }
-        _ => unreachable!("only these are put aside"),
+        _ => unreachable!("the caller checked the message type"),
     }
 }
 
 /// Carries out a FunctionCall.
 async fn call(session: &mut Session, message: &[u8], client: &mut impl Client) -> Result<Option<Vec<u8>>, Failure> {
     let violated = |error: ProtocolError| SqlError::new(error.state(), error.to_string());
-    let frame = frontend::next(message).map_err(violated)?.expect("all of it is here");
+    let frame = frontend::next(message).map_err(violated)?.expect("the message is complete");
     let Frontend::FunctionCall(call) = frame.decode().map_err(violated)? else {
-        unreachable!("only these are put aside")
+        unreachable!("the caller checked the message type")
     };
     let arguments: Vec<Option<&[u8]>> = call.arguments.iter().collect();
     let argument_formats = formats(&call.argument_formats)?;

@@ -53,7 +53,7 @@ pub(crate) async fn handshake(stream: Stream, listener: &ListenerContext, auth: 
         }
         Ok(Ok(FirstPacket::Over)) => Ok(Outcome::Over),
         Ok(Err(error)) => Err(error),
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "no start-up packet came in time")),
+        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the startup packet")),
     }
 }
 

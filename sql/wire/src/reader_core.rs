@@ -104,7 +104,7 @@ impl ReaderCores {
 
 /// Nobody answers there any more.
 pub(crate) fn core_stopped() -> io::Error {
-    io::Error::new(io::ErrorKind::ConnectionAborted, "the other core has gone")
+    io::Error::new(io::ErrorKind::ConnectionAborted, "the reader core has stopped")
 }
 
 /// Sends a session away and waits until it is back.

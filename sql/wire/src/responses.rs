@@ -98,7 +98,7 @@ fn data_row_body(
     }
     let length = out.len() - start - 1;
     if length > ROW_BYTES_MAX {
-        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a row of the result is larger than 1 GiB"));
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "result row is larger than 1 GiB"));
     }
     out[start + 1..start + 5].copy_from_slice(&(length as u32).to_be_bytes());
     Ok(())

@@ -92,7 +92,7 @@ impl RemoteDeparser<'_> {
 
     fn stored(&self, expr: &Expr, column: &dyn Fn(RelId, usize) -> Option<String>) -> Result<String, SqlError> {
         if expr.needs_coordinator() || expr.any(Expr::is_subquery) {
-            return Err(SqlError::unsupported("this expression for each row of a table of another tier"));
+            return Err(SqlError::unsupported("evaluating this expression for each row of a remote table"));
         }
         let expr = with_values(expr.clone(), self.params)?;
         Binder::new(self.catalog, self.settings, self.eval, Vec::new()).deparse(&expr, column)

@@ -434,8 +434,8 @@ impl Evidence {
             false => Ok(point.form(false)),
             true => Err(Ambiguity {
                 value: value.to_owned(),
-                readings: "with a decimal separator or one of thousands",
-                hint: "Say which is the decimal separator: decimal => ',' or decimal => '.'.",
+                readings: "with a decimal separator or a thousands separator",
+                hint: "Specify the decimal separator: decimal => ',' or decimal => '.'.",
             }),
         }
     }
@@ -451,7 +451,7 @@ impl Evidence {
                     return Err(Ambiguity {
                         value: value.clone(),
                         readings: "with the day or the month first",
-                        hint: "Say which comes first: dates => 'dmy' or dates => 'mdy'.",
+                        hint: "Specify the order: dates => 'dmy' or dates => 'mdy'.",
                     });
                 }
             },

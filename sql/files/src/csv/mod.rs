@@ -94,7 +94,7 @@ impl Relation {
                 Some(skip @ 1..) => format!("file \"{shown}\" has no rows after line {skip}, so it has no columns"),
                 _ => format!("file \"{shown}\" is empty, so it has no columns"),
             };
-            let hint = "Say what they are: FROM read_csv('file') AS t(id int8, name text).";
+            let hint = "Specify a column definition list: FROM read_csv('file') AS t(id int8, name text).";
             return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message).hint(hint));
         }
         let paths = files.iter().map(|file| file.path.as_path());
@@ -252,7 +252,7 @@ fn assumptions(path: &Path, charset: &Charset, layout: &Layout, seen: &SampleSum
             true => ("its header", "header => false makes it a row"),
             false => ("a row", "header => true makes it the header"),
         };
-        messages.push(format!("the first line of {file} is taken for {taken}; {option}"));
+        messages.push(format!("the first line of {file} is read as {taken}; {option}"));
     }
     if seen.empty > 0 {
         messages.push(format!("{file} has rows without any value; they are kept"));
@@ -369,7 +369,7 @@ fn forms(
         let form = evidence.form(conventions, delimiter).map_err(|ambiguity| {
             let message = format!("\"{}\" in column \"{name}\" can be read {}", ambiguity.value, ambiguity.readings);
             SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
-                .detail("No value in the sample decides it.")
+                .detail("No sampled value resolves the ambiguity.")
                 .hint(ambiguity.hint)
         })?;
         let assumption = evidence.assumption(form, conventions, delimiter);

@@ -134,8 +134,9 @@ impl Record {
         at += dialect.padding(&bytes[at..]);
         match bytes.get(at) {
             Some(byte) if !matches!(byte, b'\n' | b'\r') && Some(*byte) != dialect.delimiter => {
-                let hint = "A quote within quotes has to be doubled.";
-                Err(bad(format!("text behind the closing quote of field {}", self.fields.len() + 1)).hint(hint))
+                let hint = "Double any quote character inside a quoted field.";
+                Err(bad(format!("unexpected text after the closing quote of field {}", self.fields.len() + 1))
+                    .hint(hint))
             }
             _ => Ok(Some(at)),
         }
@@ -219,6 +220,6 @@ mod tests {
     fn malformed_records_are_reported() {
         let fault = |text: &str| Record::default().take(text.as_bytes(), true, &CSV).unwrap_err().to_string();
         assert_eq!(fault("\"a"), "22P04: unterminated CSV quoted field");
-        assert_eq!(fault("1,\"a\"b"), "22P04: text behind the closing quote of field 2");
+        assert_eq!(fault("1,\"a\"b"), "22P04: unexpected text after the closing quote of field 2");
     }
 }

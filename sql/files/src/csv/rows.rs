@@ -88,10 +88,10 @@ impl Rows {
 }
 
 /// What to do about bytes that are no text.
-const ENCODING_HINT: &str = "Is the file in another encoding? Name it: encoding => 'windows-1252'.";
+const ENCODING_HINT: &str = "If the file has another encoding, specify it, for example encoding => 'windows-1252'.";
 /// What to do about a value unlike all others.
 const HINT: &str =
-    "The type was found on a sample. null => 'x' names a text for NULL; all_text => true reads everything as text.";
+    "The type was inferred from a sample. Use null => 'x' to read a marker as NULL, or all_text => true.";
 
 impl FileRows for Rows {
     fn next(
@@ -163,7 +163,7 @@ impl Reading {
             }
             if rest.len() > ROW_BYTES_MAX {
                 let message = format!("a row is longer than {} MiB", ROW_BYTES_MAX >> 20);
-                return Err(bad(message).hint("Is there a quote that nothing closes?"));
+                return Err(bad(message).hint("Check for an unterminated quote."));
             }
             self.more(check)?;
         }

@@ -60,7 +60,7 @@ impl Charset {
             (even, odd) if odd > head.len() / 8 && even < odd / 8 => UTF_16LE,
             (even, odd) if even > head.len() / 8 && odd < even / 8 => UTF_16BE,
             _ => {
-                let message = format!("file \"{}\" has zero bytes, so it is no text", path.display());
+                let message = format!("file \"{}\" has zero bytes, so it is not a text file", path.display());
                 return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message));
             }
         };

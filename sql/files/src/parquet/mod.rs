@@ -61,7 +61,7 @@ impl Relation {
         let options = ParquetOptions::new(call)?;
         if call.columns.is_some() {
             let message = "a column definition list is redundant for read_parquet";
-            let hint = "The file says what its columns are. Rename them: AS t(a, b).";
+            let hint = "The file defines its columns. To rename them, use AS t(a, b).";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).hint(hint));
         }
         Self::of(call.names.clone(), resolve_paths(&call.names)?, options)
@@ -162,7 +162,7 @@ fn union_columns(files: &mut [ParquetFile], notices: &mut Vec<Notice>) -> Result
                 (Some(before), Some(ty)) => Some(common(before, ty).ok_or_else(|| {
                     let (shown, ty, before) = (file.path.display(), ty.name(), before.name());
                     let message = format!("column \"{name}\" is {ty} in file \"{shown}\", but {before} in others");
-                    let hint = "Read the files one by one, with casts, and put them together by UNION ALL.";
+                    let hint = "Read the files separately, cast the column, and combine the results with UNION ALL.";
                     SqlError::new(SqlState::DATATYPE_MISMATCH, message).hint(hint)
                 })?),
                 (before, ty) => before.or(ty),

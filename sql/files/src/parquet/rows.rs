@@ -152,7 +152,7 @@ fn rows_of(
     if reads_no_column && let Some(lightest) = shapes.filter(|shape| plain(shape).is_some()).min_by_key(plain) {
         let found = column(source, group, lightest, TypeId::TEXT)?.skip(rows)?;
         if found < rows {
-            return Err(ParquetError::EOF(format!("there are {found} rows where {rows} should be")));
+            return Err(ParquetError::EOF(format!("expected {rows} rows, but found {found}")));
         }
     }
     Ok(rows as u64)
@@ -191,5 +191,5 @@ fn heap_bytes(value: &Datum) -> usize {
 /// 0A000 for a column that has no type here.
 pub(super) fn nested(what: &str, name: &str, file: &ParquetFile) -> SqlError {
     let message = format!("column \"{name}\" of file \"{}\" is {what}, which is not supported", file.path.display());
-    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).hint("Name the other columns instead of *.")
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).hint("Select the other columns by name instead of using *.")
 }

@@ -65,13 +65,17 @@ impl Source {
         }
         if head != *MAGIC {
             let error = error(format!("file \"{shown}\" is not a Parquet file"));
-            return Err(if self.bytes == 0 { error.detail("It is empty.") } else { error.hint("Is it read_csv's?") });
+            return Err(if self.bytes == 0 {
+                error.detail("The file is empty.")
+            } else {
+                error.hint("Use read_csv for CSV files.")
+            });
         }
         let length = FooterTail::try_new(&tail).map(|tail| tail.metadata_length());
         let length = length.ok().filter(|length| *length as u64 <= self.bytes - 12);
         let Some(length) = length else {
-            let error = error(format!("file \"{shown}\" is cut off or damaged"));
-            return Err(error.detail("A Parquet file ends with a description of its columns."));
+            let error = error(format!("file \"{shown}\" is truncated or damaged"));
+            return Err(error.detail("The Parquet footer is missing or invalid."));
         };
         if length > FOOTER_BYTES_MAX {
             let message = format!("the footer of file \"{shown}\" is longer than {} MiB", FOOTER_BYTES_MAX >> 20);
@@ -98,7 +102,7 @@ impl Source {
     /// The library has assertions where a file contradicts itself: `ColumnChunkMetaData::byte_range`, pages whose levels are
     /// longer than they are, dictionaries that are missing. Whoever panicked is not asked again: an error ends the reading.
     pub(super) fn guard<T>(&self, work: impl FnOnce() -> Result<T>) -> std::result::Result<T, SqlError> {
-        let contradiction = |_| Err(ParquetError::General("it contradicts itself".to_owned()));
+        let contradiction = |_| Err(ParquetError::General("the file is internally inconsistent".to_owned()));
         catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(contradiction).map_err(|error| self.error(error))
     }
 
@@ -116,7 +120,7 @@ impl Source {
             other => other.to_string(),
         };
         SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, format!("file \"{}\" is damaged", self.path.display()))
-            .detail(format!("Parquet's reader says: {reason}."))
+            .detail(format!("The Parquet decoder reported: {reason}."))
     }
 }
 
@@ -164,7 +168,7 @@ impl ChunkReader for Pages {
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
         if start.checked_add(length as u64).is_none_or(|end| end > self.source.bytes) {
-            return Err(ParquetError::EOF("a page ends behind the end of the file".to_owned()));
+            return Err(ParquetError::EOF("a page extends past the end of the file".to_owned()));
         }
         let mut bytes = vec![0; length];
         let read = self.source.file.read_exact_at(&mut bytes, start);
@@ -179,7 +183,7 @@ impl ChunkReader for Pages {
                 _ => false,
             };
             if exceeds {
-                return Err(ParquetError::General("a page is longer than it says".to_owned()));
+                return Err(ParquetError::General("a page is longer than its header declares".to_owned()));
             }
         }
         Ok(bytes.into())
@@ -213,7 +217,7 @@ fn check(head: &[u8], stats: &PageStats, path: &Path) -> io::Result<()> {
         let message = format!("file \"{}\" has {what}", path.display());
         io::Error::other(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
     };
-    let declared = PageHeader::read(head).ok_or_else(|| io::Error::other("the head of a page is damaged"))?;
+    let declared = PageHeader::read(head).ok_or_else(|| io::Error::other("a page header is damaged"))?;
     if declared.bytes > PAGE_BYTES_MAX {
         return Err(refuse(format!("a page of more than {} MiB", PAGE_BYTES_MAX >> 20)));
     }

@@ -50,7 +50,7 @@ fn create_database(p: &mut Parser<'_>) -> Parsed<DatabaseCommand> {
             "encoding" => {
                 let plain = value.to_lowercase().replace(['-', '_'], "");
                 if !matches!(plain.as_str(), "utf8" | "unicode" | "6") {
-                    return p.unsupported("a database in another encoding than UTF8", option.pos);
+                    return p.unsupported("a database encoding other than UTF8", option.pos);
                 }
             }
             "locale" | "lc_collate" | "lc_ctype" | "icu_locale" => {
@@ -59,7 +59,7 @@ fn create_database(p: &mut Parser<'_>) -> Parsed<DatabaseCommand> {
                     options.ascii_ctype = Some(matches!(value.as_str(), "C" | "POSIX"));
                 }
                 if !matches!(value.as_str(), "C" | "POSIX" | "C.UTF-8" | "C.utf8" | "") {
-                    let message = format!("text is ordered by its bytes: locale \"{value}\" has no effect");
+                    let message = format!("locale \"{value}\" has no effect on ordering: text is compared bytewise");
                     p.notices.push(crate::notice::Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
                 }
             }

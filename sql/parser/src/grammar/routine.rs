@@ -56,13 +56,13 @@ fn routine_clause(p: &mut Parser<'_>, routine: &mut CreateRoutine) -> Parsed<&'s
         let TokenKind::Text(body) = p.kind().clone() else { return Err(p.unexpected()) };
         p.skip(1);
         if p.eat(',') {
-            return p.unsupported("a function in a library", pos);
+            return p.unsupported("a function in a shared library", pos);
         }
         routine.body = Some(body);
         return Ok("as");
     }
     if p.is_word("return") || p.is_word("begin") {
-        return p.unsupported("a function's body without quotes", pos);
+        return p.unsupported("an unquoted function body", pos);
     }
     for word in ["window", "support", "transform", "set"] {
         if p.is_word(word) {

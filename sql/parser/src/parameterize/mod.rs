@@ -91,7 +91,8 @@ impl LiteralKind {
 impl Literal {
     /// The value as the type that the binder found for the parameter ([`crate::Bound::params`]).
     pub fn to_datum(&self, context: &EvalContext<'_>, ty: Type) -> Result<Datum, SqlError> {
-        let wrong = || SqlError::internal(format!("lifted literal {} is no {:?}", self.text, self.kind));
+        let wrong =
+            || SqlError::internal(format!("parameterized literal {} is not a valid {:?}", self.text, self.kind));
         match self.kind {
             LiteralKind::Int4 => self.text.parse().map(Datum::Int4).map_err(|_| wrong()),
             LiteralKind::Int8 => self.text.parse().map(Datum::Int8).map_err(|_| wrong()),

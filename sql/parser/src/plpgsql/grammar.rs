@@ -58,7 +58,7 @@ impl Reader<'_> {
     fn declaration(&mut self) -> Parsed<Declaration> {
         let name = self.name()?;
         if self.is("alias") || self.is("cursor") || self.is("refcursor") || self.is("scroll") {
-            return Err(SqlError::unsupported("an alias or a cursor in DO"));
+            return Err(SqlError::unsupported("an alias or a cursor in PL/pgSQL"));
         }
         let constant = self.eat("constant");
         let ty = self.variable_type()?;
@@ -196,7 +196,7 @@ impl Reader<'_> {
                 Some(Step::Assert(holds, message))
             }
             "get" => Some(self.diagnose()?),
-            "open" | "fetch" | "move" | "close" => return Err(SqlError::unsupported("a cursor in DO")),
+            "open" | "fetch" | "move" | "close" => return Err(SqlError::unsupported("a cursor in PL/pgSQL")),
             _ => {
                 let (text, into) = self.sql(&[])?;
                 Some(Step::Sql(text, into))
@@ -232,7 +232,7 @@ impl Reader<'_> {
         if self.eat("foreach") {
             let target = self.target()?;
             if self.is("slice") {
-                return Err(SqlError::unsupported("FOREACH with SLICE in DO"));
+                return Err(SqlError::unsupported("FOREACH with SLICE"));
             }
             self.expect("in")?;
             self.expect("array")?;

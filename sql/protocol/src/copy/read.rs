@@ -194,7 +194,7 @@ impl LineReader {
         }
         let length = self.buffer.len() - self.consumed;
         if length > LINE_BYTES_MAX {
-            return Err(bad("a line of COPY data is longer than 1 GiB"));
+            return Err(bad("line of COPY data is longer than 1 GiB"));
         }
         if !last || length == 0 {
             return Ok(None);

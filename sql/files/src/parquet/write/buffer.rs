@@ -105,7 +105,7 @@ impl<T: DataType> ColumnBuffer for Typed<T> {
             }
             _ => {
                 let error =
-                    SqlError::unsupported("an array with several dimensions or another lower bound than 1 in Parquet");
+                    SqlError::unsupported("an array with several dimensions or a lower bound other than 1 in Parquet");
                 Err(error.hint("Cast the column to text."))
             }
         }
@@ -164,12 +164,12 @@ fn decimal(form: Form, value: &Datum) -> Result<i128, SqlError> {
             let mut shown = Vec::new();
             other.print(&mut shown);
             let shown = String::from_utf8_lossy(&shown).into_owned();
-            let message = format!("{shown} has no place in a column of numeric({precision},{scale}) in Parquet");
+            let message = format!("cannot store {shown} in a Parquet column of type numeric({precision},{scale})");
             Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message).hint("Cast the column to text or float8."))
         }
     }
 }
 
 fn mismatch() -> SqlError {
-    SqlError::internal("a value is not of its column's type")
+    SqlError::internal("value does not match the type of its column")
 }

@@ -160,7 +160,7 @@ impl ParquetColumns {
         names.sort_unstable();
         if let Some(twice) = names.windows(2).find(|pair| pair[0] == pair[1]) {
             let message = format!("column name \"{}\" appears more than once", twice[0]);
-            let hint = "The columns of a Parquet file are known by their names. Name them with AS.";
+            let hint = "Parquet identifies columns by name. Use AS to give each column a unique name.";
             return Err(SqlError::new(cairn_sql_types::SqlState::DUPLICATE_COLUMN, message).hint(hint));
         }
         Ok(Self { columns })
