@@ -132,9 +132,7 @@ pub async fn serve_reader_core(
     while let Some(task) = tasks.recv().await {
         let host = host.clone();
         match task {
-            OffloadTask::Session(run_on_reader_core) => {
-                tokio::task::spawn_local(async move { host.serve(*run_on_reader_core).await })
-            }
+            OffloadTask::Session(session) => tokio::task::spawn_local(async move { host.serve(*session).await }),
             OffloadTask::Connection(load) => tokio::task::spawn_local(relay(load)),
         };
     }
