@@ -1,4 +1,5 @@
-//! What a statement costs before it runs: lifting (paid by every simple query), parsing and binding (paid once per plan).
+//! The cost of preparing a statement: parameterization (once per simple query), and parsing and binding (once per
+//! plan).
 
 #[path = "../tests/support/mod.rs"]
 mod support;

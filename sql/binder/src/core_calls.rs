@@ -1,9 +1,10 @@
-//! Queries that return calls which only the core can carry out, like `nextval()`, over more rows than the core should look for.
+//! Splitting of a large query whose select list calls functions that only the core can execute, such as `nextval()`.
+//! The analytics executor computes the rows, and the core evaluates the calls over them in batches.
 //!
 //! ```text
 //! SELECT nextval('s'), u.x + 1 FROM t JOIN u ON ...
-//! rows    SELECT NULL, u.x + 1 FROM t JOIN u ON ...       analytics; behind them the columns that the calls use
-//! calls   VALUES (nextval('s'), 17), (nextval('s'), 4)    the core, some rows at a time
+//! rows    SELECT NULL, u.x + 1 FROM t JOIN u ON ...       followed by the columns that the calls use
+//! calls   VALUES (nextval('s'), 17), (nextval('s'), 4)    one batch
 //! ```
 
 use cairn_sql_types::functions::{is_of_large_objects, procedure};
@@ -14,29 +15,29 @@ use crate::tree::{Body, Distinct, Expr, OutputColumn, Query, RelId, Target};
 
 const ROWS: RelId = RelId(SYNTHETIC_ID_BASE - 1);
 
-/// Such a query in two parts.
+/// A query split into its rows and the calls to evaluate over them.
 #[derive(Clone, Debug)]
 pub struct SplitCalls {
-    /// What does not need the core.
+    /// The part that does not need the core.
     pub rows: Query,
     calls: Vec<Expr>,
     columns: Vec<OutputColumn>,
 }
 
 impl SplitCalls {
-    /// `false`: [`Self::rows`] are the answer.
+    /// Returns whether there are calls to evaluate. If not, [`Self::rows`] is the whole query.
     pub fn has_calls(&self) -> bool {
         !self.calls.is_empty()
     }
 
-    /// The query's answer, from some of [`Self::rows`].
+    /// Builds the query that computes the final result for one batch of [`Self::rows`].
     pub fn over(&self, rows: &[Vec<Datum>]) -> Query {
         let row = |row: &Vec<Datum>| self.calls.iter().map(|call| with_values(call.clone(), row)).collect();
         Query::of(Body::Values(rows.iter().map(row).collect()), self.columns.clone())
     }
 }
 
-/// The expression with a row's values in the place of its columns.
+/// Replaces the expression's column references with the values of `row`.
 fn with_values(expr: Expr, row: &[Datum]) -> Expr {
     match expr {
         Expr::Column(ROWS, at, ty) => Expr::Const(row[at].clone(), ty),
@@ -45,7 +46,8 @@ fn with_values(expr: Expr, row: &[Datum]) -> Expr {
 }
 
 impl Query {
-    /// Takes the calls that it returns and only the core can carry out apart from its rows. `None`: there are others elsewhere.
+    /// Separates the core-only calls in the select list from the rest of the query. Returns `None` if such calls remain
+    /// in other clauses, or if DISTINCT, ORDER BY or row locks prevent the split.
     pub fn split_core_calls(&self) -> Option<SplitCalls> {
         let mut rows = self.clone();
         if !Calls::are_in(&mut rows, &mut needs_core) {
@@ -79,7 +81,7 @@ impl Query {
     }
 }
 
-/// Can nobody but the core carry out this function?
+/// Returns whether only the core can execute the named function.
 pub(crate) fn is_of_core(function: &str) -> bool {
     matches!(function, "nextval" | "setval" | "currval" | "lastval") || runs_statements(function)
 }
@@ -89,18 +91,19 @@ fn runs_statements(function: &str) -> bool {
 }
 
 impl Expr {
-    /// Is it a subquery, or a call that runs statements of its own? Only a query can compute it.
+    /// Returns whether this node is a subquery or a call that runs statements. Such a node can be evaluated only as
+    /// part of a query.
     pub fn needs_query(&self) -> bool {
         self.is_subquery() || matches!(self, Expr::Call { function, .. } if runs_statements(function.name))
     }
 }
 
-/// Is it a call that nobody but the core can carry out?
+/// Returns whether this node is a call that only the core can execute.
 pub(crate) fn needs_core(expr: &Expr) -> bool {
     matches!(expr, Expr::Call { function, .. } if is_of_core(function.name))
 }
 
-/// Looks for calls of some kind, subqueries included.
+/// Searches a query and its subqueries for an expression that satisfies a predicate.
 pub(crate) struct Calls<'a> {
     predicate: &'a mut dyn FnMut(&Expr) -> bool,
     found: bool,
@@ -129,14 +132,14 @@ impl Visit for Calls<'_> {
     }
 }
 
-/// Can the expression be computed as a column of its own? Not if it returns a set, or may use a value that an enclosing
-/// expression provides.
+/// Returns whether the expression can be computed as a separate column: it returns no set and uses no value that an
+/// enclosing expression provides.
 fn is_self_contained(expr: &Expr) -> bool {
     !expr.any(|part| matches!(part, Expr::SetCall { .. } | Expr::Element(_) | Expr::Operand(_)))
 }
 
-/// The expression with its columns taken from `used`, which stand behind the `visible` ones. Subqueries become
-/// columns, too. An error: it holds more than calls, columns and subqueries.
+/// Moves the expression's columns and subqueries to `used`, and refers to them as columns after the `visible` ones.
+/// Fails for a node that can be neither moved nor evaluated over those columns.
 fn over_rows(expr: Expr, visible: usize, used: &mut Vec<Expr>) -> Result<Expr, SqlError> {
     let column = |expr: Expr, ty: Type, used: &mut Vec<Expr>| {
         used.push(expr);

@@ -1,4 +1,4 @@
-//! Bound data definition statements: names checked as far as a statement can be checked before it runs.
+//! Bound DDL statements. Names are resolved, and every check that needs no table data has been made.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub enum Ddl {
     CreateTableAs {
         /// The table, columns taken from the query.
         table: CreateTable,
-        /// Where the rows come from; `None`: WITH NO DATA.
+        /// The query that fills the table. `None` means WITH NO DATA.
         query: Option<Box<Query>>,
     },
     /// ALTER TABLE SET TIER
@@ -44,12 +44,12 @@ pub enum Ddl {
     CreateExtension {
         /// Name.
         name: String,
-        /// Where it is put.
+        /// The schema to install it in.
         schema: Oid,
     },
     /// DROP EXTENSION
     DropExtensions {
-        /// Those that exist.
+        /// The named extensions that exist.
         extensions: Vec<Oid>,
         /// CASCADE
         cascade: bool,
@@ -58,62 +58,63 @@ pub enum Ddl {
     CreateIndex {
         /// The table.
         table: Arc<Table>,
-        /// Its definition, the name made up by PostgreSQL's rule when absent; `oid` and `space` are not yet chosen.
+        /// The definition. An unnamed index has the name that PostgreSQL would generate. `oid` and `space` are not yet
+        /// assigned.
         index: Index,
-        /// The relation exists and IF NOT EXISTS was given: only a notice.
+        /// The relation exists and IF NOT EXISTS was given, so only a notice is sent.
         exists: bool,
         /// CONCURRENTLY
         concurrently: bool,
     },
-    /// ALTER INDEX SET, RESET: its storage parameters from now on.
+    /// ALTER INDEX SET or RESET
     SetIndexOptions {
         /// The table.
         table: Arc<Table>,
         /// The index.
         index: Oid,
-        /// All of its parameters.
+        /// The complete new list of storage parameters.
         options: Vec<(String, String)>,
     },
     /// REINDEX
     Reindex {
-        /// What is made anew, table by table. None of them lacks an index.
+        /// The indexes to rebuild, by table. Tables without an index are omitted.
         tables: Vec<Indexes>,
-        /// How messages call it, where it can't run inside a transaction block.
+        /// The statement's name for the error message, if it cannot run inside a transaction block.
         alone: Option<&'static str>,
     },
-    /// CLUSTER without an index, and the like: all is in order already, so only names are checked.
+    /// A maintenance statement with nothing to do, such as CLUSTER without an index.
     Maintained {
         /// The command tag.
         tag: &'static str,
-        /// How messages call it, where it can't run inside a transaction block.
+        /// The statement's name for the error message, if it cannot run inside a transaction block.
         alone: Option<&'static str>,
     },
-    /// CLUSTER table USING index: remembered and shown.
+    /// CLUSTER table USING index. The choice is only recorded in the catalog.
     Cluster {
         /// The table.
         table: Arc<Table>,
-        /// The index, or the primary key's.
+        /// The index, which may be that of the primary key.
         index: Oid,
     },
     /// CREATE, ALTER, DROP TRIGGER
     Triggers {
-        /// What changes, in this order.
+        /// The changes, in order.
         changes: Vec<TriggerChange>,
         /// The command tag.
         tag: &'static str,
     },
     /// CREATE, ALTER, DROP STATISTICS
     Statistics {
-        /// What changes, in this order.
+        /// The changes, in order.
         changes: Vec<StatisticsChange>,
         /// The command tag.
         tag: &'static str,
     },
     /// CREATE SEQUENCE
     CreateSequence {
-        /// Its definition; `oid` is not yet chosen.
+        /// The definition. `oid` is not yet assigned.
         sequence: Sequence,
-        /// The relation exists and IF NOT EXISTS was given: only a notice.
+        /// The relation exists and IF NOT EXISTS was given, so only a notice is sent.
         exists: bool,
     },
     /// ALTER SEQUENCE
@@ -125,7 +126,7 @@ pub enum Ddl {
     },
     /// CREATE [OR REPLACE] VIEW
     CreateView {
-        /// Its definition; `oid` is not yet chosen.
+        /// The definition. `oid` is not yet assigned.
         view: View,
         /// The view that is replaced.
         replaces: Option<Oid>,
@@ -134,14 +135,14 @@ pub enum Ddl {
     Refresh {
         /// The materialized view.
         table: Arc<Table>,
-        /// Its query; `None`: WITH NO DATA.
+        /// Its query. `None` means WITH NO DATA.
         query: Option<Box<Query>>,
     },
-    /// ALTER TABLE: actions in order, all or none.
+    /// ALTER TABLE. The actions are applied in order and atomically.
     AlterTable {
         /// The table.
         table: Arc<Table>,
-        /// What to do.
+        /// The actions.
         actions: Vec<AlterTable>,
         /// The command tag.
         tag: &'static str,
@@ -157,7 +158,7 @@ pub enum Ddl {
     SetSchema {
         /// The relation.
         relation: Oid,
-        /// Where it goes.
+        /// The new schema.
         schema: Oid,
         /// The command tag.
         tag: &'static str,
@@ -171,7 +172,7 @@ pub enum Ddl {
     },
     /// ALTER ... OWNER TO
     HandOver {
-        /// The catalog of PostgreSQL that has the object.
+        /// The OID of the system catalog that lists the object, such as `pg_class`.
         class: Oid,
         /// The object.
         object: Oid,
@@ -190,25 +191,25 @@ pub enum Ddl {
         relation: Oid,
         /// New name.
         name: String,
-        /// The command tag: what the statement called it.
+        /// The command tag, which depends on the object type in the statement.
         tag: &'static str,
     },
     /// DROP TABLE / INDEX / SEQUENCE / VIEW
     Drop {
-        /// What the statement said: table, index, sequence or view.
+        /// The object type in the statement.
         kind: DropKind,
         /// The relations that exist.
         relations: Vec<Oid>,
-        /// Names that do not exist (IF EXISTS was given): one notice each.
+        /// The names that do not exist, under IF EXISTS. Each causes a notice.
         missing: Vec<String>,
         /// CASCADE
         cascade: bool,
         /// CONCURRENTLY
         concurrently: bool,
     },
-    /// GRANT, REVOKE, ALTER ... OWNER TO of large objects: they must exist.
+    /// GRANT, REVOKE or ALTER ... OWNER TO on large objects. Execution only checks that they exist.
     LargeObjects {
-        /// Their numbers.
+        /// Their OIDs.
         objects: Vec<Oid>,
         /// The command tag.
         tag: &'static str,
@@ -237,17 +238,17 @@ pub enum Ddl {
     Collation(CollationDdl),
     /// COMMENT ON
     Comment {
-        /// What it is about.
+        /// The object.
         subject: Subject,
-        /// Without a text the comment goes.
+        /// The comment. `None` removes it.
         text: Option<String>,
     },
-    /// Names have been checked, and there is nothing to do: `GRANT` of what everybody has, `DROP ... IF EXISTS` of what does not exist.
+    /// A valid statement that has no effect, such as `DROP ... IF EXISTS` of a missing object.
     Accepted {
         /// The command tag.
         tag: &'static str,
     },
-    /// `ALTER TABLE IF EXISTS missing` and the like: a notice, nothing else.
+    /// A statement that only sends a notice, such as `ALTER TABLE IF EXISTS missing`.
     Nothing {
         /// The notice.
         notice: cairn_sql_parser::Notice,
@@ -256,10 +257,10 @@ pub enum Ddl {
     },
 }
 
-/// What becomes of functions.
+/// CREATE, ALTER or DROP FUNCTION.
 #[derive(Clone, Debug)]
 pub enum RoutineDdl {
-    /// A new one (its number is 0), or one as it is from now on.
+    /// Stores a definition. The OID is 0 for a new function.
     Put {
         /// The function.
         routine: Arc<Routine>,
@@ -268,7 +269,7 @@ pub enum RoutineDdl {
     },
     /// DROP FUNCTION
     Drop {
-        /// Which.
+        /// The functions.
         routines: Vec<Oid>,
         /// CASCADE
         cascade: bool,
@@ -277,7 +278,7 @@ pub enum RoutineDdl {
     },
 }
 
-/// What is granted or revoked.
+/// A bound GRANT, REVOKE or ALTER DEFAULT PRIVILEGES.
 #[derive(Clone, Debug)]
 pub struct GrantChange {
     /// REVOKE
@@ -286,47 +287,47 @@ pub struct GrantChange {
     pub option: bool,
     /// CASCADE
     pub cascade: bool,
-    /// What the statement calls the objects.
+    /// The object type in the statement.
     pub kind: Kind,
     /// The privileges.
     pub privileges: Privileges,
-    /// ALL PRIVILEGES: those that each object has.
+    /// ALL PRIVILEGES, which means those that apply to each object.
     pub all: bool,
-    /// What they are on.
+    /// The objects.
     pub objects: Vec<Granted>,
-    /// ALTER DEFAULT PRIVILEGES instead: whose new objects, in which schemas (0: any).
+    /// For ALTER DEFAULT PRIVILEGES: pairs of creating role and schema, where 0 means any schema.
     pub defaults_of: Option<Vec<(Oid, Oid)>>,
-    /// To or from whom; 0: everybody.
+    /// The grantees, where 0 means PUBLIC.
     pub grantees: Vec<Oid>,
     /// The command tag.
     pub tag: &'static str,
 }
 
-/// An object that privileges are on.
+/// An object of GRANT or REVOKE.
 #[derive(Clone, Debug)]
 pub struct Granted {
     /// Its kind.
     pub kind: Kind,
-    /// Its number.
+    /// Its OID.
     pub object: Oid,
-    /// What messages call it.
+    /// Its type as messages spell it.
     pub word: &'static str,
     /// Its name.
     pub name: String,
 }
 
-/// What becomes of users' types. Identities that are not chosen yet are 0.
+/// CREATE, ALTER or DROP of a type or domain. OIDs that are not yet assigned are 0.
 #[derive(Clone, Debug)]
 pub enum TypeDdl {
     /// CREATE TYPE, CREATE DOMAIN
     Create(UserType),
-    /// ALTER TYPE, ALTER DOMAIN: what the type is from now on.
+    /// ALTER TYPE, ALTER DOMAIN
     Alter {
         /// The new definition.
         ty: UserType,
-        /// A domain forbids more than before: values in tables must be looked at.
+        /// The domain's constraints became stricter, so stored values must be validated.
         stricter: bool,
-        /// The tag's word: a domain may be altered as a type.
+        /// Whether the command tag is ALTER DOMAIN. ALTER TYPE may also name a domain.
         domain: bool,
     },
     /// DROP TYPE, DROP DOMAIN
@@ -341,7 +342,7 @@ pub enum TypeDdl {
 }
 
 impl TypeDdl {
-    /// The command tag.
+    /// Returns the command tag.
     pub fn tag(&self) -> &'static str {
         match self {
             TypeDdl::Create(ty) if ty.domain().is_some() => "CREATE DOMAIN",
@@ -354,10 +355,10 @@ impl TypeDdl {
     }
 }
 
-/// What becomes of a collation.
+/// CREATE, ALTER or DROP COLLATION.
 #[derive(Clone, Debug)]
 pub enum CollationDdl {
-    /// It is like this from now on; a new one has no identity yet.
+    /// Stores a definition. A new collation has no OID yet.
     Put {
         /// The definition.
         collation: Collation,
@@ -366,14 +367,14 @@ pub enum CollationDdl {
     },
     /// DROP COLLATION
     Drop {
-        /// Those that exist.
+        /// The named collations that exist.
         collations: Vec<Oid>,
         /// CASCADE
         cascade: bool,
     },
 }
 
-/// What DROP was told to drop.
+/// The relation type that a DROP statement names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DropKind {
     /// DROP TABLE
@@ -395,16 +396,16 @@ pub struct CreateTable {
     pub schema: Oid,
     /// Name.
     pub name: String,
-    /// The relation exists and IF NOT EXISTS was given: only a notice.
+    /// The relation exists and IF NOT EXISTS was given, so only a notice is sent.
     pub exists: bool,
     /// Columns in order.
     pub columns: Vec<NewColumn>,
     /// PRIMARY KEY: constraint name and columns.
     pub primary_key: Option<(String, Vec<usize>)>,
-    /// UNIQUE constraints, and a PRIMARY KEY that cannot order the rows ([`Index::primary`]); `oid`, `space` and `constraint`
-    /// are not yet chosen.
+    /// UNIQUE constraints, and a PRIMARY KEY that cannot serve as the row key ([`Index::primary`]). `oid`, `space` and
+    /// `constraint` are not yet assigned.
     pub uniques: Vec<Index>,
-    /// CHECK constraints; `oid` is not yet chosen.
+    /// CHECK constraints. `oid` is not yet assigned.
     pub checks: Vec<Check>,
     /// Foreign keys.
     pub foreign_keys: Vec<NewForeignKey>,
@@ -414,30 +415,30 @@ pub struct CreateTable {
     pub distribution: Distribution,
     /// IN TIER
     pub tier: Option<String>,
-    /// The other clusters that will have its rows.
+    /// The remote replica sets that will store the rows.
     pub clusters: Vec<Arc<str>>,
-    /// Which of them will have which.
+    /// The placement of the rows on those replica sets.
     pub spread: Option<Spread>,
     /// WITH (...)
     pub options: Vec<(String, String)>,
-    /// Plain, temporary, ...
+    /// The kind of table, such as permanent or temporary.
     pub kind: TableKind,
     /// Indexes copied by LIKE, with their new names.
     pub indexes: Vec<(String, Arc<Index>)>,
     /// Comments copied by LIKE.
     pub comments: Vec<(TablePart, String)>,
-    /// Statistics copied by LIKE; their numbers are not yet chosen.
+    /// Statistics objects copied by LIKE. Their OIDs are not yet assigned.
     pub statistics: Vec<Statistics>,
 }
 
-/// A part of a table that does not exist yet.
+/// A column, index or constraint of a table that is being created, and so has no OID yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TablePart {
-    /// By its position.
+    /// A column, by position.
     Column(usize),
-    /// By its name.
+    /// An index, by name.
     Index(String),
-    /// By its name.
+    /// A constraint, by name.
     Constraint(String),
 }
 
@@ -446,20 +447,20 @@ pub enum TablePart {
 pub struct TriggerChange {
     /// Its table.
     pub table: Arc<Table>,
-    /// The trigger that goes or changes.
+    /// The trigger to drop or replace.
     pub before: Option<Oid>,
-    /// The trigger as it shall be; the number of a new one is not yet chosen.
+    /// The new definition. A new trigger has no OID yet.
     pub after: Option<Trigger>,
 }
 
-/// A change of one object of CREATE STATISTICS.
+/// A change to one extended statistics object.
 #[derive(Clone, Debug)]
 pub struct StatisticsChange {
-    /// The table that it is about.
+    /// Its table.
     pub table: Arc<Table>,
-    /// The object that goes or changes.
+    /// The object to drop or replace.
     pub before: Option<Oid>,
-    /// The object as it shall be; the number of a new one is not yet chosen.
+    /// The new definition. A new object has no OID yet.
     pub after: Option<Statistics>,
 }
 
@@ -484,9 +485,9 @@ pub struct NewColumn {
     pub identity: Option<Identity>,
     /// GENERATED ALWAYS AS (`default`) STORED
     pub generated: bool,
-    /// The table's columns in `default_expr` are those of this relation.
+    /// The relation whose columns `default_expr` references, for a generated column.
     pub rel: Option<RelId>,
-    /// What changes nothing here.
+    /// Properties that are only recorded in the catalog.
     pub notes: ColumnNotes,
 }
 
@@ -497,11 +498,11 @@ pub struct NewType {
     pub column: usize,
     /// The type.
     pub ty: Type,
-    /// The new value, over the row as it was.
+    /// The new value, computed from the old row.
     pub value: Expr,
-    /// What is stored stays valid as it is.
+    /// The stored values remain valid without conversion.
     pub keeps: bool,
-    /// What is said of the column from now on.
+    /// The column's new catalog-only properties.
     pub notes: ColumnNotes,
 }
 
@@ -524,7 +525,7 @@ pub struct NewForeignKey {
     pub set_on_delete: Vec<usize>,
     /// MATCH FULL
     pub match_full: bool,
-    /// When it is checked.
+    /// The constraint's deferrability.
     pub deferral: Deferral,
     /// NOT VALID
     pub not_valid: bool,
@@ -533,15 +534,15 @@ pub struct NewForeignKey {
 /// ALTER TABLE SET TIER
 #[derive(Clone, Debug)]
 pub struct SetTier {
-    /// The table as it is.
+    /// The current table definition.
     pub table: Arc<Table>,
-    /// Where it goes.
+    /// The destination tier.
     pub tier: String,
-    /// The other clusters that will have its rows; none: they will be here.
+    /// The remote replica sets that will store the rows. Empty means the primary replica set.
     pub clusters: Vec<Arc<str>>,
-    /// What decides which of them has a row.
+    /// The new distribution key.
     pub distribution: Distribution,
-    /// Which of them will have which.
+    /// The placement of the rows on those replica sets.
     pub spread: Option<Spread>,
 }
 
@@ -550,16 +551,16 @@ pub struct SetTier {
 pub enum AlterTable {
     /// OWNER TO
     Owner(Oid),
-    /// ADD COLUMN; `check`s are separate actions.
+    /// ADD COLUMN. Its CHECK constraints are separate actions.
     AddColumn {
         /// The column.
         column: NewColumn,
-        /// It exists and IF NOT EXISTS was given: only a notice.
+        /// The column exists and IF NOT EXISTS was given, so only a notice is sent.
         exists: bool,
     },
     /// DROP COLUMN
     DropColumn {
-        /// Position; `None`: missing and IF EXISTS was given.
+        /// The position, or `None` if the column is missing and IF EXISTS was given.
         column: Option<usize>,
         /// Name.
         name: String,
@@ -594,11 +595,12 @@ pub enum AlterTable {
         /// Columns.
         columns: Vec<usize>,
     },
-    /// From now on the rows are spread by the primary key, which has just come: the session's `default_table_access_method` says so.
+    /// Shards the table by the primary key that this statement adds, as the session's `default_table_access_method`
+    /// requests.
     SpreadByKey,
-    /// ADD UNIQUE, and a PRIMARY KEY that cannot order the rows: see [`CreateTable::uniques`].
+    /// ADD UNIQUE, or a PRIMARY KEY that cannot serve as the row key. See [`CreateTable::uniques`].
     AddUnique(Index),
-    /// ADD UNIQUE or PRIMARY KEY USING INDEX: the index stays and gets the constraint's name.
+    /// ADD UNIQUE or PRIMARY KEY USING INDEX. The index is renamed after the constraint.
     AddKeyUsing {
         /// The index.
         index: Oid,
@@ -606,16 +608,16 @@ pub enum AlterTable {
         name: String,
         /// PRIMARY KEY
         primary: bool,
-        /// When it is checked.
+        /// The constraint's deferrability.
         deferral: Deferral,
     },
-    /// ADD CHECK; `oid` is not yet chosen.
+    /// ADD CHECK. `oid` is not yet assigned.
     AddCheck(Check),
     /// ALTER CONSTRAINT of a foreign key.
     AlterConstraint {
         /// Constraint name.
         name: String,
-        /// When it is checked from now on.
+        /// The new deferrability.
         deferral: Deferral,
     },
     /// VALIDATE CONSTRAINT
@@ -643,22 +645,22 @@ pub enum AlterTable {
         /// New name.
         to: String,
     },
-    /// ALTER COLUMN TYPE, of all columns at once: each new value may use the old ones of all.
+    /// All ALTER COLUMN TYPE actions of the statement. Each new value may use any column of the old row.
     SetTypes {
-        /// The row as it was, in the new values.
+        /// The relation that represents the old row in the new values.
         rel: RelId,
         /// The columns.
         columns: Vec<NewType>,
-        /// CHECK constraints over them, written anew: name, text.
+        /// The name and rewritten text of each CHECK constraint on these columns.
         checks: Vec<(String, String)>,
-        /// Sequences of identity columns among them, with the new type.
+        /// The sequences of the affected identity columns, with the new type.
         sequences: Vec<Sequence>,
     },
     /// ALTER COLUMN ADD GENERATED ... AS IDENTITY
     AddIdentity {
         /// Position.
         column: usize,
-        /// Which kind.
+        /// ALWAYS or BY DEFAULT.
         identity: Identity,
         /// Its sequence.
         sequence: Sequence,
@@ -667,9 +669,9 @@ pub enum AlterTable {
     SetIdentity {
         /// Position.
         column: usize,
-        /// Which kind.
+        /// ALWAYS or BY DEFAULT.
         identity: Identity,
-        /// Its sequence as it shall be.
+        /// The new definition of its sequence.
         sequence: Sequence,
         /// RESTART
         restart: Option<i64>,
@@ -684,13 +686,13 @@ pub enum AlterTable {
         /// Position.
         column: usize,
     },
-    /// SET (...), RESET (...): all options as they shall be.
+    /// SET (...) or RESET (...), with the complete new list of options.
     SetOptions(Vec<(String, String)>),
     /// ALTER COLUMN SET STATISTICS, STORAGE, COMPRESSION, (...)
     TuneColumn {
         /// Position.
         column: usize,
-        /// All that is said of it from now on.
+        /// The column's new catalog-only properties.
         notes: ColumnNotes,
     },
     /// REPLICA IDENTITY
@@ -699,30 +701,30 @@ pub enum AlterTable {
     SetLogged(bool),
     /// SET ACCESS METHOD, SET USING: the engine's name.
     SetEngine(String),
-    /// ENABLE TRIGGER ALL (true), DISABLE TRIGGER ALL: those of foreign keys.
+    /// ENABLE (true) or DISABLE TRIGGER ALL: switches the enforcement of foreign keys.
     SetReferences(bool),
-    /// ENABLE and DISABLE TRIGGER: the table's triggers as they shall be.
+    /// ENABLE or DISABLE TRIGGER, with the table's complete new list of triggers.
     SetTriggers(Vec<Arc<Trigger>>),
 }
 
-/// Indexes of one table.
+/// One or all indexes of a table.
 #[derive(Clone, Debug)]
 pub struct Indexes {
     /// The table.
     pub table: Arc<Table>,
-    /// This one; `None`: all.
+    /// The selected index. `None` means all.
     pub only: Option<Oid>,
 }
 
 impl Indexes {
-    /// Is this index of the table among them?
+    /// Returns whether `index` is selected.
     pub fn has(&self, index: &Index) -> bool {
         self.only.is_none_or(|only| only == index.oid)
     }
 }
 
 impl Ddl {
-    /// How messages call it, if it can't run inside a transaction block.
+    /// Returns the statement's name for the error message if it cannot run inside a transaction block.
     pub fn runs_alone(&self) -> Option<&'static str> {
         match self {
             Ddl::CreateIndex { concurrently: true, .. } => Some("CREATE INDEX CONCURRENTLY"),

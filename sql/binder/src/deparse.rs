@@ -1,5 +1,5 @@
-//! Expressions back to SQL, as PostgreSQL's `pg_get_expr` prints them: operators fully parenthesised, constants with
-//! their types. What it prints binds to the same expression again.
+//! Deparsing: prints a bound expression as SQL, in the style of `pg_get_expr`, with parenthesized operators and typed
+//! constants. The output binds to the same expression again.
 
 use cairn_sql_catalog::functions::stored_text::extension_tag;
 use cairn_sql_types::functions::quote_ident;
@@ -9,11 +9,11 @@ use cairn_sql_types::{Datum, SqlError, Type, TypeId, casts, operators};
 use crate::bind::Binder;
 use crate::tree::{Expr, RelId, Subscript};
 
-/// The name of a column, quoted.
+/// Returns the quoted name of a column.
 type ColumnName<'a> = &'a dyn Fn(RelId, usize) -> Option<String>;
 
 impl Binder<'_> {
-    /// The expression as text.
+    /// Prints an expression as SQL.
     pub(crate) fn deparse(&self, expr: &Expr, column: ColumnName<'_>) -> Result<String, SqlError> {
         Deparser { binder: self, column }.expr(expr)
     }
@@ -32,14 +32,14 @@ impl Deparser<'_, '_> {
                 Some(name) => name,
                 None => return Err(SqlError::internal("cannot deparse a column that has no name")),
             },
-            // Only a domain's check sees one outside of an array's test.
+            // Outside an array test, this node occurs only in a domain's check.
             Expr::Element(_) => "VALUE".to_owned(),
             Expr::Call { function, args, ty } => self.call(function, args, *ty)?,
             Expr::SetCall { function, args, .. } => format!("{}({})", function.name, self.list(args)?),
             Expr::Relabel(arg, ty) if arg.ty() == *ty && is_now(arg) => clock_keyword(*ty),
             Expr::Relabel(arg, ty) | Expr::ViaText(arg, ty) => format!("{}::{}", self.operand(arg)?, ty.name()),
             Expr::Length { arg, ty, .. } => match &**arg {
-                // The cast that the length belongs to is written once.
+                // Print a cast and its length coercion as one cast.
                 Expr::Call { function, args, ty: inner } if is_cast(function, args, *inner) && inner.id == ty.id => {
                     format!("{}::{}", self.operand(&args[0])?, ty.name())
                 }
@@ -101,7 +101,7 @@ impl Deparser<'_, '_> {
         Ok(format!("({})", parts.join(between)))
     }
 
-    /// An operand of `::`: what is not closed in itself gets parentheses.
+    /// Prints the operand of `::`, in parentheses where necessary.
     fn operand(&self, expr: &Expr) -> Result<String, SqlError> {
         let text = self.expr(expr)?;
         let closed = matches!(
@@ -140,7 +140,7 @@ impl Deparser<'_, '_> {
                 Ok(format!("({}).{}", self.expr(row)?, quote_ident(&attribute.name)))
             }
             ("now", []) => Ok("now()".to_owned()),
-            // Hardly anybody writes these as plain calls.
+            // Print the SQL-standard syntax, in which these functions are nearly always written.
             ("timezone", [zone, value]) => Ok(format!("({} AT TIME ZONE {})", self.expr(value)?, self.expr(zone)?)),
             ("position", [text, part]) if text.ty().id == TypeId::TEXT => {
                 Ok(format!("POSITION(({}) IN ({}))", self.expr(part)?, self.expr(text)?))
@@ -159,7 +159,7 @@ impl Deparser<'_, '_> {
         }
     }
 
-    /// `(a = ANY (ARRAY[1, 2]))`, as PostgreSQL prints IN.
+    /// Prints IN as PostgreSQL does: `(a = ANY (ARRAY[1, 2]))`.
     fn in_list(&self, arg: &Expr, list: &[Expr], equal: &Function, negated: bool) -> Result<String, SqlError> {
         let (op, word) = if negated { ("<>", "ALL") } else { ("=", "ANY") };
         let operator = operators::by_name(op).iter().find(|operator| operator.function.args == equal.args);
@@ -178,7 +178,7 @@ impl Deparser<'_, '_> {
         Ok(format!("({} {} {word} ({}))", self.expr(left)?, symbol(operator), self.expr(array)?))
     }
 
-    /// With an operand, the conditions compare it with their second argument.
+    /// Prints CASE. With an operand, each condition is an equality whose second argument is the WHEN value.
     fn case(&self, operand: Option<&Expr>, branches: &[(Expr, Expr)], otherwise: &Expr) -> Result<String, SqlError> {
         let mut text =
             operand.map_or(Ok("CASE".to_owned()), |operand| self.expr(operand).map(|text| format!("CASE {text}")))?;
@@ -217,7 +217,7 @@ impl Deparser<'_, '_> {
         let text = match value {
             Datum::Null => return Ok(format!("NULL::{}", ty.name())),
             Datum::Bool(value) => return Ok(value.to_string()),
-            // Relations are kept by their number, so that the text survives a rename; whoever shows it looks the name up.
+            // Store a relation by OID, so that the text survives a rename. The name is looked up for display.
             Datum::Oid(oid) if ty.id == TypeId::REGCLASS => return Ok(format!("'{oid}'::regclass")),
             value => self.binder.stored_literal(value, ty),
         };
@@ -242,7 +242,7 @@ impl Deparser<'_, '_> {
     }
 }
 
-/// `now()`, as another type or with fewer digits.
+/// Returns whether the expression is `now()`, possibly cast or rounded.
 fn is_now(expr: &Expr) -> bool {
     match expr {
         Expr::Call { function, args, .. } => function.name == "now" || matches!(args.as_slice(), [arg] if is_now(arg)),
@@ -251,7 +251,7 @@ fn is_now(expr: &Expr) -> bool {
     }
 }
 
-/// `CURRENT_TIMESTAMP(3)`
+/// Returns the SQL value function for the current time as type `ty`, such as `CURRENT_TIMESTAMP(3)`.
 fn clock_keyword(ty: Type) -> String {
     let word = match ty.id {
         TypeId::DATE => "CURRENT_DATE",
@@ -263,7 +263,7 @@ fn clock_keyword(ty: Type) -> String {
     if ty.modifier < 0 { word.to_owned() } else { format!("{word}({})", ty.modifier) }
 }
 
-/// An operator as a stored text has it.
+/// Returns an operator's symbol for stored text, tagged with its extension if it has one.
 fn symbol(operator: &Operator) -> String {
     extension_tag(operator.oid, operator.name) + operator.name
 }
@@ -272,13 +272,13 @@ fn not(negated: bool) -> &'static str {
     if negated { "NOT " } else { "" }
 }
 
-/// Is this call the cast from its argument's type to its result?
+/// Returns whether the call is the cast from its argument's type to `ty`.
 fn is_cast(function: &'static Function, args: &[Expr], ty: Type) -> bool {
     let [arg] = args else { return false };
     casts::find(arg.ty().id, ty.id).is_some_and(|cast| cast.function.is_some_and(|known| std::ptr::eq(known, function)))
 }
 
-/// The operator that this function computes for operands of these types.
+/// Returns the operator that `function` implements for this number of operands.
 fn operator_of(function: &'static Function, args: &[Expr]) -> Option<&'static Operator> {
     operators::all().find(|operator| {
         std::ptr::eq(operator.function, function)

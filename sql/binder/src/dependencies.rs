@@ -1,4 +1,4 @@
-//! What a stored query reads.
+//! The relations that a view's stored query depends on, and its text after they are renamed.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use cairn_sql_parser::ast::tables::{tables, tables_as};
 use cairn_sql_types::SqlError;
 use cairn_sql_types::functions::quote_ident;
 
-/// The qualified tables, views and sequences that a view's text names, as (schema, name), each once. Texts of views are
-/// stored with all names qualified; what is not is a WITH item or belongs to the system.
+/// Returns the distinct (schema, name) pairs of the relations in a view's text. Stored view texts qualify all user
+/// relations, so unqualified names are CTEs or system relations and are skipped.
 pub fn relations_named(query: &str) -> Result<Vec<(String, String)>, SqlError> {
     let parsed = cairn_sql_parser::grammar::parse_statements(query)?;
     let mut found: Vec<(String, String)> = Vec::new();
@@ -29,8 +29,10 @@ pub fn relations_named(query: &str) -> Result<Vec<(String, String)>, SqlError> {
     Ok(found)
 }
 
-/// The text of a view with the names that hold now: `FROM public.t` becomes `FROM public.u t(a, b)` when `t` is called `u` and
-/// its columns are no longer called `a` and `b`. The view's own columns have these names. What the rest of the text says stays as it is.
+/// Returns a view's text with current relation names and with `columns` as its output names.
+///
+/// If `t` was renamed to `u` and its columns `a` and `b` were renamed too, `FROM public.t` becomes `FROM public.u t(a,
+/// b)`. The aliases keep the rest of the text valid.
 pub fn view_text(source: &ViewSource, columns: &[Arc<str>], catalog: &Catalog) -> Result<String, SqlError> {
     let parsed = cairn_sql_parser::grammar::parse_statements(&source.text)?;
     let tokens = cairn_sql_parser::lexer::tokenize(&source.text)?;
@@ -79,10 +81,10 @@ pub fn view_text(source: &ViewSource, columns: &[Arc<str>], catalog: &Catalog) -
     crate::labels::labelled(text, columns)
 }
 
-/// A relation as it is called now.
+/// The current names of a relation and its columns.
 struct CurrentNames {
     name: (Arc<str>, Arc<str>),
-    /// Names of its columns in the text and now.
+    /// Each column's name in the view's text and its current name.
     columns: Vec<(Arc<str>, Arc<str>)>,
 }
 
@@ -100,7 +102,7 @@ impl CurrentNames {
         Some(Self { name: (catalog.schema_by_oid(schema)?.name.clone(), name), columns: columns.collect() })
     }
 
-    /// The column aliases that the text needs, behind those that it has: up to the last column that was renamed.
+    /// Returns the column aliases to add after the `written` ones, up to the last renamed column.
     fn columns_in(&self, written: usize) -> Vec<String> {
         let needed = self.columns.iter().rposition(|(then, now)| then != now).map_or(0, |last| last + 1);
         let missing = self.columns.get(written..needed).unwrap_or_default();

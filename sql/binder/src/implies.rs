@@ -1,9 +1,9 @@
-//! Does one condition follow from others? Asked before a partial index is used: it has entries only for rows that fulfil its
-//! predicate.
+//! Predicate implication, like PostgreSQL's `predtest.c`. A partial index may be used only if the query's conditions
+//! imply its predicate.
 //!
-//! What is recognised: the same term, in any order of AND; `a IS NOT NULL` where a comparison of `a` must be true; a range from a
-//! narrower one (`a > 5` from `a = 7`); a boolean column however it is tested. What is not recognised costs the index, not
-//! the answer.
+//! The test recognizes equal terms under AND and OR, `a IS NOT NULL` from a strict condition on `a`, a range from a
+//! narrower one (`a > 5` from `a = 7`), and equivalent tests of a Boolean. It is conservative: a missed implication
+//! loses the index but never changes the result.
 
 use std::cmp::Ordering;
 
@@ -13,7 +13,7 @@ use cairn_sql_types::{Datum, TypeId};
 
 use crate::tree::Expr;
 
-/// Where all of `given` are true, is `wanted` true as well?
+/// Returns whether the conjunction of `given` implies `wanted`.
 pub fn implies(given: &[&Expr], wanted: &Expr) -> bool {
     match wanted {
         Expr::And(args) => args.iter().all(|arg| implies(given, arg)),
@@ -25,7 +25,7 @@ pub fn implies(given: &[&Expr], wanted: &Expr) -> bool {
     }
 }
 
-/// Is `wanted` true wherever `given` is?
+/// Returns whether `given` implies `wanted`.
 fn follows(given: &Expr, wanted: &Expr) -> bool {
     if given.is_same(wanted) {
         return true;
@@ -45,7 +45,7 @@ fn follows(given: &Expr, wanted: &Expr) -> bool {
     }
 }
 
-/// Can `given` be true only where `arg` is not NULL?
+/// Returns whether `given` implies that `arg` is not NULL.
 fn is_null_free(given: &Expr, arg: &Expr) -> bool {
     if given.is_same(arg) {
         return true;
@@ -62,7 +62,7 @@ fn is_null_free(given: &Expr, arg: &Expr) -> bool {
     }
 }
 
-/// A test of a boolean value: what it tests, and what for. `a`, `NOT a`, `a IS TRUE`, `a = false`.
+/// Normalizes `a`, `NOT a`, `a IS TRUE` and `a = false` to the tested expression and the value that it must have.
 fn truth(expr: &Expr) -> Option<(&Expr, bool)> {
     match expr {
         Expr::Not(arg) => truth(arg).map(|(of, value)| (of, !value)),
@@ -80,7 +80,7 @@ fn truth(expr: &Expr) -> Option<(&Expr, bool)> {
     }
 }
 
-/// `a > 5` from `a > 7` or `a = 6`.
+/// Returns whether one comparison with a constant implies another, as `a > 7` or `a = 6` implies `a > 5`.
 fn narrower(given: &Expr, wanted: &Expr) -> bool {
     let (Some((left, is, value)), Some((right, must, bound))) = (bounded(given), bounded(wanted)) else {
         return false;
@@ -115,7 +115,7 @@ fn narrower(given: &Expr, wanted: &Expr) -> bool {
     }
 }
 
-/// A comparison with a constant, the constant on the right.
+/// Normalizes a comparison with a constant so that the constant is on the right.
 fn bounded(expr: &Expr) -> Option<(&Expr, Comparison, &Expr)> {
     let Expr::Call { function, args, .. } = expr else { return None };
     let comparison = Comparison::of(function)?;

@@ -1,9 +1,9 @@
-//! The query behind a complex UPDATE or DELETE: which rows, and their new values. Analytics runs it, the short executor
-//! locks and writes what it names.
+//! Key queries for complex UPDATE and DELETE statements. The analytics executor finds the keys of the affected rows and
+//! computes their new values. The short executor then locks and writes those rows.
 //!
 //! ```text
-//! UPDATE t SET b = u.x + 1 FROM u WHERE t.a = u.a      (t's key: a)
-//! SELECT t.a, u.x + 1 FROM t, u WHERE t.a = u.a         target: key columns, then assigned values, then RETURNING's
+//! UPDATE t SET b = u.x + 1 FROM u WHERE t.a = u.a      (t's key is a)
+//! SELECT t.a, u.x + 1 FROM t, u WHERE t.a = u.a        key, assigned values, other columns for RETURNING
 //! ```
 
 use cairn_sql_catalog::schema::{Table, TableKey};
@@ -11,22 +11,21 @@ use cairn_sql_types::{Type, TypeId};
 
 use crate::tree::{Body, Cte, Delete, Distinct, Expr, FromItem, OutputColumn, Query, RelId, Select, Target, Update};
 
-/// A key query and what its columns are.
+/// A key query and the layout of its columns.
 #[derive(Clone, Debug)]
 pub struct KeyQuery {
-    /// The query. A row may come more than once: the first one counts, as in PostgreSQL.
+    /// The query. If it returns a key more than once, the first row is used, as in PostgreSQL.
     pub query: Query,
-    /// How many leading columns are the row's key: primary key columns in key order, or the hidden row id.
+    /// The number of leading columns that form the key: the primary key columns in key order, or the hidden row id.
     pub key_columns: usize,
-    /// The columns assigned, in the order in which their values follow the key; empty for DELETE.
+    /// The assigned columns, in the order in which their values follow the key. Empty for DELETE.
     pub assigned: Vec<usize>,
-    /// Expressions of RETURNING that use other relations than the target, as columns behind the assigned values: their
-    /// relation and position, in order.
+    /// The columns of other relations that RETURNING uses. They follow the assigned values.
     pub others: Vec<(RelId, usize, Type)>,
 }
 
 impl Update {
-    /// The query that finds the rows and computes their new values.
+    /// Builds the query that finds the rows and computes their new values.
     pub fn key_query(&self) -> KeyQuery {
         let values = self.assignments.iter().map(|(_, value)| value.clone()).collect();
         let source = Source {
@@ -44,7 +43,7 @@ impl Update {
 }
 
 impl Delete {
-    /// The query that finds the rows.
+    /// Builds the query that finds the rows.
     pub fn key_query(&self) -> KeyQuery {
         let source = Source {
             table: &self.table,
@@ -59,7 +58,7 @@ impl Delete {
     }
 }
 
-/// What UPDATE and DELETE have in common.
+/// The parts that UPDATE and DELETE have in common.
 struct Source<'a> {
     table: &'a std::sync::Arc<Table>,
     rel: RelId,
@@ -100,7 +99,7 @@ impl Source<'_> {
         KeyQuery { query, key_columns, assigned, others }
     }
 
-    /// Columns of other relations that RETURNING needs.
+    /// Returns the columns of other relations that RETURNING uses.
     fn others(&self) -> Vec<(RelId, usize, Type)> {
         let mut others: Vec<(RelId, usize, Type)> = Vec::new();
         for column in self.returning.iter().flat_map(|target| target.expr.columns()) {
@@ -112,7 +111,7 @@ impl Source<'_> {
     }
 }
 
-/// The key of a relation's row: its primary key columns in key order, or the hidden row id.
+/// Returns the expressions for a row's key: the primary key columns in key order, or the hidden row id.
 pub(crate) fn key_of(table: &Table, rel: RelId) -> Vec<Expr> {
     match &table.key {
         TableKey::RowId => vec![Expr::RowId(rel)],

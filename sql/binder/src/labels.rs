@@ -1,4 +1,5 @@
-//! The names of a view's columns in its text: `CREATE VIEW v (x) AS SELECT a FROM t` is shown, and dumped, as `SELECT a AS x FROM t`.
+//! Writes a view's column names into its text: `CREATE VIEW v (x) AS SELECT a FROM t` is displayed and dumped as
+//! `SELECT a AS x FROM t`.
 
 use std::sync::Arc;
 
@@ -8,13 +9,13 @@ use cairn_sql_types::functions::quote_ident;
 
 use crate::bind::output_name;
 
-/// A query's text, changed so that its columns have these names.
+/// Rewrites a query so that its output columns have the given names.
 pub(crate) fn labelled(text: String, columns: &[Arc<str>]) -> Result<String, SqlError> {
     let parsed = cairn_sql_parser::grammar::parse_statements(&text)?;
     let [located] = parsed.as_slice() else { return Ok(text) };
     let Statement::Query(query) = &located.statement else { return Ok(text) };
     let Some(renamed) = renamed(query, columns) else {
-        // As a star would be written out.
+        // Wrap the query, and list the columns as an expanded `*` would.
         let names: Vec<String> = columns.iter().map(|name| quote_ident(name)).collect();
         let targets: Vec<String> = names.iter().map(|name| format!("v.{name}")).collect();
         return Ok(format!("SELECT {} FROM ({text}) v({})", targets.join(", "), names.join(", ")));
@@ -30,7 +31,8 @@ pub(crate) fn labelled(text: String, columns: &[Arc<str>]) -> Result<String, Sql
     Ok(changed)
 }
 
-/// The targets whose names differ. `None`: a label would not do, or would change what other parts of the query mean.
+/// Returns the targets that need an alias. Returns `None` if aliases are not sufficient or would change the meaning of
+/// another clause.
 fn renamed<'q, 'n>(query: &'q Query, columns: &'n [Arc<str>]) -> Option<Vec<(&'q Target, &'n str)>> {
     let select = match &query.body {
         Body::Select(select) => select,
@@ -40,7 +42,7 @@ fn renamed<'q, 'n>(query: &'q Query, columns: &'n [Arc<str>]) -> Option<Vec<(&'q
         }
         Body::SetOperation { left, .. } => {
             let renamed = renamed(left, columns)?;
-            // ORDER BY knows the columns by their names alone.
+            // The ORDER BY of a set operation refers to output columns by name.
             return (renamed.is_empty() || query.order_by.is_empty()).then_some(renamed);
         }
     };
@@ -70,7 +72,7 @@ fn name_of(target: &Target) -> String {
     target.alias.as_ref().map_or_else(|| output_name(&target.expr), |alias| alias.text.to_string())
 }
 
-/// Names alone in ORDER BY, GROUP BY and DISTINCT ON, where they may mean a column of the result.
+/// Returns the unqualified names in ORDER BY, GROUP BY and DISTINCT ON, which may refer to output columns.
 fn names_used<'q>(query: &'q Query, select: &'q Select) -> Vec<&'q str> {
     let sorted = query.order_by.iter().map(|sort| &sort.expr);
     let distinct = match &select.distinct {

@@ -1,36 +1,40 @@
-//! # cairn-sql-binder: from text to the typed tree
+//! # cairn-sql-binder: name and type resolution
 //!
-//! PostgreSQL's behaviour is the specification: which statement a text is, what its names mean, which overload an operator is, which
-//! coercions happen silently, and how every refusal reads, down to SQLSTATE and position.
+//! The binder does what PostgreSQL calls parse analysis. It turns a syntax tree from `cairn-sql-parser` into a typed
+//! tree, resolving names, overloads and implicit coercions. Its errors match PostgreSQL's, including SQLSTATE and
+//! position.
 //!
 //! ```text
-//! lift("select b from t where a = 17")   -> "select b from t where a = $1", kinds "4"      one scan, for the plan cache
-//!
-//! parse(text)                            -> [ParsedStatement]                              syntax only; knows no catalog
-//!
 //! Binder::new(catalog, settings, eval, parameters).bind(&parsed)
-//!                                        -> Bound { statement: tree::Statement,            what to do
-//!                                                   params, columns, tables, flags, notices }
+//!     -> Bound { statement: tree::Statement, params, columns, tables, flags, notices }
 //! ```
 //!
-//! **Promises**
-//! - The tree is complete: both back ends execute it without asking what something means. Every expression has a type, every operator and function
-//!   is a kernel of `cairn-sql-types`, every implicit coercion stands in the tree, every relation has its own identity, so no name can be captured.
-//! - Nothing is ignored: a clause is in the tree, changes nothing by definition (a comment says why), or is refused with 0A000 and its name.
-//! - No text panics, hangs or overflows the stack: recursion is limited by measured stack ([`parse()`] and bind use at most 1 MiB, so a
-//!   thread needs 2), height of left-deep trees by a count. Both answer 54001.
-//! - Binding does not run anything: it reads literals and folds immutable calls on constants, and a fold that fails leaves the call where it
-//!   stands, so that its error appears only if the call is reached.
+//! **Invariants**
+//! - The typed tree is complete, so the executors resolve nothing. Every expression has a type, every operator and
+//!   function is a kernel of `cairn-sql-types`, and every implicit coercion is explicit. Every relation has a unique
+//!   [`tree::RelId`], so rewrites cannot capture names.
+//! - No clause is silently ignored. It is in the tree, has no effect by definition (a comment gives the reason), or is
+//!   rejected by name with 0A000.
+//! - No input causes a panic, a hang or a stack overflow. Recursion uses the parser's stack limits and reports 54001.
+//! - Binding has no side effects. It converts literals and folds immutable calls on constants. If folding fails, the
+//!   call stays in the tree and its error is raised later.
 //!
-//! **Model.** Three layers in this crate, each in its folder: `syntax` (tokens, keywords, syntax trees), `parse` (recursive descent), `bind` (names, types,
-//! rules). [`tree`], [`ddl`] and [`utility`] are the contract with the session and the back ends. Columns that a subquery takes from outside
-//! are listed in [`tree::Subquery::outer`]; in a subquery behind the grouping stage these are columns of FROM that are also group keys.
+//! **Parameters.** A parameter's type is declared, inferred from its use, or taken from the literal that
+//! [`cairn_sql_parser::parameterize`] replaced. Such a literal keeps its own type, and a string stays `unknown`, so
+//! overloads resolve as they would for the original text.
 //!
-//! **Types of parameters.** A parameter may be declared, inferred from its use, or a literal that [`lift()`] took out of the text. A lifted
-//! literal keeps its own type, so that overloads resolve as if it still stood there; a lifted string resolves as an unknown literal does.
+//! **Views.** The catalog stores a view as text. Each use binds that text again, and its names resolve to the objects
+//! that they named when the view was created.
 //!
-//! **Missing on purpose.** Functions that are no queries, privileges on columns, and what `docs/differences.md` lists. View texts are bound again at use,
-//! with what their names meant when they were written.
+//! **Reading order**
+//! 1. [`tree`], [`ddl`] and [`utility`] define the output, and [`BindSettings`] the input.
+//! 2. `bind/` contains the binder itself.
+//! 3. [`KeyQuery`], [`LockQuery`], [`merge`] and [`stages`] split writes and locking reads into a query and a step that
+//!    runs on the core, the thread that owns the shard.
+//! 4. [`remote`] and [`partial_aggregate`] analyze and rewrite statements for tables on other replica sets.
+//! 5. `deparse` and [`view_text`] turn expressions and views back into SQL.
+//!
+//! Unsupported features are listed in `docs/user/compatibility.md`.
 
 mod bind;
 mod compat;

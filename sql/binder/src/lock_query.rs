@@ -1,9 +1,9 @@
-//! The query behind a SELECT ... FOR UPDATE that the short executor does not take: analytics finds the rows, the core locks
-//! what they name.
+//! Lock queries for a SELECT ... FOR UPDATE that the short executor cannot run. The analytics executor finds the rows
+//! and their keys, and the core locks them.
 //!
 //! ```text
-//! SELECT t.b, u.x FROM t JOIN u ON ... FOR UPDATE OF t       (t's key: a)
-//! SELECT t.b, u.x, t.a FROM t JOIN u ON ...                  visible columns, then the keys of the rows to lock
+//! SELECT t.b, u.x FROM t JOIN u ON ... FOR UPDATE OF t       (t's key is a)
+//! SELECT t.b, u.x, t.a FROM t JOIN u ON ...                  visible columns, then the keys to lock
 //! ```
 
 use std::sync::Arc;
@@ -13,34 +13,35 @@ use cairn_sql_catalog::schema::Table;
 use crate::key_query::key_of;
 use crate::tree::{Body, Distinct, FromItem, LockStrength, LockWait, OutputColumn, Query, RelId, Target};
 
-/// A query that names the rows it has to lock.
+/// A query that also returns the keys of the rows to lock.
 #[derive(Clone, Debug)]
 pub struct LockQuery {
-    /// The query. Without LIMIT and OFFSET where rows that are locked already are left out: they do not count.
+    /// The query. Under SKIP LOCKED it has no LIMIT or OFFSET, because skipped rows must not count.
     pub query: Query,
-    /// What to lock for each row.
+    /// The locks to take for each row.
     pub locks: Vec<NamedLock>,
-    /// How many leading columns the statement returns.
+    /// The number of leading columns that the client receives.
     pub visible: usize,
-    /// LIMIT and OFFSET count only rows that were locked.
+    /// SKIP LOCKED: the caller applies LIMIT and OFFSET to the rows that it has locked.
     pub skips: bool,
 }
 
-/// A row lock.
+/// A row lock whose key is in the result of a [`LockQuery`].
 #[derive(Clone, Debug)]
 pub struct NamedLock {
     /// The row's table.
     pub table: Arc<Table>,
-    /// Where its key begins among the query's columns.
+    /// The position of the first key column in the query's result.
     pub at: usize,
-    /// How strong.
+    /// The lock mode.
     pub strength: LockStrength,
-    /// What to do when somebody else has it.
+    /// The wait policy.
     pub wait: LockWait,
 }
 
 impl Query {
-    /// The query that finds the rows to lock. `None`: nothing here can be locked.
+    /// Builds the lock query. Returns `None` unless this is a SELECT without grouping, DISTINCT or windows that locks
+    /// only tables.
     pub fn lock_query(&self) -> Option<LockQuery> {
         let mut query = self.clone();
         let locking = std::mem::take(&mut query.locking);
@@ -63,7 +64,7 @@ impl Query {
         for key in &keys {
             query.columns.push(OutputColumn { name: "key".into(), ty: key.ty(), source: None });
         }
-        // Behind what is returned, before what only ORDER BY needs.
+        // The keys go after the visible targets and before the hidden ones of ORDER BY.
         select.targets.splice(visible..visible, keys.into_iter().map(|expr| Target { expr, hidden: false }));
         for sort in &mut query.order_by {
             sort.target += if sort.target >= visible { added } else { 0 };

@@ -1,13 +1,19 @@
-//! MERGE: rows of a source, joined to a table, and what is done for each.
+//! MERGE. The statement becomes a join that selects a WHEN clause for each source row:
 //!
 //! ```text
-//! MERGE INTO t USING s ON t.k = s.k WHEN MATCHED AND s.gone THEN DELETE WHEN MATCHED THEN UPDATE SET v = s.v WHEN NOT MATCHED THEN INSERT VALUES (s.k, s.v)
+//! MERGE INTO t USING s ON t.k = s.k
+//!     WHEN MATCHED AND s.gone THEN DELETE
+//!     WHEN MATCHED THEN UPDATE SET v = s.v
+//!     WHEN NOT MATCHED THEN INSERT VALUES (s.k, s.v)
 //!
-//! SELECT t.k, CASE WHEN t.k IS NOT NULL AND s.gone THEN ROW(0) WHEN t.k IS NOT NULL THEN ROW(1, s.v) WHEN t.k IS NULL THEN ROW(2, s.k, s.v) END
+//! SELECT t.k, CASE WHEN t.k IS NOT NULL AND s.gone THEN ROW(0)
+//!                  WHEN t.k IS NOT NULL THEN ROW(1, s.v)
+//!                  WHEN t.k IS NULL THEN ROW(2, s.k, s.v) END
 //! FROM s LEFT JOIN t ON t.k = s.k
 //! ```
 //!
-//! Analytics runs that query. The short executor locks and writes what it names: the key, which clause it is, and its values.
+//! The analytics executor runs this query. The short executor then locks and writes each row, given its key, the
+//! clause's number and the values.
 
 use std::sync::Arc;
 
@@ -20,9 +26,9 @@ use crate::tree::{BoundCheck, Cte, Expr, FromItem, JoinKind, OutputColumn, Query
 /// MERGE
 #[derive(Clone, Debug)]
 pub struct Merge {
-    /// The table that is changed.
+    /// The target table.
     pub table: Arc<Table>,
-    /// Its identity: the old row.
+    /// The relation that represents the existing row.
     pub rel: RelId,
     /// Name or alias.
     pub alias: Arc<str>,
@@ -32,7 +38,7 @@ pub struct Merge {
     pub source: FromItem,
     /// ON
     pub on: Expr,
-    /// WHEN, in order: the first one that fits a row counts.
+    /// The WHEN clauses. The first that applies to a row is used.
     pub clauses: Vec<MergeClause>,
     /// CHECK constraints over `rel`.
     pub checks: Vec<BoundCheck>,
@@ -41,7 +47,7 @@ pub struct Merge {
 /// `WHEN [NOT] MATCHED [AND condition] THEN ...`
 #[derive(Clone, Debug)]
 pub struct MergeClause {
-    /// For source rows that have a partner in the table.
+    /// Whether the clause is for source rows that match a target row.
     pub matched: bool,
     /// AND
     pub condition: Option<Expr>,
@@ -49,7 +55,7 @@ pub struct MergeClause {
     pub action: MergeAction,
 }
 
-/// What one clause does.
+/// The action of a WHEN clause.
 #[derive(Clone, Debug)]
 pub enum MergeAction {
     /// DO NOTHING
@@ -60,28 +66,28 @@ pub enum MergeAction {
     Delete,
     /// INSERT
     Insert {
-        /// Over the source's columns.
+        /// The listed columns, computed from the source row.
         values: Values,
         /// Values of the other columns.
         defaults: Vec<(usize, Expr)>,
     },
 }
 
-/// New values of some columns, computed in two places: analytics computes `inputs`, and the core what calls functions with an
-/// effect, like `nextval`, over them.
+/// New column values, computed in two steps. The analytics executor computes `inputs`. The core then computes `columns`
+/// from them, including calls with side effects such as `nextval`.
 #[derive(Clone, Debug)]
 pub struct Values {
-    /// Over the source's columns and the table's.
+    /// Expressions over the source and target rows.
     pub inputs: Vec<Expr>,
     /// The relation whose columns the inputs are.
     pub rel: RelId,
-    /// (column, value) over the inputs.
+    /// Each column's position and its value over `rel`.
     pub columns: Vec<(usize, Expr)>,
 }
 
 impl Merge {
-    /// The query that says what to do: the row's key (NULL where there is none), then a record of the clause's position and its
-    /// values, or NULL.
+    /// Builds the query that selects each row's action. It returns the target row's key (NULL without a match), then a
+    /// record with the clause's position and its inputs, or NULL if there is nothing to do.
     pub fn row_query(&self) -> Query {
         let mut targets = key_of(&self.table, self.rel);
         let found = |negated: bool| Expr::IsNull { arg: Box::new(targets[0].clone()), negated };
@@ -125,7 +131,7 @@ impl Merge {
         }
     }
 
-    /// The new values of columns in all clauses, defaults included.
+    /// Returns the new column values of all clauses, including defaults.
     pub(crate) fn values(&self) -> impl Iterator<Item = &Expr> {
         let columns = self.clauses.iter().flat_map(|clause| match &clause.action {
             MergeAction::Update(values) => [&values.columns[..], &[]],
@@ -135,7 +141,7 @@ impl Merge {
         columns.flatten().map(|(_, value)| value)
     }
 
-    /// All expressions that are computed for its rows.
+    /// Returns the expressions that [`Self::row_query`] evaluates.
     pub(crate) fn exprs_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
         let clauses = self.clauses.iter_mut().flat_map(|clause| {
             let inputs: &mut [Expr] = match &mut clause.action {

@@ -1,9 +1,10 @@
-//! Groups whose rows are on several servers: each computes its part of their aggregates, and the rest of the query is over these.
+//! Partial aggregation over sharded tables. Each participant aggregates its own rows. The coordinator combines the
+//! partial results and runs the rest of the query over them.
 //!
 //! ```text
-//!           SELECT kind, avg(size) * 2 FROM item WHERE ... GROUP BY kind HAVING count(*) > 5
-//! each      SELECT kind, sum(size), count(size), count(*) FROM item WHERE ... GROUP BY 1
-//! the rest  SELECT kind, mean * 2 FROM (VALUES ...) WHERE count > 5
+//! query    SELECT kind, avg(size) * 2 FROM item WHERE ... GROUP BY kind HAVING count(*) > 5
+//! partial  SELECT kind, sum(size), count(size), count(*) FROM item WHERE ... GROUP BY 1
+//! final    SELECT kind, mean * 2 FROM (VALUES ...) WHERE count > 5
 //! ```
 
 use std::collections::BTreeMap;
@@ -20,37 +21,38 @@ use crate::settings::BindSettings;
 use crate::stages::SYNTHETIC_ID_BASE;
 use crate::tree::{AggregateCall, Body, Expr, FromItem, Grouping, OutputColumn, Query, RelId, Select, Subquery};
 
-/// Parameters, as columns of a relation.
+/// A pseudo-relation whose columns deparse as `$1`, `$2`, ...
 const PARAMS: RelId = RelId(SYNTHETIC_ID_BASE - 2);
-/// The groups.
+/// The relation of combined groups in the final query.
 const GROUPS: RelId = RelId(SYNTHETIC_ID_BASE - 3);
 
-/// What becomes of a value that several servers have for the same group.
+/// How the participants' values of one column are combined within a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Combine {
-    /// It is the same.
+    /// A grouping key, which is equal on all of them.
     Key,
-    /// They are added up.
+    /// The sum.
     Sum,
-    /// The least counts.
+    /// The minimum.
     Least,
-    /// The greatest counts.
+    /// The maximum.
     Greatest,
 }
 
-/// Such a query in two parts.
+/// The partial query of a grouping query, and the information needed to finish it.
 #[derive(Clone, Debug)]
 pub struct PartialAggregation {
-    /// What each server is asked.
+    /// The query that each participant runs.
     pub text: String,
-    /// The columns of its answer.
+    /// The type and combining rule of each of its columns.
     pub columns: Vec<(TypeId, Combine)>,
-    /// The columns that are sums, with the counts for their means behind them.
+    /// The positions of the sums that belong to `avg`. Each is followed by its count.
     means: Vec<usize>,
 }
 
 impl Query {
-    /// Takes a query apart that has this text and groups rows. `None`: not every aggregate can go on with parts of itself.
+    /// Builds the partial query for this query, whose source is `text`. Returns `None` if the query has no plain
+    /// grouping or an aggregate cannot be split.
     pub fn partial_aggregation(
         &self,
         text: &str,
@@ -90,7 +92,8 @@ impl Query {
         Some(PartialAggregation { text, columns, means })
     }
 
-    /// Does a query that was bound to [`PartialAggregation::text`] compute what this one needs?
+    /// Returns whether `other`, the bound form of [`PartialAggregation::text`], computes the keys and partial
+    /// aggregates that this query needs.
     pub fn has_parts_in(&self, other: &Query) -> bool {
         let (Body::Select(own), Body::Select(other)) = (&self.body, &other.body) else { return false };
         let (Some(grouping), Some(others)) = (&own.grouping, &other.grouping) else { return false };
@@ -116,7 +119,7 @@ impl Query {
 }
 
 impl PartialAggregation {
-    /// The rest of the query, over groups that are whole. `None`: it needs more than these.
+    /// Builds the rest of `query` over the combined `groups`. Returns `None` if it references other columns too.
     pub fn final_query(&self, query: &Query, groups: Vec<Vec<Datum>>) -> Result<Option<Query>, SqlError> {
         let Body::Select(select) = &query.body else { return Ok(None) };
         let Some(grouping) = &select.grouping else { return Ok(None) };
@@ -159,14 +162,14 @@ fn mean(sum: cairn_sql_types::Numeric, count: i64) -> Result<cairn_sql_types::Nu
 }
 
 impl Grouping {
-    /// One set of groups, which no subquery uses.
+    /// Returns whether there is a single grouping set and no subquery references the aggregates.
     fn is_plain(&self) -> bool {
         self.rel.is_none() && self.sets.len() == 1 && self.sets[0].len() == self.keys.len()
     }
 }
 
 impl AggregateCall {
-    /// The aggregates that each server computes in its place.
+    /// Returns the partial aggregates that participants compute for this call, or `None` if it cannot be split.
     fn parts(&self) -> Option<Vec<(&'static str, TypeId, Combine)>> {
         if self.distinct || !self.order_by.is_empty() {
             return None;
@@ -191,7 +194,7 @@ impl AggregateCall {
     }
 }
 
-/// The expression with groups' columns in the place of keys and aggregates.
+/// Replaces group keys and aggregates with columns of the combined groups.
 fn over_groups(expr: Expr, keys: usize) -> Expr {
     match expr {
         Expr::Group(at, ty) => Expr::Column(GROUPS, at, ty),
@@ -208,7 +211,7 @@ fn with_params_named(expr: Expr) -> Expr {
     }
 }
 
-/// How tables and their columns are called, as text.
+/// Collects the quoted alias and column names of each table in a FROM item.
 fn names(item: &FromItem, found: &mut BTreeMap<RelId, (String, Vec<String>)>) {
     match item {
         FromItem::Table { rel, table, alias } => {
@@ -223,7 +226,7 @@ fn names(item: &FromItem, found: &mut BTreeMap<RelId, (String, Vec<String>)>) {
     }
 }
 
-/// FROM and WHERE of a query's text.
+/// Returns the FROM and WHERE clauses of a query's text.
 fn rows_text(text: &str) -> Option<&str> {
     const LATER_CLAUSES: [&str; 8] = ["group", "having", "window", "order", "limit", "offset", "fetch", "for"];
     let tokens = tokenize(text).ok()?;

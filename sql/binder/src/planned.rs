@@ -1,5 +1,6 @@
-//! What PostgreSQL computes while it plans a statement: immutable functions of constants. Where one of them fails, the statement has
-//! failed before it did anything: no sequence has moved, and it does not matter whether there are rows.
+//! Plan-time evaluation of constant expressions. PostgreSQL evaluates immutable functions of constants while planning,
+//! so an error in one fails the statement before any side effect and even if there are no rows. This module raises the
+//! same errors before execution.
 
 use cairn_sql_types::kernel::{Body, EvalContext, Volatility};
 use cairn_sql_types::{Datum, SqlError, TypeId, casts, large};
@@ -8,7 +9,8 @@ use crate::stages::Visit;
 use crate::tree::{Expr, Query, Statement};
 use crate::writes::{ConflictAction, InsertSource};
 
-/// Computes a statement's constant parts with these parameters. `false`: it has none that need a function.
+/// Evaluates the statement's constant expressions with these parameters. Returns whether any of them needed a function
+/// call or length coercion.
 pub fn plan_constants(statement: &Statement, params: &[Datum], context: &EvalContext<'_>) -> Result<bool, SqlError> {
     let mut constants = Constants { params, context, computed: false, failed: None };
     match statement {
@@ -44,7 +46,7 @@ impl Visit for Constants<'_> {
 }
 
 impl Constants<'_> {
-    /// At an expression, and into its subqueries.
+    /// Evaluates the constant parts of an expression and of its subqueries, and records the first error.
     fn fold(&mut self, expr: &Expr) {
         if self.failed.is_none() {
             self.failed = self.value(expr).err().filter(|error| !large::is_elsewhere(error));
@@ -60,7 +62,7 @@ impl Constants<'_> {
         queries.iter_mut().for_each(|query| self.query(query));
     }
 
-    /// `None`: it is not constant.
+    /// Returns the expression's value, or `None` if it is not constant.
     fn value(&mut self, expr: &Expr) -> Result<Option<Datum>, SqlError> {
         match expr {
             Expr::Const(value, _) => Ok(Some(value.clone())),
@@ -136,7 +138,7 @@ impl Constants<'_> {
         Ok((values.len() == args.len()).then_some(values))
     }
 
-    /// What stands behind a constant that decides is not computed.
+    /// Evaluates AND or OR, stopping at the first argument that equals `decides`.
     fn fold_until(&mut self, args: &[Expr], decides: bool) -> Result<Option<Datum>, SqlError> {
         for arg in args {
             if matches!(self.value(arg)?, Some(Datum::Bool(value)) if value == decides) {
@@ -146,7 +148,7 @@ impl Constants<'_> {
         Ok(None)
     }
 
-    /// The first arguments may be NULL: all up to the first constant that is not count.
+    /// Evaluates the arguments of COALESCE up to the first constant that is not NULL.
     fn rest_of_coalesce(&mut self, args: &[Expr]) -> Result<Option<Datum>, SqlError> {
         for arg in args {
             if self.value(arg)?.is_some_and(|value| !value.is_null()) {

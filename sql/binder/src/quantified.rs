@@ -1,4 +1,5 @@
-//! What the test of an ANY or ALL asks, where that can be answered without trying every element or row.
+//! Analysis of ANY and ALL tests that can be answered by a hash lookup or from the extreme values, without comparing
+//! every member. A member is an element of the array or a row of the subquery.
 
 use std::collections::HashMap;
 use std::sync::OnceLock;
@@ -12,30 +13,31 @@ use crate::tree::Expr;
 
 pub use crate::compat::quantified_names::*;
 
-/// Fewer members are compared one by one.
+/// Smaller sets are searched linearly.
 pub const MEMBERS_MIN: usize = 8;
 
-/// One comparison of a test.
+/// One comparison in a test.
 #[derive(Clone, Copy, Debug)]
 pub struct Compared<'e> {
-    /// The side that is the same for all elements or rows.
+    /// The side that does not depend on the member.
     pub operand: &'e Expr,
-    /// The side that depends on nothing but the element or row.
+    /// The side that depends only on the member.
     pub member: &'e Expr,
     function: &'static Function,
 }
 
-/// What a test asks.
+/// The form of an ANY or ALL test.
 #[derive(Clone, Debug)]
 pub enum QuantifiedTest<'e> {
-    /// `= ANY`, or its opposite `<> ALL`: is there a member that equals the operands?
+    /// `= ANY`, or its negation `<> ALL`: a membership test.
     Among(Vec<Compared<'e>>),
-    /// Any other comparison of one value: the least member, the greatest and a NULL answer for all.
+    /// Any other single comparison. The least member, the greatest member and the presence of a NULL determine the
+    /// result.
     Beyond(Compared<'e>),
 }
 
 impl<'e> QuantifiedTest<'e> {
-    /// `None`: it is neither.
+    /// Classifies a test. Returns `None` if it has neither form.
     pub fn of(test: &'e Expr, all: bool) -> Option<Self> {
         let tests = match (test, all) {
             (Expr::And(tests), false) | (Expr::Or(tests), true) => tests,
@@ -72,26 +74,26 @@ impl<'e> Compared<'e> {
         })
     }
 
-    /// The type by which both sides are hashed and ordered, if they have one.
+    /// Returns the common type by which both sides are hashed and ordered, if there is one.
     pub fn kind(&self) -> Option<TypeId> {
         Members::kind(self.operand.ty().id, self.member.ty().id)
     }
 
-    /// The comparison as an expression: in [`QuantifiedTest::Among`] an equality.
+    /// Returns the comparison as an expression. For [`QuantifiedTest::Among`] it is an equality.
     pub fn test(&self) -> Expr {
         let args = vec![self.operand.clone(), self.member.clone()];
         Expr::Call { function: self.function, args, ty: cairn_sql_types::Type::plain(TypeId::BOOL) }
     }
 }
 
-/// The type by which the members of `operand IN (list)` are hashed, if they can be and it pays.
+/// Returns the type by which the list of `operand IN (list)` is hashed, if hashing is possible and worthwhile.
 pub fn list_kind(operand: &Expr, list: &[Expr], equal: &'static Function) -> Option<TypeId> {
     let is_hashed =
         list.len() >= MEMBERS_MIN && Comparison::of(equal) == Some(Comparison::Equal) && list.iter().all(is_fixed);
     Members::kind(operand.ty().id, list.first()?.ty().id).filter(|_| is_hashed)
 }
 
-/// Has it one value all through its statement?
+/// Returns whether the expression has the same value throughout a statement.
 pub fn is_fixed(expr: &Expr) -> bool {
     match expr {
         Expr::Param(..) => true,
@@ -107,7 +109,7 @@ pub fn is_fixed(expr: &Expr) -> bool {
     }
 }
 
-/// Does a node give the same for the same children?
+/// Returns whether this node's value depends only on its children within one statement.
 fn is_deterministic(node: &Expr) -> bool {
     match node {
         Expr::Call { function, .. } => function.volatility != Volatility::Volatile,
@@ -116,7 +118,7 @@ fn is_deterministic(node: &Expr) -> bool {
     }
 }
 
-/// The comparison that is true where this one is false.
+/// Returns the function of the operator's negator.
 pub fn negator(function: &'static Function) -> Option<&'static Function> {
     static BY_FUNCTION: OnceLock<HashMap<u32, &'static Function>> = OnceLock::new();
     let pair = |operator: &'static Operator| {

@@ -1,4 +1,8 @@
-//! Statements about tables that other servers keep: what can be sent there as it is, to which of several, and rows in the place of a table.
+//! Analysis of statements over remote tables, which other replica sets store.
+//!
+//! The coordinator uses this module to decide whether it can send a statement unchanged, which shards the statement
+//! needs, and which conditions it can push down. For other statements it fetches the rows and substitutes them for the
+//! tables. A condition is attributed to a table only if applying it to that table alone cannot change the result.
 
 mod constants;
 mod deparse;
@@ -23,25 +27,25 @@ use crate::tree::{
     Body, Expr, FromItem, InsertSource, JoinKind, Query, ROW_ID_COLUMN, RelId, Select, Statement, Subquery,
 };
 
-/// Rows of tables. Behind a table's columns stands its hidden row id.
+/// Fetched rows for each table reference. The hidden row id follows the table's columns.
 pub type TableRows = BTreeMap<RelId, Arc<dyn FileRelation>>;
 
-/// A column of a relation.
+/// A relation and the position of one of its columns.
 pub type ColumnId = (RelId, usize);
 
-/// Conditions that give columns a value, by these columns.
+/// For each column that must equal a fixed value, the equality that requires it.
 type FixedColumns = BTreeMap<ColumnId, Expr>;
 
-/// One place where a statement names a table.
+/// One reference to a table in a statement.
 #[derive(Clone, Debug)]
 pub struct TableReference {
-    /// Which.
+    /// The relation.
     pub rel: RelId,
     /// The table.
     pub table: Arc<Table>,
-    /// Conditions on it alone that hold for every row that counts.
+    /// Conditions on this table alone that every row contributing to the result satisfies.
     pub conditions: Vec<Expr>,
-    /// Columns that equal those of other relations, in every row that counts.
+    /// This table's columns that equal a column of another relation in every such row.
     pub equal: Vec<(usize, ColumnId)>,
 }
 
@@ -50,7 +54,7 @@ impl TableReference {
         Self { rel, table: table.clone(), conditions: Vec::new(), equal: Vec::new() }
     }
 
-    /// The value that a column must have, if the conditions say so.
+    /// Returns the value that the conditions require `column` to equal, if any.
     pub fn fixed_value(&self, column: usize) -> Option<&Expr> {
         let is_column = |expr: &Expr| as_column(expr).is_some_and(|(place, _)| place == (self.rel, column));
         self.conditions.iter().find_map(|condition| {
@@ -67,7 +71,7 @@ impl TableReference {
         })
     }
 
-    /// The values of which a column must have one, if the conditions say so.
+    /// Returns the values to which the conditions restrict `column`, if any.
     pub fn allowed_values(&self, column: usize) -> Option<AllowedValues<'_>> {
         let is_column = |expr: &Expr| as_column(expr).is_some_and(|(place, _)| place == (self.rel, column));
         let listed = self.conditions.iter().find_map(|condition| match condition {
@@ -84,7 +88,7 @@ impl TableReference {
     }
 }
 
-/// See [`TableReference::allowed_values`].
+/// The result of [`TableReference::allowed_values`].
 #[derive(Clone, Copy, Debug)]
 pub enum AllowedValues<'a> {
     /// `= value`, `IN (values)`
@@ -94,7 +98,7 @@ pub enum AllowedValues<'a> {
 }
 
 impl Statement {
-    /// Where it names tables, its target included.
+    /// Returns the statement's table references, including the target of UPDATE or DELETE.
     pub fn table_references(&mut self) -> Vec<TableReference> {
         let mut found = Vec::new();
         let target = match self {
@@ -124,8 +128,8 @@ impl Statement {
         found
     }
 
-    /// Does every row of these relations that counts have the same values as that of the first one with which it is joined? `columns` names
-    /// the values, in the same order for each.
+    /// Returns whether each relation is joined to the first by equalities on all the listed columns, matched by their
+    /// position in the lists.
     pub fn joins_by(&mut self, relations: &[(RelId, Vec<usize>)]) -> bool {
         let Some((first, columns)) = relations.first() else { return false };
         let mut known: BTreeMap<ColumnId, usize> = columns.iter().map(|column| (*first, *column)).zip(0..).collect();
@@ -145,14 +149,15 @@ impl Statement {
         relations.iter().all(is_known)
     }
 
-    /// The columns that it reads, by their relations.
+    /// Returns the columns that the statement reads, by relation.
     pub fn columns_read(&mut self) -> BTreeMap<RelId, BTreeSet<usize>> {
         let mut read = Columns::default();
         self.visit(&mut read);
         read.0
     }
 
-    /// Reads these rows wherever it names their tables. A relation may stand in several places: BETWEEN, for one, copies its operand.
+    /// Replaces table references with fetched rows. One relation may occur several times, because BETWEEN, for example,
+    /// copies its operand.
     pub fn substitute_rows(&mut self, tables: &TableRows) {
         let row_ids = tables.iter().map(|(rel, rows)| (*rel, rows.columns().len() - 1)).collect();
         self.visit(&mut RowIds(row_ids));
@@ -165,7 +170,7 @@ impl Statement {
         }));
     }
 
-    /// The table that it changes.
+    /// Returns the table that the statement modifies.
     pub fn target(&self) -> Option<&Arc<Table>> {
         match self {
             Statement::Merge(merge) => Some(&merge.table),
@@ -175,7 +180,7 @@ impl Statement {
 }
 
 impl InsertSource {
-    /// The rows as a query, where only a query can compute them.
+    /// Returns the source as a query, or `None` for VALUES that can be evaluated without one.
     pub fn to_query(&self) -> Option<Query> {
         match self {
             InsertSource::Query(query) => Some((**query).clone()),
@@ -187,7 +192,8 @@ impl InsertSource {
     }
 }
 
-/// Is a table's row without a match none of the result's? Else a condition on it would decide too early.
+/// Returns whether `rel` is a table in `item` that is not on the nullable side of an outer join. Only then can a WHERE
+/// condition be applied to it before the join.
 pub fn is_preserved(item: &FromItem, rel: RelId) -> bool {
     match item {
         FromItem::Table { rel: own, .. } => *own == rel,
@@ -204,7 +210,7 @@ pub fn is_preserved(item: &FromItem, rel: RelId) -> bool {
     }
 }
 
-/// Relations that a query joins, the one that it changes among them, and its WHERE.
+/// The FROM list and WHERE of one query level, with the target of UPDATE or DELETE.
 struct Joined<'a> {
     from: &'a [FromItem],
     changed: Option<RelId>,
@@ -212,8 +218,8 @@ struct Joined<'a> {
 }
 
 impl<'a> Joined<'a> {
-    /// Tells the relations' references which conditions hold for every row of theirs that counts. `fixed`: what holds outside of the query, and
-    /// then inside, too.
+    /// Adds this level's conditions and equalities to the references of its tables. `fixed` holds the fixed columns of
+    /// the enclosing levels, and receives those of this level.
     fn annotate(&self, references: &mut [TableReference], fixed: &mut FixedColumns) {
         let common_conditions = self.common_conditions();
         for reference in references {
@@ -243,7 +249,7 @@ impl<'a> Joined<'a> {
         Self { from: &select.from, changed: None, filter: &select.filter }
     }
 
-    /// What holds for every row of the result.
+    /// Returns the conditions that every result row satisfies: those of WHERE and of inner joins.
     fn common_conditions(&self) -> Vec<&'a Expr> {
         let mut common_conditions = Vec::new();
         self.filter.iter().for_each(|filter| immutable_conjuncts(filter, &mut common_conditions));
@@ -251,7 +257,8 @@ impl<'a> Joined<'a> {
         common_conditions
     }
 
-    /// What holds for every row of a relation that counts. `None`: the relation is not here.
+    /// Returns the conditions that every contributing row of `rel` satisfies. Returns `None` if `rel` is not at this
+    /// level or if nothing can be concluded about it.
     fn conditions_on(&self, rel: RelId, common_conditions: &[&'a Expr]) -> Option<Vec<&'a Expr>> {
         if self.is_preserved(rel) {
             return Some(common_conditions.to_vec());
@@ -268,7 +275,7 @@ impl<'a> Joined<'a> {
     }
 }
 
-/// The parts of a condition that mean the same everywhere.
+/// Collects the conjuncts that evaluate identically on any instance: those with only immutable calls and no subquery.
 fn immutable_conjuncts<'a>(condition: &'a Expr, found: &mut Vec<&'a Expr>) {
     let is_coordinator_only = |expr: &Expr| match expr {
         Expr::Call { function, .. } => function.volatility != Volatility::Immutable,
@@ -281,7 +288,7 @@ fn immutable_conjuncts<'a>(condition: &'a Expr, found: &mut Vec<&'a Expr>) {
     }
 }
 
-/// What inner joins say about every row of the result.
+/// Collects the conditions of the inner joins that are not below an outer join.
 fn inner_conditions<'a>(item: &'a FromItem, found: &mut Vec<&'a Expr>) {
     if let FromItem::Join { kind: JoinKind::Inner | JoinKind::Cross, left, right, on } = item {
         on.iter().for_each(|on| immutable_conjuncts(on, found));
@@ -290,7 +297,8 @@ fn inner_conditions<'a>(item: &'a FromItem, found: &mut Vec<&'a Expr>) {
     }
 }
 
-/// What outer joins say about the rows of a relation that have a match. Answers whether it is one that may have none.
+/// Collects the join conditions that the matched rows of `rel` satisfy. Returns whether `rel` is on the nullable side
+/// of a left or right join.
 fn outer_conditions<'a>(item: &'a FromItem, rel: RelId, found: &mut Vec<&'a Expr>) -> bool {
     let FromItem::Join { kind, left, right, on } = item else { return false };
     let outer = match kind {
@@ -306,7 +314,7 @@ fn outer_conditions<'a>(item: &'a FromItem, rel: RelId, found: &mut Vec<&'a Expr
     outer.is_some() || outer_conditions(left, rel, found) || outer_conditions(right, rel, found)
 }
 
-/// The columns that have a value, because conditions say so or because they equal others that have one.
+/// Returns the columns that must equal a fixed value, directly or through equalities between columns.
 fn fixed_columns(conditions: &[&Expr], outside: &FixedColumns) -> FixedColumns {
     let mut found = outside.clone();
     for condition in conditions {
@@ -321,7 +329,7 @@ fn fixed_columns(conditions: &[&Expr], outside: &FixedColumns) -> FixedColumns {
     found
 }
 
-/// The column that an operand is, and its type. A `varchar` is compared as text.
+/// Returns the operand's column and type, looking through the relabeling of `varchar` as `text`.
 fn as_column(operand: &Expr) -> Option<(ColumnId, TypeId)> {
     match operand {
         Expr::Column(rel, column, ty) => Some(((*rel, *column), ty.id)),
@@ -332,7 +340,7 @@ fn as_column(operand: &Expr) -> Option<(ColumnId, TypeId)> {
     }
 }
 
-/// Both sides of an equality.
+/// Returns both operands of an equality.
 fn sides(condition: &Expr) -> Option<&[Expr; 2]> {
     match condition {
         Expr::Call { function, args, .. } if Comparison::of(function) == Some(Comparison::Equal) => {
@@ -342,7 +350,7 @@ fn sides(condition: &Expr) -> Option<&[Expr; 2]> {
     }
 }
 
-/// The columns that conditions say are equal.
+/// Returns the pairs of columns of the same type that the conditions equate.
 fn equalities(conditions: &[&Expr]) -> Vec<[ColumnId; 2]> {
     let columns = |condition: &&Expr| {
         let [left, right] = sides(condition)?;
@@ -352,7 +360,7 @@ fn equalities(conditions: &[&Expr]) -> Vec<[ColumnId; 2]> {
     conditions.iter().filter_map(columns).collect()
 }
 
-/// What is known of a column is known of its equals, too.
+/// Propagates the entries of `known` transitively over the equalities. `derive` adapts an entry to another column.
 fn propagate<T>(equal: &[[ColumnId; 2]], known: &mut BTreeMap<ColumnId, T>, derive: impl Fn(&T, ColumnId) -> T) {
     let mut before = usize::MAX;
     while before != known.len() {
@@ -368,7 +376,7 @@ fn propagate<T>(equal: &[[ColumnId; 2]], known: &mut BTreeMap<ColumnId, T>, deri
     }
 }
 
-/// The same about another column.
+/// Replaces the condition's column with `place`.
 fn with_column(condition: Expr, place: ColumnId) -> Expr {
     match condition {
         Expr::Column(_, _, ty) => Expr::Column(place.0, place.1, ty),
@@ -376,16 +384,16 @@ fn with_column(condition: Expr, place: ColumnId) -> Expr {
     }
 }
 
-/// What an INSERT says beside its rows.
+/// The text of an INSERT's alias and trailing clauses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct InsertClauses<'t> {
-    /// The table's other name, as it is written; or empty.
+    /// The table's alias as written, or an empty string.
     pub alias: &'t str,
-    /// What stands behind the rows: ON CONFLICT and RETURNING.
+    /// ON CONFLICT and RETURNING.
     pub tail: &'t str,
 }
 
-/// Takes the rows out of an INSERT's text.
+/// Extracts the alias and trailing clauses from the text of an INSERT.
 pub fn insert_clauses(text: &str) -> Result<InsertClauses<'_>, SqlError> {
     let tokens = tokenize(text)?;
     let word = |at: usize| match tokens.get(at).map(|token| &token.kind) {
@@ -398,7 +406,7 @@ pub fn insert_clauses(text: &str) -> Result<InsertClauses<'_>, SqlError> {
             TokenKind::Punct('(') => depth += 1,
             TokenKind::Punct(')') => depth -= 1,
             _ if depth > 0 => {}
-            // Only the first one may stand before the columns and the rows.
+            // Only an AS before the row source introduces the table's alias.
             _ if !named && word(at) == "as" => {
                 let alias = tokens.get(at + 1);
                 let alias = alias.and_then(|alias| text.get(alias.start as usize..alias.end as usize));
@@ -416,7 +424,7 @@ pub fn insert_clauses(text: &str) -> Result<InsertClauses<'_>, SqlError> {
     Ok(clauses)
 }
 
-/// Shows every item of every FROM, the inner ones first.
+/// Visits every FROM item, innermost first.
 struct Sources<'a>(&'a mut dyn FnMut(&mut FromItem));
 
 impl Visit for Sources<'_> {
@@ -426,7 +434,7 @@ impl Visit for Sources<'_> {
     }
 }
 
-/// The columns that are read.
+/// Collects the columns that are read.
 #[derive(Default)]
 struct Columns(BTreeMap<RelId, BTreeSet<usize>>);
 
@@ -440,7 +448,7 @@ impl Visit for Columns {
     }
 }
 
-/// Makes these columns of the hidden row ids of some relations.
+/// Rewrites references to the hidden row ids of these relations as references to the given columns.
 struct RowIds(BTreeMap<RelId, usize>);
 
 impl RowIds {
@@ -474,7 +482,7 @@ impl Visit for RowIds {
     }
 }
 
-/// Shows every SELECT.
+/// Visits every SELECT.
 struct Selects<'a>(&'a mut dyn FnMut(&Select));
 
 impl Visit for Selects<'_> {

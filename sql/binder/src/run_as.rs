@@ -28,7 +28,7 @@ static VARIANTS: LazyLock<HashMap<(&'static str, u32), Function>> = LazyLock::ne
     originals.map(variant).collect()
 });
 
-/// Whether a function returns the current user, checks its privileges, or runs statements as it.
+/// Returns whether a function returns the current user, checks that user's privileges, or runs statements as that user.
 fn depends_on_user(function: &str) -> bool {
     matches!(
         function,
@@ -49,7 +49,7 @@ fn depends_on_user(function: &str) -> bool {
         || procedure::is_call(function)
 }
 
-/// A call that runs as `role`, or as the session's current user if that is `None`.
+/// Builds a call that runs as `role`, or as the session's current user if that is `None`.
 pub(crate) fn call(function: &'static Function, mut args: Vec<Expr>, ty: Type, role: Option<Oid>) -> Expr {
     match role.and_then(|role| Some((role, VARIANTS.get(&(function.name, function.oid))?))) {
         Some((role, variant)) => {

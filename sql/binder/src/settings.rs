@@ -1,4 +1,4 @@
-//! What the binder must know about the session and the instance, and what it hands back besides the tree.
+//! The binder's input from the session and instance, and its output other than the tree.
 
 use std::sync::Arc;
 
@@ -16,24 +16,24 @@ use crate::tree::{OutputColumn, Statement};
 pub(crate) use self::RemoteTier as FarTier;
 pub(crate) use cairn_sql_parser::Parameter;
 
-/// A tier of this one's tables that other clusters keep.
+/// A tier whose tables are stored by replica sets other than the primary one.
 #[derive(Clone, Debug)]
 pub struct RemoteTier {
     /// Its name.
     pub name: String,
-    /// The clusters by name, and how much of the rows each is to have in comparison. None: its instances have still to come.
+    /// The name and rebalancing weight of each replica set. Empty until the tier's instances have joined.
     pub clusters: Vec<(Arc<str>, u32)>,
-    /// May new tables be there? Otherwise its instances only take clients.
+    /// Whether the tier may store new tables. If not, its instances only serve clients.
     pub keeps_rows: bool,
 }
 
 impl RemoteTier {
-    /// One that keeps rows, when it has clusters.
+    /// Creates a tier that may store tables and has no replica sets yet.
     pub fn named(name: &str) -> Self {
         Self { name: name.to_owned(), clusters: Vec::new(), keeps_rows: true }
     }
 
-    /// The tier of a name, which is added where there is none.
+    /// Returns the named tier, adding it to `tiers` if it is missing.
     pub fn find_or_insert<'t>(tiers: &'t mut Vec<Self>, name: &str) -> &'t mut Self {
         let at = tiers.iter().position(|tier| tier.name == name).unwrap_or_else(|| {
             tiers.push(Self::named(name));
@@ -42,44 +42,44 @@ impl RemoteTier {
         &mut tiers[at]
     }
 
-    /// What a cluster is to have.
+    /// Returns a replica set's weight, or 0 if it is not in this tier.
     pub fn weight(&self, cluster: &str) -> u32 {
         self.clusters.iter().find(|(name, _)| **name == *cluster).map_or(0, |(_, weight)| *weight)
     }
 }
 
-/// What binding depends on besides the catalog.
+/// The inputs of binding other than the statement and the catalog.
 #[derive(Clone, Debug)]
 pub struct BindSettings {
-    /// `search_path`, as its list of names; `"$user"` stands for the user's own schema.
+    /// `search_path` as a list. `"$user"` means the current user's schema.
     pub search_path: Vec<String>,
-    /// The database that qualified names may name.
+    /// The current database, which three-part names must match.
     pub database: String,
     /// `current_user`
     pub user: String,
-    /// The first user, another name of the first role.
+    /// The configured first user, whose name is an alias of the first role.
     pub owner: String,
-    /// Who asks.
+    /// The role whose privileges are checked.
     pub identity: Identity,
     /// `session_user`
     pub login: Oid,
-    /// Roles and databases.
+    /// The catalog of roles and databases.
     pub shared: Arc<Shared>,
     /// `default_table_access_method`
     pub default_engine: String,
     /// Engines that USING may name.
     pub engines: Vec<String>,
-    /// The engine that `heap`, PostgreSQL's own, stands for.
+    /// The engine that PostgreSQL's access method `heap` maps to.
     pub heap_engine: String,
-    /// The tier of this cluster's own tables.
+    /// The tier of the primary replica set.
     pub tier: String,
-    /// Others that IN TIER may name.
+    /// The other tiers that IN TIER may name.
     pub far_tiers: Arc<[RemoteTier]>,
-    /// The schema of the session's temporary objects, whether it exists or not: `pg_temp`.
+    /// The session's `pg_temp` schema, which may not exist yet.
     pub temporary: Oid,
     /// `check_function_bodies`
     pub check_bodies: bool,
-    /// Who looks into files. `None`: on this thread nobody does.
+    /// Access to server files. `None` on a thread that must not block.
     pub files: Option<Arc<dyn Files>>,
 }
 
@@ -108,14 +108,14 @@ impl Default for BindSettings {
 /// A bound statement.
 #[derive(Clone, Debug)]
 pub struct Bound {
-    /// What to do.
+    /// The typed tree.
     pub statement: Statement,
     /// Types of all parameters, `$1` first.
     pub params: Vec<Type>,
-    /// What it returns; `None` for statements that return no rows. (EXECUTE and FETCH return what their statement or cursor
-    /// does, which the session knows.)
+    /// The result columns, or `None` if the statement returns no rows. For EXECUTE and FETCH, the session takes them
+    /// from the prepared statement or cursor.
     pub columns: Option<Vec<OutputColumn>>,
-    /// Tables it reads or writes, each once.
+    /// The distinct tables that it reads or writes.
     pub tables: Vec<TableUse>,
     /// Properties that decide where it may run.
     pub flags: Flags,
@@ -123,14 +123,14 @@ pub struct Bound {
     pub notices: Vec<Notice>,
 }
 
-/// A table in use.
+/// A table that a statement uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TableUse {
-    /// Which.
+    /// The table's OID.
     pub table: Oid,
-    /// Written (true) or only read.
+    /// Whether the statement writes to it.
     pub write: bool,
-    /// Its rows are locked: FOR UPDATE and its kin.
+    /// Whether a locking clause such as FOR UPDATE applies to it.
     pub locked: bool,
 }
 
@@ -139,47 +139,47 @@ pub struct TableUse {
 pub struct Flags {
     /// Changes nothing: allowed in a READ ONLY transaction.
     pub read_only: bool,
-    /// Has FOR UPDATE or its kin, or a WITH item that writes.
+    /// Has a locking clause or a data-modifying CTE.
     pub locking: bool,
-    /// Changes a table by the name of a view.
+    /// Modifies a table through a view.
     pub through_view: bool,
-    /// Asks for the number of a table (`tableoid`), which no other catalog knows.
+    /// Reads `tableoid`, whose value is valid only in the coordinator's catalog.
     pub numbers_tables: bool,
-    /// Some of its WITH items have to be carried out first: see [`crate::stages`].
+    /// Has CTEs that must be executed first. See [`crate::stages`].
     pub staged: bool,
-    /// Calls a volatile function (`random()`, `nextval()`): neither repeatable nor foldable.
+    /// Calls a volatile function, such as `random()` or `nextval()`.
     pub volatile: bool,
-    /// Calls a built-in function that does more than give a value (`set_config()`, `pg_sleep()`).
+    /// Calls a built-in function with side effects, such as `set_config()` or `pg_sleep()`.
     pub acts: bool,
-    /// Calls a stable function (`now()`): the plan may be cached, its result not.
+    /// Calls a stable function, such as `now()`. The plan may be cached, but not the result.
     pub stable: bool,
-    /// Calls this function, which moves a sequence.
+    /// The name of a function that it calls and that advances or sets a sequence.
     pub moves_sequence: Option<&'static str>,
-    /// Calls functions that nobody but the core can carry out: those of sequences and of large objects.
+    /// Calls a function that only the core can execute, such as a sequence or large-object function.
     pub on_core: bool,
-    /// Calls functions that run statements of their own.
+    /// Calls a function that runs its own statements.
     pub procedures: bool,
-    /// Calls functions of large objects.
+    /// Calls a large-object function.
     pub large_objects: bool,
     /// Reads pg_catalog or information_schema.
     pub system: bool,
-    /// Reads where sequences stand.
+    /// Reads the current state of sequences.
     pub sequences: bool,
-    /// Shows what other sessions do, or what this one has open.
+    /// Reads the activity of sessions, or this session's open objects.
     pub sessions: bool,
     /// The role whose privileges decide which sessions `pg_stat_activity` shows in full, if not the current user.
     pub activity_reader: Option<Oid>,
-    /// Shows how much tables have.
+    /// Reads table sizes.
     pub sizes: bool,
-    /// Shows how the database's clusters are.
+    /// Reads the status of replica sets.
     pub clusters: bool,
-    /// Shows what sessions have locked.
+    /// Reads the locks that sessions hold.
     pub locks: bool,
-    /// Shows which locks sessions wait for.
+    /// Reads the locks that sessions wait for.
     pub waits: bool,
     /// Reads `cairn_share`.
     pub shares: bool,
-    /// Holds constants that were read under this session's settings, or now: `timestamptz '2020-01-01'`, `date 'today'`. The
-    /// plan must not be shared with other sessions, nor outlive a SET.
+    /// Contains a constant that depends on session settings or the current time, such as `timestamptz '2020-01-01'` or
+    /// `date 'today'`. The plan must not be shared with other sessions or survive a SET.
     pub session: bool,
 }

@@ -1,4 +1,4 @@
-//! Statements that run in stages: parts of them write or lock rows, and the rest reads what those parts returned.
+//! Staged execution. The parts of a statement that write or lock rows run first, and the rest reads their results.
 //!
 //! ```text
 //! WITH gone AS (DELETE FROM a RETURNING *) INSERT INTO b SELECT * FROM gone
@@ -7,11 +7,13 @@
 //! the rest  WITH gone AS (VALUES rows) INSERT INTO b SELECT * FROM gone
 //! ```
 //!
-//! Stages are items of the statement's WITH, in the order in which they are carried out. Items that write are written there. Queries
-//! with row locks in FROM, in a side of a set operation or behind INSERT are *lifted* there by the binder. Those in expressions
-//! stay where they are, because the short executor locks for them as it goes; where it does not take the statement,
-//! [`Statement::lift_subqueries`] lifts them, too. Only an uncorrelated query can be a stage.
-//! So can one with calls that need the core: `bind/inner_calls.rs`.
+//! Stages are CTEs of the top-level statement, in execution order, and must be uncorrelated. There are three kinds:
+//!
+//! - Data-modifying CTEs.
+//! - Queries with locking clauses. The binder hoists those in FROM, in a set operation or in an INSERT's source into
+//!   CTEs. Those in expressions stay in place, because the short executor locks as it evaluates them. If it cannot run
+//!   the statement, [`Statement::lift_subqueries`] hoists them too.
+//! - Queries with calls that only the core can execute.
 
 use cairn_sql_types::{Datum, Type, TypeId};
 
@@ -22,11 +24,12 @@ use crate::tree::{
 use crate::utility::Utility;
 use crate::writes::ConflictAction;
 
-/// Relations and WITH items that are made here are numbered from here: above what a text can bring, below analytics' own.
+/// The first id for relations and CTEs created after binding. It is above the ids that the binder assigns and below
+/// those of the analytics executor.
 pub(crate) const SYNTHETIC_ID_BASE: u32 = 1 << 29;
 
 impl Statement {
-    /// What INSERT, UPDATE or DELETE returns, or a query.
+    /// Returns the columns of a query or of a RETURNING clause.
     pub fn returned_columns(&self) -> Option<&[OutputColumn]> {
         let columns = match self {
             Statement::Query(query) => &query.columns,
@@ -38,7 +41,8 @@ impl Statement {
         (!columns.is_empty()).then_some(columns)
     }
 
-    /// The items of its WITH; `None` where it has no place for any.
+    /// Returns the statement's CTE list, or `None` if it cannot have one. An INSERT's VALUES with subqueries are first
+    /// converted to a query.
     pub fn with_items(&mut self) -> Option<&mut Vec<Cte>> {
         match self {
             Statement::Query(query) => Some(&mut query.with),
@@ -61,8 +65,8 @@ impl Statement {
         }
     }
 
-    /// Hands `replace` the uncorrelated subqueries in ON CONFLICT DO UPDATE that are single values, in order: what it answers stands in
-    /// their place.
+    /// Replaces each uncorrelated scalar or EXISTS subquery in ON CONFLICT DO UPDATE with the result of `replace`, in
+    /// order.
     pub fn replace_conflict_values(&mut self, replace: &mut dyn FnMut(Expr) -> Expr) {
         fn replaced(expr: Expr, replace: &mut dyn FnMut(Expr) -> Expr) -> Result<Expr, cairn_sql_types::SqlError> {
             match &expr {
@@ -84,13 +88,14 @@ impl Statement {
         }
     }
 
-    /// A write whose RETURNING has subqueries, or calls that run statements, as a stage, and these over what it returned:
+    /// Splits a write whose RETURNING has subqueries, or calls that run statements, into a stage and a query over it:
     ///
     /// ```text
     /// INSERT INTO t ... RETURNING id, (SELECT x FROM u WHERE u.id = t.u)
     /// WITH new AS (INSERT INTO t ... RETURNING *) SELECT id, (SELECT x FROM u WHERE u.id = new.u) FROM new
     /// ```
-    /// `None`: it has none, or RETURNING reads more than the table's row.
+    /// Returns `None` if there are no such expressions, if the statement has CTEs, or if RETURNING reads more than the
+    /// table's columns.
     pub fn split_returning(&self) -> Option<Statement> {
         let mut write = self.clone();
         if write.with_items().is_some_and(|items| !items.is_empty()) {
@@ -139,12 +144,13 @@ impl Statement {
         Some(Statement::Query(Box::new(query)))
     }
 
-    /// Makes stages of the queries with row locks that do not stand in expressions. Answers whether there is any stage.
+    /// Hoists the locking queries outside expressions into stages. Returns whether the statement has any stage.
     pub(crate) fn lift_locking_queries(&mut self) -> bool {
         self.lift(false)
     }
 
-    /// Makes stages of all queries with row locks, those in expressions included. Answers whether there is any stage.
+    /// Hoists all locking queries into stages, including those in expressions. Returns whether the statement has any
+    /// stage.
     pub fn lift_subqueries(&mut self) -> bool {
         self.lift(true)
     }
@@ -194,14 +200,14 @@ impl Statement {
         staged
     }
 
-    /// How many times the statement reads a WITH item.
+    /// Returns the number of references to a CTE in the statement.
     pub fn reads_of(&mut self, item: CteId) -> usize {
         let mut count = Count { item, reads: 0 };
         self.visit(&mut count);
         count.reads
     }
 
-    /// Shows the visitor every query in the statement, but not those of WITH items that write.
+    /// Visits the statement's queries and expressions, except the writes of data-modifying CTEs.
     pub(crate) fn visit(&mut self, visitor: &mut impl Visit) {
         self.visit_conflict_and_returning(visitor);
         match self {
@@ -230,7 +236,7 @@ impl Statement {
         }
     }
 
-    /// Shows what a write says about rows that it has found or made: ON CONFLICT and RETURNING.
+    /// Visits the expressions of ON CONFLICT and RETURNING.
     pub(crate) fn visit_conflict_and_returning(&mut self, visitor: &mut impl Visit) {
         if let Statement::Insert(insert) = self
             && let Some(conflict) = &mut insert.on_conflict
@@ -250,7 +256,7 @@ impl Statement {
 }
 
 impl Cte {
-    /// An item that nobody has written: a query that is computed once, with all its columns.
+    /// Creates a synthetic materialized CTE that keeps all of the query's columns.
     pub(crate) fn of(id: CteId, query: Query) -> Self {
         Self {
             id,
@@ -265,28 +271,28 @@ impl Cte {
         }
     }
 
-    /// How many times this item reads another one.
+    /// Returns the number of references to another CTE in this one.
     pub fn reads_of(&mut self, item: CteId) -> usize {
         let mut count = Count { item, reads: 0 };
         count.query(&mut self.query);
         count.reads + self.write.as_mut().map_or(0, |write| write.reads_of(item))
     }
 
-    /// Does it have to be carried out before the rest of the statement?
+    /// Returns whether this CTE must be executed before the rest of the statement.
     pub fn is_stage(&self) -> bool {
         self.write.is_some() || self.calls || !self.query.locking.is_empty()
     }
 }
 
 impl Query {
-    /// A query with these columns and no row.
+    /// Builds a query with these columns and no rows.
     pub fn without_rows(columns: Vec<OutputColumn>) -> Self {
         let targets = columns.iter().map(|column| Expr::Const(Datum::Null, column.ty)).collect();
         let nothing = Expr::Const(Datum::Bool(false), Type::plain(TypeId::BOOL));
         select(Vec::new(), Some(nothing), targets, columns)
     }
 
-    /// VALUES as a query.
+    /// Builds a VALUES query.
     pub(crate) fn of_values(rows: Vec<Vec<Expr>>) -> Self {
         let column = |(at, value): (usize, &Expr)| OutputColumn {
             name: format!("column{}", at + 1).into(),
@@ -297,7 +303,7 @@ impl Query {
         Query::of(Body::Values(rows), columns)
     }
 
-    /// A query that returns these rows.
+    /// Builds a query that returns these rows.
     pub fn of_rows(columns: Vec<OutputColumn>, rows: Vec<Vec<Datum>>) -> Self {
         if rows.is_empty() || columns.is_empty() {
             return Query::without_rows(columns);
@@ -309,12 +315,12 @@ impl Query {
         Query::of(Body::Values(rows), columns)
     }
 
-    /// `SELECT * FROM item`
+    /// Builds `SELECT * FROM item`.
     pub fn of_item(item: CteId, columns: Vec<OutputColumn>) -> Self {
         Self::of_correlated_item(item, columns, Vec::new())
     }
 
-    /// The same for an item that uses these columns from outside.
+    /// Like [`Self::of_item`], for a CTE with the outer references `outer`.
     pub(crate) fn of_correlated_item(
         item: CteId,
         columns: Vec<OutputColumn>,
@@ -332,7 +338,7 @@ fn select(from: Vec<FromItem>, filter: Option<Expr>, targets: Vec<Expr>, columns
 }
 
 impl Select {
-    /// Shows its expressions, those of FROM aside.
+    /// Calls `show` for each top-level expression outside FROM.
     pub(crate) fn exprs_mut(&mut self, show: &mut dyn FnMut(&mut Expr)) {
         let targets = self.targets.iter_mut().map(|target| &mut target.expr);
         targets.chain(&mut self.filter).chain(&mut self.having).for_each(&mut *show);
@@ -361,7 +367,7 @@ impl FrameBound {
     }
 }
 
-/// Visits the parts of a query where other queries stand.
+/// A mutating visitor over queries, FROM items and expressions. The default methods only recurse.
 pub(crate) trait Visit {
     fn query(&mut self, query: &mut Query) {
         query.with.iter_mut().for_each(|item| self.query(&mut item.query));
@@ -431,7 +437,7 @@ pub(crate) trait Visit {
     }
 }
 
-/// Lifts queries with row locks.
+/// Hoists locking queries into CTEs.
 struct Lift {
     next: u32,
     lifted: Vec<Cte>,
@@ -439,14 +445,14 @@ struct Lift {
 }
 
 impl Lift {
-    /// Lifts what stands inside a query, not the query itself.
+    /// Hoists the locking queries within `query`, but not `query` itself.
     fn inside(&mut self, query: &mut Query) {
         self.body(query);
-        // What was lifted out of its FROM is locked there.
+        // A clause whose relations were all in hoisted subqueries has nothing left to lock.
         query.locking.retain(|locking| !locking.relations.is_empty());
     }
 
-    /// Lifts a query whole, if it locks.
+    /// Hoists the locking queries within `query`, and then `query` itself if it locks.
     fn whole(&mut self, query: &mut Query) {
         self.inside(query);
         if !query.locking.is_empty() {
@@ -477,7 +483,7 @@ impl Visit for Lift {
                 self.source(left);
                 self.source(right);
             }
-            // Whoever has a WITH of its own reads items that the statement's WITH does not see.
+            // A subquery with its own WITH reads CTEs that are not in scope at the top level.
             FromItem::Subquery { rel, subquery, .. } if subquery.outer.is_empty() && subquery.query.with.is_empty() => {
                 self.inside(&mut subquery.query);
                 if !subquery.query.locking.is_empty() {
@@ -497,7 +503,7 @@ impl Visit for Lift {
     }
 }
 
-/// Counts who reads an item.
+/// Counts the references to a CTE.
 struct Count {
     item: CteId,
     reads: usize,

@@ -1,21 +1,22 @@
-//! The typed tree: what a statement means. Names are resolved to identities, every expression has a PostgreSQL type, every
-//! operator and function is a kernel, every implicit coercion is written out. Both back ends execute this and nothing else.
+//! The typed tree: the output of the binder and the input of both executors. Names are resolved, every expression has a
+//! PostgreSQL type, every operator and function is a kernel, and every implicit coercion is explicit.
 //!
 //! ```text
 //! Statement -+- Query: with, body, order, limit, locking
 //!            |           body = Select | SetOperation | Values
 //!            |           Select: from -> filter -> group/aggregates -> having -> windows -> targets -> distinct
-//!            +- Insert / Update / Delete (target table, source, checks, returning)
+//!            +- Insert / Update / Delete / Merge
 //!            +- Ddl, Utility
 //! ```
 //!
-//! **Relations** in FROM get a [`RelId`] that is unique in the whole statement, subqueries included; a column is
-//! (relation, position). A column whose relation is not in the query's own FROM is an outer reference: the subquery is
-//! correlated, and says so in [`Subquery::outer`].
+//! **Relations.** Each FROM item has a [`RelId`] that is unique in the whole statement, including subqueries. A column
+//! is a relation and a position. A column of a relation outside the query's own FROM is an outer reference, and is
+//! listed in [`Subquery::outer`]. In a subquery evaluated after grouping, outer references are columns of FROM that are
+//! also group keys.
 //!
-//! **Stages**: in a Select with grouping, expressions after the grouping stage (having, window arguments, targets) see group
-//! keys as [`Expr::Group`], aggregates as [`Expr::Aggregate`], and never a bare column of the FROM (binder error 42803).
-//! Window results are [`Expr::Window`], and appear only in targets. Sort and distinct refer to targets by position.
+//! **Grouping.** Expressions evaluated after grouping (HAVING, window arguments, targets) refer to keys as
+//! [`Expr::Group`] and to aggregates as [`Expr::Aggregate`]. An ungrouped column there is error 42803. [`Expr::Window`]
+//! occurs only in targets. ORDER BY and DISTINCT refer to targets by position.
 
 use std::sync::Arc;
 
@@ -30,14 +31,14 @@ pub use crate::merge::Merge;
 pub use crate::utility::Utility;
 pub use crate::writes::{BoundCheck, ConflictAction, Delete, Insert, InsertSource, OnConflict, Update};
 
-/// A relation of this statement.
+/// Identifies a relation within a statement.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct RelId(pub u32);
 
-/// The position of the hidden row id among a table's columns, where a place has only a position for it.
+/// The column position that denotes the hidden row id, where only a position can be stored.
 pub const ROW_ID_COLUMN: usize = u16::MAX as usize;
 
-/// A common table expression of this statement.
+/// Identifies a common table expression within a statement.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct CteId(pub u32);
 
@@ -67,11 +68,11 @@ pub struct OutputColumn {
     pub name: Arc<str>,
     /// Its type.
     pub ty: Type,
-    /// The table column it is, for RowDescription: (table, attribute number from 1).
+    /// For a plain table column, the table and 1-based attribute number that RowDescription reports.
     pub source: Option<(Oid, i16)>,
 }
 
-/// A query with everything that stands around its body.
+/// A query body with its WITH, ORDER BY, LIMIT, OFFSET and locking clauses.
 #[derive(Clone, Debug)]
 pub struct Query {
     /// WITH, in dependency order.
@@ -86,13 +87,13 @@ pub struct Query {
     pub with_ties: bool,
     /// OFFSET (int8).
     pub offset: Option<Expr>,
-    /// FOR UPDATE and friends, one per clause.
+    /// The locking clauses, such as FOR UPDATE.
     pub locking: Vec<Locking>,
-    /// What it returns: the visible targets.
+    /// The result columns, one for each visible target.
     pub columns: Vec<OutputColumn>,
 }
 
-/// One WITH item.
+/// A common table expression.
 #[derive(Clone, Debug)]
 pub struct Cte {
     /// Identity.
@@ -101,29 +102,29 @@ pub struct Cte {
     pub name: Arc<str>,
     /// MATERIALIZED (Some(true)), NOT MATERIALIZED (Some(false)).
     pub materialized: Option<bool>,
-    /// The query. For a recursive one a set operation whose right side reads [`FromItem::Cte`] of the same id.
+    /// The query. For a recursive CTE, it is a set operation whose right side references this CTE.
     pub query: Box<Query>,
-    /// Reads itself.
+    /// Whether it references itself.
     pub recursive: bool,
-    /// INSERT, UPDATE or DELETE, to be carried out before anything reads the item: see [`crate::stages`]. `query` then only
-    /// says which columns it returns.
+    /// The INSERT, UPDATE or DELETE of a data-modifying CTE. It runs as a stage (see [`crate::stages`]), and `query`
+    /// only describes its result columns.
     pub write: Option<Box<Statement>>,
-    /// Has calls that only the core can make: it is a stage, too.
+    /// Whether it has calls that only the core can execute, which also makes it a stage.
     pub calls: bool,
-    /// How often it is read, its own steps aside; `usize::MAX` where nobody counted.
+    /// The number of references, excluding recursive ones, or `usize::MAX` if they were not counted.
     pub references: usize,
-    /// Columns that it uses from outside of the query with the WITH.
+    /// Its references to columns outside the query that owns the WITH clause.
     pub outer: Vec<(RelId, usize, Type)>,
 }
 
-/// What a query computes.
+/// The body of a [`Query`].
 #[derive(Clone, Debug)]
 pub enum Body {
     /// SELECT
     Select(Box<Select>),
     /// UNION, INTERSECT, EXCEPT. Both sides have the same number of columns, coerced to the same types.
     SetOperation {
-        /// Which.
+        /// The operator.
         kind: SetKind,
         /// ALL
         all: bool,
@@ -169,13 +170,14 @@ pub struct Select {
 /// The grouping stage.
 #[derive(Clone, Debug)]
 pub struct Grouping {
-    /// Group keys. With functional dependency on a primary key, further columns of that table are added here.
+    /// The group keys, including columns that are functionally dependent on a grouped primary key.
     pub keys: Vec<Expr>,
-    /// Grouping sets as positions in `keys`; a plain GROUP BY has one set with all keys, no GROUP BY one empty set.
+    /// The grouping sets, as positions in `keys`. A plain GROUP BY has one set with all keys. Without GROUP BY there is
+    /// one empty set.
     pub sets: Vec<Vec<usize>>,
     /// Aggregate calls, referred to by [`Expr::Aggregate`].
     pub aggregates: Vec<AggregateCall>,
-    /// What subqueries call the aggregates' results: columns of this relation, by their position.
+    /// The relation through which subqueries reference the aggregates' results, by position.
     pub rel: Option<RelId>,
 }
 
@@ -215,7 +217,7 @@ pub struct WindowCall {
     pub ty: Type,
 }
 
-/// What a window call computes.
+/// The function of a window call.
 #[derive(Clone, Copy, Debug)]
 pub enum WindowFunction {
     /// `row_number`, `rank`, `lag`, ...
@@ -233,11 +235,11 @@ pub struct Frame {
     pub start: FrameBound,
     /// Last row.
     pub end: FrameBound,
-    /// What it leaves out.
+    /// The EXCLUDE option.
     pub exclude: FrameExclusion,
 }
 
-/// Rows between the bounds that are not in the frame.
+/// The EXCLUDE option of a window frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FrameExclusion {
     /// EXCLUDE NO OTHERS
@@ -279,9 +281,9 @@ pub enum FrameBound {
 /// One item of the select list.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// What it computes.
+    /// The expression.
     pub expr: Expr,
-    /// Not returned.
+    /// Whether it exists only for ORDER BY or DISTINCT ON and is not returned.
     pub hidden: bool,
 }
 
@@ -318,14 +320,14 @@ pub struct ExprSort {
     pub nulls_first: bool,
 }
 
-/// FOR UPDATE and friends.
+/// A locking clause, such as FOR UPDATE.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Locking {
-    /// How strong.
+    /// The lock mode.
     pub strength: LockStrength,
-    /// Which base tables of this query's FROM (all where OF is absent).
+    /// The base tables to lock: those named by OF, or all in this query's FROM.
     pub relations: Vec<RelId>,
-    /// What to do when a row is locked.
+    /// The wait policy.
     pub wait: LockWait,
 }
 
@@ -342,7 +344,7 @@ pub enum LockStrength {
     Update,
 }
 
-/// What a statement does when a row is locked by somebody else.
+/// The behaviour when another transaction holds a conflicting row lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LockWait {
     /// Waits.
@@ -379,11 +381,11 @@ pub enum FromItem {
         /// The sequence.
         sequence: Arc<Sequence>,
     },
-    /// Files of the server.
+    /// Rows from outside the local storage: files on the server, or rows fetched from a remote table.
     File {
         /// Identity in this statement.
         rel: RelId,
-        /// The files.
+        /// The source of the rows.
         file: Arc<dyn FileRelation>,
     },
     /// A subquery, a view, or a VALUES list.
@@ -397,23 +399,23 @@ pub enum FromItem {
         /// Name or alias.
         alias: Arc<str>,
     },
-    /// A reference to a WITH item.
+    /// A reference to a CTE.
     Cte {
         /// Identity in this statement.
         rel: RelId,
-        /// Which item.
+        /// The CTE.
         cte: CteId,
         /// Its columns' types.
         columns: Vec<Type>,
         /// [`Cte::outer`]
         outer: Vec<(RelId, usize, Type)>,
     },
-    /// Functions in FROM, their rows side by side.
+    /// One function call in FROM, or the calls of ROWS FROM.
     Function {
         /// Identity in this statement; columns are the functions', then the ordinality (int8).
         rel: RelId,
-        /// The calls: [`Expr::SetCall`], or anything else, which gives one row of one column. The shorter ones are filled with
-        /// NULL.
+        /// The calls. An expression other than [`Expr::SetCall`] yields one row with one column. Shorter results are
+        /// padded with NULL.
         calls: Vec<Expr>,
         /// Types of its columns, ordinality included.
         columns: Vec<Type>,
@@ -430,7 +432,7 @@ pub enum FromItem {
         left: Box<FromItem>,
         /// Right side.
         right: Box<FromItem>,
-        /// ON (USING and NATURAL are written out as equalities).
+        /// The join condition. USING and NATURAL are expanded to equalities.
         on: Option<Expr>,
     },
 }
@@ -455,7 +457,7 @@ pub enum JoinKind {
 pub struct Subquery {
     /// The query.
     pub query: Query,
-    /// Columns of enclosing queries that it uses (relation, column, type); empty: uncorrelated.
+    /// Its outer references: relation, column and type. Empty if it is uncorrelated.
     pub outer: Vec<(RelId, usize, Type)>,
 }
 
@@ -464,7 +466,7 @@ pub struct Subquery {
 pub enum Expr {
     /// A constant.
     Const(Datum, Type),
-    /// `$n` (from 0). Literals lifted out of the text are parameters, too.
+    /// A parameter, numbered from 0. Parameterized literals are parameters too.
     Param(usize, Type),
     /// A column of a relation.
     Column(RelId, usize, Type),
@@ -494,17 +496,17 @@ pub enum Expr {
         /// Type of one row.
         ty: Type,
     },
-    /// The same value under another type of the same representation.
+    /// A binary-compatible cast.
     Relabel(Box<Expr>, Type),
-    /// Cast through text: output of the one type, input of the other.
+    /// A cast through the types' output and input functions.
     ViaText(Box<Expr>, Type),
-    /// Length coercion to the type's modifier; `explicit` truncates silently where SQL says so.
+    /// A length coercion to the type's modifier.
     Length {
         /// The value.
         arg: Box<Expr>,
         /// Its type with the modifier to enforce.
         ty: Type,
-        /// Written as a cast.
+        /// Whether it is an explicit cast, which truncates silently where SQL specifies that.
         explicit: bool,
     },
     /// Element-wise cast of an array: `element` is an expression over [`Expr::Element`].
@@ -518,7 +520,8 @@ pub enum Expr {
     },
     /// The element inside [`Expr::ArrayCast`] and [`Expr::Quantified`].
     Element(Type),
-    /// `body` over a volatile `value` that is computed once, however often it says [`Expr::Operand`].
+    /// Evaluates the volatile `value` once, and then `body`, which may reference it any number of times as
+    /// [`Expr::Operand`].
     Once {
         /// The operand.
         value: Box<Expr>,
@@ -527,7 +530,8 @@ pub enum Expr {
         /// The body's type.
         ty: Type,
     },
-    /// The value of the nearest [`Expr::Once`]. No subquery or test of one stands between the two.
+    /// The value of the nearest enclosing [`Expr::Once`]. There is never a subquery, or a subquery's test, between the
+    /// two.
     Operand(Type),
     /// AND of two or more.
     And(Vec<Expr>),
@@ -546,7 +550,7 @@ pub enum Expr {
     IsBool {
         /// The value.
         arg: Box<Expr>,
-        /// Which.
+        /// The value tested for.
         value: Option<bool>,
         /// NOT
         negated: bool,
@@ -562,7 +566,7 @@ pub enum Expr {
         /// IS NOT DISTINCT FROM
         negated: bool,
     },
-    /// `arg \[NOT\] IN (list)` with one `=` kernel for all; otherwise the binder writes ORs.
+    /// `arg [NOT] IN (list)` where one `=` kernel applies to all items. Otherwise the binder produces ORs.
     InList {
         /// The value.
         arg: Box<Expr>,
@@ -582,7 +586,7 @@ pub enum Expr {
         /// ALL instead of ANY.
         all: bool,
     },
-    /// CASE; a simple CASE is written out as equalities.
+    /// CASE. A simple CASE is expanded to equalities.
     Case {
         /// (condition, result)
         branches: Vec<(Expr, Expr)>,
@@ -593,14 +597,14 @@ pub enum Expr {
     },
     /// COALESCE
     Coalesce(Vec<Expr>, Type),
-    /// NULLIF(left, right): NULL where `equal(left', right')` is true, else left.
+    /// NULLIF: NULL if `test` is true, otherwise `value`.
     NullIf {
         /// The value returned.
         value: Box<Expr>,
         /// The comparison (bool), over coerced copies of both.
         test: Box<Expr>,
     },
-    /// GREATEST (true) or LEAST (false); `compare` orders values of `ty`.
+    /// GREATEST or LEAST.
     Extreme {
         /// GREATEST
         greatest: bool,
@@ -629,7 +633,7 @@ pub enum Expr {
     },
     /// ROW(...)
     Row(Vec<Expr>, Type),
-    /// A subquery as one value (NULL for no row, 21000 for two).
+    /// A scalar subquery. It is NULL for no rows, and error 21000 for more than one.
     Scalar(Box<Subquery>, Type),
     /// ARRAY(SELECT ...)
     ArraySubquery(Box<Subquery>, Type),
@@ -651,8 +655,8 @@ pub enum Expr {
     },
     /// A column of the row under test inside [`Expr::QuantifiedSubquery`].
     SubColumn(usize, Type),
-    /// The hidden row id of [`TableKey::RowId`](cairn_sql_catalog::schema::TableKey) tables, as a value (int8): lets a query compute the
-    /// keys of the rows that an UPDATE or DELETE shall touch.
+    /// The hidden `int8` row id of a [`TableKey::RowId`](cairn_sql_catalog::schema::TableKey) table. It lets a query
+    /// return the keys of the rows to update or delete.
     RowId(RelId),
 }
 
@@ -665,7 +669,7 @@ pub enum Subscript {
     Slice(Option<Expr>, Option<Expr>),
 }
 
-/// Expressions that carry their type.
+/// A pattern for all variants that store their type.
 macro_rules! typed {
     ($ty:ident) => {
         Expr::Const(_, $ty)
@@ -696,7 +700,7 @@ macro_rules! typed {
 }
 
 impl Expr {
-    /// The type of the value.
+    /// Returns the type of the value.
     pub fn ty(&self) -> Type {
         match self {
             typed!(ty) => *ty,
@@ -716,7 +720,7 @@ impl Expr {
         }
     }
 
-    /// What is said of the value beside its type; `None` where there is nothing to say.
+    /// Returns the domain and collation annotations of the expression's type, or `None` if the variant stores no type.
     pub(crate) fn said_mut(&mut self) -> Option<&mut Said> {
         match self {
             typed!(ty) => Some(&mut ty.said),

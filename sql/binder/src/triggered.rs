@@ -1,9 +1,10 @@
-//! Writes to a table with triggers, taken apart: triggers see each row before it is written, and may change it.
+//! Splitting of a write to a table with triggers into a query and a write. Triggers run between the two, and may change
+//! each row.
 //!
 //! ```text
-//! UPDATE t SET b = u.x FROM u WHERE t.a = u.a RETURNING b         (t has the columns a, b)
-//!   rows    SELECT t.a, t.a, u.x, t.a, t.b FROM t, u WHERE t.a = u.a     key, the new row, the old row
-//!   write   UPDATE t SET a = .., b = .. RETURNING b, a, b                of the rows that are given to it; then the row as it is now
+//! UPDATE t SET b = u.x FROM u WHERE t.a = u.a RETURNING b        (t has the columns a and b)
+//!   rows    SELECT t.a, t.a, u.x, t.a, t.b FROM t, u WHERE t.a = u.a     key, new row, old row
+//!   write   UPDATE t SET a = .., b = .. RETURNING b, a, b                RETURNING, then the stored row
 //! ```
 
 use std::sync::Arc;
@@ -22,35 +23,36 @@ use crate::tree::{
     OutputColumn, Query, RelId, Statement, Subquery, Target, Update,
 };
 
-/// The rows of an INSERT's source.
+/// The relation for an INSERT's source rows.
 const SOURCE: RelId = RelId(SYNTHETIC_ID_BASE - 2);
 
-/// A write and the query for its rows.
+/// A write and the query that computes its rows.
 #[derive(Clone, Debug)]
 pub struct Triggered {
-    /// What it does.
+    /// The trigger event.
     pub event: Event,
     /// Its table.
     pub table: Arc<Table>,
-    /// Finds the rows: key, new row, whatever else RETURNING needs, old row.
+    /// Returns the key, the new row, other columns that RETURNING needs, and the old row.
     pub rows: Query,
-    /// The key's columns.
+    /// The number of key columns.
     pub key: usize,
-    /// The columns of the new row: all but the generated ones. None: rows go.
+    /// The columns of the new row, excluding generated ones. Empty for DELETE.
     pub new: Vec<usize>,
-    /// The columns of the old row. None: there is none.
+    /// The columns of the old row. Empty for INSERT.
     pub old: Vec<usize>,
     /// The columns that the statement assigns.
     pub assigned: Vec<usize>,
-    /// Writes the rows that it is given: all columns of `rows` but those of the old one. It returns what RETURNING says, and then the row.
+    /// Writes rows that have the columns of `rows` without the old row. Returns the RETURNING list followed by the
+    /// stored row.
     pub write: Statement,
-    /// How many columns RETURNING has.
+    /// The number of columns in RETURNING.
     pub returned: usize,
 }
 
 impl Triggered {
-    /// [`Self::write`] without those columns of DISTRIBUTED BY that stay as they are in all rows, which are taken out of these: so no row
-    /// is taken for one that may leave its cluster.
+    /// Returns [`Self::write`] without the distribution columns that are unchanged in all rows, and removes those from
+    /// `given`. The update is then not treated as one that may move rows to another replica set.
     pub fn write_of_changes(&self, given: &mut [Vec<Datum>], old: &[Vec<Datum>]) -> Statement {
         let mut write = self.write.clone();
         let (Statement::Update(update), Distribution::By(by)) = (&mut write, &self.table.distribution) else {
@@ -60,7 +62,7 @@ impl Triggered {
             |column: &usize| self.table.spread.is_some() && by.contains(column) && !self.assigned.contains(column);
         for (at, column) in self.new.iter().enumerate().rev().filter(|(_, column)| may_stay(column)) {
             let Some(was) = self.old.iter().position(|old| old == column) else { continue };
-            // Equal values may be written differently.
+            // Compare bytes, because equal values may have different representations.
             let bytes = |value: &Datum| {
                 let mut bytes = Vec::new();
                 send_built_in(self.table.columns[*column].ty.id, value, &mut bytes);
@@ -76,7 +78,7 @@ impl Triggered {
 }
 
 impl Statement {
-    /// `None`: it is no INSERT, UPDATE or DELETE.
+    /// Splits an INSERT, UPDATE or DELETE. Returns `None` for other statements.
     pub fn triggered(&self) -> Option<Triggered> {
         match self {
             Statement::Insert(insert) => Some(insert.triggered()),
@@ -86,7 +88,7 @@ impl Statement {
         }
     }
 
-    /// What it writes to, and how.
+    /// Returns the target table and trigger event of an INSERT, UPDATE or DELETE.
     pub fn writes(&self) -> Option<(&Arc<Table>, Event)> {
         match self {
             Statement::Insert(insert) => Some((&insert.table, Event::Insert)),
@@ -98,7 +100,8 @@ impl Statement {
 }
 
 impl Insert {
-    /// A value for each of `columns`: `given(position in the source, column type)`, or else the column's default.
+    /// Returns a value for each of `columns`: `given(position in the source, column type)`, or else the column's
+    /// default.
     fn whole_row(&self, columns: &[usize], given: impl Fn(usize, Type) -> Expr) -> Vec<Expr> {
         let value = |column: &usize| {
             let ty = self.table.columns[*column].ty;
@@ -140,7 +143,8 @@ impl Insert {
     }
 }
 
-/// Whether rows of VALUES call sequence functions, as DEFAULT does for a serial or identity column, and contain no query.
+/// Returns whether the VALUES call sequence functions, as DEFAULT does for a serial or identity column, and contain no
+/// query.
 fn uses_sequences_directly(rows: &[Vec<Expr>]) -> bool {
     let any = |test: fn(&Expr) -> bool| rows.iter().flatten().any(|value| value.any(test));
     any(needs_core) && !any(Expr::needs_query)
@@ -179,10 +183,10 @@ impl Delete {
     }
 }
 
-/// INSERT ... ON CONFLICT DO UPDATE of single rows: an INSERT, and an UPDATE where another row is in the way.
+/// ON CONFLICT DO UPDATE for one row at a time: an INSERT, followed by an UPDATE if the row conflicts.
 #[derive(Clone, Debug)]
 pub struct Upsert {
-    /// ON CONFLICT DO NOTHING
+    /// The INSERT, with ON CONFLICT DO NOTHING.
     pub insert: Insert,
     excluded: RelId,
     update: Update,
@@ -190,7 +194,8 @@ pub struct Upsert {
 }
 
 impl Insert {
-    /// `None`: it has another ON CONFLICT, or one that no columns decide.
+    /// Splits ON CONFLICT DO UPDATE. Returns `None` for any other conflict action, or if the arbiter is a partial or
+    /// expression index.
     pub fn upsert(&self) -> Option<Upsert> {
         let on_conflict = self.on_conflict.as_ref()?;
         let ConflictAction::Update { excluded, assignments, filter } = &on_conflict.action else { return None };
@@ -235,12 +240,12 @@ impl Insert {
 }
 
 impl Upsert {
-    /// DO UPDATE ... WHERE: may the row that is in the way stay as it is?
+    /// Returns whether DO UPDATE has a WHERE clause, and so may leave the conflicting row unchanged.
     pub fn may_keep(&self) -> bool {
         self.may_keep
     }
 
-    /// The UPDATE where this row is refused; it has a value for each column of the table.
+    /// Builds the UPDATE for a proposed row that conflicted. `row` has a value for each column of the table.
     pub fn update(&self, row: Vec<Datum>) -> Update {
         let column = |column: &Column| OutputColumn { name: column.name.clone(), ty: column.ty, source: None };
         let query = Query::of_rows(self.update.table.columns.iter().map(column).collect(), vec![row]);
@@ -250,7 +255,8 @@ impl Upsert {
     }
 }
 
-/// RETURNING with `xmax`, the only column of the proposed row that it can name, as a value: 0 for a new row.
+/// Replaces `xmax` in a RETURNING expression with `value`. It is the only column of `excluded` that RETURNING can
+/// reference.
 fn with_xmax(expr: Expr, excluded: RelId, value: fn(Type) -> Expr) -> Expr {
     match expr {
         Expr::Column(rel, _, ty) if rel == excluded => value(ty),
@@ -258,12 +264,12 @@ fn with_xmax(expr: Expr, excluded: RelId, value: fn(Type) -> Expr) -> Expr {
     }
 }
 
-/// The columns that can be given.
+/// Returns the columns that are neither dropped nor generated.
 fn writable(table: &Table) -> Vec<usize> {
     table.live_columns().filter(|(_, column)| !column.generated).map(|(at, _)| at).collect()
 }
 
-/// RETURNING with the row itself behind; answers how many columns it had.
+/// Appends the table's columns to RETURNING, and returns the previous number of columns.
 fn with_row(table: &Table, rel: RelId, returning: &mut Vec<Target>, columns: &mut Vec<OutputColumn>) -> usize {
     let returned = columns.len();
     let output = |column: &Column| OutputColumn { name: column.name.clone(), ty: column.ty, source: None };
@@ -272,7 +278,7 @@ fn with_row(table: &Table, rel: RelId, returning: &mut Vec<Target>, columns: &mu
     returned
 }
 
-/// The query with the old row behind, which is locked: nobody else changes it while triggers are at work.
+/// Appends the old row to the query and locks it, so that no other transaction changes it while triggers run.
 fn with_old(mut query: Query, table: &Table, rel: RelId) -> (Query, Vec<usize>) {
     let old: Vec<(usize, Type)> = table.live_columns().map(|(at, column)| (at, column.ty)).collect();
     let values: Vec<Expr> = old.iter().map(|(at, ty)| Expr::Column(rel, *at, *ty)).collect();

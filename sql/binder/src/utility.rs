@@ -1,4 +1,4 @@
-//! Bound statements that the session itself carries out.
+//! Bound utility statements, which the session executes without a plan.
 
 use std::sync::Arc;
 
@@ -21,9 +21,9 @@ pub enum Utility {
     Do(Arc<Block>),
     /// BEGIN, START TRANSACTION
     Begin {
-        /// How it shall run.
+        /// The transaction modes.
         modes: TransactionModes,
-        /// It was written START TRANSACTION: the command tag repeats it.
+        /// Whether it was spelled START TRANSACTION, which changes the command tag.
         start: bool,
     },
     /// COMMIT [AND CHAIN]
@@ -56,18 +56,18 @@ pub enum Utility {
     SetSessionCharacteristics(TransactionModes),
     /// SET CONSTRAINTS
     SetConstraints {
-        /// Their names, each in its parts; `None`: ALL.
+        /// The constraints' qualified names. `None` means ALL.
         constraints: Option<Vec<Vec<String>>>,
         /// DEFERRED (true) or IMMEDIATE.
         deferred: bool,
     },
-    /// SET \[LOCAL\] name = value; `None`: TO DEFAULT.
+    /// SET \[LOCAL\] name = value
     Set {
         /// LOCAL
         local: bool,
-        /// Parameter, lower case.
+        /// The parameter's name, in lower case.
         name: String,
-        /// Its values as written (a list for `search_path`, `DateStyle`).
+        /// The values as written; `search_path` and `DateStyle` take several. `None` means DEFAULT.
         value: Option<Vec<String>>,
     },
     /// RESET name; `None`: ALL.
@@ -82,16 +82,16 @@ pub enum Utility {
         types: Vec<Type>,
         /// The statement's text.
         text: String,
-        /// Where it begins in the whole text, in characters from 0.
+        /// The 0-based character offset of `text` in the client's query.
         offset: u32,
     },
-    /// EXECUTE name (args): arguments as bound expressions without columns.
+    /// EXECUTE name (args)
     Execute {
         /// Name.
         name: String,
-        /// Arguments.
+        /// The arguments, which reference no columns.
         args: Vec<crate::tree::Expr>,
-        /// Where each stands, in characters from 1.
+        /// The 1-based character position of each argument.
         positions: Vec<u32>,
     },
     /// DEALLOCATE name; `None`: ALL.
@@ -113,9 +113,9 @@ pub enum Utility {
         /// The statement.
         statement: Box<Statement>,
     },
-    /// VACUUM and ANALYZE: collect versions and refresh statistics of these tables (all where empty).
+    /// VACUUM and ANALYZE: remove old row versions and refresh statistics.
     Vacuum {
-        /// The tables.
+        /// The tables. Empty means all.
         tables: Vec<Arc<Table>>,
         /// VACUUM (true) or only ANALYZE.
         vacuum: bool,
@@ -137,7 +137,8 @@ pub enum Utility {
         name: String,
         /// The query.
         query: Box<Query>,
-        /// Its rows are those of this table, and their `ctid` is the last column, which the client does not see.
+        /// The table whose rows WHERE CURRENT OF can address. If set, the query has a hidden last column with their
+        /// `ctid`.
         rows_of: Option<cairn_sql_catalog::schema::Oid>,
         /// WITH HOLD
         hold: bool,
@@ -172,7 +173,7 @@ pub enum Utility {
     Notify {
         /// Channel.
         channel: String,
-        /// What is said.
+        /// The payload, which may be empty.
         payload: String,
     },
     /// CREATE, DROP, ALTER DATABASE
@@ -181,11 +182,11 @@ pub enum Utility {
     Role(RoleCommand),
     /// ALTER DATABASE and ALTER ROLE ... SET and RESET
     SetDefaults {
-        /// Sessions in this database.
+        /// The database that the default applies to. `None` means all.
         database: Option<String>,
-        /// Sessions of this role; empty: of all.
+        /// The role that the default applies to. `None` or an empty name means all.
         role: Option<String>,
-        /// What changes.
+        /// The change.
         change: DefaultsChange,
     },
 }
@@ -220,17 +221,17 @@ impl From<&PlainUtility> for Utility {
 /// COPY
 #[derive(Clone, Debug)]
 pub struct Copy {
-    /// What is copied.
+    /// The table or query.
     pub source: CopySource,
-    /// The table's columns stand in the statement; else they are all.
+    /// Whether the statement has a column list.
     pub names_columns: bool,
     /// FROM (true) or TO.
     pub from: bool,
-    /// A file of the server; `None`: STDIN or STDOUT.
+    /// A file on the server. `None` means STDIN or STDOUT.
     pub file: Option<Arc<str>>,
     /// Format and its options.
     pub format: CopyFormat,
-    /// WHERE: a condition over the columns of this relation.
+    /// The WHERE condition, and the relation whose columns it references.
     pub filter: Option<(crate::tree::RelId, crate::tree::Expr)>,
 }
 
@@ -239,6 +240,6 @@ pub struct Copy {
 pub enum CopySource {
     /// A table and its columns (positions).
     Table(Arc<Table>, Vec<usize>),
-    /// A query (TO STDOUT only).
+    /// A query, for COPY TO only.
     Query(Box<Query>),
 }

@@ -1,10 +1,10 @@
-//! Variables in the SQL of a block: they become parameters.
+//! Replacement of PL/pgSQL variables in embedded SQL with parameters.
 //!
 //! ```text
-//!   SELECT count(*) FROM t WHERE a < top     top is a variable, a is a column     SELECT count(*) FROM t WHERE a < $1
+//! SELECT count(*) FROM t WHERE a < top    ->    SELECT count(*) FROM t WHERE a < $1
 //! ```
-//! What a name means is known when the statement is bound. So it is bound once to find the variables; what runs, and is kept for the
-//! next time, is the text with parameters.
+//! Only binding shows whether a name is a variable or a column. The statement is therefore bound once to record the
+//! variable references. The text with parameters is then executed and cached.
 
 use std::cell::RefCell;
 
@@ -14,49 +14,50 @@ use cairn_sql_parser::lexer::token::Pos;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
-/// The variables that a statement can name, and where it does.
+/// The variables in scope for a statement, and the references to them that binding has found.
 #[derive(Debug, Default)]
 pub struct Variables {
-    /// Names (`variable`, or `record` and `field`) with types, innermost block last. A record stands before its fields.
+    /// The name (`variable`, or `record` and `field`) and type of each variable, innermost block last. A record
+    /// precedes its fields.
     known: Vec<(Vec<String>, Type)>,
     uses: RefCell<Vec<Use>>,
 }
 
-/// A name in the text that means variables.
+/// A byte range of the text that references variables.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Use {
     from: usize,
     to: usize,
-    /// Which.
+    /// Their positions in `known`.
     variables: Vec<usize>,
-    /// A record without a type of its own, which these are the fields of.
+    /// Whether they are the fields of an anonymous record that is referenced as one value.
     record: bool,
 }
 
 impl Variables {
-    /// These variables, innermost block last.
+    /// Creates a scope with these variables, innermost block last.
     pub fn new(known: Vec<(Vec<String>, Type)>) -> Self {
         Self { known, uses: RefCell::default() }
     }
 
-    /// Their types.
+    /// Returns the variables' types.
     pub fn types(&self) -> Vec<TypeId> {
         self.known.iter().map(|(_, ty)| ty.id).collect()
     }
 
-    /// Are these variables the same, in name and type?
+    /// Returns whether both scopes have the same names and types.
     pub fn has_same_declarations(&self, other: &Self) -> bool {
         self.known == other.known
     }
 
-    /// Position and type of the variable that a name means.
+    /// Returns the position and type of the innermost variable with this name.
     pub(crate) fn find(&self, parts: &[Name]) -> Option<(usize, Type)> {
         let is = |path: &[String]| path.len() == parts.len() && path.iter().zip(parts).all(|(a, b)| **a == *b.text);
         let found = self.known.iter().enumerate().rev().find(|(_, (path, _))| is(path));
         found.map(|(at, (_, ty))| (at, *ty))
     }
 
-    /// The fields of the record that a name means: positions, names and types.
+    /// Returns the position, name and type of each field of the named record.
     pub(crate) fn fields(&self, parts: &[Name]) -> Option<Vec<(usize, &str, Type)>> {
         let (record, ty) = self.find(parts)?;
         ty.id.is_record().then(|| self.fields_of(record))
@@ -73,21 +74,21 @@ impl Variables {
             .collect()
     }
 
-    /// A name in the text means a variable.
+    /// Records a reference to a variable.
     pub(crate) fn note(&self, parts: &[Name], source: &str, variable: usize) {
         if let Some((from, to)) = range_of(parts, source) {
             self.add_whole(from, to, variable);
         }
     }
 
-    /// `record.*` in the text means the record as one value.
+    /// Records a `record.*` that means the record as one value.
     pub(crate) fn note_row(&self, parts: &[Name], source: &str, record: usize) {
         if let Some((from, to)) = range_of(parts, source) {
             self.add_whole(from, end_of_star(source, to), record);
         }
     }
 
-    /// `record.*` in the text means its fields.
+    /// Records a `record.*` that expands to its fields.
     pub(crate) fn note_star(&self, parts: &[Name], source: &str, variables: Vec<usize>) {
         if let Some((from, to)) = range_of(parts, source) {
             self.add(Use { from, to: end_of_star(source, to), variables, record: false });
@@ -110,7 +111,7 @@ impl Variables {
         }
     }
 
-    /// The text with parameters instead of variables; and which those are.
+    /// Returns the text with parameters in place of the recorded references, and the variable for each parameter.
     pub fn as_parameters(&self, text: &str) -> (String, Vec<usize>) {
         let mut uses = self.uses.borrow().clone();
         uses.sort_unstable();
@@ -130,7 +131,7 @@ impl Variables {
             }
             out.push_str(text.get(from..part.from).unwrap_or_default());
             let places = places.join(", ");
-            // A subquery's row knows the names of its fields.
+            // Unlike ROW(...), a subquery's row keeps its field names.
             out.push_str(&match part.record {
                 // A record that was never assigned.
                 true if places.is_empty() => "(NULL::pg_catalog.record)".to_owned(),
@@ -144,18 +145,18 @@ impl Variables {
     }
 }
 
-/// From where to where a name stands in the text.
+/// Returns the byte range of a qualified name in `source`.
 fn range_of(parts: &[Name], source: &str) -> Option<(usize, usize)> {
     let (first, last) = (parts.first()?, parts.last()?);
     Some((first.pos as usize, end_of_name(source, last.pos)))
 }
 
-/// The end of `.*` behind a name.
+/// Returns the end of the `.*` after a name that ends at `end`.
 fn end_of_star(source: &str, end: usize) -> usize {
     source.get(end..).and_then(|rest| rest.find('*')).map_or(end, |at| end + at + 1)
 }
 
-/// Where the name ends that begins here.
+/// Returns the end of the identifier that starts at `start`.
 fn end_of_name(source: &str, start: Pos) -> usize {
     let start = start as usize;
     let rest = source.as_bytes().get(start..).unwrap_or_default();
@@ -173,7 +174,7 @@ fn end_of_name(source: &str, start: Pos) -> usize {
     start + rest.iter().take_while(|byte| is_identifier_part(**byte)).count()
 }
 
-/// 42702
+/// Returns error 42702 for a name that is both a variable and a column.
 pub(crate) fn ambiguous(parts: &[Name]) -> SqlError {
     let name = parts.iter().map(|part| &*part.text).collect::<Vec<_>>().join(".");
     SqlError::new(SqlState::AMBIGUOUS_COLUMN, format!("column reference \"{name}\" is ambiguous"))

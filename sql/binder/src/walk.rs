@@ -1,4 +1,4 @@
-//! Walking over expressions: visit the children, rebuild with other children, compare.
+//! Traversal, rewriting and structural comparison of bound expressions.
 
 use cairn_sql_types::{SqlError, Type};
 
@@ -8,8 +8,8 @@ use crate::tree::{Expr, RelId, Subscript};
 type Rebuild<'a> = &'a mut dyn FnMut(Expr) -> Result<Expr, SqlError>;
 
 impl Expr {
-    /// Calls `visit` for every direct child. Queries of subqueries are not entered; the columns that they use from outside
-    /// are in [`crate::tree::Subquery::outer`].
+    /// Calls `visit` for every direct child. It does not enter the queries of subqueries, whose outer references are in
+    /// [`crate::tree::Subquery::outer`].
     pub fn for_each_child<'a>(&'a self, visit: &mut dyn FnMut(&'a Expr)) {
         match self {
             Expr::Const(..)
@@ -72,30 +72,30 @@ impl Expr {
         }
     }
 
-    /// Calls `visit` for this expression and everything below it, as far as [`Expr::for_each_child`] goes.
+    /// Calls `visit` for this expression and its descendants, without entering subqueries.
     pub fn walk<'a>(&'a self, visit: &mut dyn FnMut(&'a Expr)) {
         visit(self);
         self.for_each_child(&mut |child| child.walk(visit));
     }
 
-    /// Does anything in this expression satisfy `test`?
+    /// Returns whether this expression or a descendant satisfies `test`.
     pub fn any(&self, mut test: impl FnMut(&Expr) -> bool) -> bool {
         let mut found = false;
         self.walk(&mut |expr| found = found || test(expr));
         found
     }
 
-    /// Is this a subquery?
+    /// Returns whether this node is a subquery.
     pub fn is_subquery(&self) -> bool {
         has_subquery(self)
     }
 
-    /// Does it contain a call that returns a set?
+    /// Returns whether the expression contains a set-returning call.
     pub fn returns_set(&self) -> bool {
         self.any(|part| matches!(part, Expr::SetCall { .. }))
     }
 
-    /// The conditions that all have to hold for this one: the parts of its ANDs.
+    /// Returns the operands of nested ANDs, or the expression itself.
     pub fn conjuncts(&self) -> Vec<&Expr> {
         match self {
             Expr::And(parts) => parts.iter().flat_map(Expr::conjuncts).collect(),
@@ -103,7 +103,7 @@ impl Expr {
         }
     }
 
-    /// The columns this expression uses, those that its subqueries take from outside included.
+    /// Returns the columns that the expression references, including the outer references of its subqueries.
     pub fn columns(&self) -> Vec<(RelId, usize, Type)> {
         let mut columns = Vec::new();
         self.walk(&mut |expr| match expr {
@@ -117,12 +117,12 @@ impl Expr {
         columns
     }
 
-    /// Do both compute the same by the same means? Subqueries never equal each other.
+    /// Returns whether the expressions are structurally equal. Subqueries are never equal.
     pub fn is_same(&self, other: &Expr) -> bool {
         same(self, other)
     }
 
-    /// The body of an [`Expr::Once`] with copies of its value.
+    /// Replaces each [`Expr::Operand`] in the body of an [`Expr::Once`] with a copy of `value`.
     pub fn with_copies_of(self, value: &Expr) -> Result<Expr, SqlError> {
         match self {
             Expr::Operand(_) => Ok(value.clone()),
@@ -131,7 +131,7 @@ impl Expr {
         }
     }
 
-    /// The same expression with every direct child rebuilt.
+    /// Replaces every direct child with the result of `rebuild`.
     pub fn map_children(self, rebuild: Rebuild<'_>) -> Result<Expr, SqlError> {
         Ok(match self {
             leaf @ (Expr::Const(..)
@@ -216,7 +216,7 @@ fn map_subscript(subscript: Subscript, rebuild: Rebuild<'_>) -> Result<Subscript
     })
 }
 
-/// Do both expressions compute the same by the same means? Subqueries never equal each other.
+/// Returns whether the expressions are structurally equal. Subqueries are never equal.
 pub(crate) fn same(left: &Expr, right: &Expr) -> bool {
     if has_subquery(left) || has_subquery(right) {
         return false;
@@ -229,7 +229,7 @@ pub(crate) fn same(left: &Expr, right: &Expr) -> bool {
     }
 }
 
-/// Like [`same`], and subqueries are the same when they were written alike: all but the numbers of their relations.
+/// Like [`same`], but subqueries are equal if they differ only in their relation and CTE ids.
 pub(crate) fn alike(left: &Expr, right: &Expr) -> bool {
     let queries = |expr: &Expr| expr.any(has_subquery);
     match (queries(left), queries(right)) {
@@ -239,7 +239,7 @@ pub(crate) fn alike(left: &Expr, right: &Expr) -> bool {
     }
 }
 
-/// The expression as text, in which relations of its subqueries are numbered as they come.
+/// Returns the expression's `Debug` text, with the ids inside its subqueries renumbered in order of appearance.
 fn renumbered(expr: &Expr) -> String {
     let outside: Vec<u32> = expr.columns().into_iter().map(|(rel, ..)| rel.0).collect();
     let text = format!("{expr:?}");
@@ -271,7 +271,7 @@ fn has_subquery(expr: &Expr) -> bool {
     matches!(expr, Expr::Scalar(..) | Expr::ArraySubquery(..) | Expr::Exists { .. } | Expr::QuantifiedSubquery { .. })
 }
 
-/// Are the nodes themselves alike, children aside?
+/// Returns whether two nodes are equal, ignoring their children.
 fn same_node(left: &Expr, right: &Expr) -> bool {
     if std::mem::discriminant(left) != std::mem::discriminant(right) || left.ty() != right.ty() {
         return false;
@@ -309,7 +309,7 @@ fn same_node(left: &Expr, right: &Expr) -> bool {
     }
 }
 
-/// Constants are alike when they print alike: `1.0` and `1.00` are different constants.
+/// Compares constants by their `Debug` text, so `1.0` and `1.00` differ.
 fn same_constant(left: &cairn_sql_types::Datum, right: &cairn_sql_types::Datum, _: Type) -> bool {
     format!("{left:?}") == format!("{right:?}")
 }

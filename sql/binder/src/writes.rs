@@ -1,4 +1,4 @@
-//! What INSERT, UPDATE and DELETE mean: the part of the [typed tree](crate::tree) that changes rows.
+//! The INSERT, UPDATE and DELETE nodes of the [typed tree](crate::tree).
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use crate::tree::{Cte, Expr, FromItem, OutputColumn, Query, RelId, Target};
 pub struct Insert {
     /// The table.
     pub table: Arc<Table>,
-    /// The new row's identity in CHECK, RETURNING and ON CONFLICT (the existing row there).
+    /// The relation for the new row in CHECK and RETURNING, and for the existing row in ON CONFLICT.
     pub rel: RelId,
-    /// Where rows come from: every source row has one value per entry of `columns`, already coerced for assignment.
+    /// The source rows. Each has one value for each entry of `columns`, already coerced for assignment.
     pub source: InsertSource,
     /// Target columns of the source values.
     pub columns: Vec<usize>,
-    /// Values of the columns that are not in `columns`: (column, expression); absent means NULL.
+    /// The defaults of the columns that are not in `columns`. A column in neither list is NULL.
     pub defaults: Vec<(usize, Expr)>,
     /// CHECK constraints over `rel`.
     pub checks: Vec<BoundCheck>,
@@ -25,14 +25,14 @@ pub struct Insert {
     pub on_conflict: Option<OnConflict>,
     /// RETURNING over `rel`.
     pub returning: Vec<Target>,
-    /// What RETURNING returns.
+    /// The result columns of RETURNING.
     pub returning_columns: Vec<OutputColumn>,
 }
 
-/// Where inserted rows come from.
+/// The source of an INSERT's rows.
 #[derive(Clone, Debug)]
 pub enum InsertSource {
-    /// VALUES; DEFAULT stands here as the column's default expression or a NULL constant.
+    /// VALUES. DEFAULT has been replaced with the column's default expression or NULL.
     Values(Vec<Vec<Expr>>),
     /// A query.
     Query(Box<Query>),
@@ -43,23 +43,24 @@ pub enum InsertSource {
 pub struct BoundCheck {
     /// Its name.
     pub name: Arc<str>,
-    /// Bool over the row; violated when false.
+    /// A Boolean expression over the row. The constraint is violated if it is false.
     pub expr: Expr,
-    /// WITH CHECK OPTION of the view of this name, not a constraint.
+    /// Whether this is the WITH CHECK OPTION of the view `name` rather than a constraint.
     pub view: bool,
 }
 
 /// ON CONFLICT
 #[derive(Clone, Debug)]
 pub struct OnConflict {
-    /// The unique index (or primary key) that arbitrates; `None`: any (DO NOTHING only).
+    /// The arbiter: a unique index or the primary key. `None` means any, which only DO NOTHING allows.
     pub arbiter: Option<Oid>,
-    /// What to do.
+    /// The conflict action.
     pub action: ConflictAction,
 }
 
 impl OnConflict {
-    /// The proposed row of DO UPDATE. To RETURNING it is a relation of one column: `xmax`, 0 for a new row.
+    /// Returns the relation for the proposed row of DO UPDATE. In RETURNING it has one column, `xmax`, which is 0 for
+    /// an inserted row.
     pub fn proposed(&self) -> Option<RelId> {
         match &self.action {
             ConflictAction::Update { excluded, .. } => Some(*excluded),
@@ -68,14 +69,14 @@ impl OnConflict {
     }
 }
 
-/// What ON CONFLICT does.
+/// The action of ON CONFLICT.
 #[derive(Clone, Debug)]
 pub enum ConflictAction {
     /// DO NOTHING
     Nothing,
     /// DO UPDATE SET ... WHERE ...
     Update {
-        /// The proposed row's identity (`excluded`); the existing row is [`Insert::rel`].
+        /// The relation for the proposed row. The existing row is [`Insert::rel`].
         excluded: RelId,
         /// (column, value)
         assignments: Vec<(usize, Expr)>,
@@ -89,7 +90,7 @@ pub enum ConflictAction {
 pub struct Update {
     /// The table.
     pub table: Arc<Table>,
-    /// Its identity: the old row in `filter` and `assignments`, the new row in `checks` and `returning`.
+    /// The relation for the old row in `filter` and `assignments`, and for the new row in `checks` and `returning`.
     pub rel: RelId,
     /// Name or alias.
     pub alias: Arc<str>,
@@ -105,7 +106,7 @@ pub struct Update {
     pub checks: Vec<BoundCheck>,
     /// RETURNING
     pub returning: Vec<Target>,
-    /// What RETURNING returns.
+    /// The result columns of RETURNING.
     pub returning_columns: Vec<OutputColumn>,
 }
 
@@ -114,7 +115,7 @@ pub struct Update {
 pub struct Delete {
     /// The table.
     pub table: Arc<Table>,
-    /// Its identity: the old row.
+    /// The relation for the deleted row.
     pub rel: RelId,
     /// Name or alias.
     pub alias: Arc<str>,
@@ -126,6 +127,6 @@ pub struct Delete {
     pub filter: Option<Expr>,
     /// RETURNING
     pub returning: Vec<Target>,
-    /// What RETURNING returns.
+    /// The result columns of RETURNING.
     pub returning_columns: Vec<OutputColumn>,
 }

@@ -1,6 +1,6 @@
-//! Statements against PostgreSQL 15's answers: parameter types, columns, errors with SQLSTATE and position. The files in
-//! `golden/` are recorded by `record.py` from a real server; a block whose expectation begins with `cairn:` is a known
-//! difference and was written by hand.
+//! Compares binding with PostgreSQL 15: parameter types, result columns, and errors with SQLSTATE and position.
+//! `record.py` records the files in `golden/` from a real server. An expectation that starts with `cairn:` is a known
+//! difference and was not recorded.
 //!
 //! ```text
 //! select a from t where b = $1
@@ -25,7 +25,7 @@ fn directory() -> PathBuf {
     PathBuf::from("tests/golden")
 }
 
-/// What a statement came to, in the words of `record.py`.
+/// Binds a statement and formats the outcome as `record.py` does.
 fn answer(world: &World, text: &str) -> String {
     match world.bind(text, &[]) {
         Ok(bound) => success(&bound),
@@ -33,7 +33,7 @@ fn answer(world: &World, text: &str) -> String {
     }
 }
 
-/// What a CREATE TABLE makes: defaults, checks and names.
+/// Formats the defaults, checks and generated names of a CREATE TABLE.
 fn definition(world: &World, text: &str) -> String {
     let bound = match world.bind(text, &[]) {
         Ok(bound) => bound,

@@ -1,4 +1,4 @@
-//! Text that wants to hurt: nothing panics, nothing overflows the stack, nothing takes for ever.
+//! Robustness tests: no input may cause a panic, a stack overflow or a hang.
 
 #[path = "support/mod.rs"]
 mod support;
@@ -92,7 +92,7 @@ fn lifted_texts_bind_to_the_same_columns() {
                     wrong.push(format!("{text}: other columns"));
                 }
             }
-            // A literal that its type refuses is only found when the value is read.
+            // An invalid parameterized literal fails only when its value is converted.
             (Err(_), _) => {}
             (Ok(_), Err(error)) => wrong.push(format!("{text}: {error}")),
         }
@@ -136,7 +136,7 @@ proptest! {
             let text = mutated.join(" ");
             let _ = lift(&text);
             if let Ok(bound) = world.bind(&text, &[]) {
-                // Complex writes have a key query.
+                // Building the key query must not panic either.
                 match &bound.statement {
                     cairn_sql_binder::tree::Statement::Update(update) => drop(update.key_query()),
                     cairn_sql_binder::tree::Statement::Delete(delete) => drop(delete.key_query()),

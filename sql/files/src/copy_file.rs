@@ -1,4 +1,4 @@
-//! Files that COPY reads and writes from beginning to end. Their formats are the session's business.
+//! Sequential access to server files for COPY. The caller encodes and decodes the contents.
 
 use std::fs::{File, Metadata, OpenOptions, Permissions};
 use std::io::{self, Write};
@@ -12,7 +12,7 @@ use crate::paths::{UNDEFINED_FILE, check_kind, failed, fill, open_file};
 /// The mode of a file that COPY TO creates. As in PostgreSQL, the server's umask does not apply.
 const NEW_FILE_MODE: u32 = 0o644;
 
-/// COPY FROM.
+/// The file of COPY FROM.
 #[derive(Debug)]
 pub struct FileReader {
     path: PathBuf,
@@ -20,14 +20,14 @@ pub struct FileReader {
 }
 
 impl FileReader {
-    /// Errors: 58P01 and others, see [`crate`].
+    /// Opens a file. Fails with 58P01, 42501 or 42809, like PostgreSQL's COPY.
     pub fn open(path: &str) -> Result<Self, SqlError> {
         let path = PathBuf::from(path);
         let (file, _) = open_file(&path).map_err(|error| with_client_side_hint(error, "COPY FROM", "read"))?;
         Ok(Self { path, file })
     }
 
-    /// The next bytes, up to so many; none at the end.
+    /// Reads up to `bytes` bytes. The result is empty at the end of the file.
     pub fn read(&mut self, bytes: usize) -> Result<Vec<u8>, SqlError> {
         let mut data = vec![0; bytes];
         let length = fill(&mut self.file, &mut data).map_err(|error| failed(&error, "read", &self.path, ""))?;
@@ -36,7 +36,7 @@ impl FileReader {
     }
 }
 
-/// Who misses a file may have looked for it on the client's machine.
+/// Adds PostgreSQL's hint about `\copy`, because the user may have meant a file on the client.
 pub(crate) fn with_client_side_hint(error: SqlError, command: &str, verb: &str) -> SqlError {
     match error.state() {
         UNDEFINED_FILE | SqlState::INSUFFICIENT_PRIVILEGE => error.hint(format!(
@@ -47,17 +47,18 @@ pub(crate) fn with_client_side_hint(error: SqlError, command: &str, verb: &str) 
     }
 }
 
-/// COPY TO. The file has another name until it is whole; what never becomes whole is removed.
+/// The file of COPY TO. It is written under a temporary name, and removed if the writer is dropped before
+/// [`Self::finish`].
 #[derive(Debug)]
 pub struct FileWriter {
     path: PathBuf,
     file: File,
-    /// `None`: a device has no other name.
+    /// `None` for a character device, which is written directly.
     temporary: Option<PathBuf>,
 }
 
 impl FileWriter {
-    /// Errors: 42602 for a path that is relative to nobody knows what, and others, see [`crate`].
+    /// Creates the file. Fails with 42602 for a relative path, and otherwise like [`FileReader::open`].
     pub fn create(path: &str) -> Result<Self, SqlError> {
         Self::new(path).map_err(|error| with_client_side_hint(error, "COPY TO", "write"))
     }
@@ -67,7 +68,7 @@ impl FileWriter {
         if !path.is_absolute() {
             return Err(SqlError::new(SqlState::INVALID_NAME, "relative path not allowed for COPY to file"));
         }
-        // Who writes to a link means what it leads to.
+        // Resolve symbolic links, so that the rename replaces the target and not the link.
         let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
         let failed = |error| failed(&error, "open", &path, "for writing");
         let existing = std::fs::metadata(&path).ok();
@@ -110,7 +111,7 @@ impl FileWriter {
         self.file.write_all(data).map_err(|error| self.failed(&error))
     }
 
-    /// The file is whole: it gets its name.
+    /// Syncs the file and renames it to its final name.
     pub fn finish(mut self) -> Result<(), SqlError> {
         let Some(temporary) = &self.temporary else { return Ok(()) };
         let done = self.file.sync_all().and_then(|()| std::fs::rename(temporary, &self.path));
@@ -136,7 +137,7 @@ fn copy_permissions(replaced: &Metadata, file: &File) -> io::Result<()> {
 impl Drop for FileWriter {
     fn drop(&mut self) {
         if let Some(temporary) = &self.temporary {
-            // It may be gone, and nobody waits to hear of it.
+            // Best effort: the file may already be gone, and there is no caller to report to.
             let _ = std::fs::remove_file(temporary);
         }
     }

@@ -1,25 +1,26 @@
-//! # cairn-sql-files: files that people have, as relations
+//! # cairn-sql-files: CSV and Parquet files as relations
 //!
-//! `SELECT * FROM read_csv('sales.csv')`: nobody has said which columns there are, what separates them, or whether `1.234` is more
-//! than a thousand. This crate finds out by looking, and reads the rows by what it found.
+//! Implements `read_csv` and `read_parquet`, and the file access of COPY. For CSV it infers the encoding, delimiter,
+//! header and column types from a sample.
 //!
 //! ```text
-//!  binder    FileCall --> ServerFiles::look --> names.rs     which files
-//!                                               csv/         encoding, layout, types    --> FileRelation: columns
-//!                                               parquet/     types
-//!  analytics                     FileRelation::open --> rows in batches                  <-- its columns, its conditions
+//!  binder     FileCall --> ServerFiles::look --> paths.rs    glob expansion
+//!                                                csv/        encoding, layout, types --> FileRelation
+//!                                                parquet/    types
+//!  analytics  FileRelation::open --> batches of rows with the requested columns
 //! ```
 //!
-//! **Promises**
-//! - No row is dropped in silence, no value is read wrongly in silence. What a sample cannot decide is an error that names the
-//!   value and the option which decides it, or a notice where the likely reading loses nothing.
-//! - Errors name file, line and column, and have PostgreSQL's SQLSTATE for the like in COPY.
-//! - Memory is bounded by the longest row, never by what a file says about itself.
-//! - All here blocks: it runs on threads that may wait for a disk.
+//! **Invariants**
+//! - No row is dropped or misread silently. An ambiguity in the sample is an error that names the value and the option
+//!   that resolves it, or a notice if the likely reading loses no data.
+//! - Errors name the file, line and column, and use the SQLSTATE of PostgreSQL's COPY for the same problem.
+//! - Memory use is bounded by fixed limits on rows and pages, never by the sizes that a file declares.
+//! - Every function may block, so callers must run on threads that may wait for a disk.
+//! - COPY TO writes a temporary file and renames it when it is complete.
 //!
-//! - A file that COPY writes has its name only when it is whole.
+//! **Reading order:** `options`, `paths`, `csv`, `parquet`, `partition`, `copy_file`.
 //!
-//! **Missing on purpose.** Compressed CSV, addresses on the network, the formats of COPY (they are in `cairn-sql-protocol`).
+//! Compressed CSV and network locations are not supported. COPY's own formats are in `cairn-sql-protocol`.
 
 mod column_names;
 mod copy_file;
@@ -40,7 +41,7 @@ use cairn_sql_types::{SqlError, SqlState};
 pub use self::parquet::{ParquetColumns, ParquetReader, ParquetWriter};
 pub use copy_file::{FileReader, FileWriter};
 
-/// Files as this process sees them.
+/// Reads files with the privileges of the server process.
 #[derive(Debug)]
 pub struct ServerFiles;
 
@@ -53,7 +54,7 @@ impl Files for ServerFiles {
     }
 }
 
-/// Where nobody may look into files, with the reason.
+/// Denies all file access with the given error.
 #[derive(Debug)]
 pub struct NoFiles(pub SqlError);
 
@@ -63,7 +64,7 @@ impl Files for NoFiles {
     }
 }
 
-/// Tells of a column that not all files have.
+/// Returns the notice for a column that only some files have.
 pub(crate) fn missing_in_some_files(name: &str) -> Notice {
     let message = format!("only some of the files have a column \"{name}\"; it is NULL in the others");
     notice(message)
@@ -80,10 +81,10 @@ pub(crate) fn distinct(mut notices: Vec<Notice>) -> Vec<Notice> {
     notices
 }
 
-/// The columns of files have changed since the statement was bound.
+/// Returns the error for files whose columns changed after the statement was bound.
 pub(crate) fn changed() -> SqlError {
     let mut error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cached plan must not change result type");
-    // pgjdbc prepares the statement again when it reads this name.
+    // pgjdbc prepares the statement again when it sees this routine name.
     error.fields_mut().routine = Some("RevalidateCachedQuery");
     error.detail("The columns of a file have changed since the statement was prepared.")
 }

@@ -5,11 +5,11 @@ use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::csv::Order;
 
-/// What the user has said about CSV files. What is `None` is found out.
+/// The options of `read_csv`. Those that are `None` are inferred.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CsvOptions {
     pub(crate) delimiter: Option<u8>,
-    /// `Some(None)`: nothing quotes.
+    /// `Some(None)` disables quoting.
     pub(crate) quote: Option<Option<u8>>,
     pub(crate) escape: Option<u8>,
     pub(crate) null: Option<String>,
@@ -22,7 +22,7 @@ pub(crate) struct CsvOptions {
     pub(crate) hive_partitioning: Option<bool>,
 }
 
-/// Their names, as a hint lists them.
+/// The option names, for hints.
 const NAMES: &str =
     "delimiter, quote, escape, null, header, encoding, skip, decimal, dates, all_text, hive_partitioning";
 
@@ -82,7 +82,7 @@ impl ParquetOptions {
     }
 }
 
-/// 42601, as COPY says it.
+/// Returns COPY's error for an unknown option.
 fn unknown(name: &str, call: &FileCall, known: &str) -> SqlError {
     let message = format!("option \"{name}\" not recognized");
     let hint = format!("Valid options of {}: {known}.", call.format.function());
@@ -125,7 +125,7 @@ fn count(option: &FileOption) -> Result<u64, SqlError> {
     u64::try_from(value).map_err(|_| invalid(option, "a number of lines"))
 }
 
-/// An encoding by the names that the web and PostgreSQL give it.
+/// Looks up an encoding by its WHATWG label or PostgreSQL name.
 fn encoding(name: &str) -> Result<&'static encoding_rs::Encoding, SqlError> {
     let lower = name.to_ascii_lowercase();
     let web = match lower.strip_prefix("win") {

@@ -13,7 +13,7 @@ use percent_encoding::percent_decode_str;
 use crate::csv::{Order, parse_datetime};
 use crate::missing_in_some_files;
 
-/// The directory value that stands for NULL.
+/// The directory value that means NULL.
 const NULL_VALUE: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// The partition columns of a list of files. They are the last columns of the relation.
@@ -68,7 +68,7 @@ impl Partitions {
     }
 }
 
-/// The keys and values in the directories of a path, outermost first.
+/// Returns the keys and values in the directories of a path, outermost first.
 fn key_values(path: &Path) -> Vec<(String, String)> {
     // Text that does not decode to a valid string is kept as it is written.
     let decode = |text: &str| match percent_decode_str(text).decode_utf8() {

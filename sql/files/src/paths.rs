@@ -1,4 +1,4 @@
-//! Names of files: patterns, and what can be wrong with a file before anything of it is read.
+//! Glob expansion, opening of files, and detection of changed files.
 
 use std::collections::BTreeSet;
 use std::fs::{File, Metadata};
@@ -9,23 +9,23 @@ use std::time::SystemTime;
 
 use cairn_sql_types::{SqlError, SqlState};
 
-/// Files that one pattern may name.
+/// The maximum number of files that one pattern may match.
 const FILES_MAX: usize = 10_000;
 
 /// `undefined_file`
 pub(crate) const UNDEFINED_FILE: SqlState = SqlState::of(b"58P01");
 
-/// What shows that a file is the one that was looked at.
+/// A file's size and modification time, for detecting changes after inspection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Stamp {
     pub(crate) bytes: u64,
     modified: Option<SystemTime>,
 }
 
-/// A file that can be read, and its stamp. Errors: 58P01, 42501, 42809 as PostgreSQL's COPY has them.
+/// Opens a regular file for reading. Fails with 58P01, 42501 or 42809, like PostgreSQL's COPY.
 pub(crate) fn open_file(path: &Path) -> Result<(File, Stamp), SqlError> {
     let failed = |error| failed(&error, "open", path, "for reading");
-    // Opening a pipe would wait for whoever writes into it.
+    // Check the type first, because opening a FIFO would block until it has a writer.
     let about = std::fs::metadata(path).map_err(failed)?;
     check_kind(path, &about)?;
     let file = File::open(path).map_err(failed)?;
@@ -33,13 +33,13 @@ pub(crate) fn open_file(path: &Path) -> Result<(File, Stamp), SqlError> {
     Ok((file, Stamp { bytes: about.len(), modified: about.modified().ok() }))
 }
 
-/// The file's stamp now; `None` where there is no such file.
+/// Returns the file's current stamp, or `None` if it is not accessible.
 fn stamp(path: &Path) -> Option<Stamp> {
     let about = std::fs::metadata(path).ok()?;
     Some(Stamp { bytes: about.len(), modified: about.modified().ok() })
 }
 
-/// Do these names still stand for the files that were looked at, and are those unchanged?
+/// Returns whether `names` still resolve to the inspected files, and those files are unchanged.
 pub(crate) fn are_current<'a>(names: &[Arc<str>], files: impl Iterator<Item = (&'a PathBuf, Stamp)> + Clone) -> bool {
     resolve_paths(names).is_ok_and(|paths| paths.iter().eq(files.clone().map(|(path, _)| path)))
         && files.into_iter().all(|(path, known)| stamp(path) == Some(known))
@@ -54,7 +54,7 @@ pub(crate) fn check_kind(path: &Path, about: &Metadata) -> Result<(), SqlError> 
     Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is {what}", path.display())))
 }
 
-/// `could not open file "x" for reading: No such file or directory`
+/// Builds an error like `could not open file "x" for reading: No such file or directory`.
 pub(crate) fn failed(error: &io::Error, verb: &str, path: &Path, how: &str) -> SqlError {
     let state = match error.kind() {
         io::ErrorKind::NotFound => UNDEFINED_FILE,
@@ -68,7 +68,7 @@ pub(crate) fn failed(error: &io::Error, verb: &str, path: &Path, how: &str) -> S
     SqlError::new(state, format!("could not {verb} file \"{}\"{how}: {reason}", path.display()))
 }
 
-/// Reads as much as there is room for.
+/// Reads until `room` is full or the input ends, and returns the length.
 pub(crate) fn fill(file: &mut impl Read, room: &mut [u8]) -> io::Result<usize> {
     let mut length = 0;
     while length < room.len() {
@@ -82,7 +82,7 @@ pub(crate) fn fill(file: &mut impl Read, room: &mut [u8]) -> io::Result<usize> {
     Ok(length)
 }
 
-/// All files that these names and patterns mean, those of a pattern in the order of their names.
+/// Resolves names and glob patterns to paths. The matches of each pattern are sorted.
 pub(crate) fn resolve_paths(names: &[Arc<str>]) -> Result<Vec<PathBuf>, SqlError> {
     let mut files = Vec::new();
     for name in names {
@@ -91,7 +91,7 @@ pub(crate) fn resolve_paths(names: &[Arc<str>]) -> Result<Vec<PathBuf>, SqlError
             let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is a directory"));
             return Err(error.hint("Specify its files with a pattern, such as 'dir/*.csv' or 'dir/**/*.parquet'."));
         }
-        // A name can have a star in it.
+        // An existing file takes precedence, because its name may contain wildcard characters.
         if !name.contains(['*', '?', '[']) || path.exists() {
             files.push(path.to_owned());
             continue;
@@ -169,14 +169,14 @@ fn with_subdirectories(mut pending: Vec<PathBuf>, pattern: &Path) -> Result<Vec<
     Ok(all.into_iter().collect())
 }
 
-/// Does a name match a pattern of `*`, `?` and `[a-z]`? Names that begin with a point want it written.
+/// Returns whether a name matches a pattern with `*`, `?` and `[a-z]`. A leading dot must be matched literally.
 fn matches(pattern: &str, name: &str) -> bool {
     let (pattern, name): (Vec<char>, Vec<char>) = (pattern.chars().collect(), name.chars().collect());
     if name.first() == Some(&'.') && pattern.first() != Some(&'.') {
         return false;
     }
     let (mut at, mut place) = (0, 0);
-    // Where the last star stands, and what it has taken so far.
+    // The position of the last `*`, and the position in the name up to which it has matched.
     let mut star: Option<(usize, usize)> = None;
     while place < name.len() {
         let taken = match pattern.get(at) {
@@ -202,7 +202,8 @@ fn matches(pattern: &str, name: &str) -> bool {
     pattern[at..].iter().all(|rest| *rest == '*')
 }
 
-/// Characters of a class `[a-z]` or `[!a-z]` that has this one; a bracket that nobody closes stands for itself.
+/// Returns the length of the class `[a-z]` or `[!a-z]` at the start of `pattern` if it matches `one`. An unclosed
+/// bracket is literal.
 fn class(pattern: &[char], one: char) -> Option<usize> {
     let Some(end) = pattern.iter().skip(2).position(|end| *end == ']').map(|end| end + 2) else {
         return (one == '[').then_some(1);

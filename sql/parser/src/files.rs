@@ -1,11 +1,11 @@
-//! Files of the server in FROM: what the binder asks of whoever looks into them, and what a query gets to read.
+//! The interface between the binder and the readers of server files (`read_csv`, `read_parquet`).
 //!
 //! ```text
 //! read_csv('sales.csv', header => true)  --FileCall-->  Files::look  --FileRelation-->  columns for the binder
-//!                                                                                       rows for the back end
+//!                                                                                       rows for the executor
 //! ```
-//! Looking into a file takes long. A thread that must not be held up has no [`Files`]: there the binder answers
-//! [`cairn_sql_types::large::elsewhere`], and the statement has to be bound on another thread.
+//! Inspecting a file blocks. On a thread that must not block, the binder has no [`Files`] and returns an internal error
+//! that makes the session bind the statement on the worker pool.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,17 +15,17 @@ use cairn_sql_types::{Datum, SqlError, Type};
 
 use crate::notice::Notice;
 
-/// What a file is written in.
+/// A supported file format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FileFormat {
-    /// Lines of separated values: `read_csv`.
+    /// Delimited text, read by `read_csv`.
     Csv,
-    /// Apache Parquet: `read_parquet`.
+    /// Apache Parquet, read by `read_parquet`.
     Parquet,
 }
 
 impl FileFormat {
-    /// The function that reads it.
+    /// Returns the name of the SQL function that reads this format.
     pub const fn function(self) -> &'static str {
         match self {
             FileFormat::Csv => "read_csv",
@@ -33,59 +33,60 @@ impl FileFormat {
         }
     }
 
-    /// The format that a function reads.
+    /// Returns the format that the named SQL function reads.
     pub fn of_function(name: &str) -> Option<Self> {
         [FileFormat::Csv, FileFormat::Parquet].into_iter().find(|format| format.function() == name)
     }
 }
 
-/// One call of such a function, all of it constant.
+/// A call of a file function, with all arguments evaluated.
 #[derive(Clone, Debug)]
 pub struct FileCall {
-    /// Which function.
+    /// The format, which the function name determines.
     pub format: FileFormat,
-    /// Names of files, and patterns of names.
+    /// File names and glob patterns.
     pub names: Vec<Arc<str>>,
-    /// `name => value`
+    /// The named arguments.
     pub options: Vec<FileOption>,
-    /// `AS (name type, ...)`
+    /// The column definition list, `AS (name type, ...)`.
     pub columns: Option<Vec<(Arc<str>, Type)>>,
 }
 
 /// A named argument.
 #[derive(Clone, Debug)]
 pub struct FileOption {
-    /// Its name, in lower case.
+    /// The name, in lower case.
     pub name: Arc<str>,
-    /// Its value: a text, a number or a truth value.
+    /// The value: a string, number or Boolean.
     pub value: Datum,
 }
 
-/// Looks into the server's files.
+/// Access to the server's files.
 pub trait Files: fmt::Debug + Send + Sync {
-    /// Finds out what a call gives. Errors name the file, and the option that helps.
+    /// Inspects the files of a call and determines their columns. An error names the file and, where one exists, the
+    /// option that resolves the problem.
     fn look(&self, call: &FileCall, context: &EvalContext<'_>) -> Result<Arc<dyn FileRelation>, SqlError>;
 }
 
-/// Files as a relation: their columns are known.
+/// A set of inspected files that can be scanned as one relation.
 pub trait FileRelation: fmt::Debug + Send + Sync {
-    /// The function that reads them.
+    /// Returns the name of the SQL function, for EXPLAIN.
     fn function(&self) -> &'static str;
-    /// Names and types of the columns.
+    /// Returns the names and types of the columns.
     fn columns(&self) -> &[(Arc<str>, Type)];
-    /// About how many rows there are: for the choice among plans.
+    /// Returns the estimated number of rows, for planning.
     fn rows_about(&self) -> usize;
-    /// What was decided without being sure of it.
+    /// Returns notices about the assumptions made during inspection.
     fn notices(&self) -> &[Notice];
-    /// Begins to read these columns (positions, ascending). Files that have changed since are looked at again; 0A000 when
-    /// they have other columns now.
+    /// Starts a scan of `columns`, which are positions in ascending order. Files that changed since inspection are
+    /// inspected again. Fails with 0A000 if their columns changed.
     fn open(self: Arc<Self>, columns: &[usize], context: &EvalContext<'_>) -> Result<Box<dyn FileRows>, SqlError>;
 }
 
-/// Rows on their way out of files.
+/// A scan over a [`FileRelation`].
 pub trait FileRows: Send {
-    /// The next rows, a bounded number of them; `None` at the end. Each has a place for every column of the relation; those that
-    /// nobody asked for are NULL. `check` is called now and then, and its error ends the reading.
+    /// Returns the next batch of rows, or `None` at the end. Each row has all columns of the relation; those that were
+    /// not requested are NULL. The scan calls `check` periodically and stops if it fails.
     fn next(
         &mut self,
         context: &EvalContext<'_>,

@@ -49,12 +49,12 @@ use cairn_sql_types::SqlError;
 pub use notice::Notice;
 pub use parameterize::{Literal, LiteralKind, Parameter, Parameterized, parameterize};
 
-/// A statement as written: syntax only, bound to nothing.
+/// A parsed statement, ready for binding.
 #[derive(Clone, Debug)]
 pub struct ParsedStatement {
-    /// The text it was part of.
+    /// The whole text that was parsed, which may contain other statements.
     pub source: Arc<str>,
-    /// Its bytes in that text.
+    /// The statement's byte range in `source`.
     pub range: Range<usize>,
     /// The syntax tree.
     pub tree: Arc<ast::Statement>,
@@ -63,22 +63,22 @@ pub struct ParsedStatement {
 }
 
 impl ParsedStatement {
-    /// The statement's own text.
+    /// Returns the text of this statement.
     pub fn text(&self) -> &str {
         self.source.get(self.range.clone()).unwrap_or_default()
     }
 }
 
-/// A text as a session with `standard_conforming_strings = off` means it, for [`parse`], which takes backslashes in plain constants as
-/// they are.
+/// Rewrites a text written for `standard_conforming_strings = off` so that [`parse`], which assumes `on`, reads it
+/// correctly.
 pub fn with_escapes(text: &str) -> Result<Cow<'_, str>, SqlError> {
     lexer::escaped::with_escapes(text).map_err(|error| position::in_characters(error, text))
 }
 
-/// Parses a text of any number of statements.
+/// Parses a text that contains any number of statements.
 ///
-/// Errors: 42601 `syntax error at or near "x"`, 0A000 for statements that Cairn does not have, 54001 for too deep nesting; the
-/// position is in characters from 1.
+/// Fails with 42601 for a syntax error, 0A000 for an unsupported statement, and 54001 for excessive nesting. The error
+/// position is 1-based and counts characters.
 pub fn parse(text: &str) -> Result<Vec<ParsedStatement>, SqlError> {
     let located = grammar::parse_statements(text).map_err(|error| position::in_characters(error, text))?;
     let source: Arc<str> = Arc::from(text);

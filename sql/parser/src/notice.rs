@@ -1,11 +1,11 @@
-//! Notices: what a statement tells its client without failing.
+//! Notices: messages that a statement sends to its client without failing.
 
 use cairn_sql_types::SqlState;
 
-/// A NOTICE; with the state `01000` or `22023` a WARNING.
+/// A NOTICE, or a WARNING if the SQLSTATE is `01000` or `22023`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// SQLSTATE; `00000` for most.
+    /// The SQLSTATE, usually `00000`.
     pub state: SqlState,
     /// The message.
     pub message: String,

@@ -1,8 +1,8 @@
-//! Byte offsets become characters, as the protocol wants them.
+//! Conversion of error positions from bytes to characters, which the protocol requires.
 
 use cairn_sql_types::SqlError;
 
-/// Turns an error's position from bytes (from 1) into characters (from 1) of `text`.
+/// Converts an error's 1-based position in `text` from bytes to characters.
 pub fn in_characters(mut error: SqlError, text: &str) -> SqlError {
     if let Some(position) = error.fields().position
         && !text.is_ascii()
@@ -12,13 +12,14 @@ pub fn in_characters(mut error: SqlError, text: &str) -> SqlError {
     error
 }
 
-/// The character (from 1) at a byte offset (from 0).
+/// Returns the 1-based character position of a 0-based byte offset.
 pub fn character(text: &str, offset: u32) -> u32 {
     let before = &text.as_bytes()[..(offset as usize).min(text.len())];
     before.iter().filter(|byte| (**byte & 0xc0) != 0x80).count() as u32 + 1
 }
 
-/// An error inside a text that the client did not send (a view, a default): its position means nothing to the client.
+/// Removes an error's position. Use it where PostgreSQL reports none, and for errors in text that the client did not
+/// send, such as a view or a default.
 pub fn strip(mut error: SqlError) -> SqlError {
     error.fields_mut().position = None;
     error

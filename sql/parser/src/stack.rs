@@ -1,21 +1,21 @@
-//! Limits on recursion, like PostgreSQL's `max_stack_depth`: what is left of the thread's stack decides, and how much of it one
-//! statement has used. A core's thread has a large stack, a test's a small one.
+//! Recursion limits, like PostgreSQL's `max_stack_depth`. They depend on the stack that remains, because threads
+//! differ: a core has a large stack and a test a small one.
 
 use cairn_sql_types::{SqlError, SqlState};
 
-/// Stack that one parse or bind may use, in bytes.
+/// The most stack that parsing or binding one statement may use.
 const STACK_BYTES_MAX: usize = 16 << 20;
 
-/// What must be left for whoever walks the tree afterwards.
+/// The stack reserved for the passes that walk the tree afterwards.
 const STACK_BYTES_MIN: usize = 768 << 10;
 
-/// The highest tree that left-deep chains (`1 + 1 + 1 + ...`) may build.
+/// The maximum height of a left-deep tree such as `1 + 1 + 1 + ...`.
 const HEIGHT_MAX: usize = 8000;
 
-/// Stack that walking down one level of a tree takes at most.
+/// An upper bound on the stack that a pass uses for each level of a tree.
 const BYTES_PER_LEVEL: usize = 2 << 10;
 
-/// Remembers what was left of the stack when the work began.
+/// The stack that was free when parsing or binding started.
 #[derive(Clone, Copy, Debug)]
 pub struct StackGuard(usize);
 
@@ -31,26 +31,26 @@ impl StackGuard {
         Self(left())
     }
 
-    /// 54001 when too much stack is in use.
+    /// Fails with 54001 if too much stack is in use or too little remains.
     #[inline]
     pub fn check(self) -> Result<(), SqlError> {
         let left = left();
         if left < STACK_BYTES_MIN || self.0.saturating_sub(left) > STACK_BYTES_MAX { Err(too_deep()) } else { Ok(()) }
     }
 
-    /// How high a tree may be on this thread.
+    /// Returns the maximum tree height for this thread.
     pub fn height_max(self) -> usize {
         HEIGHT_MAX.min(self.0 / BYTES_PER_LEVEL)
     }
 }
 
-/// Bytes left on this thread's stack; where the system does not tell, as much as any thread has.
+/// Returns the free bytes of this thread's stack, or the default stack size if the platform cannot report them.
 #[inline]
 fn left() -> usize {
     stacker::remaining_stack().unwrap_or(2 << 20)
 }
 
-/// PostgreSQL's words for it.
+/// Returns error 54001, with PostgreSQL's message.
 pub fn too_deep() -> SqlError {
     SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
         .hint("Rewrite the statement with fewer levels of nesting.")

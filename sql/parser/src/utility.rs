@@ -35,18 +35,18 @@ pub enum PlainUtility {
     SetSessionCharacteristics(TransactionModes),
     /// SET CONSTRAINTS
     SetConstraints {
-        /// Their names, each in its parts; `None`: ALL.
+        /// The constraints' qualified names. `None` means ALL.
         constraints: Option<Vec<Vec<String>>>,
         /// DEFERRED (true) or IMMEDIATE.
         deferred: bool,
     },
-    /// SET \[LOCAL\] name = value; `None`: TO DEFAULT.
+    /// SET \[LOCAL\] name = value
     Set {
         /// LOCAL
         local: bool,
-        /// Parameter, lower case.
+        /// The parameter's name, in lower case.
         name: String,
-        /// Its values as written (a list for `search_path`, `DateStyle`).
+        /// The values as written; `search_path` and `DateStyle` take several. `None` means DEFAULT.
         value: Option<Vec<String>>,
     },
     /// RESET name; `None`: ALL.
@@ -63,7 +63,7 @@ pub enum PlainUtility {
     Notify {
         /// Channel.
         channel: String,
-        /// What is said.
+        /// The payload, which may be empty.
         payload: String,
     },
     /// CREATE, DROP, ALTER DATABASE
@@ -72,22 +72,22 @@ pub enum PlainUtility {
     Role(RoleCommand),
     /// ALTER DATABASE and ALTER ROLE ... SET and RESET
     SetDefaults {
-        /// Sessions in this database.
+        /// The database that the default applies to. `None` means all.
         database: Option<String>,
-        /// Sessions of this role; empty: of all.
+        /// The role that the default applies to. `None` or an empty name means all.
         role: Option<String>,
-        /// What changes.
+        /// The change.
         change: DefaultsChange,
     },
 }
 
-/// How EXPLAIN shows a plan.
+/// The output format of EXPLAIN.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ExplainFormat {
-    /// Lines.
+    /// Plain text.
     #[default]
     Text,
-    /// One json value.
+    /// One JSON value.
     Json,
     /// One XML document.
     Xml,
@@ -95,7 +95,7 @@ pub enum ExplainFormat {
     Yaml,
 }
 
-/// A change of the databases there are.
+/// CREATE, DROP or ALTER DATABASE.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DatabaseCommand {
     /// CREATE DATABASE
@@ -106,7 +106,7 @@ pub enum DatabaseCommand {
         template: Option<String>,
         /// OWNER
         owner: Option<String>,
-        /// The others.
+        /// The other options.
         options: DatabaseOptions,
     },
     /// DROP DATABASE
@@ -136,26 +136,26 @@ pub enum DatabaseCommand {
     Alter {
         /// Name.
         name: String,
-        /// What changes.
+        /// The options to change.
         options: DatabaseOptions,
     },
 }
 
-/// A change of the roles there are.
+/// A statement that manages roles or their membership.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RoleCommand {
     /// CREATE ROLE
     Create {
         /// Name.
         name: String,
-        /// What it is.
+        /// The role's attributes.
         options: Box<RoleOptions>,
     },
     /// ALTER ROLE name options
     Alter {
         /// Name.
         name: String,
-        /// What changes.
+        /// The attributes to change.
         options: Box<RoleOptions>,
     },
     /// ALTER ROLE name RENAME TO
@@ -178,7 +178,7 @@ pub enum RoleCommand {
         revoke: bool,
         /// The roles.
         roles: Vec<String>,
-        /// Who becomes their member, or is one no more.
+        /// The roles that gain or lose membership.
         members: Vec<String>,
         /// WITH ADMIN OPTION; ADMIN OPTION FOR
         admin: bool,
@@ -189,28 +189,28 @@ pub enum RoleCommand {
     Members {
         /// The role.
         group: String,
-        /// Its members.
+        /// The members to add or drop.
         members: Vec<String>,
         /// DROP
         revoke: bool,
     },
     /// DROP OWNED BY
     DropOwned {
-        /// Whose.
+        /// The owning roles.
         roles: Vec<String>,
         /// CASCADE
         cascade: bool,
     },
     /// REASSIGN OWNED BY
     Reassign {
-        /// Whose.
+        /// The current owners.
         roles: Vec<String>,
-        /// Their new owner.
+        /// The new owner.
         to: String,
     },
 }
 
-/// What is said about a role. `None`: as it is.
+/// The attributes of a role. `None` means not specified.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RoleOptions {
     /// SUPERUSER
@@ -227,11 +227,11 @@ pub struct RoleOptions {
     pub replication: Option<bool>,
     /// BYPASSRLS
     pub bypass_row_security: Option<bool>,
-    /// CONNECTION LIMIT; the inner `None`: any number.
+    /// CONNECTION LIMIT. `Some(None)` means no limit.
     pub sessions_max: Option<Option<u32>>,
-    /// PASSWORD; the inner `None`: none.
+    /// PASSWORD. `Some(None)` means PASSWORD NULL.
     pub password: Option<Option<String>>,
-    /// VALID UNTIL, as it was written.
+    /// VALID UNTIL, as written.
     pub valid_until: Option<String>,
     /// IN ROLE
     pub member_of: Vec<String>,
@@ -241,23 +241,23 @@ pub struct RoleOptions {
     pub admins: Vec<String>,
 }
 
-/// Who may connect to a database, and who may copy it. `None`: as it is.
+/// The options of a database. `None` means not specified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DatabaseOptions {
     /// IS_TEMPLATE
     pub template: Option<bool>,
     /// ALLOW_CONNECTIONS false
     pub closed: Option<bool>,
-    /// CONNECTION LIMIT; the inner `None`: any number.
+    /// CONNECTION LIMIT. `Some(None)` means no limit.
     pub sessions_max: Option<Option<u32>>,
-    /// `LC_CTYPE` or `LOCALE` of CREATE DATABASE is `C` or `POSIX`.
+    /// Whether `LC_CTYPE` or `LOCALE` of CREATE DATABASE is `C` or `POSIX`.
     pub ascii_ctype: Option<bool>,
 }
 
-/// A change of the settings that sessions begin with.
+/// A change to the session defaults of a database or role.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DefaultsChange {
-    /// SET name = values; `None`: RESET name.
+    /// SET name = values, or RESET name if the values are `None`.
     Set(String, Option<Vec<String>>),
     /// RESET ALL
     ResetAll,
@@ -270,15 +270,15 @@ pub enum FetchDirection {
     Forward(i64),
     /// All remaining rows.
     All,
-    /// All rows before this one, the nearest first.
+    /// All preceding rows, nearest first.
     BackwardAll,
     /// To row n.
     Absolute(i64),
-    /// n rows from here.
+    /// The row n rows from the current one.
     Relative(i64),
 }
 
-/// DISCARD what.
+/// The argument of DISCARD.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Discard {
     /// ALL
@@ -291,7 +291,7 @@ pub enum Discard {
     Temp,
 }
 
-/// Modes of a transaction; `None`: as the session has it.
+/// The modes of a transaction. `None` means not specified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TransactionModes {
     /// ISOLATION LEVEL
@@ -315,16 +315,16 @@ pub enum IsolationLevel {
     Serializable,
 }
 
-/// Format of COPY.
+/// The format of COPY and its options.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CopyFormat {
-    /// FORMAT binary: the rest means nothing then.
+    /// FORMAT binary. The text options do not apply.
     pub binary: bool,
-    /// FORMAT parquet: the same.
+    /// FORMAT parquet. The text options do not apply.
     pub parquet: bool,
-    /// csv (true) or text.
+    /// FORMAT csv. If no format flag is set, the format is text.
     pub csv: bool,
-    /// ENCODING; `None`: the client's.
+    /// ENCODING. `None` means the client encoding.
     pub encoding: Option<Encoding>,
     /// DELIMITER
     pub delimiter: u8,
@@ -338,7 +338,7 @@ pub struct CopyFormat {
     pub quote: u8,
     /// ESCAPE
     pub escape: u8,
-    /// FORCE_QUOTE columns (positions); `None` entries mean `*`.
+    /// The positions of the FORCE_QUOTE columns.
     pub force_quote: Vec<usize>,
     /// FORCE_NOT_NULL columns.
     pub force_not_null: Vec<usize>,
@@ -347,7 +347,7 @@ pub struct CopyFormat {
 }
 
 impl CopyFormat {
-    /// FORMAT text, as it is without further options.
+    /// Returns FORMAT text with default options.
     pub fn text() -> Self {
         Self {
             binary: false,
@@ -366,19 +366,20 @@ impl CopyFormat {
         }
     }
 
-    /// FORMAT csv, as it is without further options.
+    /// Returns FORMAT csv with default options.
     pub fn csv() -> Self {
         Self { csv: true, delimiter: b',', null: String::new(), ..Self::text() }
     }
 }
 
-/// How LOCK TABLE takes a table. Statements hold a table shared, whether they read or write it; DDL takes it for itself.
+/// The table lock modes to which PostgreSQL's eight modes are mapped. Reads and writes take a shared lock, and DDL
+/// takes an exclusive one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TableLock {
-    /// As a statement does: ACCESS SHARE, ROW SHARE, ROW EXCLUSIVE.
+    /// ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE.
     Shared,
-    /// Beside statements, but not beside another of its kind: SHARE UPDATE EXCLUSIVE.
+    /// SHARE UPDATE EXCLUSIVE: compatible with shared locks, but not with itself.
     OneAtATime,
-    /// Alone: SHARE and all that is stronger.
+    /// SHARE and all stronger modes.
     Exclusive,
 }

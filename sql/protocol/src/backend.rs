@@ -1,4 +1,4 @@
-//! Messages to the client, appended to one buffer that is written out when there is nothing left to read.
+//! Encoding of backend messages. Each function appends one message to the connection's output buffer.
 
 use cairn_sql_types::io::int::print;
 use cairn_sql_types::{SqlError, SqlState};
@@ -9,13 +9,13 @@ use cairn_sql_types::{SqlError, SqlState};
 pub enum TransactionStatus {
     /// Outside a transaction block.
     Idle = b'I',
-    /// Inside one.
+    /// Inside a transaction block.
     Block = b'T',
-    /// Inside a failed one.
+    /// Inside a failed transaction block.
     Failed = b'E',
 }
 
-/// Appends one message: its kind, its length, and what `body` appends.
+/// Appends a message's type byte, its length, and the body that `body` writes.
 pub fn message(out: &mut Vec<u8>, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
     out.push(kind);
     let start = out.len();
@@ -25,13 +25,13 @@ pub fn message(out: &mut Vec<u8>, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
     out[start..start + 4].copy_from_slice(&length.to_be_bytes());
 }
 
-/// Appends a string with its zero byte. Zero bytes inside would end it early and are left out.
+/// Appends a NUL-terminated string. Embedded NUL bytes are dropped, because they would end it early.
 pub fn text(out: &mut Vec<u8>, text: &str) {
     out.extend(text.bytes().filter(|byte| *byte != 0));
     out.push(0);
 }
 
-/// A message without a body.
+/// Appends a message without a body.
 #[inline]
 pub fn bare(out: &mut Vec<u8>, kind: u8) {
     out.extend_from_slice(&[kind, 0, 0, 0, 4]);
@@ -58,7 +58,7 @@ pub fn ready(out: &mut Vec<u8>, status: TransactionStatus) {
     out.extend_from_slice(&[b'Z', 0, 0, 0, 5, status as u8]);
 }
 
-/// CommandComplete: the command's words, and for those about rows their number.
+/// CommandComplete: the command tag, followed by the row count if there is one.
 pub fn command_complete(out: &mut Vec<u8>, words: &str, rows: Option<u64>) {
     message(out, b'C', |out| {
         out.extend_from_slice(words.as_bytes());
@@ -78,7 +78,7 @@ pub fn parameter_status(out: &mut Vec<u8>, name: &str, value: &str) {
     });
 }
 
-/// FunctionCallResponse: the result, if it is not NULL.
+/// FunctionCallResponse. `None` is a NULL result.
 pub fn function_call_response(out: &mut Vec<u8>, result: Option<&[u8]>) {
     message(out, b'V', |out| match result {
         Some(result) => {
@@ -106,7 +106,7 @@ pub fn key_data(out: &mut Vec<u8>, process: i32, secret: &[u8]) {
     });
 }
 
-/// Authentication request `code` with its data.
+/// An authentication request with the given code and data.
 pub fn authentication(out: &mut Vec<u8>, code: u32, data: &[u8]) {
     message(out, b'R', |out| {
         out.extend_from_slice(&code.to_be_bytes());
@@ -114,8 +114,9 @@ pub fn authentication(out: &mut Vec<u8>, code: u32, data: &[u8]) {
     });
 }
 
-/// NegotiateProtocolVersion: the newest version that the server speaks, major in the upper 16 bits as in a start-up packet, and
-/// the options that it does not know. (The documentation says "minor version"; PostgreSQL sends both, and clients want both.)
+/// NegotiateProtocolVersion: the newest supported version and the unrecognized options. The version includes the major
+/// number in the upper 16 bits. The documentation specifies only the minor number, but PostgreSQL sends both and
+/// clients expect both.
 pub fn negotiate(out: &mut Vec<u8>, newest: u32, unknown_options: &[&str]) {
     message(out, b'v', |out| {
         out.extend_from_slice(&newest.to_be_bytes());
@@ -137,7 +138,7 @@ pub fn parameter_description(out: &mut Vec<u8>, types: impl ExactSizeIterator<It
 pub struct ColumnDescription<'a> {
     /// Name, in the client's encoding.
     pub name: &'a [u8],
-    /// Table and attribute number where it is a plain column, else zeros.
+    /// The table OID and attribute number of a plain table column, otherwise zeros.
     pub source: (u32, i16),
     /// Type.
     pub type_oid: u32,
@@ -166,7 +167,7 @@ pub fn row_description<'a>(out: &mut Vec<u8>, columns: impl ExactSizeIterator<It
     });
 }
 
-/// CopyInResponse (`G`) or CopyOutResponse (`H`), all columns as text.
+/// CopyInResponse (`G`) or CopyOutResponse (`H`). All columns have the same format.
 pub fn copy_response(out: &mut Vec<u8>, kind: u8, columns: usize, binary: bool) {
     message(out, kind, |out| {
         out.push(u8::from(binary));

@@ -1,17 +1,17 @@
-//! Messages from the client, decoded without copying and without trusting a single length.
-//! PostgreSQL documentation, chapter 55.7 "Message Formats".
+//! Zero-copy decoding of frontend messages. Every length is validated before use. See "Message Formats" in PostgreSQL's
+//! documentation.
 
 use cairn_sql_types::SqlState;
 use cairn_sql_types::io::utf8;
 
-/// A message longer than this is refused, as PostgreSQL does (`PQ_LARGE_MESSAGE_LIMIT`: 1 GiB - 1).
+/// The length limit for messages that carry queries or data (PostgreSQL's `PQ_LARGE_MESSAGE_LIMIT`).
 pub const MESSAGE_BYTES_MAX: usize = (1 << 30) - 1;
-/// A message of a kind that is short by nature is refused above this (`PQ_SMALL_MESSAGE_LIMIT`).
+/// The length limit for all other messages (`PQ_SMALL_MESSAGE_LIMIT`).
 pub const SMALL_MESSAGE_BYTES_MAX: usize = 10_000;
-/// Start-up packets are limited harder (`MAX_STARTUP_PACKET_LENGTH`).
+/// The length limit for startup packets (`MAX_STARTUP_PACKET_LENGTH`).
 pub const STARTUP_BYTES_MAX: usize = 10_000;
 
-/// One message of the client.
+/// A frontend message.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frontend<'a> {
     /// Simple query: statements as text.
@@ -22,12 +22,12 @@ pub enum Frontend<'a> {
         name: &'a str,
         /// The text.
         query: &'a str,
-        /// Parameter types, 0 where the server shall infer.
+        /// Parameter type OIDs. 0 means that the server infers the type.
         types: Fields<'a, u32>,
     },
-    /// Makes a portal of a statement.
+    /// Creates a portal from a prepared statement.
     Bind(Bind<'a>),
-    /// Asks for a description: of a statement (true) or a portal.
+    /// Requests the description of a prepared statement or portal.
     Describe {
         /// A statement, not a portal.
         statement: bool,
@@ -38,17 +38,17 @@ pub enum Frontend<'a> {
     Execute {
         /// Portal name.
         portal: &'a str,
-        /// Most rows to return; 0: all.
+        /// The maximum number of rows to return. 0 means no limit.
         rows_max: i32,
     },
-    /// Closes a statement (true) or a portal.
+    /// Closes a prepared statement or portal.
     Close {
         /// A statement, not a portal.
         statement: bool,
         /// Its name.
         name: &'a str,
     },
-    /// Wants what is buffered.
+    /// Requests that buffered responses be sent.
     Flush,
     /// Ends an extended-query cycle.
     Sync,
@@ -56,13 +56,13 @@ pub enum Frontend<'a> {
     CopyData(&'a [u8]),
     /// End of COPY data.
     CopyDone,
-    /// The client gives up on COPY.
+    /// The client aborts COPY, with a reason.
     CopyFail(&'a str),
     /// Password or SASL message.
     Password(&'a [u8]),
     /// Calls a function.
     FunctionCall(FunctionCall<'a>),
-    /// The client leaves.
+    /// The client closes the connection.
     Terminate,
 }
 
@@ -94,11 +94,11 @@ pub struct FunctionCall<'a> {
     pub result_format: i16,
 }
 
-/// What is wrong with a message. A wrong frame (an unknown type, an impossible length) ends the connection, since the stream
-/// can't be trusted any more; what is wrong inside a frame is an error like any other, and the connection goes on.
+/// A malformed message. A framing error (unknown type, invalid length) ends the connection, because the next message
+/// boundary is unknown. An error inside a frame is an ordinary SQL error.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
-    /// The first byte names no message.
+    /// The type byte is unknown.
     #[error("invalid frontend message type {0}")]
     UnknownType(u8),
     /// The length word is below 4 or above the limit.
@@ -110,16 +110,16 @@ pub enum ProtocolError {
     /// The body has bytes left over.
     #[error("invalid message format")]
     Leftover,
-    /// A string has no end.
+    /// A string has no terminating NUL.
     #[error("invalid string in message")]
     Unterminated,
     /// Text is not UTF-8; the message names the bytes.
     #[error("{0}")]
     Encoding(String),
-    /// A message that has no business between COPY FROM STDIN and its end.
+    /// A message that is not allowed during COPY FROM STDIN.
     #[error("unexpected message type 0x{0:02X} during COPY from stdin")]
     InCopy(u8),
-    /// Describe or Close of neither a statement nor a portal.
+    /// A Describe or Close with an invalid object type.
     #[error("invalid {message} message subtype {subtype}")]
     Subtype {
         /// The message's name in capitals.
@@ -130,7 +130,7 @@ pub enum ProtocolError {
 }
 
 impl ProtocolError {
-    /// Its SQLSTATE.
+    /// Returns the SQLSTATE.
     pub fn state(&self) -> SqlState {
         match self {
             ProtocolError::Encoding(_) => SqlState::CHARACTER_NOT_IN_REPERTOIRE,
@@ -139,7 +139,7 @@ impl ProtocolError {
     }
 }
 
-/// One whole message, its inside not yet looked at.
+/// A complete message that has not been decoded yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frame<'a> {
     /// Its type byte.
@@ -150,7 +150,7 @@ pub struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// What it says.
+    /// Decodes the body.
     #[inline]
     pub fn decode(&self) -> Result<Frontend<'a>, ProtocolError> {
         let mut reader = Reader(self.body);
@@ -161,29 +161,29 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// Its inside.
+    /// Returns the undecoded body.
     pub fn body(&self) -> &'a [u8] {
         self.body
     }
 
-    /// The whole message, as it would come over the wire.
+    /// Returns a copy of the whole message in wire format.
     pub fn to_message(&self) -> Vec<u8> {
         let length = u32::try_from(self.body.len() + 4).unwrap_or(u32::MAX);
         [&[self.kind], &length.to_be_bytes()[..], self.body].concat()
     }
 
-    /// The same message with another inside.
+    /// Returns the frame with another body. `length` remains that of the original.
     pub fn with_body(self, body: &[u8]) -> Frame<'_> {
         Frame { kind: self.kind, length: self.length, body }
     }
 
-    /// Does an error in this message make the server skip what follows, up to the next Sync?
+    /// Returns whether an error in this message makes the server skip messages until the next Sync.
     pub fn is_extended(&self) -> bool {
         matches!(self.kind, b'P' | b'B' | b'D' | b'E' | b'C' | b'H')
     }
 }
 
-/// The first message of `bytes`. `None`: not complete yet. An error ends the connection.
+/// Returns the first message in `bytes`, or `None` if it is incomplete. An error must end the connection.
 #[inline]
 pub fn next(bytes: &[u8]) -> Result<Option<Frame<'_>>, ProtocolError> {
     let Some((&kind, rest)) = bytes.split_first() else { return Ok(None) };
@@ -196,7 +196,7 @@ pub fn next(bytes: &[u8]) -> Result<Option<Frame<'_>>, ProtocolError> {
     Ok(rest.get(4..length).map(|body| Frame { kind, length: length + 1, body }))
 }
 
-/// How long the message at the beginning of `bytes` will be, if it says so and is allowed to; 0 otherwise.
+/// Returns the declared total length of the first message in `bytes`, or 0 if it is not yet known or not allowed.
 pub fn announced(bytes: &[u8]) -> usize {
     let length = bytes.get(1..5).and_then(|length| length.try_into().ok()).map_or(0, u32::from_be_bytes) as usize;
     match bytes.first().map(|kind| length_limit(*kind)) {
@@ -282,7 +282,7 @@ impl<'a> Reader<'a> {
         std::mem::take(&mut self.0)
     }
 
-    /// A string up to its zero byte.
+    /// Reads a NUL-terminated string.
     #[inline]
     fn text(&mut self) -> Result<&'a str, ProtocolError> {
         // Most names are empty.
@@ -306,7 +306,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// PostgreSQL's words for bytes that are no text.
+/// Returns PostgreSQL's error for invalid UTF-8.
 fn not_text(bytes: &[u8]) -> ProtocolError {
     let message = match utf8(bytes) {
         Err(error) => error.fields().message.clone(),
@@ -322,11 +322,11 @@ pub struct Fields<'a, T> {
     kind: std::marker::PhantomData<T>,
 }
 
-/// A number that lists in messages are made of.
+/// An integer type that occurs in a message's lists.
 pub trait Field: Sized {
     /// Its size on the wire.
     const BYTES: usize;
-    /// From that many bytes.
+    /// Decodes a value from [`Self::BYTES`] big-endian bytes.
     fn read(bytes: &[u8]) -> Self;
 }
 
@@ -351,23 +351,23 @@ impl<'a, T: Field + 'a> Fields<'a, T> {
         Ok(Self { bytes: reader.take(count * T::BYTES)?, kind: std::marker::PhantomData })
     }
 
-    /// How many.
+    /// Returns the number of items.
     pub fn len(&self) -> usize {
         self.bytes.len() / T::BYTES
     }
 
-    /// None at all?
+    /// Returns whether the list is empty.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// One after the other.
+    /// Iterates over the items.
     pub fn iter(&self) -> impl Iterator<Item = T> + 'a {
         self.bytes.chunks_exact(T::BYTES).map(T::read)
     }
 }
 
-/// The parameter values of a Bind message: checked when taken, walked when used.
+/// The parameter values of a Bind or FunctionCall message. Decoding validates their lengths, so iteration cannot fail.
 #[derive(Debug, PartialEq, Eq, Clone, Copy)]
 pub struct Values<'a> {
     count: usize,
@@ -385,17 +385,17 @@ impl<'a> Values<'a> {
         Ok(Self { count, bytes: &start[..start.len() - reader.0.len()] })
     }
 
-    /// How many.
+    /// Returns the number of values.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// None at all?
+    /// Returns whether there are no values.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// One after the other; `None` is NULL.
+    /// Iterates over the values. `None` is NULL.
     pub fn iter(&self) -> impl Iterator<Item = Option<&'a [u8]>> + Clone + 'a {
         let mut reader = Reader(self.bytes);
         (0..self.count).map_while(move |_| value(&mut reader).ok())
@@ -417,14 +417,14 @@ pub enum Startup {
     Tls,
     /// The client asks for GSSAPI encryption.
     Gss,
-    /// The client wants a running statement of another connection to stop.
+    /// CancelRequest: cancels the statement running on another connection.
     Cancel {
-        /// Process id given to that connection.
+        /// The process id from that connection's BackendKeyData.
         process: i32,
-        /// Secret given to it.
+        /// The secret key from the same message.
         secret: Vec<u8>,
     },
-    /// A session begins.
+    /// StartupMessage: opens a session.
     Session {
         /// Requested protocol version, major in the upper 16 bits.
         version: u32,
@@ -439,7 +439,8 @@ pub const TLS_REQUEST: u32 = (1234 << 16) | 5679;
 pub const GSS_REQUEST: u32 = (1234 << 16) | 5680;
 const CANCEL_REQUEST: u32 = (1234 << 16) | 5678;
 
-/// Takes a start-up packet off `bytes`: the packet and its length. `None`: not complete yet.
+/// Decodes the startup packet at the start of `bytes`, and returns it with its length. Returns `None` if it is
+/// incomplete.
 pub fn startup(bytes: &[u8]) -> Result<Option<(Startup, usize)>, ProtocolError> {
     let Some(length) = bytes.first_chunk::<4>() else { return Ok(None) };
     let length = u32::from_be_bytes(*length) as usize;
@@ -468,7 +469,7 @@ fn parameters(reader: &mut Reader<'_>) -> Result<Vec<(String, String)>, Protocol
     }
 }
 
-/// The body of a password message that begins a SASL exchange: the mechanism's name and the client's first message.
+/// Decodes the body of a SASLInitialResponse into the mechanism's name and the client's first message.
 pub fn sasl_initial(body: &[u8]) -> Result<(&str, &[u8]), ProtocolError> {
     let mut reader = Reader(body);
     let mechanism = reader.text()?;

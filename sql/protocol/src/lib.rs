@@ -1,18 +1,20 @@
-//! # cairn-sql-protocol: what goes over the wire, as bytes
+//! # cairn-sql-protocol: the codec of the PostgreSQL protocol
 //!
-//! The messages of the PostgreSQL protocol (documentation, chapter 55.7) and the lines of COPY (the page of that command), read
-//! and written. Pure functions: no socket, no session, no clock, so that a fuzzer can have all of it without the rest of
-//! the server.
+//! Encodes and decodes the messages of protocol 3.0 and the text, CSV and binary formats of COPY. The crate uses no
+//! socket, session or clock, so it can be fuzzed without the rest of the server. `cairn-sql-wire` runs the protocol
+//! over connections.
 //!
 //! ```text
-//!   bytes --> frontend::startup, frontend::next --> Frame --decode--> Frontend<'_>       borrowed, nothing copied
-//!   bytes <-- backend::*                                                                 appended to one buffer
-//!   CopyData --> copy::LineReader --> fields            fields --> copy::write_line --> CopyData
+//!   bytes --> frontend::startup, frontend::next --> Frame --decode--> Frontend<'_>    borrows the input
+//!   bytes <-- backend::*                                                              appends to one buffer
+//!   CopyData --> copy::LineReader --> fields        fields --> copy::write_line --> CopyData
 //! ```
-//! **Promises.** No length is trusted: each is checked before it is used, and nothing is allocated because a message says so.
-//! Lines of COPY come out the same wherever the stream was cut into messages.
 //!
-//! **Missing.** Protocol 3.2's long cancel keys. COPY's binary format.
+//! **Invariants**
+//! - Every length is validated before use, and no memory is allocated on the basis of a declared length.
+//! - COPY data decodes to the same rows however it is split into messages.
+//!
+//! **Reading order:** [`frontend`], [`backend`], [`copy`].
 
 pub mod backend;
 pub mod copy;

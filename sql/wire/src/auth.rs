@@ -1,4 +1,4 @@
-//! Who may come in: trust, or a password by SCRAM-SHA-256 (RFC 5802, RFC 7677).
+//! Client authentication: trust, or SCRAM-SHA-256 (RFC 5802, RFC 7677).
 
 use std::collections::HashMap;
 
@@ -14,27 +14,27 @@ use sha2::{Digest, Sha256};
 
 pub use crate::binding::Binding;
 
-/// How clients prove who they are.
+/// An authentication method.
 #[derive(Clone, Debug)]
 pub enum Auth {
-    /// They need not.
+    /// No password is required.
     Trust,
-    /// By password; the verifiers by user name.
+    /// SCRAM, with the configured verifiers by user name.
     Scram(HashMap<String, Verifier>),
 }
 
 /// The conditions on which one client is admitted. They depend on the instance that the client connected to.
 #[derive(Clone, Debug)]
 pub struct Admission {
-    /// Replaces the reception's authentication method.
+    /// Overrides the listener's authentication method.
     pub auth: Auth,
-    /// Under [`Auth::Trust`], a user name that is no role must equal each of these.
+    /// Under [`Auth::Trust`], a user name that is not a role must equal each of these.
     pub first_role_names: Vec<String>,
-    /// May the session use the server's files, if the core allows that?
+    /// Whether the session may use the server's files, if the core allows that.
     pub files: bool,
 }
 
-/// What the server keeps of a password. It can check a client's proof with it, and nobody can log in with it.
+/// A SCRAM verifier. It can check a client's proof, but cannot be used to log in.
 #[derive(Clone)]
 pub struct Verifier(password::Verifier);
 
@@ -45,14 +45,14 @@ impl std::fmt::Debug for Verifier {
 }
 
 impl Verifier {
-    /// Of a password, under a salt (16 random bytes).
+    /// Derives the verifier of a password. `salt` must be random.
     pub fn new(password: &str, salt: [u8; 16]) -> Self {
         let verifier = password::Verifier::parse(&password::scram(password, &salt));
         Self(verifier.expect("`parse` reads what `scram` writes"))
     }
 
-    /// For a user that does not exist: the exchange looks the same, each time, and fails at its end, so that nobody learns which
-    /// users exist. Costs a hash, and not the thousands of a password.
+    /// Returns a deterministic fake verifier for an unknown user. The exchange looks normal and fails at its last step,
+    /// so a client cannot learn which users exist. It costs three hashes rather than a full key derivation.
     fn mock(user: &str, secret: &[u8; 32]) -> Self {
         let derive = |what: &[u8]| {
             Sha256::new().chain_update(secret).chain_update(what).chain_update(user.as_bytes()).finalize().to_vec()
@@ -81,20 +81,20 @@ impl Verifier {
 }
 
 impl From<password::Verifier> for Verifier {
-    /// What CREATE ROLE ... PASSWORD has left.
+    /// Wraps the verifier that CREATE ROLE ... PASSWORD stored.
     fn from(kept: password::Verifier) -> Self {
         Self(kept)
     }
 }
 
 const MECHANISM: &str = "SCRAM-SHA-256";
-/// The same, bound to the channel.
+/// The mechanism with channel binding.
 const BOUND: &str = "SCRAM-SHA-256-PLUS";
 
-/// How the first message of a client that uses channel binding begins.
+/// The GS2 header of a client that uses channel binding.
 const BOUND_HEADER: &[u8] = b"p=tls-server-end-point,,";
 
-/// What the server needs to check the client's final message.
+/// The state needed to check the client's final message.
 enum Pending {
     /// Without channel binding pgwire checks it.
     Unbound(Box<ScramServerAuthWaitingForClientFinal>),
@@ -107,7 +107,7 @@ enum Pending {
     },
 }
 
-/// One SCRAM exchange: first message in, challenge out; proof in, server's signature out.
+/// The server side of one SCRAM exchange.
 pub(crate) struct Exchange {
     verifier: Verifier,
     user: String,
@@ -117,19 +117,20 @@ pub(crate) struct Exchange {
 }
 
 impl Exchange {
-    /// `binding`: the channel is encrypted, and has this to bind to.
+    /// Starts an exchange. `known` is the user's verifier, if the user exists. `binding` is set for a TLS connection
+    /// that supports channel binding.
     pub(crate) fn new(known: Option<Verifier>, user: &str, secret: &[u8; 32], binding: Option<&Binding>) -> Self {
         let is_known = known.is_some();
         let verifier = known.unwrap_or_else(|| Verifier::mock(user, secret));
         Self { verifier, user: user.to_owned(), known: is_known, binding: binding.cloned(), waiting: None }
     }
 
-    /// Names of the mechanisms offered, the best first.
+    /// Returns the offered mechanisms, in order of preference.
     pub(crate) fn mechanisms(&self) -> &'static [u8] {
         if self.binding.is_some() { b"SCRAM-SHA-256-PLUS\0SCRAM-SHA-256\0\0" } else { b"SCRAM-SHA-256\0\0" }
     }
 
-    /// The client's SASLInitialResponse (the body of its password message); answers the challenge.
+    /// Processes the body of the client's SASLInitialResponse and returns the challenge.
     pub(crate) fn first(&mut self, body: &[u8]) -> Result<Vec<u8>, SqlError> {
         let (mechanism, first) = sasl_initial(body).map_err(|error| malformed(&error.to_string()))?;
         let binding = match (mechanism, &self.binding) {
@@ -143,7 +144,7 @@ impl Exchange {
         if first.starts_with(b"p=") != binding.is_some() {
             return Err(malformed("The mechanism and the message disagree about channel binding"));
         }
-        // The client would bind but saw no offer: the list of mechanisms was altered on its way.
+        // The client supports channel binding but saw no offer, so the list of mechanisms was tampered with.
         if first.starts_with(b"y") && self.binding.is_some() {
             return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION, "SCRAM channel binding negotiation error"));
         }
@@ -168,7 +169,7 @@ impl Exchange {
         Ok(challenge.into_bytes())
     }
 
-    /// The client's SASLResponse; answers the server's signature.
+    /// Processes the client's SASLResponse and returns the server's signature.
     pub(crate) fn last(&mut self, body: &[u8]) -> Result<Vec<u8>, SqlError> {
         let signature = match self.waiting.take().ok_or_else(|| malformed("out of sequence"))? {
             Pending::Unbound(waiting) => waiting.on_client_final_message(body).ok(),

@@ -16,7 +16,8 @@ const SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.14.3.2.26");
 pub struct Binding(Vec<u8>);
 
 impl Binding {
-    /// Hashes the first certificate of a PEM file. `None`: its signature algorithm defines no binding, as Ed25519.
+    /// Hashes the first certificate of a PEM file. Returns `None` if its signature algorithm defines no binding, as
+    /// with Ed25519.
     pub fn new(certificate: &[u8]) -> Option<Self> {
         let der = CertificateDer::from_pem_slice(certificate).ok()?;
         // Each line lists a hash function and the RSA and ECDSA signatures with it. SHA-256 replaces MD5 and SHA-1.

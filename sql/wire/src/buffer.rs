@@ -1,4 +1,5 @@
-//! The connection with its two buffers: what has arrived and is not yet carried out, what is answered and not yet sent.
+//! A connection's input and output buffers. Output is sent only if the leader lease or a commit shows that it is not
+//! stale.
 
 use std::io;
 use std::rc::Rc;
@@ -12,22 +13,23 @@ use crate::io_offload::RelayedStream;
 use crate::reader_core::OffloadTask;
 use crate::stream::{DetachedStream, Stream};
 
-/// Read buffer to begin with; it grows to the largest message and shrinks back.
+/// The initial size of each buffer. The input buffer grows to fit the largest message.
 const READ_BYTES: usize = 16 << 10;
-/// Answers of a long result are sent whenever this much has gathered.
+/// A long result is sent whenever this much output has accumulated.
 const FLUSH_BYTES: usize = 64 << 10;
-/// So many times of what has come of a message is believed to follow.
+/// The input buffer grows to at most this multiple of the bytes actually received.
 const GROWTH_FACTOR_MAX: usize = 64;
-/// Buffers that grew beyond this are given back when they are empty.
+/// An empty buffer shrinks to this capacity.
 const KEEP_BYTES: usize = 1 << 20;
 
-/// Says whether this server still speaks for the database. One that leads a cluster may have been replaced while it stood still.
+/// The right of this instance to respond for the database. A leader may have been replaced while its process was
+/// paused, and what it has read since then may be stale.
 pub trait LeaderLease: std::fmt::Debug {
-    /// May answers leave now?
+    /// Returns whether the lease is valid now.
     fn holds(&self) -> bool;
-    /// Waits until they may; `false`: never again.
+    /// Waits until the lease is valid again. Yields `false` if leadership is lost.
     fn regained(&self) -> LocalFuture<bool>;
-    /// May they never again?
+    /// Returns whether leadership is lost for good.
     fn is_over(&self) -> bool;
 }
 
@@ -36,17 +38,17 @@ pub trait LeaderLease: std::fmt::Debug {
 pub(crate) struct Buffered {
     stream: Stream,
     input: Vec<u8>,
-    /// Bytes of `input` that are carried out.
+    /// The number of bytes of `input` already processed.
     consumed: usize,
-    /// Answers to send.
+    /// Responses to send.
     pub(crate) output: Vec<u8>,
-    /// Bytes of `output` that have left already, when sending it was given up.
+    /// The number of bytes of `output` that an interrupted flush has already sent.
     sent: usize,
-    /// `None`: nobody else could speak for this database.
+    /// `None` if the database is not replicated.
     pub(crate) standing: Option<Rc<dyn LeaderLease>>,
-    /// Answers up to here are true whoever speaks for it.
+    /// The length of the prefix of `output` that is valid even without the lease.
     proven: usize,
-    /// Answers may yet be taken back, however many they are.
+    /// Prevents flushing within a long result, because the output may still be discarded.
     pub(crate) holds_output: bool,
 }
 
@@ -56,23 +58,23 @@ impl Buffered {
         Self { stream, input, consumed: 0, output, sent: 0, standing: None, proven: 0, holds_output: false }
     }
 
-    /// Is there nothing to carry out and nothing to say?
+    /// Returns whether there is no pending input or output.
     pub(crate) fn is_idle(&self) -> bool {
         self.consumed == self.input.len() && self.output.is_empty()
     }
 
-    /// Takes the connection away, which [`Self::restore_socket`] returns.
+    /// Detaches the socket, until [`Self::restore_socket`] returns it.
     pub(crate) fn take_socket(&mut self) -> io::Result<DetachedStream> {
         std::mem::replace(&mut self.stream, Stream::Elsewhere).detach()
     }
 
-    /// Gives the connection to another core, which passes on what is said.
+    /// Moves the socket to another core, which relays its bytes.
     pub(crate) fn start_relay(&mut self, channel: &UnboundedSender<OffloadTask>) -> io::Result<()> {
         self.stream = Stream::Carried(Box::new(RelayedStream::start_relay(self.take_socket()?, channel)?));
         Ok(())
     }
 
-    /// Takes it back. Answers whether the client has spoken meanwhile.
+    /// Takes the socket back from the relaying core, if there is one. Returns whether input came back with it.
     pub(crate) async fn stop_relay(&mut self) -> io::Result<bool> {
         if let Stream::Carried(_) = &self.stream
             && let Stream::Carried(carried) = std::mem::replace(&mut self.stream, Stream::Elsewhere)
@@ -85,57 +87,57 @@ impl Buffered {
         Ok(false)
     }
 
-    /// The connection is back, with what its client has said meanwhile.
+    /// Reattaches the socket, together with the input that the other core did not process.
     pub(crate) fn restore_socket(&mut self, socket: DetachedStream, input: Vec<u8>) -> io::Result<()> {
         self.stream = Stream::attach(socket)?;
         (self.input, self.consumed) = (input, 0);
         Ok(())
     }
 
-    /// Takes leave of this core, with what is not carried out.
+    /// Detaches the socket from this core, and returns it with the unprocessed input.
     pub(crate) fn detach(mut self) -> io::Result<(DetachedStream, Vec<u8>)> {
         self.input.drain(..self.consumed);
         Ok((self.stream.detach()?, self.input))
     }
 
-    /// Where messages and answers stand, for [`Self::roll_back_to`].
+    /// Returns the current input and output positions, for [`Self::roll_back_to`].
     pub(crate) fn mark(&self) -> (usize, usize) {
         (self.consumed, self.output.len())
     }
 
-    /// The last messages that were carried out, so many bytes of them. Only valid when nothing was read since.
+    /// Returns the last `length` bytes of processed input. No read may have happened since they were processed.
     pub(crate) fn last_consumed(&self, length: usize) -> &[u8] {
         &self.input[self.consumed - length..self.consumed]
     }
 
-    /// What was carried out since [`Self::mark`] is to be carried out again. Only valid when nothing was read or sent since.
+    /// Restores the input and discards the output since [`Self::mark`]. No read or flush may have happened in between.
     pub(crate) fn roll_back_to(&mut self, (consumed, written): (usize, usize)) {
         self.consumed = consumed;
         self.output.truncate(written);
     }
 
-    /// The bytes that are not carried out yet.
+    /// Returns the unprocessed input.
     pub(crate) fn pending(&self) -> &[u8] {
         &self.input[self.consumed..]
     }
 
-    /// The next message, if all of it is here. [`Self::consume`] its length when it is carried out.
+    /// Returns the next message if it is complete. Call [`Self::consume`] with its length after processing it.
     pub(crate) fn next(&self) -> Result<Option<Frame<'_>>, ProtocolError> {
         frontend::next(self.pending())
     }
 
-    /// The messages that are not carried out yet, and where their answers go.
+    /// Borrows the unprocessed input and the output buffer together.
     pub(crate) fn input_and_output(&mut self) -> (&[u8], &mut Vec<u8>) {
         (&self.input[self.consumed..], &mut self.output)
     }
 
-    /// A message of this length has been carried out.
+    /// Marks `length` bytes of input as processed.
     pub(crate) fn consume(&mut self, length: usize) {
         self.consumed += length;
         debug_assert!(self.consumed <= self.input.len());
     }
 
-    /// Waits for more bytes; sends nothing. `false`: the client has gone.
+    /// Waits for more input, without flushing. Returns `false` if the client closed the connection.
     pub(crate) async fn read(&mut self) -> io::Result<bool> {
         if self.consumed == self.input.len() {
             self.input.clear();
@@ -150,25 +152,27 @@ impl Buffered {
         Ok(self.stream.read_buf(&mut self.input).await? > 0)
     }
 
-    /// Room for what comes next. A buffer that grows copies what it has, so a long message gets its room soon; but not for its word alone.
+    /// Returns the capacity to reserve. Growing copies the buffer, so it grows quickly towards a long message's
+    /// declared length, but only in proportion to the bytes received.
     fn room(&self) -> usize {
         let missing = frontend::announced(&self.input).saturating_sub(self.input.len());
         missing.min(GROWTH_FACTOR_MAX * self.input.len()).max(self.input.len()).max(READ_BYTES)
     }
 
-    /// Are all answers true, whoever speaks for the database?
+    /// Returns whether all output is valid even without the lease.
     pub(crate) fn is_proven(&self) -> bool {
         self.proven == self.output.len()
     }
 
-    /// They are. (What follows half a message is as good as that message.)
+    /// Marks all output as valid without the lease. Does nothing after a partial flush, because an unproven message may
+    /// be half sent.
     pub(crate) fn prove(&mut self) {
         if self.sent == 0 {
             self.proven = self.output.len();
         }
     }
 
-    /// Does somebody else speak for the database by now? Then answers that nothing proves are taken back.
+    /// Returns whether leadership is lost. If so, discards the unproven output, unless a flush has started.
     pub(crate) fn discard_if_deposed(&mut self) -> bool {
         let over = self.standing.as_ref().is_some_and(|standing| standing.is_over());
         if over && self.sent == 0 {
@@ -177,10 +181,10 @@ impl Buffered {
         over
     }
 
-    /// Sends all answers. May be given up and called again: what has left is not sent twice.
+    /// Sends all output. Cancellation-safe: a later call resumes without sending any byte twice.
     pub(crate) async fn flush(&mut self) -> io::Result<()> {
         if !self.output.is_empty() {
-            // Only now: whatever the answers say was read before.
+            // Check the lease only now, after all reads that produced the output.
             if let Some(standing) = &self.standing
                 && self.proven < self.output.len()
                 && !standing.holds()
@@ -201,17 +205,17 @@ impl Buffered {
         self.stream.flush().await
     }
 
-    /// Have many answers gathered?
+    /// Returns whether enough output has accumulated to flush it.
     pub(crate) fn is_full(&self) -> bool {
         self.output.len() >= FLUSH_BYTES && !self.holds_output
     }
 
-    /// Sends answers if many have gathered.
+    /// Flushes if [`Self::is_full`].
     pub(crate) async fn flush_if_full(&mut self) -> io::Result<()> {
         if self.is_full() { self.flush().await } else { Ok(()) }
     }
 
-    /// Waits for a start-up packet. `None`: the client has gone.
+    /// Waits for a startup packet. Returns `None` if the client closed the connection.
     pub(crate) async fn startup(&mut self) -> io::Result<Option<Result<Startup, ProtocolError>>> {
         loop {
             match frontend::startup(self.pending()) {
@@ -226,19 +230,19 @@ impl Buffered {
         }
     }
 
-    /// The connection itself.
+    /// Returns the underlying stream.
     pub(crate) fn stream(&self) -> &Stream {
         &self.stream
     }
 
-    /// The plain stream, for the TLS handshake. Fails when bytes have arrived already: somebody put plain text in front of
-    /// the handshake (CVE-2021-23214).
+    /// Returns the stream for the TLS handshake. Fails if input is pending, because plaintext could have been injected
+    /// before the handshake (CVE-2021-23214).
     pub(crate) fn into_stream(self) -> Result<Stream, ProtocolError> {
         if self.pending().is_empty() { Ok(self.stream) } else { Err(ProtocolError::Leftover) }
     }
 
     pub(crate) async fn shutdown(&mut self) {
-        // The client may have closed first; there is nobody left to tell.
+        // Errors are ignored, because the client may have closed the connection first.
         if self.stop_relay().await.is_ok() {
             let _ = self.stream.shutdown().await;
         }

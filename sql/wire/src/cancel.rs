@@ -1,5 +1,5 @@
-//! The sessions of the server: how many there may be, and who can stop one. Cancel requests come on a connection of their
-//! own and name the session by process id and secret.
+//! The session registry. It enforces the session limit and delivers cancel requests, which arrive on separate
+//! connections and identify a session by process id and secret key.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,7 @@ use cairn_sql_session::{CancelFlag, Termination};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// The sessions that can be cancelled, those that still authenticate included. One for the whole server.
+/// All sessions of the server, including those that are still authenticating.
 #[derive(Clone, Debug)]
 pub struct CancelRegistry {
     entries: Arc<Mutex<Entries>>,
@@ -18,7 +18,7 @@ pub struct CancelRegistry {
 #[derive(Debug)]
 struct Entries {
     by_process: HashMap<i32, Entry>,
-    /// Numbers and secrets of new sessions.
+    /// Generates process ids and secret keys.
     rng: StdRng,
     /// Set while the server is terminating its sessions.
     terminating: Option<Termination>,
@@ -30,25 +30,25 @@ struct Entry {
     flag: CancelFlag,
 }
 
-/// A session's place in the list; leaves it when dropped.
+/// A session's entry in the registry. Dropping it removes the entry.
 #[derive(Debug)]
 pub struct Registration {
     cancels: CancelRegistry,
     /// The session's "process id".
     pub process: i32,
-    /// What a cancel request must know.
+    /// The secret key that a cancel request must present.
     pub secret: [u8; 4],
     /// Raised by a cancel request.
     pub flag: CancelFlag,
 }
 
 impl CancelRegistry {
-    /// Room for this many sessions at a time.
+    /// Creates a registry for at most `sessions_max` concurrent sessions.
     pub fn new(sessions_max: usize) -> Self {
         Self::with_rng(sessions_max, StdRng::from_os_rng())
     }
 
-    /// The same for a simulation: what it tells sessions can be told again.
+    /// Like [`Self::new`], but with reproducible ids and keys, for simulation.
     pub fn seeded(sessions_max: usize, seed: u64) -> Self {
         Self::with_rng(sessions_max, StdRng::seed_from_u64(seed))
     }
@@ -58,7 +58,7 @@ impl CancelRegistry {
         Self { entries: Arc::new(Mutex::new(entries)), sessions_max }
     }
 
-    /// Enters a new session; `None` when there is no room.
+    /// Registers a session. Returns `None` if the limit is reached.
     pub fn register(&self) -> Option<Registration> {
         let mut entries = self.lock();
         let Entries { by_process, rng, terminating } = &mut *entries;
@@ -80,7 +80,7 @@ impl CancelRegistry {
         Some(Registration { cancels: self.clone(), process, secret, flag })
     }
 
-    /// Carries out a cancel request. A wrong secret has no effect and gets no answer.
+    /// Processes a cancel request. A wrong key is silently ignored.
     pub fn cancel(&self, process: i32, secret: &[u8]) {
         let entries = self.lock();
         if let Some(entry) = entries.by_process.get(&process).filter(|entry| entry.secret == secret) {
@@ -88,7 +88,7 @@ impl CancelRegistry {
         }
     }
 
-    /// Ends every session (the server shuts down).
+    /// Terminates every session for a server shutdown.
     pub fn end_all(&self) {
         self.terminate_all(Termination::Administrator);
     }
@@ -106,12 +106,12 @@ impl CancelRegistry {
         self.lock().terminating = None;
     }
 
-    /// Sessions now.
+    /// Returns the number of sessions.
     pub fn len(&self) -> usize {
         self.lock().by_process.len()
     }
 
-    /// No session at all?
+    /// Returns whether there are no sessions.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

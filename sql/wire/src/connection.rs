@@ -1,4 +1,4 @@
-//! One client from its first byte to its last.
+//! The lifecycle and message loop of a client connection.
 
 use std::io;
 use std::rc::Rc;
@@ -23,16 +23,16 @@ use crate::response_signal::ResponseSignal;
 use crate::responses::{Responses, describe};
 use crate::stream::Stream;
 
-/// Longest time for a client to take its last answers.
+/// The time allowed for sending the final messages when a connection closes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why a connection ended other than by the client's wish.
+/// The reason that a connection ended abnormally.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectionError {
-    /// The network.
+    /// A network error.
     #[error("connection lost: {0}")]
     Io(#[from] io::Error),
-    /// The client does not speak the protocol.
+    /// The client violated the protocol.
     #[error("protocol violation: {0}")]
     Protocol(#[from] ProtocolError),
     /// The session was ended by the server.
@@ -40,29 +40,30 @@ pub enum ConnectionError {
     Fatal(SqlError),
 }
 
-/// What every new connection meets.
+/// The configuration and services that a listener's connections share.
 pub struct ListenerContext {
-    /// Where its session will run.
+    /// The core that runs the sessions.
     pub core: Rc<Core>,
-    /// The TLS side; `None`: clients that ask for TLS are told to go on in the clear.
+    /// The TLS configuration. Without it, requests for TLS are declined.
     pub tls: Option<TlsAcceptor>,
-    /// How clients prove who they are.
+    /// The authentication method.
     pub auth: Auth,
-    /// What their proofs can be bound to where they come by TLS.
+    /// The channel binding data for TLS connections.
     pub binding: Option<Binding>,
-    /// Makes up what is told of users who do not exist; the same each time.
+    /// The secret from which the fake SCRAM verifiers of unknown users are derived.
     pub secret: [u8; 32],
     /// Longest time from the first byte to the end of authentication.
     pub authentication_timeout: Duration,
-    /// The sessions there are.
+    /// The session registry.
     pub cancels: CancelRegistry,
-    /// Hears of answers.
+    /// Signalled after responses are sent.
     pub attention: Rc<ResponseSignal>,
-    /// Asked before answers leave; `None`: they always may.
+    /// The leader lease, which is checked before responses are sent. `None` if the database is not replicated.
     pub standing: Option<Rc<dyn LeaderLease>>,
-    /// Other cores, which carry connections' bytes and answer short reads.
+    /// The reader cores, which relay socket I/O and run short reads.
     pub hosts: Option<Rc<ReaderCores>>,
-    /// Sessions work for other clusters, which count on the newest rows: they read these, and nowhere but on their own core.
+    /// Set on a participant's listener. Coordinators rely on the newest rows, so its sessions read those and never move
+    /// to a reader core.
     pub keeps_readers: bool,
 }
 
@@ -157,24 +158,25 @@ fn send_session_start(out: &mut Vec<u8>, session: &Session, registration: &Regis
 pub(crate) struct Connection {
     pub(crate) buffered: Buffered,
     session: Session,
-    /// An error in the extended protocol: messages are skipped until Sync.
+    /// Set after an error in the extended protocol: messages are skipped until Sync.
     skipping: bool,
     attention: Rc<ResponseSignal>,
-    /// `tcp_keepalives_idle`, `_interval` and `_count` as the connection has them; 0: the system's.
+    /// The `tcp_keepalives_idle`, `_interval` and `_count` applied to the socket. 0 means the system default.
     keepalive: [u32; 3],
-    /// Commits of the session whose answers are proven.
+    /// The number of the session's commits whose responses have been sent or proven valid.
     commits: u64,
-    /// The client was told of an error.
+    /// Whether an error was sent to the client.
     failed: bool,
-    /// Other cores, where its session may read and which may carry its bytes.
+    /// The cores to which the session or its socket I/O may be offloaded.
     hosts: Option<Rc<ReaderCores>>,
-    /// The session reads nowhere else.
+    /// Whether the session must stay on the primary core.
     stays_on_primary: bool,
-    /// The core that it goes to. It is chosen once: whoever chose anew would end on this one, which nobody leaves again.
+    /// The core chosen for this session's reads. It is chosen only once: with repeated choices, every session would end
+    /// up on the primary core and stay there.
     reader_core: Option<usize>,
 }
 
-/// What is left to do after a message was decoded: the part that may wait.
+/// The part of processing a message that may have to wait.
 enum Action {
     Simple(String),
     Execute {
@@ -182,7 +184,7 @@ enum Action {
         rows_max: i32,
         last: bool,
     },
-    /// A long Parse or Bind.
+    /// A Parse or Bind that must run on the worker pool.
     Long(Vec<u8>),
     /// A FunctionCall.
     Call(Vec<u8>),
@@ -208,7 +210,7 @@ impl Connection {
         }
     }
 
-    /// One whose session only reads, for another.
+    /// Creates the connection of an offloaded read-only session.
     pub(crate) fn offloaded(mut buffered: Buffered, session: Session) -> Self {
         buffered.holds_output = true;
         Self { keepalive: session.keepalive(), ..Self::new(buffered, session, Rc::default()) }
@@ -222,13 +224,14 @@ impl Connection {
         self.session.fared()
     }
 
-    /// [`Self::process_until`] after an error that stays told.
+    /// Continues [`Self::process_until`] after an error that is a final result.
     pub(crate) async fn resume_after_error(&mut self, end: usize) -> Result<bool, ConnectionError> {
         self.failed = false;
         self.process_until(end).await
     }
 
-    /// Carries out messages, all of which are here, until so many bytes are left. `false`: some are for another kind of session, or failed.
+    /// Processes buffered messages until `end` bytes of input remain. Returns `false` if one failed or cannot be
+    /// handled by an offloaded session.
     pub(crate) async fn process_until(&mut self, end: usize) -> Result<bool, ConnectionError> {
         while self.buffered.pending().len() > end && !self.failed {
             match self.step()? {
@@ -241,7 +244,8 @@ impl Connection {
         Ok(!self.failed)
     }
 
-    /// Lets a session that only reads go on on another core, until it wants something else. `false`: it stays.
+    /// Moves a session that has only been reading to a reader core, and waits until it returns. Returns `true` if there
+    /// may be new input to process.
     async fn run_on_reader_core(&mut self) -> Result<bool, ConnectionError> {
         if self.session.reads_in_a_row() < READS_BEFORE_OFFLOAD || self.stays_on_primary || self.hosts.is_none() {
             return Ok(false);
@@ -249,7 +253,7 @@ impl Connection {
         if self.buffered.stop_relay().await? {
             return Ok(true);
         }
-        // It may have said half of something.
+        // A partial message may be buffered.
         let Some(hosts) = self.hosts.clone().filter(|_| self.buffered.is_idle()) else { return Ok(false) };
         let core = *self.reader_core.get_or_insert_with(|| hosts.choose());
         let Some(channel) = hosts.channel(core).filter(|_| self.buffered.stream().can_detach()) else {
@@ -263,14 +267,15 @@ impl Connection {
         self.buffered.restore_socket(socket, input)?;
         self.session.return_home(reads);
         if needs_primary && reads < READS_BEFORE_OFFLOAD.into() {
-            // It would go there and back for ever.
+            // Otherwise the session would keep moving between the cores.
             self.stays_on_primary = true;
         }
         for (name, message) in statements {
             self.session.close_statement(&name);
             let parse = message.as_deref().and_then(|message| frontend::next(message).ok()?);
             if let Some(Ok(Frontend::Parse { query, types, .. })) = parse.map(|frame| frame.decode()) {
-                // It was prepared there. If tables have changed so that it fails here, its next use says so.
+                // Repeat the reader core's Parse. If it now fails because of DDL, the statement's next use reports an
+                // error.
                 let done = self.session.parse(&name, query, &types.iter().map(TypeId).collect::<Vec<_>>());
                 if let (Err(error), Some(message)) = (done, message)
                     && is_elsewhere(&error)
@@ -282,7 +287,8 @@ impl Connection {
         Ok(true)
     }
 
-    /// Lets another core carry the connection's bytes, or no more: as this one has time. Answers whether the client has spoken meanwhile.
+    /// Starts or stops socket I/O offload, following the current policy. Returns whether input came back with the
+    /// socket.
     async fn update_io_offload(&mut self) -> io::Result<bool> {
         let Some(hosts) = &self.hosts else { return Ok(false) };
         let stream = self.buffered.stream();
@@ -322,7 +328,8 @@ impl Connection {
         }
     }
 
-    /// Waits for the client, or for the session's end by the server. Notifications are passed on meanwhile.
+    /// Waits for input or for the server to terminate the session, and meanwhile delivers notifications. Returns
+    /// `false` if the client closed the connection.
     pub(crate) async fn wait_for_bytes(&mut self) -> Result<bool, ConnectionError> {
         self.attention.mark();
         loop {
@@ -347,7 +354,8 @@ impl Connection {
         }
     }
 
-    /// Carries out messages up to one with a part that may wait, which is left to be done. `None`: no complete message is here.
+    /// Processes messages until one may have to wait, and returns the remaining work. Returns `None` when no complete
+    /// message is left.
     fn step(&mut self) -> Result<Option<Action>, ConnectionError> {
         loop {
             let (pending, output) = self.buffered.input_and_output();
@@ -454,7 +462,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Tells the client about an error; a fatal one ends the connection.
+    /// Sends an SQL error to the client. Fatal errors and I/O errors end the connection.
     fn report_outcome(&mut self, outcome: Result<(), Failure>) -> Result<(), ConnectionError> {
         match outcome {
             Ok(()) => Ok(()),
@@ -474,7 +482,7 @@ impl Connection {
         self.failed = true;
         let error = self.session.named_error(error);
         self.session.statement_failed();
-        // That a commit never happened is known from whoever leads now.
+        // After a leader change, the new leader's log shows that the commit did not happen, so 40001 needs no lease.
         let proven = error.state() == SqlState::SERIALIZATION_FAILURE && self.buffered.discard_if_deposed();
         let out = &mut self.buffered.output;
         let start = out.len();
@@ -485,7 +493,7 @@ impl Connection {
         }
     }
 
-    /// `tcp_keepalives_*` have changed.
+    /// Applies changed `tcp_keepalives_*` settings to the socket.
     fn apply_keepalive(&mut self) {
         let wanted = self.session.keepalive();
         if self.keepalive != wanted && !self.buffered.stream().is_relayed() {
@@ -516,7 +524,7 @@ impl Connection {
         }
     }
 
-    /// Why the session ends if another server speaks for the database now.
+    /// Returns the error that ends the session after a leader change.
     fn replaced(&self) -> SqlError {
         if self.session.proof().commits != self.commits {
             let message = "could not confirm the commit because the leader changed";
@@ -527,16 +535,16 @@ impl Connection {
         Termination::LeaderChange.error()
     }
 
-    /// Last words, where there is somebody to hear them.
+    /// Sends the final error, if the client is still connected, and closes the connection.
     async fn finish(mut self, mut ended: Result<(), ConnectionError>) -> Result<(), ConnectionError> {
         let replaced = self.buffered.discard_if_deposed();
         if replaced && let Err(ConnectionError::Io(_)) = &ended {
-            // Perhaps only because nothing was to be said any more.
+            // The I/O error may only mean that the flush was refused for lack of a lease.
             ended = Err(ConnectionError::Fatal(self.replaced()));
         }
         let last = match &ended {
             Ok(()) | Err(ConnectionError::Io(_)) => None,
-            // As in PostgreSQL, nothing is said to who cannot count.
+            // As in PostgreSQL, an invalid length gets no response.
             Err(ConnectionError::Protocol(ProtocolError::Length)) => None,
             Err(ConnectionError::Protocol(error)) => Some(SqlError::new(error.state(), error.to_string())),
             Err(ConnectionError::Fatal(error)) => Some(error.clone()),
@@ -550,18 +558,18 @@ impl Connection {
         }
         if !matches!(ended, Err(ConnectionError::Io(_))) {
             let closing = async {
-                // The client may have gone without listening.
+                // The client may already have disconnected.
                 let _ = self.buffered.flush().await;
                 self.buffered.shutdown().await;
             };
-            // Or it does not read what it is told.
+            // The timeout covers a client that is not reading.
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
         }
         ended
     }
 }
 
-/// The messages of the extended protocol that never wait.
+/// Processes an extended-protocol message that never waits.
 fn extended(session: &mut Session, message: Frontend<'_>, out: &mut Vec<u8>) -> Result<(), SqlError> {
     match message {
         Frontend::Parse { name, query, types } => {
@@ -590,7 +598,7 @@ fn extended(session: &mut Session, message: Frontend<'_>, out: &mut Vec<u8>) -> 
             }
             backend::bare(out, backend::CLOSE_COMPLETE);
         }
-        // Left over from a COPY that failed: PostgreSQL ignores them, too.
+        // These are left over from a failed COPY. PostgreSQL ignores them too.
         Frontend::CopyData(_) | Frontend::CopyDone | Frontend::CopyFail(_) => {}
         Frontend::Query(_)
         | Frontend::Execute { .. }
@@ -603,7 +611,7 @@ fn extended(session: &mut Session, message: Frontend<'_>, out: &mut Vec<u8>) -> 
     Ok(())
 }
 
-/// Carries out a long Parse or Bind, which takes its time. Answers what the client is told.
+/// Processes a Parse or Bind on the worker pool. Returns the type byte of the response.
 async fn long(session: &mut Session, message: &Arc<Vec<u8>>) -> Result<u8, SqlError> {
     let violated = |error: ProtocolError| SqlError::new(error.state(), error.to_string());
     let frame = frontend::next(message).map_err(violated)?.expect("the message is complete");
@@ -630,7 +638,7 @@ async fn long(session: &mut Session, message: &Arc<Vec<u8>>) -> Result<u8, SqlEr
     }
 }
 
-/// Carries out a FunctionCall.
+/// Processes a FunctionCall.
 async fn call(session: &mut Session, message: &[u8], client: &mut impl Client) -> Result<Option<Vec<u8>>, Failure> {
     let violated = |error: ProtocolError| SqlError::new(error.state(), error.to_string());
     let frame = frontend::next(message).map_err(violated)?.expect("the message is complete");
@@ -685,7 +693,7 @@ fn formats(codes: &Fields<'_, i16>) -> Result<Formats, SqlError> {
     }
 }
 
-/// Compile-time proof that what a session is told implements what it asks for.
+/// Checks at compile time that [`Responses`] implements [`Client`].
 const _: fn() = || {
     fn is_client<C: Client>() {}
     is_client::<Responses<'static>>();

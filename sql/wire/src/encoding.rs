@@ -1,13 +1,14 @@
-//! Clients that speak another encoding than UTF8: their messages on the way in, ours on the way out. Others never come here.
+//! Conversion of messages for clients whose encoding is not UTF-8.
 
 use cairn_sql_protocol::frontend::{Frame, ProtocolError};
 use cairn_sql_types::SqlError;
 use cairn_sql_types::encoding::Encoding;
 
-/// The body of a client's message with its strings in UTF8. Values stay as they are: the session knows which are text.
+/// Converts the strings in a frontend message's body to UTF-8. Parameter values are left unchanged, because only the
+/// session knows which are text.
 pub(crate) fn incoming(frame: &Frame<'_>, encoding: Encoding) -> Result<Vec<u8>, SqlError> {
     let body = frame.body();
-    // How many bytes stand before the strings, and how many strings there are.
+    // The number of bytes before the strings, and the number of strings.
     let (plain, strings) = match frame.kind {
         b'Q' | b'E' | b'f' => (0, 1),
         b'P' | b'B' => (0, 2),
@@ -27,7 +28,7 @@ pub(crate) fn incoming(frame: &Frame<'_>, encoding: Encoding) -> Result<Vec<u8>,
     Ok(out)
 }
 
-/// A text for the client; `?` for what its encoding does not have.
+/// Converts text to the client's encoding, with `?` for characters that it lacks.
 pub(crate) fn lossy(text: &str, encoding: Encoding) -> Vec<u8> {
     let letter = |letter: char| match encoding.encode(letter.encode_utf8(&mut [0; 4])) {
         Ok(bytes) => bytes.to_vec(),
@@ -36,7 +37,8 @@ pub(crate) fn lossy(text: &str, encoding: Encoding) -> Vec<u8> {
     text.chars().flat_map(letter).collect()
 }
 
-/// Puts the last message of `out`, which begins at `start` and has `plain` bytes before its text, into the client's encoding.
+/// Converts the last message in `out` to the client's encoding. The message starts at `start`, and its body has `plain`
+/// bytes before the text.
 pub(crate) fn outgoing(out: &mut Vec<u8>, start: usize, plain: usize, encoding: Encoding) {
     let body = start + 5 + plain;
     if encoding.is_plain() || out[body..].is_ascii() {

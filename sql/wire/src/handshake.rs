@@ -1,4 +1,4 @@
-//! From the first byte to ReadyForQuery: TLS, cancel requests, protocol version, authentication.
+//! Connection startup: TLS negotiation, cancel requests, protocol version and authentication.
 
 use std::io;
 
@@ -18,33 +18,33 @@ use crate::stream::Stream;
 /// Protocol 3.0, as PostgreSQL 15.
 const NEWEST_VERSION: u32 = 3 << 16;
 
-/// Who the client says it is.
+/// The parameters of a startup message.
 #[derive(Debug)]
 pub(crate) struct StartupParameters {
     pub(crate) user: String,
     pub(crate) database: Option<String>,
-    /// Other start-up parameters: initial settings.
+    /// The other parameters, which become initial settings.
     pub(crate) settings: Vec<(String, String)>,
 }
 
-/// How the first phase ended.
+/// The result of the handshake.
 pub(crate) enum Outcome {
-    /// A session begins. It has its place.
+    /// The client is authenticated and registered.
     Session { buffered: Box<Buffered>, client: StartupParameters, registration: Registration },
-    /// The connection has done its work (a cancel request) or has gone.
+    /// The connection was a cancel request, was rejected, or was closed.
     Over,
 }
 
-/// What a start-up packet asked for.
+/// The result of reading startup packets.
 enum FirstPacket {
-    /// A session, with this protocol version.
+    /// The client requests a session with this protocol version.
     Session { buffered: Box<Buffered>, version: u32, parameters: Vec<(String, String)> },
-    /// Something that is done now.
+    /// The connection needs no further processing.
     Over,
 }
 
-/// Runs the first phase, in the time that it may take. Errors have been told to the client. One that sends no start-up
-/// packet in time is dropped without a word, as in PostgreSQL.
+/// Runs the handshake within the authentication timeout, and sends any rejection to the client. As in PostgreSQL, a
+/// client that sends no startup packet in time is dropped without a message.
 pub(crate) async fn handshake(stream: Stream, listener: &ListenerContext, auth: &Auth) -> io::Result<Outcome> {
     let deadline = Instant::now() + listener.authentication_timeout;
     match timeout_at(deadline, read_startup(stream, listener)).await {
@@ -57,14 +57,14 @@ pub(crate) async fn handshake(stream: Stream, listener: &ListenerContext, auth: 
     }
 }
 
-/// Reads up to the packet that says what the client wants. Encryption may be asked for once of each kind; as in PostgreSQL, a
-/// second request is taken for a protocol version.
+/// Reads packets up to a StartupMessage or CancelRequest. Each kind of encryption may be requested once. As in
+/// PostgreSQL, a second request is treated as an unsupported protocol version.
 async fn read_startup(stream: Stream, listener: &ListenerContext) -> io::Result<FirstPacket> {
     let mut buffered = Buffered::new(stream);
     let (mut tls_asked, mut gss_asked) = (false, false);
     loop {
         match buffered.startup().await? {
-            // As in PostgreSQL, nothing is said to who cannot count.
+            // As in PostgreSQL, an invalid length gets no response.
             None | Some(Err(ProtocolError::Length)) => return Ok(FirstPacket::Over),
             Some(Err(error)) => {
                 refuse(buffered, SqlError::new(SqlState::PROTOCOL_VIOLATION, error.to_string())).await?;
@@ -141,17 +141,17 @@ async fn begin(
         Ok(client) => client,
         Err(error) => return refuse(buffered, error).await,
     };
-    // Before authentication: half-open connections count, too.
+    // Register first, so that unauthenticated connections count towards the limit.
     let Some(registration) = listener.cancels.register() else { return refuse(buffered, too_many()).await };
     if let Auth::Scram(users) = auth {
         let binding = listener.binding.as_ref().filter(|_| buffered.stream().is_tls());
-        // A role has its own password; the configuration's users are for names that are no role's.
+        // A role's own password takes precedence. Configured users apply only to names that are not roles.
         let role = listener.core.verifier(&client.user).map(|own| own.map(Verifier::from));
         let known = role.unwrap_or_else(|| users.get(&client.user).cloned());
         let exchange = Exchange::new(known, &client.user, &listener.secret, binding);
         let done = tokio::select! {
             done = timeout_at(deadline, authenticate(&mut buffered, exchange)) => done,
-            // Nobody can cancel a session that has no key yet: the server ends.
+            // The client has no cancel key yet, so only the server can have raised the flag.
             () = registration.flag.raised() => return refuse(buffered, registration.flag.error()).await,
         };
         match done {
@@ -202,7 +202,7 @@ fn parse_startup_parameters(parameters: Vec<(String, String)>) -> Result<Startup
     Ok(client)
 }
 
-/// `-c name=value` and `--name=value` out of the `options` parameter; a backslash keeps a space.
+/// Parses `-c name=value` and `--name=value` in the `options` parameter. A backslash escapes a space.
 fn command_line(options: &str) -> Result<Vec<(String, String)>, SqlError> {
     let mut settings = Vec::new();
     let mut words = words(options).into_iter();
@@ -256,7 +256,8 @@ async fn authenticate(buffered: &mut Buffered, mut exchange: Exchange) -> io::Re
     Ok(Some(Ok(())))
 }
 
-/// The body of the client's next message, which must be a password message. `None`: the client has gone.
+/// Returns the body of the next message, which must be a password message, or `None` if the client closed the
+/// connection.
 async fn password(buffered: &mut Buffered) -> io::Result<Option<Result<Vec<u8>, SqlError>>> {
     buffered.flush().await?;
     loop {
@@ -279,19 +280,19 @@ async fn password(buffered: &mut Buffered) -> io::Result<Option<Result<Vec<u8>, 
     }
 }
 
-/// Tells a client that there is no room, without listening to it.
+/// Rejects a client because of the session limit, without reading its startup packet.
 pub async fn reject_over_limit(stream: Stream) {
-    // It may have gone; then there is nobody to tell.
+    // The client may already have disconnected.
     let _ = refuse(Buffered::new(stream), too_many()).await;
 }
 
-/// Tells a client why nobody can serve it now, without listening to it.
+/// Rejects a client with the error `why`, without reading its startup packet.
 pub async fn reject_with_error(stream: Stream, why: SqlError) {
-    // As above.
+    // The client may already have disconnected.
     let _ = refuse(Buffered::new(stream), why).await;
 }
 
-/// Tells the client why it can't come in, and ends.
+/// Sends a fatal error and closes the connection.
 async fn refuse(mut buffered: Buffered, mut error: SqlError) -> io::Result<Outcome> {
     error.fields_mut().fatal = true;
     backend::error(&mut buffered.output, &error);

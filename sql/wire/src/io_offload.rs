@@ -1,10 +1,10 @@
-//! Connections whose bytes another core carries: half of what a short statement costs is the system's work for its socket. So a core that has
-//! no time left for statements gives that away.
+//! Socket I/O offload. Socket system calls are about half the cost of a short statement, so a saturated primary core
+//! moves its sockets to other cores, which relay the bytes through in-memory pipes.
 //!
 //! ```text
-//!   client <--- socket ---> another core: carry <--- pipe ---> home: Connection, Session
+//!   client <--- socket ---> other core: relay <--- pipe ---> primary core: Connection, Session
 //! ```
-//! The socket comes back when home closes its end of the pipe.
+//! The socket returns when the primary core closes its end of the pipe. No byte is lost or reordered in either move.
 
 use std::future::poll_fn;
 use std::io;
@@ -17,19 +17,19 @@ use tokio::sync::{mpsc, oneshot};
 use crate::reader_core::{OffloadTask, core_stopped};
 use crate::stream::{DetachedStream, Stream};
 
-/// What may be under way between two cores, each way.
+/// The capacity of the pipe in each direction.
 const PIPE_BYTES: usize = 64 << 10;
-/// What is taken from a socket, or a pipe, at a time.
+/// The size of one read from the socket or pipe.
 const PIECE_BYTES: usize = 16 << 10;
 
-/// A connection for another core to carry.
+/// A socket for another core to relay.
 pub struct RelayTask {
     socket: DetachedStream,
     pipe: DuplexStream,
     back: oneshot::Sender<(DetachedStream, Vec<u8>)>,
 }
 
-/// Home's end of it.
+/// The primary core's end of a relayed connection.
 #[derive(Debug)]
 pub struct RelayedStream {
     pub(crate) pipe: DuplexStream,
@@ -37,7 +37,7 @@ pub struct RelayedStream {
 }
 
 impl RelayedStream {
-    /// Gives a connection to another core.
+    /// Sends a socket to another core for relaying.
     pub(crate) fn start_relay(
         socket: DetachedStream,
         channel: &mpsc::UnboundedSender<OffloadTask>,
@@ -49,7 +49,7 @@ impl RelayedStream {
         Ok(Self { pipe, back: returned })
     }
 
-    /// Takes it back when everything that was said has left. Answers also what its client has said meanwhile.
+    /// Takes the socket back after all output has been relayed. Also returns the input that is still unread.
     pub(crate) async fn reclaim(mut self) -> io::Result<(DetachedStream, Vec<u8>)> {
         self.pipe.shutdown().await?;
         let mut input = Vec::new();
@@ -60,12 +60,12 @@ impl RelayedStream {
     }
 }
 
-/// Carries a connection's bytes until home wants it back, or has gone.
+/// Relays a connection until the primary core reclaims or drops it.
 pub(crate) async fn relay(RelayTask { socket, mut pipe, mut back }: RelayTask) {
     let Ok(mut stream) = Stream::attach(socket) else { return };
     let (mut up, mut down) = (RelayBuffer::new(), RelayBuffer::new());
     let done = poll_fn(|context| {
-        // Where the client has ended, home learns of it when it has read everything.
+        // If the client closed the connection, the primary core sees EOF after the remaining input.
         if let Poll::Ready(done) = up.pump(&mut stream, &mut pipe, context) {
             done?;
             ready!(Pin::new(&mut pipe).poll_shutdown(context))?;
@@ -74,19 +74,19 @@ pub(crate) async fn relay(RelayTask { socket, mut pipe, mut back }: RelayTask) {
     });
     let done = tokio::select! {
         done = done => done,
-        // Nobody waits for a client that does not read.
+        // The primary core dropped the connection, so do not wait for a client that is not reading.
         () = back.closed() => return,
     };
     if done.is_ok()
         && let Ok(socket) = stream.detach()
     {
         drop(pipe);
-        // Or home does not want it any more, and it closes.
+        // If the primary core no longer waits for the socket, this closes it.
         let _ = back.send((socket, up.rest()));
     }
 }
 
-/// What is under way in one direction.
+/// The buffer for one direction.
 struct RelayBuffer {
     bytes: Box<[u8]>,
     done: usize,
@@ -98,7 +98,7 @@ impl RelayBuffer {
         Self { bytes: vec![0; PIECE_BYTES].into(), done: 0, end: 0 }
     }
 
-    /// Ready when the one side has ended and the other has everything.
+    /// Copies bytes. Becomes ready when `from` has reached EOF and `to` has received everything.
     fn pump(
         &mut self,
         from: &mut (impl AsyncRead + Unpin),
@@ -112,7 +112,7 @@ impl RelayBuffer {
                     written => self.done += written,
                 }
             }
-            // Encryption keeps what the socket has not taken at once.
+            // TLS buffers the bytes that the socket did not accept immediately.
             ready!(Pin::new(&mut *to).poll_flush(context))?;
             (self.done, self.end) = (0, 0);
             let mut piece = ReadBuf::new(&mut self.bytes);

@@ -1,24 +1,33 @@
-//! # cairn-sql-wire: the PostgreSQL protocol
+//! # cairn-sql-wire: PostgreSQL client connections
 //!
-//! One task per connection, on the core's own thread: read whatever has arrived, carry out every complete message, write
-//! once. A pipelined batch of a hundred statements costs one read and one write; a prepared statement's Bind, Describe,
-//! Execute and Sync cost one of each.
+//! Each connection is one task on the thread of its core. The task reads the available input, processes every complete
+//! message, and writes all responses at once. A pipelined batch of a hundred statements therefore costs one read and
+//! one write.
 //!
 //! ```text
-//!   socket --read--> [ B D E S B D E S ... ] --frontend--> session (binder, short, analytics, ...)
-//!      ^                                                       |
-//!      +-----write once, when nothing is left to read---- [ 2 T D C Z 2 T D C Z ... ] <--backend
+//!   socket --read--> [ B D E S B D E S ... ] --frontend--> session
+//!      ^                                                      |
+//!      +----one write, when the input is exhausted---- [ 2 T D C Z 2 T D C Z ... ] <--backend
 //! ```
 //!
-//! **Promises.** No message is trusted: every length is checked before it is used, and a malformed one ends the connection
-//! with 08P01, as in PostgreSQL. Protocol 3.0 (3.2 and later minor versions are negotiated down). Trust and SCRAM-SHA-256
-//! authentication (bound to the channel where it is encrypted) within a time limit, TLS, cancel requests, a limit on sessions, simple and extended query with PostgreSQL's rules for implicit transactions and
-//! for skipping to Sync after an error, COPY in both directions.
+//! The crate implements protocol 3.0 and negotiates later minor versions down to it. It supports simple and extended
+//! queries, function calls, COPY, cancel requests, TLS, and trust or SCRAM-SHA-256 authentication with channel binding.
+//! GSSAPI is not supported.
 //!
-//! **Whose code.** Messages are encoded and decoded by `cairn-sql-protocol`: the decoders of `pgwire` panic on truncated bodies
-//! and allocate for each field (see `docs/decisions/wire-codec.md`). SCRAM is pgwire's, except for channel binding.
+//! **Invariants**
+//! - Input is untrusted. A malformed message is error 08P01, and a framing error also ends the connection.
+//! - Authentication has a time limit, and connections count towards the session limit while they authenticate.
+//! - On a replicated instance, responses are sent only while the [`LeaderLease`] is valid, unless a later commit has
+//!   confirmed them. A deposed leader therefore never returns stale rows.
 //!
-//! **Missing.** GSSAPI, the function call protocol (0A000), protocol 3.2's long cancel keys.
+//! `cairn-sql-protocol` encodes and decodes the messages, because the decoders of `pgwire` panic on truncated bodies
+//! and allocate for each field (see `docs/decisions.md`). Only SCRAM comes from `pgwire`, without its channel binding.
+//!
+//! **Reading order**
+//! 1. `handshake` and [`auth`]: from the first byte to an authenticated client.
+//! 2. `connection`: the message loop. `buffer` holds its input and output, and `responses` encodes results.
+//! 3. `cancel`: the session limit and cancel requests.
+//! 4. `reader_core` and `io_offload`: moving read-only sessions and socket I/O off the primary core.
 
 pub mod auth;
 mod binding;

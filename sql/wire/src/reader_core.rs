@@ -1,12 +1,14 @@
-//! Connections whose sessions read on other cores: see `cairn_sql_session`'s `task`.
+//! Offloading of read-only sessions to reader cores.
 //!
 //! ```text
-//!   home                         host
-//!   Connection --- Guest ------> the double's Connection: one series of messages after the other, up to its Sync,
-//!      ^ waits                      | whole and without waiting, or not at all
-//!      +------- Back --------------+  what was not answered is in its hands again
+//!   primary core                        reader core
+//!   Connection --- OffloadedSession --> runs one batch at a time: a simple query, or the messages up to a Sync
+//!      ^ waits                             |
+//!      +---------- ReturnedSession --------+  the socket and the unprocessed input
 //! ```
-//! Only an errand, a statement that a shard answers, is waited for. The connection itself moves, so that a guest costs its home nothing.
+//! A reader core runs each batch at one snapshot and without waiting. Otherwise it discards the output and returns the
+//! session, and the primary core runs the batch again. The only exception is a statement on the single-shard fast path,
+//! for which it waits. The socket moves with the session, so an offloaded session costs the primary core nothing.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -26,42 +28,42 @@ use crate::connection::{Connection, ConnectionError};
 use crate::io_offload::{RelayTask, relay};
 use crate::stream::{DetachedStream, Stream};
 
-/// A session that has run so many plain reads in a row may go on elsewhere.
+/// A session may be offloaded after this many consecutive plain reads.
 pub(crate) const READS_BEFORE_OFFLOAD: u32 = 256;
-/// Longer series are for home.
+/// A session returns to the primary core if an incomplete batch grows beyond this.
 const BATCH_BYTES_MAX: usize = 64 << 10;
 
-/// What comes to another core.
+/// Work that the primary core sends to a reader core.
 pub enum OffloadTask {
-    /// A session that reads there.
+    /// A read-only session to run.
     Session(Box<OffloadedSession>),
-    /// A connection whose bytes it carries.
+    /// A socket to relay.
     Connection(RelayTask),
 }
 
-/// A session on its way to another core.
+/// A session's socket and state, on their way to a reader core.
 pub struct OffloadedSession {
     socket: DetachedStream,
     state: Luggage,
     back: oneshot::Sender<ReturnedSession>,
 }
 
-/// What comes back of it.
+/// A session that a reader core has returned.
 pub(crate) struct ReturnedSession {
     pub(crate) socket: DetachedStream,
-    /// What the client has said and nobody has answered.
+    /// The input that the reader core did not process.
     pub(crate) input: Vec<u8>,
-    /// Statements that it has prepared or closed.
+    /// The prepared statements created or closed on the reader core.
     pub(crate) statements: Statements,
     pub(crate) reads: u64,
-    /// What it wants now is for home, and not only because tables change just then.
+    /// Whether the next batch can never run on a reader core, as opposed to a temporary obstacle such as DDL.
     pub(crate) needs_primary: bool,
 }
 
-/// By name: the Parse message, or `None` where it was closed.
+/// The Parse message of each prepared statement by name, or `None` if it was closed.
 pub(crate) type Statements = BTreeMap<String, Option<Vec<u8>>>;
 
-/// The other cores, as the one sees them where clients come in.
+/// The primary core's handles to the reader cores.
 #[derive(Debug)]
 pub struct ReaderCores {
     channels: Vec<mpsc::UnboundedSender<OffloadTask>>,
@@ -70,44 +72,44 @@ pub struct ReaderCores {
 }
 
 impl ReaderCores {
-    /// One way to each: its other end is for [`serve_reader_core`].
+    /// Takes one channel for each reader core. Pass the receiving ends to [`serve_reader_core`].
     pub fn new(channels: Vec<mpsc::UnboundedSender<OffloadTask>>) -> Self {
         Self { channels, next: Cell::new(0), io_offload: Cell::new(false) }
     }
 
-    /// Says whether they carry the bytes of this core's connections from now on.
+    /// Switches socket I/O offload on or off. Each connection follows when it next waits for input.
     pub fn set_io_offload(&self, io_offload: bool) {
         self.io_offload.set(io_offload);
     }
 
-    /// Do they?
+    /// Returns whether socket I/O offload is on.
     pub(crate) fn offloads_io(&self) -> bool {
         self.io_offload.get()
     }
 
-    /// Who carries the next connection.
+    /// Returns the channel of the core that relays the next connection.
     pub(crate) fn next_relay(&self) -> &mpsc::UnboundedSender<OffloadTask> {
         self.next.set((self.next.get() + 1) % (self.channels.len() + 1));
         &self.channels[self.next.get() % self.channels.len()]
     }
 
-    /// Which core the next reader goes to; 0: it stays. All cores take turns, this one included.
+    /// Chooses the core for a read-only session, round-robin. 0 is the primary core.
     pub(crate) fn choose(&self) -> usize {
         self.next.replace((self.next.get() + 1) % (self.channels.len() + 1))
     }
 
-    /// The way to one that was chosen. `None`: it is this one.
+    /// Returns the channel of a chosen core, or `None` for the primary core.
     pub(crate) fn channel(&self, core: usize) -> Option<&mpsc::UnboundedSender<OffloadTask>> {
         core.checked_sub(1).map(|channel| &self.channels[channel])
     }
 }
 
-/// Nobody answers there any more.
+/// Returns the error for a reader core that has stopped.
 pub(crate) fn core_stopped() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, "the reader core has stopped")
 }
 
-/// Sends a session away and waits until it is back.
+/// Sends a session to a reader core and waits until it returns.
 pub(crate) async fn offload_session(
     channel: &mpsc::UnboundedSender<OffloadTask>,
     socket: DetachedStream,
@@ -120,7 +122,7 @@ pub(crate) async fn offload_session(
     returned.await.map_err(|_| core_stopped())
 }
 
-/// Serves guests until nobody has a way here any more. `number`: which of the hosts this is.
+/// Runs offloaded tasks until the channel closes. `number` identifies this reader core.
 pub async fn serve_reader_core(
     core: Rc<Core>,
     shared: Arc<Outlook>,
@@ -141,16 +143,16 @@ pub async fn serve_reader_core(
 struct ReaderCore {
     core: Rc<Core>,
     shared: Arc<Outlook>,
-    /// Does this server still speak for the database? Asked after reading, not before: the process may have stood still in between.
+    /// Checks the leader lease. It is called after reading, because the process may have been paused before the read.
     may_answer: Box<dyn Fn() -> bool>,
     number: usize,
-    /// Of the tables that this core knows.
+    /// The version of the catalog that this core has loaded.
     catalog_version: Cell<u64>,
 }
 
 impl ReaderCore {
     async fn serve(&self, OffloadedSession { socket, state, back }: OffloadedSession) {
-        // Whoever waits at home learns that the connection is lost.
+        // On failure, dropping `back` reports the lost connection to the primary core.
         let Ok(stream) = Stream::attach(socket) else { return };
         let mut buffered = Buffered::new(stream);
         let (mut statements, mut reads, mut needs_primary) = (Statements::new(), 0, false);
@@ -167,14 +169,14 @@ impl ReaderCore {
                     record_statements(connection.buffered.last_consumed(batch.length), batch.prepares, &mut statements);
                 }
                 buffered = connection.into_buffered();
-                // Where this fails, home will find the client gone.
+                // If this fails, the primary core will find the connection closed.
                 let _ = buffered.flush().await;
             }
             Some(Err(_)) => needs_primary = true,
             None => {}
         }
         if let Ok((socket, input)) = buffered.detach() {
-            // Home may have been told to end meanwhile.
+            // The primary core may have terminated the session in the meantime.
             let _ = back.send(ReturnedSession { socket, input, statements, reads, needs_primary });
         }
     }
@@ -186,7 +188,7 @@ impl ReaderCore {
         Some(session)
     }
 
-    /// Lets the core stand at a moment, until it is done. `None`: there is none now.
+    /// Takes a snapshot at the read watermark, which the caller must release. Returns `None` while reads are suspended.
     fn begin_snapshot(&self) -> Option<Look> {
         let look = self.shared.tide.look(self.number)?;
         let catalog_changed = self.catalog_version.replace(look.era) != look.era;
@@ -194,8 +196,9 @@ impl ReaderCore {
         Some(look)
     }
 
-    /// Answers a series from one moment, without waiting for anything but an errand. `Some(false)`: this core cannot; `None`: not now. Then
-    /// nothing has happened. An error: something has, and the connection cannot go on.
+    /// Runs a batch at one snapshot. Returns `Some(true)` if it was answered, `Some(false)` if it needs the primary
+    /// core, and `None` after a temporary obstacle. In the last two cases it had no effect. After an error it may have
+    /// had one, and the connection must close.
     async fn answer(&self, connection: &mut Connection, batch: &Batch) -> Result<Option<bool>, ConnectionError> {
         let Some(look) = self.begin_snapshot() else { return Ok(None) };
         let watermark = &self.shared.tide;
@@ -215,7 +218,7 @@ impl ReaderCore {
         match fast_path.map(|done| (connection.fast_path_outcome(), done)) {
             Some((Fared::Answered, done)) => {
                 if !done? {
-                    // Its error is the answer, and the Sync is still to come.
+                    // The statement's error is final, but the Sync has not been processed yet.
                     Box::pin(connection.resume_after_error(end)).await?;
                 }
                 answered = Some(true);
@@ -230,14 +233,14 @@ impl ReaderCore {
     }
 }
 
-/// Messages up to a Sync, or a simple query.
+/// A simple query, or the messages up to and including a Sync.
 struct Batch {
     length: usize,
-    /// Does it prepare or close statements?
+    /// Whether it may create or close prepared statements.
     prepares: bool,
 }
 
-/// Waits for a whole one. `None`: what comes is for home.
+/// Waits for a complete batch. Returns `None` if the primary core must handle the input or the end of the connection.
 async fn next_batch(connection: &mut Connection) -> Option<Batch> {
     loop {
         let pending = connection.buffered.pending();
@@ -262,7 +265,7 @@ async fn next_batch(connection: &mut Connection) -> Option<Batch> {
     }
 }
 
-/// Remembers what a series has done to prepared statements.
+/// Records the prepared statements that a batch created or closed.
 fn record_statements(messages: &[u8], prepares: bool, statements: &mut Statements) {
     let mut rest = if prepares { messages } else { &[] };
     while let Ok(Some(frame)) = frontend::next(rest) {

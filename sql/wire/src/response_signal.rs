@@ -1,4 +1,5 @@
-//! Who was answered a moment ago is likely to speak soon: a mark for whoever decides when the core sleeps.
+//! A signal that a client has received a response. Such a client is likely to send its next request soon, so the core
+//! uses the signal to decide when to sleep.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -6,22 +7,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-/// Marks that clients were answered.
+/// Records that responses were sent to clients.
 #[derive(Debug, Default)]
 pub struct ResponseSignal {
     answered: Cell<bool>,
-    /// How often. Only this thread writes it.
+    /// The number of responses. Only this thread writes it.
     answers: Arc<AtomicU64>,
     notify: Notify,
 }
 
 impl ResponseSignal {
-    /// One that also counts the answers, for other threads to see.
+    /// Creates a signal that also counts responses in `answers`, which other threads may read.
     pub fn counting(answers: Arc<AtomicU64>) -> Self {
         Self { answers, ..Self::default() }
     }
 
-    /// A client has its answer, and it is its turn.
+    /// Records that a client has its response and that the connection now waits for input.
     pub(crate) fn mark(&self) {
         self.answers.store(self.answers.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
         if !self.answered.replace(true) {
@@ -29,12 +30,12 @@ impl ResponseSignal {
         }
     }
 
-    /// Was a client answered since this was last asked?
+    /// Returns whether a response was sent since the last call.
     pub fn take(&self) -> bool {
         self.answered.replace(false)
     }
 
-    /// Waits until a client is answered.
+    /// Waits until a response has been sent.
     pub async fn answered(&self) {
         while !self.answered.get() {
             self.notify.notified().await;

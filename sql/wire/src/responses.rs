@@ -1,4 +1,4 @@
-//! What a session says, as messages in the connection's output buffer.
+//! Encodes a session's results as messages in the connection's output buffer.
 
 use std::io;
 
@@ -18,7 +18,7 @@ use crate::encoding::{lossy, outgoing};
 /// One row must fit into one message.
 const ROW_BYTES_MAX: usize = 1 << 30;
 
-/// A session's answers on their way out.
+/// The [`Client`] through which a session responds to its connection.
 #[derive(Debug)]
 pub(crate) struct Responses<'a> {
     buffered: &'a mut Buffered,
@@ -32,7 +32,7 @@ impl<'a> Responses<'a> {
     }
 }
 
-/// RowDescription, or NoData for a statement that returns no rows.
+/// Appends RowDescription, or NoData for a statement that returns no rows.
 pub(crate) fn describe(out: &mut Vec<u8>, columns: Option<&[OutputColumn]>, formats: &Formats, encoding: Encoding) {
     let Some(columns) = columns else { return backend::bare(out, backend::NO_DATA) };
     let recoded: Vec<Vec<u8>> = match encoding.is_plain() {
@@ -44,7 +44,7 @@ pub(crate) fn describe(out: &mut Vec<u8>, columns: Option<&[OutputColumn]>, form
         source: column.source.map_or((0, 0), |(table, attribute)| (table.0, attribute)),
         type_oid: column.ty.id.0,
         type_size: TypeInfo::of(column.ty.id).map_or(-1, |info| info.length),
-        // The modifier of a record means something to us only.
+        // The modifier of a record type is internal to Cairn.
         modifier: if column.ty.id == TypeId::RECORD { -1 } else { column.ty.modifier },
         format: i16::from(formats.of(index) == Format::Binary),
     });
@@ -104,7 +104,7 @@ fn data_row_body(
     Ok(())
 }
 
-/// Is the binary form of the type text?
+/// Returns whether the type's binary format is text, and so needs encoding conversion.
 fn is_text(ty: TypeId) -> bool {
     matches!(ty, TypeId::TEXT | TypeId::VARCHAR | TypeId::BPCHAR | TypeId::NAME | TypeId::JSON | TypeId::UNKNOWN)
 }
@@ -117,7 +117,7 @@ fn value(
     cell: &Cell<'_>,
 ) -> Result<(), SqlError> {
     let datum = match cell {
-        // Strings are the same in both forms, but for jsonb's version byte.
+        // Strings are the same in both formats, except for the version byte of jsonb.
         Cell::Text(text) if format == Format::Text || ty.id != TypeId::JSONB => {
             out.extend_from_slice(text.as_bytes());
             return Ok(());
@@ -235,7 +235,8 @@ impl Client for Responses<'_> {
     }
 }
 
-/// A message during COPY FROM STDIN. Flush and Sync are ignored, as in PostgreSQL; anything else ends the connection.
+/// Decodes a message during COPY FROM STDIN. Flush and Sync are ignored, as in PostgreSQL. Any other message that is
+/// not part of COPY ends the connection.
 fn copy_message(frame: Frame<'_>) -> Result<Option<CopyInput>, ProtocolError> {
     if !matches!(frame.kind, b'd' | b'c' | b'f' | b'H' | b'S') {
         return Err(ProtocolError::InCopy(frame.kind));

@@ -1,4 +1,4 @@
-//! The connection's bytes: TCP, a Unix socket, TLS over TCP, or a pipe in this process.
+//! A client's byte stream: TCP, a Unix socket, TLS over TCP, or an in-process pipe.
 
 use std::fmt;
 use std::io;
@@ -24,20 +24,20 @@ pub enum Stream {
     Unix(UnixStream),
     /// TLS over TCP.
     Tls(Box<TlsStream<TcpTransport>>),
-    /// The client is in this process: a simulation.
+    /// An in-process client, as in a simulation.
     Inside(Box<dyn Pipe>),
-    /// Another core has the socket, and passes on what is said.
+    /// Another core has the socket and relays its bytes.
     Carried(Box<RelayedStream>),
-    /// On another core for the moment.
+    /// A placeholder while the socket is on a reader core.
     Elsewhere,
 }
 
-/// What [`Stream::Inside`] takes.
+/// The stream of an in-process client. See [`Stream::Inside`].
 pub trait Pipe: AsyncRead + AsyncWrite + Unpin + fmt::Debug {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + fmt::Debug> Pipe for T {}
 
-/// A connection on its way to another core's runtime.
+/// A socket in transit to another core's runtime.
 #[derive(Debug)]
 pub(crate) enum DetachedStream {
     Tcp(TcpTransport),
@@ -46,7 +46,7 @@ pub(crate) enum DetachedStream {
 }
 
 impl Stream {
-    /// The TCP connection beneath; `None`: a Unix socket.
+    /// Returns the underlying TCP stream, if there is one.
     fn tcp(&self) -> Option<&TcpStream> {
         match self {
             Stream::Tcp(line) => Some(line.tcp()),
@@ -55,17 +55,17 @@ impl Stream {
         }
     }
 
-    /// Can it move to another core?
+    /// Returns whether the stream can move to another core.
     pub(crate) fn can_detach(&self) -> bool {
         matches!(self, Stream::Tcp(_) | Stream::Tls(_) | Stream::Unix(_))
     }
 
-    /// Has another core the socket, and passes on what is said?
+    /// Returns whether another core relays the socket.
     pub(crate) fn is_relayed(&self) -> bool {
         matches!(self, Stream::Carried(_))
     }
 
-    /// Takes leave of this core's runtime.
+    /// Prepares the socket for a move to another core.
     pub(crate) fn detach(self) -> io::Result<DetachedStream> {
         match self {
             Stream::Tcp(line) => Ok(DetachedStream::Tcp(line)),
@@ -75,7 +75,7 @@ impl Stream {
         }
     }
 
-    /// Joins this core's runtime.
+    /// Registers a moved socket with this core's runtime.
     pub(crate) fn attach(socket: DetachedStream) -> io::Result<Self> {
         Ok(match socket {
             DetachedStream::Tcp(mut line) => {
@@ -90,13 +90,13 @@ impl Stream {
         })
     }
 
-    /// Is it encrypted?
+    /// Returns whether the client negotiated TLS.
     pub(crate) fn is_tls(&self) -> bool {
         matches!(self, Stream::Tls(_))
     }
 
-    /// Lets the system find out when the client has gone without a word: seconds of silence before it asks, seconds between
-    /// its questions, and how many; 0: as the system has it.
+    /// Enables TCP keepalive with the idle time and probe interval in seconds, and the probe count. 0 means the system
+    /// default.
     pub(crate) fn keep_alive(&self, [idle, interval, count]: [u32; 3]) {
         let Some(tcp) = self.tcp() else { return };
         let seconds = |count: u32| std::time::Duration::from_secs(count.into());
@@ -110,11 +110,11 @@ impl Stream {
         if count > 0 {
             keepalive = keepalive.with_retries(count);
         }
-        // Without it the connection works as well, until its client is lost.
+        // A failure only delays the detection of a lost client.
         let _ = SockRef::from(tcp).set_tcp_keepalive(&keepalive);
     }
 
-    /// Where the client is, and how its connection is encrypted.
+    /// Returns the connection's addresses and TLS parameters.
     pub(crate) fn origin(&self) -> Origin {
         let tls = match self {
             Stream::Tls(tls) => {

@@ -1,4 +1,5 @@
-//! A TCP connection. Between instances it may have TLS of its own, and a client that one of them hands on travels inside.
+//! The TCP transport beneath a connection. Between instances it may have its own TLS layer, inside which a forwarded
+//! client's connection is tunnelled.
 
 use std::io;
 use std::pin::Pin;
@@ -9,17 +10,17 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-/// What bytes travel on.
+/// A TCP connection, with or without TLS between instances.
 #[derive(Debug)]
 pub enum TcpTransport {
-    /// As they are.
+    /// Plain TCP.
     Open(TcpStream),
-    /// Encrypted, between instances that know each other's certificates.
+    /// TLS between instances that verify each other's certificates.
     Sealed(Box<TlsStream<TcpStream>>),
 }
 
 impl TcpTransport {
-    /// The TCP connection beneath.
+    /// Returns the underlying TCP stream.
     pub fn tcp(&self) -> &TcpStream {
         match self {
             Self::Open(tcp) => tcp,
@@ -27,13 +28,13 @@ impl TcpTransport {
         }
     }
 
-    /// From now on this thread's runtime waits for its socket. Encryption notices nothing of that.
+    /// Registers the socket with this thread's runtime. The TLS state is not affected.
     pub(crate) fn join_runtime(&mut self) {
         let tcp = match self {
             Self::Open(tcp) => tcp,
             Self::Sealed(tls) => tls.get_mut().0,
         };
-        // Where the process may open no more files, the runtime that has the socket goes on waking whoever reads it.
+        // If no file descriptor is free, the socket stays with its old runtime, which still wakes the reader.
         if let Ok(own) = SockRef::from(&*tcp).try_clone().and_then(|socket| TcpStream::from_std(socket.into())) {
             *tcp = own;
         }

@@ -1,4 +1,5 @@
-//! Rows that a statement has with it as constants, as when its first stages are carried out. They say which rows of tables can match.
+//! Relations that consist of constants, such as the results of a statement's earlier stages. They restrict the rows of
+//! remote tables that can match.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +9,14 @@ use cairn_sql_types::{Datum, Type};
 use crate::stages::Visit;
 use crate::tree::{Body, CteId, Expr, FromItem, Query, RelId, Statement};
 
-/// Rows of a relation that count as few.
+/// Larger constant relations are ignored.
 const ROWS_MAX: usize = 500;
 
 type Rows = Vec<Vec<Datum>>;
 
 impl Statement {
-    /// The relations that are a few rows of constants. Subqueries for one column of them become values.
+    /// Returns the small constant relations of the statement, and replaces subqueries that read one column of such a
+    /// CTE with the values.
     pub fn inline_constant_relations(&mut self) -> BTreeMap<RelId, Rows> {
         let mut known = Constants::default();
         if let Statement::Query(query) = self {
@@ -38,7 +40,7 @@ struct Constants {
 }
 
 impl Constants {
-    /// The answer to `SELECT column FROM item`.
+    /// Returns the result of a query of the form `SELECT column FROM constant_cte`.
     fn column(&self, query: &Query) -> Option<(Vec<Datum>, Type)> {
         let Query { body: Body::Select(select), limit: None, offset: None, .. } = query else { return None };
         let ([FromItem::Cte { rel, cte, .. }], [target]) = (&select.from[..], &select.targets[..]) else { return None };

@@ -1,4 +1,4 @@
-//! Parts of bound statements as SQL that another server reads.
+//! Deparsing of parts of bound statements into SQL for a participant.
 
 use std::borrow::Cow;
 
@@ -16,21 +16,21 @@ use crate::bind::Binder;
 use crate::settings::BindSettings;
 use crate::tree::{ConflictAction, Expr, Insert, RelId};
 
-/// Writes expressions down, with values in the place of parameters.
+/// Prints expressions for a participant, with parameter values inlined.
 pub struct RemoteDeparser<'a> {
-    /// Names of types.
+    /// The catalog, for the names of types.
     pub catalog: &'a Catalog,
-    /// The session's.
+    /// The session's binder settings.
     pub settings: &'a BindSettings,
-    /// How values are written.
+    /// The context for formatting values.
     pub eval: &'a EvalContext<'a>,
-    /// The statement's.
+    /// The statement's parameter values.
     pub params: &'a [Datum],
 }
 
 impl Binder<'_> {
-    /// The `search_path` under which a server without roles resolves names as this binder does. The temporary schema
-    /// is left out, because a statement that uses temporary objects is never sent as it is.
+    /// Returns the `search_path` under which a participant, which has no roles, resolves names as this binder does. The
+    /// temporary schema is omitted, because a statement that uses temporary objects is never sent unchanged.
     pub fn remote_search_path(&self) -> String {
         let path = self.search_path().into_iter().filter(|schema| !schema.is_temporary_schema());
         list(path.filter_map(|schema| self.catalog.schema_by_oid(schema)).map(|schema| quote_ident(&schema.name)))
@@ -38,7 +38,8 @@ impl Binder<'_> {
 }
 
 impl RemoteDeparser<'_> {
-    /// Those of a mention's conditions that the clusters of its table can compute. `None`: there is none.
+    /// Prints the conjunction of the reference's conditions that participants can evaluate. Returns `None` if there are
+    /// none.
     pub fn conditions(&self, reference: &TableReference) -> Option<String> {
         let name = |_, column: usize| reference.table.columns.get(column).map(|column| quote_ident(&column.name));
         let known = self.catalog.types_needed([&reference.table]);
@@ -51,12 +52,12 @@ impl RemoteDeparser<'_> {
         (!texts.is_empty()).then(|| texts.join(" AND "))
     }
 
-    /// The new value of a column, over the row as it was, as a stored text.
+    /// Prints a column's new value as an expression over the old row, in the catalog's stored form.
     pub fn new_value(&self, table: &Table, value: &Expr) -> Result<String, SqlError> {
         self.stored(as_assigned(value), &|_, column| table.columns.get(column).map(|column| quote_ident(&column.name)))
     }
 
-    /// ON CONFLICT, where the table is called `own`.
+    /// Prints the ON CONFLICT clause, with `own` as the table's alias.
     pub fn conflict(&self, insert: &Insert) -> Result<String, SqlError> {
         let Some(conflict) = &insert.on_conflict else { return Ok(String::new()) };
         let table = &insert.table;
@@ -103,7 +104,8 @@ fn list(items: impl Iterator<Item = String>) -> String {
     items.collect::<Vec<_>>().join(", ")
 }
 
-/// A value without what an assignment does to it. Written down that would be a cast, which cuts texts off where an assignment fails.
+/// Strips the coercions that an assignment adds. They would be printed as explicit casts, which truncate a string where
+/// the assignment fails.
 fn as_assigned(value: &Expr) -> &Expr {
     let is_length = |part: &Expr| matches!(part, Expr::Length { explicit: false, .. });
     match value {
@@ -121,8 +123,8 @@ fn with_values(expr: Expr, params: &[Datum]) -> Result<Expr, SqlError> {
     }
 }
 
-/// A text in which parameters of users' types say so by name: their numbers mean nothing elsewhere. Their `types` become 0, which stands
-/// for that of the text; or `bytea`, where the text does without them.
+/// Casts each parameter of a user-defined type to that type by name, because type OIDs differ on participants. Its
+/// entry in `types` becomes 0, so that the participant infers it, or `bytea` if the text does not use the parameter.
 pub fn with_named_types<'t>(text: &'t str, types: &mut [TypeId], catalog: &Catalog) -> Result<Cow<'t, str>, SqlError> {
     if !types.iter().any(|ty| ty.is_users()) {
         return Ok(text.into());
@@ -142,14 +144,14 @@ pub fn with_named_types<'t>(text: &'t str, types: &mut [TypeId], catalog: &Catal
     Ok((named + &text[done..]).into())
 }
 
-/// The statement in the text of an EXPLAIN.
+/// Returns the text of the statement that an EXPLAIN explains.
 pub fn explained_text(text: &str) -> Result<&str, SqlError> {
     let tokens = tokenize(text)?;
     let is_among = |at: usize, words: &[&str]| matches!(tokens.get(at).map(|token| &token.kind), Some(TokenKind::Word(word)) if words.contains(&&**word));
     let is = |at: usize, sign: char| {
         tokens.get(at).is_some_and(|token| matches!(token.kind, TokenKind::Punct(own) if own == sign))
     };
-    // A query may stand in parentheses, too.
+    // The parenthesis may start a query instead of an option list.
     let has_options = is(1, '(') && !is(2, '(') && !is_among(2, &["select", "values", "table", "with"]);
     let first = match has_options {
         true => (2..tokens.len()).find(|at| is(at - 1, ')')),

@@ -1,4 +1,6 @@
-//! Does a statement mean the same on a server that has its tables, the types that these need, and nothing else of this one?
+//! Shippability, as in `postgres_fdw`: whether a participant can execute a statement's text with the same meaning. A
+//! participant has the statement's tables and the types that they need, and no other object of the coordinator's
+//! catalog.
 
 use std::sync::Arc;
 
@@ -14,11 +16,11 @@ use crate::stages::Visit;
 use crate::tree::{Expr, FromItem, Query, RelId, Statement};
 
 impl Statement {
-    /// Does its text mean the same there? `tables`: those that it uses.
+    /// Returns whether a participant can execute `text` unchanged. `tables` are the tables that it uses.
     pub fn is_shippable(&mut self, text: &str, catalog: &Catalog, tables: &[Arc<Table>]) -> bool {
         let mut features = Features::default();
         features.statement(self);
-        // The fields of a record travel with the numbers of their types.
+        // A record is transmitted with the type OIDs of its fields, which differ for user-defined types.
         let is_record = |ty: TypeId| ty.element().unwrap_or(ty) == TypeId::RECORD;
         let has_records = self.returned_columns().into_iter().flatten().any(|column| is_record(column.ty.id));
         !(features.needs_coordinator
@@ -26,7 +28,7 @@ impl Statement {
             || names_local_object(text, catalog, tables, features.subqueries))
     }
 
-    /// The same for ON CONFLICT and RETURNING alone, which read no tables then.
+    /// Like [`Self::is_shippable`], but for ON CONFLICT and RETURNING alone. They must not contain queries.
     pub fn insert_clauses_are_shippable(&mut self, text: &str, catalog: &Catalog, table: &Arc<Table>) -> bool {
         let mut features = Features::default();
         self.visit_conflict_and_returning(&mut features);
@@ -35,7 +37,7 @@ impl Statement {
         !is_own && !names_local_object(text, catalog, std::slice::from_ref(table), false)
     }
 
-    /// The relations whose rows queries in it lock.
+    /// Returns the relations that the statement's locking clauses apply to.
     pub fn locked_relations(&mut self) -> Vec<RelId> {
         let mut features = Features::default();
         self.visit(&mut features);
@@ -44,13 +46,13 @@ impl Statement {
 }
 
 impl Expr {
-    /// Can only this server compute it, whatever its types?
+    /// Returns whether only the coordinator can evaluate the expression. User-defined types are not considered.
     pub fn needs_coordinator(&self) -> bool {
         self.any(is_coordinator_only)
     }
 }
 
-/// Functions about sessions, sequences and the catalog; numbers of objects; addresses of rows.
+/// Returns whether this node depends on the session, a sequence, the catalog, an object's OID or a row's address.
 fn is_coordinator_only(expr: &Expr) -> bool {
     let is_address = |function: &'static Function| {
         [&row_address::ADDRESS, &row_address::VERSION, &row_address::KEY].iter().any(|own| std::ptr::eq(*own, function))
@@ -71,14 +73,15 @@ fn is_coordinator_only(expr: &Expr) -> bool {
     }
 }
 
-/// Is this the time zone or an application's own setting? Remote sessions have the coordinator's values of these, but
-/// not of others such as `role` or `search_path`.
+/// Returns whether this is the time zone or a custom setting. Remote sessions have the coordinator's values of these,
+/// but not of others such as `role` or `search_path`.
 fn is_forwarded(setting: &str) -> bool {
     let setting = setting.to_ascii_lowercase();
     setting == "timezone" || setting.split_once('.').is_some_and(|(class, _)| class != "cairn")
 }
 
-/// Has a text the name of something that the tables' clusters do not have? `views`: it may read some.
+/// Returns whether any identifier in `text` matches a type, collation or function that participants lack, or a view if
+/// `views` is set.
 fn names_local_object(text: &str, catalog: &Catalog, tables: &[Arc<Table>], views: bool) -> bool {
     let needed = catalog.types_needed(tables);
     let types = catalog.user_types().filter(|ty| needed.iter().all(|known| known.id != ty.id)).map(|ty| &*ty.name);
@@ -93,12 +96,12 @@ fn names_local_object(text: &str, catalog: &Catalog, tables: &[Arc<Table>], view
         })
 }
 
-/// What stands in a statement.
+/// The features of a statement that affect its shippability.
 #[derive(Default)]
 struct Features {
     needs_coordinator: bool,
     queries: bool,
-    /// In FROM: a view looks like one.
+    /// FROM contains a subquery, which may be an expanded view.
     subqueries: bool,
     records: bool,
     users_types: bool,
@@ -106,7 +109,7 @@ struct Features {
 }
 
 impl Features {
-    /// With what its WITH writes, and with the defaults that it uses.
+    /// Visits a statement, its data-modifying CTEs and the column defaults that it uses.
     fn statement(&mut self, statement: &mut Statement) {
         statement.visit(self);
         let defaults = match statement {

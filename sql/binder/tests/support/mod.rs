@@ -1,4 +1,4 @@
-//! A database without storage: bound DDL changes a catalog value, nothing else.
+//! A test database without storage. Bound DDL changes only an in-memory catalog.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use cairn_sql_catalog::schema::{
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
-/// Looks names up in one catalog.
+/// Resolves `reg*` names in a catalog.
 struct CatalogHost<'a>(&'a Catalog);
 
 impl Host for CatalogHost<'_> {
@@ -47,9 +47,9 @@ impl Host for CatalogHost<'_> {
     }
 }
 
-/// The catalog and what binding needs besides.
+/// A catalog and the settings that binding needs.
 pub(crate) struct World {
-    /// The present catalog.
+    /// The current catalog.
     pub(crate) catalog: Catalog,
     settings: BindSettings,
     eval: EvalSettings,
@@ -57,7 +57,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// An empty database with schema `public`.
+    /// Creates an empty database with the schema `public`.
     pub(crate) fn new() -> Self {
         let catalog = Catalog::with_system_relations();
         let catalog = match catalog.schema("public") {
@@ -69,7 +69,7 @@ impl World {
         Self { catalog, settings, eval, next_oid: Oid::FIRST_USER.0 }
     }
 
-    /// A database in which this script ran.
+    /// Creates a database and applies a DDL script to it.
     pub(crate) fn from_script(script: &str) -> Self {
         let mut world = Self::new();
         for statement in parse(script).expect("the script parses") {
@@ -108,7 +108,7 @@ impl World {
         self.catalog = std::mem::take(&mut self.catalog).with_relation(relation);
     }
 
-    /// Carries out the definitions that scripts use.
+    /// Applies the kinds of DDL that the test scripts use.
     pub(crate) fn apply(&mut self, ddl: Ddl) {
         match ddl {
             Ddl::CreateTable(table) => self.create_table(table),

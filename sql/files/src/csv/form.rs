@@ -1,4 +1,4 @@
-//! How the values of a column are written, found by elimination: each value rules out the forms that it does not have.
+//! Type inference for CSV columns, by elimination: each sampled value rules out the formats that it does not match.
 
 use cairn_sql_types::casts::coerce_length;
 use cairn_sql_types::io::{input, invalid_syntax, utf8};
@@ -9,7 +9,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 use super::excerpt;
 use super::value::{DateTime, Order, fits_float, is_ipv4, is_large_integer, is_null_marker, number, parse_datetime};
 
-/// How a column's values are read.
+/// The type and format in which a column's values are parsed.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Form {
     Text,
@@ -22,7 +22,7 @@ pub(super) enum Form {
     Date(Order),
     Timestamp(Order),
     Timestamptz(Order),
-    /// As the query says.
+    /// The type from the query's column definition list.
     Given(Type),
 }
 
@@ -41,7 +41,7 @@ impl Form {
         })
     }
 
-    /// The form that reads this column as `ty`, its type in the union of several files.
+    /// Returns the form that reads this column as `ty`, its type in the union of several files.
     pub(super) fn widened(self, ty: Type) -> Self {
         let decimal = match self {
             Form::Int8(decimal) => Some(decimal.unwrap_or('.')),
@@ -57,7 +57,7 @@ impl Form {
         }
     }
 
-    /// A field as a value. `scratch` saves allocations.
+    /// Parses a field. `scratch` is a reusable buffer.
     pub(super) fn read(self, bytes: &[u8], context: &EvalContext<'_>, scratch: &mut String) -> Result<Datum, SqlError> {
         let text = utf8(bytes)?;
         let wrong = |name| invalid_syntax(name, text);
@@ -120,7 +120,7 @@ fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// What programs write for numbers that are none.
+/// Parses the common spellings of NaN and infinity.
 fn special(text: &str) -> Option<f64> {
     match text.trim().to_ascii_lowercase().as_str() {
         "nan" => Some(f64::NAN),
@@ -130,18 +130,18 @@ fn special(text: &str) -> Option<f64> {
     }
 }
 
-/// What a column's values allow, read with one decimal separator.
+/// The evidence that a column is numeric under one decimal separator.
 #[derive(Clone, Copy, Debug)]
 struct Numbers {
     decimal: char,
     possible: bool,
-    /// Values with a separator in them.
+    /// Some value has a decimal or thousands separator.
     separated: bool,
     fraction: bool,
     exponent: bool,
-    /// Integers of more than 64 bits.
+    /// Some integer exceeds 64 bits.
     large: bool,
-    /// Values that `float8` would round.
+    /// `float8` would round some value.
     needs_numeric: bool,
 }
 
@@ -174,7 +174,8 @@ impl Numbers {
         self.needs_numeric = self.needs_numeric || !fits_float(scratch, parts);
     }
 
-    /// `is_known`: an option or another column has determined the decimal separator.
+    /// Returns the narrowest numeric form. `is_known` means that an option or another column determined the decimal
+    /// separator.
     fn form(&self, is_known: bool) -> Form {
         if self.exponent && !self.needs_numeric {
             Form::Float8(self.decimal)
@@ -186,31 +187,31 @@ impl Numbers {
     }
 }
 
-/// What has been seen of a column.
+/// The evidence about a column's type from the sampled values.
 #[derive(Clone, Debug)]
 pub(super) struct Evidence {
     values: u64,
-    /// Numbers that are not only special ones.
+    /// Some value has a digit, so not all are NaN or infinity.
     digits: bool,
     numbers: [Numbers; 2],
     boolean: bool,
     orders: [(Order, bool); 3],
-    /// With a time of day, and without.
+    /// Whether values with and without a time of day were seen.
     times: (bool, bool),
     zones: (bool, bool),
     /// Every value is an IPv4 address.
     addresses: bool,
     /// The first number with a point or a comma, or else the first with another separator.
     number: Option<String>,
-    /// A date that can be read in two ways.
+    /// The first date in which day and month are ambiguous.
     date: Option<String>,
-    /// In a column of text: values that are numbers or dates, others, and the first of those.
+    /// The number of values that are numbers or dates. `others` counts the rest, and `odd` is the first of those.
     typed: u64,
     others: u64,
     odd: Option<String>,
 }
 
-/// Others of which more are no exception.
+/// With more non-conforming values than this, a column is ordinary text and causes no notice.
 const ODD_MAX: u64 = 10;
 
 impl Default for Evidence {
@@ -233,7 +234,7 @@ impl Default for Evidence {
     }
 }
 
-/// What other columns and the user say about the file.
+/// The file's decimal separator and date order, from the options or from other columns.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Conventions {
     pub(super) decimal: Option<char>,
@@ -253,7 +254,7 @@ pub(super) enum Kind {
     Date,
 }
 
-/// A value that can be read in two ways, and the option that decides it.
+/// An ambiguous value, and a hint about the option that resolves it.
 #[derive(Debug)]
 pub(super) struct Ambiguity {
     pub(super) value: String,
@@ -262,7 +263,7 @@ pub(super) struct Ambiguity {
 }
 
 impl Evidence {
-    /// A value, which is not missing.
+    /// Adds a value that is not NULL.
     pub(super) fn see(&mut self, text: &str, scratch: &mut String) {
         // A column that has had only `NaN` so far is text, but becomes numeric with its first number.
         let was_text = self.values > 0 && self.is_text() && !self.numbers.iter().any(|numbers| numbers.possible);
@@ -277,7 +278,7 @@ impl Evidence {
         }
     }
 
-    /// A value of a column that is text.
+    /// Classifies a value of a text column as typed or as an outlier.
     fn note_odd(&mut self, text: &str, scratch: &mut String) {
         let is_number = ['.', ','].iter().any(|decimal| number(text, *decimal, scratch).is_some());
         if is_number || [Order::Ymd, Order::Dmy, Order::Mdy].iter().any(|order| parse_datetime(text, *order).is_some())
@@ -289,12 +290,12 @@ impl Evidence {
         if self.odd.as_deref() == Some(text) && is_null_marker(text) {
             return;
         }
-        // Codes with zeros in front are text, and no exception.
+        // A code with leading zeros shows that the column really is text.
         self.others += if text.starts_with('0') { ODD_MAX + 1 } else { 1 };
         self.odd.get_or_insert_with(|| text.to_owned());
     }
 
-    /// The value that makes a column text which would be something else without a few such values.
+    /// Returns the first outlier if only a few outliers make the column text.
     fn odd(&self) -> Option<&str> {
         let few = self.others <= ODD_MAX && self.typed >= 2 * self.others;
         self.odd.as_deref().filter(|_| self.is_text() && few)
@@ -328,7 +329,7 @@ impl Evidence {
         }
     }
 
-    /// Can the values be nothing but text?
+    /// Returns whether text is the only possible type.
     fn is_text(&self) -> bool {
         let numbers = self.digits && self.numbers.iter().any(|numbers| numbers.possible);
         self.values == 0 || !numbers && !self.boolean && !self.orders.iter().any(|(_, possible)| *possible)
@@ -346,12 +347,12 @@ impl Evidence {
         }
     }
 
-    /// Whether the column has numbers that `float8` would round.
+    /// Returns whether the column has numbers that `float8` would round.
     pub(super) fn needs_numeric(&self) -> bool {
         self.numbers.iter().any(|numbers| numbers.possible && numbers.needs_numeric)
     }
 
-    /// The decimal separator of the whole file, if this column decides it.
+    /// Returns the file's decimal separator if this column determines it.
     pub(super) fn decimal(&self, delimiter: Option<u8>) -> Option<char> {
         let [point, comma] = &self.numbers;
         match (point.possible, comma.possible) {
@@ -364,7 +365,7 @@ impl Evidence {
         }
     }
 
-    /// The order of dates, if this column decides between day and month first.
+    /// Returns the date order if this column determines whether the day or the month comes first.
     pub(super) fn order(&self) -> Option<Order> {
         match self.orders {
             [(_, false), (_, true), (_, false)] => Some(Order::Dmy),
@@ -373,7 +374,8 @@ impl Evidence {
         }
     }
 
-    /// The form that all values have. `delimiter` tells where a file comes from: with `;` commas are decimal.
+    /// Returns the form that matches all values. `delimiter` hints at the locale: files with `;` often use decimal
+    /// commas.
     pub(super) fn form(&self, conventions: Conventions, delimiter: Option<u8>) -> Result<Form, Ambiguity> {
         match self.kind() {
             Kind::Text => Ok(Form::Text),
@@ -383,7 +385,7 @@ impl Evidence {
         }
     }
 
-    /// The rest of a notice that begins with the column's name, if `form` is not the only plausible reading.
+    /// Returns the text of a notice, without the column's name, if `form` is not the only plausible reading.
     pub(super) fn assumption(&self, form: Form, conventions: Conventions, delimiter: Option<u8>) -> Option<String> {
         if let Some(odd) = self.odd() {
             return Some(format!("is text because of values like \"{}\"", excerpt(odd)));
@@ -461,7 +463,7 @@ impl Evidence {
             ((false, _), _) => Form::Date(order),
             (_, (false, _)) => Form::Timestamp(order),
             (_, (true, false)) => Form::Timestamptz(order),
-            // Some have a zone, some have none.
+            // Only some values have a time zone.
             _ => Form::Text,
         })
     }

@@ -24,7 +24,7 @@ impl Header {
         self != Header::No
     }
 
-    /// Whether the types of the columns support the verdict.
+    /// Returns whether the types of the columns support the verdict.
     pub(super) fn has_evidence(self) -> bool {
         matches!(self, Header::Yes | Header::Likely)
     }

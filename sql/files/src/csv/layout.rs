@@ -1,7 +1,7 @@
-//! What separates fields, what stands above the rows, and what the columns are called.
+//! Layout detection: the delimiter, any title lines, the header and the column names.
 //!
-//! Each separator that people use is tried on the beginning of the file. The one that cuts most lines into equally many fields is the
-//! file's; lines above them that are cut otherwise are a title.
+//! Each common delimiter is tried on the start of the file. The best one splits the most lines into the same number of
+//! fields. Leading lines with another number of fields may be a title.
 
 use std::collections::BTreeMap;
 
@@ -13,24 +13,24 @@ use super::value::number;
 use crate::column_names::identifiers;
 use crate::options::CsvOptions;
 
-/// Separators that are tried.
+/// The candidate delimiters.
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
-/// Records that are looked at for each.
+/// The number of records examined for each candidate.
 const RECORDS: usize = 1000;
-/// Columns that a table may have, and a query return.
+/// The maximum number of columns, as for a table.
 pub(super) const COLUMNS_MAX: usize = 1600;
 /// The longest title, in lines.
 const TITLE_LINES_MAX: usize = 30;
 
-/// How a file is laid out.
+/// The detected layout of a file.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
     pub(super) dialect: Dialect,
     /// Another delimiter that may be the right one.
     pub(super) other_delimiter: Option<u8>,
-    /// Lines before the header, or before the first row where there is none.
+    /// The number of lines before the header, or before the first row if there is no header.
     pub(super) lines_above: u64,
-    /// Some of them say something.
+    /// Whether those lines include a title.
     pub(super) has_title: bool,
     pub(super) header: bool,
     /// `header` may be wrong.
@@ -39,14 +39,14 @@ pub(super) struct Layout {
     pub(super) may_be_one_column: bool,
     /// The header has no field for the first column.
     pub(super) has_row_names: bool,
-    /// Names of the columns, as many as there are.
+    /// One name for each column.
     pub(super) names: Vec<String>,
     pub(super) truncated_names: Vec<Notice>,
 }
 
-/// A line's fields; `quoted` ones may be empty without being missing.
+/// A sampled record. Each field has a flag for quoting, because a quoted empty field is not missing.
 pub(super) struct Line {
-    /// Lines before it.
+    /// The number of lines before it.
     above: u64,
     pub(super) fields: Vec<(String, bool)>,
 }
@@ -56,17 +56,17 @@ impl Line {
         self.fields.get(field).is_some_and(|(text, quoted)| *quoted || !text.trim().is_empty())
     }
 
-    /// The field's text, unless it is blank.
+    /// Returns the field's text, unless it is blank.
     pub(super) fn text(&self, field: usize) -> Option<&str> {
         self.fields.get(field).map(|(text, _)| text.as_str()).filter(|text| !text.trim().is_empty())
     }
 
-    /// Fields that say something.
+    /// Returns the number of fields that are not missing.
     pub(super) fn filled(&self) -> usize {
         (0..self.fields.len()).filter(|field| self.has(*field)).count()
     }
 
-    /// Fields, without an empty one behind a last separator.
+    /// Returns the number of fields, ignoring an empty one after a trailing delimiter.
     fn width_without_last(&self) -> usize {
         self.fields.len() - usize::from(self.fields.len() > 1 && !self.has(self.fields.len() - 1))
     }
@@ -85,7 +85,7 @@ struct Candidate {
 }
 
 impl Layout {
-    /// Of a file that begins with `text`; `whole`: there is no more.
+    /// Detects the layout of a file that starts with `text`. `whole` means that `text` is the entire file.
     pub(super) fn find(text: &str, whole: bool, options: &CsvOptions) -> Self {
         let mut above = options.skip.unwrap_or(0);
         let mut rest = skip_lines(text, above);
@@ -150,12 +150,12 @@ impl Layout {
         }
     }
 
-    /// How well a separator fits, and what the file is with it.
+    /// Determines the layout under one delimiter, and scores it.
     fn judge(lines: &[Line], dialect: Dialect, options: &CsvOptions) -> Option<Candidate> {
         let filled: Vec<&Line> = lines.iter().filter(|line| line.filled() > 0).collect();
         let width = usual_width(&filled)?;
         if width > COLUMNS_MAX {
-            // No need to know more: it is refused.
+            // The caller rejects the file, so the rest of the layout does not matter.
             let layout = Self { names: vec![String::new(); width], ..Self::empty(dialect) };
             return Some(Candidate { layout, score: 1.0, share: 0.0, stray: 0, splits_first: true });
         }
@@ -178,7 +178,7 @@ impl Layout {
             && !has_row_names
             && !(unlike <= TITLE_LINES_MAX && is_title(&filled[..first], &filled[first..], header))
         {
-            // They are rows, though faulty ones; or this is not the separator.
+            // The leading lines are malformed rows, or the delimiter is wrong.
             penalty = if filled[..unlike].iter().all(|line| line.fields.len() == 1) { 1.0 } else { 0.2 };
             first = 0;
             header = if options.header == Some(true) { Header::Yes } else { Header::No };
@@ -209,7 +209,7 @@ impl Layout {
 fn lines(text: &str, whole: bool, dialect: &Dialect) -> Vec<Line> {
     let (mut rest, mut above, mut lines, mut record) = (text.as_bytes(), 0, Vec::new(), Record::default());
     while !rest.is_empty() && lines.len() < RECORDS {
-        // What is wrong with a line is told when it is read.
+        // The scan reports malformed lines.
         let Ok(Some(taken)) = record.take(rest, whole, dialect) else { break };
         let field = |at| {
             let (text, quoted) = record.get(at);
@@ -222,7 +222,7 @@ fn lines(text: &str, whole: bool, dialect: &Dialect) -> Vec<Line> {
     lines
 }
 
-/// Fields that most lines have. A separator at the end of all of these makes no column.
+/// Returns the most common number of fields, ignoring a trailing delimiter that all such lines have.
 fn usual_width(lines: &[&Line]) -> Option<usize> {
     let mut counts: BTreeMap<usize, usize> = BTreeMap::new();
     lines.iter().for_each(|line| *counts.entry(line.fields.len()).or_default() += 1);
@@ -232,7 +232,7 @@ fn usual_width(lines: &[&Line]) -> Option<usize> {
     Some(if narrower { width - 1 } else { width })
 }
 
-/// Lines above the header that a spreadsheet has filled up with separators: a title, or names of groups of columns.
+/// Counts the lines above the header that a spreadsheet padded with delimiters: titles, or names of column groups.
 fn padded_titles(lines: &[&Line], width: usize, null: Option<&str>) -> usize {
     let count = lines.iter().take(TITLE_LINES_MAX).take_while(|line| line.filled() < width).count();
     let (titles, rest) = lines.split_at(count);
@@ -249,7 +249,7 @@ fn padded_titles(lines: &[&Line], width: usize, null: Option<&str>) -> usize {
     if is_title { count } else { 0 }
 }
 
-/// Are lines with other numbers of fields a title? One stands above a header.
+/// Returns whether leading lines with another number of fields are a title. A title requires a header below it.
 fn is_title(lines: &[&Line], rows: &[&Line], header: Header) -> bool {
     let parted = lines.last().zip(rows.first()).is_some_and(|(last, first)| first.above > last.above + 1);
     // `Doe, John` below `name` is one field.
@@ -261,7 +261,7 @@ fn is_title(lines: &[&Line], rows: &[&Line], header: Header) -> bool {
     }
 }
 
-/// Does a blank follow every separator?
+/// Returns whether a space follows every delimiter.
 fn is_spaced(rows: &[&Line]) -> bool {
     let values = || {
         rows.iter().flat_map(|line| line.fields.iter().skip(1)).filter(|(text, quoted)| !*quoted && !text.is_empty())
@@ -269,7 +269,7 @@ fn is_spaced(rows: &[&Line]) -> bool {
     values().next().is_some() && values().all(|(text, _)| text.starts_with(' '))
 }
 
-/// Whether the file is from R's `write.table`: each row starts with a quoted row name that has no header field.
+/// Returns whether the file is from R's `write.table`: each row starts with a quoted row name that has no header field.
 fn has_row_names(lines: &[&Line], width: usize, null: Option<&str>) -> bool {
     let Some((first, rows)) = lines.split_first() else { return false };
     let is_candidate = first.fields.len() + 1 == width
@@ -284,7 +284,7 @@ fn has_row_names(lines: &[&Line], width: usize, null: Option<&str>) -> bool {
         }
 }
 
-/// Whether the first line has a space after its only comma, and every other line is digits, a comma and digits.
+/// Returns whether the first line has a space after its only comma, and every other line is digits, a comma and digits.
 fn is_one_column(lines: &[&Line]) -> bool {
     let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_number = |line: &&Line| match &line.fields[..] {
@@ -312,7 +312,7 @@ fn stray_delimiters(rows: &[&Line]) -> usize {
     fields.map(count).sum()
 }
 
-/// The column names, and notices for those that were truncated. `unnamed` leading columns have no header field.
+/// Returns the column names, and notices for those that were truncated. `unnamed` leading columns have no header field.
 fn names(header: Option<&Line>, unnamed: usize, width: usize) -> (Vec<String>, Vec<Notice>) {
     identifiers((0..width).map(|column| match header.and_then(|line| line.fields.get(column.checked_sub(unnamed)?)) {
         Some((name, true)) => name.as_str(),

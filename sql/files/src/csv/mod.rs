@@ -2,10 +2,11 @@
 //!
 //! ```text
 //!  bytes --text.rs--> UTF-8 --record.rs--> fields --form.rs--> values
-//!          encoding         layout.rs: separator,   form of each column
-//!                           title, header, names
+//!          encoding         layout.rs: delimiter,   type and format
+//!                           title, header, names    of each column
 //! ```
-//! All three are found on a sample: the beginning of each file, and pieces from all over it where it is long.
+//! Encoding and layout are inferred from the start of each file. For a long file, type inference also samples evenly
+//! spaced pieces of the rest.
 
 mod form;
 mod header;
@@ -35,18 +36,18 @@ use crate::partition::Partitions;
 use crate::paths::{Stamp, are_current, failed, fill, open_file, resolve_paths};
 use crate::{distinct, missing_in_some_files, notice};
 
-/// Bytes of a file's beginning that are looked at. Most files are shorter.
+/// The number of bytes sampled at the start of a file. Most files are shorter.
 const HEAD_BYTES: usize = 4 << 20;
-/// The same where there are many files, for all of them; each has at least a sixteenth of a megabyte.
+/// The limit for the sum of these samples over all files. Each file still gets at least 64 KiB.
 const HEADS_BYTES: usize = 64 << 20;
-/// Pieces of the rest, and their size.
+/// The number and size of the samples from the rest of a file.
 const PIECES: u64 = 32;
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Bytes of a value that a message shows.
+/// The maximum length of a value quoted in a message.
 const EXCERPT_BYTES_MAX: usize = 100;
 
-/// CSV files with the same columns, as they were when they were looked at.
+/// The CSV files of one call, as they were at inspection.
 #[derive(Debug)]
 pub(crate) struct Relation {
     call: FileCall,
@@ -65,11 +66,11 @@ struct CsvFile {
     stamp: Stamp,
     charset: Charset,
     layout: Layout,
-    /// Of its own columns.
+    /// The form of each of the file's columns.
     forms: Vec<Form>,
-    /// For each of them, whether it has numbers that `float8` would round.
+    /// For each column, whether it has numbers that `float8` would round.
     needs_numeric: Vec<bool>,
-    /// The relation's columns that these are.
+    /// Each column's position in the relation.
     positions: Vec<usize>,
     rows_about: usize,
 }
@@ -217,7 +218,7 @@ fn check_empty(path: &Path, text: &str, whole: bool, layout: &Layout) -> Result<
     Err(bad(message).hint("Check for an unterminated quote, or give the delimiter and a column definition list."))
 }
 
-/// What was taken for granted, for notices.
+/// Returns a notice text for each assumption made about the file.
 fn assumptions(path: &Path, charset: &Charset, layout: &Layout, seen: &SampleSummary, call: &FileCall) -> Vec<String> {
     let file = format!("file \"{}\"", path.display());
     let mut messages = Vec::new();
@@ -266,7 +267,7 @@ fn assumptions(path: &Path, charset: &Charset, layout: &Layout, seen: &SampleSum
     messages
 }
 
-/// Looks at pieces from all over the rest of a file. Returns [`SampleSummary::total`] of the last piece.
+/// Samples evenly spaced pieces of the rest of a file. Returns [`SampleSummary::total`] of the last usable piece.
 fn sample_rest(
     file: &mut File,
     rest: Range<u64>,
@@ -282,7 +283,7 @@ fn sample_rest(
     for piece in 0..PIECES {
         let text = charset.piece(file, rest.start + room * piece / (PIECES - 1), PIECE_BYTES)?;
         let start = line_length(text.as_bytes(), true).unwrap_or(text.len());
-        // A piece may begin within quotes. What looks unlike rows then says nothing.
+        // A piece may start inside a quoted field, so ignore it if many records have the wrong width.
         let mut more = evidence.clone();
         let seen = sample(&text[start..], piece + 1 == PIECES, &inside, options, &mut more);
         if seen.odd * 10 <= seen.rows {
@@ -293,13 +294,13 @@ fn sample_rest(
     Ok(total)
 }
 
-/// Rows of a sample.
+/// Counts of the rows in a sample.
 #[derive(Default)]
 struct SampleSummary {
     rows: u64,
-    /// Those without any value.
+    /// Rows in which every field is missing.
     empty: u64,
-    /// Records that are no rows.
+    /// Records with the wrong number of fields.
     odd: u64,
     /// Rows that repeat the header.
     headers: u64,
@@ -307,7 +308,7 @@ struct SampleSummary {
     total: Option<String>,
 }
 
-/// The first value of a record, if it is the label of a row of totals.
+/// Returns the first value of a record if it is the label of a row of totals.
 fn total_label(record: &Record) -> Option<&str> {
     const LABELS: [&str; 7] = ["total", "totals", "grand total", "sum", "summe", "gesamt", "totale"];
     let first = (0..record.len()).map(|field| record.get(field).0).find(|value| !value.is_empty())?;
@@ -315,13 +316,13 @@ fn total_label(record: &Record) -> Option<&str> {
     LABELS.iter().any(|known| label.eq_ignore_ascii_case(known)).then_some(label)
 }
 
-/// Shows the values of a piece of text to their columns.
+/// Adds the values in `text` to the evidence of their columns.
 fn sample(text: &str, whole: bool, layout: &Layout, options: &CsvOptions, evidence: &mut [Evidence]) -> SampleSummary {
     let mut rest = skip_lines(text, layout.lines_above).as_bytes();
     let (mut record, mut scratch, mut seen) = (Record::default(), String::new(), SampleSummary::default());
     let mut header = layout.header;
     while !rest.is_empty() {
-        // What is wrong with a row is told when it is read.
+        // The scan reports malformed rows.
         let Ok(Some(taken)) = record.take(rest, whole, &layout.dialect) else { break };
         rest = &rest[taken.bytes..];
         if std::mem::take(&mut header) || record.is_blank() && evidence.len() > 1 {
@@ -350,7 +351,8 @@ fn sample(text: &str, whole: bool, layout: &Layout, options: &CsvOptions, eviden
     seen
 }
 
-/// The forms of all columns. What one leaves open, the others may decide: a file is written in one country.
+/// Returns the form of each column. One column may resolve an ambiguity in another, because a file normally uses one
+/// locale.
 fn forms(
     evidence: &[Evidence],
     layout: &Layout,
@@ -379,13 +381,13 @@ fn forms(
     evidence.iter().zip(&layout.names).map(form).collect()
 }
 
-/// The value that all agree on.
+/// Returns the value if there is at least one and all are equal.
 fn unanimous<T: PartialEq + Copy>(mut values: impl Iterator<Item = T>) -> Option<T> {
     let first = values.next()?;
     values.all(|other| other == first).then_some(first)
 }
 
-/// The columns of all files, matched by their names.
+/// Returns the union of the files' columns, matched by name, and widens each file's forms to the common types.
 fn union_columns(files: &mut [CsvFile], notices: &mut Vec<Notice>) -> Vec<(Arc<str>, Type)> {
     let mut columns: Vec<(Arc<str>, Type)> = Vec::new();
     for (number, file) in files.iter_mut().enumerate() {
@@ -424,7 +426,7 @@ fn union_columns(files: &mut [CsvFile], notices: &mut Vec<Notice>) -> Vec<(Arc<s
     columns
 }
 
-/// A type that has the values of both.
+/// Returns a type that can represent the values of both.
 fn common(one: Type, other: Type) -> Type {
     const WIDENED: [[TypeId; 2]; 4] = [
         [TypeId::INT8, TypeId::NUMERIC],
@@ -440,12 +442,12 @@ fn common(one: Type, other: Type) -> Type {
     }
 }
 
-/// As much of a value as a message shows.
+/// Truncates a value for a message.
 fn excerpt(text: &str) -> &str {
     &text[..text.floor_char_boundary(EXCERPT_BYTES_MAX.min(text.len()))]
 }
 
-/// `file "x", line 7`
+/// Formats `file "x", line 7`.
 fn location(path: &Path, line: u64) -> String {
     format!("file \"{}\", line {line}", path.display())
 }

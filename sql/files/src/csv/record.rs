@@ -1,35 +1,35 @@
-//! Text to records: fields between separators, some of them in quotes.
+//! Splitting of CSV text into records and fields.
 
 use cairn_sql_types::{SqlError, SqlState};
 
-/// What separates and surrounds fields.
+/// The delimiter and quoting rules of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Dialect {
-    /// `None`: a line is one field.
+    /// `None` means that each line is one field.
     pub(super) delimiter: Option<u8>,
     pub(super) quote: Option<u8>,
-    /// What makes a quote within quotes stand for itself, besides another quote.
+    /// The character that escapes a quote inside a quoted field. A doubled quote is always accepted.
     pub(super) escape: Option<u8>,
-    /// A blank follows every separator and is no part of the field.
+    /// Whether the spaces after a delimiter are padding and not part of the field.
     pub(super) spaced: bool,
 }
 
 impl Dialect {
-    /// The number of leading spaces that only pad a field: none if the space is the delimiter.
+    /// Returns the number of leading spaces that only pad a field: none if the space is the delimiter.
     fn padding(&self, bytes: &[u8]) -> usize {
         bytes.iter().take_while(|byte| **byte == b' ' && self.delimiter != Some(b' ')).count()
     }
 }
 
-/// One record; filled again and again.
+/// A reusable buffer for one record.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Record {
     text: Vec<u8>,
-    /// Where each field ends in `text`, and whether it stood in quotes.
+    /// The end of each field in `text`, and whether it was quoted.
     fields: Vec<(usize, bool)>,
 }
 
-/// How much of the text a record has taken.
+/// The amount of input that a record consumed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Taken {
     pub(super) bytes: usize,
@@ -41,30 +41,31 @@ impl Record {
         self.fields.len()
     }
 
-    /// A field's bytes, and whether it stood in quotes.
+    /// Returns a field's bytes, and whether it was quoted.
     pub(super) fn get(&self, field: usize) -> (&[u8], bool) {
         let start = field.checked_sub(1).map_or(0, |before| self.fields[before].0);
         let (end, quoted) = self.fields[field];
         (&self.text[start..end], quoted)
     }
 
-    /// Is the field empty, so that it is NULL?
+    /// Returns whether the field is empty and unquoted.
     pub(super) fn is_missing(&self, field: usize) -> bool {
         let (text, quoted) = self.get(field);
         text.is_empty() && !quoted
     }
 
-    /// Has it so many fields? A separator at the end of a line is no field.
+    /// Returns whether the record has `width` fields, ignoring trailing delimiters.
     pub(super) fn has_width(&self, width: usize) -> bool {
         self.len() >= width && (width..self.len()).all(|field| self.is_missing(field))
     }
 
-    /// An empty line?
+    /// Returns whether the record is a blank line.
     pub(super) fn is_blank(&self) -> bool {
         self.fields.len() == 1 && !self.fields[0].1 && self.text.iter().all(u8::is_ascii_whitespace)
     }
 
-    /// Takes the record at the beginning of `bytes`. `None`: its end is still to come, if this is not the `last` of the text.
+    /// Reads the record at the start of `bytes`. Returns `None` if it is incomplete. `last` means that no more input
+    /// will follow.
     pub(super) fn take(&mut self, bytes: &[u8], last: bool, dialect: &Dialect) -> Result<Option<Taken>, SqlError> {
         self.text.clear();
         self.fields.clear();
@@ -98,7 +99,7 @@ impl Record {
         }
     }
 
-    /// The rest of a field in quotes; where it ends.
+    /// Reads a quoted field after its opening quote, and returns the offset of its end.
     fn quoted(
         &mut self,
         bytes: &[u8],
@@ -121,7 +122,7 @@ impl Record {
             }
             let is_quote = Some(bytes[at]) == dialect.quote;
             match next {
-                // A quote that is doubled, or behind an escape, is one.
+                // A doubled quote, or the byte after an escape character, is literal.
                 Some(byte) if !is_quote || Some(byte) == dialect.quote => {
                     self.text.push(byte);
                     at += 2;
@@ -143,7 +144,7 @@ impl Record {
     }
 }
 
-/// Lines that end within.
+/// Counts the line endings in `bytes`.
 fn line_ends(bytes: &[u8]) -> u64 {
     let mut ends = 0;
     for (at, byte) in bytes.iter().enumerate() {
@@ -152,7 +153,7 @@ fn line_ends(bytes: &[u8]) -> u64 {
     ends
 }
 
-/// Bytes of the first line, its end included; `None`: the end is still to come.
+/// Returns the length of the first line, including its line ending, or `None` if it is incomplete.
 pub(super) fn line_length(bytes: &[u8], last: bool) -> Option<usize> {
     match bytes.iter().position(|byte| matches!(byte, b'\n' | b'\r')) {
         Some(end) if bytes[end] == b'\r' && bytes.get(end + 1) == Some(&b'\n') => Some(end + 2),
@@ -162,7 +163,7 @@ pub(super) fn line_length(bytes: &[u8], last: bool) -> Option<usize> {
     }
 }
 
-/// The text after the first `count` lines.
+/// Returns the text after the first `count` lines.
 pub(super) fn skip_lines(mut text: &str, count: u64) -> &str {
     for _ in 0..count {
         if text.is_empty() {
@@ -187,7 +188,7 @@ mod tests {
         let (mut rest, mut records, mut record) = (text.as_bytes(), Vec::new(), Record::default());
         while !rest.is_empty() {
             let taken = record.take(rest, true, dialect).unwrap().unwrap();
-            // Cut anywhere before its end, it has to wait for more, or it is the same.
+            // Every proper prefix must be reported as incomplete.
             for cut in 0..taken.bytes {
                 assert!(record.clone().take(&rest[..cut], false, dialect).unwrap().is_none(), "{text:?} {cut}");
             }

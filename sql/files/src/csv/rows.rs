@@ -1,4 +1,4 @@
-//! Rows of CSV files, batch by batch.
+//! The scan of CSV files, in batches of rows.
 
 use std::sync::Arc;
 
@@ -11,32 +11,32 @@ use super::record::{Record, bad, line_length};
 use super::text::TextReader;
 use super::{CsvFile, Relation, excerpt, location};
 
-/// Bytes that are read at once; more where a row is longer.
+/// The minimum size of a read.
 const READ_BYTES: usize = 256 << 10;
-/// The longest row. A quote that nobody closes would otherwise take in the rest of the file.
+/// The maximum length of a row. Without it, an unterminated quote would buffer the rest of the file.
 const ROW_BYTES_MAX: usize = 64 << 20;
-/// Rows and bytes of a batch.
+/// The limits of a batch.
 const BATCH_ROWS: usize = 1024;
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Files being read, one after the other.
+/// A scan over all files of a relation, in order.
 pub(super) struct Rows {
     relation: Arc<Relation>,
-    /// The relation's columns that somebody wants.
+    /// For each column of the relation, whether the query needs it.
     wanted: Vec<bool>,
     file: usize,
     reading: Option<Reading>,
     scratch: String,
 }
 
-/// A file being read.
+/// The scan of one file.
 struct Reading {
     text: TextReader,
     buffer: Vec<u8>,
-    /// Bytes of `buffer` that are done with.
+    /// The number of bytes of `buffer` already consumed.
     done: usize,
     last: bool,
-    /// Lines before the next row.
+    /// The number of lines before the next row.
     line: u64,
     record: Record,
 }
@@ -47,7 +47,7 @@ impl Rows {
         Self { relation, wanted, file: 0, reading: None, scratch: String::new() }
     }
 
-    /// The record that was read last, which begins in this line.
+    /// Converts the current record, which starts at `line`, to a row.
     fn row(&mut self, file: &CsvFile, line: u64, context: &EvalContext<'_>) -> Result<Vec<Datum>, SqlError> {
         let Some(Reading { record, .. }) = &self.reading else { return Err(SqlError::internal("no file is open")) };
         let width = file.forms.len();
@@ -68,7 +68,7 @@ impl Rows {
             let (name, ty) = &self.relation.columns[*column];
             let is_text = matches!(ty.id, TypeId::TEXT | TypeId::VARCHAR | TypeId::BPCHAR);
             let null = self.relation.options.null.as_deref().unwrap_or_default();
-            // An empty text in quotes is one; an empty number in quotes is none.
+            // A quoted empty field is an empty string in a text column, and NULL in any other.
             if value == null.as_bytes() && (!quoted || !is_text) || value.is_empty() && !is_text {
                 continue;
             }
@@ -87,9 +87,9 @@ impl Rows {
     }
 }
 
-/// What to do about bytes that are no text.
+/// The hint for invalid byte sequences.
 const ENCODING_HINT: &str = "If the file has another encoding, specify it, for example encoding => 'windows-1252'.";
-/// What to do about a value unlike all others.
+/// The hint for a value that does not match the inferred type.
 const HINT: &str =
     "The type was inferred from a sample. Use null => 'x' to read a marker as NULL, or all_text => true.";
 
@@ -127,7 +127,7 @@ impl FileRows for Rows {
 }
 
 impl Reading {
-    /// At the first row.
+    /// Opens a file and skips to its first row.
     fn new(file: &CsvFile, check: &dyn Fn() -> Result<(), SqlError>) -> Result<Self, SqlError> {
         let text = TextReader::new(&file.path, &file.charset)?;
         let mut reading = Self { text, buffer: Vec::new(), done: 0, last: false, line: 0, record: Record::default() };
@@ -147,7 +147,7 @@ impl Reading {
         Ok(reading)
     }
 
-    /// Takes the next record; how many bytes it had, or `None` at the end.
+    /// Reads the next record. Returns its length in bytes, or `None` at the end of the file.
     fn next(&mut self, file: &CsvFile, check: &dyn Fn() -> Result<(), SqlError>) -> Result<Option<usize>, SqlError> {
         loop {
             let rest = &self.buffer[self.done..];
@@ -169,7 +169,8 @@ impl Reading {
         }
     }
 
-    /// Reads on: as much again as there is, so that a long row is not looked at too often.
+    /// Reads more input. It at least doubles the buffered part of a long row, so that the row is not rescanned too
+    /// often.
     fn more(&mut self, check: &dyn Fn() -> Result<(), SqlError>) -> Result<(), SqlError> {
         check()?;
         self.buffer.drain(..self.done);

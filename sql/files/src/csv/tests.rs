@@ -1,4 +1,4 @@
-//! Files that nobody wrote on purpose.
+//! Tests with random and extreme input.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,7 +32,7 @@ impl Host for NoHost {
     }
 }
 
-/// Reads a file to its end; how many rows it has.
+/// Reads a file to its end and returns the number of rows.
 fn read(bytes: &[u8]) -> Result<usize, SqlError> {
     let place = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(place.path(), bytes).expect("write it");

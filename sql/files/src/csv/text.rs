@@ -1,4 +1,4 @@
-//! From a file's bytes to UTF-8: which encoding it has, and its text piece by piece.
+//! Encoding detection, and incremental conversion of a file to UTF-8.
 
 use std::fs::File;
 use std::io::{Seek, SeekFrom};
@@ -9,17 +9,17 @@ use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, W
 
 use crate::paths::{failed, fill, open_file};
 
-/// How a file's bytes are to be read.
+/// A file's encoding.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Charset {
     pub(super) encoding: &'static Encoding,
-    /// Bytes of the mark at its beginning.
+    /// The length of its byte order mark.
     mark: usize,
-    /// Nothing in the file says that it is this one.
+    /// Whether the encoding is only a fallback, chosen because the file is not UTF-8.
     pub(super) is_guess: bool,
 }
 
-/// Files of other kinds, by their first bytes, and what to do about them.
+/// The magic number, description and hint for each common file type that is not CSV.
 const OTHERS: [(&[u8], &str, &str); 5] = [
     (b"PAR1", "a Parquet file", "Use read_parquet."),
     (b"PK\x03\x04", "an archive or a workbook, not CSV", "Save the workbook's sheet as CSV."),
@@ -29,7 +29,7 @@ const OTHERS: [(&[u8], &str, &str); 5] = [
 ];
 
 impl Charset {
-    /// By the first bytes of a file, and by what the user says.
+    /// Determines the encoding from the start of a file and the `encoding` option.
     pub(super) fn of(head: &[u8], specified: Option<&'static Encoding>, path: &Path) -> Result<Self, SqlError> {
         if let Some((_, what, hint)) = OTHERS.iter().find(|(mark, _, _)| head.starts_with(mark)) {
             let message = format!("file \"{}\" is {what}", path.display());
@@ -56,7 +56,7 @@ impl Charset {
                     is_guess: guess_ascii_compatible(head) != UTF_8,
                 });
             }
-            // Letters of most languages have a zero in the same half.
+            // In UTF-16, ASCII and Latin-1 characters all have a zero byte in the same position.
             (even, odd) if odd > head.len() / 8 && even < odd / 8 => UTF_16LE,
             (even, odd) if even > head.len() / 8 && odd < even / 8 => UTF_16BE,
             _ => {
@@ -67,14 +67,14 @@ impl Charset {
         Ok(Self { encoding, mark: 0, is_guess: false })
     }
 
-    /// The text of a file's beginning.
+    /// Decodes the start of a file.
     pub(super) fn text(&self, head: &[u8]) -> String {
         self.encoding.decode_without_bom_handling(&head[self.mark.min(head.len())..]).0.into_owned()
     }
 
-    /// Text from the middle of a file, for samples: what is broken at its ends does not matter.
+    /// Decodes a sample from the middle of a file. Characters at its ends may be damaged.
     pub(super) fn piece(&self, file: &mut File, offset: u64, bytes: usize) -> std::io::Result<String> {
-        // Characters of UTF-16 begin at even places.
+        // UTF-16 code units start at even offsets.
         let mut piece = vec![0; bytes + 1];
         file.seek(SeekFrom::Start(offset & !1))?;
         let length = fill(file, &mut piece)?;
@@ -82,7 +82,8 @@ impl Charset {
     }
 }
 
-/// UTF-8, or what Windows writes in the west. A single wrong byte in UTF-8 is a fault that the reading names.
+/// Chooses between UTF-8 and Windows-1252. A few invalid bytes in a file that is otherwise UTF-8 are left for the scan
+/// to report.
 fn guess_ascii_compatible(head: &[u8]) -> &'static Encoding {
     let (mut right, mut wrong) = (0, 0);
     for chunk in head.utf8_chunks() {
@@ -99,11 +100,11 @@ fn guess_ascii_compatible(head: &[u8]) -> &'static Encoding {
     }
 }
 
-/// A file's text from its beginning on.
+/// Reads a file sequentially as UTF-8.
 pub(super) struct TextReader {
     path: PathBuf,
     file: File,
-    /// `None`: it is UTF-8, and is looked at field by field.
+    /// `None` for UTF-8, which is validated field by field.
     decoder: Option<Decoder>,
     raw: Vec<u8>,
     ended: bool,
@@ -117,7 +118,7 @@ impl TextReader {
         Ok(Self { path: path.to_owned(), file, decoder, raw: Vec::new(), ended: false })
     }
 
-    /// Appends the text of about so many bytes more; `false`: that was the last.
+    /// Reads about `bytes` more bytes and appends them to `out` as UTF-8. Returns `false` at the end of the file.
     pub(super) fn read(&mut self, bytes: usize, out: &mut Vec<u8>) -> Result<bool, SqlError> {
         if self.ended {
             return Ok(false);

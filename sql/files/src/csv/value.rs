@@ -1,8 +1,8 @@
-//! Values as people write them: numbers with separators of thousands, dates in three orders.
+//! Parsing of localized values: numbers with thousands separators, and dates in three field orders.
 
 use cairn_sql_types::datetime::{Civil, DAY, HOUR, MINUTE, SECOND};
 
-/// In which order a date has its parts.
+/// The order of the fields in a date.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Order {
     /// 2026-12-31
@@ -13,7 +13,7 @@ pub(crate) enum Order {
     Mdy,
 }
 
-/// What a number is made of.
+/// The optional parts that a number has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Parts {
     pub(super) grouped: bool,
@@ -21,8 +21,8 @@ pub(super) struct Parts {
     pub(super) exponent: bool,
 }
 
-/// Reads a number with this decimal separator and writes it as PostgreSQL does. `None`: it is none. Numbers that begin with a
-/// superfluous zero or a plus are codes: post codes, telephone numbers.
+/// Parses a number with this decimal separator, and writes it to `out` in PostgreSQL's syntax. Returns `None` for other
+/// text. That includes digits with a leading zero or plus, which are usually postal codes or telephone numbers.
 pub(super) fn number(text: &str, decimal: char, out: &mut String) -> Option<Parts> {
     out.clear();
     let text = text.trim();
@@ -82,16 +82,16 @@ pub(super) fn number(text: &str, decimal: char, out: &mut String) -> Option<Part
     rest.is_empty().then_some(parts)
 }
 
-/// Every integer up to this one is a `float8`.
+/// `float8` represents every integer up to this one exactly.
 const FLOAT_INTEGER_MAX: u64 = 1 << f64::MANTISSA_DIGITS;
 
-/// Whether the output of [`number`] is an integer that `float8` may round.
+/// Returns whether the output of [`number`] is an integer that `float8` may round.
 pub(super) fn is_large_integer(number: &str, parts: Parts) -> bool {
     let is_small = || number.parse::<i64>().is_ok_and(|value| value.unsigned_abs() <= FLOAT_INTEGER_MAX);
     !parts.fraction && !parts.exponent && !is_small()
 }
 
-/// Whether `float8` preserves every digit of the output of [`number`].
+/// Returns whether `float8` preserves every digit of the output of [`number`].
 pub(super) fn fits_float(number: &str, parts: Parts) -> bool {
     const SAFE_DIGITS: usize = f64::DIGITS as usize;
     if !parts.exponent && number.len() <= SAFE_DIGITS {
@@ -115,37 +115,37 @@ pub(super) fn fits_float(number: &str, parts: Parts) -> bool {
     }
 }
 
-/// Whether the text is an IPv4 address, which may also be a valid number with thousands separators.
+/// Returns whether the text is an IPv4 address, which may also be a valid number with thousands separators.
 pub(super) fn is_ipv4(text: &str) -> bool {
     let is_octet = |part: &str| digits(part, 3).is_some_and(|octet| octet <= 255);
     text.split('.').count() == 4 && text.trim().split('.').all(is_octet)
 }
 
-/// Whether the text is a common marker for a missing value.
+/// Returns whether the text is a common marker for a missing value.
 pub(super) fn is_null_marker(text: &str) -> bool {
     const MARKERS: [&str; 9] = ["NA", "NaN", "N/A", "#N/A", "NULL", "None", "\\N", "-", "?"];
     MARKERS.iter().any(|marker| text.trim().eq_ignore_ascii_case(marker))
 }
 
-/// A date, perhaps with a time of day and a zone.
+/// A date with an optional time of day and time zone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct DateTime {
     /// Days since 2000-01-01.
     pub(crate) days: i32,
     /// Microseconds since midnight.
     pub(crate) time: Option<i64>,
-    /// Microseconds east of Greenwich.
+    /// The offset east of UTC, in microseconds.
     pub(crate) zone: Option<i64>,
 }
 
 impl DateTime {
-    /// Microseconds since 2000-01-01, there or, with a zone, in UTC.
+    /// Returns the microseconds since 2000-01-01: in UTC if there is a zone, otherwise in local time.
     pub(crate) fn micros(&self) -> i64 {
         i64::from(self.days) * DAY + self.time.unwrap_or(0) - self.zone.unwrap_or(0)
     }
 }
 
-/// Reads a date of this order.
+/// Parses a date with this field order, optionally followed by a time.
 pub(crate) fn parse_datetime(text: &str, order: Order) -> Option<DateTime> {
     let text = text.trim();
     let end = text.find(['T', ' ']).unwrap_or(text.len());
@@ -169,7 +169,7 @@ fn date(text: &str, order: Order) -> Option<i32> {
     let (year, month, day) = match order {
         Order::Ymd => (first, second, third),
         Order::Dmy => (third, second, first),
-        // Nobody writes 12.31.2026.
+        // Month-first dates are not written with dots.
         Order::Mdy if separator != b'.' => (third, first, second),
         Order::Mdy => return None,
     };
@@ -180,13 +180,13 @@ fn date(text: &str, order: Order) -> Option<i32> {
     (civil.is_valid() && civil.year > 0).then(|| civil.to_days()).and_then(|days| i32::try_from(days).ok())
 }
 
-/// A number of up to so many digits.
+/// Parses an unsigned number of at most `most` digits.
 fn digits(text: &str, most: usize) -> Option<i32> {
     let right = !text.is_empty() && text.len() <= most && text.bytes().all(|byte| byte.is_ascii_digit());
     right.then(|| text.parse().ok()).flatten()
 }
 
-/// `23:59`, `23:59:59.999999`, `11:59 PM`, with `Z` or `+02:00` behind it.
+/// Parses `23:59`, `23:59:59.999999` or `11:59 PM`, or a time followed by `Z` or `+02:00`.
 fn time(text: &str) -> Option<(i64, Option<i64>)> {
     let end = text.find(|letter: char| !matches!(letter, '0'..='9' | ':' | '.')).unwrap_or(text.len());
     let (clock, rest) = (&text[..end], text[end..].trim());
@@ -208,7 +208,7 @@ fn time(text: &str) -> Option<(i64, Option<i64>)> {
     Some((micros + millionths(fraction)?, zone))
 }
 
-/// Digits behind the point, rounded to microseconds.
+/// Converts the fractional digits of a second to microseconds, with rounding.
 fn millionths(fraction: &str) -> Option<i64> {
     if fraction.is_empty() {
         return Some(0);

@@ -55,7 +55,7 @@ fn is_period(field: &Field) -> bool {
     field.extension_type_name() == Some("pandas.period")
 }
 
-/// The leaf for an Arrow type, or for its elements, if that is a temporal type.
+/// Returns the leaf for an Arrow type, or for its elements, if that is a temporal type.
 fn temporal_leaf(ty: &DataType) -> Option<Leaf> {
     let unit = |unit: &TimeUnit| match unit {
         TimeUnit::Second => Unit::Second,

@@ -28,7 +28,7 @@ pub(super) fn correct_byte_ranges(source: &Source, metadata: ParquetMetaData) ->
     Ok(builder.set_row_groups(groups).build())
 }
 
-/// Whether `created_by` names a parquet-mr with the bug. Its first versions wrote no version number.
+/// Returns whether `created_by` names a parquet-mr with the bug. Its first versions wrote no version number.
 fn omits_dictionary_header(created_by: &str) -> bool {
     let Some(rest) = created_by.strip_prefix("parquet-mr") else { return false };
     let Some(version) = rest.strip_prefix(" version ") else { return true };

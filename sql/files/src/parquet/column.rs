@@ -1,4 +1,4 @@
-//! Values of one column of a row group, row by row.
+//! Row-by-row reading of one column of a row group.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,18 +16,18 @@ use super::schema::{Leaf, Shape};
 use super::source::{PageStats, Pages, Source, external};
 use super::value::Stored;
 
-/// Values that are decoded at once.
+/// The number of values decoded at a time.
 const VALUES: u64 = 1024;
 
-/// A column being read. An error ends it.
+/// A column reader. It must not be used after an error.
 pub(super) trait Column: Send {
-    /// The next row's value.
+    /// Returns the next row's value.
     fn next(&mut self) -> Result<Datum>;
-    /// Passes over rows, whole pages at a time; how many there were.
+    /// Skips up to `rows` rows, by whole pages where possible, and returns the number skipped.
     fn skip(&mut self, rows: usize) -> Result<usize>;
 }
 
-/// Begins to read a column. `element`: the type of a list's elements.
+/// Opens a column. `element` is the element type if it is a list.
 pub(super) fn column(
     source: &Arc<Source>,
     group: &RowGroupMetaData,
@@ -60,9 +60,9 @@ pub(super) fn column(
     })
 }
 
-/// What is known of a column whatever its values are.
+/// The state of a column reader that does not depend on the physical type.
 struct Part {
-    /// The definition level of a value that is there.
+    /// The definition level of a value that is not NULL.
     levels: i16,
     leaf: Leaf,
     list: Option<List>,
@@ -71,7 +71,7 @@ struct Part {
 
 #[derive(Clone, Copy)]
 struct List {
-    /// The definition level of an empty one.
+    /// The definition level of an empty list.
     empty: i16,
     element: TypeId,
 }
@@ -82,12 +82,12 @@ struct Typed<T: DataType> {
     definitions: Vec<i16>,
     repetitions: Vec<i16>,
     values: Vec<T::T>,
-    /// Rows that are decoded, and those of them that were given out.
+    /// The number of decoded rows, of which `row` have been returned.
     rows: usize,
     row: usize,
-    /// Values that were given out.
+    /// The number of decoded values that have been returned.
     value: usize,
-    /// Values and NULLs of the open page that are still to be decoded.
+    /// The number of undecoded values, including NULLs, in the current page.
     left: u64,
 }
 
@@ -100,7 +100,7 @@ where
         Self { reader, part, definitions, repetitions, values, rows: 0, row: 0, value: 0, left: 0 }
     }
 
-    /// Decodes so many rows, or fewer; the number of levels.
+    /// Decodes up to `rows` rows, and returns the number of levels.
     fn decode(&mut self, rows: usize) -> Result<usize> {
         self.definitions.clear();
         self.repetitions.clear();
@@ -112,7 +112,7 @@ where
         Ok(levels)
     }
 
-    /// Decodes the next rows of a column without lists, all of one page: what is held is never more than that.
+    /// Decodes the next rows of a column that is not a list. They come from one page, which bounds the memory in use.
     fn more(&mut self) -> Result<()> {
         loop {
             self.part.stats.last.store(u64::MAX, Ordering::Relaxed);
@@ -164,7 +164,7 @@ where
         if self.row == self.rows {
             self.more()?;
         }
-        // Where no value may be missing, there are no levels.
+        // A required column has no definition levels.
         let is_present = self.part.levels == 0 || self.definitions.get(self.row) == Some(&self.part.levels);
         self.row += 1;
         if is_present { self.value() } else { Ok(Datum::Null) }
@@ -176,7 +176,7 @@ where
 }
 
 fn array(element: TypeId, elements: Vec<Datum>) -> Datum {
-    // The source opens no page that could make more of them.
+    // The length fits, because `Source` rejects lists with more than `ELEMENTS_MAX` elements.
     let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as i32, 1)] };
     Datum::Array(Arc::new(Array { element, dimensions, elements }))
 }

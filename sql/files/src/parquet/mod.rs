@@ -1,10 +1,11 @@
-//! Parquet files as a relation. The library `parquet` decodes pages; everything that a file could lie about is looked at first.
+//! Parquet files as a relation. The `parquet` library decodes the pages. Files are untrusted, so their declared sizes
+//! are validated before the library uses them.
 //!
 //! ```text
-//!  footer --claims.rs--> library --schema.rs--> columns and their types
+//!  footer --thrift.rs--> library --schema.rs--> columns and their types
 //!  pages  --source.rs--> library --column.rs--> values --value.rs--> rows.rs
 //! ```
-//! Of each column that is read, one page is in memory at a time.
+//! A scan holds one page of each requested column in memory.
 
 mod arrow_types;
 mod chunk;
@@ -34,7 +35,7 @@ use crate::partition::Partitions;
 use crate::paths::{Stamp, are_current, resolve_paths};
 use crate::{distinct, missing_in_some_files};
 
-/// Parquet files as they were when they were looked at.
+/// The Parquet files of one call, as they were at inspection.
 #[derive(Debug)]
 pub(crate) struct Relation {
     names: Vec<Arc<str>>,
@@ -52,7 +53,7 @@ struct ParquetFile {
     path: PathBuf,
     stamp: Stamp,
     columns: Vec<FileColumn>,
-    /// The relation's columns that these are.
+    /// Each column's position in the relation.
     positions: Vec<usize>,
 }
 
@@ -94,7 +95,7 @@ impl Relation {
         Ok(Self { names, options, files, partitions, columns, rows_about, notices: distinct(notices) })
     }
 
-    /// 0A000 for a column whose values have no type here.
+    /// Fails with 0A000 if a requested column has an unsupported nested type.
     fn check_readable(&self, columns: &[usize]) -> Result<(), SqlError> {
         for file in &self.files {
             for (column, place) in file.columns.iter().zip(&file.positions) {
@@ -143,9 +144,9 @@ impl FileRelation for Relation {
     }
 }
 
-/// The columns of all files, matched by their names.
+/// Returns the union of the files' columns, matched by name.
 fn union_columns(files: &mut [ParquetFile], notices: &mut Vec<Notice>) -> Result<Vec<(Arc<str>, Type)>, SqlError> {
-    // `None`: so far there were only NULLs without a type.
+    // Each column's name, type and number of files. The type is `None` while it has only been Parquet's null type.
     let mut columns: Vec<(Arc<str>, Option<Type>, usize)> = Vec::new();
     for file in &mut *files {
         for column in &file.columns {
@@ -176,7 +177,7 @@ fn union_columns(files: &mut [ParquetFile], notices: &mut Vec<Notice>) -> Result
     Ok(columns.into_iter().map(column).collect())
 }
 
-/// A type that has the values of both, where that is one of them.
+/// Returns the common type if the types differ only in modifier or integer width.
 fn common(one: Type, other: Type) -> Option<Type> {
     const INTEGERS: [TypeId; 3] = [TypeId::INT2, TypeId::INT4, TypeId::INT8];
     let width = |ty: Type| INTEGERS.iter().position(|id| *id == ty.id);

@@ -1,4 +1,4 @@
-//! One file for COPY FROM.
+//! The reader of one Parquet file for COPY FROM.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub struct ParquetReader {
 }
 
 impl ParquetReader {
-    /// Looks into the file. Errors: see [`crate`].
+    /// Opens the file and reads its schema. Errors are as described in the [crate documentation](crate).
     pub fn open(path: &str) -> Result<Self, SqlError> {
         let relation =
             Relation::of(vec![Arc::from(path)], vec![PathBuf::from(path)], ParquetOptions { hive_partitioning: false });
@@ -25,18 +25,18 @@ impl ParquetReader {
         Ok(Self { relation: Arc::new(relation), rows: None })
     }
 
-    /// Names and types of the columns.
+    /// Returns the names and types of the columns.
     pub fn columns(&self) -> &[(Arc<str>, Type)] {
         &self.relation.columns
     }
 
-    /// Says which columns are wanted; the others are NULL in all rows.
+    /// Starts a scan of `columns`. The other columns are NULL in all rows.
     pub fn want(&mut self, columns: &[usize]) -> Result<(), SqlError> {
         self.rows = Some(self.relation.clone().rows(columns)?);
         Ok(())
     }
 
-    /// The next rows, a bounded number of them; `None` at the end.
+    /// Returns the next batch of rows, or `None` at the end.
     pub fn batch(&mut self) -> Result<Option<Vec<Vec<Datum>>>, SqlError> {
         match &mut self.rows {
             Some(rows) => rows.batch(&|| Ok(())),

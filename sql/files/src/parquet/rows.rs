@@ -1,4 +1,4 @@
-//! Rows of Parquet files, batch by batch.
+//! The scan of Parquet files, in batches of rows.
 
 use std::sync::Arc;
 
@@ -16,32 +16,32 @@ use super::source::Source;
 use super::value::widened;
 use super::{ParquetFile, Relation};
 
-/// Rows and bytes of a batch.
+/// The limits of a batch.
 const BATCH_ROWS: usize = 1024;
 const BATCH_BYTES: usize = 1 << 20;
 
 type Check<'a> = &'a dyn Fn() -> Result<(), SqlError>;
 
-/// Files being read, one after the other.
+/// A scan over all files of a relation, in order.
 pub(super) struct Rows {
     relation: Arc<Relation>,
-    /// The relation's columns that somebody wants.
+    /// The columns of the relation that the query needs.
     wanted: Vec<usize>,
     file: usize,
     reading: Option<Reading>,
 }
 
-/// A file being read.
+/// The scan of one file.
 struct Reading {
     source: Arc<Source>,
     metadata: ParquetMetaData,
     /// The next row group.
     group: usize,
-    /// Rows of the present one that are still to come.
+    /// The number of rows left in the current row group.
     left: u64,
-    /// Rows that are done, for messages.
+    /// The number of rows read, for error messages.
     row: u64,
-    /// The relation's columns, those that the file has.
+    /// A reader for each requested column that the file has, with its position in the relation.
     columns: Vec<(usize, Box<dyn Column>)>,
 }
 
@@ -89,7 +89,7 @@ impl Reading {
         Ok(Self { source, metadata, group: 0, left: 0, row: 0, columns: Vec::new() })
     }
 
-    /// Goes to the next row group, if there is one.
+    /// Advances to the next row group. Returns `false` at the end of the file.
     fn next_group(&mut self, file: &ParquetFile, relation: &Relation, wanted: &[usize]) -> Result<bool, SqlError> {
         let Some(group) = self.metadata.row_groups().get(self.group) else { return Ok(false) };
         self.group += 1;
@@ -134,7 +134,8 @@ impl Reading {
     }
 }
 
-/// How many rows a row group has. Where no column is read, nobody would notice that there are fewer than it says.
+/// Returns the number of rows in a row group. If no column is read, the declared count is verified against the smallest
+/// readable column.
 fn rows_of(
     source: &Arc<Source>,
     group: &RowGroupMetaData,
@@ -158,7 +159,7 @@ fn rows_of(
     Ok(rows as u64)
 }
 
-/// Is this build able to read it?
+/// Returns whether this build supports the codec.
 fn is_readable(compression: Compression) -> bool {
     !matches!(compression, Compression::BROTLI(_) | Compression::LZO)
 }
@@ -178,7 +179,7 @@ fn within(error: SqlError, file: &ParquetFile, name: &str) -> SqlError {
     error.within(|| format!("file \"{}\", column {name}", file.path.display()))
 }
 
-/// Bytes of a value that are not in its row.
+/// Returns the approximate heap size of a value.
 fn heap_bytes(value: &Datum) -> usize {
     match value {
         Datum::Text(text) => text.len(),
@@ -188,7 +189,7 @@ fn heap_bytes(value: &Datum) -> usize {
     }
 }
 
-/// 0A000 for a column that has no type here.
+/// Returns error 0A000 for a column with an unsupported nested type.
 pub(super) fn nested(what: &str, name: &str, file: &ParquetFile) -> SqlError {
     let message = format!("column \"{name}\" of file \"{}\" is {what}, which is not supported", file.path.display());
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).hint("Select the other columns by name instead of using *.")

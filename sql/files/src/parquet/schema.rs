@@ -1,4 +1,4 @@
-//! Parquet's types as PostgreSQL's.
+//! The mapping from Parquet types to PostgreSQL types.
 
 use cairn_sql_parser::Notice;
 use cairn_sql_types::numeric::numeric_modifier;
@@ -8,7 +8,7 @@ use parquet::schema::types::{SchemaDescriptor, Type as Node};
 
 use crate::column_names::identifiers;
 
-/// One column of a file's table.
+/// A top-level column of a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct FileColumn {
     pub(super) name: String,
@@ -16,23 +16,23 @@ pub(super) struct FileColumn {
     pub(super) shape: Shape,
 }
 
-/// How a column is kept in the file.
+/// The storage structure of a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Shape {
-    /// One value a row: which of the file's leaves it is, and what that holds.
+    /// One value per row: the index of the leaf column, and its type.
     Plain(usize, Leaf),
-    /// A list of them. NULLs and empty lists are known by their definition level: that of an empty one.
+    /// A list per row: the index and type of the leaf column, and the definition level of an empty list.
     List(usize, Leaf, i16),
-    /// What has no PostgreSQL type here: a structure, a map, a list of lists.
+    /// An unsupported type, described for error messages: a structure, a map or a nested list.
     Nested(&'static str),
 }
 
-/// What the stored values are.
+/// The logical type of a leaf column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Leaf {
-    /// Nothing but NULLs, of no type.
+    /// Parquet's null type.
     Null,
-    /// As stored.
+    /// This and the following numeric types need only their physical representation.
     Bool,
     Int2,
     Int4,
@@ -42,11 +42,11 @@ pub(super) enum Leaf {
     Float4,
     Float8,
     Float2,
-    /// Digits after the point.
+    /// A decimal with this scale.
     Decimal(u16),
     Date,
     Time(Unit),
-    /// True: of a moment, in UTC.
+    /// A timestamp, and whether it is adjusted to UTC.
     Timestamp(Unit, bool),
     Text,
     Json,
@@ -68,7 +68,7 @@ pub(super) enum Unit {
     Nano,
 }
 
-/// The columns of a file.
+/// Returns the columns of a file.
 pub(super) fn columns(schema: &SchemaDescriptor, notices: &mut Vec<Notice>) -> Vec<FileColumn> {
     let mut leaf = 0;
     let column = |node: &std::sync::Arc<Node>| {
@@ -86,7 +86,7 @@ pub(super) fn columns(schema: &SchemaDescriptor, notices: &mut Vec<Notice>) -> V
     columns
 }
 
-/// The SQL type of a top-level field.
+/// Returns the SQL type of a top-level field.
 pub(super) fn column_type(shape: Shape, node: &Node) -> Type {
     match shape {
         Shape::Plain(_, leaf) => leaf_type(leaf, node),
@@ -171,7 +171,7 @@ fn leaf(node: &Node) -> Leaf {
         ConvertedType::DATE => Leaf::Date,
         ConvertedType::TIME_MILLIS => Leaf::Time(Unit::Milli),
         ConvertedType::TIME_MICROS => Leaf::Time(Unit::Micro),
-        // Their writers knew no other time than UTC.
+        // The legacy timestamp types are always adjusted to UTC.
         ConvertedType::TIMESTAMP_MILLIS => Leaf::Timestamp(Unit::Milli, true),
         ConvertedType::TIMESTAMP_MICROS => Leaf::Timestamp(Unit::Micro, true),
         ConvertedType::UINT_8 => integer(8, false),
@@ -185,7 +185,7 @@ fn leaf(node: &Node) -> Leaf {
     }
 }
 
-/// The narrowest type that has all values.
+/// Returns the narrowest type that can represent all values.
 fn integer(bits: i8, signed: bool) -> Leaf {
     match (bits, signed) {
         (..=8, _) | (..=16, true) => Leaf::Int2,

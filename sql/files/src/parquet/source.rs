@@ -1,4 +1,4 @@
-//! The bytes of a Parquet file, as the library asks for them.
+//! File access for the `parquet` library, with limits on the sizes that a file may declare.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -20,15 +20,16 @@ use parquet::file::reader::{ChunkReader, Length};
 use super::thrift::{PageHeader, is_shallow};
 use crate::paths::{failed, fill, open_file};
 
-/// A footer's length. One of this length describes some hundred thousand pieces of columns.
+/// The maximum length of a footer. It is enough for several hundred thousand column chunks.
 const FOOTER_BYTES_MAX: usize = 64 << 20;
-/// A page's length when it is no longer compressed. Writers end a page at one megabyte, unless a single value is longer.
+/// The maximum uncompressed size of a page. Writers normally end a page at one megabyte, unless a single value is
+/// longer.
 const PAGE_BYTES_MAX: u64 = 256 << 20;
-/// Elements of one list, and NULLs. A few bytes of a page may stand for all of them.
+/// The maximum number of elements in one list. Run-length encoding can represent all of them in a few bytes.
 const ELEMENTS_MAX: u64 = 16 << 20;
 /// The largest gzip or LZ4 page whose decompressed size is not verified first. One byte expands to at most 1032.
 const UNVERIFIED_BYTES_MAX: usize = 1 << 20;
-/// Bytes of a page that are read to learn what it is.
+/// The number of bytes read to parse a page header.
 const HEAD_BYTES: usize = 512;
 
 /// An open file.
@@ -45,7 +46,7 @@ impl Source {
         Ok((Arc::new(Self { path: path.to_owned(), file, bytes: stamp.bytes }), stamp))
     }
 
-    /// What the file says about itself at its end.
+    /// Reads and validates the footer.
     pub(super) fn metadata(&self) -> std::result::Result<ParquetMetaData, SqlError> {
         const MAGIC: &[u8] = b"PAR1";
         let read = |at: u64, room: &mut [u8]| {
@@ -97,10 +98,10 @@ impl Source {
         Ok(header)
     }
 
-    /// Does something with the library, and says what is wrong with the file.
+    /// Runs a call into the library, and converts its errors and panics to SQL errors.
     ///
-    /// The library has assertions where a file contradicts itself: `ColumnChunkMetaData::byte_range`, pages whose levels are
-    /// longer than they are, dictionaries that are missing. Whoever panicked is not asked again: an error ends the reading.
+    /// The library panics on some inconsistent files: invalid chunk ranges, levels longer than their page, missing
+    /// dictionaries. A reader that panicked is never used again, because any error ends the scan.
     pub(super) fn guard<T>(&self, work: impl FnOnce() -> Result<T>) -> std::result::Result<T, SqlError> {
         let contradiction = |_| Err(ParquetError::General("the file is internally inconsistent".to_owned()));
         catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(contradiction).map_err(|error| self.error(error))
@@ -124,17 +125,17 @@ impl Source {
     }
 }
 
-/// How many values the pages have that were opened.
+/// Statistics about the pages of a column that the library has opened.
 #[derive(Debug, Default)]
 pub(super) struct PageStats {
-    /// The last page.
+    /// The number of values in the last page.
     pub(super) last: AtomicU64,
-    /// All pages since somebody set this to 0.
+    /// The number of values in all pages since the column reader reset this.
     pub(super) all: AtomicU64,
-    /// One row may take all of them.
+    /// Whether the column is a list, so that one row may span all those pages.
     is_list: bool,
     compression: Option<Compression>,
-    /// Of the last page: how many bytes it becomes, and how many of them are not compressed.
+    /// The last page's uncompressed size. `plain` is the length of its prefix that is never compressed.
     bytes: AtomicU64,
     plain: AtomicU64,
 }
@@ -145,7 +146,7 @@ impl PageStats {
     }
 }
 
-/// The pages of one column. Each is looked at before the library makes room for it.
+/// The pages of one column. Each header is validated before the library allocates memory for the page.
 #[derive(Debug)]
 pub(super) struct Pages {
     pub(super) source: Arc<Source>,
@@ -190,12 +191,12 @@ impl ChunkReader for Pages {
     }
 }
 
-/// Reads a page's head.
+/// Reads a page header for the library, and validates it on the first read.
 #[derive(Debug)]
 pub(super) struct HeaderReader {
     source: Arc<Source>,
     at: u64,
-    /// Until the head was looked at.
+    /// `None` once the header has been validated.
     stats: Option<Arc<PageStats>>,
 }
 
@@ -204,7 +205,7 @@ impl Read for HeaderReader {
         let mut rest = At { file: &self.source.file, at: self.at };
         let length = fill(&mut rest, room)?;
         self.at = rest.at;
-        // The library reads on where the head of a page is long, which has statistics behind all that matters here.
+        // Later reads cover only the statistics at the end of a long header, which need no validation.
         if let Some(stats) = self.stats.take() {
             check(&room[..length], &stats, &self.source.path)?;
         }
@@ -233,14 +234,14 @@ fn check(head: &[u8], stats: &PageStats, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether the decoder produces more than `most` bytes.
+/// Returns whether the decoder produces more than `most` bytes.
 fn is_longer(decoder: impl Read, most: u64) -> bool {
     let mut plain = decoder.take(most.saturating_add(1));
-    // What is wrong with the data, the library will say.
+    // The library reports corrupt data itself.
     io::copy(&mut plain, &mut io::sink()).is_ok_and(|length| length > most)
 }
 
-/// A place in a file, which other readers do not move.
+/// A positional reader, which does not use the file's shared offset.
 struct At<'a> {
     file: &'a File,
     at: u64,
@@ -254,12 +255,12 @@ impl Read for At<'_> {
     }
 }
 
-/// An error of ours on its way through the library.
+/// Wraps an SQL error so that it can pass through the library.
 pub(super) fn external(error: SqlError) -> ParquetError {
     ParquetError::External(Box::new(error))
 }
 
-/// The error that went through the library, if it is one of ours; else its text.
+/// Unwraps an SQL error that passed through the library, or returns the text of any other error.
 fn own(error: Box<dyn std::error::Error + Send + Sync>) -> std::result::Result<Box<SqlError>, String> {
     let text = error.to_string();
     let inner = match error.downcast::<io::Error>() {
@@ -285,7 +286,7 @@ mod tests {
         let data = data.finish().unwrap();
         let is_longer = |data: &[u8], most| is_longer(MultiGzDecoder::new(data), most);
         assert!(is_longer(&data, 99_999) && !is_longer(&data, 100_000));
-        // A second stream behind the first.
+        // Two concatenated gzip streams.
         assert!(is_longer(&[&*data, &*data].concat(), 100_000));
     }
 }

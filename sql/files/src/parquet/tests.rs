@@ -7,12 +7,12 @@ use rand::{Rng, SeedableRng};
 
 use super::*;
 
-/// Files that other programs have written.
+/// Returns the directory of files written by other programs.
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/parquet")
 }
 
-/// All rows of a file, of its columns that can be read.
+/// Reads all rows of a file's supported columns.
 fn read(path: &Path) -> Result<Vec<Vec<Datum>>, SqlError> {
     let mut reader = ParquetReader::open(&path.display().to_string())?;
     let is_readable = |at: &usize| reader.relation.check_readable(&[*at]).is_ok();
@@ -25,7 +25,7 @@ fn read(path: &Path) -> Result<Vec<Vec<Datum>>, SqlError> {
     Ok(rows)
 }
 
-/// The same without any column, as `count(*)` does it.
+/// Counts the rows without reading any column, as `count(*)` does.
 fn count(path: &Path) -> Result<usize, SqlError> {
     let mut reader = ParquetReader::open(&path.display().to_string())?;
     reader.want(&[])?;
@@ -49,7 +49,7 @@ fn corruption_causes_errors_and_no_panics() {
         for _ in 0..300 {
             let mut bytes = sound.clone();
             for _ in 0..random.random_range(1..4) {
-                // Half of the damage hits the footer, where all the claims are.
+                // Half of the changes are aimed at the footer, which holds the metadata.
                 let start = if random.random() { 0 } else { bytes.len().saturating_sub(3000) };
                 let at = random.random_range(start..bytes.len());
                 bytes[at] = if random.random() { random.random() } else { bytes[at] ^ 1 << random.random_range(0..8) };
@@ -72,7 +72,7 @@ fn corruption_causes_errors_and_no_panics() {
             }
         }
     }
-    // Text may be damaged without anybody noticing.
+    // Corruption inside a value may go undetected.
     assert!(whole > 100 && damaged > 1000, "{whole} {damaged}");
 }
 

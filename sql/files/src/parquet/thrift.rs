@@ -1,11 +1,11 @@
-//! What a file says of itself, read before the library believes it.
+//! A minimal reader of Thrift's compact protocol, for validating page headers and the schema.
 //!
-//! The library reserves memory for as much as a page's head announces, and takes a schema apart by recursion. So both are looked at
-//! here first: just enough of Thrift's compact protocol to find a few numbers.
+//! The `parquet` library allocates as much memory as a page header declares, and parses the schema recursively. Both
+//! are therefore checked before the library sees them.
 
-/// Groups within groups. Who nests types deeper than this has no file for us.
+/// The maximum nesting depth of groups in a schema.
 const DEPTH_MAX: usize = 64;
-/// Structures within structures of the protocol itself.
+/// The maximum nesting depth of Thrift structures.
 const SKIP_DEPTH_MAX: u8 = 16;
 
 const I32: u8 = 5;
@@ -15,7 +15,7 @@ const SET: u8 = 10;
 const MAP: u8 = 11;
 const STRUCT: u8 = 12;
 
-/// Bytes of the compact protocol. `None` everywhere: they end, or are not of it.
+/// A cursor over Thrift data. Its methods return `None` for truncated or invalid input.
 struct Bytes<'a>(&'a [u8]);
 
 impl Bytes<'_> {
@@ -42,12 +42,12 @@ impl Bytes<'_> {
         Some((value >> 1) as i64 ^ -((value & 1) as i64))
     }
 
-    /// A number that is never below 0.
+    /// Reads a non-negative integer.
     fn count(&mut self) -> Option<u64> {
         u64::try_from(self.int()?).ok()
     }
 
-    /// The next field's number and type; type 0 ends the structure.
+    /// Reads a field header, and returns the field's id and type. Type 0 ends the structure.
     fn field(&mut self, last: &mut i64) -> Option<(i64, u8)> {
         let head = self.byte()?;
         *last = match head >> 4 {
@@ -57,7 +57,7 @@ impl Bytes<'_> {
         Some((*last, head & 15))
     }
 
-    /// Elements of a list and their type.
+    /// Reads a list header, and returns the length and element type.
     fn list(&mut self) -> Option<(u64, u8)> {
         let head = self.byte()?;
         let length = if head >> 4 == 15 { self.varint()? } else { u64::from(head >> 4) };
@@ -67,7 +67,7 @@ impl Bytes<'_> {
     fn skip(&mut self, ty: u8, depth: u8) -> Option<()> {
         let depth = depth.checked_sub(1)?;
         match ty {
-            // A truth value stands in the field's head.
+            // A Boolean field's value is in its header.
             1 | 2 => {}
             3 => drop(self.byte()?),
             4..=6 => drop(self.varint()?),
@@ -101,32 +101,32 @@ impl Bytes<'_> {
         Some(())
     }
 
-    /// A truth value in a list has a byte of its own.
+    /// Skips an element of a list or map, where a Boolean takes one byte.
     fn element(&mut self, ty: u8, depth: u8) -> Option<()> {
         if matches!(ty, 1 | 2) { self.byte().map(drop) } else { self.skip(ty, depth) }
     }
 }
 
-/// What a page's head announces.
+/// The sizes that a page header declares.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct PageHeader {
-    /// Bytes when it is no longer compressed.
+    /// The uncompressed size.
     pub(super) bytes: u64,
-    /// Values and NULLs, of a page of data.
+    /// The number of values, including NULLs, of a data page.
     pub(super) values: Option<u64>,
-    /// Bytes at its beginning that are never compressed.
+    /// The number of leading bytes that are never compressed.
     pub(super) plain: u64,
 }
 
 impl PageHeader {
-    /// From the beginning of a page. `None`: nobody who writes Parquet begins a page like this.
+    /// Parses the header at the start of a page. Returns `None` if it is invalid.
     pub(super) fn read(head: &[u8]) -> Option<Self> {
         let mut head = Bytes(head);
         let (mut last, mut bytes) = (0, None);
         loop {
             match head.field(&mut last)? {
                 (2, I32) => bytes = Some(head.count()?),
-                // The heads of data pages, of dictionaries and of indexes.
+                // The nested header of a data, index or dictionary page.
                 (kind @ 5..=8, STRUCT) => return Self::of_kind(kind, bytes?, &mut head),
                 (_, 0) => return None,
                 (_, ty) => head.skip(ty, SKIP_DEPTH_MAX)?,
@@ -141,7 +141,7 @@ impl PageHeader {
         let (1, I32) = head.field(&mut last)? else { return Some(Self { bytes, ..Self::default() }) };
         let values = head.count()?;
         if kind == DICTIONARY {
-            // Each value takes a byte at least.
+            // Each value takes at least one byte.
             return (values <= bytes).then_some(Self { bytes, ..Self::default() });
         }
         let mut plain = 0;
@@ -156,7 +156,7 @@ impl PageHeader {
     }
 }
 
-/// The stored length of the page that starts with these bytes, including its header.
+/// Returns the stored length, including the header, of the page that starts with these bytes.
 pub(super) fn page_length(page: &[u8]) -> Option<u64> {
     let mut header = Bytes(page);
     let mut last = 0;
@@ -170,7 +170,7 @@ pub(super) fn page_length(page: &[u8]) -> Option<u64> {
     }
 }
 
-/// Is the schema in a file's footer one that can be taken apart?
+/// Returns whether the schema in a footer is readable and nests no deeper than [`DEPTH_MAX`].
 pub(super) fn is_shallow(footer: &[u8]) -> bool {
     schema_is_shallow(&mut Bytes(footer)) == Some(true)
 }
@@ -184,7 +184,7 @@ fn schema_is_shallow(footer: &mut Bytes<'_>) -> Option<bool> {
         }
     }
     let (length, STRUCT) = footer.list()? else { return None };
-    // Children that are still to come, of each group that is open.
+    // The number of remaining children of each open group.
     let mut open: Vec<i64> = Vec::new();
     for _ in 0..length {
         let (mut last, mut children) = (0, 0);
@@ -218,7 +218,7 @@ mod tests {
         // type 0, 300 bytes, 20 compressed, a data page of 100 values.
         let head = [0x15, 0, 0x15, 0xd8, 0x04, 0x15, 40, 0x2c, 0x15, 0xc8, 0x01, 0x15, 0];
         assert_eq!(PageHeader::read(&head), Some(PageHeader { bytes: 300, values: Some(100), plain: 0 }));
-        // The newer kind: 100 values, no NULLs, 100 rows, encoding 0, levels of 3 and 1 bytes.
+        // A version 2 data page: 100 values, no NULLs, 100 rows, encoding 0, levels of 3 and 1 bytes.
         let head = [
             0x15, 6, 0x15, 0xd8, 0x04, 0x15, 40, 0x5c, 0x15, 0xc8, 0x01, 0x15, 0, 0x15, 0xc8, 0x01, 0x15, 0, 0x15, 6,
             0x15, 2, 0,

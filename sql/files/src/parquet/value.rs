@@ -1,4 +1,4 @@
-//! Stored values as PostgreSQL's.
+//! Conversion of Parquet values to datums.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use parquet::data_type::{ByteArray, FixedLenByteArray, Int96};
 
 use super::schema::{Leaf, Unit};
 
-/// A value as the library hands it out.
+/// A value of one of Parquet's physical types.
 pub(super) trait Stored {
     fn datum(&self, leaf: Leaf) -> Result<Datum, SqlError>;
 }
@@ -60,7 +60,7 @@ impl Stored for i64 {
     }
 }
 
-/// The oldest form of a time: Julian day and nanoseconds.
+/// The legacy timestamp format: a Julian day and nanoseconds.
 impl Stored for Int96 {
     fn datum(&self, _: Leaf) -> Result<Datum, SqlError> {
         timestamp(self.to_micros(), Unit::Micro).map(Datum::Timestamp)
@@ -111,7 +111,7 @@ fn bytes(bytes: &[u8], leaf: Leaf) -> Result<Datum, SqlError> {
     })
 }
 
-/// A number of any length in two's complement, high byte first.
+/// Decodes a big-endian two's-complement number of any length.
 fn decimal(bytes: &[u8], scale: u16) -> Result<Numeric, SqlError> {
     if bytes.len() > 16 {
         let low_first: Vec<u8> = bytes.iter().rev().copied().collect();
@@ -123,7 +123,7 @@ fn decimal(bytes: &[u8], scale: u16) -> Result<Numeric, SqlError> {
     Numeric::new(i128::from_be_bytes(all), scale)
 }
 
-/// IEEE 754's number of 16 bits.
+/// Decodes an IEEE 754 half-precision number.
 fn half(bits: u16) -> f32 {
     let (exponent, fraction) = (i32::from(bits >> 10 & 31), f32::from(bits & 1023));
     let size = match exponent {
@@ -135,7 +135,7 @@ fn half(bits: u16) -> f32 {
     if bits >> 15 == 1 { -size } else { size }
 }
 
-/// Days since 1970. The ends of the range are infinite, as DuckDB and Cairn write them.
+/// Converts days since 1970. DuckDB and Cairn write infinity as the ends of the integer range.
 fn date(days: i32) -> Result<i32, SqlError> {
     match days {
         i32::MAX => Ok(DATE_INFINITY),
@@ -181,7 +181,7 @@ fn out_of_range(ty: &str) -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{ty} out of range"))
 }
 
-/// A value of one file in the type that its column has in all of them: see [`super::common`].
+/// Widens a value to its column's type in the union of all files. See [`super::common`].
 pub(super) fn widened(value: Datum, ty: TypeId) -> Datum {
     match (value, ty) {
         (Datum::Int2(value), TypeId::INT4) => Datum::Int4(value.into()),

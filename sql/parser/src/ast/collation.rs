@@ -2,9 +2,10 @@
 
 use super::{Name, ObjectName};
 
+/// CREATE COLLATION or ALTER COLLATION.
 #[derive(Clone, Debug)]
 pub enum CollationStatement {
-    /// `FROM other` is an option.
+    /// `FROM other` is stored as an option named `from`.
     Create {
         name: ObjectName,
         if_not_exists: bool,
@@ -20,10 +21,11 @@ pub enum CollationStatement {
 #[derive(Clone, Debug)]
 pub struct CollationOption {
     pub name: Name,
-    /// A text, a word, or the name of a collation.
+    /// A string, a word or the name of a collation.
     pub value: ObjectName,
 }
 
+/// The action of ALTER COLLATION.
 #[derive(Clone, Debug)]
 pub enum AlterCollation {
     Rename(Name),

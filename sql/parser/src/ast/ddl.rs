@@ -12,6 +12,7 @@ use crate::utility::{Discard, FetchDirection, PlainUtility, TableLock, Transacti
 /// A byte range of the statement's text.
 pub type Span = (Pos, Pos);
 
+/// A data definition statement.
 #[derive(Clone, Debug)]
 pub enum Ddl {
     CreateTable(CreateTable),
@@ -21,7 +22,7 @@ pub enum Ddl {
         query: Box<Query>,
         with_data: bool,
     },
-    /// Without a name it has its owner's.
+    /// Without a name, the schema is named after its owner.
     CreateSchema {
         name: Option<Name>,
         if_not_exists: bool,
@@ -62,7 +63,7 @@ pub enum Ddl {
         options: Vec<SequenceOption>,
     },
     CreateView(CreateView),
-    /// The table's columns come from the query.
+    /// CREATE MATERIALIZED VIEW. The column types come from the query.
     CreateMaterialized {
         table: CreateTable,
         columns: Vec<Name>,
@@ -115,7 +116,7 @@ pub enum Ddl {
         restart_identity: bool,
         cascade: bool,
     },
-    /// DROP of kinds that are no relations.
+    /// DROP of objects that are not relations, schemas, types or extensions.
     DropThings {
         things: Vec<ObjectSpec>,
         if_exists: bool,
@@ -141,6 +142,7 @@ pub enum Ddl {
     Collation(super::collation::CollationStatement),
 }
 
+/// The object type that an ALTER or DROP statement names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ObjectKind {
     Table,
@@ -151,7 +153,7 @@ pub enum ObjectKind {
     Schema,
 }
 
-/// How long a new object lives.
+/// The persistence of a new relation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Persistence {
     #[default]
@@ -160,6 +162,7 @@ pub enum Persistence {
     Temporary,
 }
 
+/// A CREATE VIEW statement.
 #[derive(Clone, Debug)]
 pub struct CreateView {
     pub name: ObjectName,
@@ -168,11 +171,11 @@ pub struct CreateView {
     pub temporary: bool,
     pub options: Vec<(Name, Option<String>)>,
     pub query: Box<Query>,
-    /// Where the query stands, to be kept as it was written.
+    /// The byte range of the query, whose text the catalog stores.
     pub text: Span,
     /// WITH [CASCADED | LOCAL] CHECK OPTION
     pub check: Option<&'static str>,
-    /// CREATE RECURSIVE VIEW: the query may read the view.
+    /// CREATE RECURSIVE VIEW: the query may refer to the view.
     pub recursive: bool,
 }
 
@@ -180,12 +183,12 @@ pub struct CreateView {
 #[derive(Clone, Debug)]
 pub struct Like {
     pub source: ObjectName,
-    /// How many of the written columns stand before it.
+    /// The number of column definitions that precede the clause.
     pub at: usize,
     pub include: Include,
 }
 
-/// What LIKE takes besides names, types and NOT NULL.
+/// The properties that LIKE copies in addition to names, types and NOT NULL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Include {
     pub defaults: bool,
@@ -199,6 +202,7 @@ pub struct Include {
     pub storage: bool,
 }
 
+/// A CREATE TABLE statement, or the table of CREATE TABLE AS or CREATE MATERIALIZED VIEW.
 #[derive(Clone, Debug)]
 pub struct CreateTable {
     pub name: ObjectName,
@@ -215,7 +219,7 @@ pub struct CreateTable {
 }
 
 impl CreateTable {
-    /// A table of this name, without anything.
+    /// Returns a table definition without columns or options.
     pub fn new(name: ObjectName, persistence: Persistence) -> Self {
         Self {
             name,
@@ -233,6 +237,7 @@ impl CreateTable {
     }
 }
 
+/// A DISTRIBUTED clause.
 #[derive(Clone, Debug)]
 pub enum Distribution {
     By(Vec<Name>),
@@ -240,18 +245,19 @@ pub enum Distribution {
     Globally,
 }
 
+/// A column definition in CREATE TABLE or ADD COLUMN.
 #[derive(Clone, Debug)]
 pub struct ColumnDefinition {
     pub name: Name,
     pub ty: TypeName,
-    /// With the place of COLLATE.
+    /// The collation and the position of the COLLATE keyword.
     pub collation: Option<(ObjectName, Pos)>,
     /// STORAGE, COMPRESSION
     pub tuning: Vec<Tuning>,
     pub constraints: Vec<Constraint>,
 }
 
-/// What is said of a column that changes nothing here.
+/// A column property that Cairn records in the catalog but that has no effect.
 #[derive(Clone, Debug)]
 pub enum Tuning {
     Statistics(i64),
@@ -261,7 +267,7 @@ pub enum Tuning {
     Reset(Vec<Name>),
 }
 
-/// What follows REPLICA IDENTITY.
+/// The argument of REPLICA IDENTITY.
 #[derive(Clone, Debug)]
 pub enum ReplicaIdentity {
     Default,
@@ -280,6 +286,7 @@ pub struct CreateStatistics {
     pub tables: Vec<ObjectName>,
 }
 
+/// The action of ALTER STATISTICS.
 #[derive(Clone, Debug)]
 pub enum AlterStatistics {
     Rename(Name),
@@ -288,6 +295,7 @@ pub enum AlterStatistics {
     Target(i64),
 }
 
+/// A column, table or domain constraint.
 #[derive(Clone, Debug)]
 pub struct Constraint {
     pub name: Option<Name>,
@@ -297,7 +305,7 @@ pub struct Constraint {
     pub options: KeyOptions,
 }
 
-/// What may stand behind any constraint.
+/// Constraint attributes: DEFERRABLE, INITIALLY, NOT VALID and NO INHERIT.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Attributes {
     pub deferral: Deferral,
@@ -305,7 +313,7 @@ pub struct Attributes {
     pub no_inherit: bool,
 }
 
-/// What a key or an index has beside its columns.
+/// The options of an index, or of a constraint that is backed by one.
 #[derive(Clone, Debug, Default)]
 pub struct KeyOptions {
     pub include: Vec<IndexItem>,
@@ -316,13 +324,14 @@ pub struct KeyOptions {
     pub index: Option<Name>,
 }
 
+/// The type of a constraint and its definition.
 #[derive(Clone, Debug)]
 pub enum ConstraintKind {
     NotNull,
     Null,
     Default(Expr),
     Check(Expr),
-    /// Columns; empty in a column definition.
+    /// The column list is empty in a column constraint.
     PrimaryKey(Vec<Name>),
     Unique(Vec<Name>),
     Exclude(Box<Exclude>),
@@ -343,6 +352,7 @@ pub struct Exclude {
     pub predicate: Option<Expr>,
 }
 
+/// A FOREIGN KEY or REFERENCES constraint.
 #[derive(Clone, Debug, Default)]
 pub struct Foreign {
     pub columns: Vec<Name>,
@@ -355,6 +365,7 @@ pub struct Foreign {
     pub match_full: bool,
 }
 
+/// A CREATE INDEX statement.
 #[derive(Clone, Debug)]
 pub struct CreateIndex {
     pub name: Option<Name>,
@@ -374,13 +385,13 @@ pub struct IndexItem {
     pub expr: Expr,
     /// The operator class.
     pub class: Option<ObjectName>,
-    /// ASC or DESC, if it was said.
+    /// ASC or DESC, if specified.
     pub descending: Option<bool>,
-    /// NULLS FIRST or LAST, if it was said.
+    /// NULLS FIRST or LAST, if specified.
     pub nulls_first: Option<bool>,
 }
 
-/// ALTER INDEX, besides RENAME.
+/// An action of ALTER INDEX other than RENAME.
 #[derive(Clone, Debug)]
 pub enum AlterIndex {
     /// SET (...)
@@ -399,6 +410,7 @@ pub struct Reindex {
     pub concurrently: bool,
 }
 
+/// The object type that REINDEX names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReindexWhat {
     Index,
@@ -408,23 +420,25 @@ pub enum ReindexWhat {
     System,
 }
 
+/// An option of a sequence or identity column, with its position.
 #[derive(Clone, Debug)]
 pub enum SequenceOption {
     As(TypeName),
     Increment(i64, Pos),
-    /// `None`: NO MINVALUE
+    /// `None` means NO MINVALUE.
     Min(Option<i64>, Pos),
     Max(Option<i64>, Pos),
     Start(i64, Pos),
     Restart(Option<i64>, Pos),
     Cache(i64, Pos),
     Cycle(bool, Pos),
-    /// `None`: NONE
+    /// `None` means OWNED BY NONE.
     OwnedBy(Option<ObjectName>, Pos),
-    /// SEQUENCE NAME, of an identity column.
+    /// SEQUENCE NAME, for an identity column.
     Name(ObjectName, Pos),
 }
 
+/// One action of ALTER TABLE.
 #[derive(Clone, Debug)]
 pub enum AlterAction {
     AddColumn {
@@ -469,7 +483,7 @@ pub enum AlterAction {
         always: bool,
         options: Vec<SequenceOption>,
     },
-    /// `always`: SET GENERATED
+    /// `always` is set by SET GENERATED.
     SetIdentity {
         column: Name,
         always: Option<bool>,
@@ -493,12 +507,12 @@ pub enum AlterAction {
         tier: Name,
         distribution: Option<Distribution>,
     },
-    /// `ENABLE TRIGGER t`: `pg_trigger.tgenabled` from now on, of which triggers.
+    /// ENABLE or DISABLE TRIGGER: the new value of `pg_trigger.tgenabled`, and the affected triggers.
     SetTrigger(char, TriggerName),
     ReplicaIdentity(ReplicaIdentity),
     /// ALTER COLUMN SET STATISTICS, STORAGE, COMPRESSION, (...)
     TuneColumn(Name, Tuning),
-    /// SET WITHOUT CLUSTER and others that say what is so.
+    /// An action that cannot change anything, such as SET WITHOUT OIDS or SET TABLESPACE pg_default.
     Nothing,
     AlterConstraint {
         name: Name,
@@ -507,14 +521,14 @@ pub enum AlterAction {
     ValidateConstraint {
         name: Name,
     },
-    /// CLUSTER ON name; `None`: SET WITHOUT CLUSTER
+    /// CLUSTER ON name, or SET WITHOUT CLUSTER if the name is `None`.
     ClusterOn(Option<Name>),
 }
 
-/// Statements for the session.
+/// A utility statement other than DDL.
 #[derive(Clone, Debug)]
 pub enum Utility {
-    /// Those that name nothing: bound already.
+    /// A statement that needs no binding.
     Plain(PlainUtility),
     Prepare {
         name: Name,
@@ -540,7 +554,7 @@ pub enum Utility {
     LockTable {
         tables: Vec<ObjectName>,
         mode: TableLock,
-        /// One of these is needed.
+        /// The role needs at least one of these privileges.
         wanted: Privileges,
         nowait: bool,
     },
@@ -572,34 +586,35 @@ pub enum Utility {
     },
 }
 
+/// A COPY statement.
 #[derive(Clone, Debug)]
 pub struct Copy {
     pub table: Option<ObjectName>,
     pub columns: Vec<Name>,
     pub query: Option<Box<Query>>,
     pub from: bool,
-    /// The server's; `None`: the client has the data.
+    /// A file on the server. `None` means STDIN or STDOUT.
     pub file: Option<Box<str>>,
     pub options: Vec<CopyOption>,
     /// WHERE
     pub filter: Option<Expr>,
 }
 
-/// One COPY option, both syntaxes: name in lower case, value, column list, position.
+/// One COPY option, in either syntax. The name is in lower case.
 #[derive(Clone, Debug)]
 pub struct CopyOption {
     pub name: Box<str>,
     pub value: Option<String>,
-    /// Column list; `None` with `star`: all columns.
+    /// The column list. It is empty if `star` is set, which means all columns.
     pub columns: Vec<Name>,
     pub star: bool,
     pub pos: Pos,
 }
 
-/// Which triggers ENABLE TRIGGER and DISABLE TRIGGER are about.
+/// The triggers that ENABLE TRIGGER or DISABLE TRIGGER affects.
 #[derive(Clone, Debug)]
 pub enum TriggerName {
-    /// `ALL`: also those of foreign keys.
+    /// `ALL`, which includes the enforcement of foreign keys.
     All,
     /// `USER`
     Users,

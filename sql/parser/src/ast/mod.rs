@@ -1,5 +1,8 @@
-//! The syntax tree of queries and DML: what was written, nothing resolved. Every node knows the byte offset that
-//! PostgreSQL would report for it.
+//! The raw syntax tree. No name in it is resolved. A node's `pos` is the byte offset that PostgreSQL would report in an
+//! error about that node.
+//!
+//! This module defines expressions, queries and DML. [`ddl`] and its sibling modules define the other statements, and
+//! [`tables`] and [`walk`] search the tree.
 
 #![allow(missing_docs, reason = "most fields and variants are named after the SQL clause that they hold")]
 
@@ -15,43 +18,44 @@ pub mod walk;
 use self::ddl::Ddl;
 use crate::lexer::token::Pos;
 
-/// An identifier: folded unless quoted, cut to 63 bytes.
+/// An identifier: folded to lower case unless quoted, and truncated to 63 bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Name {
     pub text: Box<str>,
     pub pos: Pos,
 }
 
-/// A dotted name.
+/// A possibly qualified name, such as `schema.table`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectName {
     pub parts: Vec<Name>,
 }
 
 impl ObjectName {
+    /// Returns the position of the first part.
     #[inline]
     pub fn pos(&self) -> Pos {
         self.parts.first().map_or(0, |name| name.pos)
     }
 
-    /// The last part.
+    /// Returns the unqualified name.
     #[inline]
     pub fn last(&self) -> &str {
         self.parts.last().map_or("", |name| &name.text)
     }
 
-    /// As written, without quotes: `schema.table`.
+    /// Returns the parts joined by dots, without quotes.
     pub fn display(&self) -> String {
         display(&self.parts)
     }
 }
 
-/// `a.b.c`
+/// Joins the parts of a name with dots, without quotes.
 pub fn display(parts: &[Name]) -> String {
     parts.iter().map(|part| &*part.text).collect::<Vec<_>>().join(".")
 }
 
-/// An expression and where PostgreSQL says it is.
+/// An expression and its position.
 #[derive(Clone, Debug)]
 pub struct Expr {
     pub kind: ExprKind,
@@ -61,7 +65,7 @@ pub struct Expr {
 /// An operator as written.
 #[derive(Clone, Debug)]
 pub struct OperatorName {
-    /// Only from `OPERATOR(schema.op)`.
+    /// Set only by `OPERATOR(schema.op)`.
     pub schema: Option<Name>,
     pub symbol: Box<str>,
     pub pos: Pos,
@@ -70,18 +74,20 @@ pub struct OperatorName {
 /// A type as written.
 #[derive(Clone, Debug)]
 pub struct TypeName {
-    /// The parser has already turned SQL's spellings into names of `pg_catalog`; those have `system` set.
+    /// The parser replaces SQL-standard spellings with their `pg_catalog` names (`integer` becomes `int4`) and then
+    /// sets `system`.
     pub name: ObjectName,
     pub system: bool,
     pub modifiers: Vec<Expr>,
-    /// Field mask of `interval year to month`, as PostgreSQL's typmod range; `None` where absent.
+    /// The fields of `interval year to month`, as the range mask of PostgreSQL's typmod.
     pub interval_fields: Option<i32>,
-    /// Array dimensions.
+    /// The number of array dimensions.
     pub dimensions: usize,
     pub setof: bool,
     pub pos: Pos,
 }
 
+/// The syntactic form of an expression.
 #[derive(Clone, Debug)]
 pub enum ExprKind {
     Null,
@@ -89,14 +95,14 @@ pub enum ExprKind {
     Integer(Box<str>),
     Decimal(Box<str>),
     Text(Box<str>),
-    /// `B'..'` or `X'..'`, the letter in front
+    /// `B'..'` or `X'..'`. The text starts with `b` or `x`.
     Bits(Box<str>),
     Param(u32),
     /// `a`, `t.a`, `s.t.a`, `db.s.t.a`
     Column(Vec<Name>),
     /// `*`, `t.*`
     Star(Vec<Name>),
-    /// `(expr).field`; `None`: `(expr).*`
+    /// `(expr).field`, or `(expr).*` if the name is `None`.
     Field(Box<Expr>, Option<Name>),
     Subscript(Box<Expr>, Vec<Subscript>),
     Prefix(OperatorName, Box<Expr>),
@@ -154,14 +160,14 @@ pub enum ExprKind {
     AtTimeZone(Box<Expr>, Box<Expr>),
     Collate(Box<Expr>, ObjectName),
     Call(Box<Call>),
-    /// `current_date` and its kin, by their word; precision in parentheses.
+    /// An SQL value function such as `current_date`, and its optional precision.
     Keyword(&'static str, Option<i32>),
     Grouping(Vec<Expr>),
-    /// A direct argument of an ordered-set aggregate that the binder writes out. The parser writes none.
+    /// A direct argument of an ordered-set aggregate. Only the binder's rewrites create this node.
     Direct(Box<Expr>),
     /// DEFAULT as a value in INSERT and UPDATE.
     Default,
-    /// The cursor.
+    /// `WHERE CURRENT OF cursor`
     CurrentOf(Name),
 }
 
@@ -175,6 +181,7 @@ pub struct Match {
     pub negated: bool,
 }
 
+/// The operator of a [`Match`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MatchKind {
     Like,
@@ -182,6 +189,7 @@ pub enum MatchKind {
     Similar,
 }
 
+/// `arg [NOT] BETWEEN [SYMMETRIC] low AND high`
 #[derive(Clone, Debug)]
 pub struct Between {
     pub arg: Expr,
@@ -200,12 +208,14 @@ pub struct Quantified {
     pub all: bool,
 }
 
+/// The right operand of ANY or ALL.
 #[derive(Clone, Debug)]
 pub enum QuantifiedRight {
     Array(Expr),
     Query(Box<Query>),
 }
 
+/// `[index]` or `[low:high]`
 #[derive(Clone, Debug)]
 pub enum Subscript {
     Index(Expr),
@@ -228,12 +238,12 @@ pub struct Call {
 }
 
 impl Call {
-    /// `name(args)`
+    /// Builds the call `name(args)`.
     pub fn plain(name: &str, args: impl IntoIterator<Item = Expr>, pos: Pos) -> Self {
         Self::of(ObjectName { parts: vec![Name { text: name.into(), pos }] }, args)
     }
 
-    /// The same for a name of several parts.
+    /// Builds a call of a possibly qualified function.
     pub fn of(name: ObjectName, args: impl IntoIterator<Item = Expr>) -> Self {
         Self {
             name,
@@ -249,18 +259,21 @@ impl Call {
     }
 }
 
+/// A function argument, optionally written as `name => value`.
 #[derive(Clone, Debug)]
 pub struct Argument {
     pub name: Option<Name>,
     pub value: Expr,
 }
 
+/// The OVER clause of a window function call.
 #[derive(Clone, Debug)]
 pub enum Over {
     Name(Name),
     Spec(Box<WindowSpec>),
 }
 
+/// A window definition. `base` names the window that it extends.
 #[derive(Clone, Debug)]
 pub struct WindowSpec {
     pub base: Option<Name>,
@@ -270,16 +283,18 @@ pub struct WindowSpec {
     pub pos: Pos,
 }
 
+/// A window frame clause.
 #[derive(Clone, Debug)]
 pub struct Frame {
     pub units: FrameUnits,
     pub start: FrameBound,
     pub end: FrameBound,
     pub exclude: FrameExclusion,
-    /// The bound that decides whether they fit: the end, or a start that no end fits.
+    /// The position for an error about invalid bounds: the start if it is invalid by itself, otherwise the end.
     pub pos: Pos,
 }
 
+/// The EXCLUDE option of a window frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameExclusion {
     Nothing,
@@ -288,6 +303,7 @@ pub enum FrameExclusion {
     Ties,
 }
 
+/// The mode of a window frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameUnits {
     Rows,
@@ -295,6 +311,7 @@ pub enum FrameUnits {
     Groups,
 }
 
+/// The start or end of a window frame.
 #[derive(Clone, Debug)]
 pub enum FrameBound {
     UnboundedPreceding,
@@ -305,12 +322,13 @@ pub enum FrameBound {
 }
 
 impl FrameBound {
-    /// Can a frame start here at all?
+    /// Returns whether this bound is valid as the start of a frame.
     pub fn may_start(&self) -> bool {
         !matches!(self, FrameBound::UnboundedFollowing)
     }
 }
 
+/// One item of ORDER BY.
 #[derive(Clone, Debug)]
 pub struct SortBy {
     pub expr: Expr,
@@ -318,6 +336,7 @@ pub struct SortBy {
     pub nulls_first: bool,
 }
 
+/// A query body with its WITH, ORDER BY, LIMIT, OFFSET and locking clauses.
 #[derive(Clone, Debug)]
 pub struct Query {
     pub with: Option<With>,
@@ -330,20 +349,22 @@ pub struct Query {
     pub pos: Pos,
 }
 
+/// A WITH clause.
 #[derive(Clone, Debug)]
 pub struct With {
     pub recursive: bool,
     pub items: Vec<Cte>,
 }
 
+/// A common table expression.
 #[derive(Clone, Debug)]
 pub struct Cte {
     pub name: Name,
     pub columns: Vec<Name>,
     pub materialized: Option<bool>,
-    /// What it reads; of an item that writes: nothing.
+    /// The query. It is an empty placeholder if `write` is set.
     pub query: Box<Query>,
-    /// INSERT, UPDATE or DELETE.
+    /// The INSERT, UPDATE or DELETE of a data-modifying CTE.
     pub write: Option<Box<Statement>>,
     pub search: Option<Search>,
     pub cycle: Option<Cycle>,
@@ -369,6 +390,7 @@ pub struct Cycle {
     pub pos: Pos,
 }
 
+/// The body of a [`Query`].
 #[derive(Clone, Debug)]
 pub enum Body {
     Select(Box<Select>),
@@ -376,6 +398,7 @@ pub enum Body {
     SetOperation { kind: SetKind, all: bool, left: Box<Query>, right: Box<Query> },
 }
 
+/// A set operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SetKind {
     Union,
@@ -383,6 +406,7 @@ pub enum SetKind {
     Except,
 }
 
+/// A SELECT, without the clauses that belong to [`Query`].
 #[derive(Clone, Debug)]
 pub struct Select {
     pub distinct: Distinct,
@@ -397,7 +421,7 @@ pub struct Select {
 }
 
 impl Select {
-    /// SELECT of nothing.
+    /// Returns a SELECT without columns or clauses.
     pub fn empty() -> Self {
         Self {
             distinct: Distinct::No,
@@ -413,6 +437,7 @@ impl Select {
     }
 }
 
+/// The DISTINCT clause. `All` is plain DISTINCT, over all columns.
 #[derive(Clone, Debug)]
 pub enum Distinct {
     No,
@@ -420,30 +445,34 @@ pub enum Distinct {
     On(Vec<Expr>),
 }
 
+/// One item of a select list or RETURNING list.
 #[derive(Clone, Debug)]
 pub struct Target {
     pub expr: Expr,
     pub alias: Option<Name>,
-    /// The bytes after the expression that its alias takes, or would take.
+    /// The byte range of the alias, including AS. Without an alias it is the empty range after the expression.
     pub label: ddl::Span,
 }
 
+/// One item of GROUP BY.
 #[derive(Clone, Debug)]
 pub enum GroupItem {
     Expr(Expr),
     Rollup(Vec<GroupItem>),
     Cube(Vec<GroupItem>),
     Sets(Vec<GroupItem>),
-    /// `(a, b)` as one element, `()` where empty.
+    /// `(a, b)` as one item, or the empty grouping set `()`.
     List(Vec<Expr>),
 }
 
+/// A table alias with optional column aliases.
 #[derive(Clone, Debug)]
 pub struct Alias {
     pub name: Name,
     pub columns: Vec<Name>,
 }
 
+/// One item of FROM.
 #[derive(Clone, Debug)]
 pub struct TableRef {
     pub kind: TableRefKind,
@@ -452,11 +481,12 @@ pub struct TableRef {
     pub pos: Pos,
 }
 
+/// The source of a FROM item's rows.
 #[derive(Clone, Debug)]
 pub enum TableRefKind {
     Table(ObjectName),
     Query(Box<Query>),
-    /// One function, or those of ROWS FROM.
+    /// One function call, or the calls of ROWS FROM.
     Function {
         calls: Vec<FunctionRef>,
         ordinality: bool,
@@ -474,14 +504,14 @@ pub struct FunctionRef {
     pub columns: Option<Vec<ColumnDefinition>>,
 }
 
-/// A column that a function returning `record` is said to have.
+/// One column in the column definition list of a function that returns `record`.
 #[derive(Clone, Debug)]
 pub struct ColumnDefinition {
     pub name: Name,
     pub ty: TypeName,
 }
 
-/// A table's rows by chance.
+/// `table TABLESAMPLE method (args) [REPEATABLE (seed)]`
 #[derive(Clone, Debug)]
 pub struct Sample {
     pub table: ObjectName,
@@ -490,6 +520,7 @@ pub struct Sample {
     pub seed: Option<Expr>,
 }
 
+/// A join of two FROM items.
 #[derive(Clone, Debug)]
 pub struct Join {
     pub kind: JoinKind,
@@ -498,6 +529,7 @@ pub struct Join {
     pub condition: JoinCondition,
 }
 
+/// The type of a join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinKind {
     Inner,
@@ -507,6 +539,7 @@ pub enum JoinKind {
     Cross,
 }
 
+/// The condition of a join. `Using` holds the columns and the optional join alias.
 #[derive(Clone, Debug)]
 pub enum JoinCondition {
     None,
@@ -515,6 +548,7 @@ pub enum JoinCondition {
     Natural,
 }
 
+/// A locking clause such as `FOR UPDATE OF t NOWAIT`.
 #[derive(Clone, Debug)]
 pub struct Locking {
     pub strength: LockStrength,
@@ -522,6 +556,7 @@ pub struct Locking {
     pub wait: LockWait,
 }
 
+/// The mode of a row lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockStrength {
     KeyShare,
@@ -530,6 +565,7 @@ pub enum LockStrength {
     Update,
 }
 
+/// The wait policy of a locking clause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockWait {
     Wait,
@@ -537,6 +573,7 @@ pub enum LockWait {
     SkipLocked,
 }
 
+/// An INSERT statement.
 #[derive(Clone, Debug)]
 pub struct Insert {
     pub with: Option<With>,
@@ -545,20 +582,22 @@ pub struct Insert {
     pub columns: Vec<TargetColumn>,
     /// OVERRIDING SYSTEM (true) or USER VALUE.
     pub overriding: Option<bool>,
-    /// `None`: DEFAULT VALUES
+    /// `None` means DEFAULT VALUES.
     pub source: Option<Box<Query>>,
     pub on_conflict: Option<OnConflict>,
     pub returning: Vec<Target>,
 }
 
+/// An ON CONFLICT clause.
 #[derive(Clone, Debug)]
 pub struct OnConflict {
     pub target: ConflictTarget,
-    /// `None`: DO NOTHING
+    /// The assignments and WHERE of DO UPDATE. `None` means DO NOTHING.
     pub update: Option<(Vec<Assignment>, Option<Expr>)>,
     pub pos: Pos,
 }
 
+/// The arbiter specification of ON CONFLICT.
 #[derive(Clone, Debug)]
 pub enum ConflictTarget {
     Any,
@@ -566,20 +605,21 @@ pub enum ConflictTarget {
     Constraint(Name),
 }
 
-/// A column that gets a value, or a part of it: `a`, `a[2]`, `a.field`.
+/// The target of an assignment: `a`, `a[2]` or `a.field`.
 #[derive(Clone, Debug)]
 pub struct TargetColumn {
     pub name: Name,
     pub parts: Vec<Part>,
 }
 
-/// One step into a column's value.
+/// One level of indirection in an assignment target.
 #[derive(Clone, Debug)]
 pub enum Part {
     Field(Name),
     Subscript(Subscript),
 }
 
+/// One item of a SET list.
 #[derive(Clone, Debug)]
 pub enum Assignment {
     /// `a = value`
@@ -588,6 +628,7 @@ pub enum Assignment {
     Row { columns: Vec<TargetColumn>, value: Expr },
 }
 
+/// An UPDATE statement.
 #[derive(Clone, Debug)]
 pub struct Update {
     pub with: Option<With>,
@@ -599,6 +640,7 @@ pub struct Update {
     pub returning: Vec<Target>,
 }
 
+/// A DELETE statement.
 #[derive(Clone, Debug)]
 pub struct Delete {
     pub with: Option<With>,
@@ -609,6 +651,7 @@ pub struct Delete {
     pub returning: Vec<Target>,
 }
 
+/// A MERGE statement.
 #[derive(Clone, Debug)]
 pub struct Merge {
     pub with: Option<With>,
@@ -627,6 +670,7 @@ pub struct MergeClause {
     pub action: MergeAction,
 }
 
+/// The action of a WHEN clause of MERGE.
 #[derive(Clone, Debug)]
 pub enum MergeAction {
     Nothing,

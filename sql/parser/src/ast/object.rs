@@ -1,19 +1,19 @@
-//! Objects that are no relations, as DROP, COMMENT ON and GRANT name them.
+//! The syntax tree of COMMENT ON, GRANT and REVOKE, and the specifications of objects that are not relations.
 
 use super::{Name, ObjectName, TypeName};
 
-/// An object by its kind (in PostgreSQL's words) and name.
+/// The type and name of an object. `kind` is the type as PostgreSQL's messages spell it.
 #[derive(Clone, Debug)]
 pub enum ObjectSpec {
     /// `ROLE r`, `EXTENSION e`, `COLLATION s.c`
     Named(&'static str, ObjectName),
-    /// `FUNCTION f(int)`; without arguments: the only one of its name. `AGGREGATE a(*)` has none.
+    /// `FUNCTION f(int)`. Without an argument list the name must be unique. `AGGREGATE a(*)` has an empty list.
     Routine { kind: &'static str, name: ObjectName, args: Option<Vec<TypeName>> },
     /// `TRIGGER t ON table`
     On { kind: &'static str, name: Name, table: ObjectName },
     /// `CAST (a AS b)`
     Cast(TypeName, TypeName),
-    /// `OPERATOR +(int, int)`; `None`: NONE.
+    /// `OPERATOR +(int, int)`. An operand is `None` for NONE.
     Operator(Box<str>, [Option<TypeName>; 2]),
     /// `OPERATOR CLASS c USING btree`
     OfMethod { kind: &'static str, name: ObjectName, method: Name },
@@ -23,10 +23,10 @@ pub enum ObjectSpec {
     Mapping(Name),
 }
 
-/// What `COMMENT ON` is about.
+/// The object of `COMMENT ON`.
 #[derive(Clone, Debug)]
 pub enum CommentOn {
-    /// `TABLE t`, `INDEX i`...: the kind in PostgreSQL's words.
+    /// `TABLE t`, `INDEX i` and other relations, with the type as PostgreSQL's messages spell it.
     Relation(&'static str, ObjectName),
     /// `COLUMN t.c`
     Column(ObjectName),
@@ -47,7 +47,7 @@ pub struct Grant {
     pub revoke: bool,
     /// WITH GRANT OPTION; GRANT OPTION FOR
     pub option: bool,
-    /// With the columns that they are about, if any.
+    /// Each privilege with its optional column list.
     pub privileges: Vec<(Name, Vec<Name>)>,
     pub on: GrantOn,
     pub roles: Vec<Name>,
@@ -57,7 +57,7 @@ pub struct Grant {
     pub tag: &'static str,
 }
 
-/// What GRANT and REVOKE are about.
+/// The objects of GRANT or REVOKE.
 #[derive(Clone, Debug)]
 pub enum GrantOn {
     /// `TABLE t`
@@ -65,7 +65,7 @@ pub enum GrantOn {
     Sequences(Vec<ObjectName>),
     /// `ALL TABLES IN SCHEMA s`
     AllIn(Name, Vec<Name>),
-    /// Objects of this kind that these roles will make in these schemas.
+    /// ALTER DEFAULT PRIVILEGES: future objects of type `kind` that the roles `of` create in `schemas`.
     Defaults {
         kind: &'static str,
         of: Vec<Name>,

@@ -1,30 +1,33 @@
-//! CREATE FUNCTION and ALTER FUNCTION as written.
+//! The syntax tree of CREATE FUNCTION and ALTER FUNCTION.
 
 use super::{Name, ObjectName, TypeName};
 
+/// A CREATE FUNCTION statement.
 #[derive(Clone, Debug, Default)]
 pub struct CreateRoutine {
     pub or_replace: bool,
     pub name: ObjectName,
     pub parameters: Vec<RoutineParameter>,
-    /// Without it the parameters say what is returned.
+    /// The RETURNS type. Without it, the output parameters determine the result.
     pub returns: Option<TypeName>,
-    /// SETOF, TABLE
+    /// RETURNS SETOF or RETURNS TABLE.
     pub set: bool,
     pub language: Option<Box<str>>,
     pub body: Option<Box<str>>,
     pub options: RoutineOptions,
 }
 
+/// A function parameter or a column of RETURNS TABLE.
 #[derive(Clone, Debug)]
 pub struct RoutineParameter {
     pub name: Option<Name>,
     pub ty: TypeName,
     pub mode: Mode,
-    /// Where the expression stands in the text.
+    /// The byte range of the default expression.
     pub default: Option<(u32, u32)>,
 }
 
+/// The mode of a function parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     In,
@@ -34,7 +37,7 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// `pg_proc.proargmodes`
+    /// Returns the mode's letter in `pg_proc.proargmodes`.
     pub fn letter(self) -> char {
         match self {
             Mode::In => 'i',
@@ -45,7 +48,7 @@ impl Mode {
     }
 }
 
-/// What is said of a function. `None`: nothing.
+/// The attributes of a function. `None` means not specified.
 #[derive(Clone, Debug, Default)]
 pub struct RoutineOptions {
     pub volatility: Option<char>,
@@ -57,6 +60,7 @@ pub struct RoutineOptions {
     pub rows: Option<Box<str>>,
 }
 
+/// The action of ALTER FUNCTION.
 #[derive(Clone, Debug)]
 pub enum AlterRoutine {
     Rename(Name),

@@ -1,27 +1,28 @@
-//! Finds the tables that a query names, in FROM and in all subqueries.
+//! Finds the relations that a query references, in FROM and in all subqueries.
 
 use super::walk::queries;
 use super::{Alias, Body, Distinct, Expr, GroupItem, JoinCondition, ObjectName, Query, Select, TableRef, TableRefKind};
 use crate::lexer::token::Pos;
 
-/// Calls `visit` for every name in FROM that is not an item of a WITH around it. Stops where `visit` answers `false`.
+/// Calls `visit` for every relation name in a FROM clause, except references to an enclosing CTE. Stops when `visit`
+/// returns `false`.
 pub fn tables<'a>(query: &'a Query, visit: &mut dyn FnMut(&'a ObjectName) -> bool) {
     tables_as(query, &mut |name, _| visit(name));
 }
 
-/// The same, with the aliases that the names have there.
+/// Like [`tables`], but also passes each reference's alias.
 pub fn tables_as<'a>(query: &'a Query, visit: &mut dyn FnMut(&'a ObjectName, Option<&'a Alias>) -> bool) {
     Walk { hidden: Vec::new(), visit, done: false }.query(query);
 }
 
-/// Where a query first reads a relation of this plain name.
+/// Returns the position of the query's first unqualified reference to `name`.
 pub fn first_read(query: &Query, name: &str) -> Option<Pos> {
     let mut found = None;
     tables(query, &mut |table| note(table, name, &mut found));
     found
 }
 
-/// Where a FROM item first reads a relation of this plain name.
+/// Returns the position of the FROM item's first unqualified reference to `name`.
 pub fn first_read_in(table: &TableRef, name: &str) -> Option<Pos> {
     let mut found = None;
     let visit = &mut |table: &ObjectName, _: Option<&Alias>| note(table, name, &mut found);
@@ -29,14 +30,14 @@ pub fn first_read_in(table: &TableRef, name: &str) -> Option<Pos> {
     found
 }
 
-/// Where an expression's queries first read a relation of this plain name.
+/// Returns the position of the first unqualified reference to `name` in the expression's subqueries.
 pub fn first_read_by(expr: &Expr, name: &str) -> Option<Pos> {
     let mut found = None;
     queries(expr, &mut |query| found = found.or_else(|| first_read(query, name)));
     found
 }
 
-/// Remembers the place of the first match; `false` once there is one.
+/// Records the position of the first match. Returns whether the search should continue.
 fn note(table: &ObjectName, name: &str, found: &mut Option<Pos>) -> bool {
     if found.is_none() && table.parts.len() == 1 && table.last() == name {
         *found = Some(table.parts[0].pos);
@@ -45,7 +46,7 @@ fn note(table: &ObjectName, name: &str, found: &mut Option<Pos>) -> bool {
 }
 
 struct Walk<'a, 'v> {
-    /// Names of the WITH items around.
+    /// The names of the CTEs in scope.
     hidden: Vec<&'a str>,
     visit: &'v mut dyn FnMut(&'a ObjectName, Option<&'a Alias>) -> bool,
     done: bool,

@@ -1,9 +1,10 @@
-//! CREATE TRIGGER as written.
+//! The syntax tree of CREATE TRIGGER.
 
 use cairn_sql_catalog::trigger::Events;
 
 use super::{Expr, Name, ObjectName};
 
+/// A CREATE TRIGGER statement.
 #[derive(Clone, Debug)]
 pub struct CreateTrigger {
     pub or_replace: bool,

@@ -3,6 +3,7 @@
 use super::ddl::Constraint;
 use super::{Expr, Name, ObjectName, TypeName};
 
+/// A statement that creates, alters or drops a type or domain.
 #[derive(Clone, Debug)]
 pub enum TypeStatement {
     CreateEnum { name: ObjectName, labels: Vec<Box<str>> },
@@ -12,6 +13,7 @@ pub enum TypeStatement {
     Drop { names: Vec<ObjectName>, domain: bool, if_exists: bool, cascade: bool },
 }
 
+/// A CREATE DOMAIN statement.
 #[derive(Clone, Debug)]
 pub struct CreateDomain {
     pub name: ObjectName,
@@ -20,6 +22,7 @@ pub struct CreateDomain {
     pub constraints: Vec<Constraint>,
 }
 
+/// An attribute of a composite type.
 #[derive(Clone, Debug)]
 pub struct AttributeDefinition {
     pub name: Name,
@@ -27,6 +30,7 @@ pub struct AttributeDefinition {
     pub collation: Option<ObjectName>,
 }
 
+/// The action of ALTER TYPE or ALTER DOMAIN.
 #[derive(Clone, Debug)]
 pub enum AlterType {
     Rename(Name),
@@ -35,7 +39,7 @@ pub enum AlterType {
     AddValue {
         label: Box<str>,
         if_not_exists: bool,
-        /// Beside which label, and whether before it.
+        /// The adjacent label, and whether the new label goes before it.
         beside: Option<(Box<str>, bool)>,
     },
     RenameValue {
@@ -58,10 +62,11 @@ pub enum AlterType {
         from: Name,
         to: Name,
     },
-    /// Constraints are always valid.
+    /// Domain constraints are always validated, so this only checks the name.
     ValidateConstraint(Name),
 }
 
+/// A change to one attribute of a composite type.
 #[derive(Clone, Debug)]
 pub enum AlterAttribute {
     Add(AttributeDefinition),

@@ -1,11 +1,11 @@
-//! Finds the queries inside an expression.
+//! Searches an expression's syntax tree for subqueries and function calls.
 
 use cairn_sql_types::functions;
 use cairn_sql_types::kernel::Body::Set;
 
 use super::{Body, Call, Expr, ExprKind, Over, QuantifiedRight, Query, Subscript};
 
-/// Calls `visit` for every query directly inside this expression (not for queries inside those).
+/// Calls `visit` for every subquery of the expression, without descending into the subqueries.
 pub fn queries<'a>(expr: &'a Expr, visit: &mut dyn FnMut(&'a Query)) {
     parts(expr, &mut |part| {
         if let Part::Query(query) = part {
@@ -14,7 +14,7 @@ pub fn queries<'a>(expr: &'a Expr, visit: &mut dyn FnMut(&'a Query)) {
     });
 }
 
-/// Does the expression call a function that returns a set? Queries inside it are not looked at.
+/// Returns whether the expression calls a built-in set-returning function outside its subqueries.
 pub fn calls_set(expr: &Expr) -> bool {
     let mut found = false;
     parts(expr, &mut |part| {
@@ -25,7 +25,7 @@ pub fn calls_set(expr: &Expr) -> bool {
     found
 }
 
-/// Does it need more rows than one: an aggregate, or a window?
+/// Returns whether the expression calls an aggregate or window function outside its subqueries.
 pub fn calls_aggregate(expr: &Expr) -> bool {
     let mut found = false;
     parts(expr, &mut |part| {
@@ -36,7 +36,7 @@ pub fn calls_aggregate(expr: &Expr) -> bool {
     found
 }
 
-/// What an expression is asked for.
+/// A node that [`parts`] reports.
 enum Part<'a> {
     Query(&'a Query),
     Call(&'a Call),
@@ -129,7 +129,7 @@ fn parts<'a>(expr: &'a Expr, visit: &mut dyn FnMut(Part<'a>)) {
     }
 }
 
-/// Is the query a plain VALUES list without any clause?
+/// Returns the rows of a query that is a VALUES list without any other clause.
 pub fn plain_values(query: &Query) -> Option<&Vec<Vec<Expr>>> {
     let bare = query.with.is_none()
         && query.order_by.is_empty()

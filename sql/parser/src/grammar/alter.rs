@@ -16,7 +16,8 @@ use super::{Parsed, Parser};
 use crate::ast::ddl::{AlterAction, Ddl, ObjectKind, ReplicaIdentity, SequenceOption, TriggerName, Tuning};
 use crate::ast::{Name, ObjectName};
 
-/// `ENABLE [REPLICA | ALWAYS] TRIGGER`: how many words, and `pg_trigger.tgenabled`.
+/// Looks ahead for `ENABLE [REPLICA | ALWAYS] TRIGGER` or `DISABLE TRIGGER`. Returns the number of words and the value
+/// for `pg_trigger.tgenabled`.
 fn trigger_state(p: &Parser<'_>) -> Option<(usize, char)> {
     let forms = [
         ("enable", "replica", 'R'),
@@ -156,7 +157,7 @@ fn alter_action(p: &mut Parser<'_>) -> Parsed<AlterAction> {
             p.skip(1);
             Ok(AlterAction::SetTrigger(letter, which))
         }
-        // Without inheritance there is nothing to end.
+        // Rules, inheritance, partitions, row security and typed tables are not supported.
         "enable" | "disable" | "inherit" | "attach" | "detach" | "validate" | "force" | "no" | "of" | "not" => {
             let second = p.word_ahead(1).unwrap_or_default().to_uppercase();
             p.unsupported(format!("ALTER TABLE {} {second}", word.to_uppercase()).trim_end(), pos)
@@ -165,7 +166,7 @@ fn alter_action(p: &mut Parser<'_>) -> Parsed<AlterAction> {
     }
 }
 
-/// Behind the table: `SET ...`
+/// The `SET ...` actions of ALTER TABLE.
 fn alter_set(p: &mut Parser<'_>) -> Parsed<AlterAction> {
     let pos = p.pos();
     p.skip(1);
@@ -291,7 +292,7 @@ fn alter_column(p: &mut Parser<'_>) -> Parsed<AlterAction> {
     set_identity(p, column)
 }
 
-/// Behind TYPE.
+/// The rest of `ALTER COLUMN column TYPE`.
 fn column_type(p: &mut Parser<'_>, column: Name) -> Parsed<AlterAction> {
     let ty = type_name(p)?;
     let collation = if p.eat_word("collate") { Some(p.any_name()?) } else { None };
@@ -308,7 +309,7 @@ pub(super) fn generated_when(p: &mut Parser<'_>) -> Parsed<bool> {
     Ok(false)
 }
 
-/// `[ ( options ) ]` behind IDENTITY.
+/// The optional `( options )` after IDENTITY.
 pub(super) fn identity_options(p: &mut Parser<'_>) -> Parsed<Vec<SequenceOption>> {
     let mut options = Vec::new();
     if p.eat('(') {
@@ -342,7 +343,7 @@ fn column_storage_action(p: &mut Parser<'_>) -> Parsed<Option<Tuning>> {
     }))
 }
 
-/// `SET GENERATED ALWAYS`, `SET INCREMENT BY 2`, `RESTART [WITH 5]`, one after the other
+/// One or more of `SET GENERATED ...`, `SET sequence_option` and `RESTART [WITH n]`.
 fn set_identity(p: &mut Parser<'_>, column: Name) -> Parsed<AlterAction> {
     let mut always = None;
     let mut options = Vec::new();

@@ -1,5 +1,5 @@
-//! Function calls: the plain syntax with DISTINCT, ORDER BY, FILTER and OVER, and SQL's special ones
-//! (`EXTRACT(field FROM x)`, `TRIM(BOTH FROM x)`, ...), which become plain calls.
+//! Function calls, ORDER BY lists and window definitions. SQL's special call syntaxes, such as `EXTRACT(field FROM x)`
+//! and `TRIM(BOTH FROM x)`, become ordinary calls.
 
 use super::expr::{expr, expr_at, level, operator_name, restricted_expr};
 use super::{Parsed, Parser};
@@ -10,19 +10,19 @@ use crate::ast::{
 use crate::files::FileFormat;
 use crate::lexer::token::{Pos, TokenKind};
 
-/// A call of a function in `pg_catalog` that the grammar made.
+/// Builds a call of a function in `pg_catalog`.
 pub(super) fn system_call(name: &str, args: Vec<Expr>, pos: Pos) -> Expr {
     let part = |text: &str| Name { text: text.into(), pos };
     let call = Call::of(ObjectName { parts: vec![part("pg_catalog"), part(name)] }, args);
     Expr { kind: ExprKind::Call(Box::new(call)), pos }
 }
 
-/// A text that the grammar made.
+/// Builds a string literal.
 pub(super) fn text(value: &str, pos: Pos) -> Expr {
     Expr { kind: ExprKind::Text(value.into()), pos }
 }
 
-/// `name(...)` with all its trimmings; `None` when no call begins here.
+/// `name(...)` with optional WITHIN GROUP, FILTER and OVER. Returns `None` if no call starts at the current token.
 pub(super) fn function_call(p: &mut Parser<'_>) -> Parsed<Option<Expr>> {
     let mut count = 1;
     while p.is_ahead(count, '.') && matches!(p.ahead(count + 1).kind, TokenKind::Word(_) | TokenKind::Quoted(_)) {
@@ -284,7 +284,7 @@ fn position_arguments(p: &mut Parser<'_>) -> Parsed<Vec<Expr>> {
     Ok(vec![text, sought])
 }
 
-/// `FROM`/`FOR` in any order, SIMILAR, or plain arguments.
+/// The arguments of SUBSTRING: `FROM` and `FOR` in any order, `SIMILAR ... ESCAPE`, or a plain list.
 fn substring_arguments(p: &mut Parser<'_>) -> Parsed<(&'static str, Vec<Expr>)> {
     if p.is(')') {
         return Ok(("substring", Vec::new()));

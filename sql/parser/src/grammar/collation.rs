@@ -5,7 +5,7 @@ use crate::ast::collation::{AlterCollation, CollationOption, CollationStatement}
 use crate::ast::ddl::Ddl;
 use crate::ast::{Name, ObjectName};
 
-/// `[IF NOT EXISTS] name FROM other | ( option = value, ... )`. The parser stands behind COLLATION.
+/// The rest of CREATE COLLATION: `[IF NOT EXISTS] name { FROM other | ( option = value, ... ) }`.
 pub(super) fn create_collation(p: &mut Parser<'_>) -> Parsed<Ddl> {
     let if_not_exists = p.eat_words(&["if", "not", "exists"]);
     let name = p.any_name()?;
@@ -33,7 +33,7 @@ fn collation_option(p: &mut Parser<'_>) -> Parsed<CollationOption> {
     Ok(CollationOption { name, value })
 }
 
-/// The parser stands behind COLLATION.
+/// The rest of ALTER COLLATION.
 pub(super) fn alter_collation(p: &mut Parser<'_>) -> Parsed<Ddl> {
     let name = p.any_name()?;
     let action = if p.eat_words(&["rename", "to"]) {

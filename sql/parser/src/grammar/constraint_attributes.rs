@@ -1,5 +1,5 @@
-//! What stands behind a constraint: `[NOT] DEFERRABLE`, `INITIALLY ...`, `NOT VALID`, `NO INHERIT`. PostgreSQL reads it in two
-//! ways, with messages of their own: behind a constraint of a column and behind one of the table.
+//! Constraint attributes: `[NOT] DEFERRABLE`, `INITIALLY ...`, `NOT VALID` and `NO INHERIT`. PostgreSQL has separate
+//! rules, with different error messages, for column constraints and table constraints.
 
 use cairn_sql_catalog::schema::Deferral;
 use cairn_sql_types::{SqlError, SqlState};
@@ -8,7 +8,7 @@ use super::{Parsed, Parser};
 use crate::ast::ddl::{Attributes, ConstraintKind};
 use crate::lexer::token::Pos;
 
-/// One clause about time.
+/// A DEFERRABLE or INITIALLY clause.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Clause {
     Deferrable(bool),
@@ -38,7 +38,7 @@ fn deferral_clause(p: &mut Parser<'_>) -> Option<Clause> {
     clauses.into_iter().find_map(|(words, clause)| p.eat_words(words).then_some(clause))
 }
 
-/// Behind a constraint of a column.
+/// Parses the attributes of a column constraint.
 pub(super) fn column_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parsed<Attributes> {
     let no_inherit = matches!(kind, ConstraintKind::Check(_)) && p.eat_words(&["no", "inherit"]);
     let (mut deferrable, mut deferred) = (None, None);
@@ -65,7 +65,7 @@ pub(super) fn column_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Pa
     Ok(Attributes { deferral: deferral(deferrable, deferred), not_valid: false, no_inherit })
 }
 
-/// Behind a constraint of the table, and in ALTER CONSTRAINT.
+/// Parses the attributes of a table constraint or of ALTER CONSTRAINT.
 pub(super) fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parsed<Attributes> {
     let (mut deferrable, mut deferred) = (None, None);
     let mut attributes = Attributes::default();

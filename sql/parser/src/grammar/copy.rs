@@ -1,4 +1,4 @@
-//! COPY, in the present syntax (`WITH (FORMAT csv, ...)`) and the old one (`WITH CSV HEADER`).
+//! COPY, in the current syntax (`WITH (FORMAT csv, ...)`) and the legacy syntax (`WITH CSV HEADER`).
 
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -58,7 +58,8 @@ pub(super) fn copy(p: &mut Parser<'_>) -> Parsed<Utility> {
     Ok(Utility::Copy(Box::new(copy)))
 }
 
-/// `(INSERT ... RETURNING ...)`: the rows that a statement returns are those of a WITH item.
+/// Parses `(INSERT ... RETURNING ...)` or another parenthesized statement. A write becomes a query over a
+/// data-modifying CTE.
 fn returning_query(p: &mut Parser<'_>) -> Parsed<Box<Query>> {
     let pos = p.pos();
     p.expect('(')?;
@@ -84,7 +85,7 @@ fn returning_query(p: &mut Parser<'_>) -> Parsed<Box<Query>> {
     Ok(Box::new(query))
 }
 
-/// STDIN or STDOUT, or a file of the server. Its programs are not reachable through SQL.
+/// STDIN or STDOUT (`None`), or a file on the server. PROGRAM is rejected: SQL cannot start processes.
 fn copy_target(p: &mut Parser<'_>) -> Parsed<Option<Box<str>>> {
     let pos = p.pos();
     if p.eat_word("stdin") || p.eat_word("stdout") {

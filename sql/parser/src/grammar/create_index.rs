@@ -1,4 +1,4 @@
-//! CREATE \[UNIQUE\] INDEX, and what it shares with keys and ON CONFLICT: what an index is over.
+//! CREATE INDEX, and the index elements and options that it shares with constraints and ON CONFLICT.
 
 use super::create_table::storage_options;
 use super::expr::expr;
@@ -7,7 +7,7 @@ use super::{Parsed, Parser};
 use crate::ast::ddl::{CreateIndex, Ddl, IndexItem, KeyOptions};
 use crate::ast::{Expr, ExprKind};
 
-/// Behind CREATE \[UNIQUE\] INDEX.
+/// The rest of `CREATE [UNIQUE] INDEX`.
 pub(super) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parsed<Ddl> {
     let concurrently = p.eat_word("concurrently");
     let (if_not_exists, name) = match p.eat_words(&["if", "not", "exists"]) {
@@ -16,7 +16,7 @@ pub(super) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parsed<Ddl> {
         false => (false, Some(p.name()?)),
     };
     p.expect_word("on")?;
-    // Without partitions and inheritance there is nothing below a table.
+    // ONLY has no effect, because there are no partitions and no inheritance.
     p.eat_word("only");
     let table = p.object_name()?;
     p.eat_operator("*");
@@ -33,7 +33,7 @@ pub(super) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parsed<Ddl> {
     Ok(Ddl::CreateIndex(Box::new(index)))
 }
 
-/// `column | function(...) | (expression)`, then `[COLLATE c] [operator class [(...)]] [ASC | DESC] [NULLS FIRST | LAST]`.
+/// `{ column | function(...) | (expression) } [COLLATE c] [opclass] [ASC | DESC] [NULLS FIRST | LAST]`
 pub(super) fn index_item(p: &mut Parser<'_>) -> Parsed<IndexItem> {
     let expr = index_expr(p)?;
     let mut item = IndexItem { expr, class: None, descending: None, nulls_first: None };
@@ -62,7 +62,7 @@ pub(super) fn index_item(p: &mut Parser<'_>) -> Parsed<IndexItem> {
     Ok(item)
 }
 
-/// A column's name, a function call, or any expression in parentheses.
+/// A column name, a function call or a parenthesized expression.
 pub(super) fn index_expr(p: &mut Parser<'_>) -> Parsed<Expr> {
     let pos = p.pos();
     if p.eat('(') {
@@ -87,7 +87,7 @@ pub(super) fn index_expr(p: &mut Parser<'_>) -> Parsed<Expr> {
     }
 }
 
-/// NULLS [NOT] DISTINCT
+/// Parses an optional `NULLS [NOT] DISTINCT`, and returns whether NOT was given.
 pub(super) fn nulls_not_distinct(p: &mut Parser<'_>) -> bool {
     let equal = p.eat_words(&["nulls", "not", "distinct"]);
     if !equal {
@@ -108,7 +108,7 @@ fn index_storage(p: &mut Parser<'_>, options: &mut KeyOptions) -> Parsed<()> {
     Ok(())
 }
 
-/// Behind the columns of PRIMARY KEY and UNIQUE: `[INCLUDE (...)] [WITH (...)] [USING INDEX TABLESPACE name]`.
+/// The options of PRIMARY KEY and UNIQUE: `[INCLUDE (...)] [WITH (...)] [USING INDEX TABLESPACE name]`.
 pub(super) fn key_options(p: &mut Parser<'_>, options: &mut KeyOptions) -> Parsed<()> {
     if p.eat_word("include") {
         options.include = p.parenthesized(index_item)?;

@@ -1,4 +1,5 @@
-//! CREATE TABLE, with Cairn's own clauses, and what ALTER TABLE shares with it: column definitions and constraints.
+//! CREATE TABLE, including Cairn's DISTRIBUTED and IN TIER clauses. ALTER TABLE shares the rules for column definitions
+//! and constraints.
 
 use cairn_sql_catalog::schema::{ForeignAction, OnCommit};
 use cairn_sql_types::{SqlError, SqlState};
@@ -18,7 +19,7 @@ use crate::ast::ddl::{
 };
 use crate::lexer::token::TokenKind;
 
-/// Behind CREATE [UNLOGGED] TABLE.
+/// The rest of `CREATE [TEMPORARY | UNLOGGED] TABLE`.
 pub(super) fn create_table(p: &mut Parser<'_>, persistence: Persistence) -> Parsed<Ddl> {
     let if_not_exists = p.eat_words(&["if", "not", "exists"]);
     let mut table = CreateTable::new(p.object_name()?, persistence);
@@ -47,7 +48,7 @@ pub(super) fn create_table(p: &mut Parser<'_>, persistence: Persistence) -> Pars
     Ok(Ddl::CreateTable(table))
 }
 
-/// `(a, b)` of CREATE TABLE ... AS: names without types.
+/// The column names, without types, of CREATE TABLE AS.
 fn column_name_list(p: &mut Parser<'_>) -> Parsed<Vec<Name>> {
     p.parenthesized(Parser::name)
 }
@@ -83,7 +84,7 @@ fn table_elements(p: &mut Parser<'_>, table: &mut CreateTable) -> Parsed<()> {
     }
 }
 
-/// Behind LIKE: the table, and what is taken from it.
+/// The rest of a LIKE clause: the source table and the INCLUDING and EXCLUDING options.
 fn like_clause(p: &mut Parser<'_>, at: usize) -> Parsed<Like> {
     let source = p.object_name()?;
     let mut include = Include::default();
@@ -117,7 +118,7 @@ fn like_clause(p: &mut Parser<'_>, at: usize) -> Parsed<Like> {
     Ok(Like { source, at, include })
 }
 
-/// Clauses behind the columns, in any order.
+/// Parses the clauses after the column list, in any order.
 pub(super) fn table_clauses(p: &mut Parser<'_>, table: &mut CreateTable) -> Parsed<()> {
     loop {
         let pos = p.pos();
@@ -153,7 +154,7 @@ pub(super) fn table_clauses(p: &mut Parser<'_>, table: &mut CreateTable) -> Pars
             }
             Some("in") if p.word_ahead(1) == Some("tier") => {
                 p.skip(2);
-                // The usual one is called `default`.
+                // The name may be a reserved word: the default tier is called `default`.
                 table.tier = Some(p.label()?);
             }
             Some("tablespace") => {
@@ -168,7 +169,7 @@ pub(super) fn table_clauses(p: &mut Parser<'_>, table: &mut CreateTable) -> Pars
     }
 }
 
-/// Behind DISTRIBUTED.
+/// The rest of a DISTRIBUTED clause.
 pub(super) fn distribution_clause(p: &mut Parser<'_>) -> Parsed<Distribution> {
     if p.eat_word("globally") {
         return Ok(Distribution::Globally);
@@ -267,7 +268,7 @@ pub(super) fn column_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>
     Ok(Some(Constraint { name, kind, pos, attributes, options }))
 }
 
-/// A constraint of the table; `None` (without movement) when a column begins.
+/// Parses a table constraint. Returns `None` if a column definition starts at the current token.
 pub(super) fn table_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>> {
     let pos = p.pos();
     if !matches!(p.word_ahead(0), Some("constraint" | "check" | "primary" | "unique" | "foreign" | "exclude")) {
@@ -320,7 +321,7 @@ fn exclusion_constraint(p: &mut Parser<'_>, options: &mut KeyOptions) -> Parsed<
     Ok(ConstraintKind::Exclude(Box::new(Exclude { method, items, predicate })))
 }
 
-/// `(columns)`, or `USING INDEX name`, which leaves them empty.
+/// `(columns)`, or `USING INDEX name`, for which the returned list is empty.
 fn constraint_columns(p: &mut Parser<'_>, options: &mut KeyOptions) -> Parsed<Vec<Name>> {
     if p.eat_words(&["using", "index"]) {
         options.index = Some(p.name()?);
@@ -356,7 +357,7 @@ fn references_clause(p: &mut Parser<'_>, columns: Vec<Name>) -> Parsed<Foreign> 
         let pos = p.pos();
         if p.eat_word("match") {
             if p.eat_word("partial") {
-                // PostgreSQL's own words, and it has no other.
+                // PostgreSQL rejects it with the same message.
                 let message = "MATCH PARTIAL not yet implemented";
                 return Err(SqlError::unsupported_message(message).at(pos + 1));
             }

@@ -60,7 +60,7 @@ fn fetch_direction(p: &mut Parser<'_>) -> Parsed<FetchDirection> {
     if counted {
         return Ok(FetchDirection::Forward(p.signed_integer()?));
     }
-    // A cursor may be called like a direction: then nothing follows it.
+    // If the word ends the statement, it is the cursor's name and not a direction.
     let last = matches!(p.ahead(1).kind, TokenKind::End | TokenKind::Punct(';'));
     let Some(word) = p.word_ahead(0).filter(|_| !last).map(str::to_owned) else {
         return Ok(FetchDirection::Forward(1));

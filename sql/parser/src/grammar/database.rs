@@ -1,4 +1,4 @@
-//! Databases and what sessions in them begin with: CREATE, DROP and ALTER DATABASE, ALTER ROLE ... SET.
+//! CREATE, DROP and ALTER DATABASE, and the session defaults that ALTER DATABASE and ALTER ROLE set.
 
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -10,12 +10,13 @@ use crate::ast::ddl::Utility;
 use crate::lexer::token::TokenKind;
 use crate::utility::{DatabaseCommand, DatabaseOptions, DefaultsChange, PlainUtility};
 
-/// A message that points nowhere, as PostgreSQL's about these statements.
+/// Fails without a position, as PostgreSQL does for these options.
 fn refused<T>(state: SqlState, message: String) -> Parsed<T> {
     Err(SqlError::new(state, message))
 }
 
-/// A statement about a database or a role's settings that begins here; `None`: another one does.
+/// Parses a statement about a database or a role's settings, or CREATE SCHEMA with elements. Returns `None` for any
+/// other statement.
 pub(super) fn database_statement(p: &mut Parser<'_>) -> Parsed<Option<Utility>> {
     let command = match (p.word_ahead(0), p.word_ahead(1)) {
         (Some("create"), Some("database")) => create_database(p)?,
@@ -66,7 +67,7 @@ fn create_database(p: &mut Parser<'_>) -> Parsed<DatabaseCommand> {
             "tablespace" if value != "pg_default" => {
                 return refused(SqlState::UNDEFINED_OBJECT, format!("tablespace \"{value}\" does not exist"));
             }
-            // Copies are made row by row, and text is compared by bytes whoever provides the locale.
+            // These have no effect: templates are always copied row by row, and text is always compared bytewise.
             "strategy" | "locale_provider" | "collation_version" | "tablespace" | "oid" => {}
             _ => common_option(&option, &value, &mut options)?,
         }
@@ -74,7 +75,7 @@ fn create_database(p: &mut Parser<'_>) -> Parsed<DatabaseCommand> {
     Ok(DatabaseCommand::Create { name, template, owner, options })
 }
 
-/// `name [=] value`; no value: DEFAULT.
+/// `name [=] value`. The value is `None` for DEFAULT.
 fn database_option(p: &mut Parser<'_>) -> Parsed<(Name, Option<String>)> {
     let mut option = p.label()?;
     if &*option.text == "connection" {
@@ -94,7 +95,7 @@ fn database_option(p: &mut Parser<'_>) -> Parsed<(Name, Option<String>)> {
     Ok((option, value))
 }
 
-/// An option of CREATE and ALTER DATABASE.
+/// Applies an option that CREATE DATABASE and ALTER DATABASE share.
 fn common_option(option: &Name, value: &str, options: &mut DatabaseOptions) -> Parsed<()> {
     let boolean = || match value {
         "true" | "on" | "1" | "yes" => Ok(true),
@@ -160,7 +161,7 @@ fn alter_database(p: &mut Parser<'_>) -> Parsed<Utility> {
     command(DatabaseCommand::Alter { name, options })
 }
 
-/// `ALTER ROLE name [IN DATABASE name] SET ...`; `None`: another form.
+/// `ALTER ROLE name [IN DATABASE name] { SET | RESET } ...`. Returns `None` for other forms of ALTER ROLE.
 fn alter_role(p: &mut Parser<'_>) -> Parsed<Option<Utility>> {
     let start = p.at;
     p.skip(2);

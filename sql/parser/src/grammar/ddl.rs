@@ -1,4 +1,4 @@
-//! CREATE, ALTER, DROP, TRUNCATE.
+//! CREATE, DROP and TRUNCATE: dispatch by object type.
 
 use super::collation::create_collation;
 use super::create_index::create_index;
@@ -144,7 +144,7 @@ pub(super) fn drop_statement(p: &mut Parser<'_>) -> Parsed<Ddl> {
     Ok(Ddl::Drop { kind, names, if_exists, cascade, concurrently })
 }
 
-/// CASCADE (true), RESTRICT or nothing.
+/// Parses an optional CASCADE or RESTRICT, and returns whether it was CASCADE.
 pub(super) fn drop_behavior(p: &mut Parser<'_>) -> bool {
     let cascade = p.eat_word("cascade");
     if !cascade {

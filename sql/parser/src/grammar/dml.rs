@@ -38,7 +38,7 @@ pub(super) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parsed<Insert> {
     Ok(insert)
 }
 
-/// `OVERRIDING SYSTEM VALUE` (true) or `OVERRIDING USER VALUE`, if it is there.
+/// An optional `OVERRIDING SYSTEM VALUE` (true) or `OVERRIDING USER VALUE` (false).
 pub(super) fn overriding_clause(p: &mut Parser<'_>) -> Parsed<Option<bool>> {
     if !p.eat_word("overriding") {
         return Ok(None);
@@ -143,7 +143,7 @@ pub(super) fn delete(p: &mut Parser<'_>, with: Option<With>) -> Parsed<Delete> {
     Ok(Delete { with, table, alias, using, filter, returning })
 }
 
-/// `[ONLY] name [*] [[AS] alias]`, where these words do not begin an alias.
+/// `[ONLY] name [*] [[AS] alias]`. A word in `stops` is not read as an alias.
 pub(super) fn target_table(p: &mut Parser<'_>, stops: &[&str]) -> Parsed<(ObjectName, Option<Name>)> {
     p.eat_word("only");
     let table = p.object_name()?;

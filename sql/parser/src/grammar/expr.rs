@@ -1,8 +1,5 @@
-//! Expressions: precedence climbing by PostgreSQL's table.
-//!
-//! ```text
-//! OR < AND < NOT < IS < comparison < BETWEEN IN LIKE < other operators < + - < * / % < ^ < AT TIME ZONE < COLLATE < unary +- < [] ::
-//! ```
+//! Expressions, parsed by precedence climbing. [`level`] lists PostgreSQL's precedence levels. Subscripts and `::` bind
+//! more tightly than all of them.
 
 use super::infix::{infix, infix_level};
 use super::primary::primary;
@@ -11,7 +8,8 @@ use super::{Parsed, Parser};
 use crate::ast::{Expr, ExprKind, OperatorName, Subscript};
 use crate::lexer::token::{Pos, TokenKind};
 
-/// Binding strengths, weakest first.
+/// Precedence levels, lowest first. `RANGE` is BETWEEN, IN, LIKE and SIMILAR TO. `OPERATOR` is any operator without a
+/// level of its own.
 pub(super) mod level {
     pub(crate) const OR: u8 = 1;
     pub(crate) const AND: u8 = 2;
@@ -28,7 +26,7 @@ pub(super) mod level {
     pub(crate) const SIGN: u8 = 13;
 }
 
-/// Does the operand behind a non-associative operator end this expression?
+/// Returns whether the expression's text ends with an operand, rather than with a keyword or parenthesis.
 fn ends_with_operand(kind: &ExprKind) -> bool {
     matches!(kind, ExprKind::Binary(..) | ExprKind::IsDistinct { .. } | ExprKind::Between(_) | ExprKind::Match(_))
 }
@@ -38,18 +36,18 @@ pub(super) fn expr(p: &mut Parser<'_>) -> Parsed<Expr> {
     expr_at(p, level::OR, false)
 }
 
-/// `b_expr`: without AND, OR, NOT, IN, LIKE, BETWEEN, IS NULL at the top.
+/// `b_expr`: an expression without a top-level AND, OR, NOT, IN, LIKE, BETWEEN or IS NULL.
 pub(super) fn restricted_expr(p: &mut Parser<'_>) -> Parsed<Expr> {
     expr_at(p, level::OR, true)
 }
 
-/// An expression whose operators bind at least as strongly as `min`.
+/// Parses an expression whose operators have precedence `min` or higher.
 pub(super) fn expr_at(p: &mut Parser<'_>, min: u8, restricted: bool) -> Parsed<Expr> {
     p.check_stack()?;
     let outer = std::mem::take(&mut p.height);
     let mut left = prefix(p, restricted)?;
-    // Non-associative operators lower the ceiling: `a = b = c` is a syntax error, but `a IS NULL = c` is not, whose left side ends
-    // with a word.
+    // A non-associative operator lowers the ceiling, so `a = b = c` is a syntax error. `a IS NULL = c` is valid,
+    // because its left side ends with a keyword.
     let mut ceiling = u8::MAX;
     while let Some(found) = infix_level(p, restricted)
         && found >= min
@@ -68,7 +66,8 @@ pub(super) fn expr_at(p: &mut Parser<'_>, min: u8, restricted: bool) -> Parsed<E
     Ok(left)
 }
 
-/// NOT, signs, prefix operators; then a primary with its postfixes.
+/// Parses NOT, a sign or another prefix operator with its operand, or else a primary expression with its postfix
+/// operators.
 fn prefix(p: &mut Parser<'_>, restricted: bool) -> Parsed<Expr> {
     let pos = p.pos();
     if !restricted && p.is_word("not") {
@@ -123,8 +122,8 @@ pub(super) fn operator_name(p: &mut Parser<'_>) -> Parsed<OperatorName> {
     Ok(OperatorName { schema, symbol, pos })
 }
 
-/// `::type`, `[subscript]`, `.field` behind a primary. Only columns, parameters and what stands in parentheses take
-/// subscripts.
+/// Parses any `::type`, `[subscript]` and `.field` after `expr`. Only columns, parameters and parenthesized expressions
+/// may be subscripted.
 pub(super) fn postfix(p: &mut Parser<'_>, mut expr: Expr, mut subscriptable: bool) -> Parsed<Expr> {
     loop {
         let pos = p.pos();
@@ -158,7 +157,7 @@ pub(super) fn postfix(p: &mut Parser<'_>, mut expr: Expr, mut subscriptable: boo
     }
 }
 
-/// Does the token before this one close a parenthesis? (`(t).field`)
+/// Returns whether the previous token is a closing parenthesis, as in `(t).field`.
 fn follows_closing_paren(p: &Parser<'_>) -> bool {
     p.at > 0 && p.tokens[p.at - 1].kind == TokenKind::Punct(')')
 }
@@ -169,7 +168,7 @@ fn field_selection(p: &mut Parser<'_>, expr: Expr, pos: Pos) -> Parsed<Expr> {
     Ok(Expr { kind: ExprKind::Field(Box::new(expr), name), pos })
 }
 
-/// `[i]`, `[a:b]`, repeated.
+/// Any number of `[i]` and `[a:b]`.
 pub(super) fn subscript_list(p: &mut Parser<'_>) -> Parsed<Vec<Subscript>> {
     let mut subscripts = Vec::new();
     while p.eat('[') {

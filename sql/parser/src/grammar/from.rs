@@ -14,7 +14,7 @@ use crate::lexer::keyword::{Class, class};
 use crate::lexer::token::TokenKind;
 use cairn_sql_types::{SqlError, SqlState};
 
-/// One item of FROM with the joins that follow it.
+/// Parses one item of FROM, including the joins that follow it.
 pub(super) fn table_ref(p: &mut Parser<'_>) -> Parsed<TableRef> {
     p.check_stack()?;
     let mut left = table_primary(p)?;
@@ -127,7 +127,7 @@ fn parenthesized_ref(p: &mut Parser<'_>, lateral: bool) -> Parsed<TableRef> {
     Ok(inner)
 }
 
-/// A function call in FROM: a name with `(`, or one of the value words.
+/// Parses a function call in FROM. SQL value functions and special call syntaxes are allowed too.
 fn table_function(p: &mut Parser<'_>) -> Parsed<Option<Expr>> {
     let value = matches!(
         p.word_ahead(0),
@@ -184,7 +184,7 @@ fn rows_from(p: &mut Parser<'_>, lateral: bool) -> Parsed<TableRef> {
     Ok(TableRef { kind: TableRefKind::Function { calls, ordinality }, alias, lateral, pos })
 }
 
-/// What may stand behind a function: an alias, a column definition list, or both.
+/// Parses a function's optional alias and optional column definition list.
 fn function_alias(p: &mut Parser<'_>) -> Parsed<(Option<Alias>, Option<Vec<ColumnDefinition>>)> {
     if p.is_word("as") && p.is_ahead(1, '(') {
         p.skip(1);

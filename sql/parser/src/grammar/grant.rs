@@ -24,7 +24,8 @@ pub(super) fn grant(p: &mut Parser<'_>) -> Parsed<Statement> {
     Ok(Statement::Ddl(Box::new(Ddl::Grant(Box::new(grant)))))
 }
 
-/// Privileges and roles look alike: names, some with columns.
+/// Parses a list of names, each with an optional column list. Only the next keyword shows whether they are privileges
+/// or roles.
 fn privilege_list(p: &mut Parser<'_>) -> Parsed<Vec<(Name, Vec<Name>)>> {
     p.list(|p| {
         let mut name = p.label()?;
@@ -46,7 +47,7 @@ fn role_list(p: &mut Parser<'_>) -> Parsed<Vec<Name>> {
     })
 }
 
-/// What follows the objects.
+/// Parses the grantees and the options after them.
 fn grant_to(
     p: &mut Parser<'_>,
     revoke: bool,
@@ -103,7 +104,7 @@ fn grant_on(p: &mut Parser<'_>) -> Parsed<GrantOn> {
     if p.eat_words(&["foreign", "server"]) {
         return Ok(GrantOn::Things(p.list(|p| object_spec(p, "server", NameSyntax::Named))?));
     }
-    // A table may be called like a kind; then no name follows it.
+    // If no name follows, a word such as `database` is a table's name and not an object type.
     let is_table = matches!(p.word_ahead(1), Some("to" | "from")) || p.is_ahead(1, ',') || p.is_ahead(1, '.');
     match if is_table { None } else { object_type(p) } {
         Some((kind, _, form)) => Ok(GrantOn::Things(p.list(|p| object_spec(p, kind, form))?)),
@@ -114,7 +115,7 @@ fn grant_on(p: &mut Parser<'_>) -> Parsed<GrantOn> {
     }
 }
 
-/// `ALTER DEFAULT PRIVILEGES ... GRANT | REVOKE ...`, behind ALTER
+/// `DEFAULT PRIVILEGES ... { GRANT | REVOKE } ...`, after ALTER.
 pub(super) fn default_privileges(p: &mut Parser<'_>) -> Parsed<Ddl> {
     p.expect_words(&["default", "privileges"])?;
     let mut of = Vec::new();

@@ -1,4 +1,4 @@
-//! What may stand behind an operand.
+//! Infix operators and predicates: binary operators, IS, BETWEEN, IN, LIKE, AT TIME ZONE and COLLATE.
 
 use super::call::normal_form;
 use super::expr::{expr, expr_at, level, operator_name, restricted_expr};
@@ -7,7 +7,7 @@ use super::{Parsed, Parser};
 use crate::ast::{Between, Expr, ExprKind, Match, MatchKind, OperatorName, Quantified, QuantifiedRight};
 use crate::lexer::token::{Pos, TokenKind};
 
-/// The strength of the operator at this token, if one is there.
+/// Returns the precedence of the infix operator at the current token, if there is one.
 pub(super) fn infix_level(p: &Parser<'_>, restricted: bool) -> Option<u8> {
     match p.kind() {
         TokenKind::Operator(symbol) => Some(symbol_level(symbol)),
@@ -38,7 +38,7 @@ fn is_distinct_ahead(p: &Parser<'_>) -> bool {
     p.are_words(&["is", "distinct"]) || p.are_words(&["is", "not", "distinct"])
 }
 
-/// Applies the operator at this token to `left`.
+/// Parses the operator at the current token, whose precedence is `found`, and its remaining operands.
 pub(super) fn infix(p: &mut Parser<'_>, left: Expr, found: u8) -> Parsed<Expr> {
     let pos = p.pos();
     match found {
@@ -60,7 +60,7 @@ pub(super) fn infix(p: &mut Parser<'_>, left: Expr, found: u8) -> Parsed<Expr> {
     }
 }
 
-/// `a AND b AND c` as one node.
+/// Parses `a AND b AND c`, or the same with OR, into one node.
 fn boolean_chain(
     p: &mut Parser<'_>,
     left: Expr,
@@ -106,7 +106,7 @@ fn quantified_comparison(p: &mut Parser<'_>, left: &Expr, op: &OperatorName) -> 
     Ok(Some(Expr { kind: ExprKind::Quantified(Box::new(quantified)), pos: op.pos }))
 }
 
-/// `IS \[NOT\] NULL | TRUE | FALSE | UNKNOWN | DISTINCT FROM`, ISNULL, NOTNULL
+/// `IS [NOT] { NULL | TRUE | FALSE | UNKNOWN | DISTINCT FROM | NORMALIZED | DOCUMENT }`, ISNULL, NOTNULL
 fn is_test(p: &mut Parser<'_>, left: Expr, pos: Pos) -> Parsed<Expr> {
     let arg = Box::new(left);
     if p.eat_word("isnull") {
@@ -141,7 +141,7 @@ fn is_test(p: &mut Parser<'_>, left: Expr, pos: Pos) -> Parsed<Expr> {
         }
         Some("document") => {
             let test = super::call::system_call("cairn_xml_is_document", vec![*arg], pos);
-            // Denied twice: the column of such a test has no name, and that of a call has its function's.
+            // The double negation keeps the output column unnamed. A bare call would name it after the function.
             let test = if negated { test } else { Expr { kind: ExprKind::Not(Box::new(test)), pos } };
             ExprKind::Not(Box::new(test))
         }
@@ -211,7 +211,7 @@ fn pattern_match(p: &mut Parser<'_>, arg: Expr, kind: MatchKind, negated: bool, 
     Ok(Expr { kind: ExprKind::Match(Box::new(matching)), pos })
 }
 
-/// `(a, b) OVERLAPS (c, d)` is a function call.
+/// `(a, b) OVERLAPS (c, d)`, which becomes a function call.
 fn overlaps(p: &mut Parser<'_>, left: Expr, pos: Pos) -> Parsed<Expr> {
     let right = expr_at(p, level::RANGE + 1, false)?;
     let (ExprKind::Row { items: mut args, .. }, ExprKind::Row { items: more, .. }) = (left.kind, right.kind) else {

@@ -1,4 +1,4 @@
-//! REINDEX, CLUSTER, ALTER INDEX, and the actions of ALTER TABLE that are about constraints.
+//! REINDEX, CLUSTER, ALTER INDEX, and the ALTER TABLE actions for constraints and clustering.
 
 use super::constraint_attributes::table_attributes;
 use super::create_table::storage_options;
@@ -44,7 +44,7 @@ pub(super) fn cluster(p: &mut Parser<'_>) -> Parsed<Ddl> {
     Ok(Ddl::Cluster { table: Some(name), index })
 }
 
-/// `(name [value], ...)`. Says whether CONCURRENTLY is on.
+/// Parses `(name [value], ...)` and returns whether CONCURRENTLY is on.
 fn maintenance_options(p: &mut Parser<'_>, command: &str, known: &[&str]) -> Parsed<bool> {
     let mut concurrently = false;
     p.parenthesized(|p| {
@@ -64,7 +64,7 @@ fn maintenance_options(p: &mut Parser<'_>, command: &str, known: &[&str]) -> Par
     Ok(concurrently)
 }
 
-/// Behind ALTER INDEX name, where it is not RENAME.
+/// The rest of `ALTER INDEX name`, except RENAME.
 pub(super) fn alter_index(p: &mut Parser<'_>, name: ObjectName, if_exists: bool) -> Parsed<Ddl> {
     let pos = p.pos();
     let action = match (p.word_ahead(0), p.word_ahead(1)) {
@@ -88,11 +88,11 @@ pub(super) fn alter_index(p: &mut Parser<'_>, name: ObjectName, if_exists: bool)
     Ok(Ddl::AlterIndex { name, if_exists, action })
 }
 
-/// ALTER CONSTRAINT, VALIDATE CONSTRAINT, CLUSTER ON, SET WITHOUT CLUSTER; `None`: another action.
+/// ALTER CONSTRAINT, VALIDATE CONSTRAINT, CLUSTER ON or SET WITHOUT CLUSTER. Returns `None` for other actions.
 pub(super) fn alter_constraint(p: &mut Parser<'_>) -> Parsed<Option<AlterAction>> {
     if p.eat_words(&["alter", "constraint"]) {
         let name = p.name()?;
-        // Only foreign keys can be altered, so what can stand here is what can stand behind one.
+        // Only foreign keys can be altered, so the attributes are those of a foreign key.
         let attributes = table_attributes(p, &ConstraintKind::Foreign(Foreign::default()))?;
         if attributes.not_valid {
             let message = "FOREIGN KEY constraints cannot be marked NOT VALID";

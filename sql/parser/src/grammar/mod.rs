@@ -1,7 +1,11 @@
-//! The parser: recursive descent over tokens, PostgreSQL 15's grammar as far as Cairn speaks it.
+//! The SQL grammar: recursive descent over the part of PostgreSQL 15's `gram.y` that Cairn supports.
 //!
-//! Two things keep hostile text from exhausting the stack: recursion measures the stack it has used, and the height of
-//! the tree that left-deep chains (`1+1+1+...`) build is counted. Both answer SQLSTATE 54001.
+//! Each rule is a function that takes the token cursor, `Parser`, and each module covers one area of the grammar. Start
+//! with `statement`, `query` and `expr`. A rule that returns `Option` consumes nothing when it returns `None`, unless
+//! its comment says otherwise.
+//!
+//! Two limits prevent stack overflows, and both report SQLSTATE 54001. Recursive rules measure the stack in use. Rules
+//! that build left-deep trees in a loop (`1+1+1+...`) count the tree's height, because later passes recurse over it.
 
 mod alter;
 mod call;
@@ -51,7 +55,7 @@ use crate::notice::Notice;
 /// The longest identifier, in bytes (PostgreSQL's NAMEDATALEN - 1).
 pub const NAME_BYTES_MAX: usize = 63;
 
-/// A statement with the byte range it came from.
+/// A statement and its byte range in the source text.
 #[derive(Debug)]
 pub struct Located {
     /// The syntax tree.
@@ -64,7 +68,7 @@ pub struct Located {
     pub notices: Vec<Notice>,
 }
 
-/// Parses all statements of a text; empty ones are skipped.
+/// Parses all statements of a text, skipping empty ones. Error positions are in bytes.
 pub fn parse_statements(text: &str) -> Result<Vec<Located>, SqlError> {
     let mut parser = Parser::new(text)?;
     let mut statements = Vec::new();
@@ -84,7 +88,7 @@ pub fn parse_statements(text: &str) -> Result<Vec<Located>, SqlError> {
     }
 }
 
-/// Parses a text that is one expression (column defaults and checks kept as text).
+/// Parses a text that consists of one expression, such as a stored default or check constraint.
 pub fn parse_expression(text: &str) -> Result<Expr, SqlError> {
     let mut parser = Parser::new(text)?;
     let expr = expr::expr(&mut parser)?;

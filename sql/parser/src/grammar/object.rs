@@ -1,4 +1,4 @@
-//! Objects that are no relations: their kinds and names in DROP, COMMENT ON and GRANT.
+//! Specifications of objects that are not relations, as DROP, COMMENT ON and GRANT use them.
 
 use super::ddl::drop_behavior;
 use super::types::type_name;
@@ -8,7 +8,7 @@ use crate::ast::ddl::Ddl;
 use crate::ast::object::{CommentOn, ObjectSpec};
 use crate::lexer::token::TokenKind;
 
-/// How the objects of a kind are named.
+/// The syntax that identifies an object of a given type.
 #[derive(Clone, Copy)]
 pub(super) enum NameSyntax {
     Named,
@@ -21,7 +21,8 @@ pub(super) enum NameSyntax {
     Mapping,
 }
 
-/// Kinds: the words of the statement, PostgreSQL's word in messages, the tag of DROP, the form. Longer ones come first.
+/// Each object type's keywords, name in messages, DROP command tag and name syntax. Longer keyword sequences precede
+/// their prefixes.
 const KINDS: &[(&[&str], &str, &str, NameSyntax)] = &[
     (&["access", "method"], "access method", "DROP ACCESS METHOD", NameSyntax::Named),
     (&["aggregate"], "aggregate", "DROP AGGREGATE", NameSyntax::Routine),
@@ -65,7 +66,7 @@ const KINDS: &[(&[&str], &str, &str, NameSyntax)] = &[
     (&["user"], "role", "DROP ROLE", NameSyntax::Named),
 ];
 
-/// The kind that is named here: its word, DROP's tag, the form of its names.
+/// Parses an object type, and returns its name in messages, its DROP command tag and its name syntax.
 pub(super) fn object_type(p: &mut Parser<'_>) -> Option<(&'static str, &'static str, NameSyntax)> {
     let (words, kind, tag, form) = KINDS.iter().find(|(words, ..)| p.are_words(words))?;
     p.skip(words.len());
@@ -127,7 +128,7 @@ fn operand_type(p: &mut Parser<'_>) -> Parsed<Option<TypeName>> {
     if p.eat_word("none") { Ok(None) } else { type_name(p).map(Some) }
 }
 
-/// `( [mode] [name] type, ... )`, `(*)`: the types of what goes in.
+/// Parses `( [mode] [name] type, ... )` or `(*)`, and returns the types of the input parameters.
 pub(super) fn argument_types(p: &mut Parser<'_>) -> Parsed<Vec<TypeName>> {
     p.expect('(')?;
     let mut types = Vec::new();
@@ -161,7 +162,7 @@ fn argument_type(p: &mut Parser<'_>) -> Parsed<Option<TypeName>> {
     Ok((!out).then_some(ty))
 }
 
-/// `DROP kind [IF EXISTS] things [CASCADE | RESTRICT]`, for kinds that are no relations.
+/// `type [IF EXISTS] objects [CASCADE | RESTRICT]`, after DROP, for objects that are not relations.
 pub(super) fn drop_objects(p: &mut Parser<'_>) -> Parsed<Ddl> {
     let pos = p.pos();
     if p.are_words(&["owned", "by"]) {
@@ -177,7 +178,7 @@ pub(super) fn drop_objects(p: &mut Parser<'_>) -> Parsed<Ddl> {
     Ok(Ddl::DropThings { things, if_exists, cascade, tag })
 }
 
-/// `COMMENT ON thing IS 'text'`
+/// `COMMENT ON object IS 'text'`
 pub(super) fn comment(p: &mut Parser<'_>) -> Parsed<Ddl> {
     p.expect_words(&["comment", "on"])?;
     let on = comment_on(p)?;

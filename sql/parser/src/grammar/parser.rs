@@ -12,12 +12,12 @@ use crate::stack::StackGuard;
 
 pub(super) type Parsed<T> = Result<T, SqlError>;
 
-/// Tokens and the reading position.
+/// A cursor over the tokens of one text. It never advances past the final `End` token.
 pub(super) struct Parser<'a> {
     pub(super) text: &'a str,
     pub(super) tokens: Vec<Token>,
     pub(super) at: usize,
-    /// Height of the tallest tree since it was last reset by [`Parser::expr`].
+    /// The height of the tallest subtree of the construct being parsed. See [`Parser::grow`].
     pub(super) height: usize,
     stack: StackGuard,
     pub(super) notices: Vec<Notice>,
@@ -29,7 +29,7 @@ impl<'a> Parser<'a> {
         Ok(Self { text, tokens, at: 0, height: 0, stack: StackGuard::new(), notices: Vec::new() })
     }
 
-    // Looking.
+    // Lookahead.
 
     pub(super) fn token(&self) -> &Token {
         self.ahead(0)
@@ -64,7 +64,7 @@ impl<'a> Parser<'a> {
         self.ahead(count).kind == TokenKind::Punct(punct)
     }
 
-    /// The unquoted word at this token.
+    /// Returns the unquoted word `count` tokens ahead, if that token is one.
     pub(super) fn word_ahead(&self, count: usize) -> Option<&str> {
         match &self.ahead(count).kind {
             TokenKind::Word(word) => Some(word),
@@ -84,7 +84,7 @@ impl<'a> Parser<'a> {
         matches!(self.kind(), TokenKind::Operator(found) if &**found == symbol)
     }
 
-    // Moving.
+    // Consuming tokens. `eat` methods return whether they matched; `expect` methods fail with a syntax error.
 
     pub(super) fn advance(&mut self) -> Token {
         let token = self.token().clone();
@@ -138,7 +138,7 @@ impl<'a> Parser<'a> {
         if self.eat_operator(symbol) { Ok(()) } else { Err(self.unexpected()) }
     }
 
-    /// Tries a rule; moves back when it fails.
+    /// Applies a rule, and backtracks if it fails.
     pub(super) fn attempt<T>(&mut self, rule: impl FnOnce(&mut Self) -> Parsed<T>) -> Option<T> {
         let (at, notices) = (self.at, self.notices.len());
         let found = rule(self);
@@ -149,7 +149,7 @@ impl<'a> Parser<'a> {
         found.ok()
     }
 
-    /// One or more, separated by commas.
+    /// Parses a non-empty comma-separated list.
     pub(super) fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Parsed<T>) -> Parsed<Vec<T>> {
         let mut items = vec![item(self)?];
         while self.eat(',') {
@@ -158,7 +158,7 @@ impl<'a> Parser<'a> {
         Ok(items)
     }
 
-    /// `( one, or, more )`
+    /// Parses a non-empty comma-separated list in parentheses.
     pub(super) fn parenthesized<T>(&mut self, item: impl FnMut(&mut Self) -> Parsed<T>) -> Parsed<Vec<T>> {
         self.expect('(')?;
         let items = self.list(item)?;
@@ -168,7 +168,7 @@ impl<'a> Parser<'a> {
 
     // Errors.
 
-    /// `syntax error at or near "token"`
+    /// Returns a syntax error at the current token.
     pub(super) fn unexpected(&self) -> SqlError {
         self.unexpected_at(self.token())
     }
@@ -182,6 +182,7 @@ impl<'a> Parser<'a> {
         SqlError::new(SqlState::SYNTAX_ERROR, message).at(token.start + 1)
     }
 
+    /// Fails with 0A000 for the feature `what`.
     pub(super) fn unsupported<T>(&self, what: &str, pos: Pos) -> Parsed<T> {
         Err(SqlError::unsupported(what).at(pos + 1))
     }
@@ -190,14 +191,15 @@ impl<'a> Parser<'a> {
         self.stack.check()
     }
 
+    /// Counts one more level of tree height. Fails with 54001 if later passes could not recurse that deep.
     pub(super) fn grow(&mut self) -> Parsed<()> {
         self.height += 1;
         if self.height > self.stack.height_max() { Err(crate::stack::too_deep()) } else { Ok(()) }
     }
 
-    // Names.
+    // Identifiers and constants.
 
-    /// An identifier, cut to 63 bytes.
+    /// Builds an identifier. One longer than 63 bytes is truncated with a notice.
     fn name_from(&mut self, text: &str, pos: Pos) -> Name {
         if text.len() <= NAME_BYTES_MAX {
             return Name { text: text.into(), pos };
@@ -226,17 +228,17 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// ColId: names of columns, tables, aliases.
+    /// `ColId`: the name of a column or table, or an alias.
     pub(super) fn name(&mut self) -> Parsed<Name> {
         self.name_of(|class| matches!(class, Class::Unreserved | Class::ColumnName))
     }
 
-    /// ColLabel: anything.
+    /// `ColLabel`: any word, even a reserved one.
     pub(super) fn label(&mut self) -> Parsed<Name> {
         self.name_of(|_| true)
     }
 
-    /// Names of functions and types.
+    /// `type_function_name`
     pub(super) fn function_or_type_name(&mut self) -> Parsed<Name> {
         self.name_of(|class| matches!(class, Class::Unreserved | Class::TypeFunction))
     }
@@ -286,7 +288,7 @@ impl<'a> Parser<'a> {
         Ok(ObjectName { parts })
     }
 
-    /// An integer constant with optional sign.
+    /// Parses an integer literal with an optional sign.
     pub(super) fn signed_integer(&mut self) -> Parsed<i64> {
         let token = self.token().clone();
         let negative = self.eat_operator("-");
@@ -315,7 +317,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// A dotted name with any number of parts.
+    /// `any_name`: a dotted name with any number of parts.
     pub(super) fn any_name(&mut self) -> Parsed<ObjectName> {
         let mut parts = vec![self.label()?];
         while self.eat('.') {
@@ -324,7 +326,7 @@ impl<'a> Parser<'a> {
         Ok(ObjectName { parts })
     }
 
-    /// Does a number come next, with or without a sign?
+    /// Returns whether the current token is an integer or a sign.
     pub(super) fn is_number(&self) -> bool {
         matches!(self.kind(), TokenKind::Integer(_)) || self.is_operator("-") || self.is_operator("+")
     }

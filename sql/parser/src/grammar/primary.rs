@@ -1,4 +1,4 @@
-//! Constants, columns, parentheses, CASE and the other expressions that begin with a word of their own.
+//! Primary expressions: literals, columns, parenthesized expressions, CASE and other forms that start with a keyword.
 
 use super::call::{function_call, special_call};
 use super::expr::expr;
@@ -10,7 +10,7 @@ use crate::ast::{Call, Expr, ExprKind};
 use crate::lexer::keyword::{Class, class};
 use crate::lexer::token::{Pos, TokenKind};
 
-/// Words that are values by themselves.
+/// SQL value functions, which are written without parentheses.
 const VALUE_WORDS: &[&str] = &[
     "current_date",
     "current_time",
@@ -232,7 +232,7 @@ fn column_or_call(p: &mut Parser<'_>) -> Parsed<Expr> {
     Ok(Expr { kind: ExprKind::Column(parts), pos })
 }
 
-/// Does `type 'text'` begin here?
+/// Returns whether `type 'text'` starts at the current token.
 fn starts_typed_literal(p: &Parser<'_>, word: &str) -> bool {
     let next = &p.ahead(1).kind;
     match word {
@@ -245,7 +245,7 @@ fn starts_typed_literal(p: &Parser<'_>, word: &str) -> bool {
     }
 }
 
-/// Looks ahead past a type's words and modifiers for a string constant.
+/// Returns whether a string literal follows the words and modifiers of the type at the current token.
 fn type_precedes_string(p: &Parser<'_>) -> bool {
     let mut count = 1;
     let mut depth = 0_usize;
@@ -273,7 +273,7 @@ fn typed_literal(p: &mut Parser<'_>) -> Parsed<Expr> {
     let mut ty = simple_type(p)?;
     let written = p.tokens[first..p.at].iter().any(|token| token.kind == TokenKind::Punct('('));
     if matches!(ty.name.last(), "bpchar" | "bit") && !written {
-        // Unlike the types `char` and `bit`, which mean `char(1)` and `bit(1)`, a constant keeps its length.
+        // As type names, `char` and `bit` mean `char(1)` and `bit(1)`, but a typed literal keeps its length.
         ty.modifiers.clear();
     }
     let text_pos = p.pos();

@@ -14,12 +14,12 @@ use crate::lexer::keyword::is_bare_label;
 use crate::lexer::token::{Pos, TokenKind};
 use cairn_sql_types::{SqlError, SqlState};
 
-/// Does a query begin at this token (parentheses not counted)?
+/// Returns whether the token `count` ahead is the first keyword of a query.
 pub(super) fn starts_query(p: &Parser<'_>, count: usize) -> bool {
     matches!(p.word_ahead(count), Some("select" | "values" | "with" | "table"))
 }
 
-/// `( query )` with any number of parentheses; `None` (and no movement) when it is an expression.
+/// Parses a query in any number of parentheses. Returns `None` if the parentheses contain an expression instead.
 pub(super) fn parenthesized_query(p: &mut Parser<'_>) -> Parsed<Option<Query>> {
     let mut depth = 0;
     while p.is_ahead(depth, '(') {
@@ -34,15 +34,15 @@ pub(super) fn parenthesized_query(p: &mut Parser<'_>) -> Parsed<Option<Query>> {
         p.expect(')')?;
         Ok(query)
     };
-    // With one parenthesis it can be nothing else, so its errors are final.
+    // With a single parenthesis this can only be a query, so errors are reported without backtracking.
     if depth == 1 {
         return rule(p).map(Some);
     }
     Ok(p.attempt(rule))
 }
 
-/// A query with WITH, set operations, ORDER BY, LIMIT, locking. Clauses behind a parenthesised query belong to that
-/// query, which must not have its own of the kind.
+/// Parses a query with its WITH, set operations, ORDER BY, LIMIT and locking clauses. Clauses after a parenthesized
+/// query are added to that query, and must not repeat one of its own.
 pub(super) fn query(p: &mut Parser<'_>) -> Parsed<Query> {
     p.check_stack()?;
     let pos = p.pos();
@@ -50,7 +50,7 @@ pub(super) fn query(p: &mut Parser<'_>) -> Parsed<Query> {
     query_after_with(p, with, pos)
 }
 
-/// The rest of a query whose WITH began at `pos`.
+/// Parses the rest of a query that started at `pos`, after its optional WITH clause.
 pub(super) fn query_after_with(p: &mut Parser<'_>, with: Option<With>, pos: Pos) -> Parsed<Query> {
     let mut query = union_or_except(p)?;
     query.pos = pos;
@@ -138,7 +138,7 @@ fn cycle_clause(p: &mut Parser<'_>) -> Parsed<Option<Cycle>> {
     Ok(Some(Cycle { by, mark, value, default, path: p.name()?, pos }))
 }
 
-/// UNION and EXCEPT, left to right.
+/// UNION and EXCEPT, which are left-associative.
 fn union_or_except(p: &mut Parser<'_>) -> Parsed<Query> {
     let mut left = intersect(p)?;
     loop {
@@ -151,7 +151,7 @@ fn union_or_except(p: &mut Parser<'_>) -> Parsed<Query> {
     }
 }
 
-/// INTERSECT binds tighter.
+/// INTERSECT, which binds more tightly than UNION and EXCEPT.
 fn intersect(p: &mut Parser<'_>) -> Parsed<Query> {
     let mut left = query_primary(p)?;
     while p.is_word("intersect") {
@@ -224,7 +224,7 @@ fn select(p: &mut Parser<'_>) -> Parsed<Select> {
     } else {
         p.eat_word("all");
     }
-    // Only a plain SELECT may have no columns.
+    // The select list may be empty only without DISTINCT.
     if !matches!(select.distinct, Distinct::No) || !ends_target_list(p) {
         select.targets = target_list(p)?;
     }
@@ -260,7 +260,7 @@ fn select(p: &mut Parser<'_>) -> Parsed<Select> {
     Ok(select)
 }
 
-/// An empty select list is legal.
+/// Returns whether the current token ends a select list.
 fn ends_target_list(p: &Parser<'_>) -> bool {
     let ends = |word: &str| {
         matches!(
@@ -345,7 +345,7 @@ fn group_item(p: &mut Parser<'_>) -> Parsed<GroupItem> {
     }
 }
 
-/// ORDER BY, LIMIT, OFFSET, FETCH, FOR: the last three in any order.
+/// Parses ORDER BY, and then LIMIT, OFFSET, FETCH and FOR in any order.
 fn query_tail(p: &mut Parser<'_>, query: &mut Query) -> Parsed<()> {
     if p.is_word("order") {
         let again = !query.order_by.is_empty();
@@ -419,11 +419,12 @@ fn fetch_first(p: &mut Parser<'_>, query: &mut Query, pos: Pos) -> Parsed<()> {
     p.expect_word("only")
 }
 
-/// A signed constant or a primary (`c_expr`).
+/// A primary expression (`c_expr`) with an optional sign.
 fn signed_primary(p: &mut Parser<'_>) -> Parsed<Expr> {
     expr_at(p, super::expr::level::SIGN, false)
 }
 
+/// Parses a locking clause. `FOR READ ONLY` is consumed and yields `None`.
 fn locking_clause(p: &mut Parser<'_>) -> Parsed<Option<Locking>> {
     p.expect_word("for")?;
     let strength = match p.word_ahead(0) {
@@ -457,7 +458,7 @@ fn multiple(clause: &str, pos: Pos) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, format!("multiple {clause} clauses not allowed")).at(pos + 1)
 }
 
-/// A query of only a body.
+/// Returns a query that has only a body.
 pub(super) fn bare(body: Body, pos: Pos) -> Query {
     Query {
         with: None,

@@ -1,4 +1,4 @@
-//! Roles: CREATE, ALTER and DROP ROLE (USER and GROUP are other words for it), DROP OWNED, REASSIGN OWNED.
+//! CREATE, ALTER and DROP ROLE (or USER or GROUP), DROP OWNED and REASSIGN OWNED.
 
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -12,7 +12,7 @@ fn text(name: crate::ast::Name) -> String {
     name.text.into_string()
 }
 
-/// A statement about roles that begins here; `None`: another one does.
+/// Parses a statement about roles. Returns `None` for any other statement.
 pub(super) fn role_statement(p: &mut Parser<'_>) -> Parsed<Option<Utility>> {
     let command = match (p.word_ahead(0), p.word_ahead(1), p.word_ahead(2)) {
         (_, Some("user"), Some("mapping")) => return Ok(None),
@@ -49,7 +49,7 @@ fn create_role(p: &mut Parser<'_>) -> Parsed<RoleCommand> {
     Ok(RoleCommand::Create { name, options: Box::new(options) })
 }
 
-/// Not `SET` and `RESET`: they are settings, and read before.
+/// ALTER ROLE. The `database` module has already handled its SET and RESET forms.
 fn alter_role_options(p: &mut Parser<'_>) -> Parsed<RoleCommand> {
     p.skip(2);
     let name = text(p.label()?);
@@ -172,7 +172,7 @@ fn role_options(p: &mut Parser<'_>, options: &mut RoleOptions, new: bool) -> Par
                 options.admins = list(p)?;
                 "admin"
             }
-            // Numbers are given out by the server, as PostgreSQL does since long.
+            // As in PostgreSQL, the value is ignored with a notice.
             ("sysid", true) if new => {
                 p.signed_integer()?;
                 let message = "SYSID can no longer be specified";

@@ -10,7 +10,7 @@ use crate::ast::ddl::Ddl;
 use crate::ast::routine::{AlterRoutine, CreateRoutine, Mode, RoutineOptions, RoutineParameter};
 use crate::lexer::token::TokenKind;
 
-/// Behind CREATE [OR REPLACE].
+/// `FUNCTION ...`, after `CREATE [OR REPLACE]`.
 pub(super) fn create_function(p: &mut Parser<'_>, or_replace: bool) -> Parsed<Ddl> {
     p.expect_word("function")?;
     let name = p.object_name()?;
@@ -72,7 +72,7 @@ fn routine_clause(p: &mut Parser<'_>, routine: &mut CreateRoutine) -> Parsed<&'s
     routine_option(p, &mut routine.options)?.ok_or_else(|| p.unexpected())
 }
 
-/// What CREATE and ALTER say alike.
+/// Parses one option that CREATE and ALTER FUNCTION share. Returns a key for detecting repeated options.
 fn routine_option(p: &mut Parser<'_>, options: &mut RoutineOptions) -> Parsed<Option<&'static str>> {
     for (word, letter) in [("immutable", 'i'), ("stable", 's'), ("volatile", 'v')] {
         if p.eat_word(word) {
@@ -140,7 +140,8 @@ fn routine_parameter(p: &mut Parser<'_>) -> Parsed<RoutineParameter> {
     if p.is_word("variadic") {
         return p.unsupported("VARIADIC in CREATE FUNCTION", pos);
     }
-    // `name type` or `type` alone: a name is one word with something behind it that is no end of a parameter.
+    // The parameter is `name type` or only `type`. The first word is a name unless the next token ends the parameter or
+    // continues a type.
     let ends = |p: &Parser<'_>, at: usize| {
         p.is_ahead(at, ',')
             || p.is_ahead(at, ')')
@@ -180,7 +181,7 @@ fn parameter_mode(p: &mut Parser<'_>) -> Option<Mode> {
     None
 }
 
-/// Behind ALTER.
+/// `{ FUNCTION | ROUTINE } ...`, after ALTER.
 pub(super) fn alter_function(p: &mut Parser<'_>) -> Parsed<Ddl> {
     let kind = if p.eat_word("routine") { "routine" } else { "function" };
     if kind == "function" {

@@ -1,5 +1,8 @@
-//! `CREATE SCHEMA s CREATE TABLE ... CREATE VIEW ... GRANT ...`: a block of statements, run with the new schema in front of the search
-//! path. As in SQL's standard they may name each other in any order: sequences come first, then tables, views, indexes, grants.
+//! CREATE SCHEMA with schema elements. The statement becomes a PL/pgSQL block that runs the elements with the new
+//! schema first in the search path.
+//!
+//! The SQL standard allows forward references between elements, so they are reordered: sequences, tables, views,
+//! indexes, grants.
 
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -10,10 +13,11 @@ use crate::ast::{ObjectName, Statement};
 use crate::plpgsql::{Block, Declaration, Step, VariableType};
 use crate::utility::PlainUtility;
 
-/// The variable of the block that keeps the search path. No element can name it by chance.
+/// The block's variable that saves the search path. Its spaces prevent an accidental match with a name in an element.
 const PATH: &str = "search path before";
 
-/// Where a statement comes among the elements, and what it creates. `None`: it is no element.
+/// Returns an element's rank in execution order and the relation that it names, or `None` if the statement cannot be a
+/// schema element.
 fn element(statement: &Statement) -> Option<(usize, Option<&ObjectName>)> {
     let Statement::Ddl(ddl) = statement else { return None };
     match &**ddl {
@@ -26,7 +30,7 @@ fn element(statement: &Statement) -> Option<(usize, Option<&ObjectName>)> {
     }
 }
 
-/// `None`, and nothing is read: there are no elements.
+/// Parses CREATE SCHEMA if it has elements. Returns `None` otherwise.
 pub(super) fn schema_with_elements(p: &mut Parser<'_>) -> Parsed<Option<Utility>> {
     let start = p.at;
     p.skip(2);

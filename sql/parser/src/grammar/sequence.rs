@@ -4,7 +4,7 @@ use super::types::type_name;
 use super::{Parsed, Parser};
 use crate::ast::ddl::SequenceOption;
 
-/// Options in any order, as many as there are.
+/// Parses any number of options, in any order.
 pub(super) fn sequence_options(p: &mut Parser<'_>) -> Parsed<Vec<SequenceOption>> {
     let mut options = Vec::new();
     while let Some(option) = sequence_option(p)? {

@@ -30,7 +30,7 @@ pub(super) fn set(p: &mut Parser<'_>) -> Parsed<Utility> {
     Ok(Utility::Plain(PlainUtility::Set { local, name, value }))
 }
 
-/// What follows SET: a name and its values; `None`: DEFAULT.
+/// Parses the name and values after SET. The values are `None` for DEFAULT.
 pub(super) fn set_clause(p: &mut Parser<'_>) -> Parsed<(String, Option<Vec<String>>)> {
     let named = |name: &str, value| Ok((name.to_owned(), value));
     if p.eat_words(&["time", "zone"]) {
@@ -49,7 +49,7 @@ pub(super) fn set_clause(p: &mut Parser<'_>) -> Parsed<(String, Option<Vec<Strin
         if p.eat_word("role") {
             return named("role", Some(vec![setting_value(p)?]));
         }
-        // `SET SESSION AUTHORIZATION`, whose second word has been read for a scope.
+        // In `SET SESSION AUTHORIZATION`, the caller has already consumed SESSION as a scope.
         if p.eat_word("authorization") || p.eat_words(&["session", "authorization"]) {
             let value = if p.eat_word("default") { None } else { Some(vec![setting_value(p)?]) };
             return named("session_authorization", value);
@@ -72,7 +72,7 @@ pub(super) fn set_clause(p: &mut Parser<'_>) -> Parsed<(String, Option<Vec<Strin
     Ok((name, value))
 }
 
-/// `a` or `extension.a`, lower case.
+/// `name` or `extension.name`, converted to lower case.
 fn setting_name(p: &mut Parser<'_>) -> Parsed<String> {
     let mut name = p.name()?.text.into_string();
     while p.eat('.') {
@@ -109,7 +109,7 @@ fn time_zone(p: &mut Parser<'_>) -> Parsed<Option<Vec<String>>> {
     if p.eat_word("interval") {
         let text = p.text_constant()?.into_string();
         let _ = p.eat_words(&["hour", "to", "minute"]) || p.eat_word("hour");
-        // Hours east; a zone's name counts them west, as POSIX does.
+        // The interval counts hours east of UTC, but a POSIX zone name counts them west.
         let west = match text.strip_prefix('-') {
             Some(hours) => format!("+{hours}"),
             None => format!("-{}", text.trim_start_matches('+')),

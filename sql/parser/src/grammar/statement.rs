@@ -1,4 +1,4 @@
-//! Which statement begins here.
+//! Statement dispatch by first keyword, and DO, VACUUM, ANALYZE and LOCK.
 
 use cairn_sql_catalog::rights::Privileges;
 use cairn_sql_types::{SqlError, SqlState};
@@ -25,7 +25,7 @@ use crate::ast::Statement;
 use crate::ast::ddl::{Ddl, Utility};
 use crate::utility::{PlainUtility, TableLock};
 
-/// Statements of PostgreSQL that Cairn does not have.
+/// The first keywords of PostgreSQL statements that Cairn does not support.
 const UNSUPPORTED: &[&str] = &["analyse", "call", "import", "load", "security"];
 
 const VACUUM_OPTIONS: &[&str] = &[
@@ -45,7 +45,7 @@ const ANALYZE_OPTIONS: &[&str] = &["verbose", "skip_locked"];
 
 const CHANGE: Privileges = Privileges::UPDATE.and(Privileges::DELETE).and(Privileges::TRUNCATE);
 
-/// Modes of LOCK TABLE, longer ones first, and the privileges of which one lets a role take them.
+/// The modes of LOCK TABLE, longest spelling first. A role needs at least one of a mode's privileges.
 const TABLE_LOCKS: &[(&[&str], TableLock, Privileges)] = &[
     (&["access", "share"], TableLock::Shared, Privileges::SELECT),
     (&["access", "exclusive"], TableLock::Exclusive, CHANGE),
@@ -93,7 +93,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
     })
 }
 
-/// SELECT, INSERT, UPDATE, DELETE or MERGE, perhaps behind a WITH.
+/// SELECT, INSERT, UPDATE, DELETE or MERGE, with an optional WITH clause.
 pub(super) fn with_statement(p: &mut Parser<'_>) -> Parsed<Statement> {
     p.check_stack()?;
     let pos = p.pos();

@@ -4,7 +4,7 @@ use super::create_index::index_expr;
 use super::{Parsed, Parser};
 use crate::ast::ddl::{AlterStatistics, CreateStatistics, Ddl};
 
-/// `STATISTICS [IF NOT EXISTS] name [(kinds)] ON columns FROM table`, behind CREATE
+/// `STATISTICS [IF NOT EXISTS] name [(kinds)] ON columns FROM table`, after CREATE.
 pub(super) fn create_statistics(p: &mut Parser<'_>) -> Parsed<Ddl> {
     p.skip(1);
     let if_not_exists = p.eat_words(&["if", "not", "exists"]);
@@ -23,7 +23,7 @@ pub(super) fn create_statistics(p: &mut Parser<'_>) -> Parsed<Ddl> {
     Ok(Ddl::CreateStatistics(Box::new(CreateStatistics { name, if_not_exists, kinds, items, tables })))
 }
 
-/// `STATISTICS [IF EXISTS] name action`, behind ALTER
+/// `STATISTICS [IF EXISTS] name action`, after ALTER.
 pub(super) fn alter_statistics(p: &mut Parser<'_>) -> Parsed<Ddl> {
     p.skip(1);
     let if_exists = p.eat_words(&["if", "exists"]);

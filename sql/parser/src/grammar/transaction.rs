@@ -22,7 +22,7 @@ fn transaction_word(p: &mut Parser<'_>) {
     let _ = p.eat_word("work") || p.eat_word("transaction");
 }
 
-/// Modes separated by commas or blanks; `required`: at least one.
+/// Parses transaction modes, separated by commas or spaces. If `required`, there must be at least one.
 pub(super) fn transaction_modes(p: &mut Parser<'_>, required: bool) -> Parsed<TransactionModes> {
     let mut modes = TransactionModes::default();
     let mut any = false;
@@ -66,7 +66,7 @@ fn isolation_level(p: &mut Parser<'_>) -> Parsed<IsolationLevel> {
     Ok(IsolationLevel::Serializable)
 }
 
-/// `CONSTRAINTS ALL | names DEFERRED | IMMEDIATE`, behind SET.
+/// `CONSTRAINTS { ALL | names } { DEFERRED | IMMEDIATE }`, after SET.
 pub(super) fn set_constraints(p: &mut Parser<'_>) -> Parsed<Utility> {
     p.skip(1);
     let constraints = match p.eat_word("all") {

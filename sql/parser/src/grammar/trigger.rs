@@ -10,7 +10,7 @@ use crate::ast::ddl::Ddl;
 use crate::ast::trigger::CreateTrigger;
 use crate::lexer::token::TokenKind;
 
-/// Behind CREATE [OR REPLACE].
+/// `TRIGGER ...`, after `CREATE [OR REPLACE]`.
 pub(super) fn create_trigger(p: &mut Parser<'_>, or_replace: bool) -> Parsed<Ddl> {
     let pos = p.pos();
     if p.is_word("constraint") {
@@ -84,7 +84,7 @@ fn trigger_events(p: &mut Parser<'_>) -> Parsed<(Events, Vec<Name>)> {
     }
 }
 
-/// A text, a number or a word: the function finds it as text.
+/// Parses a string, number or word. The trigger function receives it as text.
 fn trigger_argument(p: &mut Parser<'_>) -> Parsed<String> {
     let (TokenKind::Text(text)
     | TokenKind::Integer(text)
@@ -98,7 +98,7 @@ fn trigger_argument(p: &mut Parser<'_>) -> Parsed<String> {
     Ok(text.into())
 }
 
-/// Behind ALTER.
+/// `TRIGGER ...`, after ALTER.
 pub(super) fn alter_trigger(p: &mut Parser<'_>) -> Parsed<Ddl> {
     p.expect_word("trigger")?;
     let name = p.name()?;

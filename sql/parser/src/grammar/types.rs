@@ -1,11 +1,11 @@
-//! Type names: SQL's spellings become names of `pg_catalog`.
+//! Type names. SQL-standard spellings are translated to their `pg_catalog` names.
 
 use super::expr::expr;
 use super::{Parsed, Parser};
 use crate::ast::{Expr, ExprKind, Name, ObjectName, TypeName};
 use crate::lexer::token::{Pos, TokenKind};
 
-/// Interval fields as PostgreSQL numbers them in a typmod's range mask.
+/// PostgreSQL's bits for interval fields in the range mask of a typmod.
 mod field {
     pub(super) const MONTH: i32 = 1 << 1;
     pub(super) const YEAR: i32 = 1 << 2;
@@ -15,7 +15,7 @@ mod field {
     pub(super) const SECOND: i32 = 1 << 12;
 }
 
-/// A type with array dimensions.
+/// Parses a type name with optional SETOF and array dimensions.
 pub(super) fn type_name(p: &mut Parser<'_>) -> Parsed<TypeName> {
     let setof = p.eat_word("setof");
     let mut ty = simple_type(p)?;
@@ -41,7 +41,7 @@ pub(super) fn type_name(p: &mut Parser<'_>) -> Parsed<TypeName> {
     Ok(ty)
 }
 
-/// A type without array dimensions.
+/// Parses a type name without array dimensions.
 pub(super) fn simple_type(p: &mut Parser<'_>) -> Parsed<TypeName> {
     let pos = p.pos();
     if let TokenKind::Word(word) = p.kind().clone()
@@ -60,7 +60,7 @@ fn type_modifiers(p: &mut Parser<'_>) -> Parsed<Vec<Expr>> {
     if p.is('(') { p.parenthesized(expr) } else { Ok(Vec::new()) }
 }
 
-/// The spellings that the SQL standard reserves.
+/// Parses a type that has special syntax in the SQL standard. Returns `None` for any other type.
 fn sql_type(p: &mut Parser<'_>, word: &str, pos: Pos) -> Parsed<Option<TypeName>> {
     let mut modifiers = Vec::new();
     let name = match word {
@@ -122,7 +122,7 @@ fn one_word_type(p: &mut Parser<'_>, name: &'static str) -> &'static str {
     name
 }
 
-/// `float(p)`: precision in binary digits.
+/// Parses the optional precision of `float(p)`, in bits, and returns the resulting type.
 fn float_name(p: &mut Parser<'_>) -> Parsed<&'static str> {
     if !p.eat('(') {
         return Ok("float8");
@@ -142,7 +142,7 @@ fn float_name(p: &mut Parser<'_>) -> Parsed<&'static str> {
     }
 }
 
-/// CHARACTER [VARYING] (n); without a length `char` is `char(1)`.
+/// `CHARACTER [VARYING] [(n)]`. Without a length, `char` means `char(1)`.
 fn character_type(p: &mut Parser<'_>, word: &str) -> Parsed<(&'static str, Vec<Expr>)> {
     let pos = p.pos();
     p.skip(1);
@@ -158,7 +158,7 @@ fn character_type(p: &mut Parser<'_>, word: &str) -> Parsed<(&'static str, Vec<E
     Ok(("bpchar", if modifiers.is_empty() { vec![one] } else { modifiers }))
 }
 
-/// WITH[OUT] TIME ZONE
+/// Parses an optional `{ WITH | WITHOUT } TIME ZONE` and returns the resulting type.
 fn datetime_type(p: &mut Parser<'_>, word: &str) -> Parsed<&'static str> {
     let with = p.eat_words(&["with", "time", "zone"]);
     if !with {
@@ -172,7 +172,7 @@ fn datetime_type(p: &mut Parser<'_>, word: &str) -> Parsed<&'static str> {
     })
 }
 
-/// `YEAR TO MONTH` and the like behind `interval`.
+/// Parses the optional fields of an interval, such as `YEAR TO MONTH`.
 pub(super) fn interval_fields(p: &mut Parser<'_>, ty: &mut TypeName) -> Parsed<()> {
     use field::{DAY, HOUR, MINUTE, MONTH, SECOND, YEAR};
     let order =

@@ -1,4 +1,4 @@
-//! CREATE TYPE, CREATE DOMAIN and what changes and drops them.
+//! CREATE, ALTER and DROP of types and domains.
 
 use super::create_table::{column_constraint, table_constraint};
 use super::ddl::drop_behavior;
@@ -8,7 +8,7 @@ use super::{Parsed, Parser};
 use crate::ast::ddl::{ConstraintKind, Ddl};
 use crate::ast::user_types::{AlterAttribute, AlterType, AttributeDefinition, CreateDomain, TypeStatement};
 
-/// CREATE TYPE. The parser stands behind TYPE.
+/// The rest of CREATE TYPE.
 pub(super) fn create_type(p: &mut Parser<'_>) -> Parsed<Ddl> {
     let start = p.pos();
     let name = p.object_name()?;
@@ -37,7 +37,7 @@ fn attribute_definition(p: &mut Parser<'_>) -> Parsed<AttributeDefinition> {
     Ok(AttributeDefinition { name, ty, collation })
 }
 
-/// CREATE DOMAIN. The parser stands behind DOMAIN.
+/// The rest of CREATE DOMAIN.
 pub(super) fn create_domain(p: &mut Parser<'_>) -> Parsed<Ddl> {
     let name = p.object_name()?;
     p.eat_word("as");
@@ -57,7 +57,7 @@ pub(super) fn create_domain(p: &mut Parser<'_>) -> Parsed<Ddl> {
     Ok(Ddl::Type(TypeStatement::CreateDomain(Box::new(CreateDomain { name, ty, collation, constraints }))))
 }
 
-/// DROP TYPE and DROP DOMAIN. The parser stands behind that word.
+/// The rest of DROP TYPE or DROP DOMAIN.
 pub(super) fn drop_type(p: &mut Parser<'_>, domain: bool) -> Parsed<Ddl> {
     let if_exists = p.eat_words(&["if", "exists"]);
     let names = p.list(Parser::object_name)?;
@@ -65,7 +65,7 @@ pub(super) fn drop_type(p: &mut Parser<'_>, domain: bool) -> Parsed<Ddl> {
     Ok(Ddl::Type(TypeStatement::Drop { names, domain, if_exists, cascade }))
 }
 
-/// ALTER TYPE and ALTER DOMAIN. The parser stands behind that word.
+/// The rest of ALTER TYPE or ALTER DOMAIN.
 pub(super) fn alter_type(p: &mut Parser<'_>, domain: bool) -> Parsed<Ddl> {
     let name = p.object_name()?;
     let action = match domain {

@@ -6,7 +6,7 @@ use super::{Parsed, Parser};
 use crate::ast::ddl::{CreateTable, CreateView, Ddl, Persistence, Span};
 use crate::ast::{Name, Query};
 
-/// Behind CREATE [OR REPLACE] [TEMPORARY] VIEW.
+/// The rest of `CREATE [OR REPLACE] [TEMPORARY] [RECURSIVE] VIEW`.
 pub(super) fn create_view(
     p: &mut Parser<'_>,
     or_replace: bool,
@@ -35,14 +35,14 @@ fn view_columns(p: &mut Parser<'_>) -> Parsed<Vec<Name>> {
     if p.is('(') { p.parenthesized(Parser::name) } else { Ok(Vec::new()) }
 }
 
-/// A query and the range of its text.
+/// Parses a query and also returns its byte range.
 fn stored_query(p: &mut Parser<'_>) -> Parsed<(Box<Query>, Span)> {
     let start = p.pos();
     let query = Box::new(query(p)?);
     Ok((query, (start, p.previous_end())))
 }
 
-/// Behind CREATE MATERIALIZED VIEW.
+/// The rest of CREATE MATERIALIZED VIEW.
 pub(super) fn create_materialized(p: &mut Parser<'_>) -> Parsed<Ddl> {
     let if_not_exists = p.eat_words(&["if", "not", "exists"]);
     let mut table = CreateTable::new(p.object_name()?, Persistence::Permanent);

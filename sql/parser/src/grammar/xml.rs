@@ -1,4 +1,4 @@
-//! SQL's expressions that make XML, as calls: what `cairn_sql_types` has under their names.
+//! SQL/XML expressions. They become calls of functions in `cairn_sql_types`.
 
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -9,7 +9,7 @@ use super::{Parsed, Parser};
 use crate::ast::{Expr, ExprKind};
 use crate::lexer::token::Pos;
 
-/// A name as XML takes it: `a b` is `a_x0020_b`.
+/// Maps an SQL identifier to an XML name: `a b` becomes `a_x0020_b`.
 fn xml_name(name: &str) -> String {
     let mut out = String::new();
     for (at, c) in name.char_indices() {
@@ -29,7 +29,7 @@ fn integer(value: i32, pos: Pos) -> Expr {
     if value < 0 { system_call("int4um", vec![digits], pos) } else { digits }
 }
 
-/// Behind the word and its parenthesis.
+/// Parses the XML expression that starts with the keyword `word` at the current token.
 pub(super) fn xml_call(p: &mut Parser<'_>, word: &str, pos: Pos) -> Parsed<Expr> {
     p.skip(2);
     let call = match word {
@@ -59,7 +59,7 @@ pub(super) fn xml_call(p: &mut Parser<'_>, word: &str, pos: Pos) -> Parsed<Expr>
             p.expect_word("as")?;
             let ty = Box::new(type_name(p)?);
             let mut args = vec![value, Expr { kind: ExprKind::Bool(document), pos }];
-            // What is too long is refused, not cut as by a cast.
+            // The function must reject a value that is too long, because the cast would truncate it.
             if let ([length], name @ ("varchar" | "bpchar")) = (&ty.modifiers[..], ty.name.last()) {
                 args.extend([text(name, pos), length.clone()]);
             }
@@ -106,7 +106,7 @@ fn xml_element(p: &mut Parser<'_>, pos: Pos) -> Parsed<Expr> {
     Ok(system_call("xmlelement", args, pos))
 }
 
-/// `value [AS name], ...`; a column has its own name.
+/// `value [AS name], ...`. The name is optional only for a column reference.
 fn named_values(p: &mut Parser<'_>, what: &str) -> Parsed<Vec<(Expr, Expr)>> {
     p.list(|p| {
         let start = p.token().start;

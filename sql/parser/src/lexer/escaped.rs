@@ -1,5 +1,6 @@
-//! Texts of clients that have switched `standard_conforming_strings` off: there a backslash escapes in plain constants, too. Such a text
-//! is rewritten to one that means the same with the switch on, so that plans, views and defaults know one meaning only:
+//! Support for `standard_conforming_strings = off`, under which backslashes are escapes in ordinary string literals
+//! too. The text is rewritten to an equivalent one for `on`, so that cached plans, views and defaults do not depend on
+//! the setting:
 //!
 //! ```text
 //! select 'a\\b', 'c'    ->    select  E'a\\b', 'c'
@@ -12,7 +13,8 @@ use cairn_sql_types::SqlError;
 use super::Lexer;
 use super::literal;
 
-/// The text with an `E` before each plain constant that has a backslash. 0A000 for `U&'...'`, whose own escapes would be ambiguous.
+/// Inserts `E` before each ordinary string literal that contains a backslash. Rejects `U&'...'` with 0A000, because its
+/// escapes would be ambiguous.
 pub(crate) fn with_escapes(text: &str) -> Result<Cow<'_, str>, SqlError> {
     if !text.contains('\\') && !text.contains("&'") {
         return Ok(text.into());
@@ -29,7 +31,7 @@ pub(crate) fn with_escapes(text: &str) -> Result<Cow<'_, str>, SqlError> {
             literal::escaped(&mut lexer, start)?;
             if text[start..lexer.at].contains('\\') {
                 out.push_str(&text[copied..start]);
-                // The blank keeps the letter apart from a word that ends here.
+                // The space separates the prefix from a directly preceding word.
                 out.push_str(" E");
                 copied = start;
             }

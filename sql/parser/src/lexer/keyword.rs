@@ -1,7 +1,6 @@
-//! Keyword classes, from PostgreSQL 15's `kwlist.h`. A word that is not listed is unreserved: it may name anything and may
-//! be an alias without AS.
+//! Keyword categories, from PostgreSQL 15's `kwlist.h`. A word that is not listed is unreserved.
 
-/// What a word may stand for besides its role in the grammar.
+/// The kinds of identifier that a word may be used as without quotes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Class {
     /// Any name.
@@ -14,7 +13,7 @@ pub(crate) enum Class {
     Reserved,
 }
 
-/// The class of a folded word.
+/// Returns the category of a lower-case word.
 pub(crate) fn class(word: &str) -> Class {
     match word {
         "all" | "analyse" | "analyze" | "and" | "any" | "array" | "as" | "asc" | "asymmetric" | "both" | "case"
@@ -39,7 +38,7 @@ pub(crate) fn class(word: &str) -> Class {
     }
 }
 
-/// May it be a label in a select list without AS? (PostgreSQL's BARE_LABEL; the words that begin something there may not.)
+/// Returns whether the word may be a column alias without AS (PostgreSQL's `BARE_LABEL`).
 pub(crate) fn is_bare_label(word: &str) -> bool {
     !matches!(
         word,

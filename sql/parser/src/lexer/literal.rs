@@ -1,4 +1,4 @@
-//! String constants and quoted identifiers in all their forms.
+//! Scanning of string literals and quoted identifiers.
 
 use cairn_sql_types::io::utf8;
 use cairn_sql_types::{SqlError, SqlState};
@@ -6,7 +6,7 @@ use cairn_sql_types::{SqlError, SqlState};
 use super::token::TokenKind;
 use super::{Lexer, error_near, is_identifier_part, is_identifier_start};
 
-/// `'text'`, quotes doubled; several constants with a line break between them are one.
+/// Scans `'text'`. Literals that are separated by whitespace with a newline are concatenated.
 pub(super) fn plain_string(lexer: &mut Lexer<'_>, start: usize) -> Result<Box<str>, SqlError> {
     let mut out = String::new();
     loop {
@@ -27,7 +27,7 @@ pub(super) fn quoted_identifier(lexer: &mut Lexer<'_>, start: usize) -> Result<B
     Ok(out.into())
 }
 
-/// Text up to the closing quote; the reading position is on the opening one.
+/// Appends the text between quotes to `out`, replacing doubled quotes. The lexer must be at the opening quote.
 fn quoted(
     lexer: &mut Lexer<'_>,
     start: usize,
@@ -54,7 +54,7 @@ fn quoted(
     }
 }
 
-/// Does another piece of the same constant follow (after blanks with a line break)? Moves onto its quote.
+/// Returns whether the literal continues after a newline, and if so advances to the next opening quote.
 fn continues(lexer: &mut Lexer<'_>) -> bool {
     let rest = &lexer.text.as_bytes()[lexer.at..];
     let blanks = rest.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
@@ -72,7 +72,7 @@ pub(super) fn escape_string(lexer: &mut Lexer<'_>, start: usize) -> Result<Box<s
     escaped(lexer, start)
 }
 
-/// The same from its first quote.
+/// Scans a string with backslash escapes. The lexer must be at the opening quote.
 pub(super) fn escaped(lexer: &mut Lexer<'_>, start: usize) -> Result<Box<str>, SqlError> {
     let mut out = Vec::new();
     loop {
@@ -102,7 +102,7 @@ pub(super) fn escaped(lexer: &mut Lexer<'_>, start: usize) -> Result<Box<str>, S
     utf8(&out).map(Box::from)
 }
 
-/// One backslash escape.
+/// Decodes one backslash escape.
 fn escape(lexer: &mut Lexer<'_>, out: &mut Vec<u8>) -> Result<(), SqlError> {
     let byte = lexer.byte(1);
     lexer.at += 2;
@@ -124,7 +124,7 @@ fn escape(lexer: &mut Lexer<'_>, out: &mut Vec<u8>) -> Result<(), SqlError> {
             out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
         }
         _ => {
-            // A character after a backslash stands for itself; it may be longer than a byte.
+            // Any other character is taken literally. It may be a multibyte character.
             lexer.at -= 1;
             let character = lexer.text[lexer.at..].chars().next();
             if let Some(character) = character {
@@ -136,7 +136,7 @@ fn escape(lexer: &mut Lexer<'_>, out: &mut Vec<u8>) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// `\uXXXX` or `\UXXXXXXXX`, or two of them that are a surrogate pair of UTF-16.
+/// Decodes `\uXXXX` or `\UXXXXXXXX`, or two such escapes that form a UTF-16 surrogate pair.
 fn code_point(lexer: &mut Lexer<'_>) -> Result<char, SqlError> {
     const NO_PAIR: &str = "invalid Unicode surrogate pair";
     let start = lexer.at;
@@ -159,7 +159,7 @@ fn code_point(lexer: &mut Lexer<'_>) -> Result<char, SqlError> {
     character.ok_or_else(|| error_near("invalid Unicode escape value", lexer.text, start, lexer.at))
 }
 
-/// The number of one Unicode escape, the backslash included.
+/// Consumes one Unicode escape, including its backslash, and returns its value.
 fn code_unit(lexer: &mut Lexer<'_>) -> Result<u32, SqlError> {
     let start = lexer.at;
     let width = if lexer.byte(1) == b'u' { 4 } else { 8 };
@@ -172,7 +172,7 @@ fn code_unit(lexer: &mut Lexer<'_>) -> Result<u32, SqlError> {
     Err(error.hint("Unicode escapes must be \\uXXXX or \\UXXXXXXXX.").at(start as u32 + 1))
 }
 
-/// Up to `most` digits of a radix.
+/// Consumes up to `most` digits and returns their value.
 fn radix_run(lexer: &mut Lexer<'_>, radix: u32, most: usize) -> u32 {
     let mut value = 0_u32;
     for _ in 0..most {
@@ -229,7 +229,7 @@ pub(super) fn unicode(lexer: &mut Lexer<'_>, start: usize) -> Result<TokenKind, 
     Ok(if identifier { TokenKind::Quoted(text.into()) } else { TokenKind::Text(text.into()) })
 }
 
-/// `UESCAPE 'c'` behind a unicode string.
+/// Scans the optional `UESCAPE 'c'` after a Unicode literal.
 fn uescape(lexer: &mut Lexer<'_>) -> Result<Option<char>, SqlError> {
     let rest = lexer.text[lexer.at..].trim_start();
     if !rest.get(..7).is_some_and(|word| word.eq_ignore_ascii_case("uescape")) {
@@ -249,7 +249,7 @@ fn uescape(lexer: &mut Lexer<'_>) -> Result<Option<char>, SqlError> {
     }
 }
 
-/// Resolves `\XXXX`, `\+XXXXXX` and doubled escape characters. Fails with the offset of the escape that is none.
+/// Decodes `\XXXX`, `\+XXXXXX` and doubled escape characters. The error is the offset of the invalid escape.
 fn decode_unicode(raw: &str, escape: char) -> Result<String, usize> {
     let mut out = String::with_capacity(raw.len());
     let mut rest = raw.chars();

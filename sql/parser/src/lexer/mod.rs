@@ -1,5 +1,6 @@
-//! The lexer: PostgreSQL's `scan.l` by hand. The whole text becomes tokens at once; errors carry byte offsets
-//! (positions from 1) that [`crate::parse`] turns into characters.
+//! The lexer: a hand-written equivalent of PostgreSQL's `scan.l`. It tokenizes the whole text before parsing starts.
+//!
+//! Errors carry 1-based byte positions, which [`crate::parse`] converts to characters.
 
 pub(crate) mod escaped;
 pub(crate) mod keyword;
@@ -11,7 +12,7 @@ use cairn_sql_types::{SqlError, SqlState};
 
 use self::token::{Token, TokenKind};
 
-/// All tokens of a text, the last one being [`TokenKind::End`].
+/// Splits a text into tokens. The last token is always [`TokenKind::End`].
 pub fn tokenize(text: &str) -> Result<Vec<Token>, SqlError> {
     if text.len() > u32::MAX as usize / 2 {
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "statement text is too long"));
@@ -28,7 +29,7 @@ pub fn tokenize(text: &str) -> Result<Vec<Token>, SqlError> {
     }
 }
 
-/// A syntax error of the lexer at a byte offset: `what at or near "near"`.
+/// Builds the error `what at or near "..."` for the bytes `from..to`.
 fn error_near(what: &str, text: &str, from: usize, to: usize) -> SqlError {
     let near = text.get(from..to).unwrap_or_default();
     let message = match near.is_empty() {
@@ -38,7 +39,7 @@ fn error_near(what: &str, text: &str, from: usize, to: usize) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, message).at(from as u32 + 1)
 }
 
-/// The reading position in a text.
+/// A text and the current byte offset in it.
 struct Lexer<'a> {
     text: &'a str,
     at: usize,
@@ -87,7 +88,8 @@ impl Lexer<'_> {
         }
     }
 
-    /// Length of a user's type called by its number, as stored definitions do.
+    /// Returns the length of a marked type OID at the current offset. Stored definitions refer to user-defined types in
+    /// this form.
     fn marked_type(&self) -> Option<usize> {
         let inside = self.text[self.at..].strip_prefix(MARK)?;
         let digits = inside.find(|c: char| !c.is_ascii_digit())?;
@@ -109,7 +111,7 @@ impl Lexer<'_> {
         kind
     }
 
-    /// Blanks and comments; block comments nest.
+    /// Skips whitespace and comments. Block comments nest.
     fn skip_blanks(&mut self) -> Result<(), SqlError> {
         loop {
             match (self.byte(0), self.byte(1)) {
@@ -200,7 +202,7 @@ impl Lexer<'_> {
         Ok(if decimal { TokenKind::Decimal(text) } else { TokenKind::Integer(text) })
     }
 
-    /// Identifiers, keywords, and strings with a prefix letter.
+    /// Scans an identifier, a keyword, or a string literal with a prefix letter.
     fn word(&mut self, start: usize) -> Result<TokenKind, SqlError> {
         match (self.byte(0).to_ascii_lowercase(), self.byte(1), self.byte(2)) {
             (b'e', b'\'', _) => return literal::escape_string(self, start).map(TokenKind::Text),
@@ -220,7 +222,8 @@ impl Lexer<'_> {
         Ok(TokenKind::Word(self.text[start..self.at].to_ascii_lowercase().into_boxed_str()))
     }
 
-    /// The longest run of operator characters, cut before a comment, without a trailing sign unless PostgreSQL allows it.
+    /// Scans the longest run of operator characters that contains no comment start. As in PostgreSQL, trailing `+` and
+    /// `-` are excluded unless the run contains a character that no standard SQL operator has.
     fn operator(&mut self) -> TokenKind {
         let rest = &self.text.as_bytes()[self.at..];
         let mut length = rest.iter().take_while(|byte| is_operator(**byte)).count();

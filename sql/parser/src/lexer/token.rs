@@ -1,31 +1,31 @@
 //! Tokens.
 
-/// Byte offset into the text that was given to [`crate::parse`].
+/// A byte offset into the parsed text.
 pub type Pos = u32;
 
 /// One token.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Token {
-    /// What it is.
+    /// The token's type and value.
     pub kind: TokenKind,
-    /// Where it starts.
+    /// The offset of its first byte.
     pub start: Pos,
-    /// Where it ends (exclusive).
+    /// The offset just past its last byte.
     pub end: Pos,
 }
 
-/// What a token is.
+/// The type and value of a token.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TokenKind {
     /// A keyword or unquoted identifier, folded to lower case.
     Word(Box<str>),
     /// `"identifier"` or `U&"identifier"`
     Quoted(Box<str>),
-    /// An integer without sign, as written.
+    /// An unsigned integer, as written.
     Integer(Box<str>),
-    /// A number with point or exponent, as written.
+    /// A number with a decimal point or exponent, as written.
     Decimal(Box<str>),
-    /// Any string constant, escapes resolved.
+    /// A string literal in any syntax, with escapes decoded.
     Text(Box<str>),
     /// `B'101'`
     Bits(Box<str>),

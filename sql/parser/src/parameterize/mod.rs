@@ -1,52 +1,55 @@
-//! Lifting: literals of a simple statement become parameters, so that `where id = 1` and `where id = 2` share one plan.
+//! Literal parameterization. The literals of a simple statement become parameters, so that `where id = 1` and `where id
+//! = 2` share a cached plan.
 //!
 //! ```text
 //! select b from t where a = 17 and c > -1.5 and d = 'x'
 //! select b from t where a = $1 and c > $2 and d = $3      literals: 17 (int4), -1.5 (numeric), x (unknown)
 //! ```
 //!
-//! One scan over the bytes, no tree. The meaning does not change: the binder gets every lifted literal's own type
-//! ([`crate::Parameter::Lifted`]), so overloads resolve as before, and whatever the binder must see as a constant stays in
-//! the text: type modifiers, `date '...'`, `ORDER BY 1`. Where a literal takes part in matching expressions (GROUP BY,
-//! DISTINCT, windows, set operations) nothing is lifted, and neither is anything from a text with comments, parameters,
-//! escape strings or several statements.
+//! This takes one scan over the bytes and builds no tree. It must not change the statement's meaning:
+//!
+//! - The binder receives each literal's own type ([`Parameter::Lifted`]), so overloads resolve as before.
+//! - Literals that the binder must see stay in the text: type modifiers, `date '...'`, `ORDER BY 1`.
+//! - Statements in which the binder matches expressions against each other (GROUP BY, DISTINCT, windows, set
+//!   operations) are left unchanged.
+//! - So are texts with comments, parameters, escape strings or several statements.
 
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, Numeric, SqlError, Type, TypeId, io};
 
-/// What is known about a parameter before binding.
+/// The information about a parameter that the binder starts with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Parameter {
-    /// Nothing: its type follows from its use (`$1` with OID 0).
+    /// The type is inferred from the parameter's use. The client sent OID 0.
     Infer,
-    /// The client or PREPARE declared it.
+    /// The client or PREPARE declared the type.
     Declared(Type),
-    /// A literal that [`crate::parameterize()`] took out of the text: a number of this type, or a string where the type is unknown.
+    /// A literal that [`parameterize`] replaced: a number of this type, or a string if the type is `unknown`.
     Lifted(Type),
 }
 
-/// More literals than this make a plan that nobody will use again.
+/// A statement with more literals is unlikely to be repeated, so its plan is not worth caching.
 const LITERALS_MAX: usize = 256;
 
-/// A text without its literals.
+/// A statement whose literals were replaced with parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parameterized {
-    /// The text with `$1`, `$2`, ... for the literals.
+    /// The text, with `$1`, `$2`, ... in place of the literals.
     pub text: String,
-    /// The literals in order.
+    /// The literals, in parameter order.
     pub literals: Vec<Literal>,
 }
 
-/// A literal that was lifted.
+/// A literal that was replaced with a parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Literal {
-    /// What it is.
+    /// Its own type.
     pub kind: LiteralKind,
-    /// Its text: a signed number, or a string's content.
+    /// A signed number, or the contents of a string.
     pub text: String,
 }
 
-/// What a literal is by itself.
+/// The type that a literal has regardless of its context.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LiteralKind {
     /// A number that fits int4.
@@ -55,12 +58,12 @@ pub enum LiteralKind {
     Int8,
     /// Any other number.
     Numeric,
-    /// A string: of unknown type.
+    /// A string, whose type is `unknown`.
     Unknown,
 }
 
 impl Parameterized {
-    /// The kinds, one character each: part of a plan's key beside the text.
+    /// Returns one character for each literal's kind. The plan cache uses this, with the text, as its key.
     pub fn kinds(&self) -> String {
         let letter = |literal: &Literal| match literal.kind {
             LiteralKind::Int4 => '4',
@@ -71,7 +74,7 @@ impl Parameterized {
         self.literals.iter().map(letter).collect()
     }
 
-    /// What the binder must know of them.
+    /// Returns the parameter specifications for the binder.
     pub fn parameters(&self) -> Vec<Parameter> {
         self.literals.iter().map(|literal| Parameter::Lifted(Type::plain(literal.kind.type_id()))).collect()
     }
@@ -89,7 +92,7 @@ impl LiteralKind {
 }
 
 impl Literal {
-    /// The value as the type that the binder found for the parameter ([`crate::Bound::params`]).
+    /// Converts the literal to a value. `ty` is the type that the binder resolved for its parameter.
     pub fn to_datum(&self, context: &EvalContext<'_>, ty: Type) -> Result<Datum, SqlError> {
         let wrong =
             || SqlError::internal(format!("parameterized literal {} is not a valid {:?}", self.text, self.kind));
@@ -102,7 +105,7 @@ impl Literal {
     }
 }
 
-/// Takes the literals out of a text; `None` where that is not safe or not worth it.
+/// Replaces the literals of a statement with parameters. Returns `None` if that is unsafe or not worthwhile.
 pub fn parameterize(text: &str) -> Option<Parameterized> {
     let mut scanner = Scanner::new(text);
     let first = scanner.peek_word();
@@ -118,12 +121,12 @@ pub fn parameterize(text: &str) -> Option<Parameterized> {
     Some(Parameterized { text: scanner.out, literals: scanner.literals })
 }
 
-/// What the previous token allows here.
+/// The kind of the previous token, which decides whether a literal may be replaced.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Previous {
-    /// An operator, `(`, `,` or a keyword after which a value stands.
+    /// An operator, `(`, `,` or a keyword that a value follows.
     Value,
-    /// An operand, or a word that may be a type.
+    /// An operand, or a word that may be a type name.
     Operand,
 }
 
@@ -131,20 +134,20 @@ struct Scanner<'a> {
     text: &'a str,
     bytes: &'a [u8],
     at: usize,
-    /// End of the statement: before a trailing semicolon.
+    /// The end of the statement, excluding a trailing semicolon.
     end: usize,
-    /// How much of the text is in `out`.
+    /// The number of bytes of `text` already processed into `out`.
     copied: usize,
     out: String,
     literals: Vec<Literal>,
     previous: Previous,
-    /// Between ORDER BY and what ends it.
+    /// The scanner is inside an ORDER BY list.
     sorting: bool,
-    /// `sorting` outside of each open parenthesis, a bit each, the innermost last.
+    /// A stack of the values that `sorting` had at each open parenthesis. The lowest bit is the innermost.
     sorting_outside: u128,
-    /// Parentheses that are open.
+    /// The number of open parentheses.
     depth: u32,
-    /// Parentheses of a type modifier that are open.
+    /// The number of open parentheses within a type modifier.
     modifier_depth: usize,
     /// The previous token is the name of a type that takes modifiers.
     type_word: bool,
@@ -182,7 +185,7 @@ impl<'a> Scanner<'a> {
         &rest[..length]
     }
 
-    /// `None`: nothing may be lifted from this text.
+    /// Scans the text. Returns `None` if it must be left unchanged.
     fn run(&mut self) -> Option<()> {
         while self.at < self.bytes.len() {
             let byte = self.byte(0);
@@ -213,21 +216,22 @@ impl<'a> Scanner<'a> {
         self.type_word = false;
     }
 
-    /// Only blanks may follow a semicolon.
+    /// Ends the scan at a semicolon. Only whitespace may follow it.
     fn finish(&mut self) -> Option<()> {
         self.end = self.at;
         let rest = &self.bytes[self.at + 1..];
         rest.iter().all(u8::is_ascii_whitespace).then(|| self.at = self.bytes.len())
     }
 
-    /// Is this minus the sign of a number?
+    /// Returns whether the minus at the current offset is the sign of a number.
     fn is_sign(&self) -> bool {
         let digit = self.byte(1).is_ascii_digit() || self.byte(1) == b'.' && self.byte(2).is_ascii_digit();
         let glued = self.at > 0 && b"~!@#%^&|?`<>=*/+-".contains(&self.bytes[self.at - 1]);
         digit && self.previous == Previous::Value && !glued
     }
 
-    /// Within parentheses ORDER BY goes on (`ORDER BY (1)` is a position); behind them it is as it was before.
+    /// Opens a parenthesis. `sorting` stays set inside it, because `ORDER BY (1)` is a column position. The closing
+    /// parenthesis restores it.
     fn open(&mut self) -> Option<()> {
         let modifier = self.type_word || self.modifier_depth > 0;
         self.modifier_depth += usize::from(modifier);
@@ -251,7 +255,7 @@ impl<'a> Scanner<'a> {
         self.previous == Previous::Value && !self.sorting && self.modifier_depth == 0
     }
 
-    /// Puts a parameter in the place of the bytes from `start` to here.
+    /// Replaces the bytes from `start` to the current offset with a parameter.
     fn replace(&mut self, start: usize, kind: LiteralKind, text: String) -> Option<()> {
         self.out.push_str(&self.text[self.copied..start]);
         self.literals.push(Literal { kind, text });
@@ -261,7 +265,7 @@ impl<'a> Scanner<'a> {
         (self.literals.len() <= LITERALS_MAX).then_some(())
     }
 
-    /// `'text'`; a constant in several pieces is left to the parser.
+    /// Scans `'text'`. Gives up on a literal that continues in another segment.
     fn string(&mut self) -> Option<()> {
         let start = self.at;
         let mut content = String::new();
@@ -295,7 +299,7 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
-    /// A number with its sign, if it has one.
+    /// Scans a number with an optional sign.
     fn number(&mut self, start: usize) -> Option<()> {
         let digits = |scanner: &mut Self| {
             while scanner.byte(0).is_ascii_digit() {
@@ -323,9 +327,9 @@ impl<'a> Scanner<'a> {
             return None;
         }
         let text = &self.text[start..self.at];
-        // `-1::text` is `-(1::text)`: the sign may not go into the literal.
+        // `-1::text` means `-(1::text)`, so the sign is not part of the literal.
         let signed_cast = text.starts_with('-') && (self.byte(0) == b':' || self.byte(0) == b'[');
-        // `- 2147483648` is an int4 as it stands, but its number alone would be an int8; and `-(-2147483648)` is an int8.
+        // `- 2147483648` is an int4, although its digits alone are an int8, and `-(-2147483648)` is an int8.
         if matches!(text.trim_start_matches('-'), "2147483648" | "9223372036854775808") {
             return None;
         }
@@ -346,13 +350,13 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
-    /// A keyword or identifier.
+    /// Scans a keyword or identifier.
     fn word(&mut self) -> Option<()> {
         let start = self.at;
         while matches!(self.byte(0), b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'$' | 0x80..) {
             self.at += 1;
         }
-        // A string with a prefix letter.
+        // Give up on a string with a prefix letter.
         if matches!(self.byte(0), b'\'') || self.byte(0) == b'&' && matches!(self.byte(1), b'\'' | b'"') {
             return None;
         }
@@ -378,7 +382,7 @@ impl<'a> Scanner<'a> {
                 Some(())
             }
             b"select" => {
-                // A query of its own, also inside of ORDER BY.
+                // A subquery is not part of an enclosing ORDER BY list.
                 self.sorting = false;
                 self.previous = Previous::Value;
                 Some(())
@@ -403,7 +407,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// INSERT INTO is the only INTO that may stay.
+    /// Gives up at `word`, unless it is the INTO of an INSERT.
     fn refuse_unless_insert(&mut self, word: &[u8]) -> Option<()> {
         let inserting = word == b"into"
             && self.text.trim_start().get(..6).is_some_and(|first| first.eq_ignore_ascii_case("insert"));
@@ -411,7 +415,7 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// The longest word that means something here.
+/// The length of the longest keyword that the scanner recognizes.
 const LONGEST_WORD: usize = 17;
 
 #[cfg(test)]

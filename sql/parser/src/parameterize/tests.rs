@@ -1,4 +1,4 @@
-//! What is lifted and what stays.
+//! Tests of which literals become parameters.
 
 use super::parameterize;
 
@@ -42,7 +42,7 @@ fn literals_that_the_binder_needs_stay_in_the_text() {
         assert_eq!(parameterize(text), None, "{text}");
     }
     assert_eq!(lifted("select a from t order by 2 limit 5").0, "select a from t order by 2 limit $1");
-    // Behind a parenthesis ORDER BY still goes on.
+    // The ORDER BY list continues after a closing parenthesis.
     for text in [
         "select a, b from t order by abs(b), 1 desc",
         "select a, b from t order by (b), (1)",
@@ -87,7 +87,7 @@ fn complex_statements_are_not_parameterized() {
 
 #[test]
 fn the_widest_negative_number_stays_in_the_text() {
-    // An int4 as it stands; but `-(-2147483648)` is an int8.
+    // The literal is an int4, but `-(-2147483648)` is an int8.
     assert_eq!(parameterize("select -2147483648"), None);
     assert_eq!(parameterize("select - 2147483648"), None);
 }

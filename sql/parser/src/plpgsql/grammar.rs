@@ -1,4 +1,4 @@
-//! From a block's text to its steps.
+//! The PL/pgSQL grammar.
 
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -40,7 +40,7 @@ impl Reader<'_> {
         Ok(Block { tag: None, label, variables, steps, handlers })
     }
 
-    /// Behind END: the label may stand there again.
+    /// Parses the optional label after END, which must match the opening label.
     fn closing_label(&mut self, label: Option<&str>) -> Parsed<()> {
         if !matches!(self.kind(), TokenKind::Word(_) | TokenKind::Quoted(_)) {
             return Ok(());
@@ -140,7 +140,7 @@ impl Reader<'_> {
         Ok(steps)
     }
 
-    /// One statement; `None`: NULL.
+    /// Parses one statement. Returns `None` for the NULL statement.
     fn step(&mut self) -> Parsed<Option<Step>> {
         self.stack.check()?;
         let label = self.label()?;
@@ -206,7 +206,7 @@ impl Reader<'_> {
         Ok(step)
     }
 
-    /// `target :=`, `target =`, `target[`
+    /// Returns whether an assignment starts at the current token: `target :=`, `target =` or `target[`.
     fn assigns(&self) -> bool {
         let mut ahead = 0;
         loop {
@@ -221,7 +221,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What stands before LOOP; `None`: this is no loop.
+    /// Parses a loop's header, up to LOOP. Returns `None` if the statement is not a loop.
     fn over(&mut self) -> Parsed<Option<Over>> {
         if self.is("loop") {
             return Ok(Some(Over::Nothing));

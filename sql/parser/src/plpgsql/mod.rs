@@ -1,11 +1,12 @@
-//! PL/pgSQL, of DO and of functions: variables and records, SQL with INTO, IF, CASE, loops, EXECUTE, RAISE, EXCEPTION. No cursors.
+//! The PL/pgSQL syntax tree and grammar, for DO blocks and function bodies. It covers variables, records, SQL with
+//! INTO, IF, CASE, loops, EXECUTE, RAISE and EXCEPTION, but not cursors.
 //!
 //! ```text
 //! DO $$ BEGIN CREATE TYPE mood AS ENUM ('ok'); EXCEPTION WHEN duplicate_object THEN NULL; END $$
-//! DO $$ DECLARE t record; BEGIN FOR t IN SELECT * FROM pg_tables WHERE schemaname = 'old' LOOP EXECUTE ... END LOOP; END $$
 //! ```
-//! A block keeps the texts of its statements: each is parsed and bound when its turn comes, because the one before may have made
-//! what it names. Names of variables in it become parameters then ([`Variables`]).
+//! The tree stores embedded SQL statements and expressions as text. The interpreter parses and binds each one when it
+//! executes it, because an earlier statement may create the objects that it names. The binder's `Variables` then
+//! replaces variable references with parameters.
 
 mod grammar;
 mod reader;
@@ -15,56 +16,56 @@ pub use grammar::parse_block;
 /// `DECLARE ... BEGIN ... EXCEPTION WHEN ... END`
 #[derive(Clone, Debug, Default)]
 pub struct Block {
-    /// What the client is told that was done, where it is not DO.
+    /// The command tag, if it is not `DO`.
     pub tag: Option<&'static str>,
     /// `<<label>>`
     pub label: Option<String>,
     /// DECLARE
     pub variables: Vec<Declaration>,
-    /// What it does.
+    /// The statements of the body.
     pub steps: Vec<Step>,
-    /// What it does instead when that fails; its work so far is undone.
+    /// The exception handlers. The body's effects are rolled back before a handler runs.
     pub handlers: Vec<Handler>,
 }
 
-/// A variable of a block.
+/// A variable declaration.
 #[derive(Clone, Debug)]
 pub struct Declaration {
-    /// Its name.
+    /// The variable's name.
     pub name: String,
-    /// What it can hold.
+    /// The variable's type.
     pub ty: VariableType,
     /// CONSTANT
     pub constant: bool,
     /// NOT NULL
     pub not_null: bool,
-    /// An expression for its first value.
+    /// The initializer expression.
     pub value: Option<String>,
 }
 
 /// The type of a variable.
 #[derive(Clone, Debug)]
 pub enum VariableType {
-    /// As written: `numeric(10, 2)`
+    /// A type name as written, such as `numeric(10, 2)`.
     Named(String),
-    /// `table.column%TYPE`, `variable%TYPE`: that name.
+    /// `name%TYPE`, where the name is a column or variable.
     Like(String),
     /// `table%ROWTYPE`
     RowOf(String),
-    /// RECORD: it gets its columns with its first row.
+    /// RECORD, which takes its columns from the row assigned to it.
     Record,
 }
 
 /// `WHEN duplicate_object OR duplicate_table THEN ...`
 #[derive(Clone, Debug)]
 pub struct Handler {
-    /// Which errors: SQLSTATEs, or classes of them (`23000`). Empty: OTHERS.
+    /// The SQLSTATEs or classes, such as `23000`, that it catches. Empty for OTHERS.
     pub states: Vec<[u8; 5]>,
-    /// What to do.
+    /// The handler's statements.
     pub steps: Vec<Step>,
 }
 
-/// Where a value goes: `variable`, or `record.field`.
+/// An assignment target: `variable` or `record.field`.
 pub type Target = Vec<String>;
 
 /// INTO \[STRICT\] targets
@@ -76,78 +77,78 @@ pub struct Into {
     pub strict: bool,
 }
 
-/// A statement whose text is the value of an expression.
+/// The dynamic SQL of EXECUTE.
 #[derive(Clone, Debug)]
 pub struct Dynamic {
-    /// The expression.
+    /// The expression that yields the statement's text.
     pub text: String,
-    /// USING: a list of expressions for `$1` and so on.
+    /// The USING list, whose expressions supply `$1`, `$2`, ...
     pub using: Option<String>,
 }
 
-/// One statement of a block.
+/// A PL/pgSQL statement.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// An SQL statement; without INTO it must return no rows.
+    /// An SQL statement. Without INTO, it must not return rows.
     Sql(String, Option<Into>),
-    /// PERFORM, as the SELECT that it is.
+    /// PERFORM, rewritten as a SELECT.
     Perform(String),
     /// EXECUTE
     Execute(Dynamic, Option<Into>),
     /// `target := expression`
     Assign(Target, String),
-    /// `array[1] := value`, which is refused when its turn comes.
+    /// `array[1] := value`. It is not supported, and fails when executed.
     AssignPart,
-    /// IF, ELSIF, CASE: conditions with what they lead to; then ELSE.
+    /// IF or CASE: each condition with its statements, then the ELSE statements.
     If(Vec<(String, Vec<Step>)>, Vec<Step>),
-    /// LOOP and its kin.
+    /// LOOP, WHILE, FOR or FOREACH.
     Loop {
         /// `<<label>>`
         label: Option<String>,
-        /// What it runs over.
+        /// The loop's header.
         over: Over,
-        /// What it repeats.
+        /// The loop's body.
         steps: Vec<Step>,
     },
     /// EXIT, CONTINUE
     Leave {
-        /// Which loop or block; `None`: the innermost loop.
+        /// The label of the loop or block. `None` means the innermost loop.
         label: Option<String>,
         /// WHEN
         when: Option<String>,
-        /// CONTINUE
+        /// Whether the statement is CONTINUE.
         again: bool,
     },
     /// RAISE
     Raise(Box<Raise>),
-    /// ASSERT: a condition, and a message.
+    /// ASSERT, with its condition and optional message.
     Assert(String, Option<String>),
-    /// GET DIAGNOSTICS: targets and what they get, in lower case.
+    /// GET DIAGNOSTICS: each target with the lower-case name of its item.
     Diagnose(Vec<(Target, String)>),
-    /// RETURN, with an expression
+    /// RETURN, with an optional expression.
     Return(Option<String>),
-    /// A block within the block.
+    /// A nested block.
     Block(Block),
 }
 
-/// What a loop runs over.
+/// The header of a loop.
 #[derive(Clone, Debug)]
 pub enum Over {
-    /// LOOP: until it is left.
+    /// An unconditional LOOP.
     Nothing,
     /// WHILE condition
     While(String),
     /// FOR variable IN \[REVERSE\] from .. to \[BY by\]
     Numbers {
-        /// The loop's own variable.
+        /// The loop variable, which the loop declares.
         variable: String,
-        /// First number.
+        /// The first value.
         from: String,
-        /// Last number.
+        /// The last value.
         to: String,
-        /// How far from one to the next.
+        /// The increment.
         by: Option<String>,
-        /// Downwards.
+        /// REVERSE
         reverse: bool,
     },
     /// FOR targets IN query
@@ -161,19 +162,20 @@ pub enum Over {
 /// RAISE
 #[derive(Clone, Debug)]
 pub struct Raise {
-    /// NOTICE, WARNING, ...; `None`: EXCEPTION.
+    /// The level, such as `NOTICE`. `None` means EXCEPTION.
     pub level: Option<&'static str>,
-    /// The message, with a `%` for each argument; `None`: it stands in `options`, or the error that is being handled is meant.
+    /// The message, with a `%` for each argument. If it is `None`, the message is in `options` or the statement
+    /// re-raises the current error.
     pub format: Option<String>,
-    /// A list of expressions.
+    /// The comma-separated argument expressions.
     pub args: Option<String>,
     /// The SQLSTATE.
     pub state: Option<[u8; 5]>,
-    /// USING: names in lower case, and expressions.
+    /// The USING options: lower-case names and expressions.
     pub options: Vec<(String, String)>,
 }
 
-/// Names of conditions, as EXCEPTION knows them.
+/// The condition names that EXCEPTION and RAISE accept, with their SQLSTATEs.
 const CONDITIONS: &[(&str, &[u8; 5])] = &[
     ("assert_failure", b"P0004"),
     ("cannot_coerce", b"42846"),
@@ -221,7 +223,7 @@ const CONDITIONS: &[(&str, &[u8; 5])] = &[
     ("wrong_object_type", b"42809"),
 ];
 
-/// The SQLSTATE of a condition's name, or the state itself.
+/// Returns the SQLSTATE for a condition name or a five-character code.
 pub fn condition(name: &str) -> Option<[u8; 5]> {
     let named = CONDITIONS.iter().find(|(known, _)| *known == name).map(|(_, state)| **state);
     let is_state = name.len() == 5 && name.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase());

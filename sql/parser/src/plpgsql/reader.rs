@@ -1,4 +1,4 @@
-//! The words of a block, and pieces of its text.
+//! The token cursor of the PL/pgSQL grammar. It also extracts the text of embedded SQL without parsing it.
 
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -33,7 +33,7 @@ impl<'a> Reader<'a> {
         self.tokens[self.at.min(self.tokens.len() - 1)].start as usize
     }
 
-    /// The text from a token on, up to this one.
+    /// Returns the text from byte `start` to the current token. Fails if it is empty.
     fn text_since(&self, start: usize) -> Parsed<String> {
         let text = self.text.get(start..self.start()).unwrap_or_default().trim();
         if text.is_empty() { Err(self.unexpected()) } else { Ok(text.to_owned()) }
@@ -117,21 +117,21 @@ impl<'a> Reader<'a> {
         if self.eat_kind(&TokenKind::Operator(">>".into())) { Ok(Some(label)) } else { Err(self.unexpected()) }
     }
 
-    /// The text up to one of these words, or up to `;`. Parentheses and CASE keep what is theirs.
+    /// Consumes and returns the text up to `;` or one of `words`, ignoring those inside parentheses or CASE.
     pub(super) fn text_until(&mut self, words: &[&str]) -> Parsed<String> {
         let start = self.start();
         self.skip_until(|reader| reader.word().is_some_and(|word| words.contains(&word)))?;
         self.text_since(start)
     }
 
-    /// The text up to where `end` holds, or up to `;`.
+    /// Consumes and returns the text up to `;` or the first token for which `end` is true.
     pub(super) fn text_before(&mut self, end: impl Fn(&Self) -> bool) -> Parsed<String> {
         let start = self.start();
         self.skip_until(end)?;
         self.text_since(start)
     }
 
-    /// The text of an expression in a list.
+    /// Like [`Self::text_until`], but also stops at a comma.
     pub(super) fn item_until(&mut self, words: &[&str]) -> Parsed<String> {
         let start = self.start();
         self.skip_until(|reader| {
@@ -140,7 +140,7 @@ impl<'a> Reader<'a> {
         self.text_since(start)
     }
 
-    /// Goes on to where `end` holds outside of parentheses and CASE, or to `;`.
+    /// Advances to the first token outside parentheses and CASE that is `;` or for which `end` is true.
     fn skip_until(&mut self, end: impl Fn(&Self) -> bool) -> Parsed<()> {
         let mut depth = 0_usize;
         loop {
@@ -158,7 +158,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// `from ..`: the text of `from`. `None` (without movement): there are no two dots before LOOP.
+    /// Consumes and returns the lower bound of `from .. to`. Consumes nothing and returns `None` if no `..` precedes
+    /// LOOP.
     pub(super) fn text_until_dots(&mut self) -> Parsed<Option<String>> {
         let (before, start) = (self.at, self.start());
         self.skip_until(|reader| reader.is_dots() || reader.is("loop"))?;
@@ -173,7 +174,7 @@ impl<'a> Reader<'a> {
         *self.kind() == TokenKind::Punct('.') && self.text[self.start() + 1..].starts_with('.')
     }
 
-    /// Behind `from`: `.. to`. The second dot may be a part of the number behind it.
+    /// Consumes `.. to` and returns the upper bound. The lexer may have read the second dot as part of a number.
     pub(super) fn text_after_dots(&mut self, words: &[&str]) -> Parsed<String> {
         let start = self.start() + 2;
         self.at += 1;
@@ -182,7 +183,7 @@ impl<'a> Reader<'a> {
         self.text_since(start)
     }
 
-    /// An SQL statement up to `;`, without its INTO; and that.
+    /// Consumes an SQL statement. Returns its text without the INTO clause, and that clause.
     pub(super) fn sql(&mut self, stops: &[&str]) -> Parsed<(String, Option<super::Into>)> {
         let (mut text, mut into) = (String::new(), None);
         let mut from = self.start();

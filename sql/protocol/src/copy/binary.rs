@@ -1,4 +1,5 @@
-//! COPY's binary format: a head, rows of counted fields, a tail. PostgreSQL documentation, COPY, "Binary Format".
+//! COPY's binary format: a header, rows of length-prefixed fields, and a trailer. See "Binary Format" in PostgreSQL's
+//! documentation of COPY.
 
 use std::ops::Range;
 
@@ -6,18 +7,18 @@ use cairn_sql_types::{SqlError, SqlState};
 
 const SIGNATURE: &[u8; 11] = b"PGCOPY\n\xff\r\n\0";
 
-/// What stands before the first row: the signature, no flags, no extension.
+/// Appends the file header: the signature, no flags and no extension.
 pub fn write_head(out: &mut Vec<u8>) {
     out.extend_from_slice(SIGNATURE);
     out.extend_from_slice(&[0; 8]);
 }
 
-/// What stands behind the last row.
+/// Appends the file trailer.
 pub fn write_tail(out: &mut Vec<u8>) {
     out.extend_from_slice(&(-1i16).to_be_bytes());
 }
 
-/// The fields of one row, in their binary forms; `None` is NULL.
+/// Appends one row. `fields` are in binary format, and `None` is NULL.
 pub fn write_row<'a>(out: &mut Vec<u8>, fields: impl ExactSizeIterator<Item = Option<&'a [u8]>>) {
     out.extend_from_slice(&(fields.len() as i16).to_be_bytes());
     for field in fields {
@@ -31,7 +32,7 @@ pub fn write_row<'a>(out: &mut Vec<u8>, fields: impl ExactSizeIterator<Item = Op
     }
 }
 
-/// Reads rows out of a stream of pieces.
+/// An incremental reader of binary COPY rows.
 #[derive(Debug, Default)]
 pub struct RowReader {
     buffer: Vec<u8>,
@@ -41,12 +42,12 @@ pub struct RowReader {
     row: u64,
 }
 
-/// What a row has instead of what it should have, and the field where that is.
+/// A format error, and the field in which it occurred.
 #[derive(Debug)]
 pub struct BadRow {
     /// 22P04
     pub error: SqlError,
-    /// The field, from 0.
+    /// The 0-based field number, if the error concerns one field.
     pub field: Option<usize>,
 }
 
@@ -55,20 +56,20 @@ fn bad(message: impl Into<String>) -> BadRow {
 }
 
 impl RowReader {
-    /// More bytes.
+    /// Appends input.
     pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.drain(..self.consumed);
         self.consumed = 0;
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Number of the row given out last, from 1.
+    /// Returns the 1-based number of the last row read.
     pub fn row(&self) -> u64 {
         self.row
     }
 
-    /// The fields of the next row, which has `width` of them; `None`: no complete row is here (`last`: there will be no more
-    /// bytes).
+    /// Returns the next row, which must have `width` fields, or `None` if no complete row is buffered. `last` means
+    /// that no more input will follow.
     pub fn next(&mut self, width: usize, last: bool) -> Result<Option<Vec<Option<&[u8]>>>, BadRow> {
         if self.ended {
             return match self.consumed == self.buffer.len() {
@@ -81,7 +82,7 @@ impl RowReader {
         }
         let rest = &self.buffer[self.consumed..];
         let Some(count) = rest.first_chunk::<2>() else {
-            // The tail may be missing.
+            // The trailer is optional.
             return if last && !rest.is_empty() { Err(bad("unexpected EOF in COPY data")) } else { Ok(None) };
         };
         let count = i16::from_be_bytes(*count);
@@ -135,7 +136,7 @@ impl RowReader {
 
 type Fields = (Vec<Option<Range<usize>>>, usize);
 
-/// Where the fields of a row stand, and its length.
+/// Returns the byte ranges of a row's fields and the row's length, or `None` if the row is incomplete.
 fn fields(row: &[u8], width: usize, last: bool) -> Result<Option<Fields>, BadRow> {
     let mut fields = Vec::with_capacity(width);
     let mut at = 2;

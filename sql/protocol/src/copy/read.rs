@@ -1,40 +1,41 @@
-//! COPY FROM: bytes, cut anywhere, into rows of text fields. PostgreSQL documentation, COPY, "File Formats".
+//! An incremental reader of COPY's text and CSV formats. The input may be split at any byte. See "File Formats" in
+//! PostgreSQL's documentation of COPY.
 
 use std::ops::Range;
 
 use cairn_sql_parser::utility::CopyFormat;
 use cairn_sql_types::{SqlError, SqlState};
 
-/// A row's longest line. PostgreSQL's is 1 GiB.
+/// The maximum length of a line, as in PostgreSQL.
 const LINE_BYTES_MAX: usize = 1 << 30;
 
-/// Reads lines out of a stream of pieces.
+/// Splits COPY input into lines and fields.
 #[derive(Debug)]
 pub struct LineReader {
     format: CopyFormat,
-    /// The beginning of a character whose rest is still to come, in another encoding than UTF8.
+    /// The start of an incomplete character, if the input is not UTF-8.
     raw: Vec<u8>,
-    /// What is wrong behind the text in `buffer`.
+    /// An encoding error in the input that follows `buffer`.
     failed: Option<SqlError>,
     buffer: Vec<u8>,
-    /// Bytes of `buffer` already given out.
+    /// The number of bytes of `buffer` already returned.
     consumed: usize,
-    /// Bytes after `consumed` known to hold no line end; where the search goes on.
+    /// The number of bytes after `consumed` that contain no line ending. The search resumes there.
     searched: usize,
-    /// Inside a quoted CSV field at `searched`.
+    /// Whether `searched` is inside a quoted CSV field.
     quoted: bool,
-    /// `\.` was read: the rest is ignored.
+    /// Whether `\.` was read. Later input is ignored.
     ended: bool,
-    /// How lines end: as the first one did.
+    /// The line ending of the first line, which all others must match.
     ending: Option<Ending>,
-    /// Line ends inside quotes, up to `searched`.
+    /// The number of line endings inside quotes, up to `searched`.
     quoted_lines: u64,
     line: u64,
-    /// Where that line stands in `buffer`.
+    /// The range in `buffer` of the last line returned.
     last: Range<usize>,
 }
 
-/// How lines end.
+/// A style of line ending.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Ending {
     Newline,
@@ -45,11 +46,11 @@ enum Ending {
 /// One field of a row; `None` is NULL.
 pub type Field = Option<String>;
 
-/// A complete line: its bytes, and its bytes with its end.
+/// The length of a complete line without and with its line ending.
 type LineLengths = (usize, usize);
 
 impl LineReader {
-    /// Nothing read yet.
+    /// Creates a reader with no input.
     pub fn new(format: CopyFormat) -> Self {
         Self {
             format,
@@ -67,13 +68,13 @@ impl LineReader {
         }
     }
 
-    /// More bytes.
+    /// Appends input.
     pub fn push(&mut self, bytes: &[u8]) {
         if self.consumed > 0 {
             self.buffer.drain(..self.consumed);
             self.consumed = 0;
         }
-        // Other encodings have backslashes and line ends within characters: all is read as UTF8.
+        // Convert to UTF-8 first: in other encodings, a multibyte character may contain a backslash or newline byte.
         let Some(encoding) = self.format.encoding.filter(|encoding| !encoding.is_plain()) else {
             self.buffer.extend_from_slice(bytes);
             return;
@@ -90,14 +91,14 @@ impl LineReader {
         self.buffer.extend_from_slice(text.as_bytes());
     }
 
-    /// What is wrong with the bytes behind the last line.
+    /// Returns the encoding error, if any, in the input after the decoded text.
     fn failure(&mut self, last: bool) -> Option<SqlError> {
         let cut = || self.format.encoding.filter(|_| last && !self.raw.is_empty()).map(|own| own.invalid(&self.raw));
         self.failed.clone().or_else(cut)
     }
 
-    /// The next row's fields. `None`: no complete line is here (`last`: there will be no more bytes). 22P04 for a line that is
-    /// none, 22021 for bytes that are no text.
+    /// Returns the next row, or `None` if no complete line is buffered. `last` means that no more input will follow.
+    /// Fails with 22P04 for a malformed line and 22021 for invalid encoding.
     pub fn next(&mut self, last: bool) -> Result<Option<Vec<Field>>, SqlError> {
         if self.ended {
             return Ok(None);
@@ -113,7 +114,7 @@ impl LineReader {
         let Some((line, length)) = found? else { return Ok(None) };
         let start = self.consumed;
         self.last = start..start + line;
-        // The end mark stood at the beginning of the line.
+        // The end-of-data marker was at the start of the line.
         if self.ended && line == 0 {
             return Ok(None);
         }
@@ -127,23 +128,23 @@ impl LineReader {
         fields.map(Some)
     }
 
-    /// Number of the line given out last, from 1; 0 before the first.
+    /// Returns the 1-based number of the last line read, or 0 before the first.
     pub fn line(&self) -> u64 {
         self.line
     }
 
-    /// Where the line given out last stands, for [`Self::text`]. Valid until the next [`Self::push`].
+    /// Returns the range of the last line read, for [`Self::text`]. It is valid until the next [`Self::push`].
     pub fn place(&self) -> Range<usize> {
         self.last.clone()
     }
 
-    /// A line, for messages.
+    /// Returns the text of a line, for error messages.
     pub fn text(&self, place: Range<usize>) -> String {
         let bytes = self.buffer.get(place).unwrap_or_default();
         String::from_utf8_lossy(bytes).into_owned()
     }
 
-    /// The next line, from `consumed` on. PostgreSQL's `CopyReadLineText`.
+    /// Finds the end of the next line, like PostgreSQL's `CopyReadLineText`.
     fn find_line(&mut self, last: bool) -> Result<Option<LineLengths>, SqlError> {
         let csv = self.format.csv;
         let (quote, escape) = (self.format.quote, self.format.escape);
@@ -155,7 +156,7 @@ impl LineReader {
             let rest = &rest[skipped..];
             let Some(&byte) = rest.first() else { break };
             let next = rest.get(1).copied();
-            // These mean something only together with what follows them.
+            // The meaning of these bytes depends on the next one, so wait for it.
             if next.is_none() && !last && (matches!(byte, b'\\' | b'\r') || csv && byte == self.format.escape) {
                 break;
             }
@@ -187,7 +188,7 @@ impl LineReader {
                     Some(false) => self.searched += 1,
                     None => return Ok(None),
                 },
-                // Whatever follows a backslash is data.
+                // The byte after a backslash is always data.
                 b'\\' if !csv => self.searched += 1 + usize::from(next.is_some()),
                 _ => self.searched += 1,
             }
@@ -205,7 +206,7 @@ impl LineReader {
         }
     }
 
-    /// A line ends at `at` like this; all must end alike.
+    /// Ends a line at `at`. Fails if its line ending differs from that of the first line.
     fn end_line(&mut self, ending: Ending, at: usize, bytes: usize) -> Result<Option<LineLengths>, SqlError> {
         if *self.ending.get_or_insert(ending) == ending {
             return Ok(Some((at, at + bytes)));
@@ -221,7 +222,7 @@ impl LineReader {
         })
     }
 
-    /// At `\.`: is it the mark of the end? `None`: more bytes are needed to tell.
+    /// Returns whether the `\.` at the search position is the end-of-data marker, or `None` if more input is needed.
     fn end_mark(&self, last: bool) -> Result<Option<bool>, SqlError> {
         let behind = &self.buffer[self.consumed + self.searched + 2..];
         let refused = |message: &str| if self.format.csv { Ok(Some(false)) } else { Err(bad(message)) };
@@ -300,7 +301,8 @@ fn text_field(raw: &[u8], escaped: bool, format: &CopyFormat) -> Result<Field, S
     text(&out).map(Some)
 }
 
-/// Up to `digits` more digits of an octal or hexadecimal escape; the value is cut to a byte as PostgreSQL does.
+/// Consumes up to `digits` more digits of an octal or hexadecimal escape. The value is truncated to a byte, as in
+/// PostgreSQL.
 fn number(mut value: u32, radix: u32, digits: usize, bytes: &mut std::iter::Peekable<impl Iterator<Item = u8>>) -> u8 {
     for _ in 0..digits {
         let Some(digit) = bytes.peek().and_then(|byte| char::from(*byte).to_digit(radix)) else { break };

@@ -1,6 +1,6 @@
 use super::*;
 
-/// All rows, fed in pieces of `piece` bytes.
+/// Reads all rows, pushing the input in chunks of `piece` bytes.
 fn rows(format: &CopyFormat, input: &[u8], piece: usize) -> Result<Vec<Vec<Field>>, SqlError> {
     let mut reader = LineReader::new(format.clone());
     let mut rows = Vec::new();

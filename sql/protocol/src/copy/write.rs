@@ -1,4 +1,4 @@
-//! COPY TO: rows of text fields into lines.
+//! Encoding of rows in COPY's text and CSV formats.
 
 use cairn_sql_parser::utility::CopyFormat;
 

@@ -1,4 +1,4 @@
-//! The values of one column, until their row group is written.
+//! Column buffers, which hold values until their row group is written.
 
 use cairn_sql_types::datetime::{
     DATE_INFINITY, DATE_NEG_INFINITY, TIMESTAMP_INFINITY, TIMESTAMP_NEG_INFINITY, UNIX_EPOCH_DAYS, UNIX_EPOCH_SECONDS,
@@ -15,11 +15,11 @@ use parquet::file::writer::SerializedColumnWriter;
 
 use super::form::{Form, Written};
 
-/// A column being gathered.
+/// The buffered values of one column.
 pub(super) trait ColumnBuffer: Send {
-    /// Adds a row's value; how many bytes that takes.
+    /// Appends a row's value and returns the bytes that it occupies.
     fn push(&mut self, value: &Datum) -> Result<usize, SqlError>;
-    /// Writes all values, and forgets them.
+    /// Writes all values and clears the buffer.
     fn write(&mut self, column: &mut SerializedColumnWriter<'_>) -> LibraryResult<()>;
 }
 
@@ -57,9 +57,9 @@ type Make<T> = fn(Form, &Datum) -> Result<T, SqlError>;
 struct Typed<T: DataType> {
     written: Written,
     make: Make<T::T>,
-    /// 0: NULL. 1: a value, or an empty list. 2: NULL in a list. 3: a value in a list.
+    /// Definition levels: 0 is NULL, 1 a value or an empty list, 2 a NULL element, and 3 an element.
     definitions: Vec<i16>,
-    /// 0: a new row. 1: one more element of its list.
+    /// Repetition levels: 0 starts a row, and 1 continues its list.
     repetitions: Vec<i16>,
     values: Vec<T::T>,
 }
@@ -69,7 +69,7 @@ impl<T: DataType> Typed<T> {
         Self { written, make, definitions: Vec::new(), repetitions: Vec::new(), values: Vec::new() }
     }
 
-    /// Adds a value or NULL, which have these levels.
+    /// Appends a value with the definition level `there`, or NULL with the level below it.
     fn add(&mut self, value: &Datum, there: i16, repetition: i16) -> Result<usize, SqlError> {
         self.repetitions.push(repetition);
         self.definitions.push(there - i16::from(value.is_null()));
@@ -125,7 +125,7 @@ fn int4(form: Form, value: &Datum) -> Result<i32, SqlError> {
     Ok(match value {
         Datum::Int2(value) => (*value).into(),
         Datum::Int4(value) => *value,
-        // The ends of the range, as DuckDB does it.
+        // Infinity is written as the ends of the integer range, as DuckDB does.
         Datum::Date(DATE_INFINITY) => i32::MAX,
         Datum::Date(DATE_NEG_INFINITY) => -i32::MAX,
         Datum::Date(days) => days
@@ -151,7 +151,7 @@ fn int8(form: Form, value: &Datum) -> Result<i64, SqlError> {
     })
 }
 
-/// The digits of a `numeric(precision, scale)`, which are fewer than 39.
+/// Returns the unscaled value of a `numeric(precision, scale)`, which has at most 38 digits.
 fn decimal(form: Form, value: &Datum) -> Result<i128, SqlError> {
     let (Form::Decimal(modifier, precision, scale), Datum::Numeric(value)) = (form, value) else {
         return Err(mismatch());

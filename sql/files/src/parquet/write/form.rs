@@ -1,4 +1,5 @@
-//! PostgreSQL's types as Parquet's: those that pandas, DuckDB and Spark read alike. All others are text.
+//! The mapping from PostgreSQL types to Parquet types. It uses only the types that pandas, DuckDB and Spark read
+//! consistently. All other types are written as text.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use parquet::basic::{LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::errors::Result as LibraryResult;
 use parquet::schema::types::Type as Node;
 
-/// How a value is written.
+/// The Parquet representation of a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Form {
     Bool,
@@ -20,7 +21,7 @@ pub(super) enum Form {
     Int8,
     Float4,
     Float8,
-    /// Its modifier, its digits, and those after the point.
+    /// The typmod, precision and scale.
     Decimal(i32, i32, i32),
     Date,
     Time,
@@ -31,7 +32,7 @@ pub(super) enum Form {
     Text,
 }
 
-/// How a column is written.
+/// The Parquet representation of a column.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Written {
     pub(super) form: Form,
@@ -42,13 +43,13 @@ pub(super) struct Written {
 
 impl Written {
     pub(super) fn of(ty: Type) -> Self {
-        // These print without braces.
+        // These vector types are written as text, because their syntax is not that of arrays.
         let element = ty.id.element().filter(|_| !matches!(ty.id, TypeId::INT2VECTOR | TypeId::OIDVECTOR));
         let id = element.unwrap_or(ty.id);
         Self { form: Form::of(Type::new(id, ty.modifier)), is_list: element.is_some(), ty: id }
     }
 
-    /// The text of a value that Parquet has no type for. It depends on settings and the catalog.
+    /// Converts a value to text if Parquet has no type for it. The text depends on settings and the catalog.
     fn as_text(&self, value: &mut Datum, context: &EvalContext<'_>) {
         if self.form != Form::Text {
             return;
@@ -66,7 +67,7 @@ impl Written {
         };
     }
 
-    /// The column in the file's schema.
+    /// Builds the column's schema node.
     pub(super) fn node(&self, name: &str) -> LibraryResult<Node> {
         if !self.is_list {
             return self.form.node(name);
@@ -95,7 +96,7 @@ impl Form {
                 Some(NumericLimit { precision: precision @ ..=38, scale }) if (0..=precision).contains(&scale) => {
                     Form::Decimal(ty.modifier, precision, scale)
                 }
-                // No decimal type holds all numbers, and no float all digits.
+                // No Parquet decimal covers this range, and a float would lose digits.
                 _ => Form::Text,
             },
             TypeId::DATE => Form::Date,
@@ -143,14 +144,14 @@ impl Form {
     }
 }
 
-/// What the columns of a query become in a file.
+/// The Parquet representation of a query's result columns.
 #[derive(Clone, Debug)]
 pub struct ParquetColumns {
     pub(super) columns: Vec<(Arc<str>, Written)>,
 }
 
 impl ParquetColumns {
-    /// Errors: 42701 for two columns of one name, which no reader could tell apart; 0A000 for no columns at all.
+    /// Maps the columns to Parquet types. Fails with 42701 for duplicate names and 0A000 if there are no columns.
     pub fn new(columns: impl Iterator<Item = (Arc<str>, Type)>) -> Result<Self, SqlError> {
         let columns: Vec<_> = columns.map(|(name, ty)| (name, Written::of(ty))).collect();
         if columns.is_empty() {
@@ -166,7 +167,7 @@ impl ParquetColumns {
         Ok(Self { columns })
     }
 
-    /// Prepares a row for [`super::ParquetWriter`]: what is written as text becomes text.
+    /// Prepares a row for [`super::ParquetWriter`] by converting the columns that are written as text.
     pub fn prepare(&self, row: &mut [Datum], context: &EvalContext<'_>) {
         for (value, (_, written)) in row.iter_mut().zip(&self.columns) {
             written.as_text(value, context);

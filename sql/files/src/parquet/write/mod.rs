@@ -1,4 +1,4 @@
-//! Parquet files for COPY TO, row group by row group.
+//! The Parquet writer for COPY TO. It buffers one row group at a time.
 
 mod buffer;
 mod form;
@@ -15,12 +15,12 @@ use parquet::schema::types::Type as Node;
 use self::buffer::{ColumnBuffer, column_buffer};
 pub use self::form::ParquetColumns;
 
-/// Rows of a row group. Readers share out work by row groups.
+/// The maximum number of rows in a row group. Readers parallelize over row groups.
 const GROUP_ROWS: usize = 128 << 10;
-/// Bytes that are gathered for one, at most.
+/// The buffered size at which a row group is written early.
 const GROUP_BYTES: usize = 64 << 20;
 
-/// Makes a file's bytes out of rows. Where they go is the caller's business.
+/// Encodes rows as a Parquet file. The caller stores or sends the bytes.
 pub struct ParquetWriter {
     file: SerializedFileWriter<Vec<u8>>,
     names: Vec<Arc<str>>,
@@ -30,7 +30,7 @@ pub struct ParquetWriter {
 }
 
 impl ParquetWriter {
-    /// A file of these columns.
+    /// Starts a file with these columns.
     pub fn new(columns: &ParquetColumns) -> Result<Self, SqlError> {
         let schema = || {
             let fields = columns.columns.iter().map(|(name, written)| written.node(name).map(Arc::new));
@@ -47,7 +47,7 @@ impl ParquetWriter {
         Ok(Self { file: file.map_err(failed)?, names, buffers, rows: 0, bytes: 0 })
     }
 
-    /// Takes rows that [`ParquetColumns::prepare`] has seen, and gives the bytes that are ready.
+    /// Adds rows that went through [`ParquetColumns::prepare`], and returns the bytes that are ready.
     pub fn write(&mut self, rows: &[Vec<Datum>]) -> Result<Vec<u8>, SqlError> {
         for row in rows {
             for ((value, buffer), name) in row.iter().zip(&mut self.buffers).zip(&self.names) {
@@ -61,7 +61,7 @@ impl ParquetWriter {
         Ok(std::mem::take(self.file.inner_mut()))
     }
 
-    /// The last bytes of the file.
+    /// Finishes the file and returns its remaining bytes.
     pub fn finish(mut self) -> Result<Vec<u8>, SqlError> {
         let done = if self.rows > 0 { self.write_group() } else { Ok(()) };
         done.and_then(|()| self.file.into_inner()).map_err(failed)
