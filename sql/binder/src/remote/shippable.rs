@@ -31,7 +31,7 @@ impl Statement {
     /// Like [`Self::is_shippable`], but for ON CONFLICT and RETURNING alone. They must not contain queries.
     pub fn insert_clauses_are_shippable(&mut self, text: &str, catalog: &Catalog, table: &Arc<Table>) -> bool {
         let mut features = Features::default();
-        self.visit_conflict_and_returning(&mut features);
+        self.visit_frame(&mut features);
         let has_checks = matches!(self, Statement::Insert(insert) if insert.checks.iter().any(|check| check.view));
         let is_own = features.needs_coordinator || features.queries || features.records || has_checks;
         !is_own && !names_local_object(text, catalog, std::slice::from_ref(table), false)

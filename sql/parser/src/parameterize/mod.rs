@@ -398,7 +398,7 @@ impl<'a> Scanner<'a> {
                 self.type_word = true;
                 Some(())
             }
-            // The setting's name decides whether a shard may run the statement, so it stays in the text like a modifier.
+            // The setting's name decides whether a shard may run the statement, so it must stay in the text.
             b"current_setting" => {
                 self.type_word = true;
                 Some(())
