@@ -135,6 +135,6 @@ fn encoding(name: &str) -> Result<&'static encoding_rs::Encoding, SqlError> {
     encoding_rs::Encoding::for_label(web.as_bytes()).ok_or_else(|| {
         let message = format!("unrecognized encoding \"{name}\"");
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
-            .hint("Valid encodings include 'utf-8', 'utf-16' or 'windows-1252'.")
+            .hint("Valid encodings include 'utf-8', 'utf-16' and 'windows-1252'.")
     })
 }
