@@ -82,7 +82,10 @@ proptest! {
     }
 
     #[test]
-    fn any_body_of_any_message_is_decoded_or_refused(kind in any::<u8>(), body in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn any_body_of_any_message_is_decoded_or_refused(
+        kind in any::<u8>(),
+        body in proptest::collection::vec(any::<u8>(), 0..200),
+    ) {
         let bytes = message(kind, &body);
         if let Some(frame) = next(&bytes).unwrap_or(None) {
             let _ = frame.decode();

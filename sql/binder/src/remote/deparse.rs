@@ -147,7 +147,10 @@ pub fn with_named_types<'t>(text: &'t str, types: &mut [TypeId], catalog: &Catal
 /// Returns the text of the statement that an EXPLAIN explains.
 pub fn explained_text(text: &str) -> Result<&str, SqlError> {
     let tokens = tokenize(text)?;
-    let is_among = |at: usize, words: &[&str]| matches!(tokens.get(at).map(|token| &token.kind), Some(TokenKind::Word(word)) if words.contains(&&**word));
+    let is_among = |at: usize, words: &[&str]| {
+        let kind = tokens.get(at).map(|token| &token.kind);
+        matches!(kind, Some(TokenKind::Word(word)) if words.contains(&&**word))
+    };
     let is = |at: usize, sign: char| {
         tokens.get(at).is_some_and(|token| matches!(token.kind, TokenKind::Punct(own) if own == sign))
     };

@@ -190,7 +190,10 @@ impl<'a> Reader<'a> {
         loop {
             self.skip_until(|reader| {
                 let writes = reader.at > 0
-                    && matches!(&reader.tokens[reader.at - 1].kind, TokenKind::Word(word) if matches!(&**word, "insert" | "merge"));
+                    && matches!(
+                        &reader.tokens[reader.at - 1].kind,
+                        TokenKind::Word(word) if matches!(&**word, "insert" | "merge")
+                    );
                 let ends = reader.word().is_some_and(|word| stops.contains(&word));
                 ends || reader.is("into") && !writes
             })?;
