@@ -113,7 +113,11 @@ impl Reader<'_> {
                 states.push(self.state()?);
             } else {
                 let name = self.name()?;
-                states.push(condition(&name).ok_or_else(|| unknown(&name))?);
+                let matching = super::conditions::matching_states(&name);
+                if matching.is_empty() {
+                    return Err(unknown(&name));
+                }
+                states.extend(matching);
             }
             if !self.eat("or") {
                 break;

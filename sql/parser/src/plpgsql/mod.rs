@@ -8,9 +8,11 @@
 //! executes it, because an earlier statement may create the objects that it names. The binder's `Variables` then
 //! replaces variable references with parameters.
 
+mod conditions;
 mod grammar;
 mod reader;
 
+pub use self::conditions::condition;
 pub use grammar::parse_block;
 
 /// `DECLARE ... BEGIN ... EXCEPTION WHEN ... END`
@@ -173,59 +175,4 @@ pub struct Raise {
     pub state: Option<[u8; 5]>,
     /// The USING options: lower-case names and expressions.
     pub options: Vec<(String, String)>,
-}
-
-/// The condition names that EXCEPTION and RAISE accept, with their SQLSTATEs.
-const CONDITIONS: &[(&str, &[u8; 5])] = &[
-    ("assert_failure", b"P0004"),
-    ("cannot_coerce", b"42846"),
-    ("case_not_found", b"20000"),
-    ("check_violation", b"23514"),
-    ("data_exception", b"22000"),
-    ("datatype_mismatch", b"42804"),
-    ("deadlock_detected", b"40P01"),
-    ("dependent_objects_still_exist", b"2BP01"),
-    ("division_by_zero", b"22012"),
-    ("duplicate_alias", b"42712"),
-    ("duplicate_column", b"42701"),
-    ("duplicate_database", b"42P04"),
-    ("duplicate_function", b"42723"),
-    ("duplicate_object", b"42710"),
-    ("duplicate_schema", b"42P06"),
-    ("duplicate_table", b"42P07"),
-    ("exclusion_violation", b"23P01"),
-    ("feature_not_supported", b"0A000"),
-    ("foreign_key_violation", b"23503"),
-    ("insufficient_privilege", b"42501"),
-    ("integrity_constraint_violation", b"23000"),
-    ("invalid_parameter_value", b"22023"),
-    ("invalid_schema_name", b"3F000"),
-    ("invalid_table_definition", b"42P16"),
-    ("invalid_text_representation", b"22P02"),
-    ("lock_not_available", b"55P03"),
-    ("no_data_found", b"P0002"),
-    ("not_null_violation", b"23502"),
-    ("null_value_not_allowed", b"22004"),
-    ("numeric_value_out_of_range", b"22003"),
-    ("object_in_use", b"55006"),
-    ("object_not_in_prerequisite_state", b"55000"),
-    ("query_canceled", b"57014"),
-    ("raise_exception", b"P0001"),
-    ("serialization_failure", b"40001"),
-    ("string_data_right_truncation", b"22001"),
-    ("syntax_error", b"42601"),
-    ("too_many_rows", b"P0003"),
-    ("undefined_column", b"42703"),
-    ("undefined_function", b"42883"),
-    ("undefined_object", b"42704"),
-    ("undefined_table", b"42P01"),
-    ("unique_violation", b"23505"),
-    ("wrong_object_type", b"42809"),
-];
-
-/// Returns the SQLSTATE for a condition name or a five-character code.
-pub fn condition(name: &str) -> Option<[u8; 5]> {
-    let named = CONDITIONS.iter().find(|(known, _)| *known == name).map(|(_, state)| **state);
-    let is_state = name.len() == 5 && name.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase());
-    named.or_else(|| name.as_bytes().try_into().ok().filter(|_| is_state))
 }
