@@ -36,7 +36,7 @@ fn filter_of(view: &str) -> Option<Filter> {
         "element_types" => (Kind::Relation, "object", ON_COLUMNS, None),
         "table_constraints" => (Kind::Relation, "table", BEYOND_SELECT, None),
         "triggers" => (Kind::Relation, "event_object", BEYOND_SELECT, Some("action_condition")),
-        "triggered_columns" => (Kind::Relation, "event_object", WRITE_COLUMNS, None),
+        "triggered_update_columns" => (Kind::Relation, "event_object", WRITE_COLUMNS, None),
         "column_udt_usage"
         | "constraint_column_usage"
         | "constraint_table_usage"
