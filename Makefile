@@ -121,7 +121,7 @@ endif
 
 check: test-tools fmt clippy
 	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
-	$(NEXTEST) --lib --test e2e -E 'kind(lib) | test(=sql::answers_are_those_of_postgresql) | test(/^(tidy|arrows|one_build)::/)'
+	$(NEXTEST) --lib --test e2e -E 'kind(lib) | test(=sql::answers_are_those_of_postgresql) | test(/^(tidy|dependencies|one_build)::/)'
 
 smoke: test-tools build
 	CAIRN_BIN=$(CAIRN) $(FAST) nextest run $(FAST_OPTIONS) --test e2e \

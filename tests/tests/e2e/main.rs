@@ -5,7 +5,6 @@
 mod access_rule;
 mod alike;
 mod apart;
-mod arrows;
 mod behind_migrations;
 mod between_sessions;
 mod certificates;
@@ -29,6 +28,7 @@ mod cores;
 mod crash;
 mod damage;
 mod deferred;
+mod dependencies;
 mod deployment;
 mod drivers;
 mod dumps;

@@ -1,15 +1,17 @@
-//! House rules that a compiler does not check.
+//! Repository rules that the compiler does not check.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-const MOST_LINES: usize = 800;
-const ESSAY_LINES: usize = 15;
+const CODE_LINES_MAX: usize = 800;
+const CRATE_DOC_LINES_MIN: usize = 15;
+const METHODS_MAX: usize = 150;
 
 fn root() -> PathBuf {
     PathBuf::from("..")
 }
 
-/// Every tracked or new file with this extension, without build products.
+/// Returns all files with this extension, except build products.
 fn files(extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut directories = vec![root()];
@@ -39,13 +41,17 @@ fn files_are_short() {
         let code = text.lines().filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with("//")).count();
         let header: String = text.lines().take_while(|line| line.starts_with("//!")).collect();
         let excused = header.contains("long because");
-        assert!(code <= MOST_LINES || excused, "{} has {code} lines of code and no \"long because\"", path.display());
+        assert!(
+            code <= CODE_LINES_MAX || excused,
+            "{} has {code} lines of code and no \"long because\"",
+            path.display()
+        );
     }
 }
 
 #[test]
-fn nothing_is_left_undone() {
-    // Put together here so that this file does not find itself.
+fn no_placeholder_macros_remain() {
+    // Built at run time, so that this file does not match itself.
     let marks = ["todo", "unimplemented", "dbg"].map(|name| format!("{name}!("));
     for path in files("rs") {
         for (number, line) in read(&path).lines().enumerate() {
@@ -72,18 +78,19 @@ fn targets_without_a_test_binary_have_no_unit_tests() {
 }
 
 #[test]
-fn every_crate_opens_with_an_essay() {
+fn every_crate_has_crate_documentation() {
     let opens = |path: &PathBuf| {
         path.ends_with("src/lib.rs") || path.ends_with("src/main.rs") && !path.with_file_name("lib.rs").exists()
     };
-    for path in files("rs").into_iter().filter(opens) {
+    // The packages in compat/ only re-export another one.
+    for path in files("rs").into_iter().filter(opens).filter(|path| !path.starts_with(root().join("compat"))) {
         let lines = read(&path).lines().take_while(|line| line.starts_with("//!")).count();
-        assert!(lines >= ESSAY_LINES, "{} opens with {lines} lines of documentation", path.display());
+        assert!(lines >= CRATE_DOC_LINES_MIN, "{} opens with {lines} lines of documentation", path.display());
     }
 }
 
 #[test]
-fn links_in_documents_lead_somewhere() {
+fn links_in_documents_resolve() {
     for path in files("md") {
         let folder = path.parent().expect("a folder");
         for link in links(&read(&path)) {
@@ -110,4 +117,82 @@ fn links(text: &str) -> Vec<String> {
         }
     }
     links
+}
+
+/// Words that the project once used for concepts with a standard name. docs/glossary.md has the standard terms.
+const RETIRED_WORDS: &str = "anybody everybody nobody somebody whoever carrier clearance elsewhere errand essay fate guest \
+    lately luggage moment news outlook overtaken postcard promise promised relief seat sieve tenure tide trail upkeep wish";
+
+/// Stored, transmitted and released names that contain a retired word and cannot change.
+const FIXED_NAMES: &[&str] = &[];
+
+/// Returns the first retired word in a line of prose or code. Identifiers count as the words that they consist of.
+fn retired_word(line: &str) -> Option<&'static str> {
+    let line = FIXED_NAMES.iter().fold(line.to_owned(), |line, name| line.replace(name, " "));
+    let mut spaced = String::with_capacity(line.len());
+    for (c, previous) in line.chars().zip(std::iter::once(' ').chain(line.chars())) {
+        if c.is_uppercase() && previous.is_lowercase() {
+            spaced.push(' ');
+        }
+        spaced.push(c.to_ascii_lowercase());
+    }
+    spaced.split(|c: char| !c.is_alphabetic()).find_map(|word| {
+        RETIRED_WORDS.split(' ').find(|retired| matches!(word.strip_prefix(retired), Some("" | "s" | "es")))
+    })
+}
+
+#[test]
+fn retired_words_are_found_in_prose_and_in_identifiers() {
+    assert_eq!(retired_word("// Waits for the news."), Some("news"));
+    assert_eq!(retired_word("fn run_errands(luggage: u8)"), Some("errand"));
+    assert_eq!(retired_word("struct SettingWishes;"), Some("wish"));
+    assert_eq!(retired_word("let trailing = newest.compromise();"), None);
+}
+
+#[test]
+fn code_and_documents_use_no_retired_words() {
+    // These files list the old names.
+    let is_exempt = |path: &PathBuf| {
+        path.ends_with("compat.rs") || path.ends_with("tidy.rs") || path.starts_with(root().join("tests/released"))
+    };
+    let mut found = Vec::new();
+    for path in files("rs").into_iter().chain(files("md")).filter(|path| !is_exempt(path)) {
+        for (number, line) in read(&path).lines().enumerate() {
+            found.extend(retired_word(line).map(|word| format!("{}:{}: \"{word}\"", path.display(), number + 1)));
+        }
+    }
+    assert!(found.is_empty(), "use the terms of docs/glossary.md instead:\n{}", found.join("\n"));
+}
+
+#[test]
+fn no_type_has_too_many_methods() {
+    let mut counts = BTreeMap::<(String, String), usize>::new();
+    for path in files("rs") {
+        let name = path.to_string_lossy();
+        let Some((package, _)) = name.split_once("/src/") else { continue };
+        let mut owner = None;
+        for line in read(&path).lines() {
+            if line.starts_with("impl") && !line.contains(" for ") {
+                let header = line.trim_end_matches(" {");
+                owner = header.rsplit(' ').find(|word| word.starts_with(char::is_uppercase)).map(type_name);
+            } else if line == "}" {
+                owner = None;
+            } else if let Some(owner) = owner.as_ref().filter(|_| is_method(line)) {
+                *counts.entry((package.to_owned(), owner.clone())).or_default() += 1;
+            }
+        }
+    }
+    assert!(counts[&("../sql/session".to_owned(), "Session".to_owned())] < 100);
+    counts.retain(|_, count| *count >= METHODS_MAX);
+    assert!(counts.is_empty(), "split these types: {counts:?}");
+}
+
+fn type_name(word: &str) -> String {
+    word.chars().take_while(|c| c.is_alphanumeric()).collect()
+}
+
+/// Returns whether a line of an `impl` block begins a function.
+fn is_method(line: &str) -> bool {
+    let Some(item) = line.strip_prefix("    ") else { return false };
+    item.starts_with(char::is_lowercase) && item.split(' ').take(4).any(|word| word == "fn")
 }

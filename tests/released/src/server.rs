@@ -1,0 +1,7 @@
+//! The released public items of `cairn`.
+
+items! {
+    cairn {
+        EnginePlace Registration main
+    }
+}

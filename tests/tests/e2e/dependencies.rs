@@ -1,0 +1,134 @@
+//! The dependency rules between crates, checked against the manifests.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cargo_metadata::{DependencyKind, MetadataCommand};
+
+/// Each workspace crate, from the bottom up, with the crates that its production code may use, without `cairn-`.
+const ALLOWED: &[(&str, &str)] = &[
+    ("cairn-base", ""),
+    ("cairn-engine-api", "base"),
+    // An engine depends only on the engine contract, so a new engine is one crate.
+    ("cairn-memtx", "base engine-api"),
+    ("cairn-vinyl", "engine-api"),
+    ("cairn-redb", "engine-api"),
+    ("cairn-congee", "base engine-api"),
+    ("cairn-engine-testkit", "base engine-api"),
+    // txn defines the interface to the log and wal does not know it, so replication can sit between them.
+    ("cairn-txn", "base engine-api"),
+    ("cairn-wal", "base"),
+    // These three have no threads, sockets or SQL, so the simulator runs the server's code.
+    ("cairn-storage", "base engine-api txn wal"),
+    ("cairn-raft", "base"),
+    ("cairn-replica", "base raft storage txn wal"),
+    // SQL reaches data only through txn, so no query bypasses isolation.
+    ("cairn-sql-types", "base"),
+    ("cairn-sql-parser", "sql-catalog sql-types"),
+    ("cairn-sql-catalog", "base sql-types txn"),
+    ("cairn-sql-binder", "base sql-catalog sql-parser sql-types"),
+    ("cairn-sql-protocol", "sql-parser sql-types"),
+    ("cairn-sql-files", "sql-parser sql-types"),
+    ("cairn-sql-eval", "sql-binder sql-types"),
+    ("cairn-sql-short", "base sql-binder sql-catalog sql-eval sql-types txn"),
+    ("cairn-sql-analytics", "base sql-binder sql-catalog sql-eval sql-parser sql-types txn"),
+    ("cairn-sql-router", "base sql-binder sql-catalog sql-short sql-types"),
+    ("cairn-sql-exec", "base sql-analytics sql-binder sql-catalog sql-files sql-router sql-short sql-types txn"),
+    // These three are functions over the executor's backend, and never depend on the session.
+    (
+        "cairn-sql-commands",
+        "base sql-analytics sql-binder sql-catalog sql-exec sql-files sql-protocol sql-router sql-short \
+         sql-types txn",
+    ),
+    ("cairn-sql-plpgsql", "base sql-binder sql-catalog sql-exec sql-short sql-types"),
+    (
+        "cairn-sql-distributed",
+        "base sql-analytics sql-binder sql-catalog sql-commands sql-exec sql-protocol sql-router sql-short \
+         sql-types txn",
+    ),
+    (
+        "cairn-sql-session",
+        "base sql-analytics sql-binder sql-catalog sql-commands sql-distributed sql-exec sql-plpgsql \
+         sql-short sql-types txn",
+    ),
+    // Everything above the session uses only the session.
+    ("cairn-sql-wire", "sql-binder sql-protocol sql-session sql-types"),
+    ("cairn-config", ""),
+    ("cairn-cluster", "base config engine-api raft replica sql-session sql-types sql-wire storage txn wal"),
+    ("cairn-backup", "base cluster config engine-api raft sql-session sql-types storage txn"),
+    // The only crate that knows the built-in engines.
+    (
+        "cairn-node",
+        "base cluster config engine-api memtx sql-analytics sql-session sql-types sql-wire storage txn vinyl \
+         wal",
+    ),
+    ("cairn", "backup cluster config congee node redb sql-session"),
+    // Released package names.
+    ("cairn-core", "replica"),
+    ("cairn-replication", "raft"),
+    // Benchmarks and the list of released items may use every crate.
+    ("cairn-bench-suite", "*"),
+    ("cairn-released", "*"),
+    // The simulators.
+    ("cairn-sim", "base engine-api engine-testkit memtx raft replica serial storage txn wal"),
+    ("cairn-sim-tiers", "base memtx serial sim sql-analytics sql-protocol sql-session sql-wire txn"),
+    ("cairn-serial", ""),
+    ("cairn-negative", "base sim"),
+    ("cairn-sql-testkit", "base engine-api engine-testkit sql-binder sql-catalog sql-parser sql-short sql-types txn"),
+    // Fuzzers avoid DataFusion and RocksDB, whose instrumented builds take too long.
+    (
+        "cairn-fuzz-targets",
+        "base config engine-api engine-testkit memtx sql-binder sql-catalog sql-protocol sql-short \
+         sql-testkit sql-types txn wal",
+    ),
+    // End-to-end tests see the server only as a client does.
+    ("cairn-tests", "serial"),
+];
+
+/// Heavy or replaceable dependencies, each with the only crate that may use it.
+const OWNERS: &[(&str, &str)] = &[
+    ("datafusion", "cairn-sql-analytics"),
+    ("parquet", "cairn-sql-files"),
+    ("rocksdb", "cairn-vinyl"),
+    ("redb", "cairn-redb"),
+    ("congee", "cairn-congee"),
+    ("io-uring", "cairn-wal"),
+    ("raft", "cairn-raft"),
+    ("pgwire", "cairn-sql-wire"),
+    ("clap", "cairn"),
+];
+
+#[test]
+fn crates_depend_only_on_lower_layers() {
+    let allowed: BTreeMap<_, _> = ALLOWED.iter().copied().collect();
+    let metadata = MetadataCommand::new().no_deps().exec().expect("cargo metadata");
+    let members: BTreeSet<_> = metadata.packages.iter().map(|package| package.name.to_string()).collect();
+    let mut wrong = Vec::new();
+    for package in &metadata.packages {
+        let name = package.name.as_str();
+        let Some(targets) = allowed.get(name) else {
+            wrong.push(format!("{name} is missing from ALLOWED"));
+            continue;
+        };
+        for dependency in package.dependencies.iter().filter(|dependency| dependency.kind == DependencyKind::Normal) {
+            let to = dependency.name.as_str();
+            let is_allowed = |target: &str| target == "*" || to.strip_prefix("cairn-") == Some(target);
+            if members.contains(to) && !targets.split(' ').any(is_allowed) {
+                wrong.push(format!("{name} -> {to}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "forbidden dependencies:\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn heavy_dependencies_have_one_owner() {
+    let metadata = MetadataCommand::new().no_deps().exec().expect("cargo metadata");
+    for package in metadata.packages.iter().filter(|package| package.name.as_str() != "cairn-bench-suite") {
+        for dependency in package.dependencies.iter().filter(|dependency| dependency.kind == DependencyKind::Normal) {
+            for (heavy, owner) in OWNERS {
+                let theirs = dependency.name == *heavy || dependency.name.starts_with(&format!("{heavy}-"));
+                assert!(!theirs || package.name.as_str() == *owner, "{} depends on {}", package.name, dependency.name);
+            }
+        }
+    }
+}
