@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_sql_analytics::Analytics;
-use cairn_sql_wire::Attention;
+use cairn_sql_wire::ResponseSignal;
 
 /// An analytical query that has read no row for this long is suspended, like a cursor, or almost finished.
 const IDLE_QUERY: Duration = Duration::from_millis(100);
@@ -23,7 +23,7 @@ pub(crate) fn duration(configured: Duration) -> Duration {
 }
 
 /// Keeps the core awake for `duration` after each response. Never returns.
-pub(crate) async fn run(attention: Rc<Attention>, analytics: Arc<Analytics>, duration: Duration) {
+pub(crate) async fn run(attention: Rc<ResponseSignal>, analytics: Arc<Analytics>, duration: Duration) {
     let (mut rows, mut idle_from) = (0, Instant::now());
     loop {
         attention.answered().await;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use cairn_cluster::{Endpoint, Replica};
-use cairn_sql_wire::{Line, Stream};
+use cairn_sql_wire::{Stream, TcpTransport};
 use tokio::net::{TcpStream, UnixStream};
 
 /// Serves the connections that the caller of [`run`](crate::run) accepts. It exists only on the primary core, and each
@@ -45,7 +45,7 @@ impl Clients {
 
     /// Serves a TCP client. A follower forwards it to the leader.
     pub fn serve_tcp(&self, stream: TcpStream) {
-        self.serve(Stream::Tcp(Line::Open(stream)));
+        self.serve(Stream::Tcp(TcpTransport::Open(stream)));
     }
 
     /// Serves a client on a Unix socket. A follower forwards it to the leader.
@@ -56,7 +56,7 @@ impl Clients {
     /// Serves a TCP client from this instance's own data. A follower serves it read-only, if `instance.pg.read_listen`
     /// is set. On a leader or a standalone node it is an ordinary session.
     pub fn serve_locally(&self, stream: TcpStream) {
-        let stream = Stream::Tcp(Line::Open(stream));
+        let stream = Stream::Tcp(TcpTransport::Open(stream));
         match &self.0 {
             Route::Local(endpoint) => endpoint.serve(stream),
             Route::Replicated(replica, _) => replica.serve_read_only(stream),

@@ -11,7 +11,7 @@ use cairn_config::Config;
 use cairn_engine_api::Persisted;
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{ClusterNow, Core, CoreConfig};
-use cairn_sql_wire::{Auth, Cancels, Hosts, Reception, Standing};
+use cairn_sql_wire::{Auth, CancelRegistry, LeaderLease, ListenerContext, ReaderCores};
 use cairn_txn::{CommitLog, Shard};
 use tokio::sync::mpsc;
 
@@ -34,7 +34,7 @@ pub(crate) struct Context {
     pub(crate) remote: Rc<RemoteSets>,
     pub(crate) shards: Shards,
     /// The registry of the primary core's sessions.
-    pub(crate) cancels: Cancels,
+    pub(crate) cancels: CancelRegistry,
     pub(crate) resources: Resources,
 }
 
@@ -71,19 +71,23 @@ impl Context {
         primary: &Primary,
         cores: &Cores,
         lease: Arc<SharedLease>,
-    ) -> Result<Option<Rc<Hosts>>, Error> {
+    ) -> Result<Option<Rc<ReaderCores>>, Error> {
         tiers::start_maintenance(&self.remote, &primary.core)?;
         let own = (&*primary.core, primary.config.clone());
         Ok(reader_cores::start(&self.config, own, &self.analytics, lease, (cores, &self.shards)))
     }
 
     /// Returns the protocol settings for sessions on the primary core.
-    pub(crate) fn reception(&self, primary: &Primary, lease: Option<Rc<dyn Standing>>) -> Result<Reception, Error> {
+    pub(crate) fn reception(
+        &self,
+        primary: &Primary,
+        lease: Option<Rc<dyn LeaderLease>>,
+    ) -> Result<ListenerContext, Error> {
         reception::new(&self.config, primary.core.clone(), self.cancels.clone(), lease)
     }
 
     /// Creates the endpoint for clients, which also serves those that connect to the replica sets of tiers.
-    pub(crate) fn client_endpoint(&self, reception: Reception, access: Rc<AccessControl>) -> Rc<Endpoint> {
+    pub(crate) fn client_endpoint(&self, reception: ListenerContext, access: Rc<AccessControl>) -> Rc<Endpoint> {
         let core = reception.core.clone();
         let endpoint = reception::endpoint(&self.config, reception, Some(access));
         serve_tier_clients(&self.remote, &core, &endpoint);
@@ -92,8 +96,8 @@ impl Context {
 
     /// Creates the endpoint for the sessions that a coordinator opens. They must see the newest rows, so they stay on
     /// the primary core.
-    pub(crate) fn participant_endpoint(&self, reception: Reception) -> Rc<Endpoint> {
-        reception::endpoint(&self.config, Reception { auth: Auth::Trust, keeps_readers: true, ..reception }, None)
+    pub(crate) fn participant_endpoint(&self, reception: ListenerContext) -> Rc<Endpoint> {
+        reception::endpoint(&self.config, ListenerContext { auth: Auth::Trust, keeps_readers: true, ..reception }, None)
     }
 
     fn core_config(&self) -> CoreConfig {
@@ -127,12 +131,12 @@ impl LocalNode for Context {
 
     fn open_leader(&self, replica: &Rc<Replica>, shard: Shard, lease: &Lease) -> Result<Leading, BoxError> {
         let primary = self.open_primary(shard, view_of(replica), Some(lease.clone()))?;
-        primary.core.tell_later();
+        primary.core.defer_commit_outcomes();
         let shared_lease = Arc::new(SharedLease::default());
         let hosts = self.attach_cores(&primary, &self.start_cores()?, shared_lease.clone())?;
-        let standing: Rc<dyn Standing> = Rc::new(lease.clone());
-        let reception = || -> Result<Reception, Error> {
-            Ok(Reception { hosts: hosts.clone(), ..self.reception(&primary, Some(standing.clone()))? })
+        let standing: Rc<dyn LeaderLease> = Rc::new(lease.clone());
+        let reception = || -> Result<ListenerContext, Error> {
+            Ok(ListenerContext { hosts: hosts.clone(), ..self.reception(&primary, Some(standing.clone()))? })
         };
         let participants = self.participant_endpoint(reception()?);
         let clients = self.client_endpoint(reception()?, replica.access());
@@ -142,7 +146,7 @@ impl LocalNode for Context {
     fn open_follower(&self, replica: &Rc<Replica>, shard: Shard) -> Result<Rc<Core>, Box<Shard>> {
         let (analytics, clock) = (self.analytics.clone(), Rc::new(self.storage.clock));
         let services = self.services(view_of(replica), None);
-        Core::open_copy(self.core_config(), shard, analytics, clock, services, rand::random()).map_err(|failed| {
+        Core::open_follower(self.core_config(), shard, analytics, clock, services, rand::random()).map_err(|failed| {
             tracing::debug!(reason = %failed.reason, "cannot accept read-only sessions yet");
             Box::new(failed.shard)
         })
@@ -151,8 +155,8 @@ impl LocalNode for Context {
     fn follower_endpoint(
         &self,
         core: Rc<Core>,
-        cancels: Cancels,
-        freshness: Rc<dyn Standing>,
+        cancels: CancelRegistry,
+        freshness: Rc<dyn LeaderLease>,
         access: Rc<AccessControl>,
     ) -> Result<Rc<Endpoint>, BoxError> {
         let reception = reception::new(&self.config, core, cancels, Some(freshness))?;

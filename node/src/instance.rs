@@ -9,7 +9,7 @@ use std::time::Duration;
 use cairn_cluster::{AccessControl, Endpoint, Packet, RemoteSets, Replica, ReplicaParts, RestartNeeded, SharedLease};
 use cairn_config::{Config, Durability};
 use cairn_sql_session::{ClusterNow, InstanceNow, LocalFuture};
-use cairn_sql_wire::{Cancels, Reception};
+use cairn_sql_wire::{CancelRegistry, ListenerContext};
 use cairn_storage::Log;
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_local};
@@ -76,7 +76,7 @@ impl Instance {
             requests: sender,
             remote: RemoteSets::new(&config, matches!(replayed, Replayed::Replicated(_)))?,
             shards,
-            cancels: Cancels::new(config.pg_connections_max),
+            cancels: CancelRegistry::new(config.pg_connections_max),
             resources: resources.clone(),
             storage,
             config,
@@ -145,7 +145,7 @@ impl Instance {
         let cores = context.start_cores()?;
         let shard_failure = planned.start(context, engines, (&primary.core, &cores)).await?;
         let hosts = context.attach_cores(primary, &cores, Arc::new(SharedLease::unlimited()))?;
-        let reception = Reception { hosts, ..self.polling_reception(primary, tasks)? };
+        let reception = ListenerContext { hosts, ..self.polling_reception(primary, tasks)? };
         let endpoint = context.client_endpoint(reception, AccessControl::standalone(&context.config));
         Ok((Clients::local(endpoint), shard_failure))
     }
@@ -156,7 +156,7 @@ impl Instance {
     }
 
     /// Returns the protocol settings of a local instance, and starts busy polling for its sessions.
-    fn polling_reception(&self, primary: &Primary, tasks: &mut JoinSet<()>) -> Result<Reception, Error> {
+    fn polling_reception(&self, primary: &Primary, tasks: &mut JoinSet<()>) -> Result<ListenerContext, Error> {
         let reception = self.context.reception(primary, None)?;
         let duration = busy_poll::duration(self.context.config.pg_busy_poll);
         if !duration.is_zero() {
@@ -181,7 +181,7 @@ impl Instance {
                 }
                 // With a single processor, spinning would take it from the clients whose commits the group waits for.
                 let (spins, analytics) = (!busy_poll::duration(config.pg_busy_poll).is_zero(), analytics.clone());
-                let may_spin = move || spins && !analytics.wants_time();
+                let may_spin = move || spins && !analytics.uses_idle_cpu();
                 spawn_local(log_driver::drive_local(log, kick, primary.core.clone(), may_spin))
             }
             Mode::Replicated(replica, _) => {

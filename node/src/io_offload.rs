@@ -8,7 +8,7 @@ use std::fs::read_to_string;
 use std::rc::Weak;
 use std::time::{Duration, Instant};
 
-use cairn_sql_wire::Hosts;
+use cairn_sql_wire::ReaderCores;
 use tokio::runtime::{Handle, RuntimeMetrics};
 
 use crate::ticker::Ticker;
@@ -23,9 +23,9 @@ const STOP_BELOW: f64 = 0.4;
 const IDLE_PROCESSORS_MIN: f64 = 0.75;
 
 /// Switches offload on or off as `wanted`, or adapts it to the load if that is `None`.
-pub(crate) async fn run(wanted: Option<bool>, hosts: Weak<Hosts>) {
+pub(crate) async fn run(wanted: Option<bool>, hosts: Weak<ReaderCores>) {
     match wanted {
-        Some(enabled) => hosts.upgrade().iter().for_each(|hosts| hosts.set_carry(enabled)),
+        Some(enabled) => hosts.upgrade().iter().for_each(|hosts| hosts.set_io_offload(enabled)),
         None => match Ticker::start(BUSY_INTERVAL, || {}) {
             Ok(ticker) => adapt(hosts, ticker).await,
             Err(error) => tracing::warn!(%error, "cannot start the load monitor; I/O offload stays off"),
@@ -34,7 +34,7 @@ pub(crate) async fn run(wanted: Option<bool>, hosts: Weak<Hosts>) {
 }
 
 /// Samples the load for as long as the reader cores exist. No event signals a change of load, so this polls.
-async fn adapt(hosts: Weak<Hosts>, ticker: Ticker) {
+async fn adapt(hosts: Weak<ReaderCores>, ticker: Ticker) {
     let metrics = Handle::current().metrics();
     let (mut last, mut enabled) = (Sample::take(&metrics), false);
     loop {
@@ -49,7 +49,7 @@ async fn adapt(hosts: Weak<Hosts>, ticker: Ticker) {
             if enabled { last.busy > STOP_BELOW } else { last.busy > START_ABOVE && last.idle >= IDLE_PROCESSORS_MIN };
         if wanted != enabled {
             enabled = wanted;
-            hosts.set_carry(enabled);
+            hosts.set_io_offload(enabled);
             tracing::info!(enabled, busy = last.busy, idle = last.idle, "I/O offload changed");
         }
     }

@@ -143,7 +143,7 @@ impl Maintenance {
             log_bytes: config.checkpoint_log_bytes,
         };
         let memory = machine::MemoryWatch::new();
-        let ticker = Ticker::start(TICK, move || large::set_short(memory.is_low()))
+        let ticker = Ticker::start(TICK, move || large::set_low_memory(memory.is_low()))
             .map_err(|error| Error::io("cannot start the maintenance ticker", error))?;
         let checkpointing = Checkpointing::default();
         Ok(Rc::new(Self { schedule, owner, log, note, engines, appliers, ticker, checkpointing }))

@@ -11,7 +11,7 @@ use cairn_engine_api::{EngineError, Persisted};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{ClusterNow, Core, CoreConfig, Line, LocalFuture, Outlook, Services};
 use cairn_sql_types::SqlError;
-use cairn_sql_wire::{Guest, Hosts, host};
+use cairn_sql_wire::{OffloadTask, ReaderCores, serve_reader_core};
 use cairn_txn::{Encoded, Engines, NoApplier, ReadTask, Shard, ShardConfig};
 use tokio::sync::mpsc;
 
@@ -41,12 +41,12 @@ pub(crate) fn start(
     analytics: &Arc<Analytics>,
     lease: Arc<SharedLease>,
     (cores, shards): (&Cores, &Shards),
-) -> Option<Rc<Hosts>> {
+) -> Option<Rc<ReaderCores>> {
     let count = cores.count() - 1;
     if count == 0 {
         return None;
     }
-    let (catalog, engines) = (core.share(count), core.with_shard(|shard| shard.engines().clone()));
+    let (catalog, engines) = (core.publish_to_readers(count), core.with_shard(|shard| shard.engines().clone()));
     let setup =
         Setup { engines, catalog, lease, analytics: analytics.clone(), config: core_config, shards: shards.clone() };
     let mut senders = Vec::new();
@@ -59,12 +59,12 @@ pub(crate) fn start(
         });
         senders.push(sender);
     }
-    let hosts = Rc::new(Hosts::new(senders));
+    let hosts = Rc::new(ReaderCores::new(senders));
     tokio::task::spawn_local(io_offload::run(config.pg_carriers, Rc::downgrade(&hosts)));
     Some(hosts)
 }
 
-async fn run(number: usize, setup: Setup, sessions: mpsc::UnboundedReceiver<Guest>) -> Result<(), SqlError> {
+async fn run(number: usize, setup: Setup, sessions: mpsc::UnboundedReceiver<OffloadTask>) -> Result<(), SqlError> {
     let Setup { engines, catalog, lease, analytics, config, shards } = setup;
     let clock: Rc<dyn Clock> = Rc::new(SystemClock::new());
     let shard = Shard::new(
@@ -76,9 +76,9 @@ async fn run(number: usize, setup: Setup, sessions: mpsc::UnboundedReceiver<Gues
         Persisted::default(),
     );
     let core =
-        Core::open_host(config, shard, &catalog, analytics, clock, Rc::new(ReaderServices(shards)), rand::random())?;
+        Core::open_reader(config, shard, &catalog, analytics, clock, Rc::new(ReaderServices(shards)), rand::random())?;
     let may_answer = Box::new(move || lease.holds());
-    host(core, catalog, may_answer, number, sessions).await;
+    serve_reader_core(core, catalog, may_answer, number, sessions).await;
     Ok(())
 }
 

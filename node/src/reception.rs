@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cairn_cluster::{AccessControl, Endpoint, certificates};
 use cairn_config::{AuthMethod, Config, TlsFiles};
 use cairn_sql_session::Core;
-use cairn_sql_wire::{Attention, Auth, Binding, Cancels, Reception, Standing, Verifier};
+use cairn_sql_wire::{Auth, Binding, CancelRegistry, LeaderLease, ListenerContext, ResponseSignal, Verifier};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
@@ -22,11 +22,11 @@ pub(crate) fn check(config: &Config) -> Result<(), Error> {
 pub(crate) fn new(
     config: &Config,
     core: Rc<Core>,
-    cancels: Cancels,
-    standing: Option<Rc<dyn Standing>>,
-) -> Result<Reception, Error> {
-    let attention = Rc::new(Attention::counting(core.answers()));
-    Ok(Reception {
+    cancels: CancelRegistry,
+    standing: Option<Rc<dyn LeaderLease>>,
+) -> Result<ListenerContext, Error> {
+    let attention = Rc::new(ResponseSignal::counting(core.response_counter()));
+    Ok(ListenerContext {
         core,
         tls: config.pg_tls.as_ref().map(tls).transpose()?,
         auth: auth(config),
@@ -44,7 +44,7 @@ pub(crate) fn new(
 /// Creates an endpoint that accepts twice as many connections as sessions, as PostgreSQL does: a cancel request must
 /// get through when all sessions are taken, and silent connections must not exhaust memory. The limit is lower if the
 /// process may open few files.
-pub(crate) fn endpoint(config: &Config, reception: Reception, access: Option<Rc<AccessControl>>) -> Rc<Endpoint> {
+pub(crate) fn endpoint(config: &Config, reception: ListenerContext, access: Option<Rc<AccessControl>>) -> Rc<Endpoint> {
     Endpoint::new(reception, access, (2 * config.pg_connections_max).min(machine::connections_max()))
 }
 

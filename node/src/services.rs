@@ -85,7 +85,7 @@ impl Services for NodeServices {
         let Some(large) = self.log.large() else { return Box::pin(async move { Ok(encoded) }) };
         let work = move || {
             // If the disk is at fault, the WAL write reports it.
-            if let Err(error) = large.lay_by(&mut encoded, LARGE_BYTES) {
+            if let Err(error) = large.write_file(&mut encoded, LARGE_BYTES) {
                 tracing::debug!(%error, "cannot write a large commit record to its own file; writing it to the WAL");
             }
             encoded

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cairn_base::seam::Clock;
 use cairn_cluster::os::lower_thread_priority;
 use cairn_config::{self as config, Config};
-use cairn_sql_analytics::{Analytics, AnalyticsConfig, CopyLimits, Threads};
+use cairn_sql_analytics::{Analytics, AnalyticsConfig, ColumnCacheLimits, Threads};
 use cairn_sql_session::{CoreConfig, EngineEntry};
 use cairn_storage::Registered;
 use cairn_txn::ShardConfig;
@@ -41,7 +41,7 @@ pub(crate) fn analytics(config: &Config, directory: &Path) -> Result<Arc<Analyti
     emptied.map_err(|error| Error::io(format!("cannot empty {}", spill_dir.display()), error))?;
     let settings = AnalyticsConfig {
         query_memory_bytes_max: config.analytics_memory as usize,
-        copies: CopyLimits::of_memory(config.analytics_copies as usize),
+        copies: ColumnCacheLimits::of_memory(config.analytics_copies as usize),
         threads: Threads::of_machine(),
         queries_max: if config.analytics_threads == 0 { QUERIES_MAX } else { config.analytics_threads },
         spill_dir: Some(spill_dir),

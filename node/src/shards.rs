@@ -227,7 +227,7 @@ impl Shards {
     pub(crate) fn spare(&self, database: &Core) -> Vec<usize> {
         self.0
             .iter()
-            .filter(|handle| !handle.is_active && database.can_do_without(&handle.name))
+            .filter(|handle| !handle.is_active && database.can_remove_replica_set(&handle.name))
             .map(|handle| handle.number)
             .collect()
     }

@@ -23,7 +23,7 @@ pub(crate) fn of(config: &Config) -> Vec<FarTier> {
     for (set, _) in &config.tiers {
         let name = set.split_once('/').map_or(set.as_str(), |(name, _)| name);
         let set: (Arc<str>, u32) = (set.as_str().into(), config.weight_of(set));
-        let tier = FarTier::among(&mut tiers, name);
+        let tier = FarTier::find_or_insert(&mut tiers, name);
         if !tier.clusters.contains(&set) {
             tier.clusters.push(set);
         }
@@ -42,9 +42,9 @@ pub(crate) fn start_maintenance(remote: &RemoteSets, core: &Rc<Core>) -> Result<
     remote.set_core(core);
     let reported = Rc::new(RefCell::new(BTreeMap::new()));
     let unsettled = "cannot resolve in-doubt distributed transactions; retrying";
-    repeat(core, unsettled, reported.clone(), async |core| core.settle_tiers().await)?;
+    repeat(core, unsettled, reported.clone(), async |core| core.resolve_in_doubt().await)?;
     let misplaced = "rebalancing failed; retrying";
-    repeat(core, misplaced, reported, async |core| core.balance_tiers().await)
+    repeat(core, misplaced, reported, async |core| core.rebalance_tiers().await)
 }
 
 /// Runs `work` periodically. `reported` holds each task's current error, so that a common cause is logged once.
@@ -61,7 +61,7 @@ fn repeat(
         loop {
             ticker.next().await;
             let Some(core) = core.upgrade().filter(|core| !core.has_failed()) else { return };
-            let has_others = core.has_far_tiers() || !core.replica_sets().is_empty();
+            let has_others = core.has_remote_tiers() || !core.replica_sets().is_empty();
             let done = if has_others { work(&core).await } else { Ok(()) };
             let reason = done.err().map(|error| error.fields().message.clone()).unwrap_or_default();
             if !reason.is_empty() && !reported.borrow().values().any(|known| *known == reason) {

@@ -25,7 +25,7 @@ pub(crate) fn others(engines: &[Registered], last: Persisted) -> Result<BTreeSet
 /// Detaches the primary replica set. Also returns its new last commit.
 pub(crate) fn primary(engines: &[Registered], last: Persisted) -> Result<(Copied, Persisted), Error> {
     let name = format!("cairn:{}", random());
-    change(engines, last, |shard| Copied::of_home(shard, name))
+    change(engines, last, |shard| Copied::from_primary(shard, name))
 }
 
 /// Detaches another replica set, and returns its new last commit.

@@ -102,7 +102,7 @@ impl AccessControl {
         }
         let InheritedRules(mut rules) = core.access_record()?;
         if !rules.is_empty() {
-            let databases = core.keeps_for();
+            let databases = core.owning_cluster_ids();
             rules.retain(|name, _| databases.contains(name) || databases.is_empty() && self.scope == Scope::Tier);
         }
         Ok(rules.into_values().collect())

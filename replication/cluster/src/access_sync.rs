@@ -116,7 +116,7 @@ async fn exchange(
 ) -> Option<AccessPolicy> {
     let addresses = tiers.addresses(core).remove(set)?;
     let address = addresses.get(nth % addresses.len().max(1))?;
-    let (database, rule) = (core.name_for_others().await.ok()?, access.rule(core).ok()?);
+    let (database, rule) = (core.cluster_id().await.ok()?, access.rule(core).ok()?);
     let asked = tiers.connector()?.ask(address, || Request::AccessRule(database.clone(), rule.clone()));
     match timeout(ANSWER_TIMEOUT, asked).await {
         Ok(Ok((_, Answer::Policies(mut policies)))) => policies.pop(),

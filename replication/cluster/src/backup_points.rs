@@ -11,7 +11,7 @@ use cairn_base::seam::{Clock, SystemClock};
 use cairn_base::{LogIndex, Timestamp};
 use cairn_engine_api::Persisted;
 use cairn_sql_session::Marker;
-use cairn_sql_wire::Line;
+use cairn_sql_wire::TcpTransport;
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
@@ -82,7 +82,7 @@ pub struct BackupPointReport {
 
 impl BackupPointReport {
     /// Reads the next report.
-    pub async fn read(stream: &mut Line) -> Result<Self, Error> {
+    pub async fn read(stream: &mut TcpTransport) -> Result<Self, Error> {
         let received = tokio::time::timeout(READ_TIMEOUT, frames::read(stream)).await;
         let (_, report) = received.ok().and_then(Result::ok).ok_or_else(|| {
             Error::Unreachable("lost the connection to the leader of the primary replica set".to_owned())
@@ -92,7 +92,7 @@ impl BackupPointReport {
 }
 
 /// Sends backup points for as long as this instance leads.
-pub(crate) async fn send(replica: &Rc<Replica>, stream: &mut Line) -> Result<(), Error> {
+pub(crate) async fn send(replica: &Rc<Replica>, stream: &mut TcpTransport) -> Result<(), Error> {
     let core = replica.core().ok_or(Error::RoleChanged)?;
     let mut marker = Marker::new(&core).map_err(|error| Error::failed("cannot take a backup point", error))?;
     while replica.core().is_some_and(|now| Rc::ptr_eq(&now, &core)) {
@@ -107,7 +107,7 @@ pub(crate) async fn send(replica: &Rc<Replica>, stream: &mut Line) -> Result<(),
 }
 
 async fn take_point(marker: &mut Marker) -> Result<Option<BackupPoint>, Refusal> {
-    let found = marker.mark().await.map_err(|error| error.fields().message.clone())?;
+    let found = marker.take_backup_point().await.map_err(|error| error.fields().message.clone())?;
     Ok(found.map(|found| BackupPoint {
         at: SystemClock::new().wall_micros(),
         primary: found.home.into(),

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_config::Config;
-use cairn_sql_wire::Line;
+use cairn_sql_wire::TcpTransport;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -50,7 +50,11 @@ impl Connector {
     }
 
     /// Sends a request to the leader of the replica set that `address` belongs to.
-    pub(crate) async fn ask(&self, address: &str, request: impl Fn() -> Request) -> Result<(Line, Answer), Error> {
+    pub(crate) async fn ask(
+        &self,
+        address: &str,
+        request: impl Fn() -> Request,
+    ) -> Result<(TcpTransport, Answer), Error> {
         ask(address, &self.credentials, request).await
     }
 
@@ -59,7 +63,7 @@ impl Connector {
         &self,
         address: &str,
         request: impl Fn() -> Request,
-    ) -> Result<(String, Line, Answer), Error> {
+    ) -> Result<(String, TcpTransport, Answer), Error> {
         ask_leader(address, &self.credentials, request).await
     }
 
@@ -82,7 +86,7 @@ impl Connector {
     }
 
     /// Returns the address of the leader, and a connection to it.
-    async fn find(self: &Rc<Self>, target: &Target) -> Result<(String, Line), Error> {
+    async fn find(self: &Rc<Self>, target: &Target) -> Result<(String, TcpTransport), Error> {
         let &Target { ref cluster, ref addresses, has_tables } = target;
         let mut untried: Vec<&String> = addresses.iter().collect();
         untried.sort_by_key(|address| self.leaders.borrow().get(cluster) != Some(address));
@@ -105,7 +109,7 @@ impl Connector {
     }
 
     /// Finds the leader through the instance at `address`.
-    async fn find_by(&self, address: &str, has_tables: bool) -> Result<(String, Line), Error> {
+    async fn find_by(&self, address: &str, has_tables: bool) -> Result<(String, TcpTransport), Error> {
         match ask_leader(address, &self.credentials, || Request::remote_session(has_tables)).await? {
             (leader, line, Answer::Welcome) => Ok((leader, line)),
             _ => Err(Error::Protocol(format!("the instance at {address} does not accept remote sessions"))),

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cairn_base::Fate;
+use cairn_base::CommitOutcome;
 use cairn_raft::codec::RaftEntry;
 use cairn_sql_session::Core;
 use cairn_txn::LogIndex;
@@ -40,16 +40,16 @@ impl Deposed {
     /// Resolves the waiting commits that these newly committed entries decide, and times out the others.
     pub(crate) fn resolve(&self, committed: &[RaftEntry]) {
         let resolve_one = |former: &Former, entry: &RaftEntry| {
-            let outcome = if entry.term <= former.term { Fate::Happened } else { Fate::DidNotHappen };
-            former.core.settle(LogIndex(entry.index), outcome);
-            outcome == Fate::DidNotHappen
+            let outcome = if entry.term <= former.term { CommitOutcome::Happened } else { CommitOutcome::DidNotHappen };
+            former.core.report_commit_outcome(LogIndex(entry.index), outcome);
+            outcome == CommitOutcome::DidNotHappen
         };
         let mut formers = self.0.borrow_mut();
         formers.retain(|former| !committed.iter().any(|entry| resolve_one(former, entry)));
         formers.retain(|former| {
             let waits = former.since.elapsed() < OUTCOME_WAIT;
             if !waits {
-                former.core.settle(LogIndex::ZERO, Fate::Unknown);
+                former.core.report_commit_outcome(LogIndex::ZERO, CommitOutcome::Unknown);
             }
             waits
         });

@@ -116,8 +116,8 @@ pub(crate) fn found(
     let last = storage.checkpoint_standalone(dir).map_err(Error::Node)?;
     let failed = |error: io::Error| Error::failed(format!("cannot prepare {}", dir.path.display()), error);
     remove(&dir.cluster_log()).map_err(failed)?;
-    let mut base = Base::found(last.index.0 + SNAPSHOT_INDEXES, member);
-    base.members.want(config.replication_factor);
+    let mut base = Base::bootstrap(last.index.0 + SNAPSHOT_INDEXES, member);
+    base.members.set_replication_factor(config.replication_factor);
     let mut record = Vec::new();
     base.put(&mut record);
     begin_log(config, dir, &[(RecordKind::Base, record)])?;

@@ -4,14 +4,16 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use cairn_sql_session::{AccessPolicy, CancelFlag, Core};
-use cairn_sql_wire::{ConnectionError, Reception, Stream, send_away, serve_and_report, turn_away};
+use cairn_sql_wire::{
+    ConnectionError, ListenerContext, Stream, reject_over_limit, reject_with_error, serve_and_report,
+};
 
 use crate::access::{self, AccessControl};
 use crate::forwarded::ForwardedClient;
 
 /// Serves the PostgreSQL protocol on the connections that it is given.
 pub struct Endpoint {
-    reception: Reception,
+    reception: ListenerContext,
     /// Decides which clients are admitted. `None`: only coordinators connect, which have admitted their clients.
     access: Option<Rc<AccessControl>>,
     /// Open connections, including those that have not sent a startup packet yet.
@@ -21,7 +23,7 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// Creates an endpoint that refuses connections while `open_max` are open.
-    pub fn new(reception: Reception, access: Option<Rc<AccessControl>>, open_max: usize) -> Rc<Self> {
+    pub fn new(reception: ListenerContext, access: Option<Rc<AccessControl>>, open_max: usize) -> Rc<Self> {
         Rc::new(Self { reception, access, open: Cell::new(0), open_max })
     }
 
@@ -50,10 +52,10 @@ impl Endpoint {
         let policies = self.access().map(|access| access.policies(self.core(), policies)).transpose();
         let slot = Slot::acquire(self);
         tokio::task::spawn_local(async move {
-            let Some(Slot(endpoint)) = &slot else { return turn_away(stream).await };
+            let Some(Slot(endpoint)) = &slot else { return reject_over_limit(stream).await };
             let admission = match policies {
                 Ok(policies) => policies.as_deref().map(access::admission),
-                Err(error) => return send_away(stream, error).await,
+                Err(error) => return reject_with_error(stream, error).await,
             };
             let report = |flag: &CancelFlag| forwarded.iter().for_each(|client| client.set_session(flag));
             match serve_and_report(stream, &endpoint.reception, admission.as_ref(), &report).await {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_sql_session::{Core, LocalFuture};
-use cairn_sql_wire::{Cancels, Standing};
+use cairn_sql_wire::{CancelRegistry, LeaderLease};
 use cairn_txn::Shard;
 use tokio::time::Instant;
 
@@ -70,7 +70,7 @@ impl Freshness {
 #[derive(Default)]
 pub(crate) struct ReadEndpoint {
     endpoint: RefCell<Option<Rc<Endpoint>>>,
-    cancels: RefCell<Option<Cancels>>,
+    cancels: RefCell<Option<CancelRegistry>>,
 }
 
 impl ReadEndpoint {
@@ -82,7 +82,7 @@ impl ReadEndpoint {
     /// Starts to accept read-only sessions on `core`.
     pub(crate) fn open(&self, replica: &Rc<Replica>, core: Rc<Core>) -> Result<(), Error> {
         let config = replica.config();
-        let cancels = Cancels::new(config.pg_connections_max);
+        let cancels = CancelRegistry::new(config.pg_connections_max);
         let recent = Rc::new(Recent { replica: replica.clone(), core: core.clone() });
         let endpoint = replica.node.follower_endpoint(core, cancels.clone(), recent, replica.access());
         *self.endpoint.borrow_mut() = Some(endpoint.map_err(Error::Node)?);
@@ -116,7 +116,7 @@ impl std::fmt::Debug for Recent {
     }
 }
 
-impl Standing for Recent {
+impl LeaderLease for Recent {
     fn holds(&self) -> bool {
         !self.is_over() && is_recent(&self.replica)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cairn_base::frame::{self, FRAME_HEADER_BYTES, FrameSeed};
 use cairn_base::limits::{GIB, MIB};
-use cairn_sql_wire::Line;
+use cairn_sql_wire::TcpTransport;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// With this seed, frames of another protocol or protocol version fail their checksum.
@@ -50,7 +50,7 @@ pub enum Kind {
 }
 
 /// Reads a frame of at most `bytes_max`. Waits without limit for its header.
-pub(crate) async fn read_up_to(stream: &mut Line, bytes_max: usize) -> io::Result<(u8, Bytes)> {
+pub(crate) async fn read_up_to(stream: &mut TcpTransport, bytes_max: usize) -> io::Result<(u8, Bytes)> {
     let mut bytes = vec![0; FRAME_HEADER_BYTES];
     stream.read_exact(&mut bytes).await?;
     let header = frame::decode_header(SEED, &bytes).map_err(invalid_data)?;
@@ -70,7 +70,7 @@ pub(crate) async fn read_up_to(stream: &mut Line, bytes_max: usize) -> io::Resul
 }
 
 /// Reads a frame.
-pub async fn read(stream: &mut Line) -> io::Result<(u8, Bytes)> {
+pub async fn read(stream: &mut TcpTransport) -> io::Result<(u8, Bytes)> {
     read_up_to(stream, FRAME_BYTES_MAX).await
 }
 

@@ -16,7 +16,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use cairn_sql_session::{AccessPolicy, Core};
-use cairn_sql_wire::{Line, Stream};
+use cairn_sql_wire::{Stream, TcpTransport};
 use tokio::time::{Instant, timeout};
 
 use crate::connector::Connector;
@@ -71,7 +71,7 @@ impl Gateways {
     /// Returns the database to which clients are forwarded. Returns `None` if this replica set stores tables for no
     /// database or for several, and so serves its clients itself.
     pub(crate) fn owner(&self, core: &Core) -> Option<String> {
-        let mut owners: BTreeSet<String> = core.keeps_for();
+        let mut owners: BTreeSet<String> = core.owning_cluster_ids();
         if owners.is_empty() {
             owners.extend(self.waiting.borrow().iter().map(|waiting| waiting.database.clone()));
         }
@@ -161,7 +161,7 @@ async fn serve_one(cluster: String, tiers: Rc<RemoteSets>, core: Weak<Core>, end
             tokio::time::sleep(RETRY).await;
             continue;
         };
-        let database = serving.name_for_others().await;
+        let database = serving.cluster_id().await;
         drop(serving);
         let forwarded = match database {
             Ok(database) => timeout(RENEW_INTERVAL, connector.client_from(address, &database)).await.map_err(drop),
@@ -183,7 +183,7 @@ async fn serve_one(cluster: String, tiers: Rc<RemoteSets>, core: Weak<Core>, end
 impl Connector {
     /// Waits for the next client of the replica set at `address`. Returns the address of the leader that forwards it,
     /// the connection, and the policies that it must satisfy. Returns `None` if the replica set cannot be reached.
-    async fn client_from(&self, address: &str, database: &str) -> Option<(String, Line, Vec<AccessPolicy>)> {
+    async fn client_from(&self, address: &str, database: &str) -> Option<(String, TcpTransport, Vec<AccessPolicy>)> {
         let (leader, mut line, answer) =
             self.ask_leader(address, || Request::Gateway(database.to_owned())).await.ok()?;
         let policies = match answer {

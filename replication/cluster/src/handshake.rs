@@ -15,7 +15,7 @@ use std::time::Duration;
 use cairn_base::seam::{Clock, SystemClock};
 use cairn_raft::Member;
 use cairn_sql_session::AccessPolicy;
-use cairn_sql_wire::Line;
+use cairn_sql_wire::TcpTransport;
 use serde::{Deserialize, Serialize};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
@@ -286,7 +286,7 @@ pub(crate) async fn dial(
     credentials: &Credentials,
     (cluster, from): (Option<&str>, u64),
     request: Request,
-) -> Result<(Line, Answer), HandshakeError> {
+) -> Result<(TcpTransport, Answer), HandshakeError> {
     let lost = |reason: std::io::Error| {
         HandshakeError::Lost(match reason.kind() {
             std::io::ErrorKind::ConnectionRefused => not_listening(address),
@@ -308,7 +308,7 @@ pub(crate) async fn dial(
     let tcp = connected.map_err(|_| lost(std::io::ErrorKind::TimedOut.into()))?.map_err(lost)?;
     tune(&tcp).map_err(lost)?;
     let mut stream = match &credentials.tls {
-        None => Line::Open(tcp),
+        None => TcpTransport::Open(tcp),
         Some(tls) => {
             let encrypted = timeout(HANDSHAKE_TIMEOUT, tls.connect(tcp, address)).await.map_err(|_| silent())?;
             encrypted.map_err(|error| HandshakeError::Lost(format!("TLS handshake with {address} failed: {error}")))?
@@ -360,7 +360,7 @@ pub(crate) async fn dial(
 
 /// An authenticated incoming connection whose request has not been answered yet.
 pub(crate) struct Incoming {
-    pub(crate) stream: Line,
+    pub(crate) stream: TcpTransport,
     pub(crate) hello: Hello,
     proof: String,
 }
@@ -369,7 +369,7 @@ impl Incoming {
     /// Authenticates an incoming connection. Returns `None` on failure, after sending the reason if possible.
     pub(crate) async fn accept(tcp: TcpStream, credentials: &Credentials) -> Option<Self> {
         let mut stream = match &credentials.tls {
-            None => Line::Open(tcp),
+            None => TcpTransport::Open(tcp),
             Some(tls) => match timeout(HANDSHAKE_TIMEOUT, tls.accept(tcp)).await.ok()? {
                 Ok(stream) => stream,
                 Err(error) => {

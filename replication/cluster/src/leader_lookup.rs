@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cairn_sql_wire::Line;
+use cairn_sql_wire::TcpTransport;
 use tokio::time::{Instant, sleep};
 
 use crate::Error;
@@ -21,7 +21,7 @@ pub async fn ask(
     peer: &str,
     credentials: &Credentials,
     request: impl Fn() -> Request,
-) -> Result<(Line, Answer), Error> {
+) -> Result<(TcpTransport, Answer), Error> {
     ask_leader(peer, credentials, request).await.map(|(_, line, answer)| (line, answer))
 }
 
@@ -31,7 +31,7 @@ pub(crate) async fn ask_leader(
     peer: &str,
     credentials: &Credentials,
     request: impl Fn() -> Request,
-) -> Result<(String, Line, Answer), Error> {
+) -> Result<(String, TcpTransport, Answer), Error> {
     let deadline = Instant::now() + LEADER_WAIT;
     loop {
         let (mut asked, mut failure) = (peer.to_owned(), Error::NoLeader);

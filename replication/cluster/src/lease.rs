@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use cairn_base::seam::{Clock, SystemClock};
 use cairn_sql_session::{Core, Line, LocalFuture};
-use cairn_sql_wire::Standing;
+use cairn_sql_wire::LeaderLease;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::replica::Replica;
@@ -47,7 +47,7 @@ impl std::fmt::Debug for Lease {
     }
 }
 
-impl Standing for Lease {
+impl LeaderLease for Lease {
     fn holds(&self) -> bool {
         !self.is_over() && self.replica.has_lease()
     }

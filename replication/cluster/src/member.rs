@@ -210,7 +210,8 @@ impl Membership {
                 .map_err(|error| Error::failed("cannot start the Raft transport", error))?;
         let replica = Replica::new(parts, transport, router, LogNote::of_cluster(dir));
         replica.transport.follow(replica.group().members().present());
-        let (configured, replication_factor) = (replica.config.replication_factor, replica.group().members().copies());
+        let (configured, replication_factor) =
+            (replica.config.replication_factor, replica.group().members().replication_factor());
         if configured > 1 && configured as usize != replication_factor {
             tracing::warn!(
                 replication_factor,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use cairn_engine_api::Persisted;
 use cairn_sql_session::Core;
-use cairn_sql_wire::{Cancels, Standing};
+use cairn_sql_wire::{CancelRegistry, LeaderLease};
 use cairn_storage::{DataDir, Registered};
 use cairn_txn::{CommitLog, Shard};
 
@@ -44,8 +44,8 @@ pub trait LocalNode {
     fn follower_endpoint(
         &self,
         core: Rc<Core>,
-        cancels: Cancels,
-        freshness: Rc<dyn Standing>,
+        cancels: CancelRegistry,
+        freshness: Rc<dyn LeaderLease>,
         access: Rc<AccessControl>,
     ) -> Result<Rc<Endpoint>, BoxError>;
 }

@@ -88,7 +88,7 @@ impl PeerListener {
         self.expel(name).await?;
         let group = self.replica.group();
         let members = group.members();
-        let (left, wanted) = (members.present().filter(|member| !member.arbiter).count(), members.copies());
+        let (left, wanted) = (members.present().filter(|member| !member.arbiter).count(), members.replication_factor());
         if left >= wanted || members.is_arbiter(id) {
             return Ok(Answer::Welcome);
         }

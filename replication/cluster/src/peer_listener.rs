@@ -7,7 +7,7 @@ use std::time::Duration;
 use cairn_config::REPLICATION_FACTOR_MAX;
 use cairn_raft::{HistoryEnd, Member};
 use cairn_sql_session::Core;
-use cairn_sql_wire::{Line, Stream};
+use cairn_sql_wire::{Stream, TcpTransport};
 use rand::seq::IndexedRandom;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -199,7 +199,7 @@ impl PeerListener {
     /// Returns whether this leader stores no tables of other databases and has no prepared transaction that might
     /// create some. Returns false on a follower.
     async fn stores_no_tables(&self) -> bool {
-        let is_empty = |core: Rc<Core>| core.keeps_for().is_empty() && core.holdings().prepared.is_empty();
+        let is_empty = |core: Rc<Core>| core.owning_cluster_ids().is_empty() && core.holdings().prepared.is_empty();
         !holds_within(TABLES_WAIT, || !self.replica.core().is_some_and(is_empty)).await
     }
 
@@ -243,7 +243,7 @@ impl PeerListener {
         Answer::Redirect(self.replica.router.leader())
     }
 
-    async fn take_messages(&self, from: u64, stream: &mut Line) -> Result<(), BoxError> {
+    async fn take_messages(&self, from: u64, stream: &mut TcpTransport) -> Result<(), BoxError> {
         loop {
             let (kind, payload) = frames::read(stream).await?;
             if kind == Kind::Messages as u8 {
@@ -292,7 +292,7 @@ impl PeerListener {
     async fn status(&self, with_tiers: bool) -> Status {
         let mut status = self.local_status();
         if let Some(core) = self.replica.core() {
-            status.notes.extend(core.notes_on_tiers());
+            status.notes.extend(core.rebalancing_notes());
             status.rebalancing = core.rebalancing();
             status.holdings = Some(core.holdings());
             if with_tiers {
@@ -359,8 +359,8 @@ impl PeerListener {
         if !(1..=REPLICATION_FACTOR_MAX).contains(&copies) {
             return Err(format!("the replication factor must be between 1 and {REPLICATION_FACTOR_MAX}"));
         }
-        self.replica.group_mut().want(copies).map_err(|error| error.to_string())?;
-        self.until(|| self.replica.group().members().copies() == copies as usize).await?;
+        self.replica.group_mut().set_replication_factor(copies).map_err(|error| error.to_string())?;
+        self.until(|| self.replica.group().members().replication_factor() == copies as usize).await?;
         tracing::info!(replication_factor = copies, "replication factor changed");
         Ok(())
     }

@@ -101,7 +101,7 @@ impl PeerListener {
     /// Returns `None` if there is no such tier besides that of the primary replica set.
     fn replication_factor_of(&self, core: &Core, tier: &str) -> Option<u32> {
         let of_newest_set = || core.replica_sets().iter().rfind(|set| set.tier == tier).map(|set| set.copies);
-        core.copies_of_tier(tier).or_else(|| self.configured_factor(tier)).or_else(of_newest_set)
+        core.tier_replication_factor(tier).or_else(|| self.configured_factor(tier)).or_else(of_newest_set)
     }
 
     /// Assigns a new instance of another tier to a replica set.
@@ -118,12 +118,12 @@ impl PeerListener {
                 core.place_instance_replacing(&newcomer.tier, copies, new, &down).await.map_err(error_text)?
             }
             Some(BackupPart { database, cluster }) => {
-                if *database != core.name_for_others().await.map_err(error_text)? {
+                if *database != core.cluster_id().await.map_err(error_text)? {
                     return Err(
                         "the data directory belongs to another database, or to another restore of this one".to_owned()
                     );
                 }
-                let placed = core.take_back_instance(cluster, copies, new).await.map_err(error_text)?;
+                let placed = core.register_restored_instance(cluster, copies, new).await.map_err(error_text)?;
                 placed.ok_or_else(|| already_restored(cluster))?
             }
         };
@@ -235,12 +235,12 @@ impl PeerListener {
             ));
         }
         let Some(core) = self.open_core().await else { return Ok(TOO_EARLY) };
-        let own = self.replica.group().members().copies() as u32;
+        let own = self.replica.group().members().replication_factor() as u32;
         let wanted = request.copies.or_else(|| self.replication_factor_of(&core, &name)).unwrap_or(own);
         if !(1..=REPLICATION_FACTOR_MAX).contains(&wanted) {
             return Err(format!("the replication factor must be between 1 and {REPLICATION_FACTOR_MAX}"));
         }
-        core.describe_tier(&name, wanted, request.keeps_rows).await.map_err(error_text)?;
+        core.define_tier(&name, wanted, request.keeps_rows).await.map_err(error_text)?;
         let connector = self.connector()?;
         for set in core.replica_sets().iter().filter(|set| set.tier == name) {
             let sent =
@@ -263,7 +263,7 @@ impl PeerListener {
             return Err(format!("the weight must be between 0 and {WEIGHT_MAX}"));
         }
         let Some(core) = self.open_core().await else { return Ok(TOO_EARLY) };
-        core.weigh_set(set, weight).await.map_err(error_text)?;
+        core.set_replica_set_weight(set, weight).await.map_err(error_text)?;
         Ok(Answer::Done(format!(
             "The weight of {set} is now {weight}. `cairn status` shows the progress of rebalancing."
         )))

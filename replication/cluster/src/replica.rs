@@ -25,10 +25,10 @@ use cairn_raft::{Base, Group, Member, StepDown};
 use cairn_replica::{ApplyError, Change, Committed, GroupJournal, Large, Leadership, Proposals, Role};
 
 use cairn_sql_session::{ClusterNow, Core, Termination};
-use cairn_sql_wire::{Cancels, Stream};
+use cairn_sql_wire::{CancelRegistry, Stream};
 use cairn_storage::{Log, LogNote, Noted, Registered};
 use cairn_txn::record::RecordError;
-use cairn_txn::{Foreign, LogIndex, NoApplier, Shard, ShardConfig};
+use cairn_txn::{LogIndex, NoApplier, ReplicatedRecord, Shard, ShardConfig};
 use cairn_wal::{Wal, WalError};
 use tokio::sync::{Notify, oneshot};
 
@@ -67,7 +67,7 @@ pub struct Replica {
     /// Entries that are committed but not applied yet.
     committed: RefCell<Committed>,
     /// The result of a large commit record that a background thread is decoding.
-    reading: RefCell<Option<oneshot::Receiver<Result<Foreign, RecordError>>>>,
+    reading: RefCell<Option<oneshot::Receiver<Result<ReplicatedRecord, RecordError>>>>,
     leadership: RefCell<Leadership>,
     /// The term in which this instance last started to serve as leader.
     serving_term: Cell<u64>,
@@ -91,7 +91,7 @@ pub struct Replica {
     pub(crate) router: Rc<Router>,
     clock: Rc<dyn Clock>,
     pub(crate) node: Rc<dyn LocalNode>,
-    pub(crate) cancels: Cancels,
+    pub(crate) cancels: CancelRegistry,
     kick: Rc<Notify>,
     note: LogNote,
     pub(crate) tiers: Rc<RemoteSets>,
@@ -118,7 +118,7 @@ pub struct ReplicaParts {
     /// The clock for leases and timeouts.
     pub clock: SystemClock,
     /// The registry of the leader's sessions.
-    pub cancels: Cancels,
+    pub cancels: CancelRegistry,
     /// The remote replica sets.
     pub remote: Rc<RemoteSets>,
 }
@@ -246,7 +246,7 @@ impl Replica {
     pub(crate) fn take_snapshot(&self, mut snapshot: Received) -> Result<bool, Error> {
         self.snapshot_wanted.set(false);
         // The group cannot change between this check and the flag below, because both run on the log driver's thread.
-        if self.group_mut().welcomes(&mut snapshot.base) {
+        if self.group_mut().accepts_snapshot(&mut snapshot.base) {
             snapshot.seal()?;
             self.is_superseded.set(true);
         }
@@ -271,7 +271,7 @@ impl Replica {
     }
 
     pub(crate) fn base_for_image(&self, member: u64, index: u64) -> Option<Base> {
-        self.group.borrow_mut().base_for_image(member, index, SNAPSHOT_TICKS)
+        self.group.borrow_mut().base_for_snapshot(member, index, SNAPSHOT_TICKS)
     }
 
     /// Passes received Raft messages to the group.
@@ -389,7 +389,7 @@ impl Replica {
         *reading = None;
         let mut committed = self.committed.borrow_mut();
         let done: Result<(), ApplyError<WalError>> =
-            followed.with(|shard| committed.go_on(&mut self.group.borrow_mut(), shard, record));
+            followed.with(|shard| committed.apply_parsed(&mut self.group.borrow_mut(), shard, record));
         done.map_err(Error::from)
     }
 
@@ -476,7 +476,7 @@ impl Replica {
                 let (engines, start) = core.with_shard(|shard| (shard.engines().clone(), shard.durable_point()));
                 let log = Box::new(Proposals { group: self.group.clone(), log: self.log.clone() });
                 let (config, applier) = (ShardConfig::default(), Box::new(NoApplier));
-                core.give_up(Shard::new(config, engines, log, applier, self.clock.clone(), start))
+                core.take_shard(Shard::new(config, engines, log, applier, self.clock.clone(), start))
             }
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use cairn_config::Config;
 use cairn_sql_session::AccessPolicy;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_sql_wire::{Stream, send_away};
+use cairn_sql_wire::{Stream, reject_with_error};
 use tokio::time::Instant;
 
 use crate::access::{AccessControl, Scope};
@@ -141,7 +141,7 @@ impl Router {
             let error = SqlError::new(SqlState::CANNOT_CONNECT_NOW, "this instance cannot serve reads yet").hint(
                 "It is joining, catching up, or waiting for the access rule of its database: see `cairn status`.",
             );
-            send_away(stream, error).await;
+            reject_with_error(stream, error).await;
         });
     }
 
@@ -203,6 +203,6 @@ impl Router {
                  recover`.",
             ),
         };
-        send_away(stream, SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).hint(hint)).await;
+        reject_with_error(stream, SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).hint(hint)).await;
     }
 }

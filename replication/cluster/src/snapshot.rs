@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use cairn_engine_api::{Op, Persisted, Stamp};
 use cairn_raft::Base;
-use cairn_sql_wire::Line;
+use cairn_sql_wire::TcpTransport;
 use cairn_storage::Registered;
 use cairn_txn::{
     Access, Direction, EngineError, Isolation, KeyRange, LogIndex, SnapshotView, SpaceId, SpaceOptions, Timestamp, Txn,
@@ -49,7 +49,7 @@ struct Source {
 }
 
 /// Sends a snapshot to a member. That for an arbiter has no rows. After an error the receiver must ask again.
-pub(crate) async fn send(replica: &Rc<Replica>, member: u64, stream: &mut Line) -> Result<(), Error> {
+pub(crate) async fn send(replica: &Rc<Replica>, member: u64, stream: &mut TcpTransport) -> Result<(), Error> {
     // Backups and archivers have no member ID, so each gets a random one outside the range of members.
     let (is_backup, member) = (member == 0, if member == 0 { rand::random::<u64>() | 1 << 63 } else { member });
     if replica.group().members().is_arbiter(member) {
@@ -119,7 +119,12 @@ fn spaces(engines: &[Registered]) -> Result<Vec<(SpaceId, SpaceOptions)>, Error>
     Ok(all)
 }
 
-async fn send_rows(replica: &Rc<Replica>, member: u64, source: &Source, stream: &mut Line) -> Result<(), Error> {
+async fn send_rows(
+    replica: &Rc<Replica>,
+    member: u64,
+    source: &Source,
+    stream: &mut TcpTransport,
+) -> Result<(), Error> {
     let base = replica
         .base_for_image(member, source.at.index.0)
         .ok_or_else(|| Error::Snapshot("the membership changed during the snapshot".to_owned()))?;
@@ -151,7 +156,7 @@ async fn send_rows(replica: &Rc<Replica>, member: u64, source: &Source, stream: 
 }
 
 /// Sends the header: the timestamp of the snapshot, and the Raft state at which the receiver's log starts.
-async fn send_base(stream: &mut Line, at: Timestamp, base: &Base) -> Result<(), Error> {
+async fn send_base(stream: &mut TcpTransport, at: Timestamp, base: &Base) -> Result<(), Error> {
     let mut header = at.0.to_le_bytes().to_vec();
     base.put(&mut header);
     frames::write(stream, Kind::Base, &header).await.map_err(Error::from)
@@ -217,7 +222,7 @@ impl Received {
 }
 
 /// Receives a snapshot into `engines`, whose files are in `directory`, and checkpoints them.
-pub async fn receive(stream: &mut Line, directory: &Path, engines: Vec<Registered>) -> Result<Received, Error> {
+pub async fn receive(stream: &mut TcpTransport, directory: &Path, engines: Vec<Registered>) -> Result<Received, Error> {
     let (kind, header) = frames::read(stream).await?;
     if kind != Kind::Base as u8 || header.len() < 8 {
         return Err(Error::Snapshot("invalid snapshot header".to_owned()));

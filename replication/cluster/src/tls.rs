@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cairn_config::{Config, PeerTls};
-use cairn_sql_wire::Line;
+use cairn_sql_wire::TcpTransport;
 use tokio::io::AsyncBufReadExt;
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
@@ -65,12 +65,12 @@ impl Tls {
     }
 
     /// Performs the server side of the TLS handshake.
-    pub(crate) async fn accept(&self, tcp: TcpStream) -> std::io::Result<Line> {
-        Ok(Line::Sealed(Box::new(self.acceptor.accept(tcp).await?.into())))
+    pub(crate) async fn accept(&self, tcp: TcpStream) -> std::io::Result<TcpTransport> {
+        Ok(TcpTransport::Sealed(Box::new(self.acceptor.accept(tcp).await?.into())))
     }
 
     /// Performs the client side of the TLS handshake. The peer's certificate must be valid for the host of `address`.
-    pub(crate) async fn connect(&self, tcp: TcpStream, address: &str) -> std::io::Result<Line> {
+    pub(crate) async fn connect(&self, tcp: TcpStream, address: &str) -> std::io::Result<TcpTransport> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(std::io::Error::other)?;
         let mut stream = self.connector.connect(name, tcp).await?;
@@ -82,7 +82,7 @@ impl Tls {
             let hint = "the local certificate must be valid, signed by the cluster's authority, and allow clientAuth";
             return Err(std::io::Error::other(format!("{error} ({hint})")));
         }
-        Ok(Line::Sealed(Box::new(stream.into())))
+        Ok(TcpTransport::Sealed(Box::new(stream.into())))
     }
 }
 

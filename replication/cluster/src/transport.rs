@@ -21,7 +21,7 @@ use cairn_raft::Member;
 use cairn_raft::codec::{
     Malformed, RaftMessage, Reader, is_append, is_heartbeat, is_heartbeat_response, put_message, take_message,
 };
-use cairn_sql_wire::Line;
+use cairn_sql_wire::TcpTransport;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, oneshot};
 
@@ -261,7 +261,7 @@ impl Lane {
         }
     }
 
-    async fn send_loop(&self, stream: &mut Line, messages: &mut mpsc::Receiver<Outgoing>) -> io::Result<()> {
+    async fn send_loop(&self, stream: &mut TcpTransport, messages: &mut mpsc::Receiver<Outgoing>) -> io::Result<()> {
         let (mut incoming, mut outgoing) = tokio::io::split(stream);
         let mut waiting = Vec::new();
         let mut packet = Vec::new();

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_raft::HistoryEnd;
-use cairn_sql_wire::Line;
+use cairn_sql_wire::TcpTransport;
 use tokio::time::{Instant, sleep};
 
 use crate::frames::{self, Kind};
@@ -19,11 +19,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sends all committed entries after `end`, including future ones, for as long as this instance leads.
-pub(crate) async fn send(replica: &Rc<Replica>, mut end: HistoryEnd, stream: &mut Line) -> io::Result<()> {
+pub(crate) async fn send(replica: &Rc<Replica>, mut end: HistoryEnd, stream: &mut TcpTransport) -> io::Result<()> {
     let mut last_sent = Instant::now();
     loop {
         let piece = match &*replica.group() {
-            group if group.is_leader() => group.history_behind(end, PIECE_BYTES),
+            group if group.is_leader() => group.history_after(end, PIECE_BYTES),
             _ => return Ok(()),
         };
         let Some(piece) = piece else { return frames::write(stream, Kind::Gone, &[]).await };

@@ -6,19 +6,19 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use cairn_sql_session::LocalFuture;
-use cairn_sql_wire::Line;
+use cairn_sql_wire::TcpTransport;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A connection whose blocked operations fail when its monitor completes.
 pub(crate) struct Watched {
-    line: Line,
+    line: TcpTransport,
     /// Starts the monitor.
     monitor: Box<dyn Fn() -> LocalFuture<()>>,
     monitoring: Option<LocalFuture<()>>,
 }
 
 impl Watched {
-    pub(crate) fn new(line: Line, monitor: impl Fn() -> LocalFuture<()> + 'static) -> Self {
+    pub(crate) fn new(line: TcpTransport, monitor: impl Fn() -> LocalFuture<()> + 'static) -> Self {
         Self { line, monitor: Box::new(monitor), monitoring: None }
     }
 
@@ -26,7 +26,7 @@ impl Watched {
     fn watch<T>(
         &mut self,
         context: &mut Context<'_>,
-        step: impl FnOnce(Pin<&mut Line>, &mut Context<'_>) -> Poll<io::Result<T>>,
+        step: impl FnOnce(Pin<&mut TcpTransport>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         let done = match step(Pin::new(&mut self.line), context) {
             Poll::Ready(done) => done,
@@ -52,10 +52,10 @@ impl AsyncWrite for Watched {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.watch(context, Line::poll_flush)
+        self.watch(context, TcpTransport::poll_flush)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.watch(context, Line::poll_shutdown)
+        self.watch(context, TcpTransport::poll_shutdown)
     }
 }

@@ -107,7 +107,7 @@ impl Run {
     pub(crate) fn check_cancel(&self) -> Result<(), SqlError> {
         match self.cancel.load(Ordering::Relaxed) || self.stop.load(Ordering::Relaxed) {
             true => Err(SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")),
-            false => large::check_shortage(),
+            false => large::check_low_memory(),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_catalog::schema::{Table, TableKey};
-use cairn_sql_types::kernel::{EvalContext, EvalSettings, Nameless};
+use cairn_sql_types::kernel::{EvalContext, EvalSettings, NoCatalogHost};
 use cairn_sql_types::zone::Zone;
 use cairn_sql_types::{Datum, TypeId, io, operators};
 use datafusion::common::JoinType;
@@ -151,7 +151,7 @@ fn access_title(table: &Table, access: &Access) -> String {
 /// Formats a constant: `3`, `'x'::text`, `'1995-01-01'::date`.
 fn constant(value: &Datum, ty: TypeId) -> String {
     let settings = EvalSettings { time_zone: Zone::Fixed(0), ..EvalSettings::default() };
-    let text = io::output_string(&EvalContext { settings: &settings, host: &Nameless }, ty, value);
+    let text = io::output_string(&EvalContext { settings: &settings, host: &NoCatalogHost }, ty, value);
     match value {
         Datum::Null => "NULL".to_owned(),
         Datum::Bool(value) => value.to_string(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cairn_base::key::{KeyOrder, KeyWriter};
 use cairn_sql_types::compare::try_compare;
-use cairn_sql_types::kernel::{EvalContext, EvalSettings, Nameless};
+use cairn_sql_types::kernel::{EvalContext, EvalSettings, NoCatalogHost};
 use cairn_sql_types::{Array, Datum, Record, SqlError, TypeId};
 
 /// Raises 0A000 if the type has no sort key.
@@ -78,7 +78,7 @@ impl RecordTypeCheck {
         let first = self.0.get_or_insert_with(|| record.clone());
         if first.types != record.types {
             let first = Datum::Record(first.clone());
-            let context = EvalContext { settings: &EvalSettings::default(), host: &Nameless };
+            let context = EvalContext { settings: &EvalSettings::default(), host: &NoCatalogHost };
             try_compare(&context, [TypeId::RECORD; 2], &first, value)?;
         }
         Ok(())

@@ -34,7 +34,7 @@ pub(crate) fn arrow_type(ty: TypeId) -> DataType {
         TypeId::INT4 | TypeId::DATE | TypeId::FLOAT4 => DataType::Int32,
         TypeId::INT8 | TypeId::TIME | TypeId::TIMESTAMP | TypeId::TIMESTAMPTZ | TypeId::FLOAT8 => DataType::Int64,
         TypeId::OID | TypeId::XID | TypeId::CID => DataType::UInt32,
-        _ if ty.is_registered() => DataType::UInt32,
+        _ if ty.is_oid_alias() => DataType::UInt32,
         TypeId::TEXT
         | TypeId::VARCHAR
         | TypeId::BPCHAR

@@ -6,7 +6,7 @@ mod support;
 
 use std::hint::black_box;
 
-use cairn_sql_binder::{lift, parse};
+use cairn_sql_parser::{parameterize, parse};
 use criterion::{Criterion, criterion_group, criterion_main};
 use support::World;
 
@@ -21,7 +21,7 @@ fn benches(criterion: &mut Criterion) {
     let script = "tests/golden/schema.sql";
     let world = World::from_script(&std::fs::read_to_string(script).expect("the schema is there"));
     for (name, text) in [("point", POINT), ("update", UPDATE), ("insert", INSERT), ("join", JOIN)] {
-        criterion.bench_function(&format!("lift/{name}"), |bencher| bencher.iter(|| lift(black_box(text))));
+        criterion.bench_function(&format!("lift/{name}"), |bencher| bencher.iter(|| parameterize(black_box(text))));
         criterion.bench_function(&format!("parse/{name}"), |bencher| bencher.iter(|| parse(black_box(text))));
         criterion
             .bench_function(&format!("parse+bind/{name}"), |bencher| bencher.iter(|| world.bind(black_box(text), &[])));

@@ -29,10 +29,6 @@ pub mod procedure {
     pub use cairn_sql_parser::plpgsql::*;
 
     pub use crate::Variables;
-
-    pub(crate) mod variables {
-        pub(crate) use crate::variables::ambiguous;
-    }
 }
 
 /// Former name of [`crate::remote`].
@@ -154,22 +150,5 @@ impl Variables {
     #[deprecated(note = "renamed to `has_same_declarations`")]
     pub fn are_as(&self, other: &Self) -> bool {
         self.has_same_declarations(other)
-    }
-}
-
-// The rest of this file is not public. It serves the `crate::` paths in `bind/`.
-
-pub(crate) use cairn_sql_parser::{grammar as parse, stack};
-
-pub(crate) mod position {
-    pub(crate) use cairn_sql_parser::position::{character, in_characters, strip as without};
-}
-
-pub(crate) mod syntax {
-    pub(crate) use cairn_sql_parser::ast::{self, collation, ddl, routine, tables, trigger, user_types, walk};
-    pub(crate) use cairn_sql_parser::lexer::{self, token};
-
-    pub(crate) mod thing {
-        pub(crate) use cairn_sql_parser::ast::object::{CommentOn, Grant, GrantOn, ObjectSpec as Thing};
     }
 }

@@ -82,7 +82,7 @@ impl Query {
 }
 
 /// Returns whether only the core can execute the named function.
-pub(crate) fn is_of_core(function: &str) -> bool {
+pub(crate) fn is_core_function(function: &str) -> bool {
     matches!(function, "nextval" | "setval" | "currval" | "lastval") || runs_statements(function)
 }
 
@@ -100,7 +100,7 @@ impl Expr {
 
 /// Returns whether this node is a call that only the core can execute.
 pub(crate) fn needs_core(expr: &Expr) -> bool {
-    matches!(expr, Expr::Call { function, .. } if is_of_core(function.name))
+    matches!(expr, Expr::Call { function, .. } if is_core_function(function.name))
 }
 
 /// Searches a query and its subqueries for an expression that satisfies a predicate.

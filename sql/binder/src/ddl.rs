@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::acl::{Kind, Privileges};
 use cairn_sql_catalog::collation::Collation;
 use cairn_sql_catalog::comment::Subject;
 use cairn_sql_catalog::notes::{ColumnNotes, ReplicaIdentity, Statistics};
-use cairn_sql_catalog::rights::{Kind, Privileges};
 use cairn_sql_catalog::routine::Routine;
 use cairn_sql_catalog::schema::{
     Check, Deferral, Distribution, ForeignAction, Identity, Index, Oid, Sequence, Table, TableKind, View,
 };
-use cairn_sql_catalog::spread::Spread;
+use cairn_sql_catalog::sharding::BucketPlacement;
 use cairn_sql_catalog::trigger::Trigger;
 use cairn_sql_types::user::UserType;
 use cairn_sql_types::{Type, TypeId};
@@ -418,7 +418,7 @@ pub struct CreateTable {
     /// The remote replica sets that will store the rows.
     pub clusters: Vec<Arc<str>>,
     /// The placement of the rows on those replica sets.
-    pub spread: Option<Spread>,
+    pub spread: Option<BucketPlacement>,
     /// WITH (...)
     pub options: Vec<(String, String)>,
     /// The kind of table, such as permanent or temporary.
@@ -543,7 +543,7 @@ pub struct SetTier {
     /// The new distribution key.
     pub distribution: Distribution,
     /// The placement of the rows on those replica sets.
-    pub spread: Option<Spread>,
+    pub spread: Option<BucketPlacement>,
 }
 
 /// One action of ALTER TABLE.

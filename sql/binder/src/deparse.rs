@@ -85,7 +85,7 @@ impl Deparser<'_, '_> {
             Expr::Array { elements, ty, .. } if elements.is_empty() => format!("ARRAY[]::{}", ty.name()),
             Expr::Array { elements, .. } => format!("ARRAY[{}]", self.list(elements)?),
             Expr::Subscript { array, subscripts, .. } => self.subscript(array, subscripts)?,
-            Expr::Row(fields, ty) if ty.id.is_users() => format!("ROW({})::{}", self.list(fields)?, ty.name()),
+            Expr::Row(fields, ty) if ty.id.is_user_defined() => format!("ROW({})::{}", self.list(fields)?, ty.name()),
             Expr::Row(fields, _) => format!("ROW({})", self.list(fields)?),
             _ => return Err(SqlError::unsupported("this expression in a stored definition")),
         })

@@ -49,7 +49,7 @@ impl Constants<'_> {
     /// Evaluates the constant parts of an expression and of its subqueries, and records the first error.
     fn fold(&mut self, expr: &Expr) {
         if self.failed.is_none() {
-            self.failed = self.value(expr).err().filter(|error| !large::is_elsewhere(error));
+            self.failed = self.value(expr).err().filter(|error| !large::is_offloaded(error));
         }
         let mut queries: Vec<Query> = Vec::new();
         expr.walk(&mut |part| match part {

@@ -12,10 +12,6 @@ use cairn_sql_types::Type;
 
 use crate::tree::{OutputColumn, Statement};
 
-// Only `bind/` uses these paths.
-pub(crate) use self::RemoteTier as FarTier;
-pub(crate) use cairn_sql_parser::Parameter;
-
 /// A tier whose tables are stored by replica sets other than the primary one.
 #[derive(Clone, Debug)]
 pub struct RemoteTier {

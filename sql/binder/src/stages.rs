@@ -209,7 +209,7 @@ impl Statement {
 
     /// Visits the statement's queries and expressions, except the writes of data-modifying CTEs.
     pub(crate) fn visit(&mut self, visitor: &mut impl Visit) {
-        self.visit_frame(visitor);
+        self.visit_conflict_and_returning(visitor);
         match self {
             Statement::Query(query) => visitor.query(query),
             Statement::Insert(insert) => match &mut insert.source {
@@ -237,7 +237,7 @@ impl Statement {
     }
 
     /// Visits the expressions of ON CONFLICT and RETURNING.
-    pub(crate) fn visit_frame(&mut self, visitor: &mut impl Visit) {
+    pub(crate) fn visit_conflict_and_returning(&mut self, visitor: &mut impl Visit) {
         if let Statement::Insert(insert) = self
             && let Some(conflict) = &mut insert.on_conflict
             && let ConflictAction::Update { assignments, filter, .. } = &mut conflict.action

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use cairn_sql_catalog::schema::{Oid, Sequence, SystemRelation, Table};
 use cairn_sql_parser::files::FileRelation;
 use cairn_sql_types::kernel::{Aggregate, Function};
-use cairn_sql_types::ty::Said;
+use cairn_sql_types::ty::TypeAnnotations;
 use cairn_sql_types::{Datum, Type, TypeId};
 
 pub use crate::ddl::Ddl;
@@ -721,7 +721,7 @@ impl Expr {
     }
 
     /// Returns the domain and collation annotations of the expression's type, or `None` if the variant stores no type.
-    pub(crate) fn said_mut(&mut self) -> Option<&mut Said> {
+    pub(crate) fn annotations_mut(&mut self) -> Option<&mut TypeAnnotations> {
         match self {
             typed!(ty) => Some(&mut ty.said),
             _ => None,

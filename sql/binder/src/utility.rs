@@ -193,7 +193,7 @@ pub enum Utility {
 
 impl From<&PlainUtility> for Utility {
     fn from(plain: &PlainUtility) -> Self {
-        match Clone::clone(plain) {
+        match plain.clone() {
             PlainUtility::Do(block) => Utility::Do(block),
             PlainUtility::Commit { chain } => Utility::Commit { chain },
             PlainUtility::Rollback { chain } => Utility::Rollback { chain },

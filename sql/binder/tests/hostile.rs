@@ -3,7 +3,8 @@
 #[path = "support/mod.rs"]
 mod support;
 
-use cairn_sql_binder::{Flags, Parameter, lift, parse};
+use cairn_sql_binder::Flags;
+use cairn_sql_parser::{Parameter, parameterize, parse};
 use cairn_sql_types::SqlState;
 use proptest::prelude::*;
 use support::World;
@@ -80,7 +81,7 @@ fn lifted_texts_bind_to_the_same_columns() {
     let world = world();
     let mut wrong = Vec::new();
     for text in corpus() {
-        let Some(lifted) = lift(&text) else { continue };
+        let Some(lifted) = parameterize(&text) else { continue };
         let plain = world.bind(&text, &[]);
         let parameters: Vec<Parameter> = lifted.parameters();
         let again = world.bind(&lifted.text, &parameters);
@@ -105,7 +106,7 @@ proptest! {
 
     #[test]
     fn no_text_panics(text in "\\PC{0,80}") {
-        let _ = lift(&text);
+        let _ = parameterize(&text);
         let _ = parse(&text);
     }
 
@@ -134,7 +135,7 @@ proptest! {
                 _ => mutated.splice(at.., others[from..].iter().copied()).for_each(drop),
             }
             let text = mutated.join(" ");
-            let _ = lift(&text);
+            let _ = parameterize(&text);
             if let Ok(bound) = world.bind(&text, &[]) {
                 // Building the key query must not panic either.
                 match &bound.statement {

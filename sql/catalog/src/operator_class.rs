@@ -59,7 +59,7 @@ fn taken_as(ty: TypeId) -> TypeId {
         TypeId(3904 | 3906 | 3908 | 3910 | 3912 | 3926) => TypeId(3831),
         TypeId(4451 | 4532..=4536) => TypeId(4537),
         // User-defined types use the classes of `anyenum`.
-        ty if ty.is_users() => TypeId(3500),
+        ty if ty.is_user_defined() => TypeId(3500),
         ty => ty,
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cairn_base::{SpaceId, Timestamp};
 use cairn_sql_types::row::RowLayout;
-use cairn_sql_types::ty::{Collated, Said};
+use cairn_sql_types::ty::{Collated, TypeAnnotations};
 use cairn_sql_types::{Datum, Type, TypeId};
 use serde::{Deserialize, Serialize};
 
@@ -238,7 +238,7 @@ struct StoredAnnotations {
 }
 
 impl StoredAnnotations {
-    fn of(column: usize, said: Said) -> Option<Self> {
+    fn of(column: usize, said: TypeAnnotations) -> Option<Self> {
         let collation = match said.collation {
             Collated::Implicit(collation) | Collated::Explicit(collation) => Some(collation),
             Collated::Derived | Collated::Unknown => None,
@@ -611,7 +611,7 @@ impl From<StoredView> for View {
         for StoredAnnotations { column, domain, collation } in stored.said {
             if let Some((_, ty)) = columns.get_mut(column) {
                 let collation = collation.map_or(Collated::Derived, Collated::Implicit);
-                ty.said = Said { domain: domain.map(TypeId), collation };
+                ty.said = TypeAnnotations { domain: domain.map(TypeId), collation };
             }
         }
         let query: Arc<str> = stored.query.into();

@@ -15,7 +15,7 @@
 use std::sync::Arc;
 
 use cairn_base::{EngineCode, SpaceId};
-use cairn_txn::{AheadDraft, Direction, KeyRange, Shard, Txn, TxnError};
+use cairn_txn::{BulkLoadDraft, Direction, KeyRange, Shard, Txn, TxnError};
 
 use crate::counters;
 use crate::error::CatalogError;
@@ -119,15 +119,15 @@ fn row_of(spaces: impl Iterator<Item = SpaceId>) -> Vec<u8> {
 
 /// Extracts a [bulk load](Shard::draft_ahead) batch from a transaction's writes to the spaces that it has created, if
 /// they have at least `bytes_min` bytes. Until the transaction commits, a cleanup record lists those spaces.
-pub fn draft_ahead(shard: &mut Shard, txn: &mut Txn, bytes_min: usize) -> Result<Option<AheadDraft>, CatalogError> {
-    let Some(going) = shard.to_go_ahead(txn, bytes_min) else { return Ok(None) };
-    let key = match txn.ahead_note() {
+pub fn draft_ahead(shard: &mut Shard, txn: &mut Txn, bytes_min: usize) -> Result<Option<BulkLoadDraft>, CatalogError> {
+    let Some(going) = shard.bulk_load_spaces(txn, bytes_min) else { return Ok(None) };
+    let key = match txn.bulk_load_marker() {
         Some(key) => key.to_vec(),
         None => object_key(Kind::Temporary, new_oid(shard)?).to_vec(),
     };
-    let fresh = going.into_iter().filter(|space| !txn.is_ahead(*space));
-    let named = row_of(txn.ahead().iter().copied().chain(fresh));
-    Ok(shard.draft_ahead(txn, (OBJECTS, key), &named))
+    let fresh = going.into_iter().filter(|space| !txn.is_bulk_loaded(*space));
+    let named = row_of(txn.bulk_loaded_spaces().iter().copied().chain(fresh));
+    Ok(shard.draft_bulk_load(txn, (OBJECTS, key), &named))
 }
 
 /// Removes a session's temporary tables, which no other session can have locked. The caller commits.

@@ -111,7 +111,7 @@ impl Catalog {
     pub fn holds(&self, outer: TypeId, inner: TypeId) -> bool {
         let outer = outer.element().unwrap_or(outer);
         outer == inner
-            || outer.is_users()
+            || outer.is_user_defined()
                 && self.user_type(outer).is_some_and(|ty| {
                     ty.attributes().unwrap_or_default().iter().any(|own| self.holds(own.ty.id, inner))
                 })
@@ -129,7 +129,7 @@ impl Catalog {
 
     /// Returns a type's name in `pg_type`, such as `mood` or `_mood`.
     pub fn internal_type_name(&self, ty: TypeId) -> Option<String> {
-        if !ty.is_users() {
+        if !ty.is_user_defined() {
             return ty.internal_name();
         }
         match ty.element() {
@@ -191,7 +191,7 @@ impl Table {
     pub(crate) fn names_user_types(&self) -> bool {
         let named = |text: &str| text.contains(MARK);
         let in_column = |column: &Column| {
-            column.ty.id.is_users()
+            column.ty.id.is_user_defined()
                 || column.ty.id.extension().is_some()
                 || column.domain.is_some()
                 || column.default.as_deref().is_some_and(named)

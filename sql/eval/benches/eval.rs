@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use cairn_sql_binder::tree::{Expr, RelId};
 use cairn_sql_eval::{Code, Frame, Scope, Unsupported, compile};
-use cairn_sql_types::kernel::{EvalContext, EvalSettings, Nameless};
+use cairn_sql_types::kernel::{EvalContext, EvalSettings, NoCatalogHost};
 use cairn_sql_types::{Datum, Type, TypeId, operators};
 use criterion::{Criterion, criterion_group, criterion_main};
 
@@ -54,7 +54,7 @@ fn expressions() -> Vec<(&'static str, Expr)> {
 
 fn benches(criterion: &mut Criterion) {
     let settings = EvalSettings::default();
-    let context = EvalContext { settings: &settings, host: &Nameless };
+    let context = EvalContext { settings: &settings, host: &NoCatalogHost };
     let (params, row) = ([Datum::Int4(-15)], [Datum::Int4(500), Datum::text("shipped")]);
     let sources = [&row[..]];
     let frame = Frame { sources: &sources, ..Frame::new(&context, &params, None) };

@@ -1,6 +1,6 @@
 //! Compilation of the binder's expression tree to [`Code`].
 
-use cairn_sql_binder::quantified::{Compared, MEMBERS_MIN, Question, is_fixed, list_kind};
+use cairn_sql_binder::quantified::{Compared, MEMBERS_MIN, QuantifiedTest, is_fixed, list_kind};
 use cairn_sql_binder::tree::{Expr, RelId, Subquery, Subscript as TreeSubscript};
 use cairn_sql_types::TypeId;
 use cairn_sql_types::comparison::Comparison;
@@ -217,7 +217,7 @@ impl Compiler<'_> {
 
     /// Hashes an ANY or ALL whose members are fixed for the execution, if it is `= ANY` or `<> ALL`.
     fn hash_quantified(&mut self, linear: Code, test: &Expr, all: bool) -> Compiled {
-        let Some(Question::Among(pairs)) = Question::of(test, all) else { return Ok(linear) };
+        let Some(QuantifiedTest::Among(pairs)) = QuantifiedTest::of(test, all) else { return Ok(linear) };
         let Some(kinds) = pairs.iter().map(Compared::kind).collect() else { return Ok(linear) };
         let (operands, members): (Vec<_>, Vec<_>) = pairs.iter().map(|pair| (pair.operand, pair.member)).unzip();
         self.hashed(linear, &operands, &members, kinds, all)

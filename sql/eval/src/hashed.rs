@@ -100,7 +100,7 @@ impl HashedIn {
         let operands = match eval_all(&self.operands, frame) {
             Ok(operands) => operands,
             // In `a = 1 AND 1 / b = 2`, the second operand may fail only if the first comparison is not false.
-            Err(error) if matches!(self.linear, Code::Or(_)) && !large::is_elsewhere(&error) => {
+            Err(error) if matches!(self.linear, Code::Or(_)) && !large::is_offloaded(&error) => {
                 return self.linear.eval(frame);
             }
             Err(error) => return Err(error),

@@ -162,7 +162,7 @@ fn binary<R: RowSource>(kernel: ScalarFn, strict: bool, args: &[Code; 2], frame:
         return offload(large::Callee::Scalar(kernel), &values, frame);
     }
     match kernel(frame.context, &values) {
-        Err(error) if large::is_elsewhere(&error) => offload(large::Callee::Scalar(kernel), &values, frame),
+        Err(error) if large::is_offloaded(&error) => offload(large::Callee::Scalar(kernel), &values, frame),
         done => done,
     }
 }
@@ -186,15 +186,15 @@ fn invoke<R: RowSource>(callee: &Callee, values: &[Datum], frame: &Frame<'_, R>)
     let done = match callee {
         Callee::Host(function) => return frame.context.host.call(function, frame.context, values),
         Callee::Volatile(name, kernel) => return frame.context.host.draw(name, *kernel, frame.context, values),
-        _ if takes_long => Err(large::elsewhere()),
+        _ if takes_long => Err(large::offloaded()),
         Callee::Scalar(kernel) => kernel(frame.context, values),
         Callee::Typed(kernel, types) => kernel(frame.context, types, values),
     };
     match (done, callee) {
-        (Err(error), Callee::Scalar(kernel)) if large::is_elsewhere(&error) => {
+        (Err(error), Callee::Scalar(kernel)) if large::is_offloaded(&error) => {
             offload(large::Callee::Scalar(*kernel), values, frame)
         }
-        (Err(error), Callee::Typed(kernel, types)) if large::is_elsewhere(&error) => {
+        (Err(error), Callee::Typed(kernel, types)) if large::is_offloaded(&error) => {
             offload(large::Callee::Typed(*kernel, Arc::from(&types[..])), values, frame)
         }
         (done, _) => done,

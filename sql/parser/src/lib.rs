@@ -29,7 +29,6 @@
 //! protocol codec can use them without depending on the binder.
 
 pub mod ast;
-mod compat;
 pub mod files;
 pub mod grammar;
 pub mod lexer;

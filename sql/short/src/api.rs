@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cairn_base::{EngineCode, Fate};
+use cairn_base::{CommitOutcome, EngineCode};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, large};
@@ -210,7 +210,7 @@ pub struct NotShort(pub &'static str);
 
 impl From<SqlError> for Stop {
     fn from(error: SqlError) -> Self {
-        if large::is_elsewhere(&error) { Stop::Aside } else { Stop::Error(error) }
+        if large::is_offloaded(&error) { Stop::Aside } else { Stop::Error(error) }
     }
 }
 
@@ -246,7 +246,9 @@ pub fn sql_error(error: &TxnError) -> SqlError {
              or was created in the same transaction.",
         ),
         TxnError::LogFull { .. } | TxnError::EngineNoSpace { .. } => answer.hint("Check free disk space."),
-        TxnError::Poisoned { fate: Fate::DidNotHappen, .. } => answer.hint("The transaction was not committed."),
+        TxnError::Poisoned { fate: CommitOutcome::DidNotHappen, .. } => {
+            answer.hint("The transaction was not committed.")
+        }
         _ => answer,
     }
 }

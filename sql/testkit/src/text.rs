@@ -1,6 +1,7 @@
 //! Helpers that run statements given as SQL text.
 
-use cairn_sql_binder::{BindSettings, Binder, Bound, Parameter, parse};
+use cairn_sql_binder::{BindSettings, Binder, Bound};
+use cairn_sql_parser::{Parameter, parse};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{SqlError, Type, TypeId};
 

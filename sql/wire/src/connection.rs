@@ -9,7 +9,7 @@ use cairn_sql_protocol::backend::{self, TransactionStatus};
 use cairn_sql_protocol::frontend::{self, Bind, Fields, Frontend, ProtocolError};
 use cairn_sql_session::{CancelFlag, Severity, Termination};
 use cairn_sql_session::{Client, ConnectInfo, Core, Failure, Fared, Format, Formats, LONG_BYTES, Origin, Session};
-use cairn_sql_types::large::is_elsewhere;
+use cairn_sql_types::large::is_offloaded;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 use tokio_rustls::TlsAcceptor;
 
@@ -101,7 +101,7 @@ pub async fn serve_and_report(
             connection.hosts.clone_from(&listener.hosts);
             if listener.keeps_readers {
                 connection.stays_on_primary = true;
-                connection.session.show_newest();
+                connection.session.become_participant();
             }
             let ended = connection.run().await;
             connection.session.close();
@@ -221,7 +221,7 @@ impl Connection {
     }
 
     pub(crate) fn fast_path_outcome(&self) -> Fared {
-        self.session.fared()
+        self.session.fast_path_outcome()
     }
 
     /// Continues [`Self::process_until`] after an error that is a final result.
@@ -260,12 +260,12 @@ impl Connection {
             self.stays_on_primary = true;
             return Ok(false);
         };
-        let Some(state) = self.session.pack() else { return Ok(false) };
+        let Some(state) = self.session.export_state() else { return Ok(false) };
         let socket = self.buffered.take_socket()?;
         let ReturnedSession { socket, input, statements, reads, needs_primary } =
             offload_session(channel, socket, state).await?;
         self.buffered.restore_socket(socket, input)?;
-        self.session.return_home(reads);
+        self.session.resume_on_primary(reads);
         if needs_primary && reads < READS_BEFORE_OFFLOAD.into() {
             // Otherwise the session would keep moving between the cores.
             self.stays_on_primary = true;
@@ -278,7 +278,7 @@ impl Connection {
                 // error.
                 let done = self.session.parse(&name, query, &types.iter().map(TypeId).collect::<Vec<_>>());
                 if let (Err(error), Some(message)) = (done, message)
-                    && is_elsewhere(&error)
+                    && is_offloaded(&error)
                 {
                     let _ = long(&mut self.session, &Arc::new(message)).await;
                 }
@@ -338,7 +338,7 @@ impl Connection {
                 biased;
                 read = buffered.read() => return Ok(read?),
                 error = session.idle() => return Err(ConnectionError::Fatal(error)),
-                () = session.mail_comes() => {}
+                () = session.wait_for_notifications() => {}
             }
             self.send_notifications();
             self.buffered.flush().await?;
@@ -346,7 +346,7 @@ impl Connection {
     }
 
     fn send_notifications(&mut self) {
-        for note in self.session.take_mail() {
+        for note in self.session.take_notifications() {
             let out = &mut self.buffered.output;
             let start = out.len();
             backend::notification(out, note.process, &note.channel, &note.payload);
@@ -390,7 +390,7 @@ impl Connection {
                 Ok(Frontend::Password(_)) => return Err(ProtocolError::UnknownType(frame.kind).into()),
                 Ok(Frontend::FunctionCall(_)) => Ok(Some(Action::Call(pending[..length].to_vec()))),
                 Ok(other) => match extended(&mut self.session, other, output) {
-                    Err(error) if is_elsewhere(&error) => Ok(Some(Action::Long(frame.to_message()))),
+                    Err(error) if is_offloaded(&error) => Ok(Some(Action::Long(frame.to_message()))),
                     done => done.map(|()| None),
                 },
                 Err(error) => Err(SqlError::new(error.state(), error.to_string())),
@@ -480,7 +480,7 @@ impl Connection {
 
     fn fail(&mut self, error: &SqlError) {
         self.failed = true;
-        let error = self.session.named_error(error);
+        let error = self.session.with_type_names_in_error(error);
         self.session.statement_failed();
         // After a leader change, the new leader's log shows that the commit did not happen, so 40001 needs no lease.
         let proven = error.state() == SqlState::SERIALIZATION_FAILURE && self.buffered.discard_if_deposed();
@@ -504,8 +504,8 @@ impl Connection {
 
     fn ready(&mut self) {
         let proven = self.buffered.is_proven();
-        if self.session.has_word() {
-            for (name, value) in self.session.take_news() {
+        if self.session.has_async_messages() {
+            for (name, value) in self.session.take_changed_settings() {
                 backend::parameter_status(&mut self.buffered.output, name, &value);
             }
             self.send_notifications();
@@ -574,7 +574,7 @@ fn extended(session: &mut Session, message: Frontend<'_>, out: &mut Vec<u8>) -> 
     match message {
         Frontend::Parse { name, query, types } => {
             let types: Vec<TypeId> = types.iter().map(TypeId).collect();
-            session.parse_at_once(name, query, &types)?;
+            session.try_parse(name, query, &types)?;
             backend::bare(out, backend::PARSE_COMPLETE);
         }
         Frontend::Bind(message) => {

@@ -183,16 +183,16 @@ impl ReaderCore {
 
     fn unpack(&self, state: Luggage) -> Option<Result<Session, SqlError>> {
         self.begin_snapshot()?;
-        let session = Session::unpack(&self.core, state);
-        self.shared.tide.done(self.number);
+        let session = Session::import_state(&self.core, state);
+        self.shared.tide.release(self.number);
         Some(session)
     }
 
     /// Takes a snapshot at the read watermark, which the caller must release. Returns `None` while reads are suspended.
     fn begin_snapshot(&self) -> Option<Look> {
-        let look = self.shared.tide.look(self.number)?;
+        let look = self.shared.tide.acquire(self.number)?;
         let catalog_changed = self.catalog_version.replace(look.era) != look.era;
-        self.core.stand_at(look, catalog_changed, &self.shared);
+        self.core.set_read_snapshot(look, catalog_changed, &self.shared);
         Some(look)
     }
 
@@ -207,9 +207,9 @@ impl ReaderCore {
         let (mut answered, fast_path) = {
             let mut work = pin!(connection.process_until(end));
             let done = work.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-            let is_valid = watermark.still(look) && (self.may_answer)();
-            watermark.done(self.number);
-            match (self.core.began_errand(), done) {
+            let is_valid = watermark.is_valid(look) && (self.may_answer)();
+            watermark.release(self.number);
+            match (self.core.take_fast_path_started(), done) {
                 (false, done) => (is_valid.then_some(matches!(done, Poll::Ready(Ok(true)))), None),
                 (true, Poll::Ready(done)) => (None, Some(done)),
                 (true, Poll::Pending) => (None, Some(work.await)),

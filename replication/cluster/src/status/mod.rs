@@ -97,7 +97,7 @@ pub struct Instance {
 impl Status {
     pub(crate) fn of(group: &Group, cluster: &str) -> Self {
         let status = group.status();
-        let copies_wanted = group.members().copies();
+        let copies_wanted = group.members().replication_factor();
         let is_replica = |member: &&cairn_raft::Member| !member.arbiter && group.role(member.id) == Role::Voter;
         let voters = group.members().present().filter(is_replica).count();
         let instance = |member: &cairn_raft::Member| {

@@ -28,7 +28,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::TypeId;
-use cairn_txn::{Feed, KeyRange, SnapshotView, SpaceId, Timestamp, Written};
+use cairn_txn::{ChangeFeed, KeyRange, SnapshotView, SpaceId, Timestamp, Written};
 use rustc_hash::FxHashMap;
 
 pub(crate) use self::block::Block;
@@ -67,7 +67,7 @@ pub(crate) struct ColumnCache {
 #[derive(Debug, Default)]
 struct State {
     /// The stream of committed writes. Cached tables are invalid without it.
-    feed: Option<Arc<Feed>>,
+    feed: Option<Arc<ChangeFeed>>,
     /// The timestamp up to which the feed has been consumed.
     through: Timestamp,
     tables: FxHashMap<SpaceId, CachedTable>,
@@ -241,7 +241,7 @@ impl ColumnCache {
     /// Installs the parts of a completely loaded table.
     fn install(&self, view: &SnapshotView, table: &Table, parts: Vec<Arc<Part>>) {
         let mut state = self.state();
-        let is_same = |known: &Arc<Feed>| view.feed().is_some_and(|feed| Arc::ptr_eq(known, feed));
+        let is_same = |known: &Arc<ChangeFeed>| view.feed().is_some_and(|feed| Arc::ptr_eq(known, feed));
         if !state.feed.as_ref().is_some_and(is_same) {
             return;
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::files::{FileRelation, FileRows};
+use cairn_sql_parser::files::{FileRelation, FileRows};
 use cairn_sql_types::{Datum, SqlError};
 
 use super::source::{BYTES_MAX, Columns, ScanSpec, passes};

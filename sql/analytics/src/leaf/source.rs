@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cairn_base::Timestamp;
-use cairn_sql_binder::files::FileRelation;
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Sequence, SystemRows, Table};
 use cairn_sql_catalog::system::visible_rows;
+use cairn_sql_parser::files::FileRelation;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use cairn_txn::Direction;

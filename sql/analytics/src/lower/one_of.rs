@@ -4,7 +4,7 @@
 //! If that side's rows must not be duplicated, as on the left of an outer join, only their row numbers are expanded and
 //! joined to the other side first.
 
-use cairn_sql_binder::quantified::Question;
+use cairn_sql_binder::quantified::QuantifiedTest;
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::compare::HashKey;
 use cairn_sql_types::comparison::Comparison;
@@ -33,7 +33,8 @@ impl<'t> OneOf<'t> {
     pub(super) fn of(condition: &'t Tree) -> Option<Self> {
         let found = match condition {
             Tree::Quantified { array, test, all: false } if !rels(array).is_empty() => {
-                let (Question::Among(pairs), Tree::Call { function, .. }) = (Question::of(test, false)?, &**test)
+                let (QuantifiedTest::Among(pairs), Tree::Call { function, .. }) =
+                    (QuantifiedTest::of(test, false)?, &**test)
                 else {
                     return None;
                 };

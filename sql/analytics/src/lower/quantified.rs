@@ -6,7 +6,7 @@
 //!   x > ALL (y) and similar    the least y, the greatest y, and one NULL
 //! ```
 
-use cairn_sql_binder::quantified::{Compared, Question};
+use cairn_sql_binder::quantified::{Compared, QuantifiedTest};
 use cairn_sql_binder::tree::{Expr as Tree, RelId, Subquery};
 use cairn_sql_types::{Datum, SqlError};
 use datafusion::common::JoinType;
@@ -60,7 +60,7 @@ impl Lowerer {
     ) -> Result<(), SqlError> {
         let test = self.own_operands(plan, test)?;
         let rows = self.rows_of(subquery)?;
-        if let Some(Question::Among(pairs)) = Question::of(&test, all) {
+        if let Some(QuantifiedTest::Among(pairs)) = QuantifiedTest::of(&test, all) {
             let is_in = wanted != all;
             let is_key = |pair: &Compared<'_>| {
                 let may_be_null = plan.is_nullable(pair.operand) || rows.plan.is_nullable(&rows.bind(pair.member));
@@ -98,9 +98,9 @@ impl Lowerer {
             Some(rows) => {
                 let (tuples, slots) = self.domain_plan(&domain)?;
                 let (columns, volatile) = (rows.columns.clone(), rows.plan.volatile);
-                let pairs = match Question::of(test, all) {
-                    Some(Question::Among(pairs)) => self.equal_or_open(tuples, rows, &pairs)?,
-                    Some(Question::Beyond(pair)) => {
+                let pairs = match QuantifiedTest::of(test, all) {
+                    Some(QuantifiedTest::Among(pairs)) => self.equal_or_open(tuples, rows, &pairs)?,
+                    Some(QuantifiedTest::Beyond(pair)) => {
                         let extremes = self.extremes(rows, pair.member)?;
                         vec![self.join(tuples, extremes, JoinType::Inner, &[])?]
                     }

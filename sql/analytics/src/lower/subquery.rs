@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::quantified::{Question, negator};
+use cairn_sql_binder::quantified::{QuantifiedTest, negator};
 use cairn_sql_binder::tree::{Body, Distinct, Expr as Tree, RelId, Select, Subquery};
 use cairn_sql_types::{Array, Datum, SqlError, Type, TypeId, aggregates};
 use datafusion::common::JoinType;
@@ -88,7 +88,7 @@ impl Lowerer {
         match set_of_array(inner)? {
             Tree::Exists { subquery, negated: not } => self.semijoin(plan, &subquery, None, not != negated),
             Tree::QuantifiedSubquery { subquery, test, all }
-                if subquery.outer.is_empty() && Question::of(&test, all).is_some() =>
+                if subquery.outer.is_empty() && QuantifiedTest::of(&test, all).is_some() =>
             {
                 self.filter_quantified(plan, &subquery, (*test, all), !negated)
             }

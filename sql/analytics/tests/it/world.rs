@@ -14,10 +14,11 @@ use cairn_sql_analytics::{
     Analytics, AnalyticsConfig, ColumnCacheLimits, Input, Measured, Parallel, PlanLine, PreparedQuery, Threads,
 };
 use cairn_sql_binder::tree::Statement;
-use cairn_sql_binder::{BindSettings, Binder, Parameter, parse};
+use cairn_sql_binder::{BindSettings, Binder};
 use cairn_sql_catalog::notes::{ColumnNotes, ReplicaIdentity};
 use cairn_sql_catalog::schema::*;
 use cairn_sql_catalog::{Catalog, Edit, load};
+use cairn_sql_parser::{Parameter, parse};
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host};
 use cairn_sql_types::key::KeyColumn;
 use cairn_sql_types::zone::Zone;

@@ -14,8 +14,8 @@
 
 use std::sync::LazyLock;
 
+use cairn_sql_catalog::acl::{Kind, Privileges};
 use cairn_sql_catalog::comment::class;
-use cairn_sql_catalog::rights::{Kind, Privileges};
 use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::routine::Routine;
 use cairn_sql_catalog::schema::{Oid, Relation, View};
@@ -24,8 +24,8 @@ use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::namespace::resolve_relation;
 use super::{Binder, type_name};
-use crate::syntax::ast::ObjectName;
 use crate::tree::{Body, FromItem, RelId};
+use cairn_sql_parser::ast::ObjectName;
 
 /// The binder's state for privilege checks.
 #[derive(Default)]
@@ -268,8 +268,8 @@ pub(super) fn check_schema_for(
 /// Requires USAGE on a type that a new object depends on.
 pub(super) fn check_type_usage(binder: &Binder<'_>, ty: Type) -> Result<(), SqlError> {
     let ty = ty.said.domain.unwrap_or(ty.id);
-    let ty = ty.element().filter(|element| element.is_users()).unwrap_or(ty);
-    if !ty.is_users() || binder.catalog.may(binder.checked_role(), Kind::Type, Oid(ty.0), Privileges::USAGE) {
+    let ty = ty.element().filter(|element| element.is_user_defined()).unwrap_or(ty);
+    if !ty.is_user_defined() || binder.catalog.may(binder.checked_role(), Kind::Type, Oid(ty.0), Privileges::USAGE) {
         return Ok(());
     }
     Err(privilege_denied("type", &visible_type_name(binder, ty)))

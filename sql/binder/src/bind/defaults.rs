@@ -16,8 +16,8 @@ use super::from::table_scope;
 use super::scope::ScopeItem;
 use super::types::get_user_type;
 use super::{Binder, Clause, type_name};
-use crate::syntax::ast;
 use crate::tree::{BoundCheck, Expr, Insert, InsertSource, RelId};
+use cairn_sql_parser::ast;
 
 /// Binds a column's default, coerced to the column's type. `None` means NULL.
 pub(super) fn column_default(binder: &mut Binder<'_>, table: &Table, column: usize) -> Result<Option<Expr>, SqlError> {
@@ -27,9 +27,9 @@ pub(super) fn column_default(binder: &mut Binder<'_>, table: &Table, column: usi
         return Ok(None);
     }
     if let Some(text) = &definition.default {
-        let syntax = crate::parse::parse_expression(text).map_err(crate::position::without)?;
+        let syntax = cairn_sql_parser::grammar::parse_expression(text).map_err(cairn_sql_parser::position::strip)?;
         let bound = bind_default(binder, &syntax, definition.ty, &definition.name);
-        return bound.map(Some).map_err(crate::position::without);
+        return bound.map(Some).map_err(cairn_sql_parser::position::strip);
     }
     if definition.identity.is_none() {
         return domain_default(binder, definition.domain, definition.ty, &definition.name);
@@ -49,8 +49,8 @@ pub(super) fn domain_default(
     let Some(domain) = domain.filter(|domain| domain.element().is_none()) else { return Ok(None) };
     let found = get_user_type(binder, domain)?;
     let Some(text) = found.domain().and_then(|domain| domain.default.as_ref()) else { return Ok(None) };
-    let syntax = crate::parse::parse_expression(text).map_err(crate::position::without)?;
-    bind_default(binder, &syntax, ty, column).map(Some).map_err(crate::position::without)
+    let syntax = cairn_sql_parser::grammar::parse_expression(text).map_err(cairn_sql_parser::position::strip)?;
+    bind_default(binder, &syntax, ty, column).map(Some).map_err(cairn_sql_parser::position::strip)
 }
 
 /// Returns checks that validate the domain columns of a new row. They are never false: a violated domain raises its
@@ -124,9 +124,10 @@ pub(super) fn bind_checks(
 }
 
 fn bind_check(binder: &mut Binder<'_>, table: &Arc<Table>, check: &Check, rel: RelId) -> Result<BoundCheck, SqlError> {
-    let syntax = crate::parse::parse_expression(&check.expression).map_err(crate::position::without)?;
+    let syntax =
+        cairn_sql_parser::grammar::parse_expression(&check.expression).map_err(cairn_sql_parser::position::strip)?;
     let scope = unaliased_table_scope(binder, table, rel)?;
-    let expr = bind_check_condition(binder, &syntax, scope).map_err(crate::position::without)?;
+    let expr = bind_check_condition(binder, &syntax, scope).map_err(cairn_sql_parser::position::strip)?;
     Ok(BoundCheck { name: check.name.clone(), expr, view: false })
 }
 

@@ -53,14 +53,15 @@ use self::params::Params;
 use self::query::bind_query;
 use self::rewrite::inner_calls::place_inner_calls;
 use self::utility::bind_utility;
-use crate::ParsedStatement;
-use crate::notice::Notice;
-use crate::procedure::Variables;
-use crate::settings::{BindSettings, Bound, Flags, Parameter, TableUse};
-use crate::stack::StackGuard;
-use crate::syntax::ast;
-use crate::syntax::token::Pos;
+use crate::Variables;
+use crate::settings::{BindSettings, Bound, Flags, TableUse};
 use crate::tree::{CteId, OutputColumn, RelId, Statement, Utility};
+use cairn_sql_parser::Notice;
+use cairn_sql_parser::Parameter;
+use cairn_sql_parser::ParsedStatement;
+use cairn_sql_parser::ast;
+use cairn_sql_parser::lexer::token::Pos;
+use cairn_sql_parser::stack::StackGuard;
 
 pub use self::ddl::domain::rules_of;
 pub(crate) use self::expr::system_columns::equality;
@@ -208,7 +209,7 @@ impl<'a> Binder<'a> {
         catalog: &'a Catalog,
         settings: &'a BindSettings,
         context: &'a EvalContext<'a>,
-        lifted: &crate::Lifted,
+        lifted: &cairn_sql_parser::Parameterized,
     ) -> Self {
         Self::new(catalog, settings, context, lifted.parameters())
     }
@@ -221,14 +222,17 @@ impl<'a> Binder<'a> {
         self.source = statement.source.clone();
         self.notices.extend(statement.notices.iter().cloned());
         let mut tree = bind_statement(self, &statement.tree)
-            .map_err(|error| crate::position::in_characters(error, &statement.source))?;
+            .map_err(|error| cairn_sql_parser::position::in_characters(error, &statement.source))?;
         if self.flags.on_core || self.flags.acts {
             self.flags.staged = place_inner_calls(self, &mut tree);
         }
         if self.flags.locking {
             self.flags.staged |= tree.lift_locking_queries();
         }
-        let params = self.params.finish().map_err(|error| crate::position::in_characters(error, &statement.source))?;
+        let params = self
+            .params
+            .finish()
+            .map_err(|error| cairn_sql_parser::position::in_characters(error, &statement.source))?;
         let columns = result_columns(&tree);
         self.flags.activity_reader = activity_reader(self);
         Ok(Bound {

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::schema::{Oid, Relation, Table};
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::access::check_schema;
 use super::scope::check_database;
 use super::{Binder, error_at};
-use crate::syntax::ast::ObjectName;
+use cairn_sql_parser::ast::ObjectName;
 
 impl Binder<'_> {
     /// Returns the effective search path. `pg_temp` and `pg_catalog` come first unless the setting lists them.

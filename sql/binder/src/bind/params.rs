@@ -4,8 +4,8 @@
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::{error_at, type_name};
-use crate::settings::Parameter;
-use crate::syntax::token::Pos;
+use cairn_sql_parser::Parameter;
+use cairn_sql_parser::lexer::token::Pos;
 
 /// The highest parameter number. The protocol counts parameters in 16 bits.
 const PARAMS_MAX: u32 = 65535;

@@ -12,10 +12,10 @@ use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::{SqlError, SqlState, Type};
 
 use super::{Binder, Clause, error_at};
-use crate::procedure::variables::ambiguous as ambiguous_variable;
-use crate::syntax::ast::{self, Name, display};
-use crate::syntax::token::Pos;
 use crate::tree::{AggregateCall, CteId, Expr, RelId, WindowCall};
+use crate::variables::ambiguous as ambiguous_variable;
+use cairn_sql_parser::ast::{self, Name, display};
+use cairn_sql_parser::lexer::token::Pos;
 
 /// A column of a FROM item.
 #[derive(Clone, Debug)]

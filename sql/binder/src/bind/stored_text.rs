@@ -5,14 +5,14 @@
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::functions::stored_text::extension_tag;
 use cairn_sql_types::functions::quote_ident;
-use cairn_sql_types::kernel::{EvalContext, EvalSettings, Nameless};
+use cairn_sql_types::kernel::{EvalContext, EvalSettings, NoCatalogHost};
 use cairn_sql_types::user::{MARK, marked};
 use cairn_sql_types::{Datum, Type, TypeId};
 
 use super::Binder;
 use super::expr::literal::{depends_on_session, output_value};
-use crate::syntax::ast::TypeName;
-use crate::syntax::token::Pos;
+use cairn_sql_parser::ast::TypeName;
+use cairn_sql_parser::lexer::token::Pos;
 
 impl Binder<'_> {
     /// Returns the text of a constant in the default formats. Enum labels are written as their ranks, also inside
@@ -20,8 +20,8 @@ impl Binder<'_> {
     pub(crate) fn stored_literal(&self, value: &Datum, ty: Type) -> String {
         let time_zone = self.context.settings.time_zone;
         let settings = &EvalSettings { time_zone, ..EvalSettings::default() };
-        match ty.id.is_users() {
-            true => output_value(&EvalContext { settings, host: &Nameless }, value, ty),
+        match ty.id.is_user_defined() {
+            true => output_value(&EvalContext { settings, host: &NoCatalogHost }, value, ty),
             false => output_value(&EvalContext { settings, host: self.context.host }, value, ty),
         }
     }
@@ -42,7 +42,7 @@ pub(super) fn rewrite_literal(binder: &mut Binder<'_>, text: &str, pos: Pos, val
         Datum::Oid(oid) if ty.id == TypeId::REGCLASS => qualified_relation(binder, Oid(*oid)),
         // `interval '-1' day` and `interval '-1'` have the same text.
         _ if ty.id == TypeId::INTERVAL && ty.modifier >= 0 => None,
-        _ if ty.id.is_users() || depends_on_session(ty.id, text) => Some(binder.stored_literal(value, ty)),
+        _ if ty.id.is_user_defined() || depends_on_session(ty.id, text) => Some(binder.stored_literal(value, ty)),
         _ => None,
     };
     let Some(stored) = stored.filter(|stored| stored != text) else { return };

@@ -10,8 +10,8 @@ use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 use super::namespace::explicit_schema;
 use super::stored_text::rewrite_type;
 use super::{Binder, error_at, type_name};
-use crate::settings::Parameter;
-use crate::syntax::ast::{Expr, ExprKind, ObjectName, TypeName};
+use cairn_sql_parser::Parameter;
+use cairn_sql_parser::ast::{Expr, ExprKind, ObjectName, TypeName};
 
 /// The supported polymorphic pseudo-types.
 const POLYMORPHIC: [TypeId; 8] = [

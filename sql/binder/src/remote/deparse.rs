@@ -45,7 +45,7 @@ impl RemoteDeparser<'_> {
         let known = self.catalog.types_needed([&reference.table]);
         let has_unknown_type = |part: &Expr| {
             let ty = part.ty().id;
-            ty.is_users() && known.iter().all(|own| own.id != ty.element().unwrap_or(ty))
+            ty.is_user_defined() && known.iter().all(|own| own.id != ty.element().unwrap_or(ty))
         };
         let conditions = reference.conditions.iter().filter(|condition| !condition.any(has_unknown_type));
         let texts: Vec<String> = conditions.filter_map(|condition| self.named(condition, &name).ok()).collect();
@@ -126,15 +126,15 @@ fn with_values(expr: Expr, params: &[Datum]) -> Result<Expr, SqlError> {
 /// Casts each parameter of a user-defined type to that type by name, because type OIDs differ on participants. Its
 /// entry in `types` becomes 0, so that the participant infers it, or `bytea` if the text does not use the parameter.
 pub fn with_named_types<'t>(text: &'t str, types: &mut [TypeId], catalog: &Catalog) -> Result<Cow<'t, str>, SqlError> {
-    if !types.iter().any(|ty| ty.is_users()) {
+    if !types.iter().any(|ty| ty.is_user_defined()) {
         return Ok(text.into());
     }
     let given = types.to_vec();
-    types.iter_mut().filter(|ty| ty.is_users()).for_each(|ty| *ty = TypeId::BYTEA);
+    types.iter_mut().filter(|ty| ty.is_user_defined()).for_each(|ty| *ty = TypeId::BYTEA);
     let (mut named, mut done) = (String::with_capacity(text.len()), 0);
     for token in tokenize(text)? {
         let TokenKind::Param(number @ 1..) = token.kind else { continue };
-        let ty = given.get(number as usize - 1).filter(|ty| ty.is_users());
+        let ty = given.get(number as usize - 1).filter(|ty| ty.is_user_defined());
         if let Some(name) = ty.and_then(|ty| catalog.type_name(*ty, &[])) {
             named.push_str(&text[done..token.start as usize]);
             named.push_str(&format!("(${number}::{name})"));

@@ -31,7 +31,7 @@ impl Statement {
     /// Like [`Self::is_shippable`], but for ON CONFLICT and RETURNING alone. They must not contain queries.
     pub fn insert_clauses_are_shippable(&mut self, text: &str, catalog: &Catalog, table: &Arc<Table>) -> bool {
         let mut features = Features::default();
-        self.visit_frame(&mut features);
+        self.visit_conflict_and_returning(&mut features);
         let has_checks = matches!(self, Statement::Insert(insert) if insert.checks.iter().any(|check| check.view));
         let is_own = features.needs_coordinator || features.queries || features.records || has_checks;
         !is_own && !names_local_object(text, catalog, std::slice::from_ref(table), false)
@@ -69,7 +69,7 @@ fn is_coordinator_only(expr: &Expr) -> bool {
         {
             true
         }
-        _ => ty.element().unwrap_or(ty).is_registered(),
+        _ => ty.element().unwrap_or(ty).is_oid_alias(),
     }
 }
 
@@ -115,7 +115,7 @@ impl Features {
         let defaults = match statement {
             Statement::Insert(insert) => &mut insert.defaults[..],
             Statement::Merge(merge) => {
-                self.needs_coordinator |= merge.table.columns.iter().any(|column| column.draws());
+                self.needs_coordinator |= merge.table.columns.iter().any(|column| column.has_coordinator_default());
                 self.needs_coordinator |= merge.values().any(|value| value.needs_coordinator());
                 &mut []
             }
@@ -148,7 +148,7 @@ impl Visit for Features {
         let ty = expr.ty().id;
         self.needs_coordinator |= is_coordinator_only(expr);
         self.records |= ty.element().unwrap_or(ty).is_record();
-        self.users_types |= ty.is_users();
+        self.users_types |= ty.is_user_defined();
         self.inside_expr(expr);
     }
 }

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use cairn_base::{SpaceId, Timestamp};
 use cairn_sql_binder::ddl::{CreateTable, Ddl, NewColumn};
 use cairn_sql_binder::tree::Statement;
-use cairn_sql_binder::{BindSettings, Binder, Bound, Parameter, parse};
+use cairn_sql_binder::{BindSettings, Binder, Bound};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::notes::{ColumnNotes, ReplicaIdentity};
 use cairn_sql_catalog::schema::{
     Check, Column, ForeignKey, Index, Oid, Relation, Schema, Sequence, Table, TableKey, View,
 };
+use cairn_sql_parser::{Parameter, parse};
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
@@ -91,7 +92,7 @@ impl World {
 
     fn bind_parsed(
         &self,
-        statement: &cairn_sql_binder::ParsedStatement,
+        statement: &cairn_sql_parser::ParsedStatement,
         params: &[Parameter],
     ) -> Result<Bound, SqlError> {
         let host = CatalogHost(&self.catalog);

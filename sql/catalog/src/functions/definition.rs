@@ -16,7 +16,7 @@ impl Call<'_> {
     /// Returns a type's name as definitions show it.
     pub(super) fn type_shown(&self, ty: TypeId) -> String {
         let own = || self.catalog.type_name(ty, &self.facts.search_path);
-        if ty.is_users() { own().unwrap_or_else(|| ty.sql_name()) } else { ty.sql_name() }
+        if ty.is_user_defined() { own().unwrap_or_else(|| ty.sql_name()) } else { ty.sql_name() }
     }
 
     pub(super) fn definition(&self, name: &str) -> Answer {
@@ -117,7 +117,7 @@ impl Call<'_> {
 
     /// Returns whether a type is the first of its name on the search path.
     fn is_visible_type(&self, ty: TypeId) -> Datum {
-        if !ty.is_users() && ty.extension().is_none() {
+        if !ty.is_user_defined() && ty.extension().is_none() {
             return visible(ty.internal_name().is_some());
         }
         let Some(name) = self.catalog.internal_type_name(ty) else { return Datum::Null };

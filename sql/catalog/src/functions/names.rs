@@ -13,7 +13,7 @@ use crate::snapshot::Catalog;
 pub fn reg_out(catalog: &Catalog, facts: &Facts, ty: TypeId, oid: u32) -> Option<String> {
     match ty {
         TypeId::REGCLASS => relation_name(catalog, facts, Oid(oid)),
-        TypeId::REGTYPE if TypeId(oid).is_users() || TypeId(oid).extension().is_some() => {
+        TypeId::REGTYPE if TypeId(oid).is_user_defined() || TypeId(oid).extension().is_some() => {
             catalog.type_name(TypeId(oid), &facts.search_path)
         }
         TypeId::REGTYPE => (TypeId(oid).internal_name()).map(|_| type_name::format_type(TypeId(oid), None)),

@@ -13,9 +13,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use cairn_sql_types::extension::home_of;
+use cairn_sql_types::extension::provider_of;
 use cairn_sql_types::functions::{self, quote_ident};
-use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host, Nameless};
+use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host, NoCatalogHost};
 use cairn_sql_types::user::{MARK, UserType};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, io, operators};
 
@@ -28,7 +28,7 @@ use crate::snapshot::Catalog;
 /// Returns the SQL comment that precedes the operator or function with this OID in stored text. It is empty unless the
 /// object belongs to an extension and its name alone does not reveal that.
 pub fn extension_tag(oid: u32, name: &str) -> String {
-    match home_of(oid).is_some() && extension_of_name(name).is_none() {
+    match provider_of(oid).is_some() && extension_of_name(name).is_none() {
         true => format!("/*{MARK}{oid}{MARK}*/"),
         false => String::new(),
     }
@@ -36,7 +36,7 @@ pub fn extension_tag(oid: u32, name: &str) -> String {
 
 /// Returns the extension that has functions of this name, if `pg_catalog` has none.
 fn extension_of_name(name: &str) -> Option<&'static str> {
-    let mut homes = functions::by_name(name).iter().map(|function| home_of(function.oid));
+    let mut homes = functions::by_name(name).iter().map(|function| provider_of(function.oid));
     homes.next()?.filter(|_| homes.all(|home| home.is_some()))
 }
 
@@ -78,7 +78,7 @@ impl Catalog {
         {
             out.push_str(before);
             rest = after;
-            let Some(schema) = self.hidden_schema(home_of(oid), path) else { continue };
+            let Some(schema) = self.hidden_schema(provider_of(oid), path) else { continue };
             let schema = quote_ident(&schema);
             let operator = operators::all().find(|operator| operator.oid == oid && after.starts_with(operator.name));
             match operator {
@@ -147,7 +147,7 @@ struct TypesOnly<'a>(&'a Catalog);
 
 impl Host for TypesOnly<'_> {
     fn call(&self, function: &'static Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
-        Nameless.call(function, context, args)
+        NoCatalogHost.call(function, context, args)
     }
 
     fn reg_out(&self, _: TypeId, _: u32) -> Option<String> {
@@ -155,7 +155,7 @@ impl Host for TypesOnly<'_> {
     }
 
     fn reg_in(&self, ty: TypeId, name: &str) -> Result<u32, SqlError> {
-        Nameless.reg_in(ty, name)
+        NoCatalogHost.reg_in(ty, name)
     }
 
     fn clock(&self) -> i64 {

@@ -66,7 +66,7 @@ impl Rows {
 
     /// Records that `dependent` uses these types. A dependency on an array type is recorded as one on its element type.
     fn types(&mut self, dependent: ObjectAddress, types: impl IntoIterator<Item = TypeId>) {
-        let used = types.into_iter().filter(|ty| ty.is_users()).map(|ty| Oid(ty.element().unwrap_or(ty).0));
+        let used = types.into_iter().filter(|ty| ty.is_user_defined()).map(|ty| Oid(ty.element().unwrap_or(ty).0));
         for ty in used.collect::<BTreeSet<Oid>>() {
             self.add(dependent, (class::TYPE, ty, 0), "n");
         }

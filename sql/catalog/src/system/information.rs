@@ -198,7 +198,7 @@ fn column_row(
 ) -> Row {
     let data_type = match ty.id.element() {
         Some(_) => "ARRAY".to_owned(),
-        None if ty.id.is_users() || ty.id.extension().is_some() => "USER-DEFINED".to_owned(),
+        None if ty.id.is_user_defined() || ty.id.extension().is_some() => "USER-DEFINED".to_owned(),
         None => sql_type(ty.id),
     };
     let row = Row::of(&c::INFO_COLUMNS)

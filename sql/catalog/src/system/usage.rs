@@ -113,7 +113,7 @@ pub(super) fn element_types(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>>
             .set("collection_type_identifier", (at + 1).to_string())
             .set(
                 "data_type",
-                if element.is_users() || element.extension().is_some() {
+                if element.is_user_defined() || element.extension().is_some() {
                     "USER-DEFINED".to_owned()
                 } else {
                     sql_type(element)

@@ -189,7 +189,7 @@ fn all_domains(catalog: &Catalog) -> impl Iterator<Item = (&UserType, &Domain)> 
 pub(super) fn data_type(ty: TypeId) -> String {
     match ty.element() {
         Some(_) => "ARRAY".to_owned(),
-        None if ty.is_users() || ty.extension().is_some() => "USER-DEFINED".to_owned(),
+        None if ty.is_user_defined() || ty.extension().is_some() => "USER-DEFINED".to_owned(),
         None => sql_type(ty),
     }
 }
@@ -270,13 +270,13 @@ pub(super) fn domain_bases(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> 
 pub(super) fn domains(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let row = |(ty, domain): (&UserType, &Domain)| {
         let base = domain.parent.unwrap_or(domain.base.id);
-        let shown = if base.is_users() { Type::plain(base) } else { domain.base };
+        let shown = if base.is_user_defined() { Type::plain(base) } else { domain.base };
         let row = Row::of(&c::INFO_DOMAINS)
             .set("domain_catalog", &*facts.database)
             .set("domain_schema", schema_name(catalog, Oid(ty.schema)))
             .set("domain_name", &*ty.name)
             // Unlike the views of columns, this view names an array type instead of showing `ARRAY`.
-            .set("data_type", if base.is_users() { "USER-DEFINED".to_owned() } else { sql_type(base) })
+            .set("data_type", if base.is_user_defined() { "USER-DEFINED".to_owned() } else { sql_type(base) })
             .set("udt_catalog", &*facts.database)
             .set("udt_schema", schema_name(catalog, catalog.type_schema(base)))
             .set("udt_name", catalog.internal_type_name(base).unwrap_or_default())

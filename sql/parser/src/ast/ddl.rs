@@ -1,6 +1,6 @@
 //! The syntax tree of data definition and utility statements.
 
-use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::schema::Deferral;
 
 use super::object::{CommentOn, Grant, ObjectSpec};
@@ -117,8 +117,8 @@ pub enum Ddl {
         cascade: bool,
     },
     /// DROP of objects that are not relations, schemas, types or extensions.
-    DropThings {
-        things: Vec<ObjectSpec>,
+    DropObjects {
+        specs: Vec<ObjectSpec>,
         if_exists: bool,
         cascade: bool,
         tag: &'static str,

@@ -38,7 +38,7 @@ pub enum CommentOn {
     /// `TYPE t`, `DOMAIN d`
     Type(TypeName),
     LargeObject(i64),
-    Thing(ObjectSpec),
+    Object(ObjectSpec),
 }
 
 /// GRANT, REVOKE, ALTER DEFAULT PRIVILEGES
@@ -73,6 +73,6 @@ pub enum GrantOn {
     },
     Schemas(Vec<Name>),
     Types(Vec<TypeName>),
-    Things(Vec<ObjectSpec>),
+    Objects(Vec<ObjectSpec>),
     LargeObjects(Vec<i64>),
 }

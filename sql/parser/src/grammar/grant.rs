@@ -96,18 +96,18 @@ fn grant_on(p: &mut Parser<'_>) -> Parsed<GrantOn> {
     }
     if p.eat_word("parameter") {
         p.list(|p| p.object_name().map(drop))?;
-        return Ok(GrantOn::Things(Vec::new()));
+        return Ok(GrantOn::Objects(Vec::new()));
     }
     if p.eat_words(&["large", "object"]) {
         return Ok(GrantOn::LargeObjects(p.list(Parser::signed_integer)?));
     }
     if p.eat_words(&["foreign", "server"]) {
-        return Ok(GrantOn::Things(p.list(|p| object_spec(p, "server", NameSyntax::Named))?));
+        return Ok(GrantOn::Objects(p.list(|p| object_spec(p, "server", NameSyntax::Named))?));
     }
     // If no name follows, a word such as `database` is a table's name and not an object type.
     let is_table = matches!(p.word_ahead(1), Some("to" | "from")) || p.is_ahead(1, ',') || p.is_ahead(1, '.');
     match if is_table { None } else { object_type(p) } {
-        Some((kind, _, form)) => Ok(GrantOn::Things(p.list(|p| object_spec(p, kind, form))?)),
+        Some((kind, _, form)) => Ok(GrantOn::Objects(p.list(|p| object_spec(p, kind, form))?)),
         None => {
             p.eat_word("table");
             Ok(GrantOn::Relations(p.list(Parser::object_name)?))

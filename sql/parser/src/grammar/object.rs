@@ -170,12 +170,12 @@ pub(super) fn drop_objects(p: &mut Parser<'_>) -> Parsed<Ddl> {
     }
     let Some((kind, tag, form)) = object_type(p) else { return Err(p.unexpected()) };
     let if_exists = p.eat_words(&["if", "exists"]);
-    let things = p.list(|p| object_spec(p, kind, form))?;
+    let specs = p.list(|p| object_spec(p, kind, form))?;
     if kind == "database" && p.eat_word("with") {
         p.parenthesized(|p| p.expect_word("force"))?;
     }
     let cascade = drop_behavior(p);
-    Ok(Ddl::DropThings { things, if_exists, cascade, tag })
+    Ok(Ddl::DropObjects { specs, if_exists, cascade, tag })
 }
 
 /// `COMMENT ON object IS 'text'`
@@ -224,7 +224,7 @@ fn comment_on(p: &mut Parser<'_>) -> Parsed<CommentOn> {
         });
     }
     match object_type(p) {
-        Some((kind, _, form)) => Ok(CommentOn::Thing(object_spec(p, kind, form)?)),
+        Some((kind, _, form)) => Ok(CommentOn::Object(object_spec(p, kind, form)?)),
         None => Err(p.unexpected()),
     }
 }

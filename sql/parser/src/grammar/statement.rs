@@ -1,6 +1,6 @@
 //! Statement dispatch by first keyword, and DO, VACUUM, ANALYZE and LOCK.
 
-use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::alter::alter;

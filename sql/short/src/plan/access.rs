@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::implies;
 use cairn_sql_binder::tree::{Expr, RelId};
-use cairn_txn::Sight;
+use cairn_txn::ColumnReadSet;
 
 use super::NotShort;
 use super::terms::{self, Term, Test};
@@ -36,7 +36,7 @@ pub(crate) struct Access {
     /// Whether the index key contains all used columns (an index-only scan).
     pub(crate) covering: bool,
     /// The columns of a looked-up row that enter the read set; `None` means the whole row.
-    pub(crate) sight: Option<Arc<dyn Sight>>,
+    pub(crate) sight: Option<Arc<dyn ColumnReadSet>>,
 }
 
 impl Access {

@@ -1,11 +1,11 @@
-//! Column read sets ([`Sight`]). A query depends only on the columns that it uses of a looked-up row, so a concurrent
+//! Column read sets ([`ColumnReadSet`]). A query depends only on the columns that it uses of a looked-up row, so a concurrent
 //! change of other columns is not a conflict. For example, TPC-C's New-Order reads a warehouse's tax rate while every
 //! Payment updates the same row's year-to-date total.
 
 use std::sync::Arc;
 
 use cairn_sql_types::row::RowLayout;
-use cairn_txn::Sight;
+use cairn_txn::ColumnReadSet;
 
 use super::QueryPlan;
 use super::used_columns::uses;
@@ -17,7 +17,7 @@ struct Columns {
     columns: Box<[usize]>,
 }
 
-impl Sight for Columns {
+impl ColumnReadSet for Columns {
     fn same(&self, then: &[u8], now: &[u8]) -> bool {
         self.columns.iter().all(|column| self.layout.same_bytes(then, now, *column).unwrap_or(false))
     }

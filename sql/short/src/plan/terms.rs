@@ -1,6 +1,6 @@
 //! Extraction of index conditions on single columns from a list of conjuncts.
 
-use cairn_sql_binder::quantified::{Compared, Question};
+use cairn_sql_binder::quantified::{Compared, QuantifiedTest};
 use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Subquery};
 use cairn_sql_types::Type;
 use cairn_sql_types::comparison::{Comparison, comparable};
@@ -102,7 +102,7 @@ impl Finder<'_> {
 
     /// Matches `column IN (subquery)`.
     fn among_rows<'e>(&self, subquery: &'e Subquery, test: &'e Expr) -> Option<(usize, Test<'e>)> {
-        let Some(Question::Among(pairs)) = Question::of(test, false) else { return None };
+        let Some(QuantifiedTest::Among(pairs)) = QuantifiedTest::of(test, false) else { return None };
         let [Compared { operand, member, .. }] = pairs[..] else { return None };
         let column = self.column(operand)?;
         let (Expr::SubColumn(_, ty) | Expr::Relabel(_, ty)) = member else { return None };

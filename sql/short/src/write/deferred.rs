@@ -114,7 +114,7 @@ impl DueCheck {
         };
         let start = self.last.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let range = KeyRange { start, end: Bound::Unbounded };
-        if !writer.txn.is_ahead(space) {
+        if !writer.txn.is_bulk_loaded(space) {
             let written = writer.txn.written(space, range);
             return Ok(written.take(STEP_ROWS).map(|(key, row)| (key.to_vec(), row.map(<[u8]>::to_vec))).collect());
         }

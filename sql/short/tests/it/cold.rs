@@ -149,7 +149,7 @@ fn in_turns(world: &mut World, cold: &Cold, text: &str) -> (usize, usize, u64) {
     let statement = world.bind(text, &[]).unwrap().statement;
     let mut txn = world.begin(Isolation::Serializable);
     let (mut turns, mut fetches) = (0, 0);
-    world.scratch.begin_again();
+    world.scratch.discard_progress();
     loop {
         match world.step(&mut txn, &statement, &[]) {
             Ok(answer) => {
@@ -157,7 +157,7 @@ fn in_turns(world: &mut World, cold: &Cold, text: &str) -> (usize, usize, u64) {
                 return (turns, fetches, answer.count);
             }
             Err(Stop::Pause) => {
-                assert!(world.scratch.goes_on());
+                assert!(world.scratch.can_resume());
                 world.shard.keep_progress(&mut txn);
                 cold.chill();
                 turns += 1;
@@ -165,7 +165,7 @@ fn in_turns(world: &mut World, cold: &Cold, text: &str) -> (usize, usize, u64) {
             Err(Stop::Fetch(task)) => {
                 task.run().unwrap();
                 fetches += 1;
-                match world.scratch.goes_on() {
+                match world.scratch.can_resume() {
                     true => assert!(world.shard.resume_statement(&mut txn).unwrap()),
                     false => world.shard.restart_statement(&mut txn).unwrap(),
                 }

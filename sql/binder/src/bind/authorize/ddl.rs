@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::comment::class;
-use cairn_sql_catalog::rights::Privileges;
 use cairn_sql_catalog::schema::{Relation, Table};
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -21,15 +21,15 @@ use crate::bind::ddl::grant::resolve_role;
 use crate::bind::ddl::object_address::find_role;
 use crate::bind::namespace::{creation_schema, find_schema};
 use crate::bind::routine::find_routines;
-use crate::syntax::ast::{Name, ObjectName};
-use crate::syntax::collation::{AlterCollation, CollationStatement};
-use crate::syntax::ddl::{
+use cairn_sql_parser::ast::collation::{AlterCollation, CollationStatement};
+use cairn_sql_parser::ast::ddl::{
     AlterAction, AlterStatistics, Constraint, ConstraintKind, CreateTable, Ddl, ObjectKind, Persistence, ReindexWhat,
     SequenceOption, TriggerName,
 };
-use crate::syntax::routine::{AlterRoutine, CreateRoutine, Mode, RoutineOptions};
-use crate::syntax::thing::{CommentOn, GrantOn, Thing};
-use crate::syntax::user_types::{AlterAttribute, AlterType, TypeStatement};
+use cairn_sql_parser::ast::object::{CommentOn, GrantOn, ObjectSpec};
+use cairn_sql_parser::ast::routine::{AlterRoutine, CreateRoutine, Mode, RoutineOptions};
+use cairn_sql_parser::ast::user_types::{AlterAttribute, AlterType, TypeStatement};
+use cairn_sql_parser::ast::{Name, ObjectName};
 
 /// Extensions that only a superuser may create.
 const UNTRUSTED_EXTENSIONS: [&str; 1] = ["bloom"];
@@ -117,10 +117,10 @@ pub(super) fn authorize_ddl(binder: &mut Binder<'_>, ddl: &Ddl) -> Checked {
                 AlterStatistics::Schema(schema) => Change::SetSchema(schema),
                 AlterStatistics::Target(_) => Change::Alter,
             };
-            require_on_object(binder, &Thing::Named("statistics object", name.clone()), change)
+            require_on_object(binder, &ObjectSpec::Named("statistics object", name.clone()), change)
         }
         Ddl::AlterRoutine { kind, name, args, action } => {
-            let routine = Thing::Routine { kind, name: name.clone(), args: args.clone() };
+            let routine = ObjectSpec::Routine { kind, name: name.clone(), args: args.clone() };
             match action {
                 AlterRoutine::Rename(_) => require_on_object(binder, &routine, Change::AddName),
                 AlterRoutine::Owner(owner) => require_on_object(binder, &routine, Change::SetOwner(owner)),
@@ -148,17 +148,17 @@ pub(super) fn authorize_ddl(binder: &mut Binder<'_>, ddl: &Ddl) -> Checked {
             require_change(binder, named_schema_object(binder, name.last()).as_ref(), Change::Drop)
         }),
         Ddl::Drop { names, .. } => names.iter().try_for_each(|name| require_on_relation(binder, name, Change::Drop)),
-        Ddl::DropThings { things, .. } => {
-            things.iter().try_for_each(|thing| require_on_object(binder, thing, Change::Drop))
+        Ddl::DropObjects { specs, .. } => {
+            specs.iter().try_for_each(|spec| require_on_object(binder, spec, Change::Drop))
         }
         Ddl::DropExtensions { names, .. } => names.iter().try_for_each(|name| {
-            require_on_object(binder, &Thing::Named("extension", unqualified(name)), Change::Drop)
+            require_on_object(binder, &ObjectSpec::Named("extension", unqualified(name)), Change::Drop)
         }),
         Ddl::Comment { on, .. } => authorize_comment(binder, on),
         Ddl::Grant(grant) => match &grant.on {
             GrantOn::Defaults { of, .. } => of.iter().try_for_each(|role| require_membership(binder, role)),
             // Execution grants only those privileges for which the current user has the grant option.
-            GrantOn::Things(things) => things.iter().try_for_each(|thing| named_object(binder, thing).map(drop)),
+            GrantOn::Objects(specs) => specs.iter().try_for_each(|spec| named_object(binder, spec).map(drop)),
             GrantOn::AllIn(_, schemas) => schemas.iter().try_for_each(|name| match find_schema(binder, &name.text) {
                 Some(schema) => check_schema(binder, schema, Privileges::USAGE),
                 None => Ok(()),
@@ -179,7 +179,7 @@ pub(super) fn authorize_ddl(binder: &mut Binder<'_>, ddl: &Ddl) -> Checked {
                 AlterCollation::Schema(schema) => Change::SetSchema(schema),
                 AlterCollation::RefreshVersion => Change::Alter,
             };
-            require_on_object(binder, &Thing::Named("collation", name.clone()), change)
+            require_on_object(binder, &ObjectSpec::Named("collation", name.clone()), change)
         }
     }
 }
@@ -188,8 +188,8 @@ fn require_on_relation(binder: &Binder<'_>, name: &ObjectName, change: Change<'_
     require_change(binder, named_relation(binder, name)?.as_ref(), change)
 }
 
-fn require_on_object(binder: &mut Binder<'_>, thing: &Thing, change: Change<'_>) -> Checked {
-    let object = named_object(binder, thing)?;
+fn require_on_object(binder: &mut Binder<'_>, spec: &ObjectSpec, change: Change<'_>) -> Checked {
+    let object = named_object(binder, spec)?;
     require_change(binder, object.as_ref(), change)
 }
 
@@ -395,8 +395,8 @@ fn authorize_comment(binder: &mut Binder<'_>, on: &CommentOn) -> Checked {
         }
         CommentOn::Schema(name) => named_schema_object(binder, &name.text),
         CommentOn::LargeObject(number) => Some(large_object_of(*number)),
-        CommentOn::Thing(Thing::Named("role", name)) => return authorize_role_comment(binder, name.last()),
-        CommentOn::Thing(thing) => named_object(binder, thing)?,
+        CommentOn::Object(ObjectSpec::Named("role", name)) => return authorize_role_comment(binder, name.last()),
+        CommentOn::Object(spec) => named_object(binder, spec)?,
     };
     require_change(binder, object.as_ref(), Change::Alter)
 }

@@ -16,8 +16,8 @@
 mod ddl;
 mod object;
 
+use cairn_sql_catalog::acl::{Kind, Privileges};
 use cairn_sql_catalog::comment::class;
-use cairn_sql_catalog::rights::{Kind, Privileges};
 use cairn_sql_catalog::schema::{Oid, Relation};
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -25,8 +25,8 @@ use self::ddl::authorize_ddl;
 use self::object::{lookup_relation, owns_database, require_create};
 use super::Binder;
 use super::access::{check_access, privilege_denied, relation_kind};
-use crate::syntax::ast::{Body, ObjectName, Statement};
-use crate::syntax::ddl::{Persistence, Utility};
+use cairn_sql_parser::ast::ddl::{Persistence, Utility};
+use cairn_sql_parser::ast::{Body, ObjectName, Statement};
 
 type Checked = Result<(), SqlError>;
 

@@ -1,8 +1,8 @@
 //! Ownership of named objects, and the requirements that all kinds of objects share.
 
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::functions::OWNER;
-use cairn_sql_catalog::rights::Privileges;
 use cairn_sql_catalog::schema::{Oid, Relation};
 use cairn_sql_types::{SqlError, Type, TypeId};
 
@@ -17,8 +17,8 @@ use crate::bind::ddl::object_address::find_object;
 use crate::bind::ddl::statistics::find_statistics;
 use crate::bind::namespace::{explicit_schema, find_relation, find_schema};
 use crate::bind::types::{find_user_type, resolve_argument_type};
-use crate::syntax::ast::{Name, ObjectName, TypeName};
-use crate::syntax::thing::Thing;
+use cairn_sql_parser::ast::object::ObjectSpec;
+use cairn_sql_parser::ast::{Name, ObjectName, TypeName};
 
 /// An existing object with an owner.
 pub(super) struct Object {
@@ -180,34 +180,36 @@ pub(super) fn large_object_of(number: i64) -> Object {
 
 /// Looks up an object that is not a relation, a schema or a type. Built-in objects belong to the bootstrap
 /// superuser.
-pub(super) fn named_object(binder: &mut Binder<'_>, thing: &Thing) -> Result<Option<Object>, SqlError> {
-    let (kind, name) = match thing {
-        Thing::Named(kind, name) | Thing::Routine { kind, name, .. } | Thing::OfMethod { kind, name, .. } => {
+pub(super) fn named_object(binder: &mut Binder<'_>, spec: &ObjectSpec) -> Result<Option<Object>, SqlError> {
+    let (kind, name) = match spec {
+        ObjectSpec::Named(kind, name)
+        | ObjectSpec::Routine { kind, name, .. }
+        | ObjectSpec::OfMethod { kind, name, .. } => {
             ignore_not_found(explicit_schema(binder, name))?;
             (*kind, name.display())
         }
-        Thing::On { table, .. } => {
-            let exists = matches!(ignore_not_found(find_object(binder, thing))?, Some(Ok(_)));
+        ObjectSpec::On { table, .. } => {
+            let exists = matches!(ignore_not_found(find_object(binder, spec))?, Some(Ok(_)));
             // The owner of the table's schema has no privilege on its triggers.
             let parent = parent_relation(binder, table)?.filter(|_| exists);
             return Ok(parent.map(|table| Object { schema: None, ..table }));
         }
-        Thing::Cast(from, _) => ("type", from.name.display()),
-        Thing::Operator(symbol, _) => ("operator", symbol.to_string()),
-        Thing::Transform(ty, _) => ("type", ty.name.display()),
-        Thing::Mapping(server) => ("foreign server", server.text.to_string()),
+        ObjectSpec::Cast(from, _) => ("type", from.name.display()),
+        ObjectSpec::Operator(symbol, _) => ("operator", symbol.to_string()),
+        ObjectSpec::Transform(ty, _) => ("type", ty.name.display()),
+        ObjectSpec::Mapping(server) => ("foreign server", server.text.to_string()),
     };
-    if let Thing::Named("statistics object", written) = thing
+    if let ObjectSpec::Named("statistics object", written) = spec
         && let Some((table, statistics)) = find_statistics(binder, written)
     {
         let owner = binder.catalog.owner_of_statistics(&table, &statistics);
         return Ok(Some(Object { kind, name, owner, schema: Some(Oid(statistics.schema)) }));
     }
-    if let Thing::Named("database", written) = thing {
+    if let ObjectSpec::Named("database", written) = spec {
         let owner = find_database(binder, written.last()).map(|database| binder.settings.shared.owner_of(database));
         return Ok(owner.map(|owner| Object { kind, name, owner, schema: None }));
     }
-    let Some(Ok((class, oid))) = ignore_not_found(find_object(binder, thing))? else { return Ok(None) };
+    let Some(Ok((class, oid))) = ignore_not_found(find_object(binder, spec))? else { return Ok(None) };
     let schema = match class {
         class::FUNCTION => binder.catalog.routine(oid).map(|routine| Oid(routine.schema)),
         class::COLLATION => binder.catalog.collation(oid.0).map(|collation| Oid(collation.schema)),

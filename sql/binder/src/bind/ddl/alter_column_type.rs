@@ -20,9 +20,9 @@ use crate::bind::expr::coerce::{LocatedExpr, try_coerce};
 use crate::bind::types::resolve_type;
 use crate::bind::{Binder, Clause, error_at, type_name};
 use crate::ddl::{AlterTable, NewType};
-use crate::syntax::ast::{self, Name, ObjectName, TypeName};
-use crate::syntax::ddl::{Attributes, Constraint, ConstraintKind, KeyOptions, SequenceOption};
 use crate::tree::{Expr, RelId};
+use cairn_sql_parser::ast::ddl::{Attributes, Constraint, ConstraintKind, KeyOptions, SequenceOption};
+use cairn_sql_parser::ast::{self, Name, ObjectName, TypeName};
 
 /// Binds one `ALTER COLUMN c TYPE t [USING expression]` and queues it, because all type changes of a statement are
 /// applied together.
@@ -40,7 +40,7 @@ pub(super) fn add_type_change(
         let message = format!("cannot alter type of column \"{}\" twice", column.text);
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    let ty = resolve_type(binder, ty).map_err(crate::position::without)?;
+    let ty = resolve_type(binder, ty).map_err(cairn_sql_parser::position::strip)?;
     if ty.id.is_domain() {
         return Err(SqlError::unsupported("ALTER COLUMN TYPE to a domain"));
     }
@@ -144,7 +144,7 @@ fn check_default(
     ty: Type,
     generated: Option<&AlterTableState>,
 ) -> Result<(), SqlError> {
-    let syntax = crate::parse::parse_expression(text)?;
+    let syntax = cairn_sql_parser::grammar::parse_expression(text)?;
     match generated {
         None => bind_default(binder, &syntax, ty, "").map(drop),
         Some(altered) => {
@@ -164,7 +164,7 @@ fn rebind_check(
     name: &str,
     text: &str,
 ) -> Result<String, SqlError> {
-    let syntax = crate::parse::parse_expression(text).map_err(crate::position::without)?;
+    let syntax = cairn_sql_parser::grammar::parse_expression(text).map_err(cairn_sql_parser::position::strip)?;
     let constraint = Constraint {
         name: Some(Name { text: name.into(), pos: 0 }),
         kind: ConstraintKind::Check(syntax.clone()),
@@ -175,7 +175,7 @@ fn rebind_check(
     let columns = altered.columns.clone();
     let check =
         bind_check_constraint(binder, &altered.table.name, &columns, &constraint, &syntax, &mut altered.used_names);
-    Ok(check.map_err(crate::position::without)?.expression.to_string())
+    Ok(check.map_err(cairn_sql_parser::position::strip)?.expression.to_string())
 }
 
 fn retyped_sequence(

@@ -15,8 +15,8 @@ use super::view::view_options;
 use crate::bind::Binder;
 use crate::bind::namespace::{find_relation, find_schema, missing_relation, system_catalog_denied};
 use crate::ddl::Ddl;
-use crate::syntax::ast::{Name, ObjectName};
-use crate::syntax::ddl::{AlterAction, ObjectKind};
+use cairn_sql_parser::ast::ddl::{AlterAction, ObjectKind};
+use cairn_sql_parser::ast::{Name, ObjectName};
 
 /// Binds ALTER subcommands on a view, sequence or index.
 pub(super) fn alter_non_table(
@@ -41,7 +41,7 @@ pub(super) fn alter_non_table(
             AlterAction::Owner(owner) => {
                 resolve_role(binder, owner)?;
                 let notice = format!("cannot change owner of index \"{}\"", name.last());
-                let notice = crate::Notice::new(SqlState::WARNING, notice);
+                let notice = cairn_sql_parser::Notice::new(SqlState::WARNING, notice);
                 changed = Ddl::Nothing { notice, tag };
             }
             AlterAction::SetLogged(_) if kind == "sequences" => {}
@@ -91,8 +91,8 @@ fn alter_view(
                 changed.defaults.retain(|(known, _)| *known != position);
                 if let Some(value) = default {
                     let ty = changed.columns[position].1;
-                    let (text, _) =
-                        bind_default_definition(binder, value, ty, &column.text).map_err(crate::position::without)?;
+                    let (text, _) = bind_default_definition(binder, value, ty, &column.text)
+                        .map_err(cairn_sql_parser::position::strip)?;
                     changed.defaults.extend(text.map(|text| (position, text.into())));
                 }
             }
@@ -142,10 +142,10 @@ pub(super) fn set_schema(
     let tag = alter_tag(kind);
     let Some(relation) = find_relation(binder, name)?.cloned() else {
         if !if_exists {
-            return Err(crate::position::without(missing_relation(name)));
+            return Err(cairn_sql_parser::position::strip(missing_relation(name)));
         }
         let notice = format!("relation \"{}\" does not exist, skipping", name.last());
-        let notice = crate::Notice::new(SqlState::SUCCESSFUL_COMPLETION, notice);
+        let notice = cairn_sql_parser::Notice::new(SqlState::SUCCESSFUL_COMPLETION, notice);
         return Ok(Ddl::Nothing { notice, tag });
     };
     check_kind(&relation, kind, name)?;

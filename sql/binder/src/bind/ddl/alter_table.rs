@@ -27,9 +27,11 @@ use crate::bind::expr::is_system_column;
 use crate::bind::namespace::{find_relation, missing_relation, system_catalog_denied};
 use crate::bind::{Binder, error_at};
 use crate::ddl::{AlterTable, Ddl, NewType};
-use crate::syntax::ast::{Name, ObjectName};
-use crate::syntax::ddl::{AlterAction, ColumnDefinition, Constraint, ConstraintKind, ObjectKind, TriggerName, Tuning};
 use crate::tree::RelId;
+use cairn_sql_parser::ast::ddl::{
+    AlterAction, ColumnDefinition, Constraint, ConstraintKind, ObjectKind, TriggerName, Tuning,
+};
+use cairn_sql_parser::ast::{Name, ObjectName};
 
 /// The table's definition as the subcommands bound so far leave it.
 pub(super) struct AlterTableState {
@@ -88,10 +90,10 @@ pub(super) fn alter_table(
     }
     let Some(relation) = find_relation(binder, name)?.cloned() else {
         if !if_exists {
-            return Err(crate::position::without(missing_relation(name)));
+            return Err(cairn_sql_parser::position::strip(missing_relation(name)));
         }
         let notice = format!("relation \"{}\" does not exist, skipping", name.last());
-        let notice = crate::Notice::new(SqlState::SUCCESSFUL_COMPLETION, notice);
+        let notice = cairn_sql_parser::Notice::new(SqlState::SUCCESSFUL_COMPLETION, notice);
         return Ok(Ddl::Nothing { notice, tag });
     };
     check_kind(&relation, kind, name)?;
@@ -199,7 +201,7 @@ fn bind_alter_action(
             }
             let text = match default {
                 Some(value) => bind_default_definition(binder, value, altered.columns[index].ty, &column.text)
-                    .map_err(crate::position::without)?
+                    .map_err(cairn_sql_parser::position::strip)?
                     .0
                     .or_else(|| null_default(altered.table.columns.get(index).and_then(|column| column.domain))),
                 None => None,
@@ -347,7 +349,7 @@ fn alter_key_columns(altered: &AlterTableState, names: &[Name], what: &str) -> R
     for name in names.iter().filter(|_| what == "primary key") {
         existing_column(altered, name)?;
     }
-    key_columns(&altered.columns, names, what, 0).map_err(crate::position::without)
+    key_columns(&altered.columns, names, what, 0).map_err(cairn_sql_parser::position::strip)
 }
 
 fn add_column(
@@ -369,13 +371,13 @@ fn add_column(
     if exists {
         let message =
             format!("column \"{}\" of relation \"{}\" already exists, skipping", definition.name.text, table.name);
-        binder.notices.push(crate::notice::Notice::new(SqlState::DUPLICATE_COLUMN, message));
+        binder.notices.push(cairn_sql_parser::Notice::new(SqlState::DUPLICATE_COLUMN, message));
     } else {
         altered.columns.push(KeyColumn::from(&column));
         altered.not_null.push(column.not_null);
         check_column_count(altered.columns.len())?;
         bind_generation_expression(binder, &table.name, &altered.columns, definition, &mut column)
-            .map_err(crate::position::without)?;
+            .map_err(cairn_sql_parser::position::strip)?;
     }
     if column.default.is_none() && column.identity.is_none() && !column.generated {
         column.default_expr = domain_default(binder, column.domain, column.ty, &column.name)?;
@@ -456,12 +458,12 @@ fn add_constraint(
             let columns = altered.columns.clone();
             let own = (table.schema, &*table.name);
             let index = bind_exclusion_constraint(binder, own, &columns, constraint, exclude, &mut altered.used_names);
-            bound.push(AlterTable::AddUnique(index.map_err(crate::position::without)?));
+            bound.push(AlterTable::AddUnique(index.map_err(cairn_sql_parser::position::strip)?));
         }
         ConstraintKind::Check(expr) => {
             let columns = altered.columns.clone();
             let check = bind_check_constraint(binder, &table.name, &columns, constraint, expr, &mut altered.used_names);
-            bound.push(AlterTable::AddCheck(check.map_err(crate::position::without)?));
+            bound.push(AlterTable::AddCheck(check.map_err(cairn_sql_parser::position::strip)?));
         }
         ConstraintKind::Foreign(foreign) => {
             let columns = altered.columns.clone();

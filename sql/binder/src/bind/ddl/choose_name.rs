@@ -4,7 +4,7 @@
 use cairn_sql_catalog::schema::Oid;
 
 use crate::bind::Binder;
-use crate::parse::NAME_BYTES_MAX;
+use cairn_sql_parser::grammar::NAME_BYTES_MAX;
 
 /// The names that the current statement has used or freed.
 #[derive(Debug, Default)]

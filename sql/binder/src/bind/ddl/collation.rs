@@ -7,13 +7,13 @@ use cairn_sql_types::{SqlError, SqlState};
 
 use super::create_table::check_writable_schema;
 use super::grant::alter_owner;
-use crate::Notice;
 use crate::bind::expr::collation::{resolve_collation, unsupported_collation};
 use crate::bind::namespace::{creation_schema, find_schema};
 use crate::bind::{Binder, error_at};
 use crate::ddl::{CollationDdl, Ddl};
-use crate::syntax::ast::{Name, ObjectName};
-use crate::syntax::collation::{AlterCollation, CollationOption, CollationStatement};
+use cairn_sql_parser::Notice;
+use cairn_sql_parser::ast::collation::{AlterCollation, CollationOption, CollationStatement};
+use cairn_sql_parser::ast::{Name, ObjectName};
 
 const CREATE: &str = "CREATE COLLATION";
 
@@ -49,7 +49,7 @@ fn create_collation(
     if_not_exists: bool,
     options: &[CollationOption],
 ) -> Result<Ddl, SqlError> {
-    let schema = creation_schema(binder, name).map_err(crate::position::without)?;
+    let schema = creation_schema(binder, name).map_err(cairn_sql_parser::position::strip)?;
     check_writable_schema(schema)?;
     if schema.is_temporary_schema() {
         return Err(SqlError::unsupported("a temporary collation"));
@@ -123,7 +123,7 @@ fn collation_from_options(binder: &mut Binder<'_>, options: &[CollationOption]) 
 }
 
 fn copied_collation(binder: &mut Binder<'_>, from: &ObjectName) -> Result<Collation, SqlError> {
-    let oid = resolve_collation(binder, &from.parts).map_err(crate::position::without)?;
+    let oid = resolve_collation(binder, &from.parts).map_err(cairn_sql_parser::position::strip)?;
     if oid == DEFAULT {
         return Err(SqlError::new(INVALID, format!("collation \"{}\" cannot be copied", from.last())));
     }
@@ -132,7 +132,7 @@ fn copied_collation(binder: &mut Binder<'_>, from: &ObjectName) -> Result<Collat
 }
 
 fn alter_collation(binder: &mut Binder<'_>, name: &ObjectName, action: &AlterCollation) -> Result<Ddl, SqlError> {
-    let oid = resolve_collation(binder, &name.parts).map_err(crate::position::without)?;
+    let oid = resolve_collation(binder, &name.parts).map_err(cairn_sql_parser::position::strip)?;
     let found = binder.catalog.collation(oid).ok_or_else(|| SqlError::internal("cache lookup failed for collation"))?;
     let mut collation = Collation::clone(found);
     match action {

@@ -7,11 +7,11 @@ use cairn_sql_types::info::TypeInfo;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
 use super::alter_table::AlterTableState;
-use crate::Notice;
 use crate::bind::expr::collation::resolve_collation;
 use crate::bind::{Binder, type_name};
-use crate::syntax::ast::Name;
-use crate::syntax::ddl::{ReplicaIdentity as ReplicaIdentitySyntax, Tuning};
+use cairn_sql_parser::Notice;
+use cairn_sql_parser::ast::Name;
+use cairn_sql_parser::ast::ddl::{ReplicaIdentity as ReplicaIdentitySyntax, Tuning};
 
 /// The maximum value of SET STATISTICS.
 const TARGET_MAX: i64 = 10_000;

@@ -14,9 +14,9 @@ use crate::bind::namespace::creation_schema;
 use crate::bind::types::{base_type, resolve_type};
 use crate::bind::{Binder, Clause, error_at, type_name};
 use crate::ddl::NewColumn;
-use crate::syntax::ast::{self, ExprKind, Name};
-use crate::syntax::ddl::{ColumnDefinition, Constraint, ConstraintKind, SequenceOption};
 use crate::tree::Expr;
+use cairn_sql_parser::ast::ddl::{ColumnDefinition, Constraint, ConstraintKind, SequenceOption};
+use cairn_sql_parser::ast::{self, ExprKind, Name};
 
 /// Binds a column definition. Also returns those of its constraints that become table constraints.
 pub(super) fn bind_column_definition(

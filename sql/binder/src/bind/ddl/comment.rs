@@ -12,19 +12,19 @@ use crate::bind::namespace::{
 use crate::bind::types::{find_user_type, resolve_type};
 use crate::bind::{Binder, type_name};
 use crate::ddl::Ddl;
-use crate::syntax::ast::{Name, ObjectName};
-use crate::syntax::thing::{CommentOn, Thing};
+use cairn_sql_parser::ast::object::{CommentOn, ObjectSpec};
+use cairn_sql_parser::ast::{Name, ObjectName};
 
 pub(super) fn bind_comment(binder: &mut Binder<'_>, on: &CommentOn, text: Option<&str>) -> Result<Ddl, SqlError> {
     // A dump names the database that it was taken from. As in PostgreSQL, restoring it into another one is not an
     // error.
-    if let CommentOn::Thing(Thing::Named("database", name)) = on
+    if let CommentOn::Object(ObjectSpec::Named("database", name)) = on
         && name.last() != binder.settings.database
     {
         binder.notice(format!("database \"{}\" does not exist", name.last()));
         return Ok(Ddl::Accepted { tag: "COMMENT" });
     }
-    let subject = comment_subject(binder, on).map_err(crate::position::without)?;
+    let subject = comment_subject(binder, on).map_err(cairn_sql_parser::position::strip)?;
     Ok(Ddl::Comment { subject, text: text.map(str::to_owned) })
 }
 
@@ -76,7 +76,7 @@ fn comment_subject(binder: &mut Binder<'_>, on: &CommentOn) -> Result<Subject, S
         CommentOn::Schema(name) => whole(class::SCHEMA, existing_schema(binder, name)?),
         CommentOn::Type(name) => whole(class::TYPE, Oid(resolve_type(binder, name)?.id.0)),
         CommentOn::LargeObject(number) => whole(class::LARGE_OBJECT, large_object_oid(*number)?),
-        CommentOn::Thing(thing) => match find_object(binder, thing)?.map_err(|missing| missing.error)? {
+        CommentOn::Object(spec) => match find_object(binder, spec)?.map_err(|missing| missing.error)? {
             (_, Oid(0)) => return Err(SqlError::unsupported("COMMENT on this kind of object")),
             (class, object) => whole(class, object),
         },

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::notes::ColumnNotes;
-use cairn_sql_catalog::rights::Privileges;
 use cairn_sql_catalog::schema::{
     Check, Column, Deferral, ForeignAction, Index, Method, Oid, Relation, Table, TableKey,
 };
@@ -23,9 +23,9 @@ use crate::bind::namespace::{find_relation, resolve_table};
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::bind::{Binder, error_at, type_name};
 use crate::ddl::{CreateTable, NewColumn, NewForeignKey};
-use crate::syntax::ast::{self, Name};
-use crate::syntax::ddl::{Constraint, ConstraintKind, Foreign};
 use crate::tree::Expr;
+use cairn_sql_parser::ast::ddl::{Constraint, ConstraintKind, Foreign};
+use cairn_sql_parser::ast::{self, Name};
 
 /// A column of the table being created or altered, with the properties that constraints need.
 #[derive(Clone, Debug)]
@@ -289,8 +289,11 @@ pub(super) fn bind_foreign_key(
         None => foreign.target.last() == own.name,
         Some(found) => own.oid == Some(found.identity().2),
     };
-    let target =
-        if to_itself { None } else { Some(resolve_table(binder, &foreign.target).map_err(crate::position::without)?) };
+    let target = if to_itself {
+        None
+    } else {
+        Some(resolve_table(binder, &foreign.target).map_err(cairn_sql_parser::position::strip)?)
+    };
     let target_name = target.as_ref().map_or(own.name, |table| &*table.name).to_owned();
     let (names, keys) = match &target {
         None => (columns.to_vec(), own.keys.clone()),
@@ -371,7 +374,7 @@ fn set_columns(foreign: &Foreign, columns: &[KeyColumn], referencing: &[usize]) 
 /// Returns the position of the first subquery in an expression.
 pub(crate) fn first_subquery_pos(syntax: &ast::Expr) -> u32 {
     let mut pos = None;
-    crate::syntax::walk::queries(syntax, &mut |query| pos = pos.or(Some(query.pos)));
+    cairn_sql_parser::ast::walk::queries(syntax, &mut |query| pos = pos.or(Some(query.pos)));
     // Point at the opening parenthesis.
     pos.map_or(syntax.pos, |pos| pos.saturating_sub(1))
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use cairn_sql_catalog::schema::{Distribution, Oid, TableKind};
-use cairn_sql_catalog::spread::LISTS;
+use cairn_sql_catalog::sharding::GLOBAL_INDEX_SCHEMA;
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
@@ -22,11 +22,11 @@ use crate::bind::namespace::creation_schema;
 use crate::bind::query::bind_query;
 use crate::bind::{Binder, error_at, type_name};
 use crate::ddl::{CreateTable, Ddl, NewColumn};
-use crate::syntax::ast::{self, Name, ObjectName};
-use crate::syntax::ddl::{
+use crate::tree::Query;
+use cairn_sql_parser::ast::ddl::{
     Constraint, CreateTable as CreateTableSyntax, Distribution as DistributionSyntax, Persistence,
 };
-use crate::tree::Query;
+use cairn_sql_parser::ast::{self, Name, ObjectName};
 
 /// PostgreSQL storage parameters that are stored and shown but have no effect.
 const INERT_OPTIONS: &[&str] = &[
@@ -193,7 +193,7 @@ pub(super) fn check_relation_name_free(
         return Err(SqlError::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
     }
     let message = format!("relation \"{name}\" already exists, skipping");
-    binder.notices.push(crate::notice::Notice::new(SqlState::DUPLICATE_TABLE, message));
+    binder.notices.push(cairn_sql_parser::Notice::new(SqlState::DUPLICATE_TABLE, message));
     Ok(true)
 }
 
@@ -398,7 +398,7 @@ pub(super) fn create_schema(
         }
         _ => name,
     };
-    if name.text.starts_with("pg_") && &*name.text != LISTS {
+    if name.text.starts_with("pg_") && &*name.text != GLOBAL_INDEX_SCHEMA {
         let message = format!("unacceptable schema name \"{}\"", name.text);
         return Err(SqlError::new(SqlState::RESERVED_NAME, message)
             .detail("The prefix \"pg_\" is reserved for system schemas."));
@@ -409,7 +409,7 @@ pub(super) fn create_schema(
             return Err(SqlError::new(SqlState::DUPLICATE_SCHEMA, message));
         }
         let notice = format!("schema \"{}\" already exists, skipping", name.text);
-        let notice = crate::Notice::new(SqlState::DUPLICATE_SCHEMA, notice);
+        let notice = cairn_sql_parser::Notice::new(SqlState::DUPLICATE_SCHEMA, notice);
         return Ok(Ddl::Nothing { notice, tag: "CREATE SCHEMA" });
     }
     Ok(Ddl::CreateSchema { name: name.text.to_string(), if_not_exists, owner: role })

@@ -8,8 +8,8 @@ use std::borrow::Cow;
 use cairn_sql_types::SqlError;
 
 use crate::bind::Binder;
-use crate::syntax::ast::{Name, Statement};
-use crate::syntax::ddl::{CreateTable, Ddl, Distribution};
+use cairn_sql_parser::ast::ddl::{CreateTable, Ddl, Distribution};
+use cairn_sql_parser::ast::{Name, Statement};
 
 /// Returns the statement with the setting's clauses added. `columns` lists the columns that come from a query.
 pub(super) fn with_default_storage<'s>(
@@ -45,7 +45,7 @@ pub(super) fn parse_default_storage(binder: &Binder<'_>) -> Result<Option<Create
     if !clauses.contains(' ') {
         return Ok(None);
     }
-    let parsed = crate::parse::parse_statements(&format!("CREATE TABLE t () USING {clauses}"))?;
+    let parsed = cairn_sql_parser::grammar::parse_statements(&format!("CREATE TABLE t () USING {clauses}"))?;
     let Some(Statement::Ddl(ddl)) = parsed.into_iter().next().map(|located| located.statement) else {
         return Err(SqlError::internal("default storage clauses did not parse as DDL"));
     };

@@ -13,13 +13,13 @@ use crate::bind::Binder;
 use crate::bind::defaults::bind_check_condition;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::bind::types::{base_type, get_user_type, resolve_type};
-use crate::syntax::ast::{self, Name};
-use crate::syntax::ddl::{Constraint, ConstraintKind};
-use crate::syntax::user_types::{AlterType, CreateDomain};
 use crate::tree::Expr;
+use cairn_sql_parser::ast::ddl::{Constraint, ConstraintKind};
+use cairn_sql_parser::ast::user_types::{AlterType, CreateDomain};
+use cairn_sql_parser::ast::{self, Name};
 
 pub(super) fn bind_domain(binder: &mut Binder<'_>, syntax: &CreateDomain) -> Result<Domain, SqlError> {
-    let declared = resolve_type(binder, &syntax.ty).map_err(crate::position::without)?;
+    let declared = resolve_type(binder, &syntax.ty).map_err(cairn_sql_parser::position::strip)?;
     let (base, parent) = base_type(binder, declared)?;
     if matches!(base.id, TypeId::RECORD | TypeId::VOID | TypeId::UNKNOWN) {
         let message = format!("\"{}\" is not a valid base type for a domain", syntax.ty.name.display());
@@ -74,7 +74,7 @@ fn domain_default_text(
     base: Type,
     name: &str,
 ) -> Result<Option<Arc<str>>, SqlError> {
-    let (text, _) = bind_default_definition(binder, value, base, name).map_err(crate::position::without)?;
+    let (text, _) = bind_default_definition(binder, value, base, name).map_err(cairn_sql_parser::position::strip)?;
     Ok(text.map(Arc::from))
 }
 
@@ -131,13 +131,13 @@ fn bind_value_condition(binder: &mut Binder<'_>, condition: &ast::Expr, value: E
         scalar_function: false,
         nullable: false,
     };
-    bind_check_condition(binder, condition, scope).map_err(crate::position::without)
+    bind_check_condition(binder, condition, scope).map_err(cairn_sql_parser::position::strip)
 }
 
 impl Binder<'_> {
     /// Binds a domain's stored CHECK constraint as a condition on `$1`, which has the domain's base type.
     pub fn domain_check(&mut self, domain: &Domain, check: &DomainCheck) -> Result<Expr, SqlError> {
-        let syntax = crate::parse::parse_expression(&check.expression)?;
+        let syntax = cairn_sql_parser::grammar::parse_expression(&check.expression)?;
         bind_value_condition(self, &syntax, Expr::Param(0, domain.base))
     }
 }

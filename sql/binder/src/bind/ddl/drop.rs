@@ -10,8 +10,8 @@ use crate::bind::namespace::{
     find_relation, find_schema, missing_relation, resolve_table, system_catalog_denied, wrong_relation_kind,
 };
 use crate::ddl::{Ddl, DropKind};
-use crate::syntax::ast::{Name, ObjectName};
-use crate::syntax::ddl::ObjectKind;
+use cairn_sql_parser::ast::ddl::ObjectKind;
+use cairn_sql_parser::ast::{Name, ObjectName};
 
 pub(super) fn drop_relations(
     binder: &mut Binder<'_>,
@@ -147,7 +147,7 @@ pub(super) fn bind_truncate(
 ) -> Result<Ddl, SqlError> {
     let mut tables = Vec::with_capacity(names.len());
     for name in names {
-        let table = resolve_table(binder, name).map_err(crate::position::without)?;
+        let table = resolve_table(binder, name).map_err(cairn_sql_parser::position::strip)?;
         if table.materialized().is_some() {
             return Err(wrong_relation_kind("table", name));
         }
@@ -171,10 +171,10 @@ pub(super) fn rename_relation(
     }
     let Some(relation) = find_relation(binder, name)?.cloned() else {
         if !if_exists {
-            return Err(crate::position::without(missing_relation(name)));
+            return Err(cairn_sql_parser::position::strip(missing_relation(name)));
         }
         let notice = format!("relation \"{}\" does not exist, skipping", name.last());
-        let notice = crate::Notice::new(SqlState::SUCCESSFUL_COMPLETION, notice);
+        let notice = cairn_sql_parser::Notice::new(SqlState::SUCCESSFUL_COMPLETION, notice);
         return Ok(Ddl::Nothing { notice, tag: alter_tag(kind) });
     };
     check_kind(&relation, kind, name)?;

@@ -13,8 +13,8 @@ use super::constraints::{KeyColumn, check_key_width, choose_key_name};
 use super::index::{bind_index_column, bind_index_predicate, included_columns};
 use super::index_options::bind_index_options;
 use crate::bind::Binder;
-use crate::syntax::ast::ExprKind;
-use crate::syntax::ddl::{Constraint, Exclude};
+use cairn_sql_parser::ast::ExprKind;
+use cairn_sql_parser::ast::ddl::{Constraint, Exclude};
 
 /// Defines the index of an EXCLUDE constraint.
 pub(super) fn bind_exclusion_constraint(

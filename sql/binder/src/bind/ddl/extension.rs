@@ -3,11 +3,11 @@
 use cairn_sql_catalog::{Oid, extension};
 use cairn_sql_types::{SqlError, SqlState};
 
-use crate::Notice;
 use crate::bind::Binder;
 use crate::bind::namespace::first_schema;
 use crate::ddl::Ddl;
-use crate::syntax::ast::Name;
+use cairn_sql_parser::Notice;
+use cairn_sql_parser::ast::Name;
 
 pub(super) fn create_extension(
     binder: &mut Binder<'_>,

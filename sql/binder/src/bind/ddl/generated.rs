@@ -16,9 +16,9 @@ use crate::bind::expr::immutable::is_immutable;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::bind::{Binder, Clause, error_at, type_name};
 use crate::ddl::{AlterTable, NewColumn};
-use crate::syntax::ast::{self, Name};
-use crate::syntax::ddl::{ColumnDefinition, ConstraintKind};
 use crate::tree::{Expr, RelId};
+use cairn_sql_parser::ast::ddl::{ColumnDefinition, ConstraintKind};
+use cairn_sql_parser::ast::{self, Name};
 
 /// Binds the generation expression of a new column, if it has one, over all columns of its table.
 pub(super) fn bind_generation_expression(
@@ -112,13 +112,13 @@ impl Binder<'_> {
         let definition = &table.columns[column];
         let text =
             definition.default.as_ref().ok_or_else(|| SqlError::internal("generated column has no expression"))?;
-        let syntax = crate::parse::parse_expression(text).map_err(crate::position::without)?;
+        let syntax = cairn_sql_parser::grammar::parse_expression(text).map_err(cairn_sql_parser::position::strip)?;
         let rel = self.new_rel();
         let columns: Vec<KeyColumn> = table.columns.iter().map(KeyColumn::from).collect();
         let bound = bind_over_columns(self, &table.name, &columns, rel, Clause::Generated, &syntax);
-        let bound = bound.map_err(crate::position::without)?;
-        let value =
-            coerce_for_assignment(self, bound, definition.ty, &definition.name).map_err(crate::position::without)?;
+        let bound = bound.map_err(cairn_sql_parser::position::strip)?;
+        let value = coerce_for_assignment(self, bound, definition.ty, &definition.name)
+            .map_err(cairn_sql_parser::position::strip)?;
         Ok((rel, value))
     }
 }

@@ -1,8 +1,8 @@
 //! GRANT and REVOKE of privileges, ALTER DEFAULT PRIVILEGES, and OWNER TO.
 
+use cairn_sql_catalog::acl::{Kind, Privileges};
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::functions::OWNER;
-use cairn_sql_catalog::rights::{Kind, Privileges};
 use cairn_sql_catalog::schema::{Oid, Relation};
 use cairn_sql_catalog::shared::FIRST_DATABASE;
 use cairn_sql_types::{SqlError, SqlState};
@@ -14,8 +14,8 @@ use crate::bind::dml::table_column;
 use crate::bind::namespace::resolve_relation;
 use crate::bind::types::resolve_type;
 use crate::ddl::{Ddl, GrantChange, Granted};
-use crate::syntax::ast::{Name, ObjectName};
-use crate::syntax::thing::{Grant, GrantOn, Thing};
+use cairn_sql_parser::ast::object::{Grant, GrantOn, ObjectSpec};
+use cairn_sql_parser::ast::{Name, ObjectName};
 
 pub(super) fn bind_grant(binder: &mut Binder<'_>, grant: &Grant) -> Result<Ddl, SqlError> {
     let (kind, objects) = match &grant.on {
@@ -32,7 +32,7 @@ pub(super) fn bind_grant(binder: &mut Binder<'_>, grant: &Grant) -> Result<Ddl, 
         GrantOn::Types(names) => {
             let mut objects = Vec::new();
             for name in names {
-                let ty = resolve_type(binder, name).map_err(crate::position::without)?.id;
+                let ty = resolve_type(binder, name).map_err(cairn_sql_parser::position::strip)?.id;
                 let shown = visible_type_name(binder, ty);
                 if ty.element().is_some() {
                     let error = SqlError::new(SqlState::of(b"0LP01"), "cannot set privileges of array types");
@@ -42,17 +42,17 @@ pub(super) fn bind_grant(binder: &mut Binder<'_>, grant: &Grant) -> Result<Ddl, 
             }
             (Kind::Type, objects)
         }
-        GrantOn::Things(things) => {
-            let own = granted_routines(binder, things)?;
+        GrantOn::Objects(specs) => {
+            let own = granted_routines(binder, specs)?;
             if !own.is_empty() {
                 return grant_change(binder, grant, Kind::Function, own, None);
             }
-            if let [Thing::Named("database", _), ..] = things.as_slice() {
-                let databases = granted_databases(binder, things)?;
+            if let [ObjectSpec::Named("database", _), ..] = specs.as_slice() {
+                let databases = granted_databases(binder, specs)?;
                 return grant_change(binder, grant, Kind::Database, databases, None);
             }
-            for thing in things {
-                find_object(binder, thing)?.map_err(|missing| missing.error)?;
+            for spec in specs {
+                find_object(binder, spec)?.map_err(|missing| missing.error)?;
             }
             return grant_built_in(binder, grant);
         }
@@ -138,7 +138,7 @@ fn grant_on_columns(binder: &Binder<'_>, grant: &Grant, columns: &[Name], object
     for object in objects {
         if let Some(Relation::Table(table)) = binder.catalog.relation_by_oid(object.object) {
             let known = columns.iter().try_for_each(|column| table_column(table, column).map(drop));
-            known.map_err(crate::position::without)?;
+            known.map_err(cairn_sql_parser::position::strip)?;
         }
     }
     let shared = &binder.settings.shared;
@@ -170,7 +170,7 @@ fn granted_relations(
 ) -> Result<(Kind, Vec<Granted>), SqlError> {
     let mut objects = Vec::with_capacity(names.len());
     for name in names {
-        let relation = resolve_relation(binder, name).map_err(crate::position::without)?;
+        let relation = resolve_relation(binder, name).map_err(cairn_sql_parser::position::strip)?;
         let own = grant_object(relation);
         if own.word == "index" {
             let message = format!("\"{}\" is an index", own.name);
@@ -186,16 +186,16 @@ fn granted_relations(
 }
 
 /// Resolves the user-defined functions in a GRANT. They cannot be mixed with built-in ones.
-fn granted_routines(binder: &mut Binder<'_>, things: &[Thing]) -> Result<Vec<Granted>, SqlError> {
+fn granted_routines(binder: &mut Binder<'_>, specs: &[ObjectSpec]) -> Result<Vec<Granted>, SqlError> {
     let mut objects = Vec::new();
-    for thing in things {
-        if let Ok((class::FUNCTION, object)) = find_object(binder, thing)?
+    for spec in specs {
+        if let Ok((class::FUNCTION, object)) = find_object(binder, spec)?
             && let Some(routine) = binder.catalog.routine(object)
         {
             objects.push(Granted { kind: Kind::Function, object, word: "function", name: routine.name.clone() });
         }
     }
-    if !objects.is_empty() && objects.len() < things.len() {
+    if !objects.is_empty() && objects.len() < specs.len() {
         return Err(SqlError::unsupported("GRANT on both user-defined and built-in functions"));
     }
     Ok(objects)
@@ -241,10 +241,10 @@ fn grant_built_in(binder: &Binder<'_>, grant: &Grant) -> Result<Ddl, SqlError> {
     Ok(Ddl::Accepted { tag: grant.tag })
 }
 
-fn granted_databases(binder: &Binder<'_>, things: &[Thing]) -> Result<Vec<Granted>, SqlError> {
-    let mut objects = Vec::with_capacity(things.len());
-    for thing in things {
-        let Thing::Named(_, name) = thing else { continue };
+fn granted_databases(binder: &Binder<'_>, specs: &[ObjectSpec]) -> Result<Vec<Granted>, SqlError> {
+    let mut objects = Vec::with_capacity(specs.len());
+    for spec in specs {
+        let ObjectSpec::Named(_, name) = spec else { continue };
         let name = name.last();
         let unknown = || missing(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\"")).error;
         let object = find_database(binder, name).ok_or_else(unknown)?;

@@ -10,8 +10,8 @@ use super::columns::owned_sequence;
 use super::sequence::apply_sequence_options;
 use crate::bind::Binder;
 use crate::ddl::{AlterTable, NewColumn};
-use crate::syntax::ast::Name;
-use crate::syntax::ddl::SequenceOption;
+use cairn_sql_parser::ast::Name;
+use cairn_sql_parser::ast::ddl::SequenceOption;
 
 /// Returns the sequence of an identity column.
 pub(crate) fn identity_sequence(binder: &Binder<'_>, table: Oid, column: usize) -> Result<Arc<Sequence>, SqlError> {

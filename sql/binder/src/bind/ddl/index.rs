@@ -22,12 +22,12 @@ use crate::bind::namespace::resolve_table;
 use crate::bind::query::target::output_name;
 use crate::bind::{Binder, Clause, error_at, type_name};
 use crate::ddl::Ddl;
-use crate::syntax::ast::{self, ExprKind, ObjectName};
-use crate::syntax::ddl::{CreateIndex as CreateIndexSyntax, IndexItem};
 use crate::tree::{Expr, RelId};
+use cairn_sql_parser::ast::ddl::{CreateIndex as CreateIndexSyntax, IndexItem};
+use cairn_sql_parser::ast::{self, ExprKind, ObjectName};
 
 pub(super) fn create_index(binder: &mut Binder<'_>, syntax: &CreateIndexSyntax) -> Result<Ddl, SqlError> {
-    let table = resolve_table(binder, &syntax.table).map_err(crate::position::without)?;
+    let table = resolve_table(binder, &syntax.table).map_err(cairn_sql_parser::position::strip)?;
     binder.record_table_use(table.oid, true);
     let method = match &syntax.method {
         None => Method::Btree,
@@ -165,7 +165,7 @@ fn bind_index_expression(
 impl Binder<'_> {
     /// Binds an index's expressions and predicate again after ALTER COLUMN TYPE.
     pub fn rebind_index(&mut self, table: &Arc<Table>, index: &Index) -> Result<Index, SqlError> {
-        let parse = |text: &str| crate::parse::parse_expression(text);
+        let parse = |text: &str| cairn_sql_parser::grammar::parse_expression(text);
         let mut index = index.clone();
         let mut rebind = || {
             for column in &mut index.columns {
@@ -181,7 +181,7 @@ impl Binder<'_> {
             }
             Ok(())
         };
-        rebind().map_err(crate::position::without)?;
+        rebind().map_err(cairn_sql_parser::position::strip)?;
         Ok(index)
     }
 
@@ -273,13 +273,13 @@ fn bind_stored_expression(
     text: &str,
     bind: impl FnOnce(&mut Binder<'_>, &ast::Expr) -> Result<Expr, SqlError>,
 ) -> Result<Expr, SqlError> {
-    let syntax = crate::parse::parse_expression(text).map_err(crate::position::without)?;
+    let syntax = cairn_sql_parser::grammar::parse_expression(text).map_err(cairn_sql_parser::position::strip)?;
     let scope = unaliased_table_scope(binder, table, rel)?;
     let bound = binder.isolated(|binder| {
         binder.level().items = vec![scope];
         binder.in_clause(clause, |binder| bind(binder, &syntax))
     });
-    bound.map_err(crate::position::without)
+    bound.map_err(cairn_sql_parser::position::strip)
 }
 
 /// Raises 0A000 if the access method lacks a feature that the statement uses.

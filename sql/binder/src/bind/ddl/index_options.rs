@@ -3,8 +3,8 @@
 use cairn_sql_catalog::schema::Method;
 use cairn_sql_types::{SqlError, SqlState};
 
-use crate::syntax::ast::Name;
-use crate::syntax::ddl::KeyOptions;
+use cairn_sql_parser::ast::Name;
+use cairn_sql_parser::ast::ddl::KeyOptions;
 
 /// The valid values of a parameter.
 enum OptionType {

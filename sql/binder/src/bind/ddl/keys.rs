@@ -10,8 +10,8 @@ use super::constraints::{KeyColumn, choose_key_name};
 use super::index_options::bind_index_options;
 use crate::bind::{Binder, error_at};
 use crate::ddl::AlterTable;
-use crate::syntax::ast::{ExprKind, Name};
-use crate::syntax::ddl::{Constraint, ConstraintKind};
+use cairn_sql_parser::ast::ddl::{Constraint, ConstraintKind};
+use cairn_sql_parser::ast::{ExprKind, Name};
 
 /// The implementation of a new key.
 pub(super) enum NewKey {
@@ -127,7 +127,7 @@ pub(super) fn check_immediate(deferral: Deferral, primary: bool, table: &str) ->
 }
 
 fn key_included_columns(columns: &[KeyColumn], constraint: &Constraint) -> Result<Vec<usize>, SqlError> {
-    let column = |item: &crate::syntax::ddl::IndexItem| {
+    let column = |item: &cairn_sql_parser::ast::ddl::IndexItem| {
         let ExprKind::Column(parts) = &item.expr.kind else {
             return Err(SqlError::unsupported_message("expressions are not supported in included columns"));
         };

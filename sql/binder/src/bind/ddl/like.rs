@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::comment::{Subject, class};
 use cairn_sql_catalog::notes::{ColumnNotes, Statistics};
-use cairn_sql_catalog::rights::Privileges;
 use cairn_sql_catalog::schema::{Check, Index, IndexColumn, IndexKey, Oid, Relation, Sequence, Table, TableKey};
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{SqlError, SqlState, Type};
@@ -16,7 +16,7 @@ use crate::bind::access::check_access;
 use crate::bind::namespace::{find_relation, resolve_relation, wrong_relation_kind};
 use crate::bind::types::find_user_type;
 use crate::ddl::{CreateTable, NewColumn, TablePart};
-use crate::syntax::ddl::Like;
+use cairn_sql_parser::ast::ddl::Like;
 
 impl NewColumn {
     /// Returns a nullable column without a default.

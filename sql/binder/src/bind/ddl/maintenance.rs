@@ -11,8 +11,8 @@ use super::index_options::{check_tablespace, merge_index_options};
 use crate::bind::Binder;
 use crate::bind::namespace::{find_relation, missing_relation, system_catalog_denied};
 use crate::ddl::{Ddl, Indexes};
-use crate::syntax::ast::{Name, ObjectName};
-use crate::syntax::ddl::{AlterIndex, Reindex, ReindexWhat};
+use cairn_sql_parser::ast::ddl::{AlterIndex, Reindex, ReindexWhat};
+use cairn_sql_parser::ast::{Name, ObjectName};
 
 pub(super) fn bind_reindex(binder: &mut Binder<'_>, syntax: &Reindex) -> Result<Ddl, SqlError> {
     let name = &syntax.name;
@@ -97,7 +97,7 @@ pub(super) fn alter_index(
 ) -> Result<Ddl, SqlError> {
     if if_exists && find_relation(binder, name)?.is_none() {
         let notice = format!("relation \"{}\" does not exist, skipping", name.last());
-        let notice = crate::Notice::new(SqlState::SUCCESSFUL_COMPLETION, notice);
+        let notice = cairn_sql_parser::Notice::new(SqlState::SUCCESSFUL_COMPLETION, notice);
         return Ok(Ddl::Nothing { notice, tag: "ALTER INDEX" });
     }
     let (table, index) = match maintenance_target(binder, name)? {
@@ -130,7 +130,7 @@ pub(super) fn alter_index(
 }
 
 fn maintenance_target<'b>(binder: &'b Binder<'_>, name: &ObjectName) -> Result<&'b Relation, SqlError> {
-    find_relation(binder, name)?.ok_or_else(|| crate::position::without(missing_relation(name)))
+    find_relation(binder, name)?.ok_or_else(|| cairn_sql_parser::position::strip(missing_relation(name)))
 }
 
 /// Resolves the index of CLUSTER, which must be a non-partial btree or GiST index.

@@ -57,7 +57,7 @@ use self::user_types::bind_type_statement;
 use self::view::{create_materialized_view, create_view, refresh_materialized_view};
 use super::Binder;
 use crate::ddl::Ddl;
-use crate::syntax::ddl::Ddl as DdlSyntax;
+use cairn_sql_parser::ast::ddl::Ddl as DdlSyntax;
 
 pub(super) fn bind_ddl(binder: &mut Binder<'_>, syntax: &DdlSyntax) -> Result<Ddl, SqlError> {
     match syntax {
@@ -102,8 +102,8 @@ pub(super) fn bind_ddl(binder: &mut Binder<'_>, syntax: &DdlSyntax) -> Result<Dd
         DdlSyntax::Truncate { tables, restart_identity, cascade } => {
             bind_truncate(binder, tables, *restart_identity, *cascade)
         }
-        DdlSyntax::DropThings { things, if_exists, cascade, tag } => {
-            drop_objects(binder, things, *if_exists, *cascade, tag)
+        DdlSyntax::DropObjects { specs, if_exists, cascade, tag } => {
+            drop_objects(binder, specs, *if_exists, *cascade, tag)
         }
         DdlSyntax::Comment { on, text } => bind_comment(binder, on, text.as_deref()),
         DdlSyntax::CreateRoutine(routine) => create_function(binder, routine),

@@ -14,8 +14,8 @@ use crate::bind::routine::find_routines;
 use crate::bind::types::{resolve_argument_type, resolve_type};
 use crate::bind::{Binder, type_name};
 use crate::ddl::{CollationDdl, Ddl, RoutineDdl, StatisticsChange, TriggerChange};
-use crate::syntax::ast::{ObjectName, TypeName};
-use crate::syntax::thing::Thing;
+use cairn_sql_parser::ast::object::ObjectSpec;
+use cairn_sql_parser::ast::{ObjectName, TypeName};
 
 /// An object that does not exist: the error, and the notice for IF EXISTS (without `, skipping`).
 pub(crate) struct Missing {
@@ -42,21 +42,21 @@ fn is_built_in(kind: &str, name: &str) -> bool {
 /// Binds DROP of functions, triggers, statistics objects and collations. Built-in objects cannot be dropped.
 pub(super) fn drop_objects(
     binder: &mut Binder<'_>,
-    things: &[Thing],
+    specs: &[ObjectSpec],
     if_exists: bool,
     cascade: bool,
     tag: &'static str,
 ) -> Result<Ddl, SqlError> {
     let (mut changes, mut collations, mut routines, mut triggers) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    for thing in things {
-        if let Thing::Named("statistics object", name) = thing
+    for spec in specs {
+        if let ObjectSpec::Named("statistics object", name) = spec
             && let Some((table, own)) = find_statistics(binder, name)
         {
             binder.record_table_use(table.oid, true);
             changes.push(StatisticsChange { table, before: Some(Oid(own.oid)), after: None });
             continue;
         }
-        match find_object(binder, thing)? {
+        match find_object(binder, spec)? {
             Ok((class::FUNCTION, oid)) if binder.catalog.routine(oid).is_some() => routines.push(oid),
             Ok((class::TRIGGER, oid)) if let Some((table, own)) = binder.catalog.trigger(oid) => {
                 let (table, before) = (table.clone(), Some(own.oid()));
@@ -67,7 +67,7 @@ pub(super) fn drop_objects(
             Ok(_) => {
                 let message = format!(
                     "cannot drop {} because it is required by the database system",
-                    describe_object(binder, thing)?
+                    describe_object(binder, spec)?
                 );
                 return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
             }
@@ -88,22 +88,22 @@ pub(super) fn drop_objects(
 }
 
 /// Looks up an object. Returns the OID of its catalog and its own OID, or the messages for a missing object.
-pub(crate) fn find_object(binder: &mut Binder<'_>, thing: &Thing) -> Result<Result<(Oid, Oid), Missing>, SqlError> {
-    if let Thing::Named(_, name)
-    | Thing::Routine { name, .. }
-    | Thing::OfMethod { name, .. }
-    | Thing::On { table: name, .. } = thing
+pub(crate) fn find_object(binder: &mut Binder<'_>, spec: &ObjectSpec) -> Result<Result<(Oid, Oid), Missing>, SqlError> {
+    if let ObjectSpec::Named(_, name)
+    | ObjectSpec::Routine { name, .. }
+    | ObjectSpec::OfMethod { name, .. }
+    | ObjectSpec::On { table: name, .. } = spec
         && let Some(schema) = missing_schema(binder, name)
     {
         return Ok(Err(missing(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\""))));
     }
     let undefined = SqlState::UNDEFINED_OBJECT;
-    Ok(match thing {
-        Thing::Named(kind, name) => return Ok(find_named(binder, kind, name)),
-        Thing::Routine { kind, name, args } => return find_routine(binder, kind, name, args.as_deref()),
-        Thing::On { kind, name, table } => match find_relation(binder, table)? {
+    Ok(match spec {
+        ObjectSpec::Named(kind, name) => return Ok(find_named(binder, kind, name)),
+        ObjectSpec::Routine { kind, name, args } => return find_routine(binder, kind, name, args.as_deref()),
+        ObjectSpec::On { kind, name, table } => match find_relation(binder, table)? {
             None => Err(Missing {
-                error: crate::position::without(missing_relation(table)),
+                error: cairn_sql_parser::position::strip(missing_relation(table)),
                 notice: format!("relation \"{}\" does not exist", table.display()),
             }),
             Some(Relation::Table(table))
@@ -118,7 +118,7 @@ pub(crate) fn find_object(binder: &mut Binder<'_>, thing: &Thing) -> Result<Resu
                 Err(Missing { error: SqlError::new(undefined, of(word)), notice: of("relation") })
             }
         },
-        Thing::Cast(from, to) => {
+        ObjectSpec::Cast(from, to) => {
             let (source, target) = match (resolve_type(binder, from), resolve_type(binder, to)) {
                 (Ok(source), Ok(target)) => (source.id, target.id),
                 (Err(error), _) | (_, Err(error)) => return missing_type(error),
@@ -132,7 +132,7 @@ pub(crate) fn find_object(binder: &mut Binder<'_>, thing: &Thing) -> Result<Resu
                 format!("cast from type {} to type {} does not exist", type_as_written(from), type_as_written(to));
             Err(Missing { error: SqlError::new(undefined, message), notice })
         }
-        Thing::Operator(symbol, operands) => {
+        ObjectSpec::Operator(symbol, operands) => {
             let mut types = Vec::new();
             for operand in operands {
                 types.push(operand.as_ref().map(|ty| resolve_type(binder, ty).map(|ty| ty.id)).transpose()?);
@@ -145,15 +145,15 @@ pub(crate) fn find_object(binder: &mut Binder<'_>, thing: &Thing) -> Result<Resu
             let shown: Vec<String> = types.into_iter().flatten().map(type_name).collect();
             Err(missing(SqlState::UNDEFINED_FUNCTION, format!("operator {symbol}({})", shown.join(", "))))
         }
-        Thing::OfMethod { method, .. } if !is_built_in("access method", &method.text) => {
+        ObjectSpec::OfMethod { method, .. } if !is_built_in("access method", &method.text) => {
             let what = format!("access method \"{}\"", method.text);
             return Err(missing(undefined, what).error);
         }
-        Thing::OfMethod { kind, name, method } => {
+        ObjectSpec::OfMethod { kind, name, method } => {
             let what = format!("{kind} \"{}\" does not exist for access method \"{}\"", name.last(), method.text);
             Err(Missing { error: SqlError::new(undefined, what.clone()), notice: what })
         }
-        Thing::Transform(ty, language) => {
+        ObjectSpec::Transform(ty, language) => {
             let shown = resolve_type(binder, ty).map(|ty| type_name(ty.id))?;
             let message = match is_built_in("language", &language.text) {
                 true => format!("transform for type {shown} language \"{}\" does not exist", language.text),
@@ -163,7 +163,7 @@ pub(crate) fn find_object(binder: &mut Binder<'_>, thing: &Thing) -> Result<Resu
                 format!("transform for type {} language \"{}\" does not exist", type_as_written(ty), language.text);
             Err(Missing { error: SqlError::new(undefined, message), notice })
         }
-        Thing::Mapping(server) => Err(missing(undefined, format!("server \"{}\"", server.text))),
+        ObjectSpec::Mapping(server) => Err(missing(undefined, format!("server \"{}\"", server.text))),
     })
 }
 
@@ -276,25 +276,25 @@ pub(super) fn find_routine(
 }
 
 /// Describes an object for `cannot drop ...`.
-fn describe_object(binder: &mut Binder<'_>, thing: &Thing) -> Result<String, SqlError> {
-    Ok(match thing {
-        Thing::Named(kind, name) => format!("{kind} {}", quote_ident(name.last())),
-        Thing::Routine { name, args, .. } => {
+fn describe_object(binder: &mut Binder<'_>, spec: &ObjectSpec) -> Result<String, SqlError> {
+    Ok(match spec {
+        ObjectSpec::Named(kind, name) => format!("{kind} {}", quote_ident(name.last())),
+        ObjectSpec::Routine { name, args, .. } => {
             let mut types = Vec::new();
             for arg in args.iter().flatten() {
                 types.push(type_name(resolve_type(binder, arg)?.id));
             }
             format!("function {}({})", quote_ident(name.last()), types.join(", "))
         }
-        Thing::Cast(from, to) => {
+        ObjectSpec::Cast(from, to) => {
             let from = type_name(resolve_type(binder, from)?.id);
             format!("cast from {from} to {}", type_name(resolve_type(binder, to)?.id))
         }
-        Thing::Operator(symbol, _) => format!("operator {symbol}"),
-        Thing::On { kind, name, .. } => format!("{kind} {}", name.text),
-        Thing::OfMethod { kind, name, .. } => format!("{kind} {}", name.last()),
-        Thing::Transform(..) => "transform".to_owned(),
-        Thing::Mapping(_) => "user mapping".to_owned(),
+        ObjectSpec::Operator(symbol, _) => format!("operator {symbol}"),
+        ObjectSpec::On { kind, name, .. } => format!("{kind} {}", name.text),
+        ObjectSpec::OfMethod { kind, name, .. } => format!("{kind} {}", name.last()),
+        ObjectSpec::Transform(..) => "transform".to_owned(),
+        ObjectSpec::Mapping(_) => "user mapping".to_owned(),
     })
 }
 
@@ -307,7 +307,7 @@ pub(super) fn large_object_oid(number: i64) -> Result<Oid, SqlError> {
 
 /// Treats an undefined type or schema as a missing object. Other errors, such as an unsupported type, are raised.
 fn missing_type(error: SqlError) -> Result<Result<(Oid, Oid), Missing>, SqlError> {
-    let error = crate::position::without(error);
+    let error = cairn_sql_parser::position::strip(error);
     match error.state() {
         SqlState::UNDEFINED_OBJECT | SqlState::INVALID_SCHEMA_NAME => {
             Ok(Err(Missing { notice: error.fields().message.clone(), error }))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::schema::{Distribution, Oid, Table};
-use cairn_sql_catalog::spread::{Shares, Spread, can_spread_by};
+use cairn_sql_catalog::sharding::{BucketMap, BucketPlacement, can_shard_by};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
@@ -11,9 +11,9 @@ use super::create_table::resolve_tier;
 use super::default_storage::parse_default_storage;
 use crate::bind::{Binder, error_at};
 use crate::ddl::{CreateTable, Ddl, SetTier};
-use crate::settings::FarTier;
-use crate::syntax::ast::Name;
-use crate::syntax::ddl::{CreateTable as CreateTableSyntax, Distribution as DistributionSyntax};
+use crate::settings::RemoteTier;
+use cairn_sql_parser::ast::Name;
+use cairn_sql_parser::ast::ddl::{CreateTable as CreateTableSyntax, Distribution as DistributionSyntax};
 
 /// Chooses the replica sets for the rows of a new table.
 pub(super) fn place_table(
@@ -91,7 +91,7 @@ fn choose_replica_sets(
     let Distribution::By(columns) = &table.distribution else { return Ok(()) };
     let types: Vec<TypeId> = columns.iter().map(|column| table.columns[*column].ty.id).collect();
     let is_spread = match syntax.distribution {
-        Some(DistributionSyntax::ByPrimaryKey) => can_spread_by(columns, &table.uniques),
+        Some(DistributionSyntax::ByPrimaryKey) => can_shard_by(columns, &table.uniques),
         Some(DistributionSyntax::By(_)) => true,
         Some(DistributionSyntax::Globally) | None => false,
     };
@@ -134,7 +134,7 @@ pub(super) fn set_tier(
         Some(DistributionSyntax::Globally) => None,
         Some(DistributionSyntax::ByPrimaryKey) => {
             let key = table.primary_key();
-            can_spread_by(key, table.indexes.iter().map(|index| &**index)).then(|| Distribution::By(key.to_vec()))
+            can_shard_by(key, table.indexes.iter().map(|index| &**index)).then(|| Distribution::By(key.to_vec()))
         }
         Some(DistributionSyntax::By(names)) => Some(Distribution::By(distributed_by(table, names)?)),
     };
@@ -165,8 +165,12 @@ pub(super) fn is_remote_tier(binder: &Binder<'_>, tier: &str) -> bool {
 
 /// Returns the replica sets that store a table's rows and, for a sharded table, the bucket map. An empty list means
 /// the primary replica set. `spread_by` has the types of the distribution key.
-fn replica_sets_for(binder: &Binder<'_>, tier: &str, spread_by: Option<&[TypeId]>) -> (Vec<Arc<str>>, Option<Spread>) {
-    let Some(FarTier { clusters, .. }) = binder.settings.far_tiers.iter().find(|far| far.name == tier) else {
+fn replica_sets_for(
+    binder: &Binder<'_>,
+    tier: &str,
+    spread_by: Option<&[TypeId]>,
+) -> (Vec<Arc<str>>, Option<BucketPlacement>) {
+    let Some(RemoteTier { clusters, .. }) = binder.settings.far_tiers.iter().find(|far| far.name == tier) else {
         return (Vec::new(), None);
     };
     let Some(types) = spread_by else {
@@ -187,12 +191,15 @@ fn replica_sets_for(binder: &Binder<'_>, tier: &str, spread_by: Option<&[TypeId]
     }
     if let Some((other, spread)) = others().find_map(|table| Some((table, table.spread.as_ref()?))) {
         let shares = spread.moving.as_ref().map_or(&spread.shares, |moving| &moving.shares);
-        return (other.clusters.clone(), Some(Spread::at_rest(shares.clone())));
+        return (other.clusters.clone(), Some(BucketPlacement::at_rest(shares.clone())));
     }
     let has_weight = clusters.iter().any(|(_, weight)| *weight > 0);
     let used: Vec<&(Arc<str>, u32)> = clusters.iter().filter(|(_, weight)| *weight > 0 || !has_weight).collect();
     let weights: Vec<u32> = used.iter().map(|(_, weight)| *weight).collect();
-    (used.iter().map(|(cluster, _)| cluster.clone()).collect(), Some(Spread::at_rest(Shares::new(&weights))))
+    (
+        used.iter().map(|(cluster, _)| cluster.clone()).collect(),
+        Some(BucketPlacement::at_rest(BucketMap::new(&weights))),
+    )
 }
 
 fn asks_for_shards(written: Option<&DistributionSyntax>) -> bool {

@@ -16,10 +16,10 @@ use crate::bind::routine::{body_columns, coerce_result_columns, declared_result_
 use crate::bind::types::{base_type, resolve_argument_type};
 use crate::bind::{Binder, type_name};
 use crate::ddl::{Ddl, RoutineDdl};
-use crate::procedure::parse_block;
-use crate::syntax::ast::{ObjectName, TypeName};
-use crate::syntax::routine::{AlterRoutine, CreateRoutine, Mode, RoutineOptions};
 use crate::tree::{Expr, RelId};
+use cairn_sql_parser::ast::routine::{AlterRoutine, CreateRoutine, Mode, RoutineOptions};
+use cairn_sql_parser::ast::{ObjectName, TypeName};
+use cairn_sql_parser::plpgsql::parse_block;
 
 const INVALID: SqlState = SqlState::of(b"42P13");
 
@@ -71,7 +71,7 @@ pub(super) fn create_function(binder: &mut Binder<'_>, syntax: &CreateRoutine) -
 /// Returns a parameter's default in stored form if it refers to user-defined types. Those types may be renamed, and
 /// the search path of a caller or of a restore may not include them.
 fn stored_default(binder: &mut Binder<'_>, text: &str, ty: TypeId) -> Option<String> {
-    let syntax = crate::parse::parse_expression(text).ok().filter(|_| !is_polymorphic(ty))?;
+    let syntax = cairn_sql_parser::grammar::parse_expression(text).ok().filter(|_| !is_polymorphic(ty))?;
     let (base, _) = base_type(binder, Type::plain(ty)).ok()?;
     let flags = binder.flags;
     let stored = bind_default_definition(binder, &syntax, base, "");

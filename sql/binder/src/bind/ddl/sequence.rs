@@ -11,8 +11,8 @@ use crate::bind::namespace::{find_relation, missing_relation, resolve_table, wro
 use crate::bind::types::resolve_type;
 use crate::bind::{Binder, error_at, type_name};
 use crate::ddl::Ddl;
-use crate::syntax::ast::ObjectName;
-use crate::syntax::ddl::SequenceOption;
+use cairn_sql_parser::ast::ObjectName;
+use cairn_sql_parser::ast::ddl::SequenceOption;
 
 /// Returns a sequence with PostgreSQL's default options for its type.
 pub(super) fn default_sequence(schema: Oid, name: &str, ty: TypeId) -> Sequence {
@@ -70,10 +70,10 @@ pub(super) fn alter_sequence(
         Some(_) => return Err(wrong_relation_kind("sequence", name)),
         None if if_exists => {
             let notice = format!("relation \"{}\" does not exist, skipping", name.last());
-            let notice = crate::Notice::new(SqlState::SUCCESSFUL_COMPLETION, notice);
+            let notice = cairn_sql_parser::Notice::new(SqlState::SUCCESSFUL_COMPLETION, notice);
             return Ok(Ddl::Nothing { notice, tag: "ALTER SEQUENCE" });
         }
-        None => return Err(crate::position::without(missing_relation(name))),
+        None => return Err(cairn_sql_parser::position::strip(missing_relation(name))),
     };
     let (sequence, restart) = apply_sequence_options(binder, (*sequence).clone(), options, false)?;
     Ok(Ddl::AlterSequence { sequence, restart })
@@ -220,12 +220,13 @@ fn resolve_owned_by(
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid OWNED BY option")
             .hint("Specify OWNED BY table.column or OWNED BY NONE."));
     };
-    let table = resolve_table(binder, &ObjectName { parts: table.to_vec() }).map_err(crate::position::without)?;
+    let table =
+        resolve_table(binder, &ObjectName { parts: table.to_vec() }).map_err(cairn_sql_parser::position::strip)?;
     if table.schema != sequence.schema {
         let message = "sequence must be in same schema as table it is linked to";
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
-    let column = table_column(&table, column).map_err(crate::position::without)?;
+    let column = table_column(&table, column).map_err(cairn_sql_parser::position::strip)?;
     Ok(Some((table.oid, column)))
 }
 

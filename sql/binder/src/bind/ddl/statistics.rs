@@ -17,9 +17,9 @@ use crate::bind::expr::is_system_column;
 use crate::bind::namespace::{creation_schema, find_schema, resolve_relation, system_catalog_denied};
 use crate::bind::{Binder, type_name};
 use crate::ddl::{Ddl, StatisticsChange};
-use crate::syntax::ast::{self, ExprKind, ObjectName};
-use crate::syntax::ddl::{AlterStatistics, CreateStatistics};
 use crate::tree::Expr;
+use cairn_sql_parser::ast::ddl::{AlterStatistics, CreateStatistics};
+use cairn_sql_parser::ast::{self, ExprKind, ObjectName};
 
 /// The maximum number of columns and expressions in a statistics object.
 const COLUMNS_MAX: usize = 8;
@@ -30,14 +30,14 @@ pub(super) fn create_statistics(binder: &mut Binder<'_>, syntax: &CreateStatisti
         return Err(SqlError::unsupported_message("only a single relation is allowed in CREATE STATISTICS"));
     };
     let table = statistics_table(binder, table)?;
-    let schema = creation_schema(binder, &syntax.name).map_err(crate::position::without)?;
+    let schema = creation_schema(binder, &syntax.name).map_err(cairn_sql_parser::position::strip)?;
     let name = syntax.name.last();
     if binder.catalog.statistics_named(schema, name).is_some() {
         let message = format!("statistics object \"{name}\" already exists");
         if !syntax.if_not_exists {
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
-        let notice = crate::Notice::new(SqlState::DUPLICATE_OBJECT, format!("{message}, skipping"));
+        let notice = cairn_sql_parser::Notice::new(SqlState::DUPLICATE_OBJECT, format!("{message}, skipping"));
         return Ok(Ddl::Nothing { notice, tag: TAG });
     }
     if syntax.items.len() > COLUMNS_MAX {
@@ -53,7 +53,7 @@ pub(super) fn create_statistics(binder: &mut Binder<'_>, syntax: &CreateStatisti
 }
 
 fn statistics_table(binder: &Binder<'_>, name: &ObjectName) -> Result<Arc<Table>, SqlError> {
-    let kind = match resolve_relation(binder, name).map_err(crate::position::without)? {
+    let kind = match resolve_relation(binder, name).map_err(cairn_sql_parser::position::strip)? {
         Relation::Table(table) => return Ok(table.clone()),
         Relation::System(relation) => return Err(system_catalog_denied(relation.name)),
         Relation::View(_) => "views",
@@ -117,7 +117,7 @@ pub(super) fn alter_statistics(
         if !if_exists {
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         }
-        let notice = crate::Notice::new(SqlState::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
+        let notice = cairn_sql_parser::Notice::new(SqlState::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
         return Ok(Ddl::Nothing { notice, tag: TAG });
     };
     let mut after = (*own).clone();

@@ -14,10 +14,10 @@ use crate::bind::routine::find_routines;
 use crate::bind::scope::ScopeItem;
 use crate::bind::{Binder, Clause, error_at};
 use crate::ddl::{Ddl, TriggerChange};
-use crate::syntax::ast::{self, Name, ObjectName};
-use crate::syntax::ddl::TriggerName;
-use crate::syntax::trigger::CreateTrigger;
 use crate::tree::{Expr, RelId};
+use cairn_sql_parser::ast::ddl::TriggerName;
+use cairn_sql_parser::ast::trigger::CreateTrigger;
+use cairn_sql_parser::ast::{self, Name, ObjectName};
 
 const INVALID: SqlState = SqlState::of(b"42P17");
 
@@ -64,7 +64,7 @@ pub(super) fn create_trigger(binder: &mut Binder<'_>, syntax: &CreateTrigger) ->
 
 fn trigger_table(binder: &Binder<'_>, name: &ObjectName) -> Result<Arc<Table>, SqlError> {
     let wrong = |message: String| SqlError::new(SqlState::WRONG_OBJECT_TYPE, message);
-    match resolve_relation(binder, name).map_err(crate::position::without)? {
+    match resolve_relation(binder, name).map_err(cairn_sql_parser::position::strip)? {
         Relation::Table(table) if table.materialized().is_none() => Ok(table.clone()),
         Relation::System(relation) => Err(system_catalog_denied(relation.name)),
         Relation::View(_) => {

@@ -16,8 +16,8 @@ use crate::bind::namespace::creation_schema;
 use crate::bind::types::{base_type, find_user_type, get_user_type, resolve_type};
 use crate::bind::{Binder, type_name};
 use crate::ddl::{Ddl, TypeDdl};
-use crate::syntax::ast::{Name, ObjectName};
-use crate::syntax::user_types::{AlterAttribute, AlterType, AttributeDefinition, TypeStatement};
+use cairn_sql_parser::ast::user_types::{AlterAttribute, AlterType, AttributeDefinition, TypeStatement};
+use cairn_sql_parser::ast::{Name, ObjectName};
 
 /// The maximum length of an enum label, in bytes.
 const LABEL_BYTES_MAX: usize = 63;
@@ -76,7 +76,7 @@ fn check_free_type(binder: &Binder<'_>, schema: Oid, name: &str) -> Result<(), S
 }
 
 fn new_attribute(binder: &mut Binder<'_>, definition: &AttributeDefinition) -> Result<Attribute, SqlError> {
-    let declared = resolve_type(binder, &definition.ty).map_err(crate::position::without)?;
+    let declared = resolve_type(binder, &definition.ty).map_err(cairn_sql_parser::position::strip)?;
     let (ty, domain) = base_type(binder, declared)?;
     if let Some(collation) = &definition.collation {
         resolve_collation(binder, &collation.parts)?;
@@ -170,7 +170,7 @@ fn alter_labels(binder: &mut Binder<'_>, labels: &Labels, action: &AlterType) ->
                     return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, taken(label)));
                 }
                 let notice = format!("{}, skipping", taken(label));
-                binder.notices.push(crate::Notice::new(SqlState::DUPLICATE_OBJECT, notice));
+                binder.notices.push(cairn_sql_parser::Notice::new(SqlState::DUPLICATE_OBJECT, notice));
                 return Ok(None);
             }
             let count = labels.iter().len();
@@ -274,7 +274,7 @@ fn is_row_type(binder: &Binder<'_>, ty: &UserType) -> bool {
 
 /// Looks up a user-defined type. A missing schema is an error.
 fn existing_type(binder: &Binder<'_>, name: &ObjectName) -> Result<Option<TypeId>, SqlError> {
-    find_user_type(binder, name).map_err(crate::position::without)
+    find_user_type(binder, name).map_err(cairn_sql_parser::position::strip)
 }
 
 fn drop_types(

@@ -18,13 +18,13 @@ use crate::bind::namespace::{resolve_table, wrong_relation_kind};
 use crate::bind::query::bind_query;
 use crate::bind::{Binder, type_name};
 use crate::ddl::Ddl;
-use crate::syntax::ast::{self, Body, Name, ObjectName, Statement};
-use crate::syntax::ddl::{CreateTable as CreateTableSyntax, CreateView as CreateViewSyntax, Span};
 use crate::tree::Query;
+use cairn_sql_parser::ast::ddl::{CreateTable as CreateTableSyntax, CreateView as CreateViewSyntax, Span};
+use cairn_sql_parser::ast::{self, Body, Name, ObjectName, Statement};
 
 pub(super) fn create_view(binder: &mut Binder<'_>, syntax: &CreateViewSyntax) -> Result<Ddl, SqlError> {
     if syntax.recursive {
-        return create_recursive_view(binder, syntax).map_err(crate::position::without);
+        return create_recursive_view(binder, syntax).map_err(cairn_sql_parser::position::strip);
     }
     let CreateViewSyntax { name, columns: names, or_replace, query, text, .. } = syntax;
     if matches!(&query.body, Body::Select(select) if select.into.is_some()) {
@@ -103,7 +103,7 @@ fn create_recursive_view(binder: &mut Binder<'_>, syntax: &CreateViewSyntax) -> 
     let columns: Vec<String> = syntax.columns.iter().map(|name| quote_ident(&name.text)).collect();
     let (name, columns) = (quote_ident(syntax.name.last()), columns.join(", "));
     let text = format!("WITH RECURSIVE {name} ({columns}) AS ({query}) SELECT {columns} FROM {name}");
-    let parsed = crate::parse::parse_statements(&text)?;
+    let parsed = cairn_sql_parser::grammar::parse_statements(&text)?;
     let [located] = parsed.as_slice() else {
         return Err(SqlError::internal("view definition is not a single statement"));
     };
@@ -180,7 +180,7 @@ pub(super) fn refresh_materialized_view(
     concurrently: bool,
     with_data: bool,
 ) -> Result<Ddl, SqlError> {
-    let table = resolve_table(binder, name).map_err(crate::position::without)?;
+    let table = resolve_table(binder, name).map_err(cairn_sql_parser::position::strip)?;
     let Some(materialized) = table.materialized().cloned() else {
         // PostgreSQL raises 0A000 for this command, not the usual 42809.
         let message = format!("\"{}\" is not a materialized view", table.name);
@@ -216,7 +216,7 @@ pub(super) fn refresh_materialized_view(
 impl Binder<'_> {
     /// Resolves the relations that a view's stored text refers to.
     pub fn view_source(&mut self, text: &Arc<str>) -> Result<ViewSource, SqlError> {
-        let parsed = crate::parse::parse_statements(text)?;
+        let parsed = cairn_sql_parser::grammar::parse_statements(text)?;
         let [located] = parsed.as_slice() else {
             return Err(SqlError::internal("view definition is not a single statement"));
         };

@@ -8,8 +8,8 @@ use crate::bind::Binder;
 use crate::bind::access::check_target_readable;
 use crate::bind::from::nullable_rows::add_presence_columns;
 use crate::bind::query::cte::bind_with;
-use crate::syntax::ast;
 use crate::tree::Delete;
+use cairn_sql_parser::ast;
 
 pub(crate) fn bind_delete(binder: &mut Binder<'_>, syntax: &ast::Delete) -> Result<Delete, SqlError> {
     binder.flags.read_only = false;

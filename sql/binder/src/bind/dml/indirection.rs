@@ -16,9 +16,9 @@ use crate::bind::expr::subscript::{bind_array_subscripts, bind_jsonb_path};
 use crate::bind::expr::user_types::{add_domain_check, attribute_type, expand_attributes};
 use crate::bind::types::get_user_type;
 use crate::bind::{Binder, Clause, error_at, type_name};
-use crate::stack::too_deep;
-use crate::syntax::ast::{self, ExprKind, Name, Part, Subscript, TargetColumn};
 use crate::tree::{Expr, OutputColumn, Query, Subquery, Subscript as TreeSubscript, Target};
+use cairn_sql_parser::ast::{self, ExprKind, Name, Part, Subscript, TargetColumn};
+use cairn_sql_parser::stack::too_deep;
 
 /// The maximum number of nodes in one column's expression. Each assignment contains the earlier ones.
 const NODES_MAX: usize = 20_000;
@@ -155,7 +155,7 @@ fn replace_field(
         );
         Err(error_at(state, message, name.pos))
     };
-    if !ty.id.is_users() || !ty.id.is_record() {
+    if !ty.id.is_user_defined() || !ty.id.is_record() {
         let message = format!(
             "cannot assign to field \"{}\" of column \"{}\" because its type {} is not a composite type",
             field.text,

@@ -1,6 +1,6 @@
 //! INSERT.
 
-use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::schema::{Identity, Table};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
@@ -18,8 +18,8 @@ use crate::bind::query::setop::{coerce_columns, target_pos};
 use crate::bind::query::{QueryMode, bind_subquery};
 use crate::bind::rewrite::late_numbers::take_nextval_targets;
 use crate::bind::{Binder, Clause, error_at};
-use crate::syntax::ast::{self, ConflictTarget, ExprKind, TargetColumn};
 use crate::tree::{Cte, Expr, Insert, InsertSource, OnConflict};
+use cairn_sql_parser::ast::{self, ConflictTarget, ExprKind, TargetColumn};
 
 /// SQLSTATE 428C9.
 const GENERATED_ALWAYS: SqlState = SqlState::of(b"428C9");
@@ -42,7 +42,7 @@ fn bind_insert_in_level(binder: &mut Binder<'_>, syntax: &ast::Insert) -> Result
     let (columns, source) = match &syntax.source {
         None => (Vec::new(), InsertSource::Values(vec![Vec::new()])),
         Some(query) => {
-            let first = crate::syntax::walk::plain_values(query).and_then(|rows| rows.first());
+            let first = cairn_sql_parser::ast::walk::plain_values(query).and_then(|rows| rows.first());
             if let Some(first) = first.filter(|_| syntax.columns.is_empty()) {
                 written.check_width(first.len())?;
             }
@@ -130,15 +130,15 @@ pub(super) fn bind_insert_source(
     late: &mut Vec<(usize, Expr)>,
 ) -> Result<(Vec<usize>, InsertSource), SqlError> {
     let in_parts = syntax.columns.iter().any(|target| !target.parts.is_empty());
-    let selected = match crate::syntax::walk::plain_values(query).map(Vec::as_slice) {
-        Some([row]) if !in_parts && row.iter().any(crate::syntax::walk::calls_set) => {
+    let selected = match cairn_sql_parser::ast::walk::plain_values(query).map(Vec::as_slice) {
+        Some([row]) if !in_parts && row.iter().any(cairn_sql_parser::ast::walk::calls_set) => {
             check_value_count(syntax, query, &columns, row.len())?;
             Some(as_select(query, row, &mut columns))
         }
         _ => None,
     };
     let query = selected.as_ref().unwrap_or(query);
-    if let Some(rows) = crate::syntax::walk::plain_values(query).filter(|_| with.is_empty()) {
+    if let Some(rows) = cairn_sql_parser::ast::walk::plain_values(query).filter(|_| with.is_empty()) {
         let width = rows.first().map_or(0, Vec::len);
         check_value_count(syntax, query, &columns, width)?;
         if in_parts {

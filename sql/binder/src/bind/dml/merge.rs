@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::schema::{Relation, Table};
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -20,8 +20,8 @@ use crate::bind::rewrite::late_calls::{extract_inputs, is_order_sensitive};
 use crate::bind::scope::ScopeItem;
 use crate::bind::{Binder, Clause};
 use crate::merge::{Merge, MergeAction, MergeClause, Values};
-use crate::syntax::ast::{self, Alias};
 use crate::tree::{Expr, InsertSource};
+use cairn_sql_parser::ast::{self, Alias};
 
 pub(crate) fn bind_merge(binder: &mut Binder<'_>, syntax: &ast::Merge) -> Result<Merge, SqlError> {
     binder.flags.read_only = false;

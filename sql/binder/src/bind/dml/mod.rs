@@ -23,8 +23,8 @@ use super::query::QueryMode;
 use super::query::select::output_columns;
 use super::query::target::bind_targets;
 use super::{Binder, Clause, error_at};
-use crate::syntax::ast::{self, Name, ObjectName};
 use crate::tree::{OutputColumn, Target};
+use cairn_sql_parser::ast::{self, Name, ObjectName};
 
 /// Resolves the table that a statement writes to, and records the write. Any other kind of relation is an error.
 pub(super) fn resolve_target_table(

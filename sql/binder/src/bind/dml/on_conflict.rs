@@ -12,9 +12,9 @@ use crate::bind::expr::{bind_condition, bind_value};
 use crate::bind::scope::ScopeItem;
 use crate::bind::{Binder, Clause, error_at};
 use crate::implies::implies;
-use crate::syntax::ast::{self, ConflictTarget, ExprKind, Name};
-use crate::syntax::ddl::IndexItem;
 use crate::tree::{ConflictAction, Expr, OnConflict, RelId};
+use cairn_sql_parser::ast::ddl::IndexItem;
+use cairn_sql_parser::ast::{self, ConflictTarget, ExprKind, Name};
 
 pub(super) fn bind_on_conflict(
     binder: &mut Binder<'_>,

@@ -9,8 +9,8 @@ use super::updatable_view::{WriteTarget, resolve_write_target};
 use crate::bind::expr::bind_condition;
 use crate::bind::from::{bind_from, check_duplicate_names};
 use crate::bind::{Binder, Clause};
-use crate::syntax::ast::{self, Alias, Name, ObjectName, TableRef};
 use crate::tree::{Expr, FromItem, RelId};
+use cairn_sql_parser::ast::{self, Alias, Name, ObjectName, TableRef};
 
 /// The rows that an UPDATE or a DELETE changes.
 pub(crate) struct TargetRows {

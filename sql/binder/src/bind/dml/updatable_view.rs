@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::schema::{Column, Oid, Relation, Table, View, ViewSource};
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -20,8 +20,8 @@ use crate::bind::from::view::bind_view_query;
 use crate::bind::from::{make_scope_item, table_scope};
 use crate::bind::namespace::resolve_relation;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
-use crate::syntax::ast::{self, Alias, Name, ObjectName, Statement, TableRefKind};
 use crate::tree::{Body, BoundCheck, Distinct, Expr, FromItem, Query, RelId};
+use cairn_sql_parser::ast::{self, Alias, Name, ObjectName, Statement, TableRefKind};
 
 /// The target of a data-modifying statement.
 pub(crate) struct WriteTarget {
@@ -203,7 +203,7 @@ fn view_read(binder: &Binder<'_>, source: &ViewSource) -> Option<Arc<View>> {
 
 /// Returns whether a query's FROM clause is a single relation name.
 fn selects_from_name(text: &str) -> bool {
-    let parsed = crate::parse::parse_statements(text).unwrap_or_default();
+    let parsed = cairn_sql_parser::grammar::parse_statements(text).unwrap_or_default();
     let [located] = parsed.as_slice() else { return false };
     let Statement::Query(query) = &located.statement else { return false };
     match &query.body {

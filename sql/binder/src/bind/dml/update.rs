@@ -15,8 +15,8 @@ use crate::bind::from::nullable_rows::add_presence_columns;
 use crate::bind::query::cte::bind_with;
 use crate::bind::query::{QueryMode, bind_subquery};
 use crate::bind::{Binder, Clause, error_at};
-use crate::syntax::ast::{self, Assignment, ExprKind, TargetColumn};
 use crate::tree::{Expr, Query, Subquery, Update};
+use cairn_sql_parser::ast::{self, Assignment, ExprKind, TargetColumn};
 
 pub(crate) fn bind_update(binder: &mut Binder<'_>, syntax: &ast::Update) -> Result<Update, SqlError> {
     binder.flags.read_only = false;

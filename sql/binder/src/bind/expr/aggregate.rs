@@ -15,9 +15,9 @@ use super::{bind_condition, bind_expr, bind_value};
 use crate::bind::query::order::check_sortable;
 use crate::bind::scope::ScopeItem;
 use crate::bind::{Binder, Clause, clause_name, error_at};
-use crate::syntax::ast::{Call, SortBy};
-use crate::syntax::token::Pos;
 use crate::tree::{AggregateCall, Expr, ExprSort, RelId};
+use cairn_sql_parser::ast::{Call, SortBy};
+use cairn_sql_parser::lexer::token::Pos;
 
 /// Returns whether a call refers to an aggregate. Some names, such as `rank`, are aggregates only with WITHIN GROUP
 /// and window functions otherwise.

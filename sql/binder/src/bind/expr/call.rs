@@ -30,10 +30,10 @@ use crate::bind::routine::bind_routine_call;
 use crate::bind::routine::effects::has_side_effect;
 use crate::bind::stored_text::rewrite_extension_name;
 use crate::bind::{Binder, Clause, clause_name, error_at};
-use crate::core_calls::is_of_core;
-use crate::syntax::ast::{self, Call};
-use crate::syntax::token::Pos;
+use crate::core_calls::is_core_function;
 use crate::tree::Expr;
+use cairn_sql_parser::ast::{self, Call};
+use cairn_sql_parser::lexer::token::Pos;
 
 /// The maximum number of arguments, as in PostgreSQL.
 const ARGUMENTS_MAX: usize = 100;
@@ -243,7 +243,7 @@ fn finish_call(
                 binder.flags.read_only = false;
                 binder.flags.moves_sequence = Some(found.name);
             }
-            binder.flags.on_core |= is_of_core(found.name);
+            binder.flags.on_core |= is_core_function(found.name);
             binder.flags.large_objects |= cairn_sql_types::functions::is_of_large_objects(found.name);
             binder.flags.acts |= has_side_effect(found.name);
             binder.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(found.name);

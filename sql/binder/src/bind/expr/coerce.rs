@@ -12,8 +12,8 @@ use super::system_columns::reject_numeric_xmin;
 use super::user_types::{cast_to_composite, cast_to_domain};
 use crate::bind::stored_text::rewrite_literal;
 use crate::bind::{Binder, error_at, type_name};
-use crate::syntax::token::Pos;
 use crate::tree::Expr;
+use cairn_sql_parser::lexer::token::Pos;
 
 /// A bound expression with the position of its first token, for error messages.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ pub(crate) fn try_coerce(
     if to.id == TypeId::ANY || from == to {
         return Ok(Some(arg.expr));
     }
-    if to.id.is_users() {
+    if to.id.is_user_defined() {
         if to.id.is_domain() {
             return cast_to_domain(binder, arg, to, context);
         }
@@ -82,7 +82,7 @@ pub(super) fn coerce_explicit(binder: &mut Binder<'_>, arg: LocatedExpr, to: Typ
     let cast = try_coerce(binder, arg, to, CastContext::Explicit).map_err(|error| error.at(pos + 1))?;
     let mut cast = cast.ok_or_else(|| cannot_cast(from, to.id).at(pos + 1))?;
     if !to.id.is_domain()
-        && let Some(said) = cast.said_mut()
+        && let Some(said) = cast.annotations_mut()
     {
         said.domain = None;
     }

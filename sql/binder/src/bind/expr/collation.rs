@@ -15,9 +15,9 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use crate::bind::namespace::find_schema;
 use crate::bind::{Binder, Clause, error_at, type_name};
-use crate::syntax::ast::Name;
-use crate::syntax::token::Pos;
 use crate::tree::{Body, Expr, Query, RelId};
+use cairn_sql_parser::ast::Name;
+use cairn_sql_parser::lexer::token::Pos;
 
 pub(crate) const COLLATE_HINT: &str = "Use the COLLATE clause to set the collation explicitly.";
 

@@ -8,9 +8,9 @@ use super::once::with_operand;
 use super::operator::{make_operator, resolve_equality};
 use super::{bind_condition, bind_expr, bind_value};
 use crate::bind::{Binder, error_at};
-use crate::syntax::ast;
-use crate::syntax::token::Pos;
 use crate::tree::Expr;
+use cairn_sql_parser::ast;
+use cairn_sql_parser::lexer::token::Pos;
 
 pub(super) fn bind_case(
     binder: &mut Binder<'_>,

@@ -14,9 +14,9 @@ use super::operator::make_operator;
 use super::system_columns::bind_system_column;
 use crate::bind::Binder;
 use crate::bind::namespace::resolve_relation;
-use crate::syntax::ast::{self, Distinct, ExprKind, Name, Query, TableRefKind, Target};
-use crate::syntax::token::Pos;
 use crate::tree::Expr;
+use cairn_sql_parser::ast::{self, Distinct, ExprKind, Name, Query, TableRefKind, Target};
+use cairn_sql_parser::lexer::token::Pos;
 
 /// `current_row(cursor name, table OID)` returns the `ctid` of the cursor's current row.
 static CURRENT_ROW: Function = Function {
@@ -57,7 +57,7 @@ pub(crate) fn add_ctid_column(binder: &Binder<'_>, query: &Query) -> Option<(Que
         && select.having.is_none()
         && select.into.is_none()
         && query.with.is_none()
-        && !select.targets.iter().any(|target| crate::syntax::walk::calls_aggregate(&target.expr));
+        && !select.targets.iter().any(|target| cairn_sql_parser::ast::walk::calls_aggregate(&target.expr));
     let Ok(Relation::Table(table)) = resolve_relation(binder, name) else { return None };
     if !plain || (!has_cheap_ctid(table) && query.locking.is_empty()) {
         return None;

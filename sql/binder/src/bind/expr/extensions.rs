@@ -11,9 +11,9 @@ use super::fold::call_or_constant;
 use super::json_row::named_fields;
 use crate::bind::Binder;
 use crate::bind::ddl::index::{no_default_class, no_such_class};
-use crate::syntax::ast::{self, ObjectName};
-use crate::syntax::token::Pos;
 use crate::tree::Expr;
+use cairn_sql_parser::ast::{self, ObjectName};
+use cairn_sql_parser::lexer::token::Pos;
 
 const NO_FUNCTION: &str =
     "No function matches the given name and argument types. You might need to add explicit type casts.";
@@ -57,7 +57,7 @@ pub(super) fn resolve_operator(
 /// Returns whether an extension installed in the schema has a function of this name.
 pub(super) fn has_function_in(binder: &Binder<'_>, name: &str, schema: Oid) -> bool {
     functions::by_name(name).iter().any(|function| {
-        let extension = extension::home_of(function.oid);
+        let extension = extension::provider_of(function.oid);
         extension.is_some() && binder.catalog.extension_schema(extension) == Some(schema)
     })
 }

@@ -9,9 +9,9 @@ use cairn_sql_types::{SqlError, SqlState};
 
 use super::{bind_expr, bind_value};
 use crate::bind::{Binder, error_at};
-use crate::syntax::ast::{self, Argument, Call, ExprKind, Name, ObjectName, OperatorName, SortBy, TypeName};
-use crate::syntax::token::Pos;
 use crate::tree::Expr;
+use cairn_sql_parser::ast::{self, Argument, Call, ExprKind, Name, ObjectName, OperatorName, SortBy, TypeName};
+use cairn_sql_parser::lexer::token::Pos;
 
 pub(super) fn bind_hypothetical(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos) -> Result<Expr, SqlError> {
     if call.args.len() != call.order_by.len() {

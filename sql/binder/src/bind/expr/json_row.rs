@@ -11,8 +11,8 @@ use crate::bind::from::nullable_rows::null_if_unmatched;
 use crate::bind::query::target::expand_star;
 use crate::bind::scope::{ScopeItem, find_item, find_unqualified};
 use crate::bind::{Binder, error_at};
-use crate::syntax::ast::{self, Body, Call, ExprKind, Name, Query, TableRef, TableRefKind};
 use crate::tree::Expr;
+use cairn_sql_parser::ast::{self, Body, Call, ExprKind, Name, Query, TableRef, TableRefKind};
 
 /// The names and values of a row's fields.
 pub(crate) type Fields = Vec<(String, Expr)>;
@@ -112,7 +112,9 @@ pub(super) fn bind_row_to_json(binder: &mut Binder<'_>, args: &[ast::Expr], pos:
             (true, 0, 1) => return Ok(placed.expr),
             (true, ..) => return Err(SqlError::unsupported("row_to_json() with pretty-printing").at(pos + 1)),
             // A value of a composite type carries its field names.
-            (false, 0, 1) if placed.ty().is_record() && (placed.ty().is_users() || binder.variables.is_some()) => {
+            (false, 0, 1)
+                if placed.ty().is_record() && (placed.ty().is_user_defined() || binder.variables.is_some()) =>
+            {
                 return bind_system_call(binder, "to_json", &[arg], pos);
             }
             _ => types.push(placed.ty()),

@@ -55,10 +55,10 @@ use super::routine::bind_numbered_argument;
 use super::scope::{bind_column_ref, find_unqualified};
 use super::types::{base_type, resolve_type};
 use super::{Binder, Clause, error_at, type_name};
-use crate::stack::too_deep;
-use crate::syntax::ast::{self, ExprKind, Name};
-use crate::syntax::token::Pos;
 use crate::tree::Expr;
+use cairn_sql_parser::ast::{self, ExprKind, Name};
+use cairn_sql_parser::lexer::token::Pos;
+use cairn_sql_parser::stack::too_deep;
 
 /// The maximum nesting of ROW constructors. Each level doubles the quotes in the text output, which therefore grows
 /// exponentially.
@@ -315,7 +315,7 @@ fn bind_collate(binder: &mut Binder<'_>, arg: &ast::Expr, collation: &[Name], po
         return Err(error_at(SqlState::DATATYPE_MISMATCH, message, pos));
     }
     record_collate_clause(binder, collation, pos);
-    if let Some(said) = value.said_mut() {
+    if let Some(said) = value.annotations_mut() {
         said.collation = Collated::Explicit(collation);
     }
     Ok(value)

@@ -5,8 +5,8 @@ use cairn_sql_types::{SqlError, SqlState};
 
 use super::bind_expr;
 use crate::bind::{Binder, error_at, type_name};
-use crate::syntax::ast::{Argument, Call, Expr, ExprKind};
-use crate::syntax::token::Pos;
+use cairn_sql_parser::ast::{Argument, Call, Expr, ExprKind};
+use cairn_sql_parser::lexer::token::Pos;
 
 /// Returns the call in positional notation. Raises 42883 if no overload has these parameters.
 pub(super) fn to_positional_call(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos) -> Result<Call, SqlError> {

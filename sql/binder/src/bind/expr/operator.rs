@@ -15,9 +15,9 @@ use super::sublink::{bind_quantified_subquery, bind_row_subquery_comparison};
 use super::{all_of, any_of, bind_expr, leftmost_pos, require_known_type};
 use crate::bind::stored_text::rewrite_extension_name;
 use crate::bind::{Binder, error_at, type_name};
-use crate::syntax::ast::{self, Between, ExprKind, OperatorName, Quantified, QuantifiedRight};
-use crate::syntax::token::Pos;
 use crate::tree::Expr;
+use cairn_sql_parser::ast::{self, Between, ExprKind, OperatorName, Quantified, QuantifiedRight};
+use cairn_sql_parser::lexer::token::Pos;
 
 pub(super) fn bind_prefix_operator(
     binder: &mut Binder<'_>,

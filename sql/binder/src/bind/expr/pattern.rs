@@ -8,9 +8,9 @@ use super::call::bind_system_call;
 use super::coerce::LocatedExpr;
 use super::operator::make_operator;
 use crate::bind::Binder;
-use crate::syntax::ast::{Match, MatchKind};
-use crate::syntax::token::Pos;
 use crate::tree::Expr;
+use cairn_sql_parser::ast::{Match, MatchKind};
+use cairn_sql_parser::lexer::token::Pos;
 
 pub(super) fn bind_pattern_match(binder: &mut Binder<'_>, matching: &Match, pos: Pos) -> Result<Expr, SqlError> {
     let arg = bind_expr(binder, &matching.arg)?;

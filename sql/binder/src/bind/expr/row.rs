@@ -12,9 +12,9 @@ use crate::bind::query::target::expand_star;
 use crate::bind::scope::{FoundColumn, bind_column_ref, find_item, find_unqualified, record_column_use};
 use crate::bind::types::get_user_type;
 use crate::bind::{Binder, error_at, type_name};
-use crate::syntax::ast::{self, ExprKind, Name};
-use crate::syntax::token::Pos;
 use crate::tree::Expr;
+use cairn_sql_parser::ast::{self, ExprKind, Name};
+use cairn_sql_parser::lexer::token::Pos;
 
 /// Binds `ROW(a, t.*, b)`.
 pub(super) fn bind_row(binder: &mut Binder<'_>, items: &[ast::Expr]) -> Result<Expr, SqlError> {
@@ -101,7 +101,7 @@ pub(super) fn bind_field_selection(
     }
     let (pos, start) = (arg.pos, leftmost_pos(arg));
     let arg = bind_value(binder, arg)?;
-    if arg.ty().id.is_users() && arg.ty().id.is_record() {
+    if arg.ty().id.is_user_defined() && arg.ty().id.is_record() {
         return select_attribute(binder, arg, &name.text, start);
     }
     if arg.ty().id != TypeId::RECORD {
@@ -153,7 +153,7 @@ fn column_types(binder: &Binder<'_>, row: &Expr) -> Result<Option<Vec<TypeId>>, 
         Expr::Row(fields, ty) if ty.id == TypeId::RECORD => {
             Ok(Some(fields.iter().map(|field| field.ty().id).collect()))
         }
-        row if row.ty().id.is_users() => {
+        row if row.ty().id.is_user_defined() => {
             Ok(get_user_type(binder, row.ty().id)?.attributes().map(cairn_sql_types::user::types_of))
         }
         _ => Ok(None),

@@ -10,9 +10,9 @@ use super::operator::{compare_rows, make_operator};
 use super::result_domain::array_domain;
 use crate::bind::query::{QueryMode, bind_subquery};
 use crate::bind::{Binder, error_at, type_name};
-use crate::syntax::ast::{self, ExprKind, OperatorName, Quantified};
-use crate::syntax::token::Pos;
 use crate::tree::{Expr, OutputColumn, Query, Subquery};
+use cairn_sql_parser::ast::{self, ExprKind, OperatorName, Quantified};
+use cairn_sql_parser::lexer::token::Pos;
 
 fn bind_sublink_query(binder: &mut Binder<'_>, query: &ast::Query) -> Result<Subquery, SqlError> {
     bind_subquery(binder, query, QueryMode::default())

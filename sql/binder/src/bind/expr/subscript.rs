@@ -8,9 +8,9 @@ use super::fold::call_or_constant;
 use super::result_domain::subscript_domain;
 use super::{bind_expr, bind_value};
 use crate::bind::{Binder, error_at, type_name};
-use crate::syntax::ast;
-use crate::syntax::token::Pos;
 use crate::tree::{Expr, Subscript};
+use cairn_sql_parser::ast;
+use cairn_sql_parser::lexer::token::Pos;
 
 /// The maximum number of array dimensions.
 const DIMENSIONS_MAX: usize = 6;

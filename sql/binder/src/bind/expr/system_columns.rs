@@ -14,9 +14,9 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, resolve};
 use crate::bind::scope::{FoundColumn, ScopeColumn, find_item, find_unqualified, record_column_use};
 use crate::bind::{Binder, Clause, error_at};
 use crate::key_query::{ROW_ID_TYPE, key_of};
-use crate::syntax::ast::Name;
-use crate::syntax::token::Pos;
 use crate::tree::{Expr, ROW_ID_COLUMN, RelId};
+use cairn_sql_parser::ast::Name;
+use cairn_sql_parser::lexer::token::Pos;
 
 /// The OID of `tideq`.
 const TIDEQ: u32 = 1292;

@@ -15,8 +15,8 @@ use super::coerce::{LocatedExpr, try_coerce};
 use super::fold::call_or_constant;
 use crate::bind::types::{base_type, get_user_type};
 use crate::bind::{Binder, error_at, type_name};
-use crate::syntax::ast::Call;
 use crate::tree::{Expr, FromItem, OutputColumn, Query, RelId, Subquery, Target};
+use cairn_sql_parser::ast::Call;
 
 /// Wraps a value of a domain's base type in a check of the domain's constraints.
 pub(crate) fn add_domain_check(binder: &mut Binder<'_>, value: Expr, domain: TypeId) -> Expr {

@@ -12,9 +12,9 @@ use super::result_domain::call_result_domain;
 use super::{bind_condition, bind_expr, bind_value};
 use crate::bind::query::order::{check_groupable, check_sortable};
 use crate::bind::{Binder, Clause, clause_name, error_at, type_name};
-use crate::syntax::ast::{self, Call, Name, Over, SortBy, WindowSpec};
-use crate::syntax::token::Pos;
 use crate::tree::{Expr, ExprSort, Frame, FrameBound, FrameExclusion, FrameUnits, WindowCall, WindowFunction};
+use cairn_sql_parser::ast::{self, Call, Name, Over, SortBy, WindowSpec};
+use cairn_sql_parser::lexer::token::Pos;
 
 pub(super) fn bind_window_call(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos) -> Result<Expr, SqlError> {
     check_window_allowed(binder, pos)?;

@@ -13,10 +13,10 @@ use crate::bind::expr::bind_value;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::bind::types::resolve_type;
 use crate::bind::{Binder, Clause, error_at};
-use crate::files::{FileCall, FileFormat, FileOption};
-use crate::syntax::ast::{self, Argument, Call, ExprKind, FunctionRef, TableRef};
-use crate::syntax::token::Pos;
 use crate::tree::{Expr, FromItem};
+use cairn_sql_parser::ast::{self, Argument, Call, ExprKind, FunctionRef, TableRef};
+use cairn_sql_parser::files::{FileCall, FileFormat, FileOption};
+use cairn_sql_parser::lexer::token::Pos;
 
 /// Returns the file format if the call is to a function that reads files.
 pub(crate) fn file_function_format(call: &Call) -> Option<FileFormat> {

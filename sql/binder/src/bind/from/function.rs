@@ -24,8 +24,8 @@ use crate::bind::routine::bind_routine_item;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::bind::types::{base_type, get_user_type, resolve_type};
 use crate::bind::{Binder, Clause, error_at};
-use crate::syntax::ast::{self, Alias, Call, ColumnDefinition, ExprKind, FunctionRef, TableRef};
 use crate::tree::{Expr, FromItem, RelId};
+use cairn_sql_parser::ast::{self, Alias, Call, ColumnDefinition, ExprKind, FunctionRef, TableRef};
 
 /// One bound call in a FROM item.
 struct FromFunction {
@@ -135,7 +135,7 @@ fn bind_from_function(
     }
     let call = bind_value(binder, &function.call)?;
     let ty = call.ty();
-    if ty.id.is_users() && ty.id.is_record() {
+    if ty.id.is_user_defined() && ty.id.is_record() {
         if let Some(definition) = function.columns.as_ref().and_then(|columns| columns.first()) {
             let message = "a column definition list is redundant for a function returning a named composite type";
             return Err(error_at(SqlState::SYNTAX_ERROR, message, definition.name.pos));

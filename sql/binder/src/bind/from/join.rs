@@ -12,8 +12,8 @@ use crate::bind::expr::result_domain::common_domain;
 use crate::bind::expr::{all_of, bind_condition};
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::bind::{Binder, Clause};
-use crate::syntax::ast::{self, Alias, JoinCondition, Name};
 use crate::tree::{Expr, FromItem, JoinKind, RelId};
+use cairn_sql_parser::ast::{self, Alias, JoinCondition, Name};
 
 pub(super) fn bind_join(
     binder: &mut Binder<'_>,

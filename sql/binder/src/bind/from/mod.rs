@@ -12,7 +12,7 @@ pub(super) mod view;
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::schema::{Column, Oid, Relation, Sequence, SystemRelation, Table};
 use cairn_sql_catalog::system::activity::{LOCKS, shows_sessions};
 use cairn_sql_types::functions::quote_ident;
@@ -28,8 +28,8 @@ use super::namespace::resolve_relation;
 use super::query::{QueryMode, bind_subquery};
 use super::scope::{CteState, ScopeColumn, ScopeItem};
 use super::{Binder, error_at};
-use crate::syntax::ast::{self, Alias, ObjectName, TableRef, TableRefKind};
 use crate::tree::{Expr, FromItem, OutputColumn, RelId};
+use cairn_sql_parser::ast::{self, Alias, ObjectName, TableRef, TableRefKind};
 
 /// Binds a FROM list and makes its items visible in the current query level.
 pub(super) fn bind_from(binder: &mut Binder<'_>, refs: &[TableRef]) -> Result<Vec<FromItem>, SqlError> {

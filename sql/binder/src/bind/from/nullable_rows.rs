@@ -13,9 +13,9 @@ use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 use crate::bind::Binder;
 use crate::bind::expr::system_columns::row_key_exprs;
 use crate::bind::scope::{FoundColumn, ScopeColumn, ScopeItem, find_item, record_column_use};
-use crate::syntax::ast::Name;
-use crate::syntax::token::Pos;
 use crate::tree::{Body, Distinct, Expr, FromItem, OutputColumn, Query, RelId, Subquery, Target};
+use cairn_sql_parser::ast::Name;
+use cairn_sql_parser::lexer::token::Pos;
 
 const BOOL: Type = Type::plain(TypeId::BOOL);
 

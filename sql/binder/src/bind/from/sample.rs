@@ -7,8 +7,8 @@ use super::{bind_cte_item, bind_subquery_item};
 use crate::bind::namespace::find_relation;
 use crate::bind::scope::ScopeItem;
 use crate::bind::{Binder, error_at};
-use crate::syntax::ast::{self, Alias, Call, ExprKind, TableRef};
 use crate::tree::FromItem;
+use cairn_sql_parser::ast::{self, Alias, Call, ExprKind, TableRef};
 
 /// Binds TABLESAMPLE as `SELECT * FROM t WHERE cairn_sampled(percent, seed, ROW(t.*))`.
 pub(super) fn bind_sample_item(
@@ -17,7 +17,7 @@ pub(super) fn bind_sample_item(
     table: &TableRef,
     visible: &[ScopeItem],
 ) -> Result<(FromItem, ScopeItem), SqlError> {
-    use crate::syntax::ast::{Name, Query, TableRefKind, Target};
+    use cairn_sql_parser::ast::{Name, Query, TableRefKind, Target};
     let method = &sample.method;
     let name = &sample.table;
     let with = name.parts.len() == 1 && bind_cte_item(binder, name, None)?.is_some();

@@ -17,8 +17,8 @@ use super::{bind_relation_item, make_scope_item};
 use crate::bind::Binder;
 use crate::bind::query::bind_query;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
-use crate::syntax::ast::{Alias, Name, ObjectName, Statement};
 use crate::tree::{Expr, FromItem, Query, Subquery};
+use cairn_sql_parser::ast::{Alias, Name, ObjectName, Statement};
 
 /// Records a relation that the view being defined depends on.
 pub(super) fn record_view_dependency(binder: &mut Binder<'_>, relation: &Relation, schema: &Arc<str>) {
@@ -88,7 +88,7 @@ pub(crate) fn bind_view_query(binder: &mut Binder<'_>, view: &View) -> Result<Qu
         Some(source) => (&source.text, Some(source.reads.clone())),
         None => (&view.query, None),
     };
-    let parsed = crate::parse::parse_statements(text)?;
+    let parsed = cairn_sql_parser::grammar::parse_statements(text)?;
     let [located] = parsed.as_slice() else {
         return Err(SqlError::internal("view definition is not a single statement"));
     };
@@ -121,7 +121,7 @@ pub(super) fn bind_view_item(
         binder.view_edits = rewrites;
         query
     });
-    let query = query.map_err(crate::position::without)?;
+    let query = query.map_err(cairn_sql_parser::position::strip)?;
     let rel = binder.new_rel();
     let named = query.columns.iter().zip(&view.columns).enumerate();
     let columns = named

@@ -9,10 +9,10 @@ use super::setop::{target_pos, unify_operands};
 use super::{QueryMode, bind_subquery};
 use crate::bind::scope::{CteState, ScopeCte};
 use crate::bind::{Binder, bind_statement, error_at, type_name};
-use crate::syntax::ast::{self, TableRef, TableRefKind, With};
-use crate::syntax::tables::{first_read, first_read_by, first_read_in};
-use crate::syntax::token::Pos;
 use crate::tree::{Body, Cte, CteId, OutputColumn, Query, SetKind, Subquery};
+use cairn_sql_parser::ast::tables::{first_read, first_read_by, first_read_in};
+use cairn_sql_parser::ast::{self, TableRef, TableRefKind, With};
+use cairn_sql_parser::lexer::token::Pos;
 
 /// Binds the CTEs and adds them to the current query level.
 pub(crate) fn bind_with(binder: &mut Binder<'_>, with: Option<&With>) -> Result<Vec<Cte>, SqlError> {

@@ -11,8 +11,8 @@ use cairn_sql_types::{Datum, SqlError, Type, TypeId, resolve};
 use super::group::GroupRewriter;
 use crate::bind::Binder;
 use crate::bind::expr::bind_expr;
-use crate::syntax::ast;
 use crate::tree::{AggregateCall, Expr};
+use cairn_sql_parser::ast;
 
 /// Marks a direct argument in the expansion of a hypothetical-set aggregate. Grouping removes the marker.
 static DIRECT: Function = Function {

@@ -12,9 +12,9 @@ use super::select::TargetEntry;
 use crate::bind::expr::bind_value;
 use crate::bind::scope::find_unqualified;
 use crate::bind::{Binder, Clause, error_at};
-use crate::syntax::ast::{self, ExprKind, GroupItem};
-use crate::syntax::token::Pos;
 use crate::tree::{Expr, ExprSort, FrameBound, FromItem, Grouping, RelId, Select};
+use cairn_sql_parser::ast::{self, ExprKind, GroupItem};
+use cairn_sql_parser::lexer::token::Pos;
 
 /// The maximum number of grouping sets, as in PostgreSQL.
 const SETS_MAX: usize = 4096;

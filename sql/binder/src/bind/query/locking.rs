@@ -8,8 +8,8 @@ use cairn_sql_types::{SqlError, SqlState};
 use super::group::table_of_rel;
 use crate::bind::access::check_lockable_item;
 use crate::bind::{Binder, error_at};
-use crate::syntax::ast::{self, Name};
 use crate::tree::{Body, Distinct, FromItem, JoinKind, LockStrength, LockWait, Locking, Query, RelId};
+use cairn_sql_parser::ast::{self, Name};
 
 /// Binds a query's locking clauses, with PostgreSQL's restrictions.
 pub(super) fn bind_locking(binder: &mut Binder<'_>, syntax: &ast::Query, query: &mut Query) -> Result<(), SqlError> {

@@ -24,8 +24,8 @@ use super::expr::bind_expr;
 use super::expr::coerce::coerce_to_bigint;
 use super::rewrite::late_calls::with_late_calls;
 use super::{Binder, Clause, error_at};
-use crate::syntax::ast::{self, ExprKind, LockWait};
 use crate::tree::{Body, Expr, FromItem, OutputColumn, Query, RelId, Subquery, Target};
+use cairn_sql_parser::ast::{self, ExprKind, LockWait};
 
 /// Options for binding a query.
 #[derive(Clone, Copy, Debug, Default)]

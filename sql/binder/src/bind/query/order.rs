@@ -6,9 +6,9 @@ use super::select::TargetEntry;
 use crate::bind::expr::collation::check_one_collation;
 use crate::bind::expr::{bind_value, leftmost_pos};
 use crate::bind::{Binder, Clause, error_at, type_name};
-use crate::syntax::ast::{self, ExprKind, SortBy};
-use crate::syntax::token::Pos;
 use crate::tree::{Expr, OutputColumn, SortKey};
+use cairn_sql_parser::ast::{self, ExprKind, SortBy};
+use cairn_sql_parser::lexer::token::Pos;
 
 pub(super) fn bind_order_by(
     binder: &mut Binder<'_>,

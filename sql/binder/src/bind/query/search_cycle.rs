@@ -12,11 +12,11 @@
 use cairn_sql_types::{SqlError, SqlState};
 
 use crate::bind::error_at;
-use crate::syntax::ast::{
+use cairn_sql_parser::ast::{
     Alias, Body, Call, Cte, Distinct, Expr, ExprKind, Name, ObjectName, OperatorName, Quantified, QuantifiedRight,
     Query, Select, SetKind, TableRef, TableRefKind, Target,
 };
-use crate::syntax::token::Pos;
+use cairn_sql_parser::lexer::token::Pos;
 
 /// Returns the CTE with its SEARCH and CYCLE clauses expanded. `columns` are its column names without the added ones.
 pub(super) fn expand_search_cycle(item: &Cte, columns: &[&str]) -> Result<Cte, SqlError> {

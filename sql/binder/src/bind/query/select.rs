@@ -16,9 +16,9 @@ use crate::bind::expr::window::check_window_names;
 use crate::bind::from::bind_from;
 use crate::bind::from::nullable_rows::add_presence_columns;
 use crate::bind::{Binder, Clause, error_at};
-use crate::syntax::ast;
-use crate::syntax::token::Pos;
 use crate::tree::{Body, Distinct, Expr, Grouping, OutputColumn, Query, Select, SortKey, Target};
+use cairn_sql_parser::ast;
+use cairn_sql_parser::lexer::token::Pos;
 
 /// A select-list entry while its SELECT is being bound.
 #[derive(Clone, Debug)]

@@ -12,8 +12,8 @@ use crate::bind::expr::collation::{
     CollationState, column_collation, implicit_collation_mismatch, is_collatable, merge_collations,
 };
 use crate::bind::expr::result_domain::common_domain;
-use crate::syntax::ast;
 use crate::tree::{Body, Distinct, Expr, OutputColumn, Query, SetKind, Subquery, Target};
+use cairn_sql_parser::ast;
 
 pub(super) fn bind_set_operation(
     binder: &mut Binder<'_>,
@@ -276,7 +276,7 @@ fn make_set_operation(kind: SetKind, all: bool, left: Query, right: Query) -> Qu
 
 /// Returns the terms of a chain `a UNION b UNION c ...` in which all operators agree on ALL.
 fn flatten_unions<'q>(all: bool, left: &'q ast::Query, right: &'q ast::Query) -> Vec<&'q ast::Query> {
-    use crate::syntax::ast::Body as SyntaxBody;
+    use cairn_sql_parser::ast::Body as SyntaxBody;
     let (mut terms, mut first) = (vec![right], left);
     while let SyntaxBody::SetOperation { kind: ast::SetKind::Union, all: inner, left, right } = &first.body
         && *inner == all
@@ -296,7 +296,7 @@ fn flatten_unions<'q>(all: bool, left: &'q ast::Query, right: &'q ast::Query) ->
 
 /// Returns the position of a target of the query's leftmost SELECT.
 pub(crate) fn target_pos(syntax: &ast::Query, index: usize) -> u32 {
-    use crate::syntax::ast::Body as SyntaxBody;
+    use cairn_sql_parser::ast::Body as SyntaxBody;
     match &syntax.body {
         SyntaxBody::Select(select) => select.targets.get(index).map_or(syntax.pos, |target| target.expr.pos),
         SyntaxBody::Values(rows) => rows.first().and_then(|row| row.get(index)).map_or(syntax.pos, |value| value.pos),
@@ -306,7 +306,7 @@ pub(crate) fn target_pos(syntax: &ast::Query, index: usize) -> u32 {
 
 /// Returns the number of targets of the query's leftmost SELECT.
 fn target_count(syntax: &ast::Query) -> usize {
-    use crate::syntax::ast::Body as SyntaxBody;
+    use cairn_sql_parser::ast::Body as SyntaxBody;
     match &syntax.body {
         SyntaxBody::Select(select) => select.targets.len(),
         SyntaxBody::Values(rows) => rows.first().map_or(0, Vec::len),

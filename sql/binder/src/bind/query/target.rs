@@ -13,9 +13,9 @@ use crate::bind::expr::user_types::expand_attributes;
 use crate::bind::expr::{bind_expr, bind_value};
 use crate::bind::scope::{FoundColumn, ScopeColumn, find_item, find_unqualified, record_column_use};
 use crate::bind::{Binder, error_at};
-use crate::syntax::ast::{self, ExprKind, Name};
-use crate::syntax::token::Pos;
 use crate::tree::Expr;
+use cairn_sql_parser::ast::{self, ExprKind, Name};
+use cairn_sql_parser::lexer::token::Pos;
 
 /// A column of `*`: its name, its value, and the relation and attribute number that it comes from.
 pub(crate) type StarColumn = (Arc<str>, Expr, Option<(Oid, i16)>);
@@ -63,7 +63,7 @@ fn expand_star_target(binder: &mut Binder<'_>, target: &ast::Target) -> Result<O
             }
             _ => {
                 let row = bind_value(binder, arg)?;
-                if row.ty().id.is_users() && row.ty().id.is_record() {
+                if row.ty().id.is_user_defined() && row.ty().id.is_record() {
                     let fields = expand_attributes(binder, &row)?;
                     return Ok(Some(fields.into_iter().map(|(name, field)| (name, field, None)).collect()));
                 }

@@ -11,8 +11,8 @@ use crate::bind::expr::bind_expr;
 use crate::bind::expr::coerce::{LocatedExpr, coerce_to_common_type};
 use crate::bind::expr::collation::{CollationState, expr_collation, is_collatable};
 use crate::bind::{Binder, Clause, error_at};
-use crate::syntax::ast;
 use crate::tree::{Body, Expr, OutputColumn, Query};
+use cairn_sql_parser::ast;
 
 /// Binds VALUES. Each column has the common type of its values, and is named `column1`, `column2` and so on.
 pub(super) fn bind_values(

@@ -103,7 +103,7 @@ impl<'b, 'a> Walk<'b, 'a> {
     fn statement(&mut self, statement: &mut Statement) {
         let mark = self.stages.len();
         self.demand = Demand::Perhaps;
-        statement.visit_frame(self);
+        statement.visit_conflict_and_returning(self);
         let (with, from, filter) = match statement {
             Statement::Query(query) => return self.whole(query, Demand::All),
             Statement::Insert(insert) => {

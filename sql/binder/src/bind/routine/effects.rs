@@ -8,9 +8,9 @@ use cairn_sql_catalog::schema::{Oid, Relation};
 use cairn_sql_types::Datum;
 use cairn_sql_types::functions::{is_of_large_objects, procedure};
 
-use crate::syntax::lexer::tokenize;
-use crate::syntax::token::{Token, TokenKind};
 use crate::tree::Expr;
+use cairn_sql_parser::lexer::token::{Token, TokenKind};
+use cairn_sql_parser::lexer::tokenize;
 
 /// Keywords that may write or lock rows, wherever they appear in a body.
 const WRITES: &[&str] = &["delete", "execute", "insert", "merge", "share", "update"];

@@ -36,10 +36,12 @@ use super::query::{QueryMode, bind_subquery};
 use super::scope::{FoundColumn, Level, ScopeColumn, ScopeItem, record_column_use};
 use super::types::{base_type, get_user_type, resolve_type};
 use super::{Binder, Clause, error_at, type_name};
-use crate::parse::parse_statements;
-use crate::syntax::ast::{self, Body, Call, Distinct, ExprKind, FunctionRef, ObjectName, Query, Statement, TableRef};
-use crate::syntax::token::Pos;
 use crate::tree::{Expr, FromItem, OutputColumn, Query as Bound, Subquery, Target};
+use cairn_sql_parser::ast::{
+    self, Body, Call, Distinct, ExprKind, FunctionRef, ObjectName, Query, Statement, TableRef,
+};
+use cairn_sql_parser::grammar::parse_statements;
+use cairn_sql_parser::lexer::token::Pos;
 
 /// A result column of a function: its name, if any, and its type.
 pub(crate) type ResultColumn = (Option<Arc<str>>, Type);
@@ -52,7 +54,7 @@ pub(crate) struct FunctionBody {
 
 /// Parses a body, which must be a single query. `wrap` may embed its text in another query first.
 pub(super) fn parse_body(text: &str, wrap: impl Fn(&str) -> String) -> Result<FunctionBody, SqlError> {
-    let whole = crate::parse(text)?;
+    let whole = cairn_sql_parser::parse(text)?;
     let [only] = whole.as_slice() else {
         let what = if whole.is_empty() {
             "a SQL function with an empty body"
@@ -393,7 +395,7 @@ fn in_body<T>(
     binder.parameter_level = parameters;
     binder.levels.pop();
     result.map_err(|error| {
-        let mut error = crate::position::without(error);
+        let mut error = cairn_sql_parser::position::strip(error);
         error.fields_mut().context.get_or_insert_with(|| format!("SQL function \"{}\" during inlining", routine.name));
         error
     })

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::role::{READ_SERVER_FILES, WRITE_SERVER_FILES};
 use cairn_sql_catalog::schema::{Column, Relation, Table};
 use cairn_sql_types::encoding::Encoding;
@@ -15,9 +15,9 @@ use crate::bind::dml::{resolve_target_table, table_column};
 use crate::bind::namespace::{find_relation, resolve_table};
 use crate::bind::query::bind_query;
 use crate::bind::{Binder, Clause, error_at};
-use crate::syntax::ast::{Body, Name, ObjectName};
-use crate::syntax::ddl::{Copy as CopySyntax, CopyOption};
 use crate::utility::{Copy, CopyFormat, CopySource};
+use cairn_sql_parser::ast::ddl::{Copy as CopySyntax, CopyOption};
+use cairn_sql_parser::ast::{Body, Name, ObjectName};
 
 pub(super) fn bind_copy(binder: &mut Binder<'_>, syntax: &CopySyntax) -> Result<Copy, SqlError> {
     let file: Option<Arc<str>> = syntax.file.as_deref().map(Arc::from);
@@ -35,7 +35,7 @@ pub(super) fn bind_copy(binder: &mut Binder<'_>, syntax: &CopySyntax) -> Result<
                         check_access(binder, relation, Privileges::INSERT)?;
                     }
                     let hint = "To enable copying to a view, provide an INSTEAD OF INSERT trigger.";
-                    resolve_target_table(binder, name, "copy to").map_err(crate::position::without).map_err(
+                    resolve_target_table(binder, name, "copy to").map_err(cairn_sql_parser::position::strip).map_err(
                         |mut error| {
                             if error.fields_mut().detail.take_if(|detail| detail.starts_with("Views")).is_some() {
                                 error = error.hint(hint);
@@ -83,7 +83,7 @@ fn copied_table(binder: &Binder<'_>, name: &ObjectName) -> Result<Arc<Table>, Sq
         let message = format!("cannot copy from view \"{}\"", view.name);
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).hint("Try the COPY (SELECT ...) TO variant."));
     }
-    resolve_table(binder, name).map_err(crate::position::without)
+    resolve_table(binder, name).map_err(cairn_sql_parser::position::strip)
 }
 
 fn copied_columns(table: &Table, names: &[Name]) -> Result<Vec<usize>, SqlError> {
@@ -93,7 +93,7 @@ fn copied_columns(table: &Table, names: &[Name]) -> Result<Vec<usize>, SqlError>
     }
     let mut columns = Vec::with_capacity(names.len());
     for name in names {
-        let index = table_column(table, name).map_err(crate::position::without)?;
+        let index = table_column(table, name).map_err(cairn_sql_parser::position::strip)?;
         if table.columns[index].generated {
             let message = format!("column \"{}\" is a generated column", name.text);
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
@@ -285,7 +285,7 @@ fn option_columns(option: &CopyOption, source: &CopySource) -> Result<Vec<usize>
                 .columns
                 .iter()
                 .map(|name| {
-                    let index = table_column(table, name).map_err(crate::position::without)?;
+                    let index = table_column(table, name).map_err(cairn_sql_parser::position::strip)?;
                     match copied.contains(&index) {
                         true => Ok(index),
                         false => {

@@ -15,13 +15,13 @@ use super::namespace::{resolve_relation, resolve_table, system_catalog_denied, w
 use super::query::bind_query;
 use super::types::resolve_type;
 use super::{Binder, Clause, bind_statement, error_at};
-use crate::syntax::ast::{self, ObjectName};
-use crate::syntax::ddl::Utility as UtilitySyntax;
 use crate::tree::Utility;
+use cairn_sql_parser::ast::ddl::Utility as UtilitySyntax;
+use cairn_sql_parser::ast::{self, ObjectName};
 
 pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> Result<Utility, SqlError> {
     Ok(match syntax {
-        UtilitySyntax::Plain(utility) => utility.clone(),
+        UtilitySyntax::Plain(utility) => Utility::from(utility),
         UtilitySyntax::Begin { modes, start } => Utility::Begin { modes: *modes, start: *start },
         UtilitySyntax::Savepoint(name) => Utility::Savepoint(name.text.to_string()),
         UtilitySyntax::RollbackTo(name) => Utility::RollbackTo(name.text.to_string()),
@@ -35,14 +35,15 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
         UtilitySyntax::Prepare { name, types, text: (start, end) } => {
             let types = types.iter().map(|ty| resolve_type(binder, ty)).collect::<Result<_, _>>()?;
             let text = binder.source.get(*start as usize..*end as usize).unwrap_or_default().to_owned();
-            let offset = crate::position::character(&binder.source, *start) - 1;
+            let offset = cairn_sql_parser::position::character(&binder.source, *start) - 1;
             Utility::Prepare { name: name.text.to_string(), types, text, offset }
         }
         UtilitySyntax::Execute { name, args } => {
             let placed = binder.in_clause(Clause::Execute, |binder| {
                 args.iter().map(|arg| bind_expr(binder, arg)).collect::<Result<Vec<_>, SqlError>>()
             })?;
-            let positions = placed.iter().map(|arg| crate::position::character(&binder.source, arg.pos)).collect();
+            let positions =
+                placed.iter().map(|arg| cairn_sql_parser::position::character(&binder.source, arg.pos)).collect();
             let args = placed.into_iter().map(|arg| arg.expr).collect();
             Utility::Execute { name: name.text.to_string(), args, positions }
         }
@@ -58,7 +59,7 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
         UtilitySyntax::Vacuum { tables, vacuum } => {
             let mut found = Vec::with_capacity(tables.len());
             for (name, columns) in tables {
-                let table = match resolve_relation(binder, name).map_err(crate::position::without)? {
+                let table = match resolve_relation(binder, name).map_err(cairn_sql_parser::position::strip)? {
                     Relation::Table(table) => table.clone(),
                     // System relations are computed on demand, so there is nothing to do.
                     Relation::System(relation) if !relation.view => continue,
@@ -72,7 +73,7 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
                     }
                 };
                 for column in columns {
-                    table_column(&table, column).map_err(crate::position::without)?;
+                    table_column(&table, column).map_err(cairn_sql_parser::position::strip)?;
                 }
                 found.push(table);
             }
@@ -97,7 +98,7 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
 }
 
 fn bind_explained(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<crate::tree::Statement, SqlError> {
-    use crate::syntax::ast::Statement;
+    use cairn_sql_parser::ast::Statement;
     let bound = bind_statement(binder, statement)?;
     let explainable = match (statement, &bound) {
         (Statement::Utility(utility), _) => {
@@ -116,7 +117,7 @@ fn bind_explained(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result
 fn tables_to_lock(binder: &mut Binder<'_>, names: &[ObjectName]) -> Result<Vec<Arc<Table>>, SqlError> {
     let mut tables = Vec::new();
     for name in names {
-        let relation = resolve_relation(binder, name).map_err(crate::position::without)?.clone();
+        let relation = resolve_relation(binder, name).map_err(cairn_sql_parser::position::strip)?.clone();
         match &relation {
             Relation::Table(_) | Relation::View(_) => {
                 let mut seen = Vec::new();
