@@ -25,6 +25,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use crate::constraints::cross_shard;
 use crate::dml::{by_coordinator, global_tables, insert};
 use crate::participant::connection::ExecutionMode;
+use crate::participant::session_context;
 use crate::query::results::{self, RemoteResult};
 use crate::query::{fast_path, gather, partial, routing, sizes};
 use crate::schema::propagate;
@@ -61,6 +62,7 @@ pub async fn run_distributed(
     let Some(mut statement) = prepared.statement().cloned() else { return Ok(Err(prepared)) };
     if prepared.tables().iter().any(|used| used.write) {
         backend.check_tables_writable(command_name(&statement), prepared.tables())?;
+        session_context::check_role_for_writes(backend, &prepared)?;
     }
     let changes = !matches!(statement, Statement::Query(_));
     backend.remote_state.get_mut().accessed_rows =

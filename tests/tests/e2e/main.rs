@@ -73,6 +73,7 @@ mod rebalancing;
 mod reindex;
 mod restarts;
 mod restore_targets;
+mod sharded_answers;
 mod shards;
 mod spread;
 mod sql;

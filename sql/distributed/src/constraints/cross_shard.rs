@@ -63,6 +63,8 @@ pub(crate) struct RowChange {
     /// If there is no new version: whether the row was deleted. Otherwise its primary key has changed to an unknown
     /// value.
     pub(crate) deletes: bool,
+    /// Changes with the same number come from the same statement, in no particular order.
+    pub(crate) action_number: u64,
 }
 
 /// A row-change report from one replica set.
@@ -71,6 +73,8 @@ pub(crate) struct ChangeReport {
     pub(crate) payload: String,
     /// The statement that caused the changes can delete rows.
     pub(crate) deletes: bool,
+    /// The number of referential actions that had been sent when the report arrived.
+    pub(crate) action_number: u64,
 }
 
 /// Pairs the deletion and the insertion that represent a primary key change, if there is exactly one of each.
@@ -82,7 +86,7 @@ fn pair_key_change(changes: &mut Vec<RowChange>) {
     if (gone, came) == (1, 1)
         && let Some(came) = changes.iter().position(comes)
     {
-        let after = changes.swap_remove(came).after;
+        let after = changes.remove(came).after;
         changes.iter_mut().filter(|one| goes(one)).for_each(|one| one.after.clone_from(&after));
     }
 }
@@ -257,12 +261,14 @@ pub(crate) async fn enforce_cross_shard_constraints(
     loop {
         if backend.remote_state.get().captures_locally {
             let words = Arc::from(capture_setting_for(backend, ""));
-            let deletes = backend.remote_state.get().may_delete;
+            let state = backend.remote_state.get();
+            let (deletes, action_number) = (state.may_delete, state.action_number);
             for report in capture::collect_change_reports(backend, words, deadline).await? {
                 backend.remote_state.get_mut().change_reports.push(ChangeReport {
                     replica_set: "".into(),
                     payload: report,
                     deletes,
+                    action_number,
                 });
             }
             capture::begin_change_capture(backend);
@@ -306,7 +312,7 @@ fn decode_change_reports(
     concerns: &CrossShardConstraints,
 ) -> Result<(BTreeMap<Oid, Vec<RowChange>>, MisplacedRows), SqlError> {
     let (mut changes, mut strayed) = (BTreeMap::<Oid, Vec<RowChange>>::new(), MisplacedRows::new());
-    for ChangeReport { replica_set: cluster, payload: report, deletes } in
+    for ChangeReport { replica_set: cluster, payload: report, deletes, action_number } in
         std::mem::take(&mut backend.remote_state.get_mut().change_reports)
     {
         let bytes = from_hex(&report).ok_or_else(malformed_report)?;
@@ -323,7 +329,7 @@ fn decode_change_reports(
                 let place = distribution_columns(table).iter().map(|column| row[*column].clone()).collect();
                 strayed.entry((number, cluster.clone())).or_default().push(place);
             }
-            changes.entry(number).or_default().push(RowChange { before, after, deletes });
+            changes.entry(number).or_default().push(RowChange { before, after, deletes, action_number });
         }
     }
     changes.values_mut().for_each(pair_key_change);

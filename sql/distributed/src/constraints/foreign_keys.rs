@@ -91,6 +91,7 @@ struct RemovedKey {
     new: Option<Vec<Datum>>,
     /// The row was deleted.
     deletes: bool,
+    action_number: u64,
 }
 
 impl RemovedKey {
@@ -102,7 +103,12 @@ impl RemovedKey {
         let is_same =
             |new: &Vec<Datum>| old.iter().zip(new).enumerate().all(|(at, (one, other))| one.same(ty(at), other));
         let stays = new.as_ref().is_some_and(is_same);
-        (!stays).then(|| Self { old, deletes: change.deletes && new.is_none(), new })
+        (!stays).then(|| Self {
+            old,
+            deletes: change.deletes && new.is_none(),
+            new,
+            action_number: change.action_number,
+        })
     }
 
     fn action(&self, key: &ForeignKey) -> ForeignAction {
@@ -366,21 +372,30 @@ async fn run_referential_actions(
     let types: Vec<TypeId> = key.columns.iter().map(|column| child.columns[*column].ty.id).collect();
     let (mut kept, mut unknown) = (KeyValues::new(), KeyValues::new());
     let (mut deleted, mut updated) = (Vec::new(), Vec::new());
+    let covers_primary_key = table.primary_key().iter().all(|column| key.target_columns.contains(column));
     for gone in changes.iter().filter_map(|change| RemovedKey::of(change, table, key)) {
         let Some(own) = convert_exactly(&gone.old, &types) else { continue };
         match gone.action(key) {
             ForeignAction::NoAction | ForeignAction::Restrict => kept.extend(single_key(child, key, &own)?),
             ForeignAction::Cascade if gone.deletes => deleted.push(own),
             ForeignAction::Cascade if gone.new.is_none() => unknown.extend(single_key(child, key, &own)?),
+            // The row's primary key has changed, but the referenced columns may not have.
+            _ if gone.new.is_none() && !gone.deletes && !covers_primary_key => {
+                unknown.extend(single_key(child, key, &own)?)
+            }
             _ => updated.push((own, gone)),
         }
+    }
+    let (updated, cyclic) = order_key_updates(table, key, updated)?;
+    for (own, _) in cyclic {
+        unknown.extend(single_key(child, key, &own)?);
     }
     let restricts =
         |change| RemovedKey::of(change, table, key).is_some_and(|gone| gone.action(key) == ForeignAction::Restrict);
     check_no_children(backend, table, child, key, kept, changes.iter().any(restricts), deadline).await?;
     if first_referenced_key(backend, child, key, &unknown, deadline).await?.is_some() {
-        let what = "cross-shard ON UPDATE CASCADE for several changed keys in one statement";
-        return Err(unsupported(what).into());
+        let what = "a cross-shard ON UPDATE action for several changed keys in one statement";
+        return Err(unsupported(what).hint("Change one key per statement.").into());
     }
     for rows in deleted.chunks(BATCH_KEYS) {
         let text = format!(
@@ -399,6 +414,43 @@ async fn run_referential_actions(
         }
     }
     Ok(())
+}
+
+/// Removed keys, each with its old value in the types of the referencing columns.
+type KeyUpdates = Vec<(Vec<Datum>, RemovedKey)>;
+
+/// Orders the key changes of each statement so that the children of a key leave it before other children take it.
+/// Otherwise the action for that key would apply to both. Returns separately the changes that no order satisfies,
+/// because they form a cycle or lead into one.
+fn order_key_updates(
+    table: &Table,
+    key: &ForeignKey,
+    updates: KeyUpdates,
+) -> Result<(KeyUpdates, KeyUpdates), SqlError> {
+    let encode = |removed: &RemovedKey, values: &[Datum]| {
+        encode_columns(table, &key.target_columns, values).map(|bytes| (removed.action_number, bytes))
+    };
+    let mut by_old_key = BTreeMap::new();
+    for (at, (_, removed)) in updates.iter().enumerate() {
+        by_old_key.insert(encode(removed, &removed.old)?, at);
+    }
+    // For each change, the changes that take the key that it frees.
+    let (mut followers, mut ready) = (vec![Vec::new(); updates.len()], Vec::new());
+    for (at, (_, removed)) in updates.iter().enumerate().rev() {
+        let cascades = |new: &&Vec<Datum>| key.on_update == ForeignAction::Cascade && !new.iter().any(Datum::is_null);
+        let new_key = removed.new.as_ref().filter(cascades).map(|new| encode(removed, new)).transpose()?;
+        match new_key.and_then(|new_key| by_old_key.get(&new_key)) {
+            Some(&previous) if previous != at => followers[previous].push(at),
+            _ => ready.push(at),
+        }
+    }
+    let mut remaining: Vec<_> = updates.into_iter().map(Some).collect();
+    let mut ordered = Vec::with_capacity(remaining.len());
+    while let Some(at) = ready.pop() {
+        ordered.extend(remaining[at].take());
+        ready.append(&mut followers[at]);
+    }
+    Ok((ordered, remaining.into_iter().flatten().collect()))
 }
 
 /// Fails with 23503 if child rows reference removed keys. With `restricts`, it does so even if another parent row
@@ -551,7 +603,9 @@ async fn run_foreign_key_query(
     deadline: Option<Instant>,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
     let all_types = types.iter().copied().cycle().take(rows.iter().map(Vec::len).sum());
-    backend.remote_state.get_mut().may_delete = text.starts_with("DELETE");
+    let state = backend.remote_state.get_mut();
+    state.may_delete = text.starts_with("DELETE");
+    state.action_number += 1;
     let Some(location) = TableLocation::of_table(table) else {
         cross_shard::advance_command(backend)?;
         backend.remote_state.get_mut().captures_locally = true;

@@ -14,7 +14,7 @@ use cairn_sql_exec::tag::Tag;
 use cairn_sql_router::placement::{StatementLocation, TableLocation};
 use cairn_sql_types::{SqlError, SqlState};
 
-use crate::participant::pool;
+use crate::participant::{pool, session_context};
 use crate::query::routing;
 use crate::transaction::deadlock;
 
@@ -24,7 +24,10 @@ fn can_push_down_copy(backend: &Backend, copy: &Copy, prepared: &Prepared) -> bo
     let has_own_types = backend.catalog().user_types().next().is_some();
     match &copy.source {
         _ if copy.filter.is_some() || has_own_types && copy.format.binary => false,
-        CopySource::Table(table, _) => !table.columns.iter().any(|column| column.ty.id.is_oid_alias()),
+        CopySource::Table(table, _) => {
+            !table.columns.iter().any(|column| column.ty.id.is_oid_alias())
+                && !session_context::may_be_shadowed(backend, std::slice::from_ref(table), &prepared.text)
+        }
         CopySource::Query(query) => routing::can_push_down(backend, prepared, &mut Statement::Query(query.clone())),
     }
 }
@@ -41,6 +44,7 @@ pub(crate) async fn push_down_copy(
         return Ok(None);
     };
     let [set] = sets.as_slice() else { return Ok(None) };
+    session_context::check_role_for_writes(backend, prepared)?;
     let catalog = backend.catalog();
     let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table).filter(|_| used.write));
     let has_defaults = |column: &Column| column.default.is_some() || column.identity.is_some();

@@ -29,6 +29,7 @@ use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 use crate::constraints::{conflicts, cross_shard};
 use crate::dml::by_coordinator::{self, Returning};
 use crate::dml::row_by_row::{self, coordinator_upsert};
+use crate::participant::session_context;
 use crate::query::evaluate;
 use crate::query::partial;
 use crate::query::results::{self, BinaryValue, RemoteResult};
@@ -198,6 +199,7 @@ pub(crate) async fn insert_copied_rows_remotely(
     let Some(Statement::Insert(insert)) = prepared.statement() else {
         return Err(SqlError::internal("internal INSERT was bound as another kind of statement").into());
     };
+    session_context::check_role_for_writes(backend, &prepared)?;
     let (into, rows) = append_defaults(backend, insert, rows.to_vec(), &[], deadline).await?;
     insert_remote_rows_silently(backend, table, &into, rows, deadline).await?;
     let is_own = |key: &ForeignKey| key.target == table.oid;

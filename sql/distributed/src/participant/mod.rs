@@ -6,4 +6,5 @@ pub(crate) mod fencing;
 pub(crate) mod pool;
 pub mod replica_sets;
 pub mod savepoints;
+pub(crate) mod session_context;
 pub(crate) mod settings;

@@ -74,6 +74,8 @@ pub(crate) struct DistributedState {
     pub(crate) captures_locally: bool,
     /// The current command can delete rows.
     pub(crate) may_delete: bool,
+    /// Counts the referential actions that have been sent, so that reports show which changes were simultaneous.
+    pub(crate) action_number: u64,
     /// Deferred foreign key checks.
     pub(crate) deferred_checks: Vec<DeferredCheck>,
     pub(crate) constraint_cache: Option<Rc<CrossShardConstraints>>,
@@ -312,14 +314,16 @@ pub(crate) async fn acquire_participant(
 
 /// Returns a remote session after its statement, and collects its row-change reports.
 pub(crate) fn release_participant(backend: &mut Backend, mut participant: Participant) {
-    let (cluster, deletes) = (participant.replica_set.clone(), backend.remote_state.get().may_delete);
+    let state = backend.remote_state.get_mut();
+    let (cluster, deletes, action_number) = (participant.replica_set.clone(), state.may_delete, state.action_number);
     let report = participant.remote.change_reports.drain(..).map(|report| ChangeReport {
         replica_set: cluster.clone(),
         payload: report,
         deletes,
+        action_number,
     });
-    backend.remote_state.get_mut().change_reports.extend(report);
-    backend.remote_state.get_mut().put_back(participant);
+    state.change_reports.extend(report);
+    state.put_back(participant);
 }
 
 /// Takes or opens the remote session on a replica set, without enlisting it. The session is closed unless the

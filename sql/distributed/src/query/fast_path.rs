@@ -32,7 +32,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState};
 use crate::constraints::cross_shard;
 use crate::participant::connection::{ExecutionMode, RemoteSession, RowBatch};
 use crate::participant::settings::{self, set_command};
-use crate::participant::{databases, replica_sets};
+use crate::participant::{databases, replica_sets, session_context};
 use crate::query::results::{self, RemoteResult};
 use crate::query::routing;
 use crate::state::RemoteStateExt;
@@ -109,7 +109,10 @@ fn classify_for_fast_path(backend: &mut Backend, prepared: &Prepared) -> Option<
         return None;
     }
     let mut statement = prepared.statement()?.clone();
-    let is_tied = statement.target().is_some_and(|table| routing::has_shard_local_foreign_keys(backend, table));
+    let is_tied = statement.target().is_some_and(|table| {
+        routing::has_shard_local_foreign_keys(backend, table)
+            || session_context::has_role_dependent_check(table, &backend.catalog())
+    });
     if is_tied
         || table_with_key_update(&statement).is_some()
         || cross_shard::affects_cross_shard_constraints(backend, prepared)

@@ -17,6 +17,7 @@ use cairn_sql_types::{Datum, SqlError};
 
 use crate::dml::relocate::check_distribution_key_update;
 use crate::dml::row_by_row;
+use crate::participant::session_context;
 use crate::transaction::pending_commits::RowSet;
 
 /// Returns a conservative set of the rows that a statement accesses.
@@ -141,5 +142,6 @@ pub(crate) fn can_push_down(backend: &Backend, prepared: &Prepared, statement: &
             || may_call
             || modify::fires_triggers(backend, prepared))
             && statement.stands_alone(&prepared.text, &catalog, &tables)
+            && !session_context::may_be_shadowed(backend, &tables, &prepared.text)
     })
 }

@@ -1,0 +1,87 @@
+//! Statements on sharded tables give the same result as on local ones, or fail with 0A000 and change nothing.
+
+use cairn_tests::{Client, Server, Tiers};
+
+const SHARDED: &str = "distributed by (id) in tier cores";
+const CHILDREN: &str = "select string_agg(coalesce(parent::text, '-'), ' ' order by id) from child";
+
+fn start() -> Server {
+    Server::start(&["instance.cores=2", "instance.shard_per_core=on"])
+}
+
+/// Creates a sharded table with one row for each of the keys 1 to 8 of `target`.
+fn create_children(client: &mut Client, target: &str, action: &str) {
+    client.ok(&format!("create table child (id int primary key, parent int references {target} {action}) {SHARDED}"));
+    client.ok("insert into child select g, g from generate_series(1, 8) g");
+}
+
+#[test]
+fn cascades_follow_unique_keys_that_take_each_others_values() {
+    let server = start();
+    let mut client = server.connect();
+    for placement in ["", SHARDED] {
+        client.ok(&format!("create table parent (id int primary key, code int unique) {placement}"));
+        client.ok("insert into parent select g, g from generate_series(1, 8) g");
+        create_children(&mut client, "parent (code)", "on update cascade");
+        client.ok("update parent set code = code - 1");
+        assert_eq!(client.ok(CHILDREN).value(), "0 1 2 3 4 5 6 7", "{placement}");
+        client.ok("update parent set code = nullif(code, 7) - 1");
+        assert_eq!(client.ok(CHILDREN).value(), "-1 0 1 2 3 4 5 -", "{placement}");
+        client.ok("drop table child, parent");
+    }
+}
+
+#[test]
+fn a_table_of_another_database_does_not_shadow_ours() {
+    let tiers = Tiers::start(&[]);
+    let mut neighbour = tiers.home.connect();
+    neighbour.ok("create schema early; create table early.item (id int primary key, n int) in tier cold");
+    neighbour.ok("insert into early.item values (1, -1)");
+
+    let server = Server::start(&[&format!("cluster.tiers={}", tiers.known.join(","))]);
+    let mut client = server.connect();
+    client.ok("create schema early; create table public.item (id int primary key, n int) in tier cold");
+    client.ok("set search_path = early, public");
+    client.ok("insert into item values (1, 1)");
+    assert_eq!(client.ok("select n from item where id = 1").value(), "1");
+    client.ok("update item set n = 2");
+    assert_eq!(client.run_copy("copy item from stdin", Some("2\t2\n")).1, None);
+    assert_eq!(client.ok("copy item to stdout").copied, "1\t2\n2\t2\n");
+    client.ok("delete from item where id = 1");
+    assert_eq!(client.ok("select sum(id) from public.item").value(), "2");
+    assert_eq!(neighbour.ok("select string_agg(id || ':' || n, ' ') from early.item").value(), "1:-1");
+
+    let plan = client.ok("explain select n from public.item").text();
+    assert!(plan.contains("On cold"), "a qualified name is still pushed down: {plan}");
+}
+
+#[test]
+fn shards_do_not_check_rows_as_the_wrong_role() {
+    let server = start();
+    let mut client = server.connect();
+    client.ok("create role app; create domain own_name as text check (value = current_user)");
+    for (table, columns) in [
+        ("checked", "name text check (name = current_user)"),
+        ("typed", "name own_name"),
+        ("plain", "name text default current_user, \"user\" text check (\"user\" <> 'current_user')"),
+    ] {
+        client.ok(&format!("create table {table} (id int primary key, {columns}) {SHARDED}"));
+        client.ok(&format!("grant all on {table} to app"));
+        client.ok(&format!("insert into {table} (id, name) values (1, current_user)"));
+    }
+    let login = client.ok("select current_user").value().to_owned();
+    client.ok("set role app");
+    for table in ["checked", "typed"] {
+        assert_eq!(client.err(&format!("insert into {table} values (2, 'app')")), "0A000");
+        assert_eq!(client.err(&format!("update {table} set name = 'app' where id = 1")), "0A000");
+        let (_, failure) = client.run_copy(&format!("copy {table} from stdin"), Some("2\tapp\n"));
+        assert_eq!(failure.expect("COPY is rejected").code, "0A000");
+    }
+    assert_eq!(client.err(&format!("insert into checked values (2, '{login}')")), "0A000");
+    assert_eq!(client.ok("delete from checked").tag, "DELETE 1");
+
+    // The coordinator evaluates defaults.
+    client.ok("insert into plain (id) values (2)");
+    client.ok("update plain set name = default where id = 1");
+    assert_eq!(client.ok("select count(*) from plain where name = 'app'").value(), "2");
+}
