@@ -108,8 +108,8 @@ async fn run_pushed_down(
     let changes = prepared.query().is_none() || prepared.tables().iter().any(|used| used.write);
     let mut answer = RemoteResult::begin(prepared, options, client);
     // An autocommit statement on one replica set commits there in one phase.
-    let alone =
-        sets.len() == 1 && backend.remote_state.get().is_autocommit && !backend.remote_state.get().has_participants();
+    let state = backend.remote_state.get();
+    let alone = sets.len() == 1 && state.is_autocommit && !state.has_participants();
     if alone && changes {
         coordinator::wait_before_one_phase_commit(backend, &sets[0], deadline).await?;
     }

@@ -76,7 +76,8 @@ impl Remote for Distributed {
     }
 
     fn savepoint_mark(&self, backend: &Backend) -> (usize, usize) {
-        (backend.remote_state.get().count_deferred_checks(), backend.remote_state.get().count_constraints())
+        let state = backend.remote_state.get();
+        (state.count_deferred_checks(), state.count_constraints())
     }
 
     fn has_participants(&self, backend: &Backend) -> bool {

@@ -71,11 +71,11 @@ fn a_tier_is_made_and_changed_without_a_restart() {
     assert_eq!(client.ok("select count(*) from item").value(), "3000");
 
     for (command, reason) in [
-        (&["tier", "warm", "--rows", "false"][..], "tier warm has rows"),
+        (&["tier", "warm", "--rows", "false"][..], "cannot disable row storage for tier \"warm\""),
         (&["tier", "warm", "--copies", "0"], "replication factor must be between 1 and 9"),
         (&["tier", "default", "--copies", "2"], "belongs to the primary replica set"),
         (&["tier", "a/b"], "letters, digits"),
-        (&["weight", "warm/3", "1"], "no replica set called warm/3"),
+        (&["weight", "warm/3", "1"], "replica set \"warm/3\" does not exist"),
         (&["weight", "warm/1", "5000"], "between 0 and 1000"),
     ] {
         let said = cluster.command(command).expect_err("the command is invalid");

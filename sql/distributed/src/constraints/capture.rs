@@ -28,8 +28,8 @@ pub(crate) const CAPTURE_SETTING: &str = "cairn.witness";
 /// The value of the setting that disables capture and allows a bulk load into a table that the transaction has created.
 pub(crate) const BULK_LOAD: &str = "fills";
 
-/// Separates the tables in the setting. [`FIELD_SEPARATOR`] separates the fields of one table: its number, schema, name and
-/// columns.
+/// Separates the tables in the setting. `FIELD_SEPARATOR` separates the fields of one table: its number, schema,
+/// name and columns.
 pub(crate) const TABLE_SEPARATOR: char = '\u{1e}';
 
 pub(crate) const FIELD_SEPARATOR: char = '\u{1f}';
@@ -67,7 +67,7 @@ pub(crate) fn begin_change_capture(backend: &mut Backend) {
     if (backend.settings.decoded().captured_tables.is_some() || backend.core.has_remote_tiers())
         && let Some(active) = backend.state.active_ref()
     {
-        backend.remote_state.get_mut().witness.mark = active.txn.write_mark();
+        backend.remote_state.get_mut().capture.mark = active.txn.write_mark();
     }
 }
 
@@ -78,11 +78,11 @@ pub(crate) async fn report_captured_changes(
     client: &mut impl Client,
 ) -> Result<(), Failure> {
     match backend.settings.decoded().captured_tables.clone() {
-        Some(words) if *words == *BULK_LOAD && backend.state.active_ref().is_some() => {
+        Some(setting) if *setting == *BULK_LOAD && backend.state.active_ref().is_some() => {
             bulk_load::flush_bulk_load(backend, deadline).await?
         }
-        Some(words) => {
-            collect_change_reports(backend, words, deadline)
+        Some(setting) => {
+            collect_change_reports(backend, setting, deadline)
                 .await?
                 .iter()
                 .for_each(|report| client.parameter_status(CAPTURE_SETTING, report));
@@ -92,24 +92,24 @@ pub(crate) async fn report_captured_changes(
     Ok(())
 }
 
-/// Returns the encoded reports of the statement's changes to the tables that `words` names.
+/// Returns the encoded reports of the statement's changes to the tables that `setting` names.
 pub(crate) async fn collect_change_reports(
     backend: &mut Backend,
-    words: Arc<str>,
+    setting: Arc<str>,
     deadline: Option<Instant>,
 ) -> Result<Vec<String>, Failure> {
-    let tables = parse_capture_setting(backend, words);
+    let tables = parse_capture_setting(backend, setting);
     let (mut seen, mut report) = (0, Vec::new());
     loop {
         match next_captured_changes(backend, &tables, seen) {
-            Ok((changes, looked_at)) => {
+            Ok((changes, examined)) => {
                 if !changes.is_empty() {
                     report.push(encode_change_report(backend, &changes)?);
                 }
-                if looked_at < STEP_ROWS {
+                if examined < STEP_ROWS {
                     return Ok(report);
                 }
-                seen += looked_at;
+                seen += examined;
                 backend.yield_and_check(deadline).await?;
             }
             Err(stop) => backend.resolve_stop(stop, deadline).await?,
@@ -119,47 +119,47 @@ pub(crate) async fn collect_change_reports(
 
 fn parse_capture_setting(backend: &mut Backend, text: Arc<str>) -> Rc<CapturedTables> {
     let version = backend.catalog_version();
-    if let Some(heard) = backend
+    if let Some(cached) = backend
         .remote_state
         .get()
-        .witness
+        .capture
         .tables
         .as_ref()
-        .filter(|heard| heard.version == version && heard.text == text)
+        .filter(|cached| cached.version == version && cached.text == text)
     {
-        return heard.clone();
+        return cached.clone();
     }
     let catalog = backend.catalog();
-    let subject = |words: &str| {
-        let mut words = words.split(FIELD_SEPARATOR);
-        let number = words.next()?.parse().ok()?;
-        let schema = catalog.schema(words.next()?)?;
-        let Some(Relation::Table(table)) = catalog.relation(schema.oid, words.next()?) else { return None };
+    let captured_table = |setting: &str| {
+        let mut setting = setting.split(FIELD_SEPARATOR);
+        let number = setting.next()?.parse().ok()?;
+        let schema = catalog.schema(setting.next()?)?;
+        let Some(Relation::Table(table)) = catalog.relation(schema.oid, setting.next()?) else { return None };
         let column = |name: &str| table.live_columns().find(|(_, column)| *column.name == *name).map(|(at, _)| at);
-        let columns: Vec<Option<usize>> = words.map(column).collect();
+        let columns: Vec<Option<usize>> = setting.map(column).collect();
         let is_known = columns.iter().all(Option::is_some);
         let columns = columns.into_iter().flatten().collect();
         Some((table.space, CapturedTable { number, table: table.clone(), columns, has_all_columns: is_known }))
     };
-    let tables = text.split(TABLE_SEPARATOR).filter_map(subject).collect();
-    let watched = Rc::new(CapturedTables { text, version, tables });
-    backend.remote_state.get_mut().witness.tables = Some(watched.clone());
-    watched
+    let tables = text.split(TABLE_SEPARATOR).filter_map(captured_table).collect();
+    let captured = Rc::new(CapturedTables { text, version, tables });
+    backend.remote_state.get_mut().capture.tables = Some(captured.clone());
+    captured
 }
 
 /// Returns the next batch of changes after the first `seen` writes, and the number of writes examined.
 fn next_captured_changes<'a>(
     backend: &Backend,
-    watched: &'a CapturedTables,
+    captured: &'a CapturedTables,
     seen: usize,
 ) -> Result<(Vec<CapturedChange<'a>>, usize), Stop> {
     let Some(active) = backend.state.active_ref() else { return Ok((Vec::new(), 0)) };
-    let (mut changes, mut looked_at) = (Vec::new(), 0);
+    let (mut changes, mut examined) = (Vec::new(), 0);
     backend.core.with_shard(|shard| {
-        for write in active.txn.written_since(backend.remote_state.get().witness.mark).skip(seen).take(STEP_ROWS) {
-            looked_at += 1;
-            let Some(subject) = watched.tables.get(&write.space) else { continue };
-            if !subject.has_all_columns {
+        for write in active.txn.written_since(backend.remote_state.get().capture.mark).skip(seen).take(STEP_ROWS) {
+            examined += 1;
+            let Some(captured_table) = captured.tables.get(&write.space) else { continue };
+            if !captured_table.has_all_columns {
                 return Err(
                     SqlError::internal("a table has different columns on the replica set that stores it").into()
                 );
@@ -171,27 +171,27 @@ fn next_captured_changes<'a>(
                     shard.get_committed(&active.txn, write.space, write.key, &mut row)?.then_some(row)
                 }
             };
-            let (before, after) = (subject.values(before.as_deref()), subject.values(write.now));
-            if !subject.is_same(before.as_ref(), after.as_ref()) {
-                changes.push((subject, before, after));
+            let (before, after) = (captured_table.values(before.as_deref()), captured_table.values(write.now));
+            if !captured_table.is_same(before.as_ref(), after.as_ref()) {
+                changes.push((captured_table, before, after));
             }
         }
-        Ok((changes, looked_at))
+        Ok((changes, examined))
     })
 }
 
 fn encode_change_report(backend: &Backend, changes: &[CapturedChange<'_>]) -> Result<String, SqlError> {
     let mut bytes = Vec::new();
     backend.with_eval_context(|context| {
-        for (subject, before, after) in changes {
-            bytes.extend_from_slice(&subject.number.to_be_bytes());
+        for (captured_table, before, after) in changes {
+            bytes.extend_from_slice(&captured_table.number.to_be_bytes());
             for row in [before, after] {
                 bytes.push(u8::from(row.is_some()));
-                for (value, column) in row.iter().flatten().zip(&subject.columns) {
+                for (value, column) in row.iter().flatten().zip(&captured_table.columns) {
                     let start = bytes.len();
                     bytes.extend_from_slice(&(-1_i32).to_be_bytes());
                     if !value.is_null() {
-                        send(context, subject.table.columns[*column].ty.id, value, &mut bytes);
+                        send(context, captured_table.table.columns[*column].ty.id, value, &mut bytes);
                         let length = (bytes.len() - start - 4) as u32;
                         bytes[start..start + 4].copy_from_slice(&length.to_be_bytes());
                     }

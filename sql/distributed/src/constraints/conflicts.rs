@@ -37,10 +37,10 @@ pub(crate) async fn reserve_arbiter_keys(
 ) -> Result<Vec<RoutedRow>, Failure> {
     let Some(conflict) = &insert.on_conflict else { return Ok(rows) };
     let table = &insert.table;
-    let concerns = cross_shard::cross_shard_constraints(backend);
-    let Some(concern) = concerns.tables.get(&table.oid) else { return Ok(rows) };
+    let constraints = cross_shard::cross_shard_constraints(backend);
+    let Some(table_constraints) = constraints.tables.get(&table.oid) else { return Ok(rows) };
     let decides = |(key, _): &&(UniqueKey, Oid)| conflict.arbiter.is_none_or(|arbiter| arbiter == key.oid());
-    let arbiters: Vec<&(UniqueKey, Oid)> = concern.global_indexes.iter().filter(decides).collect();
+    let arbiters: Vec<&(UniqueKey, Oid)> = table_constraints.global_indexes.iter().filter(decides).collect();
     if arbiters.is_empty() {
         return Ok(rows);
     }

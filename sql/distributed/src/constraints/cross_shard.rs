@@ -103,37 +103,37 @@ impl CrossShardConstraints {
                 || table.referenced_by.iter().any(is_apart)
         };
         for table in catalog.tables().filter(has_some) {
-            if let Some(concern) = TableConstraints::of(table, catalog, version.1 == Some(table.oid)) {
-                tables.insert(table.oid, Rc::new(concern));
+            if let Some(table_constraints) = TableConstraints::of(table, catalog, version.1 == Some(table.oid)) {
+                tables.insert(table.oid, Rc::new(table_constraints));
             }
         }
-        let mut near: BTreeSet<Oid> = tables.keys().copied().collect();
+        let mut affected: BTreeSet<Oid> = tables.keys().copied().collect();
         let mut known = 0;
-        while known < near.len() {
-            known = near.len();
-            let own = catalog.tables().filter(|table| near.contains(&table.oid));
+        while known < affected.len() {
+            known = affected.len();
+            let own = catalog.tables().filter(|table| affected.contains(&table.oid));
             let targets: Vec<Oid> = own.flat_map(|table| &table.foreign_keys).map(|key| key.target).collect();
-            near.extend(targets);
+            affected.extend(targets);
         }
-        Self { version, tables, affected_tables: near }
+        Self { version, tables, affected_tables: affected }
     }
 
     /// Builds the `cairn.witness` value that names the tables and columns to capture on a replica set. An empty name
     /// means the coordinator.
-    fn capture_setting(&self, cluster: &str, catalog: &Catalog) -> String {
-        let is_there = |table: &Table| match cluster {
+    fn capture_setting(&self, replica_set: &str, catalog: &Catalog) -> String {
+        let is_there = |table: &Table| match replica_set {
             "" => table.clusters.is_empty(),
-            cluster => table.clusters.iter().any(|own| **own == *cluster),
+            replica_set => table.clusters.iter().any(|own| **own == *replica_set),
         };
-        let here = self.tables.values().filter(|concern| is_there(&concern.table));
-        let words = here.map(|concern| {
-            let table = &concern.table;
+        let here = self.tables.values().filter(|table_constraints| is_there(&table_constraints.table));
+        let fields = here.map(|table_constraints| {
+            let table = &table_constraints.table;
             let schema = catalog.schema_by_oid(table.schema).map_or("", |schema| &schema.name);
-            let mut words = vec![table.oid.0.to_string(), schema.to_owned(), table.name.to_string()];
-            words.extend(concern.columns.iter().map(|column| table.columns[*column].name.to_string()));
-            words.join(&FIELD_SEPARATOR.to_string())
+            let mut fields = vec![table.oid.0.to_string(), schema.to_owned(), table.name.to_string()];
+            fields.extend(table_constraints.columns.iter().map(|column| table.columns[*column].name.to_string()));
+            fields.join(&FIELD_SEPARATOR.to_string())
         });
-        words.collect::<Vec<_>>().join(&TABLE_SEPARATOR.to_string())
+        fields.collect::<Vec<_>>().join(&TABLE_SEPARATOR.to_string())
     }
 }
 
@@ -167,7 +167,7 @@ impl TableConstraints {
         has_some.then(|| Self { table: table.clone(), columns, global_indexes: keys, parents, children })
     }
 
-    /// Decodes one row version of a report. It has the columns that [`CrossShardConstraints::words`] requested.
+    /// Decodes one row version of a report. It has the columns that `capture_setting` requested.
     fn decode_row(&self, from: &mut ReportReader<'_>, backend: &Backend) -> Result<Option<Vec<Datum>>, SqlError> {
         if from.take::<1>()? == [0] {
             return Ok(None);
@@ -213,23 +213,27 @@ pub(crate) fn cross_shard_constraints(backend: &mut Backend) -> Rc<CrossShardCon
     match &backend.remote_state.get().constraint_cache {
         Some(known) if known.version == version => known.clone(),
         _ => {
-            let concerns = Rc::new(CrossShardConstraints::of(&backend.catalog(), version));
-            backend.remote_state.get_mut().constraint_cache = Some(concerns.clone());
-            concerns
+            let constraints = Rc::new(CrossShardConstraints::of(&backend.catalog(), version));
+            backend.remote_state.get_mut().constraint_cache = Some(constraints.clone());
+            constraints
         }
     }
 }
 
 /// Returns the `cairn.witness` value for a replica set.
-pub(crate) fn capture_setting_for(backend: &mut Backend, cluster: &str) -> String {
-    let concerns = cross_shard_constraints(backend);
-    if concerns.tables.is_empty() { String::new() } else { concerns.capture_setting(cluster, &backend.catalog()) }
+pub(crate) fn capture_setting_for(backend: &mut Backend, replica_set: &str) -> String {
+    let constraints = cross_shard_constraints(backend);
+    if constraints.tables.is_empty() {
+        String::new()
+    } else {
+        constraints.capture_setting(replica_set, &backend.catalog())
+    }
 }
 
 /// Returns whether a statement can change rows that are subject to cross-shard constraints.
 pub(crate) fn affects_cross_shard_constraints(backend: &mut Backend, prepared: &Prepared) -> bool {
-    let concerns = cross_shard_constraints(backend);
-    prepared.tables().iter().any(|used| used.write && concerns.affected_tables.contains(&used.table))
+    let constraints = cross_shard_constraints(backend);
+    prepared.tables().iter().any(|used| used.write && constraints.affected_tables.contains(&used.table))
 }
 
 /// Returns whether the database has any cross-shard constraint.
@@ -240,16 +244,16 @@ pub(crate) fn has_cross_shard_constraints(backend: &mut Backend) -> bool {
 /// Enables row-change capture on the coordinator if the statement writes local tables that cross-shard constraints
 /// depend on.
 pub(crate) fn enable_local_capture(backend: &mut Backend, prepared: &Prepared) {
-    let concerns = cross_shard_constraints(backend);
-    let is_near = |used: &TableUse| {
+    let constraints = cross_shard_constraints(backend);
+    let is_local = |used: &TableUse| {
         used.write
-            && concerns.affected_tables.contains(&used.table)
+            && constraints.affected_tables.contains(&used.table)
             && backend.catalog().table(used.table).is_none_or(|table| table.clusters.is_empty())
     };
-    backend.remote_state.get_mut().captures_locally =
-        !concerns.tables.is_empty() && prepared.tables().iter().any(is_near);
-    backend.remote_state.get_mut().may_delete =
-        matches!(prepared.statement(), Some(Statement::Delete(_) | Statement::Merge(_)));
+    let captures_locally = !constraints.tables.is_empty() && prepared.tables().iter().any(is_local);
+    let state = backend.remote_state.get_mut();
+    state.captures_locally = captures_locally;
+    state.may_delete = matches!(prepared.statement(), Some(Statement::Delete(_) | Statement::Merge(_)));
 }
 
 /// Enforces cross-shard constraints for the reported row changes of the running statement, including the changes
@@ -260,10 +264,10 @@ pub(crate) async fn enforce_cross_shard_constraints(
 ) -> Result<(), Failure> {
     loop {
         if backend.remote_state.get().captures_locally {
-            let words = Arc::from(capture_setting_for(backend, ""));
+            let fields = Arc::from(capture_setting_for(backend, ""));
             let state = backend.remote_state.get();
             let (deletes, action_number) = (state.may_delete, state.action_number);
-            for report in capture::collect_change_reports(backend, words, deadline).await? {
+            for report in capture::collect_change_reports(backend, fields, deadline).await? {
                 backend.remote_state.get_mut().change_reports.push(ChangeReport {
                     replica_set: "".into(),
                     payload: report,
@@ -277,15 +281,15 @@ pub(crate) async fn enforce_cross_shard_constraints(
             break;
         }
         advance_command(backend)?;
-        let concerns = cross_shard_constraints(backend);
-        let (changes, strayed) = decode_change_reports(backend, &concerns)?;
-        if !strayed.is_empty() {
-            relocate::relocate_rows(backend, strayed, deadline).await?;
+        let constraints = cross_shard_constraints(backend);
+        let (changes, misplaced) = decode_change_reports(backend, &constraints)?;
+        if !misplaced.is_empty() {
+            relocate::relocate_rows(backend, misplaced, deadline).await?;
         }
         for (table, changes) in changes {
-            let concern = &concerns.tables[&table];
-            unique_keys::update_global_indexes(backend, concern, &changes, deadline).await?;
-            foreign_keys::enforce_foreign_keys(backend, concern, &changes, deadline).await?;
+            let table_constraints = &constraints.tables[&table];
+            unique_keys::update_global_indexes(backend, table_constraints, &changes, deadline).await?;
+            foreign_keys::enforce_foreign_keys(backend, table_constraints, &changes, deadline).await?;
         }
     }
     // Release the index entries that were reserved for rows that were not written.
@@ -309,31 +313,31 @@ pub(crate) fn advance_command(backend: &mut Backend) -> Result<(), SqlError> {
 /// Decodes the pending reports. Returns the changes by table, and the rows that must move to another replica set.
 fn decode_change_reports(
     backend: &mut Backend,
-    concerns: &CrossShardConstraints,
+    constraints: &CrossShardConstraints,
 ) -> Result<(BTreeMap<Oid, Vec<RowChange>>, MisplacedRows), SqlError> {
-    let (mut changes, mut strayed) = (BTreeMap::<Oid, Vec<RowChange>>::new(), MisplacedRows::new());
-    for ChangeReport { replica_set: cluster, payload: report, deletes, action_number } in
+    let (mut changes, mut misplaced) = (BTreeMap::<Oid, Vec<RowChange>>::new(), MisplacedRows::new());
+    for ChangeReport { replica_set, payload: report, deletes, action_number } in
         std::mem::take(&mut backend.remote_state.get_mut().change_reports)
     {
         let bytes = from_hex(&report).ok_or_else(malformed_report)?;
         let mut report = ReportReader(&bytes);
         while !report.0.is_empty() {
             let number = Oid(u32::from_be_bytes(report.take()?));
-            let concern = concerns.tables.get(&number).ok_or_else(malformed_report)?;
-            let table = &concern.table;
-            let before = concern.decode_row(&mut report, backend)?;
-            let after = concern.decode_row(&mut report, backend)?;
+            let table_constraints = constraints.tables.get(&number).ok_or_else(malformed_report)?;
+            let table = &table_constraints.table;
+            let before = table_constraints.decode_row(&mut report, backend)?;
+            let after = table_constraints.decode_row(&mut report, backend)?;
             if let Some(row) = after.as_ref().filter(|_| table.spread.is_some())
-                && table.clusters.get(set_for_key(table, &distribution_key_of(table, row)?)?) != Some(&cluster)
+                && table.clusters.get(set_for_key(table, &distribution_key_of(table, row)?)?) != Some(&replica_set)
             {
                 let place = distribution_columns(table).iter().map(|column| row[*column].clone()).collect();
-                strayed.entry((number, cluster.clone())).or_default().push(place);
+                misplaced.entry((number, replica_set.clone())).or_default().push(place);
             }
             changes.entry(number).or_default().push(RowChange { before, after, deletes, action_number });
         }
     }
     changes.values_mut().for_each(pair_key_change);
-    Ok((changes, strayed))
+    Ok((changes, misplaced))
 }
 
 /// Takes the shared lock on a table that the statement does not name, so that its rows cannot move. Returns the

@@ -120,15 +120,15 @@ impl RemovedKey {
 /// their children.
 pub(crate) async fn enforce_foreign_keys(
     backend: &mut Backend,
-    concern: &TableConstraints,
+    table_constraints: &TableConstraints,
     changes: &[RowChange],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     if backend.settings.decoded().replica {
         return Ok(());
     }
-    let table = &concern.table;
-    for key in &concern.parents {
+    let table = &table_constraints.table;
+    for key in &table_constraints.parents {
         let mut wanted = KeyValues::new();
         for change in changes {
             let Some(row) = &change.after else { continue };
@@ -147,7 +147,7 @@ pub(crate) async fn enforce_foreign_keys(
             }
         }
     }
-    for (child, key) in &concern.children {
+    for (child, key) in &table_constraints.children {
         run_referential_actions(backend, table, child, key, changes, deadline).await?;
     }
     Ok(())
@@ -267,8 +267,9 @@ async fn missing_parents(
             there.insert(encode_columns(&target, &key.target_columns, &values)?, (own, values));
         }
     }
-    let concerns = cross_shard::cross_shard_constraints(backend);
-    let lists = concerns.tables.get(&target.oid).map_or(&[][..], |concern| &concern.global_indexes);
+    let constraints = cross_shard::cross_shard_constraints(backend);
+    let lists =
+        constraints.tables.get(&target.oid).map_or(&[][..], |table_constraints| &table_constraints.global_indexes);
     let count = key.target_columns.len();
     if let Some((list_key, list)) = lists.iter().find(|(list, _)| list.is_over(&key.target_columns)) {
         let mut listed: BTreeMap<Vec<u8>, &Vec<u8>> = BTreeMap::new();
@@ -631,10 +632,11 @@ async fn run_foreign_key_query(
             Some((any, works))
         }
     };
-    for (at, cluster) in location.sets.iter().enumerate() {
+    for (at, replica_set) in location.sets.iter().enumerate() {
         if set.is_none_or(|set| set == at) {
             found.extend(
-                partial::collect_remote_rows(backend, cluster, (text, &values), answers, ROWS_MAX, deadline).await?,
+                partial::collect_remote_rows(backend, replica_set, (text, &values), answers, ROWS_MAX, deadline)
+                    .await?,
             );
         }
     }

@@ -68,9 +68,11 @@ pub(crate) async fn sync_global_indexes(
 
 /// Returns the global index tables of these tables.
 pub(crate) fn global_indexes_of(backend: &mut Backend, tables: &[Arc<Table>]) -> Vec<Arc<Table>> {
-    let (concerns, catalog) = (cross_shard::cross_shard_constraints(backend), backend.catalog());
-    let lists =
-        tables.iter().filter_map(|table| concerns.tables.get(&table.oid)).flat_map(|concern| &concern.global_indexes);
+    let (constraints, catalog) = (cross_shard::cross_shard_constraints(backend), backend.catalog());
+    let lists = tables
+        .iter()
+        .filter_map(|table| constraints.tables.get(&table.oid))
+        .flat_map(|table_constraints| &table_constraints.global_indexes);
     lists.filter_map(|(_, list)| catalog.table(*list).cloned()).collect()
 }
 
@@ -127,10 +129,10 @@ fn find_global_index(backend: &Backend, name: &str) -> Option<Arc<Table>> {
 async fn drop_global_index(backend: &mut Backend, list: &Arc<Table>, deadline: Option<Instant>) -> Result<(), Failure> {
     let name = backend.qualified_table_name(list);
     run_as_owner(backend, &format!("DROP TABLE {name}"), deadline).await?;
-    for cluster in &list.clusters {
+    for replica_set in &list.clusters {
         propagate::run_participant_commands(
             backend,
-            cluster,
+            replica_set,
             &[format!("DROP TABLE IF EXISTS {name} CASCADE")],
             deadline,
         )

@@ -49,12 +49,12 @@ pub(crate) fn distribution_key_of(table: &Table, row: &[Datum]) -> Result<Vec<u8
 /// Updates the global unique indexes for changed rows. Fails with 23505 on a duplicate.
 pub(crate) async fn update_global_indexes(
     backend: &mut Backend,
-    concern: &TableConstraints,
+    table_constraints: &TableConstraints,
     changes: &[RowChange],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let table = &concern.table;
-    for (key, list) in &concern.global_indexes {
+    let table = &table_constraints.table;
+    for (key, list) in &table_constraints.global_indexes {
         let listed = |backend: &Backend, row: &Option<Vec<Datum>>| -> Result<Option<GlobalIndexEntry>, SqlError> {
             let Some(row) = row else { return Ok(None) };
             let found = backend.with_eval_context(|context| key.of_row(row, context))?;

@@ -68,8 +68,8 @@ pub(crate) async fn run_participant_command(
     command: &str,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let say = async |backend: &mut Backend, participant: &mut Participant| {
+    let request = async |backend: &mut Backend, participant: &mut Participant| {
         Ok(deadlock::run_remote_command(backend, participant, command, deadline).await?)
     };
-    pool::with_participant(backend, set, false, deadline, say).await
+    pool::with_participant(backend, set, false, deadline, request).await
 }

@@ -49,8 +49,8 @@ pub(crate) async fn push_down_copy(
     let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table).filter(|_| used.write));
     let has_defaults = |column: &Column| column.default.is_some() || column.identity.is_some();
     // The coordinator evaluates defaults and fires triggers.
-    let is_of_here = tables.any(|table| table.columns.iter().any(has_defaults) || !table.triggers.is_empty());
-    if is_of_here || !backend.encoding().is_plain() || !can_push_down_copy(backend, copy, prepared) {
+    let needs_coordinator = tables.any(|table| table.columns.iter().any(has_defaults) || !table.triggers.is_empty());
+    if needs_coordinator || !backend.encoding().is_plain() || !can_push_down_copy(backend, copy, prepared) {
         return Ok(None);
     }
     pool::with_participant(backend, set, false, deadline, async |backend, participant| {

@@ -59,8 +59,9 @@ pub(crate) async fn sync_global_replicas(backend: &mut Backend, deadline: Option
         }
     }
     // These writes are outside the row set recorded for the last statement.
-    backend.remote_state.get_mut().accessed_rows =
-        backend.remote_state.get_mut().accessed_rows.take().filter(|_| changed.is_empty());
+    if !changed.is_empty() {
+        backend.remote_state.get_mut().accessed_rows = None;
+    }
     // Write referenced tables first. They are usually older than the tables that reference them.
     changed.sort_by_key(|(table, _)| table.oid);
     let mut gone = Vec::new();
@@ -245,12 +246,12 @@ fn primary_key_filter(
 
 async fn execute_on_each_set(
     backend: &mut Backend,
-    clusters: &[Arc<str>],
+    replica_sets: &[Arc<str>],
     text: &str,
     values: &[BinaryValue],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    for set in clusters {
+    for set in replica_sets {
         let work = async |backend: &mut Backend, participant: &mut Participant| {
             results::queue_remote_statement(backend, participant, (text, values))?;
             Ok(deadlock::receive_batch(backend, participant, deadline).await.map(drop)?)

@@ -189,11 +189,11 @@ pub(crate) async fn query_table_on_set(
     deadline: Option<Instant>,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
     let types = types.iter().copied().cycle().take(values.len());
-    let Some(cluster) = table.clusters.get(set) else {
+    let Some(replica_set) = table.clusters.get(set) else {
         return Box::pin(internal::run_internal(backend, text, &types.collect::<Vec<_>>(), values, deadline)).await;
     };
     let values = results::encode_values(backend, types.zip(values))?;
-    partial::collect_remote_rows(backend, cluster, (text, &values), returned, usize::MAX, deadline).await
+    partial::collect_remote_rows(backend, replica_set, (text, &values), returned, usize::MAX, deadline).await
 }
 
 /// Fills a new column of a remote table with its default, which the coordinator evaluates for each row.
@@ -207,7 +207,7 @@ pub(crate) async fn fill_remote_column(
     let default =
         backend.with_fold_context(|context| bind_column_default(&catalog, &settings, context, table, column))?;
     let query = format!("SELECT {} FROM {} AS own", key.names().join(", "), backend.qualified_table_name(table));
-    for (set, cluster) in table.clusters.iter().enumerate() {
+    for (set, replica_set) in table.clusters.iter().enumerate() {
         let value = |context: &EvalContext<'_>| eval_constant(&default, table.columns[column].ty, &[], context);
         let fill = async |backend: &mut Backend, mut rows: Vec<Vec<Datum>>| {
             for row in &mut rows {
@@ -216,7 +216,7 @@ pub(crate) async fn fill_remote_column(
             }
             change_by_key(backend, table, RowOperation::Update(&[column]), &rows, false, deadline).await.map(drop)
         };
-        batches::scan_remote_in_batches(backend, cluster, &query, &key.types(), deadline, fill).await?;
+        batches::scan_remote_in_batches(backend, replica_set, &query, &key.types(), deadline, fill).await?;
     }
     // The rows were only rewritten, so they need no constraint checks.
     backend.remote_state.get_mut().discard_change_reports();

@@ -46,12 +46,12 @@ pub(crate) fn check_distribution_key_update(table: &Table, backend: &Backend) ->
 /// Moves misplaced rows to the replica sets that own them.
 pub(crate) async fn relocate_rows(
     backend: &mut Backend,
-    strayed: MisplacedRows,
+    misplaced: MisplacedRows,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     // Delete all rows before inserting any, because one may take the key that another had.
     let mut loads = Vec::new();
-    for ((table, cluster), keys) in strayed {
+    for ((table, replica_set), keys) in misplaced {
         let Some(table) = backend.catalog().table(table).cloned() else { continue };
         check_distribution_key_update(&table, backend)?;
         let by = distribution_columns(&table);
@@ -69,7 +69,7 @@ pub(crate) async fn relocate_rows(
             let key_types = types(by).into_iter().cycle();
             let values = results::encode_values(backend, key_types.zip(keys.iter().flatten()))?;
             let rows =
-                partial::collect_remote_rows(backend, &cluster, (&text, &values), &types(&all), ROWS_MAX, deadline)
+                partial::collect_remote_rows(backend, &replica_set, (&text, &values), &types(&all), ROWS_MAX, deadline)
                     .await?;
             loads.push((LoadTarget::of(table.clone()), rows));
         }

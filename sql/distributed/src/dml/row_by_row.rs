@@ -122,10 +122,8 @@ pub(crate) async fn update_keys_in_order(
     let keyed = changing.into_iter().map(|at| Ok((RowKey(table).bytes(&rows[at])?, at)));
     let mut changing = keyed.collect::<Result<Vec<_>, SqlError>>()?;
     changing.sort();
-    let (is_local, outer) = (
-        table.clusters.is_empty(),
-        (backend.remote_state.get().captures_locally, backend.remote_state.get().may_delete),
-    );
+    let state = backend.remote_state.get();
+    let (is_local, outer) = (table.clusters.is_empty(), (state.captures_locally, state.may_delete));
     let mut changed = Vec::with_capacity(rows.len());
     for numbers in std::iter::once(unchanged).chain(changing.into_iter().map(|(_, at)| vec![at])) {
         let batch: Vec<Vec<Datum>> = numbers.iter().map(|at| rows[*at].clone()).collect();
@@ -139,7 +137,8 @@ pub(crate) async fn update_keys_in_order(
         Box::pin(cross_shard::enforce_cross_shard_constraints(backend, deadline)).await?;
     }
     // Later parts of the statement may write, too.
-    (backend.remote_state.get_mut().captures_locally, backend.remote_state.get_mut().may_delete) = outer;
+    let state = backend.remote_state.get_mut();
+    (state.captures_locally, state.may_delete) = outer;
     changed.sort_by_key(|(number, _)| *number);
     Ok(changed)
 }

@@ -41,8 +41,8 @@ pub(crate) type CancelHandle = Rc<dyn Fn()>;
 /// How a remote session executes a statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ExecutionMode {
-    /// Rows are fetched on demand, and nothing commits before [`RemoteSession::commit`], even if the request is delayed in the
-    /// network.
+    /// Rows are fetched on demand, and nothing commits before `RemoteSession::commit`, even if the request is
+    /// delayed in the network.
     Incremental,
     /// The statement runs to completion as a transaction of its own, in one round trip.
     Autocommit,
@@ -92,10 +92,10 @@ pub(crate) struct RowBatch {
 impl RemoteSession {
     /// Starts a session for this user and database. The connection must already be authenticated.
     pub(crate) async fn open(
-        line: Box<dyn PeerConnection>,
+        connection: Box<dyn PeerConnection>,
         user: &str,
         database: &str,
-        aside: Option<OutOfBandSender>,
+        out_of_band: Option<OutOfBandSender>,
     ) -> Result<Self, SqlError> {
         let mut packet = vec![0; 4];
         packet.extend_from_slice(&PROTOCOL_VERSION.to_be_bytes());
@@ -106,7 +106,7 @@ impl RemoteSession {
         let length = packet.len() as u32;
         packet[..4].copy_from_slice(&length.to_be_bytes());
         let mut remote = Self {
-            connection: BufReader::new(line),
+            connection: BufReader::new(connection),
             output: packet,
             in_block: false,
             mode: ExecutionMode::Incremental,
@@ -120,14 +120,14 @@ impl RemoteSession {
             cancel_handle: Rc::new(|| {}),
         };
         remote.read_until_ready().await?;
-        if let Some(aside) = aside {
+        if let Some(out_of_band) = out_of_band {
             let request = [
                 &(8 + remote.cancel_key.len() as u32).to_be_bytes()[..],
                 &CANCEL_REQUEST_CODE.to_be_bytes(),
                 &remote.cancel_key,
             ]
             .concat();
-            remote.cancel_handle = Rc::new(move || aside(request.clone()));
+            remote.cancel_handle = Rc::new(move || out_of_band(request.clone()));
         }
         Ok(remote)
     }
@@ -140,15 +140,15 @@ impl RemoteSession {
         Ok(rows.into_iter().map(|row| row.into_iter().map(as_text).collect()).collect())
     }
 
-    /// Queues a statement with its parameters in binary format. [`Self::next`] returns its rows.
+    /// Queues a statement with its parameters in binary format. `next_batch` returns its rows.
     pub(crate) fn start<'v>(
         &mut self,
         statement: &str,
         types: &[TypeId],
         values: impl Iterator<Item = Option<&'v [u8]>>,
-        pace: ExecutionMode,
+        mode: ExecutionMode,
     ) {
-        (self.mode, self.has_more, self.rows_returned) = (pace, false, 0);
+        (self.mode, self.has_more, self.rows_returned) = (mode, false, 0);
         let out = &mut self.output;
         message(out, b'P', |out| {
             out.push(0);

@@ -26,26 +26,26 @@ pub(crate) struct DroppedDatabase {
     oid: Oid,
     remote_name: String,
     /// The replica sets that have the database.
-    clusters: Vec<Arc<str>>,
+    replica_sets: Vec<Arc<str>>,
 }
 
 /// Drops a database from the other replica sets if it no longer exists on the coordinator. Warns the client about
 /// each replica set on which that fails.
 pub(crate) async fn drop_remote_database(
     core: &Core,
-    DroppedDatabase { oid, remote_name: name_there, clusters }: DroppedDatabase,
+    DroppedDatabase { oid, remote_name, replica_sets }: DroppedDatabase,
     client: &mut impl Client,
 ) {
     if core.databases.borrow().contains_key(&oid) {
         return;
     }
-    let command = format!("DROP DATABASE IF EXISTS {name_there} WITH (FORCE)");
-    for cluster in clusters {
+    let command = format!("DROP DATABASE IF EXISTS {remote_name} WITH (FORCE)");
+    for replica_set in replica_sets {
         let dropped = async {
-            recovery::open_admin_session(core, &cluster, &core.config.database).await?.command(&command).await
+            recovery::open_admin_session(core, &replica_set, &core.config.database).await?.command(&command).await
         };
         if let Err(reason) = dropped.await {
-            warn_not_dropped(&name_there, &cluster, &reason, client);
+            warn_not_dropped(&remote_name, &replica_set, &reason, client);
         }
     }
 }
@@ -53,24 +53,24 @@ pub(crate) async fn drop_remote_database(
 /// Opens a remote session for a user and database. Creates the database on the replica set if it is missing.
 pub(crate) async fn open_remote_session(
     core: &Core,
-    cluster: &str,
+    replica_set: &str,
     user: &str,
     database: Oid,
-    aside: impl Fn() -> OutOfBandSender,
+    out_of_band: impl Fn() -> OutOfBandSender,
 ) -> Result<RemoteSession, SqlError> {
     let name = core.remote_database_name(database);
     let open = async || {
         let line = core
-            .connect_to_set(cluster)
+            .connect_to_set(replica_set)
             .await
             .map_err(|reason| SqlError::new(SqlState::CONNECTION_EXCEPTION, reason))?;
-        let mut remote = RemoteSession::open(line, user, &name, Some(aside())).await?;
+        let mut remote = RemoteSession::open(line, user, &name, Some(out_of_band())).await?;
         fencing::take_fencing_lock(core, &mut remote).await?;
         Ok::<_, SqlError>(remote)
     };
     let opened = match open().await {
         Err(error) if error.state() == SqlState::INVALID_CATALOG_NAME && database != FIRST_DATABASE => {
-            let mut first = recovery::open_admin_session(core, cluster, &core.config.database).await?;
+            let mut first = recovery::open_admin_session(core, replica_set, &core.config.database).await?;
             // CREATE DATABASE fails if another session has just created it, so the error counts only if connecting
             // fails again.
             let is_ascii = core.databases.borrow().get(&database).is_some_and(|own| own.catalog_spaces.ascii_ctype);
@@ -82,7 +82,7 @@ pub(crate) async fn open_remote_session(
     };
     opened.map_err(|error| match error.state() {
         SqlState::SERIALIZATION_FAILURE => error,
-        _ => unreachable_error(cluster, &error.fields().message),
+        _ => unreachable_error(replica_set, &error.fields().message),
     })
 }
 
@@ -97,25 +97,25 @@ pub(crate) async fn schedule_remote_database_drop(
         return Ok(());
     }
     let (mark, tiers) = (recovery::cluster_id(&backend.core).await?, backend.core.remote_tiers());
-    let mut clusters: Vec<Arc<str>> = Vec::new();
-    for (cluster, _) in tiers.iter().flat_map(|tier| &tier.clusters) {
+    let mut replica_sets: Vec<Arc<str>> = Vec::new();
+    for (replica_set, _) in tiers.iter().flat_map(|tier| &tier.clusters) {
         let is_ours = async {
             // A prepared transaction keeps the database in use until the replica set has received its outcome.
-            recovery::wait_for_notifications(&backend.core, cluster, &RowSet::any()).await?;
-            recovery::check_database_ownership(&backend.core, cluster, &name, &mark).await
+            recovery::wait_for_notifications(&backend.core, replica_set, &RowSet::any()).await?;
+            recovery::check_database_ownership(&backend.core, replica_set, &name, &mark).await
         };
         match is_ours.await {
-            Ok(()) => clusters.push(cluster.clone()),
+            Ok(()) => replica_sets.push(replica_set.clone()),
             Err(error) if error.state() == SqlState::INVALID_CATALOG_NAME => {}
-            Err(reason) => warn_not_dropped(&name, cluster, &reason, client),
+            Err(reason) => warn_not_dropped(&name, replica_set, &reason, client),
         }
     }
     backend.remote_state.get_mut().dropped_database =
-        Some(DroppedDatabase { oid: database, remote_name: name, clusters });
+        Some(DroppedDatabase { oid: database, remote_name: name, replica_sets });
     Ok(())
 }
 
-fn warn_not_dropped(name: &str, cluster: &str, reason: &SqlError, client: &mut impl Client) {
-    let stays = format!("could not drop database {name} on replica set \"{cluster}\": {}", reason.fields().message);
+fn warn_not_dropped(name: &str, replica_set: &str, reason: &SqlError, client: &mut impl Client) {
+    let stays = format!("could not drop database {name} on replica set \"{replica_set}\": {}", reason.fields().message);
     client.notice(Severity::Warning, &SqlError::new(reason.state(), stays));
 }

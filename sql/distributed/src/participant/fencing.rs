@@ -29,12 +29,12 @@ pub(crate) async fn take_fencing_lock(core: &Core, remote: &mut RemoteSession) -
 }
 
 /// Terminates the remote sessions that earlier coordinators have left on a replica set.
-pub(crate) async fn terminate_stale_sessions(core: &Core, cluster: &mut RemoteSession) -> Result<(), SqlError> {
+pub(crate) async fn terminate_stale_sessions(core: &Core, session: &mut RemoteSession) -> Result<(), SqlError> {
     let (database, core) = fencing_lock_keys(core).await?;
     let old = format!("locktype = 'advisory' AND classid = {database} AND objid <> {core} AND objsubid = 2");
-    for process in cluster.command(&format!("SELECT pid FROM pg_locks WHERE {old}")).await?.concat() {
+    for process in session.command(&format!("SELECT pid FROM pg_locks WHERE {old}")).await?.concat() {
         if let Some(process) = process.and_then(|process| process.parse::<i32>().ok()) {
-            cluster.command(&format!("SELECT pg_terminate_backend({process})")).await?;
+            session.command(&format!("SELECT pg_terminate_backend({process})")).await?;
         }
     }
     Ok(())

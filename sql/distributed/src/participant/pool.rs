@@ -91,7 +91,7 @@ pub(crate) struct DistributedState {
     /// On a reader core: the outcome of the last fast-path statement.
     pub(crate) fast_path_outcome: FastPathOutcome,
     /// Captures the row changes of the running statement.
-    pub(crate) witness: ChangeCapture,
+    pub(crate) capture: ChangeCapture,
 }
 
 /// The saved state of a statement while a function that it calls runs nested statements.
@@ -146,8 +146,8 @@ impl DistributedState {
     }
 
     /// Returns whether the transaction has a participant on this replica set.
-    pub(crate) fn has_participant_on(&self, cluster: &Arc<str>) -> bool {
-        self.participants.iter().any(|participant| participant.replica_set == *cluster && participant.is_enlisted)
+    pub(crate) fn has_participant_on(&self, replica_set: &Arc<str>) -> bool {
+        self.participants.iter().any(|participant| participant.replica_set == *replica_set && participant.is_enlisted)
     }
 
     /// Aborts the participants by closing their connections.
@@ -170,7 +170,7 @@ impl DistributedState {
     /// Saves the state of the running statement before nested statements run.
     pub(crate) fn save_statement(&mut self) -> SavedStatementState {
         SavedStatementState {
-            capture_mark: self.witness.mark,
+            capture_mark: self.capture.mark,
             accessed_rows: self.accessed_rows.take(),
             change_reports: std::mem::take(&mut self.change_reports),
             relocating_table: self.relocating_table.take(),
@@ -184,15 +184,16 @@ impl DistributedState {
         self.begin_statement();
         let SavedStatementState {
             capture_mark,
-            accessed_rows: about,
-            change_reports: heard,
-            relocating_table: relocates,
-            captures_locally: hears_itself,
-            reserved_keys: claimed,
+            accessed_rows,
+            change_reports,
+            relocating_table,
+            captures_locally,
+            reserved_keys,
         } = statement;
-        (self.accessed_rows, self.change_reports, self.relocating_table) = (about, heard, relocates);
-        (self.captures_locally, self.reserved_keys) = (hears_itself, claimed);
-        self.witness.mark = capture_mark;
+        (self.accessed_rows, self.change_reports, self.relocating_table) =
+            (accessed_rows, change_reports, relocating_table);
+        (self.captures_locally, self.reserved_keys) = (captures_locally, reserved_keys);
+        self.capture.mark = capture_mark;
     }
 
     /// Discards the pending row-change reports and key reservations.
@@ -227,22 +228,21 @@ impl DistributedState {
     }
 
     /// Takes one remote session per replica set out of the list, preferring participants.
-    pub(crate) fn take_participants(&mut self, clusters: &[Arc<str>]) -> Vec<Participant> {
-        let best = |participant: &[Participant], cluster: &Arc<str>| {
-            let of_cluster =
-                participant.iter().enumerate().filter(|(_, participant)| participant.replica_set == *cluster);
-            of_cluster.max_by_key(|(_, participant)| participant.is_enlisted).map(|(at, _)| at)
+    pub(crate) fn take_participants(&mut self, replica_sets: &[Arc<str>]) -> Vec<Participant> {
+        let best = |all: &[Participant], replica_set: &Arc<str>| {
+            let on_set = all.iter().enumerate().filter(|(_, participant)| participant.replica_set == *replica_set);
+            on_set.max_by_key(|(_, participant)| participant.is_enlisted).map(|(at, _)| at)
         };
-        let taken = clusters
+        let taken = replica_sets
             .iter()
-            .filter_map(|cluster| Some(self.participants.swap_remove(best(&self.participants, cluster)?)));
+            .filter_map(|replica_set| Some(self.participants.swap_remove(best(&self.participants, replica_set)?)));
         taken.collect()
     }
 
     /// Returns whether a participant on one of these replica sets joined before the commit at `at`.
-    pub(crate) fn began_before(&self, at: Timestamp, clusters: &[Arc<str>]) -> bool {
+    pub(crate) fn began_before(&self, at: Timestamp, replica_sets: &[Arc<str>]) -> bool {
         let takes_part =
-            |participant: &&Participant| participant.is_enlisted && clusters.contains(&participant.replica_set);
+            |participant: &&Participant| participant.is_enlisted && replica_sets.contains(&participant.replica_set);
         self.participants.iter().filter(takes_part).any(|participant| participant.newest < at)
     }
 
@@ -260,16 +260,16 @@ impl DistributedState {
     }
 }
 
-/// Runs `work` with the remote session on a replica set. Unless `beside` is set, that session joins the current
+/// Runs `work` with the remote session on a replica set. Unless `is_detached` is set, that session joins the current
 /// transaction.
 pub(crate) async fn with_participant<T>(
     backend: &mut Backend,
-    tier: &Arc<str>,
-    beside: bool,
+    replica_set: &Arc<str>,
+    is_detached: bool,
     deadline: Option<Instant>,
     work: impl AsyncFnOnce(&mut Backend, &mut Participant) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let mut participant = acquire_participant(backend, tier, beside, deadline).await?;
+    let mut participant = acquire_participant(backend, replica_set, is_detached, deadline).await?;
     let done = work(backend, &mut participant).await;
     release_participant(backend, participant);
     done
@@ -278,17 +278,18 @@ pub(crate) async fn with_participant<T>(
 /// Takes the remote session on a replica set for one statement. `release_participant` returns it.
 pub(crate) async fn acquire_participant(
     backend: &mut Backend,
-    tier: &Arc<str>,
-    beside: bool,
+    replica_set: &Arc<str>,
+    is_detached: bool,
     deadline: Option<Instant>,
 ) -> Result<Participant, SqlError> {
     // The replica set is notified of all commits up to this one before it runs the statement. It may or may not
     // know later ones.
     let newest = backend.core.with_shard(|shard| shard.newest());
-    let mut participant = connect_participant(backend, tier, beside, deadline).await?;
-    let begun = if beside { Ok(()) } else { enlist_participant(backend, &mut participant, newest, deadline).await };
+    let mut participant = connect_participant(backend, replica_set, is_detached, deadline).await?;
+    let begun =
+        if is_detached { Ok(()) } else { enlist_participant(backend, &mut participant, newest, deadline).await };
     // Outside a transaction block, only the client's own statement needs a consistent snapshot.
-    let needs_snapshot = if beside {
+    let needs_snapshot = if is_detached {
         backend.remote_state.get().is_autocommit
     } else {
         !participant.holds_snapshot && !uses_transaction_snapshot(backend)
@@ -302,7 +303,7 @@ pub(crate) async fn acquire_participant(
         Some((_, false)) => {}
         None => state.changed_rows = RowSet::any(),
     }
-    participant.has_work |= !matches!(backend.remote_state.get().accessed_rows, Some((_, false)));
+    participant.has_work |= !matches!(state.accessed_rows, Some((_, false)));
     match begun {
         Ok(()) => Ok(participant),
         Err(error) => {
@@ -315,9 +316,10 @@ pub(crate) async fn acquire_participant(
 /// Returns a remote session after its statement, and collects its row-change reports.
 pub(crate) fn release_participant(backend: &mut Backend, mut participant: Participant) {
     let state = backend.remote_state.get_mut();
-    let (cluster, deletes, action_number) = (participant.replica_set.clone(), state.may_delete, state.action_number);
+    let (replica_set, deletes, action_number) =
+        (participant.replica_set.clone(), state.may_delete, state.action_number);
     let report = participant.remote.change_reports.drain(..).map(|report| ChangeReport {
-        replica_set: cluster.clone(),
+        replica_set: replica_set.clone(),
         payload: report,
         deletes,
         action_number,
@@ -330,56 +332,51 @@ pub(crate) fn release_participant(backend: &mut Backend, mut participant: Partic
 /// caller returns it.
 async fn connect_participant(
     backend: &mut Backend,
-    tier: &Arc<str>,
-    beside: bool,
+    replica_set: &Arc<str>,
+    is_detached: bool,
     deadline: Option<Instant>,
 ) -> Result<Participant, SqlError> {
     let any = RowSet::any();
     let about = match &backend.remote_state.get().accessed_rows {
-        Some((rows, _)) if beside || !takes_transaction_snapshot(backend, tier) => rows,
+        Some((rows, _)) if is_detached || !takes_transaction_snapshot(backend, replica_set) => rows,
         _ => &any,
     };
-    let glance = (!about.is_single_row()).then(|| PendingReadGuard::begin(&backend.core, tier, about.clone()));
-    backend.interruptible(deadline, recovery::wait_for_notifications(&backend.core, tier, about)).await??;
+    let pending_read =
+        (!about.is_single_row()).then(|| PendingReadGuard::begin(&backend.core, replica_set, about.clone()));
+    backend.interruptible(deadline, recovery::wait_for_notifications(&backend.core, replica_set, about)).await??;
     // Collect the returned sessions. Others may still be delivering the last commit notification.
     let state = backend.remote_state.get_mut();
     state.participants.extend(state.returned.take());
     // A session that was closed while idle is replaced without an error.
     let is_there = |participant: &mut Participant| !participant.removal.is_set() && participant.remote.is_open();
-    backend
-        .remote_state
-        .get_mut()
-        .participants
-        .retain_mut(|participant| participant.replica_set != *tier || participant.is_enlisted || is_there(participant));
-    let of_tier = |participant: &Participant| participant.replica_set == *tier;
-    let takes_part = backend
-        .remote_state
-        .get()
-        .participants
-        .iter()
-        .position(|participant| of_tier(participant) && participant.is_enlisted);
-    let known = takes_part.or_else(|| backend.remote_state.get().participants.iter().position(of_tier));
+    state.participants.retain_mut(|participant| {
+        participant.replica_set != *replica_set || participant.is_enlisted || is_there(participant)
+    });
+    let is_on_set = |participant: &Participant| participant.replica_set == *replica_set;
+    let takes_part =
+        state.participants.iter().position(|participant| is_on_set(participant) && participant.is_enlisted);
+    let known = takes_part.or_else(|| state.participants.iter().position(is_on_set));
     let mut participant = match known {
         Some(at) => {
-            backend.remote_state.get().participants[at].removal.check(tier)?;
-            backend.remote_state.get_mut().participants.swap_remove(at)
+            state.participants[at].removal.check(replica_set)?;
+            state.participants.swap_remove(at)
         }
         None => {
-            let departure = backend.core.removal_flag(tier);
-            let aside = || replica_sets::out_of_band_sender(&backend.core, tier);
+            let removal = backend.core.removal_flag(replica_set);
+            let out_of_band = || replica_sets::out_of_band_sender(&backend.core, replica_set);
             let opened = Box::pin(databases::open_remote_session(
                 &backend.core,
-                tier,
+                replica_set,
                 &backend.activity.user,
                 backend.database.oid,
-                aside,
+                out_of_band,
             ));
             let remote = backend.interruptible(deadline, opened).await??;
-            let speaks = backend.core.remote_state.get().register_owner(tier, remote.process, backend.process);
+            let owner = backend.core.remote_state.get().register_owner(replica_set, remote.process, backend.process);
             Participant {
-                replica_set: tier.clone(),
+                replica_set: replica_set.clone(),
                 remote,
-                removal: departure,
+                removal,
                 settings: Vec::new(),
                 savepoints: RemoteSavepoints::default(),
                 is_enlisted: false,
@@ -387,7 +384,7 @@ async fn connect_participant(
                 has_work: false,
                 holds_snapshot: false,
                 pending_read: None,
-                _owner: speaks,
+                _owner: owner,
             }
         }
     };
@@ -395,7 +392,7 @@ async fn connect_participant(
         backend.remote_state.get_mut().put_back(participant);
         return Err(error);
     }
-    participant.pending_read = glance;
+    participant.pending_read = pending_read;
     Ok(participant)
 }
 
@@ -409,12 +406,12 @@ async fn sync_remote_session(
         savepoints::sync_savepoints(backend, participant, deadline).await?;
     }
     let mut settings = settings::remote_settings(backend, &participant.settings)?;
-    let witness = if backend.remote_state.get().is_bulk_load {
+    let capture = if backend.remote_state.get().is_bulk_load {
         BULK_LOAD.to_owned()
     } else {
         cross_shard::capture_setting_for(backend, &participant.replica_set)
     };
-    settings.push((CAPTURE_SETTING.to_owned(), witness));
+    settings.push((CAPTURE_SETTING.to_owned(), capture));
     if participant.settings != settings {
         backend.interruptible(deadline, participant.remote.command(&set_command(&settings))).await??;
         participant.settings = settings;
@@ -423,10 +420,9 @@ async fn sync_remote_session(
 }
 
 /// Returns whether the running statement takes the snapshot that later statements will use on this replica set.
-fn takes_transaction_snapshot(backend: &Backend, tier: &Arc<str>) -> bool {
-    !backend.remote_state.get().is_autocommit
-        && uses_transaction_snapshot(backend)
-        && !backend.remote_state.get().has_participant_on(tier)
+fn takes_transaction_snapshot(backend: &Backend, replica_set: &Arc<str>) -> bool {
+    let state = backend.remote_state.get();
+    !state.is_autocommit && uses_transaction_snapshot(backend) && !state.has_participant_on(replica_set)
 }
 
 /// Returns whether participants keep the snapshot that they take when they join.
@@ -502,8 +498,8 @@ pub(crate) fn participant_begin_command(backend: &mut Backend, snapshot: Option<
 }
 
 /// Returns the 08000 error for a replica set that has no leader or refuses connections.
-pub(crate) fn unreachable_error(tier: &str, reason: &str) -> SqlError {
-    SqlError::new(SqlState::CONNECTION_EXCEPTION, format!("replica set \"{tier}\" cannot be reached: {reason}"))
+pub(crate) fn unreachable_error(replica_set: &str, reason: &str) -> SqlError {
+    SqlError::new(SqlState::CONNECTION_EXCEPTION, format!("replica set \"{replica_set}\" cannot be reached: {reason}"))
 }
 
 /// Quotes a value as an SQL string literal.

@@ -23,10 +23,10 @@ use crate::transaction::snapshot_placement::snapshot_readers;
 pub async fn define_tier(core: &Core, name: &str, copies: u32, keeps_rows: Option<bool>) -> Result<(), SqlError> {
     let tiers = core.remote_tiers();
     let known = tiers.iter().find(|tier| tier.name == name);
-    let is_used = known.is_some_and(|tier| tier.clusters.iter().any(|(cluster, _)| core.is_used(cluster)));
+    let is_used = known.is_some_and(|tier| tier.clusters.iter().any(|(replica_set, _)| core.is_used(replica_set)));
     if is_used && keeps_rows == Some(false) {
-        let error = SqlError::new(SqlState::OBJECT_IN_USE, format!("tier {name} has rows"));
-        return Err(error.hint("Move its tables with ALTER TABLE ... SET TIER."));
+        let error = SqlError::new(SqlState::OBJECT_IN_USE, format!("cannot disable row storage for tier \"{name}\""));
+        return Err(error.detail("The tier still stores rows.").hint("Move its tables with ALTER TABLE ... SET TIER."));
     }
     let keeps_rows = keeps_rows.or(known.map(|tier| tier.keeps_rows)).unwrap_or(true);
     let tier = NamedTier { name: name.to_owned(), copies, keeps_rows };
@@ -41,7 +41,7 @@ pub async fn set_replica_set_weight(core: &Core, name: &str, weight: u32) -> Res
             set.weight = Some(weight);
             Ok(())
         }
-        None => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("there is no replica set called {name}"))
+        None => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("replica set \"{name}\" does not exist"))
             .hint("See the view cairn_replicaset. For replica sets in cluster.tiers, set cluster.weights.")),
     })
     .await
@@ -87,8 +87,9 @@ pub async fn release_instance(core: &Core, name: &str) -> Result<Option<Release>
         if sets.iter().any(stays) || !core.is_used(&leaving.name()) {
             return Ok(release);
         }
-        let message = format!("{name} is the last instance of tier {} and has rows", leaving.tier);
-        let error = SqlError::new(SqlState::OBJECT_IN_USE, message);
+        let message = format!("cannot expel instance \"{name}\"");
+        let detail = format!("It is the last instance of tier \"{}\", which still stores rows.", leaving.tier);
+        let error = SqlError::new(SqlState::OBJECT_IN_USE, message).detail(detail);
         Err(error.hint("Start another instance in this tier, or move the tables with ALTER TABLE ... SET TIER."))
     })
     .await
@@ -119,9 +120,10 @@ async fn remove_replica_set(core: &Core, name: &str) -> Result<(), SqlError> {
         sets.retain(|other| !(other.leaves && other.name() == name));
         Ok(())
     };
-    let has_a_say = core.prepared.table().values().any(|one| one.clusters.iter().any(|cluster| cluster == name));
+    let is_participant =
+        core.prepared.table().values().any(|one| one.clusters.iter().any(|replica_set| replica_set == name));
     let mut done = Ok(());
-    if !has_a_say && !core.is_used(name) {
+    if !is_participant && !core.is_used(name) {
         // Set the flag first: no transaction may prepare with this replica set from now on, and its name can be
         // reused before the topology is reloaded.
         core.removal_flag(name).mark();
@@ -134,15 +136,17 @@ async fn remove_replica_set(core: &Core, name: &str) -> Result<(), SqlError> {
 
 /// Returns whether a replica set stores no rows, and no transaction that could involve it is committing or
 /// prepared.
-pub fn can_remove_replica_set(core: &Core, cluster: &str) -> bool {
-    !core.is_used(cluster) && core.prepared.table().is_empty() && core.remote_state.get().running.borrow().is_empty()
+pub fn can_remove_replica_set(core: &Core, replica_set: &str) -> bool {
+    !core.is_used(replica_set)
+        && core.prepared.table().is_empty()
+        && core.remote_state.get().running.borrow().is_empty()
 }
 
 /// Returns a function that sends packets to a replica set, each on a new connection.
-pub(crate) fn out_of_band_sender(core: &Rc<Core>, cluster: &Arc<str>) -> OutOfBandSender {
-    let (core, cluster) = (core.clone(), cluster.clone());
+pub(crate) fn out_of_band_sender(core: &Rc<Core>, replica_set: &Arc<str>) -> OutOfBandSender {
+    let (core, replica_set) = (core.clone(), replica_set.clone());
     Box::new(move |packet| {
-        let reached = core.connect_to_set(&cluster);
+        let reached = core.connect_to_set(&replica_set);
         tokio::task::spawn_local(async move {
             if let Ok(mut line) = reached.await {
                 // If the cancel request is lost, the statement runs to its end.
@@ -172,14 +176,14 @@ async fn update_replica_sets<T>(
 /// Reloads the topology from the catalog. A caller cannot install its own version, because a later change may
 /// already have been installed.
 async fn reload_topology(core: &Core) -> Result<(), SqlError> {
-    let is_used = |cluster: &str| core.is_used(cluster);
+    let is_used = |replica_set: &str| core.is_used(replica_set);
     core.install_topology(
         core.in_catalog_transaction(|shard, txn| Topology::read(&core.config, shard, txn, is_used)).await?,
     );
     Ok(())
 }
 
-/// A transaction that keeps all others from changing tables.
+/// Begins a transaction that holds the catalog lock, which blocks DDL. Fails if the lock is not free.
 fn try_lock_catalog(shard: &mut Shard) -> Result<Txn, CatalogError> {
     let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite)?;
     shard.begin_statement(&mut txn)?;

@@ -24,12 +24,12 @@ use crate::transaction::deadlock;
 /// A SET CONSTRAINTS command, and the replica sets that have the constraint. `None` means all of them.
 pub(crate) struct ConstraintModeChange {
     command: String,
-    clusters: Option<Vec<Arc<str>>>,
+    sets: Option<Vec<Arc<str>>>,
 }
 
 impl ConstraintModeChange {
-    fn is_for(&self, cluster: &Arc<str>) -> bool {
-        self.clusters.as_ref().is_none_or(|known| known.contains(cluster))
+    fn is_for(&self, replica_set: &Arc<str>) -> bool {
+        self.sets.as_ref().is_none_or(|known| known.contains(replica_set))
     }
 }
 
@@ -53,7 +53,7 @@ impl RemoteSavepoints {
     /// Returns the commands that bring the participant to the coordinator's state, and marks them as sent.
     fn take_commands(
         &mut self,
-        cluster: &Arc<str>,
+        replica_set: &Arc<str>,
         wanted: &[Savepoint],
         constraints: &[ConstraintModeChange],
     ) -> Vec<String> {
@@ -65,7 +65,7 @@ impl RemoteSavepoints {
         }
         let mut constrain_up_to = |end: usize, commands: &mut Vec<String>| {
             let new = constraints.iter().take(end).skip(self.constraints);
-            commands.extend(new.filter(|new| new.is_for(cluster)).map(|new| new.command.clone()));
+            commands.extend(new.filter(|new| new.is_for(replica_set)).map(|new| new.command.clone()));
             self.constraints = self.constraints.max(end);
         };
         for savepoint in &wanted[common..] {
@@ -160,7 +160,7 @@ pub async fn set_remote_constraints(
     }
     let mode = if deferred { "DEFERRED" } else { "IMMEDIATE" };
     let new = match names {
-        None => vec![ConstraintModeChange { command: format!("SET CONSTRAINTS ALL {mode}"), clusters: None }],
+        None => vec![ConstraintModeChange { command: format!("SET CONSTRAINTS ALL {mode}"), sets: None }],
         Some(names) => {
             let constraints = deferred::resolve_constraints(backend, names, deferred)?;
             constraints
@@ -208,6 +208,6 @@ fn set_constraints_command(backend: &Backend, constraint: Oid, mode: &str) -> Op
         let name = foreign.map(|key| &key.name).or(unique.map(|index| &index.name))?;
         Some((backend.qualified_name(table.schema, name), TableLocation::of_definition(table)?.sets))
     };
-    let (name, clusters) = catalog.tables().find_map(of)?;
-    Some(ConstraintModeChange { command: format!("SET CONSTRAINTS {name} {mode}"), clusters: Some(clusters) })
+    let (name, replica_sets) = catalog.tables().find_map(of)?;
+    Some(ConstraintModeChange { command: format!("SET CONSTRAINTS {name} {mode}"), sets: Some(replica_sets) })
 }

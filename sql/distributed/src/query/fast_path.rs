@@ -100,8 +100,8 @@ fn classify_for_fast_path(backend: &mut Backend, prepared: &Prepared) -> Option<
     else {
         return None;
     };
-    let needs_home = flags.volatile || flags.acts || flags.on_core || flags.procedures || flags.sequences;
-    let is_plain = !(needs_home || flags.system || flags.sizes || flags.locking || flags.staged);
+    let needs_primary = flags.volatile || flags.acts || flags.on_core || flags.procedures || flags.sequences;
+    let is_plain = !(needs_primary || flags.system || flags.sizes || flags.locking || flags.staged);
     if !is_plain
         || !prepared.notices().is_empty()
         || !location.sets.iter().all(|set| backend.core.services.has_shard(set))
@@ -178,40 +178,41 @@ pub async fn run_fast_path(
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     let (core, prepared) = (backend.core.clone(), revalidate::rebind_if_stale(backend, prepared).await?);
-    let (Some(post), Some((shard, changes))) = (&core.reader, fast_path_target(backend, &prepared, params)) else {
+    let (Some(reader), Some((shard, changes))) = (&core.reader, fast_path_target(backend, &prepared, params)) else {
         return Err(retry_on_primary_error().into());
     };
     let values = results::encode_params(backend, &prepared, params)?;
-    post.started.set(true);
+    reader.started.set(true);
     backend.remote_state.get_mut().fast_path_outcome = FastPathOutcome::Hindered;
     // Take the permit before checking the snapshot guard: DDL may have closed and reopened the gate since the guard
     // was taken.
-    let pass = post.catalog_snapshot.gate.try_permit(changes);
-    let pass = pass.filter(|_| post.snapshot_guard.get().is_some_and(|look| post.catalog_snapshot.tide.still(look)));
-    let pass = pass.ok_or_else(retry_on_primary_error)?;
+    let permit = reader.catalog_snapshot.gate.try_permit(changes);
+    let permit =
+        permit.filter(|_| reader.snapshot_guard.get().is_some_and(|guard| reader.catalog_snapshot.tide.still(guard)));
+    let permit = permit.ok_or_else(retry_on_primary_error)?;
     backend.remote_state.get_mut().fast_path_outcome = FastPathOutcome::Refused;
-    let mut runner = take_shard_connection(backend, &shard).await?;
+    let mut connection = take_shard_connection(backend, &shard).await?;
     results::queue_remote_statement_with_mode(
         backend,
         ExecutionMode::Autocommit,
-        &mut runner.remote,
+        &mut connection.remote,
         (prepared.text_as_bound(), &values),
     )?;
-    let heard = await_fast_path_result(backend, runner, changes).await;
-    let was_locked = heard.as_ref().is_err_and(|error| error.state() == SqlState::LOCK_NOT_AVAILABLE);
+    let response = await_fast_path_result(backend, connection, changes).await;
+    let was_locked = response.as_ref().is_err_and(|error| error.state() == SqlState::LOCK_NOT_AVAILABLE);
     // If the gate closed meanwhile, a query may have missed a multi-shard transaction and seen a later one.
-    if was_locked || !(changes || pass.is_valid()) {
+    if was_locked || !(changes || permit.is_valid()) {
         backend.remote_state.get_mut().fast_path_outcome = FastPathOutcome::Hindered;
         return Err(retry_on_primary_error().into());
     }
-    drop(pass);
+    drop(permit);
     let is_all =
         |all: &RowBatch| all.tag.is_some() && options.rows_max.is_none_or(|most| all.rows.len() as u64 <= most);
-    if !changes && heard.as_ref().is_ok_and(|portion| !is_all(portion)) {
+    if !changes && response.as_ref().is_ok_and(|batch| !is_all(batch)) {
         return Err(retry_on_primary_error().into());
     }
     backend.remote_state.get_mut().fast_path_outcome = FastPathOutcome::Answered;
-    let RowBatch { rows, tag } = heard?;
+    let RowBatch { rows, tag } = response?;
     let mut answer = RemoteResult::begin(&prepared, options, client);
     let rows = results::decode_rows(backend, &rows, answer.columns.iter().map(|column| column.ty.id))?;
     backend.with_eval_context(|context| {
@@ -224,27 +225,30 @@ pub async fn run_fast_path(
 /// Takes or opens the connection to a shard. An offloaded session cannot change its settings, but a change of
 /// schemas, roles or privileges can change how its `search_path` resolves.
 async fn take_shard_connection(backend: &mut Backend, shard: &Arc<str>) -> Result<ShardConnection, SqlError> {
-    backend
-        .remote_state
-        .get_mut()
-        .shard_connections
-        .retain_mut(|runner| runner.shard != *shard || runner.remote.is_open());
     // Read before any wait, during which the catalog may change.
     let catalog_version = backend.catalog_version();
-    let known = backend.remote_state.get().shard_connections.iter().position(|runner| runner.shard == *shard);
-    let known = match known.map(|at| backend.remote_state.get_mut().shard_connections.swap_remove(at)) {
-        Some(runner) if runner.catalog_version == catalog_version => return Ok(runner),
+    let connections = &mut backend.remote_state.get_mut().shard_connections;
+    connections.retain_mut(|connection| connection.shard != *shard || connection.remote.is_open());
+    let known = connections.iter().position(|connection| connection.shard == *shard);
+    let known = match known.map(|at| connections.swap_remove(at)) {
+        Some(connection) if connection.catalog_version == catalog_version => return Ok(connection),
         known => known,
     };
     let mut settings = settings::remote_settings(backend, &[])?;
     settings.retain(|(name, _)| name != "lock_timeout");
     settings.push(("lock_timeout".to_owned(), LOCK_TIMEOUT.to_owned()));
-    let aside = || replica_sets::out_of_band_sender(&backend.core, shard);
+    let out_of_band = || replica_sets::out_of_band_sender(&backend.core, shard);
     let mut remote = match known {
-        Some(runner) => runner.remote,
+        Some(connection) => connection.remote,
         None => {
-            databases::open_remote_session(&backend.core, shard, &backend.activity.user, backend.database.oid, aside)
-                .await?
+            databases::open_remote_session(
+                &backend.core,
+                shard,
+                &backend.activity.user,
+                backend.database.oid,
+                out_of_band,
+            )
+            .await?
         }
     };
     remote.command(&set_command(&settings)).await?;
@@ -255,24 +259,24 @@ async fn take_shard_connection(backend: &mut Backend, shard: &Arc<str>) -> Resul
 /// time.
 async fn await_fast_path_result(
     backend: &mut Backend,
-    mut runner: ShardConnection,
+    mut connection: ShardConnection,
     changes: bool,
 ) -> Result<RowBatch, SqlError> {
-    let (heard, is_stopped) = {
-        let (stop, mut answer) = (runner.remote.cancel_handle(), pin!(runner.remote.next_batch()));
+    let (response, is_stopped) = {
+        let (stop, mut answer) = (connection.remote.cancel_handle(), pin!(connection.remote.next_batch()));
         tokio::select! {
             biased;
-            heard = &mut answer => (heard, false),
+            response = &mut answer => (response, false),
             () = backend.cancel.raised() => {
                 stop();
                 (answer.await, true)
             }
         }
     };
-    let heard = heard.map_err(|error| if changes { runner.remote.commit_error(error) } else { error });
+    let response = response.map_err(|error| if changes { connection.remote.commit_error(error) } else { error });
     // If the result exceeds one batch, the remaining rows and the connection are discarded.
-    if !runner.remote.in_flight && !is_stopped {
-        backend.remote_state.get_mut().shard_connections.push(runner);
+    if !connection.remote.in_flight && !is_stopped {
+        backend.remote_state.get_mut().shard_connections.push(connection);
     }
-    heard
+    response
 }

@@ -63,14 +63,14 @@ mod tests {
         let gate = FastPathGate::default();
         assert!(gate.try_permit(false).is_none());
         gate.open();
-        let pass = gate.try_permit(false).expect("it is given");
+        let permit = gate.try_permit(false).expect("it is given");
         gate.open();
-        assert!(pass.is_valid());
+        assert!(permit.is_valid());
         gate.close();
         gate.close();
         assert!(gate.try_permit(true).is_none());
         gate.open();
-        assert!(!pass.is_valid());
+        assert!(!permit.is_valid());
     }
 
     #[test]

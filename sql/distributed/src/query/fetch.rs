@@ -54,7 +54,7 @@ impl Fetch {
         let says = |(_, (rel, _)): &(usize, Place)| {
             self.fetched.contains_key(rel)
                 || self.constant_rows.contains_key(rel)
-                || self.local.iter().any(|near| near.rel == *rel)
+                || self.local.iter().any(|local| local.rel == *rel)
         };
         match () {
             () if (0..mention.table.columns.len()).any(|column| mention.among(column).is_some()) => 0,
@@ -74,23 +74,23 @@ pub(crate) async fn fetch_remote_tables(
 ) -> Result<TableRows, Failure> {
     let given = statement.take_in_constants();
     let read = statement.columns_read();
-    let is_far = |mention: &Mention| !mention.table.clusters.is_empty();
-    let (mut left, mut near): (Vec<Mention>, Vec<Mention>) = statement.mentions().into_iter().partition(is_far);
+    let is_remote = |mention: &Mention| !mention.table.clusters.is_empty();
+    let (mut left, mut local): (Vec<Mention>, Vec<Mention>) = statement.mentions().into_iter().partition(is_remote);
     // The copies of a duplicated subquery share their relation ids.
     let mut seen = BTreeSet::new();
     left.retain(|mention| wanted(mention) && seen.insert(mention.rel));
-    near.retain(|mention| !mention.conditions.is_empty() && !mention.table.is_temporary());
+    local.retain(|mention| !mention.conditions.is_empty() && !mention.table.is_temporary());
     // Fetch the same columns for all references to a table, so that they can share one result.
     let mut columns: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
-    let mut clusters = BTreeSet::new();
+    let mut replica_sets = BTreeSet::new();
     for mention in &left {
         columns.entry(mention.table.oid).or_default().extend(read.get(&mention.rel).into_iter().flatten());
-        clusters.extend(routing::route_mention(backend, mention, params)?.sets);
+        replica_sets.extend(routing::route_mention(backend, mention, params)?.sets);
     }
-    if !clusters.is_empty() {
-        snapshot::hold_statement_snapshot(backend, &Vec::from_iter(clusters), deadline).await?;
+    if !replica_sets.is_empty() {
+        snapshot::hold_statement_snapshot(backend, &Vec::from_iter(replica_sets), deadline).await?;
     }
-    let mut fetch = Fetch { local: near, constant_rows: given, fetched: BTreeMap::new(), results: Vec::new() };
+    let mut fetch = Fetch { local, constant_rows: given, fetched: BTreeMap::new(), results: Vec::new() };
     while let Some(next) = (0..left.len()).min_by_key(|at| fetch.rank(&left[*at])) {
         let mention = left.remove(next);
         let columns = columns_to_fetch(&mention.table, &columns[&mention.table.oid]);
@@ -131,23 +131,23 @@ async fn fetch_remote_table(
     };
     let (names, types): (Vec<String>, Vec<TypeId>) = read.iter().map(column).unzip();
     let filter = if filters.is_empty() { String::new() } else { format!(" WHERE {}", filters.join(" AND ")) };
-    let question =
+    let query =
         (sets, format!("SELECT {} FROM {}{filter}", names.join(", "), backend.qualified_table_name(table)), values);
-    if let Some((_, rows)) = fetch.results.iter().find(|(asked, _)| *asked == question) {
+    if let Some((_, rows)) = fetch.results.iter().find(|(asked, _)| *asked == query) {
         return Ok(rows.clone());
     }
-    let (sets, text, values) = &question;
-    let mut pile = RowBuffer::default();
+    let (sets, text, values) = &query;
+    let mut buffer = RowBuffer::default();
     let keep = async |backend: &mut Backend, at: usize, mut rows: Vec<Vec<Datum>>| {
         let set = table.clusters.iter().position(|own| *own == sets[at]).unwrap_or_default();
         for address in rows.iter_mut().filter_map(|row| row.last_mut()).filter(|_| read.contains(&ROW_ID_COLUMN)) {
             *address = Datum::Int8(row_id(set, address)?);
         }
-        pile.add(rows, backend, deadline).await
+        buffer.add(rows, backend, deadline).await
     };
     results::for_each_remote_batch(backend, sets, (text, values), &types, deadline, keep).await?;
-    let rows = Arc::new(FetchedRows::new(table, read, pile));
-    fetch.results.push((question, rows.clone()));
+    let rows = Arc::new(FetchedRows::new(table, read, buffer));
+    fetch.results.push((query, rows.clone()));
     Ok(rows)
 }
 
@@ -178,8 +178,8 @@ async fn known_join_keys(
             None if let Some(rows) = fetch.constant_rows.get(rel) => {
                 distinct_join_keys(rows.iter().map(|row| &row[*other]), ty)?
             }
-            None => match fetch.local.iter().find(|near| near.rel == *rel) {
-                Some(near) => local_join_keys(backend, near, *other, params, deadline).await?,
+            None => match fetch.local.iter().find(|local| local.rel == *rel) {
+                Some(local) => local_join_keys(backend, local, *other, params, deadline).await?,
                 None => None,
             },
         };
@@ -196,20 +196,20 @@ async fn known_join_keys(
 /// [`VALUES_MAX`] rows.
 async fn local_join_keys(
     backend: &mut Backend,
-    near: &Mention,
+    local: &Mention,
     column: usize,
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Option<Vec<Datum>>, Failure> {
-    let Some(filter) = deparse_filter(backend, near, params)? else { return Ok(None) };
-    let (name, table) = (quote_ident(&near.table.columns[column].name), backend.qualified_table_name(&near.table));
+    let Some(filter) = deparse_filter(backend, local, params)? else { return Ok(None) };
+    let (name, table) = (quote_ident(&local.table.columns[column].name), backend.qualified_table_name(&local.table));
     let text = format!("SELECT {name} FROM {table} WHERE {filter} LIMIT {}", VALUES_MAX + 1);
     if prepare::prepare_one(backend, &text, &[]).is_err() {
         // A user who may read a view can lack the privilege on its tables.
         return Ok(None);
     }
     let rows = internal::run_internal(backend, &text, &[], &[], deadline).await?;
-    let ty = near.table.columns[column].ty.id;
+    let ty = local.table.columns[column].ty.id;
     Ok(if rows.len() > VALUES_MAX { None } else { distinct_join_keys(rows.iter().flatten(), ty)? })
 }
 

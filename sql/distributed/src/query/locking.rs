@@ -68,8 +68,8 @@ pub(crate) async fn gather_and_lock_remote_rows(
     deadline: Option<Instant>,
 ) -> Result<Rc<Prepared>, Failure> {
     let Some(query) = prepared.query() else { return Ok(prepared) };
-    let is_far = |lock: &NamedLock| !lock.table.clusters.is_empty();
-    let Some(wanted) = query.lock_query().filter(|wanted| wanted.locks.iter().any(is_far)) else {
+    let is_remote = |lock: &NamedLock| !lock.table.clusters.is_empty();
+    let Some(wanted) = query.lock_query().filter(|wanted| wanted.locks.iter().any(is_remote)) else {
         return gather::gather_remote_rows(backend, prepared, params, deadline).await;
     };
     let rows = lock_query_rows(backend, query, &wanted, &prepared, params, deadline).await?;

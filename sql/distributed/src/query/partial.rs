@@ -115,12 +115,12 @@ pub(crate) async fn collect_remote_rows(
         results::queue_remote_statement(backend, participant, (text, values))?;
         let mut rows = Vec::new();
         loop {
-            let portion = deadlock::receive_batch(backend, participant, deadline).await?;
-            rows.extend(results::decode_rows(backend, &portion.rows, types.iter().copied())?);
+            let batch = deadlock::receive_batch(backend, participant, deadline).await?;
+            rows.extend(results::decode_rows(backend, &batch.rows, types.iter().copied())?);
             if rows.len() > most {
                 return Err(too_many_remote_rows().into());
             }
-            if portion.tag.is_some() {
+            if batch.tag.is_some() {
                 return Ok(rows);
             }
         }

@@ -72,21 +72,21 @@ impl<'a> RemoteResult<'a> {
 pub(crate) fn queue_remote_statement(
     backend: &Backend,
     participant: &mut Participant,
-    question: (&str, &[BinaryValue]),
+    statement: (&str, &[BinaryValue]),
 ) -> Result<(), SqlError> {
-    queue_remote_statement_with_mode(backend, ExecutionMode::Incremental, &mut participant.remote, question)
+    queue_remote_statement_with_mode(backend, ExecutionMode::Incremental, &mut participant.remote, statement)
 }
 
 /// Queues a statement and its parameters on a remote session.
 pub(crate) fn queue_remote_statement_with_mode(
     backend: &Backend,
-    pace: ExecutionMode,
+    mode: ExecutionMode,
     remote: &mut RemoteSession,
     (text, values): (&str, &[BinaryValue]),
 ) -> Result<(), SqlError> {
     let mut types: Vec<TypeId> = values.iter().map(|(ty, _)| *ty).collect();
     let text = with_named_types(text, &mut types, &backend.catalog())?;
-    remote.start(&text, &types, values.iter().map(|(_, value)| value.as_deref()), pace);
+    remote.start(&text, &types, values.iter().map(|(_, value)| value.as_deref()), mode);
     Ok(())
 }
 
@@ -96,7 +96,7 @@ pub(crate) async fn run_and_forward(
     backend: &mut Backend,
     set: &Arc<str>,
     alone: Option<ExecutionMode>,
-    question: (&str, &[BinaryValue]),
+    statement: (&str, &[BinaryValue]),
     answer: &mut RemoteResult<'_>,
     deadline: Option<Instant>,
     client: &mut impl Client,
@@ -106,7 +106,7 @@ pub(crate) async fn run_and_forward(
             backend,
             alone.unwrap_or(ExecutionMode::Incremental),
             &mut participant.remote,
-            question,
+            statement,
         )?;
         forward_remote_rows(backend, participant, answer, deadline, client).await?;
         // Commit last, so that an interruption at any earlier point leaves no change behind.
@@ -122,13 +122,13 @@ pub(crate) async fn run_and_forward(
 pub(crate) async fn run_and_forward_on_all(
     backend: &mut Backend,
     sets: &[Arc<str>],
-    question: (&str, &[BinaryValue]),
+    statement: (&str, &[BinaryValue]),
     answer: &mut RemoteResult<'_>,
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<(), Failure> {
-    query_in_parallel(backend, sets, question, deadline, async |backend, asked| {
-        for participant in asked {
+    query_in_parallel(backend, sets, statement, deadline, async |backend, participants| {
+        for participant in participants {
             forward_remote_rows(backend, participant, answer, deadline, client).await?;
         }
         Ok(())
@@ -172,34 +172,34 @@ async fn query_in_parallel<T>(
     deadline: Option<Instant>,
     listen: impl AsyncFnOnce(&mut Backend, &mut [Participant]) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let mut asked = Vec::with_capacity(sets.len());
+    let mut participants = Vec::with_capacity(sets.len());
     let mut done = Ok(());
     for set in sets {
-        done = dispatch_remote_query(backend, set, (text, values), &mut asked, deadline).await;
+        done = dispatch_remote_query(backend, set, (text, values), &mut participants, deadline).await;
         if done.is_err() {
             break;
         }
     }
-    let heard = match done {
-        Ok(()) => listen(backend, &mut asked).await,
+    let response = match done {
+        Ok(()) => listen(backend, &mut participants).await,
         Err(error) => Err(error.into()),
     };
-    let is_canceled = matches!(&heard, Err(Failure::Sql(error)) if error.fields().state == SqlState::QUERY_CANCELED);
-    for mut participant in asked {
+    let is_canceled = matches!(&response, Err(Failure::Sql(error)) if error.fields().state == SqlState::QUERY_CANCELED);
+    for mut participant in participants {
         if participant.remote.in_flight && !is_canceled {
             // Drain the pending response, so that the participant remains usable after a ROLLBACK TO.
             let _ = deadlock::receive_batch(backend, &mut participant, deadline).await;
         }
         pool::release_participant(backend, participant);
     }
-    heard
+    response
 }
 
 async fn dispatch_remote_query(
     backend: &mut Backend,
     set: &Arc<str>,
     (text, values): (&str, &[BinaryValue]),
-    asked: &mut Vec<Participant>,
+    participants: &mut Vec<Participant>,
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
     let mut participant = pool::acquire_participant(backend, set, false, deadline).await?;
@@ -207,7 +207,7 @@ async fn dispatch_remote_query(
         Ok(()) => backend.interruptible(deadline, participant.remote.send_pending()).await,
         Err(error) => Err(error),
     };
-    asked.push(participant);
+    participants.push(participant);
     sent?
 }
 
@@ -215,7 +215,7 @@ async fn dispatch_remote_query(
 pub(crate) async fn collect_rows_from_all(
     backend: &mut Backend,
     sets: &[Arc<str>],
-    question: (&str, &[BinaryValue]),
+    statement: (&str, &[BinaryValue]),
     types: &[TypeId],
     most: usize,
     deadline: Option<Instant>,
@@ -227,7 +227,7 @@ pub(crate) async fn collect_rows_from_all(
         answers[at].extend(rows);
         if count > most { Err(too_many_remote_rows()) } else { Ok(()) }
     };
-    for_each_remote_batch(backend, sets, question, types, deadline, keep).await?;
+    for_each_remote_batch(backend, sets, statement, types, deadline, keep).await?;
     Ok(answers.into_iter().flatten().collect())
 }
 
@@ -236,24 +236,24 @@ pub(crate) async fn collect_rows_from_all(
 pub(crate) async fn for_each_remote_batch(
     backend: &mut Backend,
     sets: &[Arc<str>],
-    question: (&str, &[BinaryValue]),
+    statement: (&str, &[BinaryValue]),
     types: &[TypeId],
     deadline: Option<Instant>,
     mut take: impl AsyncFnMut(&mut Backend, usize, Vec<Vec<Datum>>) -> Result<(), SqlError>,
 ) -> Result<(), Failure> {
-    query_in_parallel(backend, sets, question, deadline, async |backend, asked| {
-        let mut at_work = vec![true; asked.len()];
-        while at_work.contains(&true) {
-            for at in 0..asked.len() {
-                if !at_work[at] {
+    query_in_parallel(backend, sets, statement, deadline, async |backend, participants| {
+        let mut in_progress = vec![true; participants.len()];
+        while in_progress.contains(&true) {
+            for at in 0..participants.len() {
+                if !in_progress[at] {
                     continue;
                 }
-                let portion = deadlock::receive_batch(backend, &mut asked[at], deadline).await?;
-                at_work[at] = portion.tag.is_none();
-                if at_work[at] {
-                    backend.interruptible(deadline, asked[at].remote.send_pending()).await??;
+                let batch = deadlock::receive_batch(backend, &mut participants[at], deadline).await?;
+                in_progress[at] = batch.tag.is_none();
+                if in_progress[at] {
+                    backend.interruptible(deadline, participants[at].remote.send_pending()).await??;
                 }
-                let rows = decode_rows(backend, &portion.rows, types.iter().copied())?;
+                let rows = decode_rows(backend, &batch.rows, types.iter().copied())?;
                 take(backend, at, rows).await?;
             }
         }

@@ -23,16 +23,16 @@ pub(crate) async fn refresh_remote_sizes(backend: &mut Backend, deadline: Option
         let schema = catalog.schema_by_oid(table.schema).map_or("", |schema| &schema.name);
         let indexes = table.indexes.iter().map(|index| (&*index.name, index.space));
         for (name, space) in indexes.chain([(&*table.name, table.space)]) {
-            spaces.extend(table.clusters.iter().map(|cluster| ((&**cluster, schema, name), space)));
+            spaces.extend(table.clusters.iter().map(|replica_set| ((&**replica_set, schema, name), space)));
         }
     }
     let (database, mut sizes) = (backend.core.remote_database_name(backend.database.oid), SizesThere::default());
-    for cluster in spaces.keys().map(|(cluster, ..)| *cluster).collect::<BTreeSet<_>>() {
+    for replica_set in spaces.keys().map(|(replica_set, ..)| *replica_set).collect::<BTreeSet<_>>() {
         let asked =
-            async { recovery::open_admin_session(&backend.core, cluster, &database).await?.command(SIZES).await };
+            async { recovery::open_admin_session(&backend.core, replica_set, &database).await?.command(SIZES).await };
         for row in backend.interruptible(deadline, asked).await?? {
             let [Some(schema), Some(name), Some(rows), Some(bytes)] = row.as_slice() else { continue };
-            if let Some(space) = spaces.get(&(cluster, schema, name)) {
+            if let Some(space) = spaces.get(&(replica_set, schema, name)) {
                 let size = sizes.entry(*space).or_default();
                 size.rows += rows.parse().unwrap_or(0);
                 size.bytes += bytes.parse().unwrap_or(0);

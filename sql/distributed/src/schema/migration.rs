@@ -77,16 +77,16 @@ pub(crate) async fn migrate_table(
     backend.remote_state.get_mut().is_bulk_load = true;
     let changes = old.clusters.is_empty().then(|| changes::subscribe_to_changes(backend, old));
     let declare = format!("DECLARE {CHANGES_CURSOR} CURSOR FOR CHANGES OF {}", backend.qualified_table_name(old));
-    for cluster in &old.clusters {
-        batches::run_participant_command(backend, cluster, &declare, deadline).await?;
+    for replica_set in &old.clusters {
+        batches::run_participant_command(backend, replica_set, &declare, deadline).await?;
     }
-    let mut transport =
+    let mut migration =
         Migration { old, new, columns: LoadTarget::columns_of(old), changes, ids: FxHashMap::default() };
-    copy_all_rows(backend, &mut transport, deadline).await?;
+    copy_all_rows(backend, &mut migration, deadline).await?;
     let catch_up = async |backend: &mut Backend| {
         let mut before = usize::MAX;
         loop {
-            let rows = copy_changed_rows(backend, &mut transport, deadline).await?;
+            let rows = copy_changed_rows(backend, &mut migration, deadline).await?;
             // If writers outpace the copy, stop catching up and block them.
             if rows <= BATCH_ROWS || rows >= std::mem::replace(&mut before, rows) {
                 return Ok(());
@@ -96,11 +96,12 @@ pub(crate) async fn migrate_table(
     online::lock_tables_with_backoff(backend, users, deadline, catch_up).await?;
     if !old.clusters.is_empty() {
         coordinator::lock_remote_exclusive(backend, std::slice::from_ref(old), deadline).await?;
-        copy_changed_rows(backend, &mut transport, deadline).await?;
+        copy_changed_rows(backend, &mut migration, deadline).await?;
     }
-    (backend.remote_state.get_mut().is_bulk_load, backend.remote_state.get_mut().holds_snapshot) = (false, false);
-    for cluster in &old.clusters {
-        batches::run_participant_command(backend, cluster, &format!("CLOSE {CHANGES_CURSOR}"), deadline).await?;
+    let state = backend.remote_state.get_mut();
+    (state.is_bulk_load, state.holds_snapshot) = (false, false);
+    for replica_set in &old.clusters {
+        batches::run_participant_command(backend, replica_set, &format!("CLOSE {CHANGES_CURSOR}"), deadline).await?;
     }
     Ok(())
 }
@@ -120,20 +121,20 @@ async fn refresh_table_snapshot(
 
 async fn copy_all_rows(
     backend: &mut Backend,
-    transport: &mut Migration<'_>,
+    migration: &mut Migration<'_>,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let old = transport.old;
+    let old = migration.old;
     refresh_table_snapshot(backend, old, deadline).await?;
-    let (query, types) = transport.query(&backend.qualified_table_name(old));
+    let (query, types) = migration.query(&backend.qualified_table_name(old));
     for set in 0..old.clusters.len().max(1) {
         let arrive = async |backend: &mut Backend, mut rows: Vec<Vec<Datum>>| {
             rows.iter_mut().try_for_each(|row| RowKey(old).globalize(set, row))?;
-            insert_migrated_rows(backend, transport, rows, deadline).await
+            insert_migrated_rows(backend, migration, rows, deadline).await
         };
         match old.clusters.get(set) {
-            Some(cluster) => {
-                batches::scan_remote_in_batches(backend, cluster, &query, &types, deadline, arrive).await?
+            Some(replica_set) => {
+                batches::scan_remote_in_batches(backend, replica_set, &query, &types, deadline, arrive).await?
             }
             None => batches::scan_local_in_batches(backend, &query, deadline, arrive).await?,
         }
@@ -144,28 +145,28 @@ async fn copy_all_rows(
 /// Runs one catch-up round, and returns the number of changed rows.
 async fn copy_changed_rows(
     backend: &mut Backend,
-    transport: &mut Migration<'_>,
+    migration: &mut Migration<'_>,
     deadline: Option<Instant>,
 ) -> Result<usize, Failure> {
-    let (old, name) = (transport.old, backend.qualified_table_name(transport.old));
+    let (old, name) = (migration.old, backend.qualified_table_name(migration.old));
     refresh_table_snapshot(backend, old, deadline).await?;
-    let keys = fetch_changed_keys(backend, transport, deadline).await?;
+    let keys = fetch_changed_keys(backend, migration, deadline).await?;
     // Delete all rows before inserting any, because rows may have swapped unique values.
     for keys in keys.chunks(BATCH_ROWS) {
-        let there = match transport.has_key() {
+        let there = match migration.has_key() {
             true => keys.to_vec(),
             false => {
-                keys.iter().filter_map(|key| transport.ids.remove(&row_id_of_key(key)?)).map(key_of_row_id).collect()
+                keys.iter().filter_map(|key| migration.ids.remove(&row_id_of_key(key)?)).map(key_of_row_id).collect()
             }
         };
         let delete = |among: &str| format!("DELETE FROM {name} AS own WHERE {among}");
-        keyed::run_for_keys(backend, transport.new, there, delete, &[], deadline).await?;
+        keyed::run_for_keys(backend, migration.new, there, delete, &[], deadline).await?;
     }
-    let (query, types) = transport.query(&name);
+    let (query, types) = migration.query(&name);
     for keys in keys.chunks(BATCH_ROWS) {
         let select = |among: &str| format!("{query} WHERE {among}");
         let rows = keyed::run_for_keys(backend, old, keys.to_vec(), select, &types, deadline).await?;
-        insert_migrated_rows(backend, transport, rows, deadline).await?;
+        insert_migrated_rows(backend, migration, rows, deadline).await?;
     }
     Ok(keys.len())
 }
@@ -173,25 +174,25 @@ async fn copy_changed_rows(
 /// Returns the distinct keys of the rows that changed between the last round and the current snapshot.
 async fn fetch_changed_keys(
     backend: &mut Backend,
-    transport: &mut Migration<'_>,
+    migration: &mut Migration<'_>,
     deadline: Option<Instant>,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
-    let (key, mut changed) = (RowKey(transport.old), BTreeMap::new());
+    let (key, mut changed) = (RowKey(migration.old), BTreeMap::new());
     let mut note = |set: usize, mut values: Vec<Datum>| {
         key.globalize(set, &mut values)?;
         changed.insert(key.bytes(&values)?, values);
         Ok::<_, SqlError>(())
     };
-    if let Some(changes) = &mut transport.changes {
+    if let Some(changes) = &mut migration.changes {
         while let Some(values) = changes::next_change(backend, changes, deadline).await? {
             note(0, values)?;
         }
     }
     let fetch = format!("FETCH {BATCH_KEYS} FROM {CHANGES_CURSOR}");
-    for (set, cluster) in transport.old.clusters.iter().enumerate().filter(|_| !fault!(MoveWithoutChanges)) {
+    for (set, replica_set) in migration.old.clusters.iter().enumerate().filter(|_| !fault!(MoveWithoutChanges)) {
         loop {
             let keys =
-                partial::collect_remote_rows(backend, cluster, (&fetch, &[]), &key.types(), BATCH_KEYS, deadline)
+                partial::collect_remote_rows(backend, replica_set, (&fetch, &[]), &key.types(), BATCH_KEYS, deadline)
                     .await?;
             let is_last = keys.len() < BATCH_KEYS;
             keys.into_iter().try_for_each(|values| note(set, values))?;
@@ -206,27 +207,27 @@ async fn fetch_changed_keys(
 /// Inserts rows at the destination. Each row begins with its key at the source.
 async fn insert_migrated_rows(
     backend: &mut Backend,
-    transport: &mut Migration<'_>,
+    migration: &mut Migration<'_>,
     mut rows: Vec<Vec<Datum>>,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let (new, width) = (transport.new, RowKey(transport.old).len());
+    let (new, width) = (migration.new, RowKey(migration.old).len());
     let values = rows.iter_mut().map(|row| row.split_off(width)).collect();
     let mut by_set: BTreeMap<usize, Vec<_>> = BTreeMap::new();
-    for (key, (set, values)) in rows.into_iter().zip(route_rows(new, &transport.columns, values)?) {
+    for (key, (set, values)) in rows.into_iter().zip(route_rows(new, &migration.columns, values)?) {
         by_set.entry(set).or_default().push((key, values));
     }
-    let (tail, returned) = if transport.has_key() { ("", &[][..]) } else { (" RETURNING ctid", &[TypeId::TID][..]) };
-    let (name, types) = (backend.qualified_table_name(new), types_of(new, &transport.columns));
+    let (tail, returned) = if migration.has_key() { ("", &[][..]) } else { (" RETURNING ctid", &[TypeId::TID][..]) };
+    let (name, types) = (backend.qualified_table_name(new), types_of(new, &migration.columns));
     for (set, mut rows) in by_set {
         for rows in rows.chunks_mut(rows_per_statement(types.len())) {
             let text =
-                format!("INSERT INTO {name} {}{tail}", insert_values_clause(new, &transport.columns, rows.len(), 0));
+                format!("INSERT INTO {name} {}{tail}", insert_values_clause(new, &migration.columns, rows.len(), 0));
             let values: Vec<Datum> = rows.iter_mut().flat_map(|(_, values)| std::mem::take(values)).collect();
             let made =
                 keyed::query_table_on_set(backend, (new, set), &text, (&types, &values), returned, deadline).await?;
             for ((key, _), address) in rows.iter().zip(made) {
-                transport.ids.extend(row_id_of_key(key).zip(Some(row_id(set, &address[0])?)));
+                migration.ids.extend(row_id_of_key(key).zip(Some(row_id(set, &address[0])?)));
             }
         }
     }

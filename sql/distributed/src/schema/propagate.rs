@@ -137,17 +137,17 @@ pub(crate) async fn propagate_catalog_changes(
     let catalog = backend.catalog();
     let fills: Vec<_> = values.iter().filter(|(_, value)| matches!(value, FirstValue::FromHere)).collect();
     let mut last = Vec::new();
-    for cluster in sets_with_tables(before) {
+    for replica_set in sets_with_tables(before) {
         let (was, is) =
-            (Outline { catalog: before, cluster: &cluster }, Outline { catalog: &catalog, cluster: &cluster });
+            (Outline { catalog: before, cluster: &replica_set }, Outline { catalog: &catalog, cluster: &replica_set });
         let mut changes = is.changes_since(was, values, remade)?;
         changes.columns.splice(0..0, free_renamed_table_names(backend, was, is, remade, deadline).await?);
         changes.columns.extend(mark_remote_types(backend, is, &is.types_new_since(was, remade), deadline).await?);
         if fills.is_empty() {
             changes.columns.append(&mut changes.rules);
         }
-        run_participant_commands(backend, &cluster, &changes.columns, deadline).await?;
-        last.push((cluster, changes.rules));
+        run_participant_commands(backend, &replica_set, &changes.columns, deadline).await?;
+        last.push((replica_set, changes.rules));
     }
     for ((table, column), _) in fills {
         let (Some(was), Some(is)) = (before.table(*table), catalog.table(*table)) else { continue };
@@ -160,8 +160,8 @@ pub(crate) async fn propagate_catalog_changes(
         let key = if was.primary_key() == is.primary_key() { is.key.clone() } else { TableKey::RowId };
         keyed::fill_remote_column(backend, &Table { key, ..(**is).clone() }, *column, deadline).await?;
     }
-    for (cluster, rules) in last {
-        run_participant_commands(backend, &cluster, &rules, deadline).await?;
+    for (replica_set, rules) in last {
+        run_participant_commands(backend, &replica_set, &rules, deadline).await?;
     }
     Ok(())
 }
@@ -189,12 +189,12 @@ async fn free_renamed_table_names(
 /// the existing relation.
 async fn free_remote_table_name(
     backend: &mut Backend,
-    cluster: &Arc<str>,
+    replica_set: &Arc<str>,
     name: &str,
     deadline: Option<Instant>,
 ) -> Result<String, Failure> {
     let mark = recovery::cluster_id(&backend.core).await?;
-    check_remote_name(backend, cluster, name, &foreign_object_query("class", name, &mark), deadline).await?;
+    check_remote_name(backend, replica_set, name, &foreign_object_query("class", name, &mark), deadline).await?;
     Ok(format!("DROP TABLE IF EXISTS {name} CASCADE"))
 }
 
@@ -212,15 +212,15 @@ fn initial_column_values(backend: &Backend, ddl: &Ddl) -> Result<InitialValues, 
                 if catalog.needs_relation(column.declared().id) {
                     return Err(execute::unsupported("adding a column of a table's row type to a remote table"));
                 }
-                let is_of_here =
+                let needs_coordinator =
                     new.sequence.is_some() || new.default_expr.as_ref().is_some_and(|value| value.needs_here());
                 let value = match &new.default {
                     // The replicas' rows are found by their primary key.
-                    _ if is_of_here && now.clusters.is_empty() && now.primary_key() != table.primary_key() => {
+                    _ if needs_coordinator && now.clusters.is_empty() && now.primary_key() != table.primary_key() => {
                         let what = "adding a column with a sequence while changing a global table's primary key";
                         return Err(execute::unsupported(what));
                     }
-                    _ if is_of_here => Some(FirstValue::FromHere),
+                    _ if needs_coordinator => Some(FirstValue::FromHere),
                     default => default.clone().map(FirstValue::Text),
                 };
                 values.extend(value.map(|value| ((now.oid, at), value)));
@@ -252,16 +252,21 @@ async fn truncate_remote(
     // TRUNCATE has allocated new spaces, so the tables need new global unique indexes.
     global_indexes::sync_global_indexes(backend, false, deadline).await?;
     tables.extend(global_indexes::global_indexes_of(backend, &tables));
-    for cluster in sets_with_tables(before) {
+    for replica_set in sets_with_tables(before) {
         let names: Vec<String> = tables
             .iter()
-            .filter(|table| table.is_on(&cluster))
+            .filter(|table| table.is_on(&replica_set))
             .map(|table| backend.qualified_table_name(table))
             .collect();
         if !names.is_empty() {
             // CASCADE adds no table: all referencing tables are already listed.
-            run_participant_commands(backend, &cluster, &[format!("TRUNCATE {} CASCADE", names.join(", "))], deadline)
-                .await?;
+            run_participant_commands(
+                backend,
+                &replica_set,
+                &[format!("TRUNCATE {} CASCADE", names.join(", "))],
+                deadline,
+            )
+            .await?;
         }
     }
     Ok(())
@@ -274,15 +279,15 @@ async fn reindex_remote(
     before: &Catalog,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    for cluster in sets_with_tables(before) {
+    for replica_set in sets_with_tables(before) {
         let mut commands = Vec::new();
-        for one in tables.iter().filter(|one| one.table.is_on(&cluster)) {
+        for one in tables.iter().filter(|one| one.table.is_on(&replica_set)) {
             let indexes = one.table.indexes.iter().filter(|index| one.has(index));
             commands.extend(
                 indexes.map(|index| format!("REINDEX INDEX {}", backend.qualified_name(one.table.schema, &index.name))),
             );
         }
-        run_participant_commands(backend, &cluster, &commands, deadline).await?;
+        run_participant_commands(backend, &replica_set, &commands, deadline).await?;
     }
     // REINDEX has allocated new spaces, so the tables need new global unique indexes.
     global_indexes::sync_global_indexes(backend, true, deadline).await
@@ -304,11 +309,11 @@ pub(crate) async fn create_remote_tables(
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     let (catalog, mark) = (backend.catalog(), recovery::cluster_id(&backend.core).await?);
-    for cluster in &location.sets {
-        let outline = Outline { catalog: &catalog, cluster };
+    for replica_set in &location.sets {
+        let outline = Outline { catalog: &catalog, cluster: replica_set };
         let mut commands = outline.extensions_and_collations();
         for table in tables {
-            let way = free_remote_table_name(backend, cluster, &outline.name(table), deadline).await?;
+            let way = free_remote_table_name(backend, replica_set, &outline.name(table), deadline).await?;
             commands.extend([outline.provide_schema(table.schema), way]);
         }
         let types = outline.types_lacking(tables);
@@ -322,7 +327,7 @@ pub(crate) async fn create_remote_tables(
             commands.extend(own);
             last.extend(references);
         }
-        run_participant_commands(backend, cluster, &[commands, last].concat(), deadline).await?;
+        run_participant_commands(backend, replica_set, &[commands, last].concat(), deadline).await?;
     }
     Ok(())
 }
@@ -366,8 +371,8 @@ async fn check_remote_index_name(
         quote_string(&name),
         quote_string(&backend.qualified_table_name(table))
     );
-    for cluster in table.clusters.iter().chain(&table.copies) {
-        check_remote_name(backend, cluster, &name, &others, deadline).await?;
+    for replica_set in table.clusters.iter().chain(&table.copies) {
+        check_remote_name(backend, replica_set, &name, &others, deadline).await?;
     }
     Ok(())
 }
@@ -375,7 +380,7 @@ async fn check_remote_index_name(
 /// Fails with 42P07 if the query `others` returns a row on a replica set, meaning that the name is taken.
 async fn check_remote_name(
     backend: &mut Backend,
-    cluster: &Arc<str>,
+    replica_set: &Arc<str>,
     name: &str,
     others: &str,
     deadline: Option<Instant>,
@@ -383,10 +388,10 @@ async fn check_remote_name(
     let ask = async |backend: &mut Backend, participant: &mut Participant| {
         Ok(backend.interruptible(deadline, participant.remote.command(others)).await??)
     };
-    if pool::with_participant(backend, cluster, true, deadline, ask).await?.is_empty() {
+    if pool::with_participant(backend, replica_set, true, deadline, ask).await?.is_empty() {
         return Ok(());
     }
-    let message = format!("relation or type {name} already exists on replica set \"{cluster}\"");
+    let message = format!("relation or type {name} already exists on replica set \"{replica_set}\"");
     Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
         .detail("The existing object was not created by this database.")
         .hint("Choose another name, or drop the object on that replica set.")
@@ -396,14 +401,14 @@ async fn check_remote_name(
 /// Runs commands on a replica set as part of the current transaction.
 pub(crate) async fn run_participant_commands(
     backend: &mut Backend,
-    cluster: &Arc<str>,
+    replica_set: &Arc<str>,
     commands: &[String],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     if commands.is_empty() {
         return Ok(());
     }
-    batches::run_participant_command(backend, cluster, &commands.join(";\n"), deadline).await
+    batches::run_participant_command(backend, replica_set, &commands.join(";\n"), deadline).await
 }
 
 /// Builds the query that finds a relation or type of this name without the ownership mark. `kind` is `class` or `type`.

@@ -90,7 +90,7 @@ enum Step {
 /// Tables, by qualified name, that remain to be dropped from departing replica sets. No step depends on such a replica
 /// set, because it may be down.
 struct PendingDrops {
-    clusters: Vec<Arc<str>>,
+    replica_sets: Vec<Arc<str>>,
     names: Vec<String>,
 }
 
@@ -110,7 +110,7 @@ impl Step {
         if let Some(copies) = copies.into_iter().find_map(|table| Self::for_global_table(table, catalog, tiers)) {
             return Some(copies);
         }
-        let mut families: BTreeMap<ColocationGroup<'_>, Vec<Arc<Table>>> = BTreeMap::new();
+        let mut groups: BTreeMap<ColocationGroup<'_>, Vec<Arc<Table>>> = BTreeMap::new();
         let mut whole = None;
         for table in catalog.tables().filter(|table| !table.clusters.is_empty() && !except.contains(&table.oid)) {
             let Some(tier) = tiers.iter().find(|tier| Some(tier.name.as_str()) == table.tier.as_deref()) else {
@@ -119,33 +119,33 @@ impl Step {
             if table.spread.is_some() {
                 let types: Vec<u32> =
                     distribution_columns(table).iter().map(|column| table.columns[*column].ty.id.0).collect();
-                families.entry((tier.name.as_str(), &table.clusters, types)).or_default().push(table.clone());
+                groups.entry((tier.name.as_str(), &table.clusters, types)).or_default().push(table.clone());
             } else if tier.weight(&table.clusters[0]) == 0 {
                 let other = tier.clusters.iter().find(|(_, weight)| *weight > 0);
                 whole = whole.or(other.map(|(other, _)| Self::MoveUnsharded(table.clone(), other.clone())));
             }
         }
-        let step = |((name, clusters, types), tables): (&ColocationGroup<'_>, &Vec<Arc<Table>>)| {
+        let step = |((name, replica_sets, types), tables): (&ColocationGroup<'_>, &Vec<Arc<Table>>)| {
             let (tier, mut tables) = (tiers.iter().find(|tier| tier.name == *name)?, tables.clone());
             // Tables that arrive from another tier adopt the placement of the tables already in this tier, so that
             // joined rows are co-located.
             let is_there = |((own, others, alike), _): &(&ColocationGroup<'_>, _)| {
                 (own, alike) == (name, types)
-                    && others.iter().all(|one| tier.weight(one) > 0 && !clusters.contains(one))
+                    && others.iter().all(|one| tier.weight(one) > 0 && !replica_sets.contains(one))
             };
-            let is_new = clusters.iter().all(|one| tier.clusters.iter().all(|(own, _)| own != one));
-            let there = families.iter().find(is_there).filter(|_| is_new).map(|(_, tables)| &*tables[0]);
+            let is_new = replica_sets.iter().all(|one| tier.clusters.iter().all(|(own, _)| own != one));
+            let there = groups.iter().find(is_there).filter(|_| is_new).map(|(_, tables)| &*tables[0]);
             // Placements can differ within a group: a table may have been added or skipped while the others moved.
             while let Some(spread) = tables.first().and_then(|table| table.spread.clone()) {
                 let alike = tables.extract_if(.., |table| table.spread.as_ref() == Some(&spread)).collect();
-                let step = Self::for_group(alike, &spread, clusters, tier, there);
+                let step = Self::for_group(alike, &spread, replica_sets, tier, there);
                 if step.is_some() {
                     return step;
                 }
             }
             None
         };
-        families.iter().find_map(step).or(whole)
+        groups.iter().find_map(step).or(whole)
     }
 
     /// Returns the next step for tables that move together. If `there` is set, they adopt that table's placement on
@@ -153,7 +153,7 @@ impl Step {
     fn for_group(
         tables: Vec<Arc<Table>>,
         spread: &Spread,
-        clusters: &[Arc<str>],
+        replica_sets: &[Arc<str>],
         tier: &FarTier,
         there: Option<&Table>,
     ) -> Option<Self> {
@@ -161,35 +161,39 @@ impl Step {
             return Some(Self::Move(tables));
         }
         if let Some(Table { clusters: others, spread: Some(Spread { shares, moving: None }), .. }) = there {
-            return Some(Self::Begin(tables, [clusters, others].concat(), shares.behind(clusters.len())));
+            return Some(Self::Begin(tables, [replica_sets, others].concat(), shares.behind(replica_sets.len())));
         }
-        let (all, shares) = wanted_shares(spread, clusters, tier);
+        let (all, shares) = wanted_shares(spread, replica_sets, tier);
         if shares != spread.shares {
             return Some(Self::Begin(tables, all, shares));
         }
-        emptied_set(spread, clusters, tier).map(|left| Self::Leave(tables, left))
+        emptied_set(spread, replica_sets, tier).map(|left| Self::Leave(tables, left))
     }
 
     fn for_global_table(table: &Arc<Table>, catalog: &Catalog, tiers: &[FarTier]) -> Option<Self> {
         // A replica set that is being drained needs its replica until its last row has moved.
-        let has_rows = |cluster| catalog.tables().any(|other| other.clusters.contains(cluster));
+        let has_rows = |replica_set| catalog.tables().any(|other| other.clusters.contains(replica_set));
         let all = || tiers.iter().flat_map(|tier| &tier.clusters);
-        let all = || all().filter(|(cluster, weight)| *weight > 0 || has_rows(cluster)).map(|(cluster, _)| cluster);
+        let all = || {
+            all()
+                .filter(|(replica_set, weight)| *weight > 0 || has_rows(replica_set))
+                .map(|(replica_set, _)| replica_set)
+        };
         let wanted = needs_replicas(table, catalog);
-        let extra = table.copies.iter().filter(|copy| !wanted || !all().any(|cluster| cluster == *copy));
+        let extra = table.copies.iter().filter(|copy| !wanted || !all().any(|replica_set| replica_set == *copy));
         let extra: Vec<Arc<str>> = extra.cloned().collect();
         if !extra.is_empty() {
             return Some(Self::DropReplicas(table.clone(), extra));
         }
         // Tables that this table references are replicated first.
-        let is_ready = |target: &Table| all().all(|cluster| target.copies.contains(cluster));
+        let is_ready = |target: &Table| all().all(|replica_set| target.copies.contains(replica_set));
         let mut targets = table.foreign_keys.iter().map(|key| key.target).filter(|target| *target != table.oid);
         if !wanted || !targets.all(|target| catalog.table(target).is_some_and(|target| is_ready(target))) {
             return None;
         }
         all()
-            .find(|cluster| !table.copies.contains(cluster))
-            .map(|cluster| Self::AddReplica(table.clone(), cluster.clone()))
+            .find(|replica_set| !table.copies.contains(replica_set))
+            .map(|replica_set| Self::AddReplica(table.clone(), replica_set.clone()))
     }
 }
 
@@ -276,14 +280,14 @@ async fn rebalance_round(core: &Rc<Core>, database: &str, held: &mut BTreeSet<Oi
         rebalancer.txn.set(None);
         if let Err(failure) = outcome {
             let error = SqlError::from(failure);
-            let meets_others =
+            let is_conflict =
                 [SqlState::LOCK_NOT_AVAILABLE, SqlState::SERIALIZATION_FAILURE, SqlState::DEADLOCK_DETECTED]
                     .contains(&error.fields().state);
-            let message = (!meets_others).then_some(error.fields().message.as_str());
+            let message = (!is_conflict).then_some(error.fields().message.as_str());
             rebalancer.record_failure(oid, step.tables(), message);
             let tables = step.tables().iter().map(|table| table.oid);
             match step {
-                _ if !meets_others => {
+                _ if !is_conflict => {
                     stuck.extend(tables);
                     done = done.and(Err(error));
                 }
@@ -328,10 +332,11 @@ async fn run_rebalance_step(backend: &mut Backend, except: &BTreeSet<Oid>) -> Re
     let left =
         with_catalog_lock(backend, async |backend| apply_rebalance_step(backend, except, &mut gate).await).await?;
     drop(gate);
-    if let Some(PendingDrops { clusters, names }) = left {
-        for cluster in &clusters {
+    if let Some(PendingDrops { replica_sets, names }) = left {
+        for replica_set in &replica_sets {
             let _ =
-                with_catalog_lock(backend, async |backend| drop_leftover_tables(backend, cluster, &names).await).await;
+                with_catalog_lock(backend, async |backend| drop_leftover_tables(backend, replica_set, &names).await)
+                    .await;
         }
     }
     Ok(())
@@ -360,13 +365,14 @@ async fn with_catalog_lock<T>(
 }
 
 /// Drops tables from a replica set, except those that the catalog has placed on it again.
-async fn drop_leftover_tables(backend: &mut Backend, cluster: &Arc<str>, names: &[String]) -> Result<(), Failure> {
+async fn drop_leftover_tables(backend: &mut Backend, replica_set: &Arc<str>, names: &[String]) -> Result<(), Failure> {
     let catalog = backend.catalog();
-    let there = catalog.tables().filter(|table| table.is_on(cluster));
+    let there = catalog.tables().filter(|table| table.is_on(replica_set));
     let there: BTreeSet<String> = there.map(|table| backend.qualified_table_name(table)).collect();
     let left = names.iter().filter(|name| !there.contains(*name));
     let commands: Vec<String> = left.map(|name| format!("DROP TABLE IF EXISTS {name} CASCADE")).collect();
-    propagate::run_participant_commands(backend, cluster, &commands, Some(backend.core.instant() + DROP_TIMEOUT)).await
+    propagate::run_participant_commands(backend, replica_set, &commands, Some(backend.core.instant() + DROP_TIMEOUT))
+        .await
 }
 
 /// Runs the next step, and returns the tables to drop after the commit. A step that closes the snapshot gate stores
@@ -386,9 +392,10 @@ async fn apply_rebalance_step(
             coordinator::lock_remote_exclusive(backend, &tables, None).await?;
             move_next_range(backend, &tables).await?;
         }
-        Step::Begin(tables, clusters, shares) => {
+        Step::Begin(tables, replica_sets, shares) => {
             let old = &tables[0].clusters;
-            let sets: Vec<Arc<str>> = clusters.iter().filter(|cluster| !old.contains(cluster)).cloned().collect();
+            let sets: Vec<Arc<str>> =
+                replica_sets.iter().filter(|replica_set| !old.contains(replica_set)).cloned().collect();
             if !sets.is_empty() {
                 propagate::create_remote_tables(backend, &tables, &TableLocation::in_tier_of(&tables[0], sets), None)
                     .await?;
@@ -398,24 +405,24 @@ async fn apply_rebalance_step(
                 let moving = Moving { shares: shares.clone(), upto: Vec::new() };
                 Spread { moving: Some(moving), ..spread.clone() }
             };
-            update_placement(backend, &tables, begin, &clusters).await?;
+            update_placement(backend, &tables, begin, &replica_sets).await?;
         }
         Step::Leave(tables, left) => {
-            let mut clusters = tables[0].clusters.clone();
-            let leaves = vec![clusters.remove(left)];
+            let mut replica_sets = tables[0].clusters.clone();
+            let leaves = vec![replica_sets.remove(left)];
             wait_for_snapshot_readers(&core, database, &tables, &leaves[0], SNAPSHOT_WAIT).await?;
             let without = |spread: &Spread| Spread::at_rest(spread.shares.without(left));
-            let change = async |backend: &mut Backend| update_placement(backend, &tables, without, &clusters).await;
+            let change = async |backend: &mut Backend| update_placement(backend, &tables, without, &replica_sets).await;
             return remove_tables_from_sets(backend, leaves, &tables, change).await.map(Some);
         }
-        Step::MoveUnsharded(table, cluster) => {
+        Step::MoveUnsharded(table, replica_set) => {
             // The commit drops the table from its old replica set, so no snapshot may need it by then.
             let (tables, old) = ([table.clone()], table.clusters[0].clone());
             wait_for_snapshot_readers(&core, database, &tables, &old, SNAPSHOT_WAIT).await?;
             core.remote_state.get().rebalancer.record_copying(database, &tables);
             let new = SetTier {
                 tier: table.tier.as_deref().unwrap_or_default().to_owned(),
-                clusters: vec![cluster],
+                clusters: vec![replica_set],
                 distribution: table.distribution.clone(),
                 spread: None,
                 table,
@@ -426,14 +433,14 @@ async fn apply_rebalance_step(
             *gate = Some(ClosedGate::new(&core, database));
             wait_for_snapshot_readers(&core, database, &tables, &old, SNAPSHOT_WAIT).await?;
         }
-        Step::AddReplica(table, cluster) => {
+        Step::AddReplica(table, replica_set) => {
             let (tables, location) =
-                (std::slice::from_ref(&table), TableLocation::in_tier_of(&table, vec![cluster.clone()]));
+                (std::slice::from_ref(&table), TableLocation::in_tier_of(&table, vec![replica_set.clone()]));
             propagate::create_remote_tables(backend, tables, &location, None).await?;
             backend.settings.set("lock_timeout", Some(CUTOVER_LOCK_TIMEOUT), true)?;
             let there = Table { clusters: location.sets, ..(*table).clone() };
             migration::migrate_table(backend, (&table, &there), tables, None).await?;
-            let copies = table.copies.iter().cloned().chain([cluster]).collect();
+            let copies = table.copies.iter().cloned().chain([replica_set]).collect();
             store_rebalanced_tables(backend, &[Table { copies, ..(*table).clone() }]).await?;
         }
         Step::DropReplicas(table, extra) => {
@@ -447,32 +454,33 @@ async fn apply_rebalance_step(
     Ok(None)
 }
 
-/// Applies a catalog `change` that removes these tables from `clusters`. Replica sets that stay in their tier drop
+/// Applies a catalog `change` that removes these tables from `replica_sets`. Replica sets that stay in their tier drop
 /// the tables in the same transaction, because leftover tables would conflict with later DDL. Returns the others.
 async fn remove_tables_from_sets(
     backend: &mut Backend,
-    clusters: Vec<Arc<str>>,
+    replica_sets: Vec<Arc<str>>,
     tables: &[Arc<Table>],
     change: impl AsyncFnOnce(&mut Backend) -> Result<(), Failure>,
 ) -> Result<PendingDrops, Failure> {
     let tiers = backend.core.remote_tiers();
-    let (stay, go): (Vec<_>, _) = clusters.into_iter().partition(|one| tiers.iter().any(|tier| tier.weight(one) > 0));
+    let (stay, go): (Vec<_>, _) =
+        replica_sets.into_iter().partition(|one| tiers.iter().any(|tier| tier.weight(one) > 0));
     let names: Vec<String> = tables.iter().map(|table| backend.qualified_table_name(table)).collect();
     ping_replica_sets(backend, &stay).await?;
     lock_tables_for_rebalance(backend, tables).await?;
     change(backend).await?;
-    for cluster in &stay {
-        drop_leftover_tables(backend, cluster, &names).await?;
+    for replica_set in &stay {
+        drop_leftover_tables(backend, replica_set, &names).await?;
     }
-    Ok(PendingDrops { clusters: go, names })
+    Ok(PendingDrops { replica_sets: go, names })
 }
 
-async fn ping_replica_sets(backend: &mut Backend, clusters: &[Arc<str>]) -> Result<(), Failure> {
+async fn ping_replica_sets(backend: &mut Backend, replica_sets: &[Arc<str>]) -> Result<(), Failure> {
     let answer = async |backend: &mut Backend, participant: &mut Participant| {
         Ok(deadlock::run_remote_command(backend, participant, "SELECT", None).await?)
     };
-    for cluster in clusters {
-        pool::with_participant(backend, cluster, true, None, answer).await?;
+    for replica_set in replica_sets {
+        pool::with_participant(backend, replica_set, true, None, answer).await?;
     }
     Ok(())
 }
@@ -489,10 +497,10 @@ async fn update_placement(
     backend: &mut Backend,
     tables: &[Arc<Table>],
     spread: impl Fn(&Spread) -> Spread,
-    clusters: &[Arc<str>],
+    replica_sets: &[Arc<str>],
 ) -> Result<(), Failure> {
     let changed = |table: &Arc<Table>| Table {
-        clusters: clusters.to_vec(),
+        clusters: replica_sets.to_vec(),
         spread: table.spread.as_ref().map(&spread),
         ..(**table).clone()
     };

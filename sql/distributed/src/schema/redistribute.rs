@@ -64,7 +64,7 @@ fn first_placement(backend: &Backend, table: &Table) -> Option<Table> {
     let (catalog, key) = (backend.catalog(), types_of(table, distribution_columns(table)));
     let mut sharded = catalog.tables().filter(|other| other.spread.is_some() && other.oid != table.oid);
     let alike = sharded.find(|other| other.tier == table.tier && types_of(other, distribution_columns(other)) == key);
-    let (clusters, spread) = match alike {
+    let (replica_sets, spread) = match alike {
         Some(other) => (other.clusters.clone(), other.spread.clone()),
         None => {
             let tiers = backend.core.remote_tiers();
@@ -74,10 +74,10 @@ fn first_placement(backend: &Backend, table: &Table) -> Option<Table> {
             (sets, Some(Spread::at_rest(Shares::new(&weights))))
         }
     };
-    let can_write = !backend.remote_state.get().has_snapshot
-        || clusters.iter().all(|set| backend.remote_state.get().has_participant_on(set));
-    let moves = !clusters.is_empty() && clusters != table.clusters;
-    (moves && can_write).then(|| Table { clusters, spread, ..table.clone() })
+    let state = backend.remote_state.get();
+    let can_write = !state.has_snapshot || replica_sets.iter().all(|set| state.has_participant_on(set));
+    let moves = !replica_sets.is_empty() && replica_sets != table.clusters;
+    (moves && can_write).then(|| Table { clusters: replica_sets, spread, ..table.clone() })
 }
 
 /// Stores a table's new distribution in the catalog. A rebalancing move in progress jumps to its target shares.
@@ -134,8 +134,8 @@ pub(crate) async fn redistribute_table(
         Some(_) => format!("SELECT {returned} FROM {}", backend.qualified_table_name(&table)),
         None => format!("DELETE FROM {} RETURNING {returned}", backend.qualified_table_name(&table)),
     };
-    let (mut pile, from) = (RowBuffer::default(), table.clusters.clone());
-    let keep = async |backend: &mut Backend, _, rows| pile.add(rows, backend, deadline).await;
+    let (mut buffer, from) = (RowBuffer::default(), table.clusters.clone());
+    let keep = async |backend: &mut Backend, _, rows| buffer.add(rows, backend, deadline).await;
     results::for_each_remote_batch(backend, &from, (&text, &[]), &types, deadline, keep).await?;
     if let Some(placed) = placed {
         store_placement(backend, &placed, deadline).await?;
@@ -154,9 +154,9 @@ pub(crate) async fn redistribute_table(
         store_placement(backend, &table, deadline).await?;
         propagate::propagate_catalog_changes(backend, &before, &InitialValues::new(), None, deadline).await?;
     }
-    let (load, pile, mut done) = (LoadTarget::of(table), Arc::new(pile), 0);
+    let (load, buffer, mut done) = (LoadTarget::of(table), Arc::new(buffer), 0);
     loop {
-        let own = pile.clone();
+        let own = buffer.clone();
         let rows =
             backend.interruptible(deadline, backend.core.analytics.compute(move || own.batch_at(done))).await???;
         if rows.is_empty() {

@@ -38,21 +38,21 @@ pub(crate) async fn change_remote_engine(
     // Wait for transactions that began to use the table before the change was registered.
     online::wait_for_table_users(backend, table, deadline).await?;
     let text = format!("ALTER TABLE {} SET USING {}", backend.qualified_table_name(table), quote_ident(engine));
-    for cluster in &table.clusters {
+    for replica_set in &table.clusters {
         let work = async |backend: &mut Backend, participant: &mut Participant| {
             Ok(deadlock::run_remote_command(backend, participant, &text, deadline).await?)
         };
-        pool::with_participant(backend, cluster, true, deadline, work).await?;
+        pool::with_participant(backend, replica_set, true, deadline, work).await?;
     }
     Ok(())
 }
 
 /// Returns the `LOCK TABLE` command that a replica set needs before it holds a statement snapshot during an engine
 /// change. The table's new spaces would not contain that snapshot.
-pub(crate) fn engine_change_lock_command(backend: &mut Backend, cluster: &Arc<str>) -> Option<String> {
+pub(crate) fn engine_change_lock_command(backend: &mut Backend, replica_set: &Arc<str>) -> Option<String> {
     let table = backend.core.remote_state.get().engine_change.borrow().clone()?;
     let (objects, key) = (backend.database.catalog_spaces.objects, table_lock_key(table.oid));
     let uses_it = backend.with_txn(|shard, txn| shard.lock_held(txn, objects, &key)).is_some();
-    let matters = uses_it && table.clusters.contains(cluster);
+    let matters = uses_it && table.clusters.contains(replica_set);
     matters.then(|| format!("LOCK TABLE {} IN ACCESS SHARE MODE", backend.qualified_table_name(&table)))
 }

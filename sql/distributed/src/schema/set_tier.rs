@@ -47,7 +47,7 @@ pub(crate) async fn set_tier(
         copies: Vec::new(),
         ..(**old).clone()
     };
-    let is_spread_anew = old.spread.is_some() && old.distribution != new.distribution;
+    let is_redistributed = old.spread.is_some() && old.distribution != new.distribution;
     if !old.clusters.is_empty() && new.spread.is_some() {
         // Keep the current placement. The rebalancer moves the rows from there.
         moved.clusters = old.clusters.clone();
@@ -69,14 +69,14 @@ pub(crate) async fn set_tier(
     }
     if moves {
         move_whole_table(backend, old, &moved, users, deadline, client).await?;
-    } else if is_spread_anew {
+    } else if is_redistributed {
         redistribute::set_distribution(backend, &moved, moved.distribution.clone(), deadline).await?;
     } else {
         redistribute::store_placement(backend, &moved, deadline).await?;
     }
     propagate::propagate_catalog_changes(backend, &before, &InitialValues::new(), moves.then_some(old.oid), deadline)
         .await?;
-    if is_spread_anew && !moves {
+    if is_redistributed && !moves {
         redistribute::redistribute_table(backend, old.oid, deadline).await?;
     }
     Ok(())
@@ -90,7 +90,7 @@ async fn move_whole_table(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<(), Failure> {
-    if old.clusters.iter().any(|cluster| moved.clusters.contains(cluster)) {
+    if old.clusters.iter().any(|replica_set| moved.clusters.contains(replica_set)) {
         let message = format!("cannot move table \"{}\" among replica sets that already store it", old.name);
         let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
         return Err(error.hint("Move it to another tier first, such as that of the primary replica set.").into());
@@ -147,8 +147,8 @@ pub(crate) async fn wait_for_table_move(
 ) -> Result<(), Failure> {
     let is_outside = |backend: &Backend| {
         let (catalog, tiers) = (backend.catalog(), backend.core.remote_tiers());
-        let clusters = tiers.iter().filter(|tier| tier.name == new.tier).flat_map(|tier| &tier.clusters);
-        let is_inside = |cluster: &Arc<str>| clusters.clone().any(|(own, _)| own == cluster);
+        let replica_sets = tiers.iter().filter(|tier| tier.name == new.tier).flat_map(|tier| &tier.clusters);
+        let is_inside = |replica_set: &Arc<str>| replica_sets.clone().any(|(own, _)| own == replica_set);
         catalog
             .table(new.table.oid)
             .is_some_and(|table| table.tier.as_deref() == Some(&new.tier) && !table.clusters.iter().all(is_inside))
@@ -163,19 +163,19 @@ pub(crate) async fn wait_for_table_move(
     let waits = move || waiter.strong_count() > 0;
     let mut moves =
         tokio::task::spawn_local(async move { rebalancer::rebalance_database(&core, &database, waits).await });
-    let patience = Some(backend.settings.decoded().lock_timeout_ms).filter(|ms| *ms > 0).map(Duration::from_millis);
+    let timeout = Some(backend.settings.decoded().lock_timeout_ms).filter(|ms| *ms > 0).map(Duration::from_millis);
     let place = |backend: &Backend| {
         backend.catalog().table(new.table.oid).map(|table| (table.clusters.clone(), table.spread.clone()))
     };
-    let mut has_stood = Duration::ZERO;
+    let mut stalled_for = Duration::ZERO;
     // Wait only for this table. Other tables may take long, or be blocked by locks.
     let reason = loop {
         let (before, had_arrived) = (place(backend), !is_outside(backend));
         if let Ok(ended) = backend.interruptible(deadline, backend.core.timeout(POLL_INTERVAL, &mut moves)).await? {
             break ended.ok().and_then(Result::err).map(|error| error.fields().message.clone());
         }
-        has_stood = if place(backend) == before { has_stood + POLL_INTERVAL } else { Duration::ZERO };
-        if had_arrived || patience.is_some_and(|patience| has_stood >= patience) {
+        stalled_for = if place(backend) == before { stalled_for + POLL_INTERVAL } else { Duration::ZERO };
+        if had_arrived || timeout.is_some_and(|timeout| stalled_for >= timeout) {
             break Some("No rows have moved within lock_timeout.".to_owned());
         }
     };

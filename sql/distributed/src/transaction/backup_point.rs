@@ -43,7 +43,7 @@ pub struct BackupPointSession(Backend);
 
 impl std::fmt::Debug for BackupPointSession {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Marker").finish_non_exhaustive()
+        f.debug_struct("BackupPointSession").finish_non_exhaustive()
     }
 }
 
@@ -77,8 +77,8 @@ impl BackupPointSession {
         control::abort_transaction(backend, &mut NullClient);
         let mark = match marked.map_err(SqlError::from) {
             Err(error) => {
-                let meets_others = [SqlState::LOCK_NOT_AVAILABLE, SqlState::SERIALIZATION_FAILURE];
-                return if meets_others.contains(&error.fields().state) { Ok(None) } else { Err(error) };
+                let is_conflict = [SqlState::LOCK_NOT_AVAILABLE, SqlState::SERIALIZATION_FAILURE];
+                return if is_conflict.contains(&error.fields().state) { Ok(None) } else { Err(error) };
             }
             Ok(None) => return Ok(None),
             Ok(Some(mark)) => mark,
@@ -94,20 +94,21 @@ impl BackupPointSession {
 }
 
 async fn collect_backup_point(backend: &mut Backend) -> Result<Option<BackupPoint>, Failure> {
-    let (core, clusters) = (backend.core.clone(), backend.core.sets_with_rows());
-    for cluster in &clusters {
+    let (core, replica_sets) = (backend.core.clone(), backend.core.sets_with_rows());
+    for replica_set in &replica_sets {
         let there =
-            core.timeout(TIMEOUT, pool::with_participant(backend, cluster, true, None, async |_, _| Ok(()))).await;
-        there.map_err(|_| unreachable_error(cluster, "the request timed out"))??;
+            core.timeout(TIMEOUT, pool::with_participant(backend, replica_set, true, None, async |_, _| Ok(()))).await;
+        there.map_err(|_| unreachable_error(replica_set, "the request timed out"))??;
     }
     // Lock the catalog only now, so that waiting for a replica set does not block DDL.
     locks::lock_catalog(backend, None).await?;
-    if clusters != backend.core.sets_with_rows() {
+    if replica_sets != backend.core.sets_with_rows() {
         return Ok(None);
     }
     let deadline = Some(core.instant() + TIMEOUT);
-    let names = snapshot::snapshot_with_commits_paused(backend, &clusters, EXPORT_SNAPSHOT, deadline, |_| ()).await?;
-    if names.len() < clusters.len() {
+    let names =
+        snapshot::snapshot_with_commits_paused(backend, &replica_sets, EXPORT_SNAPSHOT, deadline, |_| ()).await?;
+    if names.len() < replica_sets.len() {
         return Err(SqlError::new(
             SqlState::CONNECTION_EXCEPTION,
             "could not take a backup point: a replica set has disconnected",
@@ -116,12 +117,12 @@ async fn collect_backup_point(backend: &mut Backend) -> Result<Option<BackupPoin
     }
     let own = backend.state.active_ref().and_then(|active| active.txn.exported());
     let home = own.ok_or_else(|| SqlError::internal("statement has no snapshot"))?.newest();
-    let place = |(cluster, name): &(Arc<str>, String)| {
+    let place = |(replica_set, name): &(Arc<str>, String)| {
         // A replica set that has tiers of its own appends further parts to the name.
         let own = name.match_indices('-').nth(2).map_or(&**name, |(end, _)| &name[..end]);
         let snapshot: Result<ExportedSnapshot, ()> = own.parse();
         let snapshot = snapshot.map_err(|()| SqlError::internal("a replica set has sent an invalid snapshot name"))?;
-        Ok((cluster.clone(), snapshot.newest()))
+        Ok((replica_set.clone(), snapshot.newest()))
     };
     Ok(Some(BackupPoint { home, others: names.iter().map(place).collect::<Result<_, SqlError>>()? }))
 }

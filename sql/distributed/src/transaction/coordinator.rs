@@ -1,4 +1,5 @@
-//! Parallel two-phase commit of a distributed transaction.
+//! Commit of a distributed transaction: in one phase if it has a single participant, otherwise by parallel two-phase
+//! commit.
 //!
 //! ```text
 //!   coordinator     prepare ====+            decide ====+
@@ -63,10 +64,10 @@ async fn commit_distributed(backend: &mut Backend, client: &mut impl Client) -> 
         let message = "could not commit distributed transaction";
         return Err(serialization_failure(message).detail("The connection to a participant was lost."));
     }
-    let (parts, others) = std::mem::take(&mut backend.remote_state.get_mut().participants)
-        .into_iter()
-        .partition(|participant| participant.is_enlisted);
-    backend.remote_state.get_mut().participants = others;
+    let state = backend.remote_state.get_mut();
+    let (parts, others) =
+        std::mem::take(&mut state.participants).into_iter().partition(|participant| participant.is_enlisted);
+    state.participants = others;
     let done = commit_participants(backend, parts, client).await;
     if done.is_err() {
         // Abort whatever has not committed.
@@ -121,8 +122,8 @@ async fn commit_participants(
         return Err(error);
     }
     let Some(active) = backend.state.active() else { return Err(SqlError::internal("no transaction to commit")) };
-    let clusters = participant_names(&parts);
-    core.with_shard(|shard| decided::note(shard, &mut active.txn, &name, &clusters)).map_err(catalog_error)?;
+    let replica_sets = participant_names(&parts);
+    core.with_shard(|shard| decided::note(shard, &mut active.txn, &name, &replica_sets)).map_err(catalog_error)?;
     snapshot::wait_for_snapshot_takers(&core).await;
     // Queue the notifications first: a reader that sees the local changes must also see the remote ones.
     let before = core.remote_state.get().notifications.enqueue(&parts, &name, changed);
@@ -156,7 +157,7 @@ fn can_commit_in_one_phase(backend: &Backend, checks_reads: bool) -> bool {
 /// WAL is not part of that commit, so everything that the transaction depends on must be durable in it first.
 pub(crate) async fn wait_before_one_phase_commit(
     backend: &Backend,
-    cluster: &str,
+    replica_set: &str,
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
     let (core, read) = (&backend.core, backend.state.active_ref().map(|active| active.txn.newest_read()));
@@ -170,7 +171,7 @@ pub(crate) async fn wait_before_one_phase_commit(
         }
     }
     let notifications = &core.remote_state.get().notifications;
-    backend.interruptible(deadline, notifications.wait_for_turn(cluster, notifications.count.get())).await?;
+    backend.interruptible(deadline, notifications.wait_for_turn(replica_set, notifications.count.get())).await?;
     snapshot::wait_for_snapshot_takers(&core).await;
     Ok(())
 }
@@ -182,28 +183,27 @@ pub(crate) async fn commit_one_phase(
     part: &mut Participant,
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
-    let (whereabouts, stop) = (part.remote_id(), part.remote.cancel_handle());
-    let (said, reason) = {
+    let (remote_id, stop) = (part.remote_id(), part.remote.cancel_handle());
+    let (response, reason) = {
         let mut answer = pin!(part.remote.commit());
-        match deadlock::await_remote(backend, &[whereabouts], deadline, &mut answer).await {
-            Ok(said) => (said, None),
+        match deadlock::await_remote(backend, &[remote_id], deadline, &mut answer).await {
+            Ok(response) => (response, None),
             Err(reason) => {
                 stop();
                 (backend.core.timeout(CANCEL_GRACE, answer).await.unwrap_or_else(|_| Err(reason.clone())), Some(reason))
             }
         }
     };
-    let said = said.map_err(|error| part.remote.commit_error(error));
+    let response = response.map_err(|error| part.remote.commit_error(error));
     part.remote.in_flight |= reason.is_some();
-    match (said, reason) {
+    match (response, reason) {
         (Err(error), Some(reason)) if error.state() == SqlState::QUERY_CANCELED => Err(reason),
-        (said, _) => said,
+        (response, _) => response,
     }
 }
 
-/// Extends the exclusive lock on these tables to their replica sets, for work that must see every row. A [one-phase
-/// commit](Self::commit_on) whose session has given up holds no lock on the coordinator, but may still be in
-/// flight.
+/// Extends the exclusive lock on these tables to their replica sets, for work that must see every row. A one-phase
+/// commit whose session has given up holds no lock on the coordinator, but may still be in flight.
 pub(crate) async fn lock_remote_exclusive(
     backend: &mut Backend,
     tables: &[Arc<Table>],
@@ -220,8 +220,8 @@ pub(crate) async fn lock_remote_for_full_scan(
     mode: &str,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    for (cluster, lock) in lock_table_commands(backend, tables) {
-        batches::run_participant_command(backend, &cluster, &full_scan_lock_command(&lock, mode), deadline).await?;
+    for (replica_set, lock) in lock_table_commands(backend, tables) {
+        batches::run_participant_command(backend, &replica_set, &full_scan_lock_command(&lock, mode), deadline).await?;
     }
     Ok(())
 }
@@ -239,11 +239,11 @@ pub(crate) async fn validate_reads_of_tables(
     }
     let catalog = backend.catalog();
     let tables: Vec<Arc<Table>> = tables.iter().filter_map(|table| catalog.table(*table).cloned()).collect();
-    for (cluster, lock) in lock_table_commands(backend, &tables) {
-        if backend.remote_state.get().has_participant_on(&cluster) {
+    for (replica_set, lock) in lock_table_commands(backend, &tables) {
+        if backend.remote_state.get().has_participant_on(&replica_set) {
             batches::run_participant_command(
                 backend,
-                &cluster,
+                &replica_set,
                 &full_scan_lock_command(&lock, "ACCESS SHARE"),
                 deadline,
             )
@@ -261,7 +261,7 @@ pub async fn wait_for_one_phase_commits(
     tables: &[Arc<Table>],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    for (cluster, lock) in lock_table_commands(backend, tables) {
+    for (replica_set, lock) in lock_table_commands(backend, tables) {
         let wait = async |backend: &mut Backend, participant: &mut Participant| {
             if participant.is_enlisted {
                 return Ok(deadlock::run_remote_command(backend, participant, &lock, deadline).await?);
@@ -272,20 +272,20 @@ pub async fn wait_for_one_phase_commits(
             participant.remote.in_flight |= waited.is_err();
             Ok(waited?)
         };
-        pool::with_participant(backend, &cluster, true, deadline, wait).await?;
+        pool::with_participant(backend, &replica_set, true, deadline, wait).await?;
     }
     Ok(())
 }
 
 /// Returns the replica sets of these tables, each with the `LOCK TABLE` command for the tables that it stores.
 fn lock_table_commands(backend: &Backend, tables: &[Arc<Table>]) -> Vec<(Arc<str>, String)> {
-    let clusters: BTreeSet<&Arc<str>> = tables.iter().flat_map(|table| &table.clusters).collect();
-    let words = |cluster: &Arc<str>| {
-        let there = tables.iter().filter(|table| table.clusters.contains(cluster));
+    let replica_sets: BTreeSet<&Arc<str>> = tables.iter().flat_map(|table| &table.clusters).collect();
+    let words = |replica_set: &Arc<str>| {
+        let there = tables.iter().filter(|table| table.clusters.contains(replica_set));
         let names: Vec<String> = there.map(|table| backend.qualified_table_name(table)).collect();
-        (cluster.clone(), format!("LOCK TABLE {}", names.join(", ")))
+        (replica_set.clone(), format!("LOCK TABLE {}", names.join(", ")))
     };
-    clusters.into_iter().map(words).collect()
+    replica_sets.into_iter().map(words).collect()
 }
 
 /// Prepares the coordinator and all participants in parallel. The transaction has committed once all have
@@ -304,9 +304,9 @@ async fn commit_in_parallel(
     parts.iter().try_for_each(|part| part.removal.check(&part.replica_set))?;
     let Some(active) = backend.state.active() else { return Err(SqlError::internal("no transaction to commit")) };
     let id = active.txn.id();
-    let clusters = participant_names(&parts);
-    core.with_shard(|shard| decided::note(shard, &mut active.txn, &name, &clusters)).map_err(catalog_error)?;
-    let PreparedHandle { number, wait } = two_phase::prepare_local(backend, &name, clusters).await?;
+    let replica_sets = participant_names(&parts);
+    core.with_shard(|shard| decided::note(shard, &mut active.txn, &name, &replica_sets)).map_err(catalog_error)?;
+    let PreparedHandle { number, wait } = two_phase::prepare_local(backend, &name, replica_sets).await?;
     core.services.kick();
     let prepare = format!("PREPARE TRANSACTION '{name}'");
     if let Err(error) = deadlock::run_remote_command_on_all(backend, &mut parts, &prepare, deadline).await
@@ -363,9 +363,9 @@ fn notify_participants(
             core.remote_state.get().notifications.wait_for_turn(&part.replica_set, before).await;
             if let Ok(Ok(_)) = core.timeout(DECISION_TIMEOUT, part.remote.command(&commit)).await {
                 part.is_enlisted = false;
-                let cluster = part.replica_set.clone();
+                let replica_set = part.replica_set.clone();
                 free.borrow_mut().push(part);
-                core.remote_state.get().notifications.acknowledge(&cluster, &running_commit.gid);
+                core.remote_state.get().notifications.acknowledge(&replica_set, &running_commit.gid);
             }
         });
         join_all(report).await;
@@ -379,12 +379,12 @@ fn notify_participants(
 async fn roll_back_prepared_participants(core: &Rc<Core>, parts: &mut [Participant], name: &str) {
     let back = format!("ROLLBACK PREPARED '{name}'");
     let report = parts.iter_mut().map(async |part| {
-        let said = if part.remote.in_flight {
+        let response = if part.remote.in_flight {
             None
         } else {
             core.timeout(DECISION_TIMEOUT, part.remote.command(&back)).await.ok()
         };
-        let knows = said.is_some_and(|said| match said {
+        let knows = response.is_some_and(|response| match response {
             Ok(_) => true,
             // The participant had not prepared.
             Err(error) => error.fields().state == SqlState::UNDEFINED_OBJECT,
@@ -392,7 +392,7 @@ async fn roll_back_prepared_participants(core: &Rc<Core>, parts: &mut [Participa
         (!knows).then(|| part.replica_set.clone())
     });
     let doubtful: Vec<Arc<str>> = join_all(report).await.into_iter().flatten().collect();
-    doubtful.iter().for_each(|cluster| core.remote_state.get().notifications.mark_unresolved(cluster));
+    doubtful.iter().for_each(|replica_set| core.remote_state.get().notifications.mark_unresolved(replica_set));
 }
 
 /// Durably aborts the coordinator's prepared transaction. After an error, recovery may still find it and commit it.

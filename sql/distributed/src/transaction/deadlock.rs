@@ -42,8 +42,8 @@ impl Drop for OwnerRegistration {
 }
 
 impl Coordinator {
-    pub(crate) fn register_owner(&self, tier: &Arc<str>, remote: i32, process: i32) -> OwnerRegistration {
-        let remote = (tier.clone(), remote);
+    pub(crate) fn register_owner(&self, replica_set: &Arc<str>, remote: i32, process: i32) -> OwnerRegistration {
+        let remote = (replica_set.clone(), remote);
         self.session_owners.borrow_mut().insert(remote.clone(), process);
         OwnerRegistration { owners: self.session_owners.clone(), remote }
     }
@@ -81,36 +81,36 @@ pub(crate) async fn run_remote_command_on_all(
     command: &str,
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
-    let branches: Vec<RemoteSessionId> = parts.iter().map(Participant::remote_id).collect();
+    let remotes: Vec<RemoteSessionId> = parts.iter().map(Participant::remote_id).collect();
     let answers = join_all(parts.iter_mut().map(|part| part.remote.command(command)));
-    await_remote(backend, &branches, deadline, answers).await?.into_iter().try_for_each(|answer| answer.map(drop))
+    await_remote(backend, &remotes, deadline, answers).await?.into_iter().try_for_each(|answer| answer.map(drop))
 }
 
 /// Awaits a response that may be blocked by a lock wait in these remote sessions. Fails on cancellation, on
 /// timeout, or if the wait is part of a deadlock.
 pub(crate) async fn await_remote<T>(
     backend: &Backend,
-    branches: &[RemoteSessionId],
+    remotes: &[RemoteSessionId],
     deadline: Option<Instant>,
-    notifications: impl Future<Output = T>,
+    response_future: impl Future<Output = T>,
 ) -> Result<T, SqlError> {
-    let heard = tokio::select! {
+    let response = tokio::select! {
         biased;
-        heard = backend.interruptible(deadline, notifications) => heard,
-        deadlock = async { Box::pin(detect_distributed_deadlock(backend, branches)).await } => Err(deadlock),
+        response = backend.interruptible(deadline, response_future) => response,
+        deadlock = async { Box::pin(detect_distributed_deadlock(backend, remotes)).await } => Err(deadlock),
     };
     backend.activity.remote_blockers.borrow_mut().clear();
-    heard
+    response
 }
 
 /// Polls the wait-for graph, and returns only when it finds a deadlock.
-async fn detect_distributed_deadlock(backend: &Backend, branches: &[RemoteSessionId]) -> SqlError {
+async fn detect_distributed_deadlock(backend: &Backend, remotes: &[RemoteSessionId]) -> SqlError {
     loop {
         backend.core.sleep(DEADLOCK_TIMEOUT).await;
         let mut blockers = Vec::new();
-        for (tier, process) in branches {
+        for (replica_set, process) in remotes {
             // An unreachable replica set is asked again in the next round.
-            blockers.extend(remote_blockers(backend, tier, *process).await.unwrap_or_default());
+            blockers.extend(remote_blockers(backend, replica_set, *process).await.unwrap_or_default());
         }
         *backend.activity.remote_blockers.borrow_mut() = blockers;
         if let Some(deadlock) = backend.core.detect_deadlock(backend.process) {
@@ -121,14 +121,14 @@ async fn detect_distributed_deadlock(backend: &Backend, branches: &[RemoteSessio
 
 /// Returns the coordinator sessions whose remote sessions block this one, directly or through other sessions of the
 /// replica set.
-async fn remote_blockers(backend: &Backend, tier: &Arc<str>, process: i32) -> Result<Vec<i32>, SqlError> {
-    let mut asked = recovery::open_admin_session(&backend.core, tier, &backend.core.config.database).await?;
+async fn remote_blockers(backend: &Backend, replica_set: &Arc<str>, process: i32) -> Result<Vec<i32>, SqlError> {
+    let mut asked = recovery::open_admin_session(&backend.core, replica_set, &backend.core.config.database).await?;
     let (mut waiting, mut seen, mut sessions) = (vec![process], BTreeSet::from([process]), Vec::new());
     while let Some(process) = waiting.pop() {
         let rows = asked.command(&format!("SELECT unnest(pg_blocking_pids({process}))")).await?;
-        let speakers = backend.core.remote_state.get().session_owners.borrow();
+        let owners = backend.core.remote_state.get().session_owners.borrow();
         for blocker in rows.iter().flatten().flatten().filter_map(|blocker| blocker.parse().ok()) {
-            match speakers.get(&(tier.clone(), blocker)) {
+            match owners.get(&(replica_set.clone(), blocker)) {
                 Some(session) => sessions.push(*session),
                 None => waiting.extend(seen.insert(blocker).then_some(blocker)),
             }

@@ -5,8 +5,8 @@
 //! all decisions if later statements of its transaction will reuse its snapshot.
 //!
 //! A statement may or may not see a transaction that commits while the statement is in flight. But it must not miss one
-//! transaction and see a later one. Until the statement has taken its snapshot ([`PendingReadGuard`]), no commit on that replica
-//! set may therefore overtake a pending notification about the statement's rows:
+//! transaction and see a later one. Until the statement has taken its snapshot (`PendingReadGuard`), no commit on that
+//! replica set may therefore overtake a pending notification about the statement's rows:
 //!
 //! ```text
 //!   reader    has waited for all notifications ................. snapshot: sees neither, the first, or both
@@ -103,7 +103,7 @@ pub(crate) struct CommitNotifications {
 
 /// The rows that a statement in flight will read, and the commit sequence number at which it was sent.
 struct PendingRead {
-    cluster: Arc<str>,
+    replica_set: Arc<str>,
     rows: RowSet,
     upto: u64,
 }
@@ -116,18 +116,18 @@ pub(crate) struct PendingReadGuard {
 }
 
 impl PendingReadGuard {
-    pub(crate) fn begin(core: &Rc<Core>, cluster: &Arc<str>, rows: RowSet) -> Self {
+    pub(crate) fn begin(core: &Rc<Core>, replica_set: &Arc<str>, rows: RowSet) -> Self {
         let notifications = &core.remote_state.get().notifications;
-        let sight = Rc::new(PendingRead { cluster: cluster.clone(), rows, upto: notifications.count.get() });
-        notifications.pending_reads.borrow_mut().push(sight.clone());
-        Self { core: core.clone(), read: sight }
+        let read = Rc::new(PendingRead { replica_set: replica_set.clone(), rows, upto: notifications.count.get() });
+        notifications.pending_reads.borrow_mut().push(read.clone());
+        Self { core: core.clone(), read }
     }
 }
 
 impl Drop for PendingReadGuard {
     fn drop(&mut self) {
         let notifications = &self.core.remote_state.get().notifications;
-        notifications.pending_reads.borrow_mut().retain(|sight| !Rc::ptr_eq(sight, &self.read));
+        notifications.pending_reads.borrow_mut().retain(|read| !Rc::ptr_eq(read, &self.read));
         if notifications.count.get() > self.read.upto {
             notifications.wake_waiters();
         }
@@ -149,21 +149,21 @@ impl CommitNotifications {
     pub(crate) fn enqueue(&self, parts: &[Participant], name: &str, changed: RowSet) -> u64 {
         self.gate.close();
         let before = self.count.replace(self.count.get() + 1);
-        let mut owed = self.pending.borrow_mut();
+        let mut pending = self.pending.borrow_mut();
         let changed = Rc::new(changed);
         for part in parts {
             let committed = PendingCommit { name: name.to_owned(), changed: changed.clone() };
-            owed.entry(part.replica_set.clone()).or_default().insert(self.count.get(), committed);
+            pending.entry(part.replica_set.clone()).or_default().insert(self.count.get(), committed);
         }
         before
     }
 
     /// Waits until a commit that follows the first `upto` may apply on a replica set, because no reader could see it
     /// and miss one of those.
-    pub(crate) async fn wait_for_turn(&self, cluster: &str, upto: u64) {
+    pub(crate) async fn wait_for_turn(&self, replica_set: &str, upto: u64) {
         loop {
             let change = self.change.notified();
-            if fault!(OvertakeNews) || !self.may_be_missed(cluster, upto) {
+            if fault!(OvertakeNews) || !self.may_be_missed(replica_set, upto) {
                 return;
             }
             change.await;
@@ -171,26 +171,26 @@ impl CommitNotifications {
     }
 
     /// Returns whether a statement in flight to a replica set could miss one of the first `upto` commits.
-    fn may_be_missed(&self, cluster: &str, upto: u64) -> bool {
-        let owed = self.pending.borrow();
-        let Some(owed) = owed.get(cluster) else { return false };
-        let misses = |sight: &Rc<PendingRead>| {
-            *sight.cluster == *cluster
-                && sight.upto < upto
-                && owed.range(sight.upto + 1..=upto).any(|(_, committed)| committed.changed.intersects(&sight.rows))
+    fn may_be_missed(&self, replica_set: &str, upto: u64) -> bool {
+        let pending = self.pending.borrow();
+        let Some(pending) = pending.get(replica_set) else { return false };
+        let misses = |read: &Rc<PendingRead>| {
+            *read.replica_set == *replica_set
+                && read.upto < upto
+                && pending.range(read.upto + 1..=upto).any(|(_, committed)| committed.changed.intersects(&read.rows))
         };
         self.pending_reads.borrow().iter().any(misses)
     }
 
     /// Cancels the notifications of a transaction that did not commit after all.
     pub(crate) fn cancel(&self, name: &str) {
-        self.pending.borrow_mut().values_mut().for_each(|names| names.retain(|_, owed| owed.name != name));
+        self.pending.borrow_mut().values_mut().for_each(|names| names.retain(|_, pending| pending.name != name));
         self.wake_waiters();
     }
 
-    pub(crate) fn acknowledge(&self, cluster: &str, name: &str) {
-        if let Some(names) = self.pending.borrow_mut().get_mut(cluster) {
-            names.retain(|_, owed| owed.name != name);
+    pub(crate) fn acknowledge(&self, replica_set: &str, name: &str) {
+        if let Some(names) = self.pending.borrow_mut().get_mut(replica_set) {
+            names.retain(|_, pending| pending.name != name);
         }
         self.wake_waiters();
     }
@@ -200,45 +200,49 @@ impl CommitNotifications {
     }
 
     /// Returns whether a replica set's tables have been verified to belong to this database.
-    pub(crate) fn is_verified(&self, cluster: &str) -> bool {
-        self.verified_sets.borrow().contains(cluster)
+    pub(crate) fn is_verified(&self, replica_set: &str) -> bool {
+        self.verified_sets.borrow().contains(replica_set)
     }
 
     /// Records that a replica set's tables belong to this database.
-    pub(crate) fn mark_verified(&self, cluster: &Arc<str>) {
-        self.verified_sets.borrow_mut().insert(cluster.clone());
+    pub(crate) fn mark_verified(&self, replica_set: &Arc<str>) {
+        self.verified_sets.borrow_mut().insert(replica_set.clone());
     }
 
     /// Records that a replica set may have a prepared transaction that the coordinator no longer tracks.
-    pub(crate) fn mark_unresolved(&self, cluster: &str) {
+    pub(crate) fn mark_unresolved(&self, replica_set: &str) {
         self.gate.close();
-        self.resolved_sets.borrow_mut().remove(cluster);
+        self.resolved_sets.borrow_mut().remove(replica_set);
     }
 
     /// Records that the resolver has delivered all decisions up to `upto` to a replica set, except those of `running`
     /// transactions.
-    pub(crate) fn mark_resolved(&self, cluster: &Arc<str>, upto: u64, running: &BTreeSet<String>) {
-        if let Some(names) = self.pending.borrow_mut().get_mut(cluster) {
-            names.retain(|number, owed| *number > upto || running.contains(&owed.name));
+    pub(crate) fn mark_resolved(&self, replica_set: &Arc<str>, upto: u64, running: &BTreeSet<String>) {
+        if let Some(names) = self.pending.borrow_mut().get_mut(replica_set) {
+            names.retain(|number, pending| *number > upto || running.contains(&pending.name));
         }
-        self.resolved_sets.borrow_mut().insert(cluster.clone());
+        self.resolved_sets.borrow_mut().insert(replica_set.clone());
         self.wake_waiters();
     }
 
     /// Returns whether a replica set has received all decisions up to `upto` that affect these rows.
     pub(crate) fn delivery_state(
         &self,
-        cluster: &str,
+        replica_set: &str,
         upto: u64,
         rows: &RowSet,
         running: &BTreeSet<String>,
     ) -> DeliveryState {
-        if !self.resolved_sets.borrow().contains(cluster) {
+        if !self.resolved_sets.borrow().contains(replica_set) {
             return DeliveryState::NeedsResolver;
         }
-        let owed = self.pending.borrow();
-        let owed = owed.get(cluster).into_iter().flat_map(|owed| owed.range(..=upto)).map(|(_, committed)| committed);
-        let mut names = owed.filter(|committed| committed.changed.intersects(rows)).map(|committed| &committed.name);
+        let pending = self.pending.borrow();
+        let pending = pending
+            .get(replica_set)
+            .into_iter()
+            .flat_map(|pending| pending.range(..=upto))
+            .map(|(_, committed)| committed);
+        let mut names = pending.filter(|committed| committed.changed.intersects(rows)).map(|committed| &committed.name);
         match names.next() {
             None => DeliveryState::Delivered,
             Some(first) if running.contains(first) && names.all(|name| running.contains(name)) => {

@@ -126,17 +126,21 @@ pub async fn cluster_id(core: &Core) -> Result<String, SqlError> {
 }
 
 /// Waits until a replica set has been notified of all earlier commits that changed any of these rows.
-pub(crate) async fn wait_for_notifications(core: &Rc<Core>, cluster: &Arc<str>, rows: &RowSet) -> Result<(), SqlError> {
+pub(crate) async fn wait_for_notifications(
+    core: &Rc<Core>,
+    replica_set: &Arc<str>,
+    rows: &RowSet,
+) -> Result<(), SqlError> {
     let Coordinator { notifications, running, .. } = &core.remote_state.get();
     let upto = notifications.count.get();
     loop {
         let change = notifications.change.notified();
-        let knows = notifications.delivery_state(cluster, upto, rows, &running.borrow());
-        match knows {
+        let delivery = notifications.delivery_state(replica_set, upto, rows, &running.borrow());
+        match delivery {
             _ if fault!(ReadOldNews) => return Ok(()),
             DeliveryState::Delivered => return Ok(()),
             DeliveryState::InProgress => change.await,
-            DeliveryState::NeedsResolver => resolve_on_set(core, cluster, false).await?,
+            DeliveryState::NeedsResolver => resolve_on_set(core, replica_set, false).await?,
         }
     }
 }
@@ -144,69 +148,71 @@ pub(crate) async fn wait_for_notifications(core: &Rc<Core>, cluster: &Arc<str>, 
 /// Resolves in-doubt transactions and deletes obsolete decision records. The server calls this periodically. Apart
 /// from occasional polling, it contacts only replica sets that have unresolved work.
 pub async fn resolve_in_doubt(core: &Rc<Core>) -> Result<(), SqlError> {
-    let Coordinator { notifications, running, has_decision_records: has_notes, last_poll: looked, .. } =
-        &core.remote_state.get();
+    let Coordinator { notifications, running, has_decision_records, last_poll, .. } = &core.remote_state.get();
     let now = core.instant();
     let since = |time| now.duration_since(time);
-    let looks =
-        since(core.clock_origin.0) < STARTUP_POLLING || looked.get().is_none_or(|last| since(last) > POLL_INTERVAL);
-    let mut over = BTreeMap::new();
-    if has_notes.replace(false) {
-        let at_work = running.borrow().clone();
-        over = core.in_catalog_transaction(|shard, txn| decided::all(shard, txn)).await?;
-        let notes = over.len();
-        over.retain(|name, _| !at_work.contains(name));
-        has_notes.set(notes > 0 || !at_work.is_empty());
+    let polls =
+        since(core.clock_origin.0) < STARTUP_POLLING || last_poll.get().is_none_or(|last| since(last) > POLL_INTERVAL);
+    let mut finished = BTreeMap::new();
+    if has_decision_records.replace(false) {
+        let in_progress = running.borrow().clone();
+        finished = core.in_catalog_transaction(|shard, txn| decided::all(shard, txn)).await?;
+        let notes = finished.len();
+        finished.retain(|name, _| !in_progress.contains(name));
+        has_decision_records.set(notes > 0 || !in_progress.is_empty());
     }
-    if looks {
-        looked.set(Some(now));
+    if polls {
+        last_poll.set(Some(now));
     }
     let mut done = Ok(());
-    for (cluster, _) in core.remote_tiers().iter().flat_map(|tier| &tier.clusters) {
-        let is_in = |clusters: &Vec<String>| clusters.is_empty() || clusters.iter().any(|other| **other == **cluster);
-        let forgets = over.values().any(is_in);
-        let knows = notifications.delivery_state(cluster, notifications.count.get(), &RowSet::any(), &running.borrow());
-        if forgets || looks || knows == DeliveryState::NeedsResolver {
-            let settled = resolve_on_set(core, cluster, forgets).await;
+    for (replica_set, _) in core.remote_tiers().iter().flat_map(|tier| &tier.clusters) {
+        let is_in = |replica_sets: &Vec<String>| {
+            replica_sets.is_empty() || replica_sets.iter().any(|other| **other == **replica_set)
+        };
+        let forgets = finished.values().any(is_in);
+        let delivery =
+            notifications.delivery_state(replica_set, notifications.count.get(), &RowSet::any(), &running.borrow());
+        if forgets || polls || delivery == DeliveryState::NeedsResolver {
+            let settled = resolve_on_set(core, replica_set, forgets).await;
             if settled.is_err() {
-                over.retain(|_, clusters| !is_in(clusters));
+                finished.retain(|_, replica_sets| !is_in(replica_sets));
             }
             done = done.and(settled);
         }
     }
-    if !over.is_empty() {
-        core.in_catalog_transaction(|shard, txn| over.keys().try_for_each(|one| decided::forget(shard, txn, one)))
+    if !finished.is_empty() {
+        core.in_catalog_transaction(|shard, txn| finished.keys().try_for_each(|one| decided::forget(shard, txn, one)))
             .await?;
     }
     done
 }
 
-/// Commits or rolls back the abandoned prepared transactions on a replica set. With `for_good`, also waits until
+/// Commits or rolls back the abandoned prepared transactions on a replica set. With `durably`, also waits until
 /// the outcomes are durable there.
-pub(crate) async fn resolve_on_set(core: &Rc<Core>, cluster: &Arc<str>, for_good: bool) -> Result<(), SqlError> {
+pub(crate) async fn resolve_on_set(core: &Rc<Core>, replica_set: &Arc<str>, durably: bool) -> Result<(), SqlError> {
     let name = cluster_id(core).await?;
     let Coordinator { notifications, running, .. } = &core.remote_state.get();
-    if !notifications.is_verified(cluster) {
-        check_set_ownership(core, cluster, &name).await?;
+    if !notifications.is_verified(replica_set) {
+        check_set_ownership(core, replica_set, &name).await?;
         if !core.is_read_only {
             fencing::terminate_stale_sessions(
                 core,
-                &mut open_admin_session(core, cluster, &core.config.database).await?,
+                &mut open_admin_session(core, replica_set, &core.config.database).await?,
             )
             .await?;
         }
-        notifications.mark_verified(cluster);
+        notifications.mark_verified(replica_set);
     }
     if core.is_read_only {
         // Only the leader knows which commits are in progress. To a follower, each of them would look abandoned.
-        notifications.mark_resolved(cluster, notifications.count.get(), &running.borrow());
+        notifications.mark_resolved(replica_set, notifications.count.get(), &running.borrow());
         return Ok(());
     }
-    decide_abandoned(core, cluster).await?;
+    decide_abandoned(core, replica_set).await?;
     let upto = notifications.count.get();
-    let mut asked = open_admin_session(core, cluster, &core.config.database).await?;
+    let mut session = open_admin_session(core, replica_set, &core.config.database).await?;
     let query = format!("SELECT gid, database FROM pg_prepared_xacts WHERE starts_with(gid, '{name}:')");
-    let rows = asked.command(&query).await?;
+    let rows = session.command(&query).await?;
     let mut prepared: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for row in rows {
         if let [Some(transaction), Some(database)] = row.as_slice() {
@@ -215,34 +221,34 @@ pub(crate) async fn resolve_on_set(core: &Rc<Core>, cluster: &Arc<str>, for_good
     }
     // Read the running commits before the decisions: a transaction that commits in between has then left its
     // decision record.
-    let at_work = running.borrow().clone();
+    let in_progress = running.borrow().clone();
     let decided = core.in_catalog_transaction(|shard, txn| decided::all(shard, txn)).await?;
     let abandoned: BTreeSet<String> =
         abandoned_transactions(core, &name).into_iter().map(|prepared_part| prepared_part.gid).collect();
     for (database, transactions) in &prepared {
-        let mut remote = open_admin_session(core, cluster, database).await?;
-        for transaction in transactions.iter().filter(|one| !at_work.contains(*one) && !abandoned.contains(*one)) {
+        let mut remote = open_admin_session(core, replica_set, database).await?;
+        for transaction in transactions.iter().filter(|one| !in_progress.contains(*one) && !abandoned.contains(*one)) {
             let decision = if decided.contains_key(transaction) { "COMMIT" } else { "ROLLBACK" };
-            let said = remote.command(&format!("{decision} PREPARED '{transaction}'")).await;
+            let response = remote.command(&format!("{decision} PREPARED '{transaction}'")).await;
             // The transaction's own session may have finished it first.
-            said.map(drop).or_else(|error| match error.fields().state {
+            response.map(drop).or_else(|error| match error.fields().state {
                 SqlState::UNDEFINED_OBJECT => Ok(()),
                 _ => Err(error),
             })?;
         }
     }
-    if for_good && !fault!(ForgetTooEarly) {
-        flush_remote_log(core, &mut asked).await?;
+    if durably && !fault!(ForgetTooEarly) {
+        flush_remote_log(core, &mut session).await?;
     }
-    notifications.mark_resolved(cluster, upto, &at_work);
+    notifications.mark_resolved(replica_set, upto, &in_progress);
     Ok(())
 }
 
 /// Fails with 55000 if a replica set stores the tables of another cluster. A restored cluster has a new id, and may
 /// mistakenly be configured with the replica sets of the original.
-async fn check_set_ownership(core: &Core, cluster: &Arc<str>, name: &str) -> Result<(), SqlError> {
-    for database in core.databases_with_rows_on(cluster) {
-        check_database_ownership(core, cluster, &database, name).await?;
+async fn check_set_ownership(core: &Core, replica_set: &Arc<str>, name: &str) -> Result<(), SqlError> {
+    for database in core.databases_with_rows_on(replica_set) {
+        check_database_ownership(core, replica_set, &database, name).await?;
     }
     Ok(())
 }
@@ -250,31 +256,31 @@ async fn check_set_ownership(core: &Core, cluster: &Arc<str>, name: &str) -> Res
 /// Fails with 55000 if the tables of one database on a replica set carry only other cluster ids.
 pub(crate) async fn check_database_ownership(
     core: &Core,
-    cluster: &str,
+    replica_set: &str,
     database: &str,
     name: &str,
 ) -> Result<(), SqlError> {
-    let mut asked = open_admin_session(core, cluster, database).await?;
+    let mut session = open_admin_session(core, replica_set, database).await?;
     let query = format!(
         "SELECT DISTINCT description FROM pg_description WHERE starts_with(description, '{CLUSTER_ID_PREFIX}')"
     );
-    let marks = asked.command(&query).await?;
+    let marks = session.command(&query).await?;
     let marks: Vec<String> = marks.into_iter().flatten().flatten().filter(|text| is_cluster_id(text)).collect();
     if !marks.is_empty() && !marks.iter().any(|mark| mark == name) {
-        let message = format!("replica set \"{cluster}\" stores the tables of another cluster");
+        let message = format!("replica set \"{replica_set}\" stores the tables of another cluster");
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(
-            "A restored cluster needs its own replica sets. Restore the other directories of the backup, \
-                 and check cluster.tiers.",
+            "A restored replica_set needs its own replica sets. Restore the other directories of the backup, \
+                 and check replica_set.tiers.",
         ));
     }
     Ok(())
 }
 
 /// Makes everything that a replica set has done so far durable, by preparing and rolling back an empty transaction.
-async fn flush_remote_log(core: &Rc<Core>, cluster: &mut RemoteSession) -> Result<(), SqlError> {
+async fn flush_remote_log(core: &Rc<Core>, session: &mut RemoteSession) -> Result<(), SqlError> {
     let mark = begin_distributed_commit(core).await?;
-    cluster.command(&format!("BEGIN; PREPARE TRANSACTION '{}'", mark.gid)).await?;
-    cluster.command(&format!("ROLLBACK PREPARED '{}'", mark.gid)).await?;
+    session.command(&format!("BEGIN; PREPARE TRANSACTION '{}'", mark.gid)).await?;
+    session.command(&format!("ROLLBACK PREPARED '{}'", mark.gid)).await?;
     Ok(())
 }
 
@@ -296,11 +302,11 @@ fn abandoned_transactions(core: &Core, own: &str) -> Vec<AbandonedTransaction> {
 }
 
 /// Decides the coordinator's abandoned prepared transactions that have this replica set as a participant.
-async fn decide_abandoned(core: &Rc<Core>, cluster: &str) -> Result<(), SqlError> {
+async fn decide_abandoned(core: &Rc<Core>, replica_set: &str) -> Result<(), SqlError> {
     let own = cluster_id(core).await?;
     for left in abandoned_transactions(core, &own)
         .into_iter()
-        .filter(|left| left.participants.iter().any(|other| other == cluster))
+        .filter(|left| left.participants.iter().any(|other| other == replica_set))
     {
         let mut all = true;
         for other in &left.participants {
@@ -325,17 +331,21 @@ async fn decide_abandoned(core: &Rc<Core>, cluster: &str) -> Result<(), SqlError
 }
 
 /// Returns whether a replica set has durably prepared a transaction.
-async fn has_prepared(core: &Rc<Core>, cluster: &str, transaction: &str) -> Result<bool, SqlError> {
-    let mut asked = open_admin_session(core, cluster, &core.config.database).await?;
-    let found = asked.command(&format!("SELECT 1 FROM pg_prepared_xacts WHERE gid = '{transaction}'")).await?;
+async fn has_prepared(core: &Rc<Core>, replica_set: &str, transaction: &str) -> Result<bool, SqlError> {
+    let mut session = open_admin_session(core, replica_set, &core.config.database).await?;
+    let found = session.command(&format!("SELECT 1 FROM pg_prepared_xacts WHERE gid = '{transaction}'")).await?;
     if !found.is_empty() {
-        flush_remote_log(core, &mut asked).await?;
+        flush_remote_log(core, &mut session).await?;
     }
     Ok(!found.is_empty())
 }
 
-pub(crate) async fn open_admin_session(core: &Core, tier: &str, database: &str) -> Result<RemoteSession, SqlError> {
-    let line = core.connect_to_set(tier).await.map_err(|reason| unreachable_error(tier, &reason))?;
+pub(crate) async fn open_admin_session(
+    core: &Core,
+    replica_set: &str,
+    database: &str,
+) -> Result<RemoteSession, SqlError> {
+    let line = core.connect_to_set(replica_set).await.map_err(|reason| unreachable_error(replica_set, &reason))?;
     RemoteSession::open(line, &core.config.owner, database, None).await
 }
 
@@ -347,7 +357,7 @@ struct AbandonedTransaction {
 }
 
 impl Coordinator {
-    /// Creates the state of a core whose fast path `gate` guards.
+    /// Creates the state of a core. `gate` is its fast-path gate.
     pub(crate) fn new(gate: Arc<FastPathGate>) -> Self {
         let mut state = Self::default();
         state.notifications.gate = gate;

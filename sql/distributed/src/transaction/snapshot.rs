@@ -132,8 +132,8 @@ fn ensure_current_placement(backend: &mut Backend, prepared: &Prepared) -> Resul
 /// validates its reads, only existing participants count, because new ones take newer snapshots.
 fn snapshot_predates_move(backend: &Backend, prepared: &Prepared) -> bool {
     let Some(active) = backend.state.active_ref() else { return false };
-    let is_proven = active.isolation == IsolationLevel::Serializable && !needs_distributed_snapshot(backend);
-    let is_old = |table: &Table| match is_proven && !table.clusters.is_empty() {
+    let validates_reads = active.isolation == IsolationLevel::Serializable && !needs_distributed_snapshot(backend);
+    let is_old = |table: &Table| match validates_reads && !table.clusters.is_empty() {
         true => backend.remote_state.get().began_before(table.rewritten_at, &table.clusters),
         false => active.txn.snapshot() < table.rewritten_at,
     };
@@ -150,7 +150,8 @@ pub async fn open_distributed_snapshot(backend: &mut Backend, deadline: Option<I
     if backend.remote_state.get().has_snapshot || !needs_distributed_snapshot(backend) {
         return Ok(());
     }
-    (backend.remote_state.get_mut().has_snapshot, backend.remote_state.get_mut().snapshot_registration) = (true, None);
+    let state = backend.remote_state.get_mut();
+    (state.has_snapshot, state.snapshot_registration) = (true, None);
     let mut tried = BTreeSet::new();
     let mut reached = connect_to_sets(backend, &mut tried, deadline).await?;
     if reached.is_empty() {
@@ -180,16 +181,19 @@ async fn connect_to_sets(
     tried: &mut BTreeSet<Arc<str>>,
     deadline: Option<Instant>,
 ) -> Result<Vec<Arc<str>>, Failure> {
-    let clusters = &sets_in_use(backend) - &*tried;
-    tried.extend(clusters.iter().cloned());
+    let replica_sets = &sets_in_use(backend) - &*tried;
+    tried.extend(replica_sets.iter().cloned());
     let about = backend.remote_state.get_mut().accessed_rows.replace((RowSet::default(), false));
     let (core, mut reached) = (backend.core.clone(), Vec::new());
-    for cluster in clusters {
+    for replica_set in replica_sets {
         match core
-            .timeout(RESPONSE_TIMEOUT, pool::with_participant(backend, &cluster, true, deadline, async |_, _| Ok(())))
+            .timeout(
+                RESPONSE_TIMEOUT,
+                pool::with_participant(backend, &replica_set, true, deadline, async |_, _| Ok(())),
+            )
             .await
         {
-            Ok(Ok(())) => reached.push(cluster),
+            Ok(Ok(())) => reached.push(replica_set),
             // An unreachable replica set causes an error only when a statement needs it.
             Err(_) => {}
             Ok(Err(Failure::Sql(error)))
@@ -265,16 +269,16 @@ async fn take_or_import_snapshot(
 async fn import_remote_snapshots(
     backend: &mut Backend,
     names: &[(Arc<str>, String)],
-    clusters: &[Arc<str>],
+    replica_sets: &[Arc<str>],
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
-    let mut parts = backend.remote_state.get_mut().take_participants(clusters);
+    let mut parts = backend.remote_state.get_mut().take_participants(replica_sets);
     let mut done = Ok(());
     for part in &mut parts {
-        if let Some((_, name)) = names.iter().find(|(cluster, _)| *cluster == part.replica_set) {
+        if let Some((_, name)) = names.iter().find(|(replica_set, _)| *replica_set == part.replica_set) {
             let begin = pool::participant_begin_command(backend, Some(name))?;
-            let said = backend.interruptible(deadline, part.remote.command(&begin)).await;
-            done = done.and(said.and_then(|said| said.map(drop)));
+            let response = backend.interruptible(deadline, part.remote.command(&begin)).await;
+            done = done.and(response.and_then(|response| response.map(drop)));
             part.begin();
         }
     }
@@ -285,16 +289,16 @@ async fn import_remote_snapshots(
 /// Gives the running READ COMMITTED statement a consistent snapshot of these replica sets and of the coordinator.
 pub(crate) async fn hold_statement_snapshot(
     backend: &mut Backend,
-    clusters: &[Arc<str>],
+    replica_sets: &[Arc<str>],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     if !locking::is_read_committed(backend) {
         return Ok(());
     }
-    for cluster in clusters {
-        match set_engine::engine_change_lock_command(backend, cluster) {
-            Some(words) => batches::run_participant_command(backend, cluster, &words, deadline).await?,
-            None => pool::with_participant(backend, cluster, false, deadline, async |_, _| Ok(())).await?,
+    for replica_set in replica_sets {
+        match set_engine::engine_change_lock_command(backend, replica_set) {
+            Some(words) => batches::run_participant_command(backend, replica_set, &words, deadline).await?,
+            None => pool::with_participant(backend, replica_set, false, deadline, async |_, _| Ok(())).await?,
         }
     }
     backend.remote_state.get_mut().holds_snapshot = true;
@@ -302,44 +306,48 @@ pub(crate) async fn hold_statement_snapshot(
     let hold = format!(
         "SELECT set_config('{HOLD_SNAPSHOT_SETTING}', '', true); SELECT set_config('{HOLD_SNAPSHOT_SETTING}', 'held', true)"
     );
-    snapshot_with_commits_paused(backend, clusters, &hold, deadline, |part| part.holds_snapshot = true).await.map(drop)
+    snapshot_with_commits_paused(backend, replica_sets, &hold, deadline, |part| part.holds_snapshot = true)
+        .await
+        .map(drop)
 }
 
 /// Runs a command that takes a snapshot on each of these replica sets, while commits are paused. Returns the first
 /// value of each one's last result row.
 pub(crate) async fn snapshot_with_commits_paused(
     backend: &mut Backend,
-    clusters: &[Arc<str>],
+    replica_sets: &[Arc<str>],
     command: &str,
     deadline: Option<Instant>,
     opened: impl Fn(&mut Participant),
 ) -> Result<Vec<(Arc<str>, String)>, Failure> {
     let core = backend.core.clone();
-    let paused = pause_commits(backend, &core, clusters, deadline).await?;
-    take_snapshots_and_resume(backend, paused, clusters, command, deadline, opened).await
+    let paused = pause_commits(backend, &core, replica_sets, deadline).await?;
+    take_snapshots_and_resume(backend, paused, replica_sets, command, deadline, opened).await
 }
 
 /// Waits until these replica sets have received all commit decisions. The guard delays new decisions.
 async fn pause_commits<'c>(
     backend: &Backend,
     core: &'c Rc<Core>,
-    clusters: &[Arc<str>],
+    replica_sets: &[Arc<str>],
     deadline: Option<Instant>,
 ) -> Result<RwLockReadGuard<'c, ()>, SqlError> {
     let rows = backend.remote_state.get().accessed_rows.as_ref().map_or_else(RowSet::any, |(rows, _)| rows.clone());
-    let hear = async || {
-        for cluster in clusters {
-            recovery::wait_for_notifications(core, cluster, &rows).await?;
+    let await_notifications = async || {
+        for replica_set in replica_sets {
+            recovery::wait_for_notifications(core, replica_set, &rows).await?;
         }
         Ok::<_, SqlError>(())
     };
     loop {
-        backend.interruptible(deadline, hear()).await??;
-        let others_wait = backend.interruptible(deadline, core.remote_state.get().snapshot_lock.read()).await?;
+        backend.interruptible(deadline, await_notifications()).await??;
+        let commit_pause = backend.interruptible(deadline, core.remote_state.get().snapshot_lock.read()).await?;
         // Also wait for the decisions that were made before the lock was acquired.
-        if let Ok(heard) = backend.interruptible(deadline, core.timeout(NOTIFICATION_WAIT, hear())).await? {
-            heard?;
-            return Ok(others_wait);
+        if let Ok(response) =
+            backend.interruptible(deadline, core.timeout(NOTIFICATION_WAIT, await_notifications())).await?
+        {
+            response?;
+            return Ok(commit_pause);
         }
     }
 }
@@ -347,8 +355,8 @@ async fn pause_commits<'c>(
 /// Takes the snapshots for `snapshot_with_commits_paused`, and then releases the guard that pauses commits.
 async fn take_snapshots_and_resume(
     backend: &mut Backend,
-    others_wait: RwLockReadGuard<'_, ()>,
-    clusters: &[Arc<str>],
+    commit_pause: RwLockReadGuard<'_, ()>,
+    replica_sets: &[Arc<str>],
     command: &str,
     deadline: Option<Instant>,
     opened: impl Fn(&mut Participant),
@@ -367,19 +375,19 @@ async fn take_snapshots_and_resume(
         }
         core.remote_state.get().last_seen_by_snapshot.set(index);
     }
-    let mut parts = backend.remote_state.get_mut().take_participants(clusters);
-    let say = join_all(parts.iter_mut().map(async |part| {
+    let mut parts = backend.remote_state.get_mut().take_participants(replica_sets);
+    let request = join_all(parts.iter_mut().map(async |part| {
         let rows = part.remote.command(command).await?;
         let word = rows.into_iter().next_back().and_then(|row| row.into_iter().next().flatten());
         Ok::<_, SqlError>((part.replica_set.clone(), word.unwrap_or_default()))
     }));
-    let said = backend.interruptible(deadline, core.timeout(RESPONSE_TIMEOUT, say)).await;
-    drop(others_wait);
+    let response = backend.interruptible(deadline, core.timeout(RESPONSE_TIMEOUT, request)).await;
+    drop(commit_pause);
     for mut part in parts {
         opened(&mut part);
         backend.remote_state.get_mut().put_back(part);
     }
     let silent =
-        |_| serialization_failure(format!("timed out taking a snapshot on replica sets {}", clusters.join(", ")));
-    Ok(said?.map_err(silent)?.into_iter().collect::<Result<_, _>>()?)
+        |_| serialization_failure(format!("timed out taking a snapshot on replica sets {}", replica_sets.join(", ")));
+    Ok(response?.map_err(silent)?.into_iter().collect::<Result<_, _>>()?)
 }

@@ -82,10 +82,10 @@ impl DistributedSnapshot {
         {
             return None;
         }
-        let Table { clusters, spread, mut copies, rewritten_at, .. } = without_empty_sets(then);
+        let Table { clusters: replica_sets, spread, mut copies, rewritten_at, .. } = without_empty_sets(then);
         copies.retain(|set| now.copies.contains(set));
-        let is_available = clusters.iter().all(|set| now.clusters.contains(set));
-        is_available.then(|| Table { clusters, spread, copies, rewritten_at, ..now.clone() })
+        let is_available = replica_sets.iter().all(|set| now.clusters.contains(set));
+        is_available.then(|| Table { clusters: replica_sets, spread, copies, rewritten_at, ..now.clone() })
     }
 }
 
@@ -134,17 +134,17 @@ pub(crate) fn snapshot_readers(core: &Core, matches: impl Fn(&Rc<DistributedSnap
 }
 
 /// Waits for the end of the READ ONLY snapshots that are open now and find rows of these tables on this replica set.
-/// After `patience` it records their sessions as blockers and fails with 55P03.
+/// After `timeout` it records their sessions as blockers and fails with 55P03.
 pub(crate) async fn wait_for_snapshot_readers(
     core: &Core,
     database: Oid,
     tables: &[Arc<Table>],
     set: &Arc<str>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), SqlError> {
     let mut open: Vec<Rc<DistributedSnapshot>> = core.remote_state.get().snapshots.borrow().values().cloned().collect();
     open.retain(|snapshot| tables.iter().any(|table| snapshot.reads(database, table.oid, set)));
-    let end = core.instant() + patience;
+    let end = core.instant() + timeout;
     loop {
         let readers = snapshot_readers(core, |snapshot| open.iter().any(|other| Rc::ptr_eq(snapshot, other)));
         if readers.is_empty() {
@@ -161,14 +161,9 @@ pub(crate) async fn wait_for_snapshot_readers(
 
 /// Returns the older placement that the current transaction reads with, if there is one.
 pub(crate) fn placement_at_snapshot(backend: &Backend) -> Option<Rc<Placement>> {
-    let own = backend
-        .remote_state
-        .get()
-        .snapshot_registration
-        .as_ref()
-        .filter(|_| backend.remote_state.get().has_snapshot)
-        .map(|shares| &shares.snapshot);
-    let snapshot = own.or(backend.remote_state.get().imported_snapshot.as_ref())?;
+    let state = backend.remote_state.get();
+    let own = state.snapshot_registration.as_ref().filter(|_| state.has_snapshot);
+    let snapshot = own.map(|registration| &registration.snapshot).or(state.imported_snapshot.as_ref())?;
     if !pool::is_always_read_only(backend) || snapshot.database != backend.database.oid {
         return None;
     }
