@@ -73,7 +73,7 @@ pub(crate) struct ChangeReport {
     pub(crate) payload: String,
     /// The statement that caused the changes can delete rows.
     pub(crate) deletes: bool,
-    /// The number of referential actions that had been sent when the report arrived.
+    /// The number of foreign key queries and actions that had run when the report arrived.
     pub(crate) action_number: u64,
 }
 

@@ -509,7 +509,11 @@ async fn update_children(
     let text = format!("UPDATE {name} SET {} WHERE {refer}", set.join(", "));
     let mut values = own;
     if let (ForeignAction::Cascade, Some(new)) = (action, &gone.new) {
-        values.extend(convert_exactly(new, types).ok_or_else(|| {
+        let convert = |(value, ty): (&Datum, &TypeId)| match value {
+            Datum::Null => Some(Datum::Null),
+            _ => convert_exactly(std::slice::from_ref(value), &[*ty])?.pop(),
+        };
+        values.extend(new.iter().zip(types).map(convert).collect::<Option<Vec<_>>>().ok_or_else(|| {
             let message = "value out of range for the referencing column";
             SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
         })?);

@@ -74,7 +74,7 @@ pub(crate) struct DistributedState {
     pub(crate) captures_locally: bool,
     /// The current command can delete rows.
     pub(crate) may_delete: bool,
-    /// Counts the referential actions that have been sent, so that reports show which changes were simultaneous.
+    /// Counts the foreign key queries and actions, so that reports show which changes came from one statement.
     pub(crate) action_number: u64,
     /// Deferred foreign key checks.
     pub(crate) deferred_checks: Vec<DeferredCheck>,
