@@ -52,7 +52,7 @@ fn new_instances_take_their_share_and_give_it_back() {
     cluster.instances[2].kill();
     assert_eq!(client.ok("select count(*), sum(v) from item").text(), "3000,4501500");
     let last = cluster.command(&["expel", "hot_1_1"]).expect_err("it has rows");
-    assert!(last.contains("cannot expel instance \"hot_1_1\""), "{last}");
+    assert!(last.contains("cannot expel instance \"hot_1_1\" because it is the last of tier \"hot\""), "{last}");
     client.ok("alter table item set tier default");
     cluster.command(&["expel", "hot_1_1"]).expect("it has none now");
     eventually(30, "the instance is no longer listed", || !cluster.status().contains("hot_1_1"));

@@ -55,10 +55,10 @@ pub(crate) async fn reserve_arbiter_keys(
     for (_, row) in &rows {
         let whole = expand_row(table, into, row.iter().cloned());
         let mut own = Vec::new();
-        for (key, list) in &arbiters {
+        for (key, index) in &arbiters {
             if let Some(found) = backend.with_eval_context(|context| key.of_row(&whole, context))? {
-                places.insert((*list, found.clone()), distribution_key_of(table, &whole)?);
-                own.push((*list, found));
+                places.insert((*index, found.clone()), distribution_key_of(table, &whole)?);
+                own.push((*index, found));
             }
         }
         keys.push(own);
@@ -102,19 +102,19 @@ pub(crate) async fn reserve_arbiter_keys(
             }
             return Ok(kept);
         }
-        let mut by_list: BTreeMap<Oid, Vec<GlobalIndexEntry>> = BTreeMap::new();
+        let mut by_index: BTreeMap<Oid, Vec<GlobalIndexEntry>> = BTreeMap::new();
         for key in wanted {
-            by_list.entry(key.0).or_default().push((key.1.clone(), places[key].clone()));
+            by_index.entry(key.0).or_default().push((key.1.clone(), places[key].clone()));
         }
-        for (list, wanted) in by_list {
+        for (index, wanted) in by_index {
             let all: Vec<Vec<u8>> = wanted.iter().map(|(key, _)| key.clone()).collect();
-            let others = unique_keys::insert_global_index_entries(backend, list, wanted, deadline).await?;
+            let others = unique_keys::insert_global_index_entries(backend, index, wanted, deadline).await?;
             let claimed = all.into_iter().filter(|key| !others.contains(key));
-            backend.remote_state.get_mut().reserved_keys.entry(list).or_default().extend(claimed);
+            backend.remote_state.get_mut().reserved_keys.entry(index).or_default().extend(claimed);
             if updates {
-                taken.extend(look_up_global_index(backend, list, others, deadline).await?);
+                taken.extend(look_up_global_index(backend, index, others, deadline).await?);
             } else {
-                taken.extend(others.into_iter().map(|key| ((list, key), Vec::new())));
+                taken.extend(others.into_iter().map(|key| ((index, key), Vec::new())));
             }
         }
     }
@@ -126,15 +126,15 @@ pub(crate) async fn reserve_arbiter_keys(
 /// transaction ends.
 pub(crate) async fn look_up_global_index(
     backend: &mut Backend,
-    list: Oid,
+    index: Oid,
     keys: BTreeSet<Vec<u8>>,
     deadline: Option<Instant>,
 ) -> Result<Vec<(GlobalIndexKey, Vec<u8>)>, Failure> {
     let rows = keys.into_iter().map(|key| vec![key]).collect();
     let text = |name: &str, rows| format!("SELECT key, place FROM {name} WHERE key IN ({rows}) FOR KEY SHARE");
-    let found = unique_keys::query_global_index(backend, list, rows, text, &[TypeId::BYTEA; 2], deadline).await?;
+    let found = unique_keys::query_global_index(backend, index, rows, text, &[TypeId::BYTEA; 2], deadline).await?;
     let known = found.into_iter().filter_map(|row| match row.as_slice() {
-        [Datum::Bytea(key), Datum::Bytea(place)] => Some(((list, key.to_vec()), place.to_vec())),
+        [Datum::Bytea(key), Datum::Bytea(place)] => Some(((index, key.to_vec()), place.to_vec())),
         _ => None,
     });
     Ok(known.collect())

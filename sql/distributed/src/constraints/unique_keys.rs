@@ -54,7 +54,7 @@ pub(crate) async fn update_global_indexes(
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     let table = &table_constraints.table;
-    for (key, list) in &table_constraints.global_indexes {
+    for (key, index) in &table_constraints.global_indexes {
         let listed = |backend: &Backend, row: &Option<Vec<Datum>>| -> Result<Option<GlobalIndexEntry>, SqlError> {
             let Some(row) = row else { return Ok(None) };
             let found = backend.with_eval_context(|context| key.of_row(row, context))?;
@@ -75,14 +75,14 @@ pub(crate) async fn update_global_indexes(
                 return Err(backend.with_eval_context(|context| Err(key.duplicate(row, &catalog, context)))?);
             }
         }
-        let claimed = backend.remote_state.get_mut().reserved_keys.remove(list).unwrap_or_default();
+        let claimed = backend.remote_state.get_mut().reserved_keys.remove(index).unwrap_or_default();
         gone.retain(|key| !claimed.contains(key));
         // Release the keys that were reserved for rows that were not written.
         gone.extend(claimed.iter().filter(|key| !new.contains_key(*key)).cloned());
-        delete_global_index_entries(backend, *list, gone.into_iter().collect(), deadline).await?;
+        delete_global_index_entries(backend, *index, gone.into_iter().collect(), deadline).await?;
         let wanted = new.iter().filter(|(key, _)| !claimed.contains(*key));
         let wanted = wanted.map(|(key, (place, _))| (key.clone(), place.clone())).collect();
-        let taken = insert_global_index_entries(backend, *list, wanted, deadline).await?;
+        let taken = insert_global_index_entries(backend, *index, wanted, deadline).await?;
         if let Some((_, row)) = taken.iter().next().and_then(|taken| new.get(taken)) {
             let catalog = backend.catalog();
             return Err(backend.with_eval_context(|context| Err(key.duplicate(row, &catalog, context)))?);
@@ -94,7 +94,7 @@ pub(crate) async fn update_global_indexes(
 /// Inserts entries into a global index. Returns the keys that already existed.
 pub(crate) async fn insert_global_index_entries(
     backend: &mut Backend,
-    list: Oid,
+    index: Oid,
     keys: Vec<GlobalIndexEntry>,
     deadline: Option<Instant>,
 ) -> Result<BTreeSet<Vec<u8>>, Failure> {
@@ -103,7 +103,7 @@ pub(crate) async fn insert_global_index_entries(
     let text = |name: &str, rows| {
         format!("INSERT INTO {name} (key, place) VALUES {rows} ON CONFLICT (key) DO NOTHING RETURNING key")
     };
-    for row in query_global_index(backend, list, rows, text, &[TypeId::BYTEA], deadline).await? {
+    for row in query_global_index(backend, index, rows, text, &[TypeId::BYTEA], deadline).await? {
         if let [Datum::Bytea(key)] = row.as_slice() {
             taken.remove(&key[..]);
         }
@@ -114,19 +114,19 @@ pub(crate) async fn insert_global_index_entries(
 /// Deletes keys from a global index.
 pub(crate) async fn delete_global_index_entries(
     backend: &mut Backend,
-    list: Oid,
+    index: Oid,
     keys: Vec<Vec<u8>>,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     let rows = keys.into_iter().map(|key| vec![key]).collect();
     let text = |name: &str, rows| format!("DELETE FROM {name} WHERE key IN ({rows})");
-    query_global_index(backend, list, rows, text, &[], deadline).await.map(drop)
+    query_global_index(backend, index, rows, text, &[], deadline).await.map(drop)
 }
 
 /// Runs a statement about some keys on the replica sets that store those keys of a global index.
 pub(crate) async fn query_global_index(
     backend: &mut Backend,
-    list: Oid,
+    index: Oid,
     rows: Vec<Vec<Vec<u8>>>,
     text: impl Fn(&str, String) -> String,
     answers: &[TypeId],
@@ -137,19 +137,19 @@ pub(crate) async fn query_global_index(
         return Ok(found);
     }
     let about = backend.remote_state.get_mut().accessed_rows.take();
-    let list = cross_shard::lock_table_placement(backend, list, deadline).await?;
-    let Some(location) = TableLocation::of_table(&list) else {
+    let index = cross_shard::lock_table_placement(backend, index, deadline).await?;
+    let Some(location) = TableLocation::of_table(&index) else {
         return Err(SqlError::internal("global unique index is not sharded").into());
     };
     let mut by_set: BTreeMap<usize, Vec<Vec<Datum>>> = BTreeMap::new();
     for row in rows {
         let row: Vec<Datum> = row.into_iter().map(|bytes| Datum::Bytea(Arc::from(bytes))).collect();
-        by_set.entry(set_for_values(&list, &row[..1])?).or_default().push(row);
+        by_set.entry(set_for_values(&index, &row[..1])?).or_default().push(row);
     }
-    let name = backend.qualified_table_name(&list);
+    let name = backend.qualified_table_name(&index);
     for (set, rows) in by_set {
         for rows in rows.chunks(BATCH_KEYS) {
-            backend.remote_state.get_mut().accessed_rows = Some((row_set_for_keys(&list, rows)?, true));
+            backend.remote_state.get_mut().accessed_rows = Some((row_set_for_keys(&index, rows)?, true));
             let text = text(&name, parameter_rows(rows.len(), rows[0].len(), 0));
             let values = results::encode_values(backend, rows.iter().flatten().map(|value| (TypeId::BYTEA, value)))?;
             found.extend(

@@ -1,5 +1,5 @@
-//! Cluster topology: the tiers and their replica sets, both those named in the configuration and those formed by
-//! instances that joined.
+//! Topology changes: defines tiers, sets weights, and adds and removes instances and replica sets. Each change commits
+//! to the catalog before the core reloads its topology.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -25,8 +25,11 @@ pub async fn define_tier(core: &Core, name: &str, copies: u32, keeps_rows: Optio
     let known = tiers.iter().find(|tier| tier.name == name);
     let is_used = known.is_some_and(|tier| tier.clusters.iter().any(|(replica_set, _)| core.is_used(replica_set)));
     if is_used && keeps_rows == Some(false) {
-        let error = SqlError::new(SqlState::OBJECT_IN_USE, format!("cannot disable row storage for tier \"{name}\""));
-        return Err(error.detail("The tier still stores rows.").hint("Move its tables with ALTER TABLE ... SET TIER."));
+        let error = SqlError::new(
+            SqlState::OBJECT_IN_USE,
+            format!("cannot disable row storage for tier \"{name}\" because it stores rows"),
+        );
+        return Err(error.hint("Move its tables with ALTER TABLE ... SET TIER."));
     }
     let keeps_rows = keeps_rows.or(known.map(|tier| tier.keeps_rows)).unwrap_or(true);
     let tier = NamedTier { name: name.to_owned(), copies, keeps_rows };
@@ -87,9 +90,11 @@ pub async fn release_instance(core: &Core, name: &str) -> Result<Option<Release>
         if sets.iter().any(stays) || !core.is_used(&leaving.name()) {
             return Ok(release);
         }
-        let message = format!("cannot expel instance \"{name}\"");
-        let detail = format!("It is the last instance of tier \"{}\", which still stores rows.", leaving.tier);
-        let error = SqlError::new(SqlState::OBJECT_IN_USE, message).detail(detail);
+        let message = format!(
+            "cannot expel instance \"{name}\" because it is the last of tier \"{}\", which stores rows",
+            leaving.tier
+        );
+        let error = SqlError::new(SqlState::OBJECT_IN_USE, message);
         Err(error.hint("Start another instance in this tier, or move the tables with ALTER TABLE ... SET TIER."))
     })
     .await

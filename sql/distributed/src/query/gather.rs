@@ -109,9 +109,9 @@ async fn prefetch_changed_tables(
 pub(crate) fn without_remote_tables(backend: &Backend, mut rest: Prepared) -> Rc<Prepared> {
     let catalog = backend.catalog();
     if let Some(bound) = &mut rest.bound {
-        let near =
+        let is_local =
             |used: &TableUse| catalog.table(used.table).is_none_or(|table| TableLocation::of_table(table).is_none());
-        bound.tables.retain(near);
+        bound.tables.retain(is_local);
     }
     Rc::new(rest)
 }

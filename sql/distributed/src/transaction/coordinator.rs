@@ -8,9 +8,9 @@
 //!                               reply to the client     ==== waits for the WAL
 //! ```
 //!
-//! The transaction has committed if and only if the prepare records of the coordinator and of all participants are
-//! durable. They are written in parallel, so the client waits for one WAL write. The in-doubt resolver determines the
-//! outcome after a crash.
+//! In two-phase commit, the transaction has committed if and only if the prepare records of the coordinator and of all
+//! participants are durable. They are written in parallel, so the client waits for one WAL write. The in-doubt resolver
+//! determines the outcome after a crash.
 //!
 //! If the coordinator's own part cannot be prepared (notifications, temporary tables), it commits after all
 //! participants have prepared, and that commit is the decision.
