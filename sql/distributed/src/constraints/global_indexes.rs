@@ -102,7 +102,8 @@ async fn create_global_indexes(
         }
         let tier = quote_ident(table.tier.as_deref().unwrap_or_default());
         let text = format!(
-            "CREATE TABLE {LISTS}.{} (key bytea PRIMARY KEY, place bytea NOT NULL) USING {} DISTRIBUTED BY (key) IN TIER {tier}",
+            "CREATE TABLE {LISTS}.{} (key bytea PRIMARY KEY, place bytea NOT NULL) USING {} \
+             DISTRIBUTED BY (key) IN TIER {tier}",
             quote_ident(&name),
             quote_ident(&table.engine)
         );

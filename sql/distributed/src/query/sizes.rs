@@ -13,7 +13,8 @@ use crate::transaction::recovery;
 
 /// Selects the schema, name, row count and size of all user tables and indexes.
 const SIZES: &str = "SELECT nspname, relname, pg_stat_get_live_tuples(c.oid), pg_relation_size(c.oid) \
-                     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind IN ('r', 'i') AND c.oid >= 16384";
+                     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
+                     WHERE relkind IN ('r', 'i') AND c.oid >= 16384";
 
 /// Refreshes the cached sizes from all replica sets that store rows of the database.
 pub(crate) async fn refresh_remote_sizes(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), SqlError> {

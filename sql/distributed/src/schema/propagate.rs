@@ -1,7 +1,7 @@
 //! DDL for remote tables.
 //!
 //! A statement first changes the coordinator's catalog, which has the complete definitions. Each replica set then
-//! receives the commands for the differences in its own tables ([`Outline`]), in the same transaction.
+//! receives the commands for the differences in its own tables (`RemoteSchema`), in the same transaction.
 //!
 //! No such command commits on its own, even if it is idempotent. A command delayed in the network could otherwise
 //! arrive after the coordinator has given up and retried, and replace a table that has rows by then.

@@ -36,7 +36,10 @@ pub(crate) async fn detach_misplaced_tables(
 ) -> Result<Vec<Oid>, Failure> {
     let is_rewritten = |table: &Table, column: usize| {
         let Ddl::AlterTable { table: altered, actions, .. } = ddl else { return false };
-        let rewrites = |action: &AlterTable| matches!(action, AlterTable::SetTypes { columns, .. } if columns.iter().any(|new| new.column == column && !new.keeps));
+        let rewrites = |action: &AlterTable| match action {
+            AlterTable::SetTypes { columns, .. } => columns.iter().any(|new| new.column == column && !new.keeps),
+            _ => false,
+        };
         altered.oid == table.oid && actions.iter().any(rewrites)
     };
     let (catalog, mut misplaced) = (backend.catalog(), Vec::new());

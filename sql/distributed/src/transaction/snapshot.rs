@@ -304,7 +304,8 @@ pub(crate) async fn hold_statement_snapshot(
     backend.remote_state.get_mut().holds_snapshot = true;
     // The first command releases the previous snapshot. The second takes a new one and holds it.
     let hold = format!(
-        "SELECT set_config('{HOLD_SNAPSHOT_SETTING}', '', true); SELECT set_config('{HOLD_SNAPSHOT_SETTING}', 'held', true)"
+        "SELECT set_config('{HOLD_SNAPSHOT_SETTING}', '', true); \
+         SELECT set_config('{HOLD_SNAPSHOT_SETTING}', 'held', true)"
     );
     snapshot_with_commits_paused(backend, replica_sets, &hold, deadline, |part| part.holds_snapshot = true)
         .await
