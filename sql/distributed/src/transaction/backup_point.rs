@@ -3,7 +3,7 @@
 //!
 //! The point is taken like a distributed read snapshot. DDL is blocked meanwhile, because replica sets apply DDL before
 //! the coordinator's catalog commits it. Transactions in flight at that point are resolved in the restored cluster;
-//! [`cairn_sql_catalog::copied`] explains how.
+//! [`cairn_sql_catalog::restore`] explains how.
 
 use std::rc::Rc;
 use std::sync::Arc;
