@@ -62,6 +62,7 @@ pub(crate) async fn change_shared_catalog<T>(
     }
 }
 
+/// Executes CREATE, ALTER or DROP DATABASE and returns the command tag.
 pub async fn run_database_command(
     backend: &mut Backend,
     command: &DatabaseCommand,

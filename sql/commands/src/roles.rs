@@ -55,6 +55,7 @@ fn check_role_name(name: &str) -> Result<(), SqlError> {
     }
 }
 
+/// Executes a command on roles or memberships and returns the command tag.
 pub async fn run_role_command(
     backend: &mut Backend,
     command: &RoleCommand,

@@ -1,4 +1,4 @@
-//! Session state: settings, the transaction, prepared statements and portals.
+//! The backend: the execution state of one connection, which consists of its transaction, settings and locks.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -50,16 +50,26 @@ pub struct ConnectInfo {
     pub cancel: CancelFlag,
 }
 
-/// One client's session.
+/// The execution state of one client's session, named after PostgreSQL's backend process.
+///
+/// The public fields are the state that the higher crates work with. The state of the running statement is private to
+/// this crate, which resets and restores it when a statement begins, restarts or is suspended.
 pub struct Backend {
+    /// The state shared with the other backends of this thread.
     pub core: Rc<Core>,
+    /// The database that the session is connected to.
     pub database: Rc<Database>,
     /// The activity record that other sessions can read.
     pub activity: Rc<SessionActivity>,
+    /// The process ID, as `pg_backend_pid()` reports it.
     pub process: i32,
+    /// The flag that cancel and termination requests set.
     pub cancel: CancelFlag,
+    /// The session's run-time parameters.
     pub settings: Settings,
+    /// The transaction state, which contains the running transaction.
     pub state: TransactionState,
+    /// The values for `currval` and `lastval`, and the running statement's allocations.
     pub sequences: RefCell<SessionSequences>,
     /// The arrival time of the first message since the last Sync, which is the timestamp of their shared transaction.
     pub pipeline_start: Option<i64>,
@@ -69,6 +79,7 @@ pub struct Backend {
     pub unreported_settings: Vec<&'static str>,
     /// The transaction has changed the role, so `is_superuser` may differ from the value last reported.
     pub(crate) role_changed: bool,
+    /// The running statement's pending `set_config` calls.
     pub set_config: RefCell<PendingSettings>,
     /// The statement's other deferred side effects.
     pub side_effects: SideEffects,
@@ -78,17 +89,21 @@ pub struct Backend {
     pub(crate) pending_notifications: PendingNotifications,
     /// Signals that notifications are available. `None` if the session does not listen.
     pub notification_signal: Option<Rc<Notify>>,
+    /// The short executor's reusable buffers, and the position of a paused write.
     pub scratch: Scratch,
     /// The transaction's own writes at the start of a staged statement, which are all that its stages may see.
     pub before_stages: Option<SnapshotView>,
+    /// The running statement's offloaded and nested function calls, with their results.
     pub offloaded: OffloadedCalls,
     /// The session's latest commit. Later reads must see it even if it has not been acknowledged yet.
     pub last_commit: LogIndex,
     /// The characteristics for AND CHAIN after a failed block's transaction was aborted. `None` means the defaults.
     pub(crate) failed_block: Option<Characteristics>,
+    /// The evidence of leadership that this session's commits provide.
     pub proof: LeadershipProof,
     /// Temporary tables, views and sequences.
     pub temporary: TemporaryObjects,
+    /// The open large-object descriptors.
     pub large_objects: Descriptors,
     /// The access rule denies this client the server's files.
     pub(crate) files_denied: bool,
@@ -235,7 +250,8 @@ impl Backend {
         self.settings.decoded().keepalive
     }
 
-    /// Returns whether asynchronous messages may be pending. `take_changed_settings` and `take_notifications` return them.
+    /// Returns whether asynchronous messages may be pending. `take_changed_settings` and `take_notifications` return
+    /// them.
     pub fn has_async_messages(&self) -> bool {
         !self.unreported_settings.is_empty() || self.notification_signal.is_some() || self.role_changed
     }

@@ -127,7 +127,7 @@ pub trait Client {
     fn mark(&self) -> usize;
     /// Discards the output since `mark`. Valid only if nothing has been flushed since.
     fn rewind(&mut self, mark: usize);
-    /// Returns whether `flush_if_full` would flush anything.
+    /// Returns whether [`Self::relieve`] would flush anything.
     fn is_laden(&self) -> bool {
         true
     }

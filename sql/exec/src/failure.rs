@@ -1,4 +1,4 @@
-//! Session errors, and the conversion of transaction and catalog errors to SQL errors.
+//! Statement failures, and the conversion of transaction and catalog errors to SQL errors.
 
 use std::io;
 

@@ -45,6 +45,7 @@ impl Backend {
         self.qualified_name(table.schema, &table.name)
     }
 
+    /// Returns the quoted, schema-qualified name of an object.
     pub fn qualified_name(&self, schema: Oid, name: &str) -> String {
         format!("{}.{}", self.quoted_schema_name(schema), quote_ident(name))
     }

@@ -95,7 +95,7 @@ pub trait Remote {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<(), Failure>>;
 
-    /// Starts capturing at the transaction's next write.
+    /// Starts row-change capture at the transaction's next write.
     fn begin_change_capture(&self, backend: &mut Backend);
 
     /// Sends the row changes of a finished statement to the client, if it has requested them.
@@ -164,8 +164,9 @@ pub trait Remote {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<bool, Failure>>;
 
-    /// Returns whether [`changes_referenced_key`] holds for a write whose row-change report would be ambiguous. That is
-    /// an UPDATE of several rows, or a MERGE, whose report does not distinguish key changes from deletions.
+    /// Returns whether a write may change a key that a cross-shard foreign key references, and its row-change report
+    /// would be ambiguous. That is an UPDATE of several rows, or a MERGE, whose report does not distinguish key changes
+    /// from deletions.
     fn updates_referenced_keys(&self, backend: &Backend, statement: &Statement, params: &[Datum]) -> bool;
 
     /// Schedules a database to be dropped from the other replica sets after DROP DATABASE has committed.

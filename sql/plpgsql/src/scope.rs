@@ -152,7 +152,7 @@ impl Scope {
         Variables::new(known)
     }
 
-    /// Returns the values at these positions in [`Self::named`].
+    /// Returns the values at these positions in [`Self::visible_variables`].
     pub(crate) fn values(&self, places: &[usize]) -> Vec<Datum> {
         places.iter().map(|place| self.value(*place)).collect()
     }

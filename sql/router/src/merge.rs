@@ -21,9 +21,19 @@ pub enum MergePlan {
     /// Concatenates them.
     Append,
     /// Sorts the rows and applies the limit.
-    Sort { order: Vec<SortKey>, limit: Option<usize> },
+    Sort {
+        /// The sort keys.
+        order: Vec<SortKey>,
+        /// The maximum number of rows to return.
+        limit: Option<usize>,
+    },
     /// Combines equal groups column by column, and sorts them.
-    Groups { columns: Vec<Combine>, order: Vec<SortKey> },
+    Groups {
+        /// The rule that combines each output column.
+        columns: Vec<Combine>,
+        /// The sort keys.
+        order: Vec<SortKey>,
+    },
     /// Combines the partial aggregates of a rewritten query, and evaluates the rest of the query on them.
     PartialAggregates(GroupsApart),
 }
@@ -78,6 +88,7 @@ fn combine_rules(select: &Select, grouping: &Grouping) -> Option<Vec<Combine>> {
     columns.filter(|_| grouping.sets.len() == 1 && keys.iter().all(|seen| *seen))
 }
 
+/// Combines the rows that have equal grouping keys. `columns` has the rule for each column.
 pub fn merge_groups(
     answers: Vec<Vec<Datum>>,
     columns: &[Combine],
@@ -130,6 +141,7 @@ fn combine(column: Combine, ty: TypeId, one: Datum, other: Datum) -> Result<Datu
     })
 }
 
+/// Compares two result rows by the sort keys of ORDER BY.
 pub fn compare_rows(one: &[Datum], other: &[Datum], order: &[SortKey], types: &[TypeId]) -> Ordering {
     let by = |key: &SortKey| {
         let order = KeyOrder { descending: key.descending, nulls_first: key.nulls_first };

@@ -10,7 +10,9 @@ use cairn_sql_catalog::{Catalog, Oid};
 
 /// The newest catalog, with an older placement for some tables.
 pub struct Placement {
+    /// The catalog with the older placements applied.
     pub catalog: Arc<Catalog>,
+    /// The tables that have an older placement.
     pub tables: BTreeSet<Oid>,
 }
 
@@ -25,11 +27,14 @@ impl Placement {
 /// The location of a remote table: its tier, and the one or more replica sets that store its rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TableLocation {
+    /// The name of the tier.
     pub tier: String,
+    /// The names of the replica sets.
     pub sets: Vec<Arc<str>>,
 }
 
 impl TableLocation {
+    /// Returns the location on these replica sets, or `None` if there are none.
     pub fn of(tier: Option<&str>, clusters: &[Arc<str>]) -> Option<Self> {
         (!clusters.is_empty()).then(|| Self { tier: tier.unwrap_or_default().to_owned(), sets: clusters.to_vec() })
     }
@@ -52,6 +57,7 @@ impl TableLocation {
 
 /// Where a statement's tables are stored.
 pub enum StatementLocation {
+    /// All tables are on the local replica set.
     Local,
     /// All tables have the same remote location.
     Remote(TableLocation),

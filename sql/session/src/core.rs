@@ -125,7 +125,7 @@ impl Core {
         self.inner.response_counter()
     }
 
-    /// Keeps pending commits waiting when the shard stops, until [`Self::settle`] reports their outcome.
+    /// Keeps pending commits waiting when the shard stops, until [`Self::report_commit_outcome`] is called.
     #[inline]
     pub fn defer_commit_outcomes(&self) {
         self.inner.defer_commit_outcomes()
@@ -164,8 +164,8 @@ impl Core {
     }
 
     /// Returns whether an offloaded session on this reader core has started a fast-path statement since the last call.
-    /// Such a statement does not need the core's snapshot. The caller must await it, and can then read its [`FastPathOutcome`]
-    /// from the session.
+    /// Such a statement does not need the core's snapshot. The caller must await it, and can then read its outcome with
+    /// [`Session::fast_path_outcome`](crate::Session::fast_path_outcome).
     #[inline]
     pub fn take_fast_path_started(&self) -> bool {
         self.inner.take_fast_path_started()

@@ -1,5 +1,5 @@
-//! Statement dispatch. Every statement is authorized here, then passed to the executor, to a command, to the trigger
-//! driver or to the coordinator.
+//! Statement dispatch. Every statement is authorized, then passed to the executor, to a command, to the trigger driver
+//! or to the coordinator.
 
 use std::rc::Rc;
 

@@ -1,4 +1,4 @@
-//! The session of one client connection, and what the wire layer asks about it between statements.
+//! The session of one client connection, and the state that the wire layer reads between statements.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -54,7 +54,8 @@ impl Session {
         self.backend.keepalive()
     }
 
-    /// Returns whether asynchronous messages may be pending. `take_changed_settings` and `take_notifications` return them.
+    /// Returns whether asynchronous messages may be pending. `take_changed_settings` and `take_notifications` return
+    /// them.
     #[inline]
     pub fn has_async_messages(&self) -> bool {
         self.backend.has_async_messages()

@@ -59,7 +59,7 @@ impl<'a, C: Client> FileClient<'a, C> {
         Ok(tag)
     }
 
-    /// Runs a file operation on the worker pool. Stores any error for `finish_query` to report.
+    /// Runs a file operation on the worker pool. Stores any error for `finish` to report.
     async fn with_file_on_pool<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&mut OpenFile) -> Result<T, SqlError> + Send + 'static,

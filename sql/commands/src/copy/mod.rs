@@ -42,6 +42,7 @@ pub(crate) const BATCH_ROWS: usize = 250;
 /// The maximum length of data quoted in an error, in bytes. PostgreSQL's `MAX_COPY_DATA_DISPLAY`.
 const EXCERPT_BYTES_MAX: usize = 100;
 
+/// Executes COPY and returns its command tag.
 pub async fn run_copy(
     backend: &mut Backend,
     prepared: &Rc<Prepared>,

@@ -22,8 +22,8 @@ use cairn_txn::{Access, Direction, Isolation, KeyRange, TxnError, Wait};
 use crate::copy::{self, CopyTarget};
 use crate::ddl::{DdlContext, apply, stop_from_catalog_error};
 
-/// The transaction size limit is divided into this many parts. COPY first tries to switch spaces at `FIRST_ATTEMPT_PARTS` parts and
-/// then after each further part, without waiting for the table lock.
+/// The transaction size limit is divided into this many parts. COPY first tries to switch spaces at
+/// `FIRST_ATTEMPT_PARTS` parts and then after each further part, without waiting for the table lock.
 const PARTS: usize = 16;
 
 const FIRST_ATTEMPT_PARTS: usize = 4;

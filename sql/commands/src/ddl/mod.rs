@@ -56,10 +56,13 @@ use crate::large_object;
 
 /// The execution context of one DDL change, and the notices and tasks that it produces.
 pub struct DdlContext<'a> {
+    /// The edit of the catalog's rows and of the transaction's private catalog.
     pub edit: Edit<'a>,
+    /// The context for evaluating defaults and constraints.
     pub eval: &'a EvalContext<'a>,
     pub(crate) engines: &'a [EngineEntry],
     pub(crate) row_ids: &'a mut cairn_sql_short::RowIds,
+    /// The short executor's reusable buffers.
     pub scratch: &'a mut cairn_sql_short::Scratch,
     /// The catalog before this change.
     pub before: &'a Catalog,
@@ -78,11 +81,13 @@ pub struct DdlContext<'a> {
 
 /// A DDL statement that was bound under the catalog lock. Earlier bindings of it must not be used.
 pub struct LockedDdl {
+    /// The statement as rebound under the lock.
     pub prepared: Rc<Prepared>,
     /// Whether it affects only the session's temporary objects, in which case the lock is not held.
     temporary: bool,
 }
 
+/// The command tag of a catalog change, or the reason why it stopped.
 pub type DdlResult = Result<String, Stop>;
 
 /// Executes a client's DDL statement locally and on other replica sets. `alone` means that no other statement will
@@ -370,6 +375,7 @@ impl DdlContext<'_> {
         }
     }
 
+    /// Returns the private catalog, including the edits so far.
     pub fn catalog(&self) -> &Catalog {
         &self.edit.catalog
     }
@@ -378,12 +384,14 @@ impl DdlContext<'_> {
         self.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
     }
 
+    /// Returns a table of the private catalog, or fails with 42P01.
     pub fn table(&self, oid: Oid) -> Result<Arc<Table>, Stop> {
         self.edit.catalog.table(oid).cloned().ok_or_else(|| {
             Stop::Error(SqlError::new(SqlState::UNDEFINED_TABLE, format!("table with OID {} does not exist", oid.0)))
         })
     }
 
+    /// Finds an engine by name, or fails with 42704.
     pub fn engine(&self, name: &str) -> Result<EngineEntry, Stop> {
         Ok(engine_named(self.engines, name)?.clone())
     }

@@ -49,6 +49,7 @@ fn annotate(lines: &mut Vec<String>, estimates: Option<&Estimates>, measured: Op
     }
 }
 
+/// Executes EXPLAIN and sends the plan to the client.
 pub async fn run_explain(
     backend: &mut Backend,
     prepared: &Rc<Prepared>,

@@ -32,6 +32,7 @@ pub struct SessionIdentity {
     pub(crate) login_name: String,
     /// `current_user`
     pub identity: Identity,
+    /// The name of the current user.
     pub name: String,
     /// Whether the role chosen by SET ROLE is a superuser. A `RoleSwitch` does not change this.
     is_superuser: bool,
@@ -116,6 +117,7 @@ fn no_role(name: &str) -> SqlError {
 }
 
 impl Backend {
+    /// Returns the session user and the current user.
     pub fn session_identity(&self) -> SessionIdentity {
         compute_identity(&self.settings, &self.activity, &self.shared_catalog(), &self.core.config.owner)
     }

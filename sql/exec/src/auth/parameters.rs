@@ -9,8 +9,10 @@ use crate::settings::table::definition;
 /// changed rows, so clients may not set them.
 const PARTICIPANT_PARAMETERS: [&str; 3] = ["cairn.transaction_start", "cairn.moment", "cairn.witness"];
 
+/// The result of a privilege check.
 pub type Checked = Result<(), SqlError>;
 
+/// Returns error 42501 with this message.
 pub fn denied(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
 }
@@ -35,6 +37,7 @@ pub fn may_store_default(name: &str) -> bool {
     }
 }
 
+/// Returns error 42501, for a parameter that the user may not set.
 pub fn parameter_denied(name: &str) -> SqlError {
     denied(format!("permission denied to set parameter \"{name}\""))
 }

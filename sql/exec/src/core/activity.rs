@@ -71,24 +71,32 @@ impl ActivityState {
 /// The activity record of a session, which other sessions can read. Updating it costs a few stores per statement.
 #[derive(Debug)]
 pub struct SessionActivity {
+    /// The session's process ID.
     pub process: i32,
+    /// The user name that the client sent.
     pub user: String,
     /// The role that the client logged in as.
     pub role: Cell<Oid>,
     /// The role that temporarily replaces its current user.
     pub(crate) switched: RefCell<Option<SwitchedRole>>,
-    /// It is a participant in a coordinator's transactions, not a client's session.
+    /// Whether the session is a participant in a coordinator's transactions, and not a client's session.
     pub(crate) participant: Cell<bool>,
+    /// The database that the session is connected to.
     pub database: Rc<Database>,
     /// The database name that the client used.
     pub database_name: String,
+    /// The connection's addresses and TLS details.
     pub origin: Origin,
+    /// The session's start time (`backend_start`).
     pub began: i64,
+    /// The value of `application_name`.
     pub application: RefCell<String>,
+    /// Whether the session is active or idle.
     pub state: Cell<ActivityState>,
     /// The time of the last state change.
     pub changed: Cell<i64>,
     pub(crate) statement_began: Cell<i64>,
+    /// The start time of the running or last transaction (`xact_start`).
     pub transaction_began: Cell<i64>,
     /// The running transaction, or the last.
     pub txn: Cell<TxnId>,
@@ -187,6 +195,7 @@ impl Sessions {
         self.0.borrow_mut().insert(activity.process, activity);
     }
 
+    /// Removes a session that has closed.
     pub fn unregister(&self, process: i32) {
         if let Some(activity) = self.0.borrow_mut().remove(&process) {
             let database = &activity.database;
@@ -194,7 +203,7 @@ impl Sessions {
         }
     }
 
-    /// Returns the process IDs of the sessions in a database, except `but`.
+    /// Returns the process IDs of the sessions in a database, except the process `except`.
     pub fn in_database(&self, database: &Rc<Database>, but: i32) -> Vec<i32> {
         let sessions = self.0.borrow();
         let others = sessions.values().filter(|other| Rc::ptr_eq(&other.database, database) && other.process != but);
@@ -206,6 +215,7 @@ impl Sessions {
         self.0.borrow().values().filter(|other| other.role.get() == role).count()
     }
 
+    /// Returns the activity records of all sessions, ordered by process ID.
     pub fn all(&self) -> Vec<Rc<SessionActivity>> {
         self.0.borrow().values().cloned().collect()
     }
@@ -231,6 +241,7 @@ impl SignalTargets {
         self.all().insert(process, SignalTarget { cancel, user });
     }
 
+    /// Removes a session that has closed.
     pub fn unregister(&self, process: i32) {
         self.all().remove(&process);
     }
@@ -245,7 +256,7 @@ impl SignalTargets {
         self.all().get(&process).map(|backend| backend.user.clone())
     }
 
-    /// Cancels a session's statement, or terminates the session if `for_good` is set. Returns `false` if it does not
+    /// Cancels a session's statement, or terminates the session if `terminate` is set. Returns `false` if it does not
     /// exist.
     pub fn signal(&self, process: i32, for_good: bool) -> bool {
         let all = self.all();
@@ -535,6 +546,7 @@ pub fn report_active(backend: &Backend, text: &str) {
 /// A session whose remote session waits for a lock.
 #[derive(Clone, Debug)]
 pub struct RemoteWait {
+    /// The process ID of the waiting session on the coordinator.
     pub process: i32,
     /// Its `wait_event`.
     pub event: &'static str,

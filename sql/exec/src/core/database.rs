@@ -19,6 +19,7 @@ use crate::settings::Settings;
 /// A database that sessions can connect to.
 #[derive(Debug)]
 pub struct Database {
+    /// The database's OID.
     pub oid: Oid,
     /// The spaces that store its catalog and hold its table locks.
     pub catalog_spaces: Home,
@@ -74,6 +75,7 @@ impl Database {
 /// A transaction's uncommitted changes to the shared catalog.
 #[derive(Clone, Debug)]
 pub struct SharedChange {
+    /// The changed shared catalog.
     pub shared: Arc<Shared>,
     /// Catalogs of other databases that it has created or changed, oldest first.
     pub catalogs: Vec<Arc<Catalog>>,
@@ -199,6 +201,7 @@ pub(crate) fn apply_stored_defaults(settings: &mut Settings, shared: &Shared, da
 }
 
 impl Backend {
+    /// Returns the shared catalog, including the running transaction's changes.
     pub fn shared_catalog(&self) -> Arc<Shared> {
         let own = self.state.active_ref().and_then(|active| active.shared.as_ref());
         own.map_or_else(|| self.core.shared.borrow().clone(), |own| own.shared.clone())

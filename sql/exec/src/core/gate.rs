@@ -25,16 +25,19 @@ pub struct FastPathGate {
 
 /// The permit for one fast-path statement.
 pub struct Permit<'a> {
+    /// The gate that issued the permit.
     pub gate: &'a FastPathGate,
     generation: u64,
     is_write: bool,
 }
 
 impl FastPathGate {
+    /// Returns whether fast-path statements may start.
     pub fn is_open(&self) -> bool {
         self.generation.load(Ordering::SeqCst) % 2 == 1
     }
 
+    /// Opens the gate, so that fast-path statements may start.
     pub fn open(&self) {
         self.generation.fetch_or(1, Ordering::SeqCst);
     }

@@ -134,31 +134,44 @@ pub struct CoreConfig {
 
 /// The state that all sessions of one core share.
 pub struct Core {
+    /// The core's configuration.
     pub config: CoreConfig,
     /// The initial settings of every session.
     pub settings: Settings,
+    /// The transaction manager. Use it through [`Core::with_shard`], which delivers its events.
     pub shard: RefCell<Shard>,
     /// The shard's engines, for size statistics that do not borrow the shard.
     pub engines: Engines,
+    /// The tasks that wait for a lock, for durability or for an engine.
     pub waits: Waits,
     /// The databases, by OID.
     pub databases: RefCell<FxHashMap<Oid, Rc<Database>>>,
     /// The committed shared catalog: roles, databases and stored defaults.
     pub shared: RefCell<Arc<Shared>>,
+    /// The activity records of this core's sessions.
     pub sessions: Sessions,
+    /// The cancel flags of this core's sessions, by process ID.
     pub backends: SignalTargets,
+    /// The counters of all sequences.
     pub sequences: RefCell<Sequences>,
+    /// The row ID counters of tables without a primary key.
     pub row_ids: RefCell<RowIds>,
+    /// The order in which online table moves lock tables.
     pub lock_order: LockOrder,
+    /// The plan cache.
     pub plans: RefCell<PlanCache>,
     pub(crate) domains: Arc<Domains>,
+    /// The analytics executor and its worker pool.
     pub analytics: Arc<Analytics>,
     pub(crate) clock: Rc<dyn Clock>,
     /// A reference `Instant` and the monotonic clock's reading at that instant: see `Core::instant`.
     pub clock_origin: (Instant, u64),
+    /// The services that the server provides.
     pub services: Rc<dyn Runtime>,
+    /// The advisory lock table.
     pub advisory: AdvisoryLocks,
     pub(crate) notifications: RefCell<NotificationQueue>,
+    /// The transactions prepared for two-phase commit.
     pub prepared: PreparedTransactions,
     /// The replica sets of the other tiers.
     pub replica_sets: RefCell<Topology>,
@@ -171,6 +184,7 @@ pub struct Core {
     /// The catalog snapshot published to reader cores. Unset if there are none.
     pub shared_snapshot: OnceCell<Arc<CatalogSnapshot>>,
 
+    /// The recovered distributed transactions whose outcome is not known yet.
     pub in_doubt: InDoubtTransactions,
     /// The schema changes of prepared transactions, by their numbers.
     pub(crate) prepared_ddl: RefCell<BTreeMap<u32, PreparedSchema>>,
@@ -320,7 +334,7 @@ impl Core {
         }
     }
 
-    /// Keeps pending commits waiting when the shard stops, until [`Self::settle`] reports their outcome.
+    /// Keeps pending commits waiting when the shard stops, until [`Self::report_commit_outcome`] is called.
     pub fn defer_commit_outcomes(&self) {
         self.waits.defer_commit_outcomes();
     }
@@ -431,6 +445,7 @@ impl Core {
         Ok(found)
     }
 
+    /// Waits until `index` is durable. Fails with 40003 if the log stops first.
     pub async fn wait_until_durable(&self, index: LogIndex) -> Result<(), SqlError> {
         match self.waits.durable(index).await {
             Fate::Happened => Ok(()),

@@ -1,4 +1,4 @@
-//! Offloaded read-only sessions, which run on a reader core that has no shard of its own.
+//! Reader cores. A reader core has no shard of its own, and runs the plain reads of offloaded sessions.
 //!
 //! ```text
 //!   primary core                                        reader core
@@ -6,8 +6,8 @@
 //!      ^ sleeps                                            | any other statement, or any error
 //!      +-------------------------- returns and retries the statement
 //! ```
-//! A reader core needs no messages from the primary core. It reads at the published watermark ([`Tide`]), up to which
-//! all commits are applied, using a shared catalog snapshot ([`CatalogSnapshot`]). Reads are suspended during schema changes.
+//! A reader core needs no messages from the primary core. It reads at the published watermark, up to which all commits
+//! are applied, using a shared catalog snapshot ([`CatalogSnapshot`]). Reads are suspended during schema changes.
 //! Offloaded reads have no side effects, so any that cannot complete is retried on the primary core.
 //!
 //! Statements on the shards of the server's own cores use the single-shard fast path.
@@ -57,16 +57,19 @@ impl CatalogSnapshot {
     }
 }
 
-/// A schema change in progress, during which reader cores are suspended. Dropping it without `reshaped` suspends them
-/// permanently.
+/// A schema change in progress, during which reader cores are suspended. Dropping it without calling
+/// `end_schema_change` suspends them permanently.
 #[must_use = "reader cores are suspended until the schema change ends"]
 pub(crate) struct SchemaChangeGuard(Arc<CatalogSnapshot>);
 
 /// The activity record through which an offloaded session appears in `pg_stat_activity`.
 #[derive(Debug, Default)]
 pub struct OffloadedActivity {
+    /// Whether the session is running a statement.
     pub active: AtomicBool,
+    /// The time of the last state change.
     pub changed: AtomicI64,
+    /// The text of the last statement, truncated.
     pub query: Mutex<String>,
 }
 
@@ -214,6 +217,7 @@ pub fn retry_on_primary_error() -> SqlError {
 
 /// The fast-path state of a reader core.
 pub struct FastPathState {
+    /// The data that the primary core publishes to this reader core.
     pub catalog_snapshot: Arc<CatalogSnapshot>,
     /// The reader core's current snapshot guard.
     pub snapshot_guard: Cell<Option<Look>>,
@@ -229,8 +233,8 @@ impl FastPathState {
 
 impl Core {
     /// Returns whether an offloaded session on this reader core has started a fast-path statement since the last call.
-    /// Such a statement does not need the core's snapshot. The caller must await it, and can then read its [`FastPathOutcome`]
-    /// from the session.
+    /// Such a statement does not need the core's snapshot. The caller must await it, and can then read its
+    /// `FastPathOutcome` from the session.
     pub fn take_fast_path_started(&self) -> bool {
         self.reader.as_ref().is_some_and(|post| post.started.take())
     }

@@ -37,7 +37,7 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// Reads the topology. `has_committed_rows` returns whether a replica set stores rows. Such a replica set stays in its tier
+    /// Reads the topology. `has_rows` returns whether a replica set stores rows. Such a replica set stays in its tier
     /// even if it has lost a replica.
     pub fn read(
         config: &CoreConfig,
@@ -85,11 +85,12 @@ impl Topology {
 pub struct RemovalFlag(Rc<Cell<bool>>);
 
 impl RemovalFlag {
-    /// Records that the replica set has left.
+    /// Records that the replica set has been removed.
     pub fn mark(&self) {
         self.0.set(true);
     }
 
+    /// Returns whether the replica set has been removed.
     pub fn is_set(&self) -> bool {
         self.0.get()
     }
@@ -120,6 +121,7 @@ impl Core {
     }
 }
 
+/// Returns whether a database name has the form that [`Core::new_remote_database_name`] generates.
 pub fn is_generated_name(name: &str) -> bool {
     name.strip_prefix(REMOTE_NAME_PREFIX)
         .is_some_and(|digits| digits.len() == 16 && digits.bytes().all(|it| it.is_ascii_hexdigit()))

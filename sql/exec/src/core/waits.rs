@@ -16,8 +16,11 @@ use tokio::sync::Notify;
 /// How a wait for a lock ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LockOutcome {
+    /// The transaction holds the lock.
     Granted,
+    /// `lock_timeout` has expired.
     TimedOut,
+    /// The shard has stopped.
     Poisoned,
 }
 
@@ -109,7 +112,7 @@ impl Waits {
         self.0.borrow().durable.reached
     }
 
-    /// Keeps pending commits waiting when the shard stops, until [`Self::settle`] is called.
+    /// Keeps pending commits waiting when the shard stops, until [`Self::report_commit_outcome`] is called.
     pub(crate) fn defer_commit_outcomes(&self) {
         self.0.borrow_mut().defers_outcomes = true;
     }

@@ -10,8 +10,8 @@ use crate::backend::Backend;
 use crate::execute::interrupts;
 use crate::failure::{catalog_error, txn_error};
 
-/// Rows are flushed when they reach `1 / PART` of the transaction size limit. Other sessions can use the log and the
-/// core between flushes.
+/// Rows are flushed when they reach the transaction size limit divided by this number. Other sessions can use the log
+/// and the core between flushes.
 const FLUSH_DIVISOR: usize = 128;
 
 /// Returns whether bulk load is allowed. Distributed transactions and row-change capture need the whole write set.

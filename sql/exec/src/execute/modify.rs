@@ -40,6 +40,7 @@ pub struct WriteOptions {
     pub can_escalate: bool,
 }
 
+/// Runs INSERT, UPDATE, DELETE or MERGE on local tables, and sends its RETURNING rows to the client.
 pub async fn run_write(
     backend: &mut Backend,
     mut prepared: Rc<Prepared>,
@@ -363,6 +364,7 @@ pub fn execute_write(
     }
 }
 
+/// Returns the command tag of a write that affected `count` rows.
 pub fn write_tag(prepared: &Prepared, count: u64) -> Result<Tag, SqlError> {
     match prepared.statement() {
         Some(Statement::Insert(_)) => Ok(Tag::rows("INSERT 0", count)),

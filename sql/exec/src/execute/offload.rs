@@ -27,6 +27,7 @@ const RESULTS_MAX: usize = 64;
 pub struct OffloadedCalls {
     pending: RefCell<Option<Call>>,
     results: RefCell<Vec<(Call, Result<Datum, SqlError>)>>,
+    /// The replay log of the statement's nested calls.
     pub calls: NestedCallLog,
 }
 

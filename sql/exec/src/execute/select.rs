@@ -49,7 +49,9 @@ pub const SEND_BATCH_ROWS: usize = 128;
 
 /// The executor chosen for a query.
 pub enum Route {
+    /// The short executor, which runs this plan on the core.
     Short(Rc<ShortPlan>),
+    /// The analytics executor, which runs on the worker pool.
     Analytics,
 }
 
@@ -62,6 +64,8 @@ enum ShortOutcome {
     Cold,
 }
 
+/// Runs a query and sends its rows to the client. A query that is too expensive for the core moves to the analytics
+/// executor.
 pub async fn run_query(
     backend: &mut Backend,
     mut prepared: Rc<Prepared>,
@@ -505,7 +509,9 @@ fn set_core_limits(limits: &mut Limits, can_leave: bool) {
 /// A query that is running on the analytics pool, with its read log.
 #[derive(Debug)]
 pub struct RunningQuery {
+    /// The stream of result batches.
     pub rows: Rows,
+    /// The query's reads, which the caller must add to the transaction's read set.
     pub reads: Arc<ReadLog>,
     pub(crate) set_config: SharedSettingChanges,
 }

@@ -75,6 +75,7 @@ impl<C: Client> RowSink for ClientSink<'_, C> {
 /// Buffers every row, for statements that consume the rows themselves (INSERT ... SELECT, cursors, COPY TO).
 #[derive(Debug, Default)]
 pub struct CollectSink {
+    /// The rows collected so far.
     pub held: PendingRows,
 }
 
@@ -109,7 +110,7 @@ fn buffer_row(held: &mut PendingRows, row: Vec<Datum>) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// Sends rows that the session has built itself.
+/// Sends the rows of a command that computes its result itself, such as SHOW or EXPLAIN.
 pub fn send_utility_rows(
     backend: &mut Backend,
     columns: &[OutputColumn],

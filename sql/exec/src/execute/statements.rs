@@ -1,4 +1,4 @@
-//! Execution of one statement: starts its transaction, locks its tables, dispatches it, and restarts it after waits.
+//! The life cycle of a statement: its start, restart after a wait and end, and the types that describe its result.
 
 use std::time::Instant;
 
@@ -54,10 +54,12 @@ pub enum Completed {
 }
 
 impl Completed {
+    /// Returns a result whose command tag has no row count.
     pub fn tag(words: &'static str) -> Self {
         Completed::Tag(Tag::words(words))
     }
 
+    /// Returns a result whose command tag has a row count.
     pub fn rows(words: &'static str, rows: u64) -> Self {
         Completed::Tag(Tag::rows(words, rows))
     }

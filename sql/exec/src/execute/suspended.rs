@@ -19,7 +19,9 @@ use crate::failure::Failure;
 /// The unsent rows of a result: a buffer, and the suspended query that produces the remainder.
 #[derive(Debug, Default)]
 pub struct PendingRows {
+    /// The rows that are already computed.
     pub rows: VecDeque<Vec<Datum>>,
+    /// The query that produces the remaining rows, if it has not finished.
     pub more: Option<SuspendedQuery>,
 }
 
@@ -74,7 +76,7 @@ pub async fn next_pending_row(
     Ok(held.rows.pop_front())
 }
 
-/// Sends up to `most` rows and returns their number. A smaller number means that the result is exhausted.
+/// Sends up to `limit` rows and returns their number. A smaller number means that the result is exhausted.
 pub async fn send_pending_rows(
     backend: &mut Backend,
     held: &mut PendingRows,

@@ -34,6 +34,7 @@ impl<'a> LazyFacts<'a> {
         self.settings
     }
 
+    /// Captures the session's state without building the facts.
     pub fn new(
         core: &'a Core,
         catalog: &'a Catalog,
@@ -45,6 +46,7 @@ impl<'a> LazyFacts<'a> {
         Self { core, catalog, settings, activity, modes, uncommitted_shared: own, facts: OnceCell::new() }
     }
 
+    /// Returns the facts, building them on first use.
     pub fn get(&self) -> &Arc<Facts> {
         self.facts.get_or_init(|| Arc::new(self.make()))
     }

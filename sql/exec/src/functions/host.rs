@@ -58,6 +58,7 @@ struct Allocation {
 }
 
 impl SessionSequences {
+    /// Forgets the values of `currval` and `lastval`.
     pub fn clear(&mut self) {
         *self = Self::default();
     }
@@ -88,9 +89,13 @@ impl SessionSequences {
 
 /// The host on the core's thread.
 pub struct SessionHost<'a> {
+    /// The backend's core.
     pub core: &'a Core,
+    /// The catalog that the statement sees.
     pub catalog: &'a Catalog,
+    /// The session information for catalog functions.
     pub facts: LazyFacts<'a>,
+    /// The session's sequence state.
     pub sequences: &'a RefCell<SessionSequences>,
     /// The statement's `set_config` calls, applied when it ends.
     pub set_config: &'a RefCell<PendingSettings>,

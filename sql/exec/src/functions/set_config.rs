@@ -18,10 +18,12 @@ pub struct PendingSettings {
 }
 
 impl PendingSettings {
+    /// Returns whether no change is pending.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
+    /// Appends changes, in call order.
     pub fn add(&mut self, changes: impl IntoIterator<Item = SettingChange>) {
         self.all.extend(changes);
     }
@@ -31,7 +33,7 @@ impl PendingSettings {
         self.retained = self.all.len();
     }
 
-    /// Discards the changes since the last `keep`, for a restart of the statement.
+    /// Discards the changes since the last `retain`, for a restart of the statement.
     pub fn undo(&mut self) {
         self.all.truncate(self.retained);
     }

@@ -81,6 +81,7 @@ impl RequestLog {
 /// The handle through which functions record side effects for their session. It can be used from any thread.
 #[derive(Clone, Debug)]
 pub struct SideEffects {
+    /// The session's process ID.
     pub process: i32,
     database: Oid,
     advisory: AdvisoryLocks,
@@ -161,7 +162,7 @@ impl SideEffects {
         }
     }
 
-    /// Undoes the requests since the last `keep`, for a restart of the statement.
+    /// Undoes the requests since the last `retain`, for a restart of the statement.
     pub fn undo(&self) {
         if self.is_empty() {
             return;

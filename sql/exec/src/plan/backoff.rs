@@ -11,10 +11,12 @@ const BACKOFF_EXECUTIONS: u8 = 100;
 pub struct Backoff(Cell<u8>);
 
 impl Backoff {
+    /// Starts the countdown, because the fast path has failed.
     pub fn start(&self) {
         self.0.set(BACKOFF_EXECUTIONS);
     }
 
+    /// Returns whether executions should skip the fast path.
     pub fn is_active(&self) -> bool {
         self.0.get() > 0
     }

@@ -8,7 +8,7 @@
 //! | the catalog, including the session's temporary objects | `Catalog::version` |
 //! | `search_path`, the current and the session role, the default engine | `Stamps::binding` |
 //! | the privileges of the current role | `privileges_stamp` |
-//! | memberships of other roles, such as the owner of a view | [`roles_stamp`] |
+//! | memberships of other roles, such as the owner of a view | `roles_stamp` |
 //! | `TimeZone`, `DateStyle` and the other formats of literals | `Stamps::formats` |
 //! | the current time, files, the session's temporary schema | such statements are not shared |
 //!
@@ -35,6 +35,7 @@ const TEXT_BYTES_MAX: usize = 16 << 10;
 /// What a cached statement depends on besides the catalog.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct PlanKey {
+    /// The statement's text, with its literals parameterized if possible.
     pub text: Rc<str>,
     /// Declared parameter types, 0 where they are inferred.
     pub types: Vec<TypeId>,
@@ -50,7 +51,7 @@ struct Entry {
     used: u64,
 }
 
-/// See the module's documentation.
+/// The bound statements of one core, with eviction of the less recently used ones.
 #[derive(Debug, Default)]
 pub struct PlanCache {
     entries: FxHashMap<PlanKey, Entry>,

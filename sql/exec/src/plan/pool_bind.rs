@@ -44,6 +44,7 @@ pub async fn prepare_on_pool(backend: &Backend, text: &str, types: &[TypeId]) ->
     bind_on_pool(backend, statement, prepare::parameters(types), false).await
 }
 
+/// Parses a text on the worker pool.
 pub async fn parse_on_pool(backend: &Backend, text: &str) -> Result<Vec<ParsedStatement>, SqlError> {
     // Yield first, because reading the message and copying a very long text each take time.
     tokio::task::yield_now().await;

@@ -25,7 +25,9 @@ use crate::transaction::{in_doubt, temp_objects};
 
 /// A statement of a simple query, with the values of its parameterized literals.
 pub struct ParameterizedStatement {
+    /// The statement.
     pub prepared: Rc<Prepared>,
+    /// The values of the literals, in parameter order.
     pub params: Vec<Datum>,
 }
 
@@ -160,6 +162,7 @@ pub(crate) fn bind_simple(backend: &mut Backend, statement: &ParsedStatement) ->
 }
 
 impl Backend {
+    /// Returns the session state that the binder needs.
     pub fn bind_settings(&self) -> BindSettings {
         let decoded = self.settings.decoded();
         let SessionIdentity { login, mut identity, name, .. } = self.session_identity();

@@ -37,7 +37,7 @@ pub struct Prepared {
     pub(crate) parameterized: Option<Rc<Lifted>>,
     /// Whether its literals must stay in the text: see `needs_literals`.
     pub(crate) needs_literals: bool,
-    /// Whether it is a fragment of a running statement, which cannot be rebound: see `part`.
+    /// Whether it is a fragment of a running statement, which cannot be rebound: see `statement_fragment`.
     pub is_fragment: bool,
     /// The short plan, or why there is none.
     short: OnceCell<Result<Rc<ShortPlan>, NotShort>>,
@@ -55,7 +55,7 @@ pub struct Prepared {
     pub(crate) can_split_write: OnceCell<bool>,
     /// Whether this write fires triggers.
     pub(crate) calls_triggers: OnceCell<bool>,
-    /// See [`Self::followers`].
+    /// See [`Self::foreign_key_tables`].
     foreign_key_tables: OnceCell<Vec<Oid>>,
     /// Whether it has constant expressions to fold.
     pub has_constants: OnceCell<bool>,
@@ -70,6 +70,7 @@ pub struct Prepared {
 }
 
 impl Prepared {
+    /// Creates a statement that has no plans yet.
     pub fn new(text: Rc<str>, bound: Option<Bound>, catalog_version: u64) -> Self {
         Self {
             text,

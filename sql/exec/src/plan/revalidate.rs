@@ -51,6 +51,7 @@ pub async fn is_invalidated_by_ddl(backend: &mut Backend, prepared: &Prepared, f
     is_invalidated
 }
 
+/// Returns the type OIDs of a statement's parameters.
 pub fn params_of(prepared: &Prepared) -> Vec<TypeId> {
     prepared.params().iter().map(|ty| ty.id).collect()
 }
@@ -74,6 +75,7 @@ fn is_result_type_changed(error: &SqlError) -> bool {
     error.fields().routine == Some(REVALIDATE)
 }
 
+/// Returns whether the statement can run without being rebound.
 pub fn is_plan_current(backend: &Backend, prepared: &Prepared) -> bool {
     prepared.catalog_version == backend.catalog_version() || prepared.is_fragment || prepared.bound.is_none()
 }

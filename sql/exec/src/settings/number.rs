@@ -20,6 +20,7 @@ pub struct Unit {
 }
 
 impl Unit {
+    /// Finds a unit by its name in `pg_settings.unit`, such as `ms` or `8kB`.
     pub fn named(name: &'static str) -> Option<Self> {
         let of = |known: &'static [(&'static str, f64)], wanted: &str| {
             known.iter().find(|(unit, _)| *unit == wanted).map(|(_, size)| Self { name, size: *size, known })
@@ -60,7 +61,7 @@ impl Unit {
         }
     }
 
-    /// Converts the output of `run_show` back to a plain number.
+    /// Converts a value as SHOW displays it back to a plain number.
     pub fn count(self, shown: &str) -> String {
         match parse_with_unit("", shown, Some(self)) {
             Ok(whole) if whole.fract() == 0.0 => whole.to_string(),

@@ -20,8 +20,11 @@ use tokio::sync::Notify;
 /// An advisory lock tag: a database and two 32-bit numbers. A 64-bit key is split in two and has its own `kind`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct AdvisoryKey {
+    /// The database in which the lock was requested.
     pub database: Oid,
+    /// The first key, or the high half of a 64-bit key (`classid`).
     pub class: u32,
+    /// The second key, or the low half of a 64-bit key (`objid`).
     pub object: u32,
     /// PostgreSQL's `objsubid`: 1 for one 64-bit key, 2 for two 32-bit keys.
     pub kind: i32,
@@ -30,6 +33,7 @@ pub struct AdvisoryKey {
 /// The mode and scope of an advisory lock.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct AdvisoryMode {
+    /// Whether the lock is shared rather than exclusive.
     pub shared: bool,
     /// Whether the lock is transaction-level rather than session-level.
     pub(crate) transaction: bool,

@@ -1,4 +1,4 @@
-//! Transaction control: BEGIN, COMMIT, ROLLBACK, savepoints and transaction modes.
+//! Transaction control: BEGIN, COMMIT, ROLLBACK and transaction modes.
 
 use std::time::Duration;
 
@@ -107,7 +107,7 @@ fn begin_transaction(
     })
 }
 
-/// BEGIN
+/// Executes BEGIN.
 pub fn begin_block(backend: &mut Backend, modes: &TransactionModes, client: &mut impl Client) -> Result<(), SqlError> {
     backend.core.check_access(modes.read_only)?;
     match std::mem::take(&mut backend.state) {
@@ -139,7 +139,7 @@ pub fn begin_block(backend: &mut Backend, modes: &TransactionModes, client: &mut
     Ok(())
 }
 
-/// SET TRANSACTION
+/// Executes SET TRANSACTION.
 pub fn set_transaction_modes(backend: &mut Backend, modes: &TransactionModes) -> Result<(), SqlError> {
     backend.core.check_access(modes.read_only)?;
     let core = backend.core.clone();
@@ -215,7 +215,7 @@ pub async fn commit_block(
     }
 }
 
-/// ROLLBACK
+/// Executes ROLLBACK and returns the command tag.
 pub fn rollback_block(backend: &mut Backend, chain: bool, client: &mut impl Client) -> Result<&'static str, SqlError> {
     let next = match &backend.state {
         TransactionState::Block(active) | TransactionState::Failed(Some(active)) => Some(active.characteristics()),

@@ -6,15 +6,18 @@ use cairn_txn::TxnId;
 
 use crate::backend::Backend;
 
-/// `INV_WRITE` and `INV_READ` of `lo_open`.
+/// The flag `INV_WRITE` of `lo_open`.
 pub const WRITE: i32 = 0x2_0000;
 
+/// The flag `INV_READ` of `lo_open`.
 pub const READ: i32 = 0x4_0000;
 
 /// An open large object.
 #[derive(Clone, Copy, Debug)]
 pub struct Descriptor {
+    /// The large object's OID.
     pub object: u32,
+    /// The offset of the next read or write, in bytes.
     pub position: i64,
     flags: i32,
     /// The number of savepoints when it was opened.
@@ -42,6 +45,7 @@ impl Descriptors {
         self.open.iter_mut().flatten().for_each(|open| open.depth = open.depth.min(savepoint));
     }
 
+    /// Returns an open descriptor, or fails with 42704.
     pub fn get(&mut self, number: i32) -> Result<&mut Descriptor, SqlError> {
         let open = usize::try_from(number).ok().and_then(|number| self.open.get_mut(number)?.as_mut());
         open.ok_or_else(|| {
@@ -49,11 +53,13 @@ impl Descriptors {
         })
     }
 
+    /// Returns a descriptor for reading, or fails with 42704.
     pub fn readable(&mut self, number: i32) -> Result<Descriptor, SqlError> {
         // `INV_WRITE` implies read access.
         self.get(number).copied()
     }
 
+    /// Returns a descriptor for writing. Fails with 55000 if it was opened only for reading.
     pub fn writable(&mut self, number: i32) -> Result<Descriptor, SqlError> {
         let open = *self.get(number)?;
         if open.flags & WRITE == 0 {
@@ -63,6 +69,7 @@ impl Descriptors {
         Ok(open)
     }
 
+    /// Closes a descriptor, or fails with 42704.
     pub fn close(&mut self, number: i32) -> Result<(), SqlError> {
         self.get(number)?;
         self.open[number as usize] = None;

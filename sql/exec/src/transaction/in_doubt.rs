@@ -30,20 +30,24 @@ pub struct InDoubtTransactions {
 }
 
 impl InDoubtTransactions {
+    /// Marks the prepared transaction with this number as in doubt.
     pub fn add(&self, prepared_part: u32) {
         self.transactions.borrow_mut().insert(prepared_part);
     }
 
+    /// Marks a transaction as resolved, and wakes the statements that wait for it.
     pub fn remove(&self, prepared_part: u32) {
         if self.transactions.borrow_mut().remove(&prepared_part) {
             self.change.notify_waiters();
         }
     }
 
+    /// Returns whether no transaction is in doubt.
     pub fn is_empty(&self) -> bool {
         self.transactions.borrow().is_empty()
     }
 
+    /// Returns whether the prepared transaction with this number is in doubt.
     pub fn contains(&self, prepared_part: u32) -> bool {
         self.transactions.borrow().contains(&prepared_part)
     }

@@ -1,7 +1,7 @@
 //! Table and catalog locks, and waiting for a lock.
 //!
-//! A statement holds a shared lock on each of its tables until the transaction ends. After any wait it is bound again if
-//! the catalog has changed.
+//! A statement holds a shared lock on each of its tables until the transaction ends. After any wait it is bound again
+//! if the catalog has changed.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -24,8 +24,8 @@ use crate::plan::prepared::Prepared;
 use crate::plan::revalidate;
 use crate::transaction::in_doubt;
 
-/// The order in which moves lock tables. An order opposite to the application's would deadlock on every attempt, so a
-/// table whose lock failed is locked first from then on.
+/// The order in which online table moves lock tables. An order opposite to the application's would deadlock on every
+/// attempt, so a table whose lock failed is locked first from then on.
 #[derive(Default)]
 pub struct LockOrder(RefCell<VecDeque<Oid>>);
 
@@ -33,12 +33,14 @@ impl LockOrder {
     /// The maximum number of remembered tables.
     const TABLES_MAX: usize = 256;
 
+    /// Returns the OIDs of the tables in the order in which to lock them.
     pub fn of(&self, tables: &[Arc<Table>]) -> Vec<Oid> {
         let (known, mut all) = (self.0.borrow(), Vec::from_iter(tables.iter().map(|table| table.oid)));
         all.sort_by_cached_key(|table| known.iter().position(|one| one == table).unwrap_or(usize::MAX));
         all
     }
 
+    /// Records that a table's lock failed, so that later attempts lock it first.
     pub fn put_first(&self, table: Oid) {
         let mut known = self.0.borrow_mut();
         known.retain(|other| *other != table);
@@ -62,7 +64,7 @@ pub async fn lock_local_tables(
     }
 }
 
-/// Locks and rebinds like `claim`, but allows tables in other tiers.
+/// Locks and rebinds like [`lock_local_tables`], but allows remote tables.
 pub async fn lock_statement_tables(
     backend: &mut Backend,
     mut prepared: Rc<Prepared>,
@@ -91,6 +93,8 @@ pub async fn lock_statement_tables(
     }
 }
 
+/// Requests the shared locks of a statement's tables. Returns the ticket of the first request that must wait, or `None`
+/// if all are granted.
 pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> Result<Option<Ticket>, SqlError> {
     let (core, objects) = (backend.core.clone(), backend.database.catalog_spaces.objects);
     let followers = prepared.foreign_key_tables(|| backend.catalog()).iter().copied();

@@ -45,8 +45,11 @@ impl Notification {
 /// A LISTEN or UNLISTEN action.
 #[derive(Clone, Debug)]
 pub enum ListenAction {
+    /// LISTEN on this channel.
     Listen(String),
+    /// UNLISTEN of this channel.
     Unlisten(String),
+    /// `UNLISTEN *`.
     UnlistenAll,
 }
 

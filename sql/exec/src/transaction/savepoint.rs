@@ -12,7 +12,7 @@ use crate::settings::assign;
 use crate::transaction::control::outside_block_error;
 use crate::transaction::state::{self, ActiveTransaction, Savepoint, TransactionState};
 
-/// SAVEPOINT
+/// Executes SAVEPOINT.
 pub fn define_savepoint(backend: &mut Backend, name: String) -> Result<(), SqlError> {
     let (settings, pending, locks) =
         (backend.settings.mark(), backend.pending_notifications.mark(), backend.transaction_locks.len());
@@ -36,7 +36,7 @@ pub fn define_savepoint(backend: &mut Backend, name: String) -> Result<(), SqlEr
     Ok(())
 }
 
-/// RELEASE
+/// Executes RELEASE SAVEPOINT.
 pub fn release_savepoint(backend: &mut Backend, name: &str) -> Result<(), SqlError> {
     let core = backend.core.clone();
     let active = require_block(backend, "RELEASE SAVEPOINT")?;

@@ -7,6 +7,7 @@ use crate::backend::Backend;
 use crate::failure::txn_error;
 use crate::transaction::state::isolation_of;
 
+/// Executes SET TRANSACTION SNAPSHOT.
 pub fn import_snapshot(backend: &mut Backend, name: &str) -> Result<(), SqlError> {
     let core = backend.core.clone();
     let in_block = backend.in_block();

@@ -39,9 +39,13 @@ pub enum TransactionState {
 /// A running transaction.
 #[derive(Debug)]
 pub struct ActiveTransaction {
+    /// The shard's transaction.
     pub txn: Txn,
+    /// The SQL isolation level.
     pub isolation: IsolationLevel,
+    /// Whether the transaction is READ ONLY or READ WRITE.
     pub access: Access,
+    /// Whether the transaction is DEFERRABLE.
     pub deferrable: bool,
     /// Whether AND CHAIN started the transaction. If so, the next one inherits its characteristics even after a
     /// failure. Modes given to BEGIN are lost on an error, as in PostgreSQL.
@@ -58,9 +62,11 @@ pub struct ActiveTransaction {
     pub temporary: Option<TemporarySet>,
     /// The sequences that it has altered, restarted or dropped, each with the OID of its previous counter.
     pub sequences: Vec<(Oid, Oid)>,
+    /// The savepoints, oldest first.
     pub savepoints: Vec<Savepoint>,
     /// The read logs of suspended queries. They are added to the read set at commit.
     pub suspended_reads: Vec<Arc<ReadLog>>,
+    /// The constraint modes and the pending checks of deferrable constraints.
     pub deferrals: Deferrals,
     /// The log index of sequence updates that must be durable before the commit is acknowledged.
     pub durable_index: LogIndex,
@@ -77,8 +83,11 @@ pub(crate) struct Characteristics {
 /// The modes of a transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct Modes {
+    /// The SQL isolation level.
     pub isolation: IsolationLevel,
+    /// Whether the transaction is READ ONLY or READ WRITE.
     pub access: Access,
+    /// Whether the transaction is DEFERRABLE.
     pub deferrable: bool,
     /// The snapshot that `pg_export_snapshot()` returns.
     pub snapshot: Option<ExportedSnapshot>,
@@ -87,14 +96,21 @@ pub struct Modes {
 /// A named savepoint.
 #[derive(Debug)]
 pub struct Savepoint {
+    /// The name that SAVEPOINT gave it.
     pub name: String,
+    /// The shard's savepoint.
     pub id: SavepointId,
+    /// The position in the undo log of settings.
     pub settings: SettingsMark,
+    /// The private catalog at the savepoint.
     pub catalog: Option<Arc<Catalog>>,
+    /// The changes to the shared catalog at the savepoint.
     pub shared: Option<SharedChange>,
     /// The access mode at the savepoint, which ROLLBACK TO and RELEASE restore.
     pub access: Access,
+    /// The changed temporary objects at the savepoint.
     pub temporary: Option<TemporarySet>,
+    /// The constraint modes and pending checks at the savepoint.
     pub deferrals: Deferrals,
     pub(crate) notifications: NotificationMark,
     /// The number of advisory locks that the transaction held.

@@ -52,6 +52,7 @@ impl PreparedTransactions {
         Self(Arc::new(Mutex::new(restored)))
     }
 
+    /// Locks the map of prepared transactions. The guard must not be held across an await.
     pub fn table(&self) -> MutexGuard<'_, BTreeMap<u32, PreparedTransaction>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -74,6 +75,7 @@ impl PreparedTransactions {
 
 /// A transaction that has been prepared but not yet resolved.
 pub struct PreparedHandle {
+    /// Its key in [`PreparedTransactions`].
     pub number: u32,
     /// The log index that must be durable for the prepare to survive a crash.
     pub wait: LogIndex,
@@ -167,7 +169,7 @@ impl Core {
 /// The catalog changes of a prepared transaction, which are published when it commits.
 pub(crate) struct PreparedSchema {
     catalog: Arc<Catalog>,
-    /// The sequences that it has changed: see `settle_sequences`.
+    /// The sequences that it has changed: see `apply_sequence_changes`.
     sequences: Vec<(Oid, Oid)>,
 }
 
