@@ -70,17 +70,17 @@ pub struct Backend {
     /// The transaction state, which contains the running transaction.
     pub state: TransactionState,
     /// The values for `currval` and `lastval`, and the running statement's allocations.
-    pub sequences: RefCell<SessionSequences>,
+    pub(crate) sequences: RefCell<SessionSequences>,
     /// The arrival time of the first message since the last Sync, which is the timestamp of their shared transaction.
-    pub pipeline_start: Option<i64>,
+    pub(crate) pipeline_start: Option<i64>,
     /// Whether the next Execute can reuse the recorded statement timestamp. See `record_execute_time`.
     pub(crate) time_recorded: Cell<bool>,
     /// Settings that a failure or a function has changed and that still need a ParameterStatus message.
-    pub unreported_settings: Vec<&'static str>,
+    pub(crate) unreported_settings: Vec<&'static str>,
     /// The transaction has changed the role, so `is_superuser` may differ from the value last reported.
     pub(crate) role_changed: bool,
     /// The running statement's pending `set_config` calls.
-    pub set_config: RefCell<PendingSettings>,
+    pub(crate) set_config: RefCell<PendingSettings>,
     /// The statement's other deferred side effects.
     pub side_effects: SideEffects,
     /// The transaction-level advisory locks, in acquisition order.
@@ -88,11 +88,11 @@ pub struct Backend {
     /// The transaction's pending LISTEN, UNLISTEN and NOTIFY actions.
     pub(crate) pending_notifications: PendingNotifications,
     /// Signals that notifications are available. `None` if the session does not listen.
-    pub notification_signal: Option<Rc<Notify>>,
+    pub(crate) notification_signal: Option<Rc<Notify>>,
     /// The short executor's reusable buffers, and the position of a paused write.
-    pub scratch: Scratch,
+    pub(crate) scratch: Scratch,
     /// The transaction's own writes at the start of a staged statement, which are all that its stages may see.
-    pub before_stages: Option<SnapshotView>,
+    pub(crate) before_stages: Option<SnapshotView>,
     /// The running statement's offloaded and nested function calls, with their results.
     pub offloaded: OffloadedCalls,
     /// The session's latest commit. Later reads must see it even if it has not been acknowledged yet.
@@ -100,17 +100,17 @@ pub struct Backend {
     /// The characteristics for AND CHAIN after a failed block's transaction was aborted. `None` means the defaults.
     pub(crate) failed_block: Option<Characteristics>,
     /// The evidence of leadership that this session's commits provide.
-    pub proof: LeadershipProof,
+    pub(crate) proof: LeadershipProof,
     /// Temporary tables, views and sequences.
-    pub temporary: TemporaryObjects,
+    pub(crate) temporary: TemporaryObjects,
     /// The open large-object descriptors.
-    pub large_objects: Descriptors,
+    pub(crate) large_objects: Descriptors,
     /// The access rule denies this client the server's files.
     pub(crate) files_denied: bool,
     /// The current nesting depth of PL/pgSQL calls.
-    pub call_depth: usize,
+    pub(crate) call_depth: usize,
     /// Notices that functions have raised and that are not yet sent.
-    pub deferred_notices: Vec<(Severity, SqlError)>,
+    pub(crate) deferred_notices: Vec<(Severity, SqlError)>,
     /// The number of consecutive short reads.
     pub consecutive_reads: u32,
     /// An internal statement is being bound, with the privileges of the bootstrap superuser.
@@ -126,7 +126,7 @@ pub struct Backend {
     /// Connections to participants, and the state of the distributed transaction.
     pub remote_state: Slot<RemoteSlot>,
     /// The activity record shared with the primary core, if this is an offloaded session.
-    pub offloaded_activity: Option<Arc<OffloadedActivity>>,
+    pub(crate) offloaded_activity: Option<Arc<OffloadedActivity>>,
 }
 
 /// Evidence of leadership. A durable commit proves that the reads before it were not stale, which matters on a leader
@@ -241,6 +241,7 @@ impl Backend {
     }
 
     /// Returns the client encoding.
+    #[inline]
     pub fn encoding(&self) -> Encoding {
         self.settings.decoded().encoding
     }
@@ -252,6 +253,7 @@ impl Backend {
 
     /// Returns whether asynchronous messages may be pending. `take_changed_settings` and `take_notifications` return
     /// them.
+    #[inline]
     pub fn has_async_messages(&self) -> bool {
         !self.unreported_settings.is_empty() || self.notification_signal.is_some() || self.role_changed
     }
@@ -279,11 +281,13 @@ impl Backend {
     }
 
     /// Returns `client_min_messages`.
+    #[inline]
     pub fn min_messages(&self) -> Severity {
         self.settings.decoded().min_messages
     }
 
     /// Returns the number of consecutive short reads and single-shard fast-path statements.
+    #[inline]
     pub fn reads_in_a_row(&self) -> u32 {
         // A reader core would not know that it must wait for in-doubt transactions.
         if !self.core.in_doubt.is_empty() {
@@ -293,16 +297,19 @@ impl Backend {
     }
 
     /// Returns the evidence of leadership that this session's commits provide.
+    #[inline]
     pub fn proof(&self) -> LeadershipProof {
         self.proof
     }
 
     /// Returns whether a transaction block is open.
+    #[inline]
     pub fn in_block(&self) -> bool {
         self.state.in_block()
     }
 
     /// Returns whether the transaction block has failed.
+    #[inline]
     pub fn is_failed(&self) -> bool {
         matches!(self.state, TransactionState::Failed(_))
     }
@@ -334,6 +341,11 @@ impl Backend {
             // Ignore a cancel request that arrives between statements.
             self.cancel.clear();
         }
+    }
+
+    /// Returns whether the session listens on any channel.
+    pub fn is_listening(&self) -> bool {
+        self.notification_signal.is_some()
     }
 
     /// Waits for notifications. They are not delivered inside a transaction.
@@ -368,12 +380,14 @@ impl Backend {
     }
 
     /// Returns whether the next statement sees a catalog that other sessions do not share.
+    #[inline]
     pub(crate) fn has_private_catalog(&self) -> bool {
         self.state.active_ref().is_some_and(|active| active.catalog.is_some() || active.temporary.is_some())
             || self.snapshot_placement().is_some()
     }
 
     /// Returns the modes of the running transaction, or of the next one.
+    #[inline]
     pub fn transaction_modes(&self) -> Modes {
         self.state.modes(self.settings.decoded())
     }

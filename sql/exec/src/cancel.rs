@@ -65,16 +65,19 @@ impl CancelFlag {
     }
 
     /// Clears the flag, because earlier cancel requests do not apply to a new statement.
+    #[inline]
     pub fn clear(&self) {
         self.0.raised.store(false, Ordering::Release);
     }
 
     /// Returns whether a cancel request is pending.
+    #[inline]
     pub fn is_raised(&self) -> bool {
         self.0.raised.load(Ordering::Acquire)
     }
 
     /// Returns whether the session has been terminated.
+    #[inline]
     pub(crate) fn is_terminated(&self) -> bool {
         self.0.termination.get().is_some()
     }

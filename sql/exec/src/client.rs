@@ -37,6 +37,7 @@ impl Default for Formats {
 
 impl Formats {
     /// Returns the format of value `index`.
+    #[inline]
     pub fn of(&self, index: usize) -> Format {
         match self {
             Formats::All(format) => *format,
@@ -45,6 +46,7 @@ impl Formats {
     }
 
     /// Returns the number of formats, if one was given per value.
+    #[inline]
     pub fn count(&self) -> Option<usize> {
         match self {
             Formats::All(_) => None,

@@ -21,8 +21,9 @@
 //! - A commit is acknowledged only after the log has reported it durable.
 //! - A statement that uses no remote table makes no asynchronous call to [`Remote`](remote::Remote).
 //!
-//! **Reading order:** `backend`, `core`, `plan::prepare`, `transaction::locks`, `execute::select`, `execute::modify`,
-//! `transaction::control`. Then `layers`, `dispatcher` and `remote` for the calls to the higher crates.
+//! **Reading order:** `backend`, `core`, `plan::prepare`, `transaction::locks`, `execute::statements`, `execute::step`,
+//! `execute::select`, `execute::modify`, `transaction::control`. Then `layers`, `dispatcher` and `remote` for the calls
+//! to the higher crates.
 
 pub mod auth;
 pub mod backend;

@@ -174,11 +174,13 @@ impl Settings {
     }
 
     /// Returns the decoded settings.
+    #[inline]
     pub fn decoded(&self) -> &Decoded {
         &self.decoded
     }
 
     /// Returns the evaluation settings, so that the caller can set the statement and transaction timestamps.
+    #[inline]
     pub fn eval_mut(&mut self) -> &mut EvalSettings {
         &mut self.decoded.eval
     }
@@ -372,6 +374,7 @@ fn unknown(name: &str) -> SqlError {
 
 impl Decoded {
     /// Returns the default access mode of transactions.
+    #[inline]
     pub fn access(&self) -> Access {
         if self.read_only { Access::ReadOnly } else { Access::ReadWrite }
     }

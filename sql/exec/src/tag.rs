@@ -11,11 +11,13 @@ pub struct Tag {
 
 impl Tag {
     /// Creates a tag without a row count.
+    #[inline]
     pub const fn words(words: &'static str) -> Self {
         Self { words: Cow::Borrowed(words), rows: None }
     }
 
     /// Creates a tag with a row count.
+    #[inline]
     pub const fn rows(words: &'static str, rows: u64) -> Self {
         Self { words: Cow::Borrowed(words), rows: Some(rows) }
     }
@@ -27,6 +29,7 @@ impl Tag {
     }
 
     /// Returns the command name and the row count.
+    #[inline]
     pub fn parts(&self) -> (&str, Option<u64>) {
         (&self.words, self.rows)
     }

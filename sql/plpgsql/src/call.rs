@@ -46,7 +46,7 @@ pub async fn call_procedure(
     if routine.strict && args.iter().any(Datum::is_null) {
         return Ok(Datum::Null);
     }
-    if backend.call_depth >= DEPTH_MAX {
+    if backend.call_depth() >= DEPTH_MAX {
         let hint = "Check the functions for infinite recursion.";
         return Err(SqlError::new(SqlState::of(b"54001"), "stack depth limit exceeded").hint(hint).into());
     }
@@ -70,9 +70,9 @@ pub async fn call_procedure(
     // Apply the caller's pending side effects first, so that an EXCEPTION block in the function cannot undo them.
     side_effects::apply_side_effects(backend, deadline, &mut frame).await?;
     let implicit = control::enter_implicit_block(backend);
-    backend.call_depth += 1;
+    backend.enter_function();
     let done = Box::pin(run_function_body(backend, &routine, &block, deadline, &mut frame)).await;
-    backend.call_depth -= 1;
+    backend.leave_function();
     control::leave_implicit_block(backend, implicit);
     frame::defer_frame_messages(backend, &mut frame);
     backend.routine_cache.get_mut().insert(*oid, CachedFunction { routine, block, texts: frame.texts });

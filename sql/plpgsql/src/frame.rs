@@ -7,6 +7,8 @@ use cairn_sql_binder::procedure::Variables;
 use cairn_sql_binder::tree::OutputColumn;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, CopyInput, Format, Formats, Severity};
+use cairn_sql_exec::execute::statements;
+use cairn_sql_exec::settings::assign;
 use cairn_sql_exec::settings::table::definition;
 use cairn_sql_exec::tag::Tag;
 use cairn_sql_short::RowView;
@@ -64,11 +66,9 @@ pub(crate) struct ResolvedText {
 
 /// Moves a function's notices and parameter changes to the session, which sends them later.
 pub(crate) fn defer_frame_messages(backend: &mut Backend, frame: &mut Frame) {
-    backend.deferred_notices.append(&mut frame.notices);
+    statements::defer_notices(backend, &mut frame.notices);
     for setting in frame.settings.drain(..).filter_map(|(name, _)| definition(&name)) {
-        if !backend.unreported_settings.contains(&setting.name) {
-            backend.unreported_settings.push(setting.name);
-        }
+        assign::defer_parameter_status(backend, setting.name);
     }
 }
 

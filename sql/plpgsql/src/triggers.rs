@@ -132,10 +132,10 @@ pub async fn stage_with_triggers(
     let statement = prepared.statement().ok_or_else(|| SqlError::internal("write statement is empty"))?;
     let mut frame = Frame::default();
     let implicit = control::enter_implicit_block(backend);
-    let before_stages = backend.before_stages.take();
+    let stage_view = stages::save_stage_view(backend);
     let work = FiringStatement { statement: prepared, params, deadline };
     let done = Box::pin(write_rows_with_triggers(backend, &work, statement, true, &mut frame)).await;
-    backend.before_stages = before_stages;
+    stages::restore_stage_view(backend, stage_view);
     control::leave_implicit_block(backend, implicit);
     frame::defer_frame_messages(backend, &mut frame);
     done

@@ -1,10 +1,13 @@
 //! Released names of items that have been renamed. New code should use the names that these forward to.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use cairn_base::seam::Clock;
+use cairn_base::{Fate, LogIndex};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_catalog::replica_sets::{Applicant, Place};
 use cairn_sql_distributed::query::fast_path::FastPathOutcome;
@@ -13,14 +16,11 @@ use cairn_sql_exec::core::reader::CatalogSnapshot;
 use cairn_sql_exec::core::standby::OpenFollowerError;
 use cairn_sql_exec::transaction::notify::Notification;
 use cairn_sql_types::{SqlError, TypeId};
+use cairn_txn::Look;
 use cairn_txn::Shard;
 
 use crate::transfer::SessionState;
 use crate::{BackupPointSession, Core, Services, Session};
-use cairn_base::{Fate, LogIndex};
-use cairn_txn::Look;
-use std::collections::BTreeSet;
-use std::sync::atomic::AtomicU64;
 
 pub use crate::BackupPoint as Mark;
 pub use crate::BackupPointSession as Marker;

@@ -1,11 +1,17 @@
 //! A core with all SQL layers installed, and the administrative operations on its tiers and replica sets.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use cairn_base::seam::Clock;
+use cairn_base::{Fate, LogIndex};
 use cairn_sql_analytics::Analytics;
+use cairn_sql_catalog::access::AccessRecord;
+use cairn_sql_catalog::replica_sets::ReplicaSet;
 use cairn_sql_catalog::replica_sets::{Applicant, Place, Release};
+use cairn_sql_catalog::system::cluster::Holdings;
 use cairn_sql_catalog::system::cluster::Rebalancing;
 use cairn_sql_distributed::participant::replica_sets;
 use cairn_sql_distributed::remote::Distributed;
@@ -17,18 +23,12 @@ use cairn_sql_exec::core::standby::OpenFollowerError;
 use cairn_sql_exec::core::{Core as ExecCore, CoreConfig};
 use cairn_sql_exec::layers::Layers;
 use cairn_sql_types::SqlError;
+use cairn_sql_types::password;
+use cairn_txn::Look;
 use cairn_txn::Shard;
 
 use crate::dispatcher::SessionDispatcher;
 use crate::services::{Services, runtime};
-use cairn_base::{Fate, LogIndex};
-use cairn_sql_catalog::access::AccessRecord;
-use cairn_sql_catalog::replica_sets::ReplicaSet;
-use cairn_sql_catalog::system::cluster::Holdings;
-use cairn_sql_types::password;
-use cairn_txn::Look;
-use std::collections::BTreeSet;
-use std::sync::atomic::AtomicU64;
 
 const LAYERS: Layers = Layers { dispatcher: &SessionDispatcher, remote: &Distributed };
 

@@ -24,7 +24,7 @@ impl Session {
     ) -> Result<Option<Vec<u8>>, Failure> {
         let backend = &mut self.backend;
         backend.cancel.clear();
-        backend.pipeline_start = None;
+        backend.end_pipeline();
         backend.record_statement_time();
         if backend.is_failed() {
             return Err(state::in_failed_transaction_error().into());

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!   wire --> Session::simple_query, parse, bind, execute, sync
-//!              |  point_read: a lone read by key begins, runs and commits without an await
+//!              |  point read: a lone read by key begins, runs and commits without an await
 //!              v
 //!            dispatch --> exec (queries, writes, transactions), commands, plpgsql (triggers), distributed
 //! ```
@@ -26,7 +26,6 @@ mod dispatcher;
 mod function_call;
 mod long_messages;
 mod named;
-mod point_read;
 mod portal;
 mod protocol;
 mod replan;

@@ -80,6 +80,65 @@ impl Session {
             store_statement(backend, name, prepared)
         }
     }
+
+    /// Handles a Bind message. `values` yields `count` values.
+    pub fn bind<'a>(
+        &mut self,
+        portal: &str,
+        statement: &str,
+        count: usize,
+        values: impl Iterator<Item = Option<&'a [u8]>> + Clone,
+        formats: &Formats,
+        result_formats: Formats,
+    ) -> Result<(), SqlError> {
+        let backend = &mut self.backend;
+        backend.record_statement_time();
+        let statement = check_bind(backend, portal, statement, count, &result_formats)?;
+        let types = &statement.params;
+        let encoding = backend.encoding();
+        let format = |index| formats.of(index);
+        let params = match plain_params(types, values.clone(), format) {
+            Some(params) => params,
+            None => backend.with_eval_context(|context| match encoding.is_plain() {
+                true => read_params(context, types, values, format),
+                false => read_encoded_params(context, types, values, format, encoding),
+            })?,
+        };
+        store_portal(backend, portal, statement, params, result_formats);
+        Ok(())
+    }
+
+    /// Handles Describe for a statement. Returns its parameter types and result columns.
+    pub fn describe_statement(&mut self, name: &str) -> Result<(Arc<[Type]>, Columns), SqlError> {
+        let backend = &mut self.backend;
+        let statement = find_statement(backend, name)?;
+        dispatch::check_not_failed(backend, &statement.prepared.borrow())?;
+        Ok((statement.params.clone(), statement.columns.clone()))
+    }
+
+    /// Handles Describe for a portal or an SQL cursor. Returns its columns and their formats.
+    pub fn describe_portal(&mut self, name: &str) -> Result<(Columns, Formats), SqlError> {
+        let backend = &mut self.backend;
+        if let Some(cursor) = backend.session_state.get().cursors.get(name) {
+            return Ok((Some(cursor.columns.clone()), Formats::default()));
+        }
+        let portal = backend.session_state.get().portals.get(name).ok_or_else(|| no_portal(name))?;
+        dispatch::check_not_failed(backend, &portal.statement.prepared.borrow())?;
+        Ok((portal.statement.columns.clone(), portal.formats.clone()))
+    }
+
+    /// Handles Close for a statement. Portals created from it remain open.
+    pub fn close_statement(&mut self, name: &str) {
+        let backend = &mut self.backend;
+        backend.session_state.get_mut().statements.remove(name);
+    }
+
+    /// Handles Close for a portal.
+    pub fn close_portal(&mut self, name: &str) {
+        let backend = &mut self.backend;
+        backend.session_state.get_mut().portals.remove(name);
+        backend.session_state.get_mut().cursors.remove(name);
+    }
 }
 
 fn prepare_for_parse(
@@ -145,35 +204,6 @@ pub(crate) fn find_statement(backend: &Backend, name: &str) -> Result<Rc<NamedSt
     })
 }
 
-impl Session {
-    /// Handles a Bind message. `values` yields `count` values.
-    pub fn bind<'a>(
-        &mut self,
-        portal: &str,
-        statement: &str,
-        count: usize,
-        values: impl Iterator<Item = Option<&'a [u8]>> + Clone,
-        formats: &Formats,
-        result_formats: Formats,
-    ) -> Result<(), SqlError> {
-        let backend = &mut self.backend;
-        backend.record_statement_time();
-        let statement = check_bind(backend, portal, statement, count, &result_formats)?;
-        let types = &statement.params;
-        let encoding = backend.encoding();
-        let format = |index| formats.of(index);
-        let params = match plain_params(types, values.clone(), format) {
-            Some(params) => params,
-            None => backend.with_eval_context(|context| match encoding.is_plain() {
-                true => read_params(context, types, values, format),
-                false => read_encoded_params(context, types, values, format, encoding),
-            })?,
-        };
-        store_portal(backend, portal, statement, params, result_formats);
-        Ok(())
-    }
-}
-
 /// Validates the parameter count, portal name and result formats of a Bind message, and returns its statement.
 pub(crate) fn check_bind(
     backend: &Backend,
@@ -216,40 +246,6 @@ pub(crate) fn store_portal(
 ) {
     let portal = Portal { statement, params, formats, progress: PortalState::New, hold: false };
     backend.session_state.get_mut().portals.insert(name, portal);
-}
-
-impl Session {
-    /// Handles Describe for a statement. Returns its parameter types and result columns.
-    pub fn describe_statement(&mut self, name: &str) -> Result<(Arc<[Type]>, Columns), SqlError> {
-        let backend = &mut self.backend;
-        let statement = find_statement(backend, name)?;
-        dispatch::check_not_failed(backend, &statement.prepared.borrow())?;
-        Ok((statement.params.clone(), statement.columns.clone()))
-    }
-
-    /// Handles Describe for a portal or an SQL cursor. Returns its columns and their formats.
-    pub fn describe_portal(&mut self, name: &str) -> Result<(Columns, Formats), SqlError> {
-        let backend = &mut self.backend;
-        if let Some(cursor) = backend.session_state.get().cursors.get(name) {
-            return Ok((Some(cursor.columns.clone()), Formats::default()));
-        }
-        let portal = backend.session_state.get().portals.get(name).ok_or_else(|| no_portal(name))?;
-        dispatch::check_not_failed(backend, &portal.statement.prepared.borrow())?;
-        Ok((portal.statement.columns.clone(), portal.formats.clone()))
-    }
-
-    /// Handles Close for a statement. Portals created from it remain open.
-    pub fn close_statement(&mut self, name: &str) {
-        let backend = &mut self.backend;
-        backend.session_state.get_mut().statements.remove(name);
-    }
-
-    /// Handles Close for a portal.
-    pub fn close_portal(&mut self, name: &str) {
-        let backend = &mut self.backend;
-        backend.session_state.get_mut().portals.remove(name);
-        backend.session_state.get_mut().cursors.remove(name);
-    }
 }
 
 /// Decodes parameters without an evaluation context if all are plain integers in text format, as most keys are.

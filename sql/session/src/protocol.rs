@@ -6,9 +6,9 @@ use cairn_sql_binder::parse;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats};
 use cairn_sql_exec::core::activity;
-use cairn_sql_exec::execute::modify;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::execute::suspended::{self, PendingRows};
+use cairn_sql_exec::execute::{modify, point_read};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::pool_bind;
 use cairn_sql_exec::plan::prepare::{self, ParameterizedStatement};
@@ -22,14 +22,14 @@ use crate::long_messages::{self, LONG_BYTES};
 use crate::portal::{NamedStatement, Portal, PortalState, no_portal};
 use crate::session::Session;
 use crate::state::SessionStateExt;
-use crate::{dispatch, point_read, replan};
+use crate::{dispatch, replan};
 
 impl Session {
     /// Handles a Query message. Its statements share an implicit transaction unless they begin or end blocks.
     pub async fn simple_query(&mut self, text: &str, client: &mut impl Client) -> Result<(), Failure> {
         let backend = &mut self.backend;
         backend.cancel.clear();
-        backend.pipeline_start = None;
+        backend.end_pipeline();
         backend.record_statement_time();
         activity::report_active(backend, text);
         backend.session_state.get_mut().portals.remove("");
@@ -57,8 +57,66 @@ impl Session {
         }
         Ok(end_implicit_transaction(backend, client).await?)
     }
+
+    /// Handles an Execute message, which starts or resumes a portal. `last` means that Sync follows directly.
+    pub async fn execute(
+        &mut self,
+        name: &str,
+        rows_max: Option<u64>,
+        last: bool,
+        client: &mut impl Client,
+    ) -> Result<(), Failure> {
+        let backend = &mut self.backend;
+        backend.cancel.clear();
+        backend.record_execute_time();
+        let portal = backend.session_state.get_mut().portals.get_mut(name).ok_or_else(|| no_portal(name))?;
+        let statement = portal.statement.clone();
+        let (params, formats) = (std::mem::take(&mut portal.params), std::mem::take(&mut portal.formats));
+        let progress = std::mem::replace(&mut portal.progress, PortalState::Done);
+        let completed = match progress {
+            PortalState::New => {
+                let prepared = replan::revalidate_statement(backend, &statement);
+                activity::report_active(backend, &prepared.text);
+                let options = ResultOptions { formats: &formats, rows_max, describe: false, alone: last };
+                match try_point_read(backend, &prepared, &params, options, client) {
+                    Some(completed) => Ok(completed),
+                    None => match prepared.non_transactional_command().filter(|_| !backend.core.is_reader()) {
+                        Some(command) => Box::pin(run_and_commit(backend, command, prepared, options, client)).await,
+                        None => dispatch::run_statement(backend, prepared, &params, options, client).await,
+                    },
+                }
+            }
+            PortalState::Rows(held) => resume_portal(backend, &statement, held, &formats, rows_max, client).await,
+            PortalState::Done => Ok(Completed::Tag(done_tag(&statement))),
+        };
+        // BEGIN, COMMIT and DISCARD may have closed the portal.
+        let mut portal = backend.session_state.get_mut().portals.get_mut(name);
+        if let Some(portal) = &mut portal {
+            portal.formats = formats;
+        }
+        match completed? {
+            Completed::Tag(tag) => client.command_complete(&tag),
+            Completed::Empty => client.empty_query(),
+            Completed::Suspended(held) => {
+                client.portal_suspended();
+                if let Some(portal) = portal {
+                    portal.progress = PortalState::Rows(held);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles a Sync message, which ends the implicit transaction. `failed` means that an error has already aborted
+    /// it.
+    pub async fn sync(&mut self, failed: bool, client: &mut impl Client) -> Result<(), Failure> {
+        let backend = &mut self.backend;
+        debug_assert!(!failed || !matches!(backend.state, TransactionState::Implicit(_)), "the error has aborted it");
+        Ok(end_implicit_transaction(backend, client).await?)
+    }
 }
 
+/// Runs one statement of a Query message and sends its command tag.
 pub(crate) async fn run_simple(
     backend: &mut Backend,
     text: &str,
@@ -70,7 +128,7 @@ pub(crate) async fn run_simple(
     let formats = Formats::default();
     let options = ResultOptions { formats: &formats, rows_max: None, describe: true, alone };
     let mark = client.mark();
-    let completed = match point_read::try_point_read(backend, &prepared, params, options, client) {
+    let completed = match try_point_read(backend, &prepared, params, options, client) {
         Some(completed) => completed,
         None => match dispatch::run_statement(backend, prepared.clone(), params, options, client).await {
             Ok(completed) => completed,
@@ -100,67 +158,34 @@ pub(crate) async fn run_simple(
     Ok(())
 }
 
+/// Runs an autocommit read on the point-read fast path. Returns `None` if it must take the general path.
+#[inline]
+fn try_point_read(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Option<Completed> {
+    // Checked first, because statements in a transaction block never take this path.
+    if !(options.alone && options.rows_max.is_none() && matches!(backend.state, TransactionState::Idle)) {
+        return None;
+    }
+    let completed = point_read::run_point_read(backend, prepared, params, options, client)?;
+    close_transaction_portals(backend);
+    Some(completed)
+}
+
 /// Commits the implicit transaction, at the end of a Query message or at Sync.
 pub(crate) async fn end_implicit_transaction(
     backend: &mut Backend,
     client: &mut impl Client,
 ) -> Result<(), cairn_sql_types::SqlError> {
-    backend.pipeline_start = None;
+    backend.end_pipeline();
     match &backend.state {
         TransactionState::Implicit(active) if active.is_plain_read => control::commit_plain_read(backend).await,
         TransactionState::Implicit(_) => control::commit_transaction(backend, client).await,
         _ => Ok(()),
-    }
-}
-
-impl Session {
-    /// Handles an Execute message, which starts or resumes a portal. `last` means that Sync follows directly.
-    pub async fn execute(
-        &mut self,
-        name: &str,
-        rows_max: Option<u64>,
-        last: bool,
-        client: &mut impl Client,
-    ) -> Result<(), Failure> {
-        let backend = &mut self.backend;
-        backend.cancel.clear();
-        backend.record_execute_time();
-        let portal = backend.session_state.get_mut().portals.get_mut(name).ok_or_else(|| no_portal(name))?;
-        let statement = portal.statement.clone();
-        let (params, formats) = (std::mem::take(&mut portal.params), std::mem::take(&mut portal.formats));
-        let progress = std::mem::replace(&mut portal.progress, PortalState::Done);
-        let completed = match progress {
-            PortalState::New => {
-                let prepared = replan::revalidate_statement(backend, &statement);
-                activity::report_active(backend, &prepared.text);
-                let options = ResultOptions { formats: &formats, rows_max, describe: false, alone: last };
-                match point_read::try_point_read(backend, &prepared, &params, options, client) {
-                    Some(completed) => Ok(completed),
-                    None => match prepared.non_transactional_command().filter(|_| !backend.core.is_reader()) {
-                        Some(command) => Box::pin(run_and_commit(backend, command, prepared, options, client)).await,
-                        None => dispatch::run_statement(backend, prepared, &params, options, client).await,
-                    },
-                }
-            }
-            PortalState::Rows(held) => resume_portal(backend, &statement, held, &formats, rows_max, client).await,
-            PortalState::Done => Ok(Completed::Tag(done_tag(&statement))),
-        };
-        // BEGIN, COMMIT and DISCARD may have closed the portal.
-        let mut portal = backend.session_state.get_mut().portals.get_mut(name);
-        if let Some(portal) = &mut portal {
-            portal.formats = formats;
-        }
-        match completed? {
-            Completed::Tag(tag) => client.command_complete(&tag),
-            Completed::Empty => client.empty_query(),
-            Completed::Suspended(held) => {
-                client.portal_suspended();
-                if let Some(portal) = portal {
-                    portal.progress = PortalState::Rows(held);
-                }
-            }
-        }
-        Ok(())
     }
 }
 
@@ -204,16 +229,6 @@ async fn resume_portal(
             _ => Completed::rows("SELECT", sent),
         },
     })
-}
-
-impl Session {
-    /// Handles a Sync message, which ends the implicit transaction. `failed` means that an error has already aborted
-    /// it.
-    pub async fn sync(&mut self, failed: bool, client: &mut impl Client) -> Result<(), Failure> {
-        let backend = &mut self.backend;
-        debug_assert!(!failed || !matches!(backend.state, TransactionState::Implicit(_)), "the error has aborted it");
-        Ok(end_implicit_transaction(backend, client).await?)
-    }
 }
 
 /// Closes the portals that end with the transaction.

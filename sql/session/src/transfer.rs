@@ -4,11 +4,10 @@
 //! primary core and repeats any statement that the copy cannot complete.
 
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use cairn_sql_catalog::Oid;
-use cairn_sql_exec::backend::ConnectInfo;
+use cairn_sql_exec::backend::{Backend, ConnectInfo};
 use cairn_sql_exec::cancel::CancelFlag;
 
 use cairn_sql_exec::core::activity::Origin;
@@ -24,7 +23,6 @@ use crate::core::Core;
 use crate::portal;
 use crate::session::Session;
 use crate::state::SessionStateExt;
-use cairn_sql_exec::backend::Backend;
 
 /// A session with more prepared statements than this is not offloaded.
 const STATEMENTS_MAX: usize = 256;
@@ -59,7 +57,7 @@ impl Session {
         backend.consecutive_reads = 0;
         let decoded = backend.settings.decoded();
         let bound = !matches!(backend.state, TransactionState::Idle)
-            || backend.notification_signal.is_some()
+            || backend.is_listening()
             || !backend.session_state.get().cursors.is_empty()
             || backend.temporary_objects().is_some()
             || decoded.idle_session_timeout_ms > 0
@@ -82,10 +80,7 @@ impl Session {
                 StatementTypes { params, columns: it.columns.clone() },
             )
         });
-        let offloaded = Arc::new(OffloadedActivity::default());
-        offloaded.changed.store(backend.core.now(), Ordering::Relaxed);
-        offloaded.query.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&backend.activity.query.borrow());
-        let state = SessionState {
+        Some(SessionState {
             user: backend.activity.user.clone(),
             role: backend.activity.role.get(),
             database: backend.activity.database_name.clone(),
@@ -94,18 +89,13 @@ impl Session {
             origin: backend.activity.origin.clone(),
             settings: backend.settings.clone(),
             statements: statements.collect(),
-            activity: offloaded.clone(),
-        };
-        *backend.activity.offloaded.borrow_mut() = Some(offloaded);
-        Some(state)
+            activity: backend.begin_offload(),
+        })
     }
 
     /// Resumes the session on the primary core, and counts its offloaded reads as commits.
     pub fn resume_on_primary(&mut self, reads: u64) {
-        let backend = &mut self.backend;
-        *backend.activity.offloaded.borrow_mut() = None;
-        let commits = &backend.database.commits;
-        commits.set(commits.get() + reads as i64);
+        self.backend.end_offload(reads);
     }
 
     /// Creates the offloaded session on a reader core. On an error the session must stay on the primary core.
@@ -116,7 +106,7 @@ impl Session {
         let mut backend = Backend::open(core.inner.clone(), info)?;
         backend.activity.role.set(role);
         backend.settings = settings;
-        backend.offloaded_activity = Some(offloaded);
+        backend.report_activity_to(offloaded);
         // A statement that reads files is retried on the primary core, which knows whether it may.
         backend.deny_files();
         for (name, text, types) in statements {

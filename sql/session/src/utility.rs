@@ -370,7 +370,7 @@ async fn run_discard(
             backend.session_state.get_mut().statements.clear();
             backend.session_state.get_mut().portals.clear();
             backend.session_state.get_mut().cursors.clear();
-            backend.sequences.borrow_mut().clear();
+            backend.discard_sequence_state();
             backend.core.advisory.unlock_all(backend.process, false);
             notify::queue_listen_action(backend, ListenAction::UnlistenAll)?;
             temp_objects::drop_temporary_objects(backend)?;
@@ -383,7 +383,7 @@ async fn run_discard(
             Ok(Completed::tag("DISCARD PLANS"))
         }
         Discard::Sequences => {
-            backend.sequences.borrow_mut().clear();
+            backend.discard_sequence_state();
             Ok(Completed::tag("DISCARD SEQUENCES"))
         }
         Discard::Temp => {

@@ -17,15 +17,11 @@ use cairn_sql_catalog::sequence::Position;
 use cairn_sql_catalog::{Edit, Oid};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
-use cairn_sql_exec::execute::offload::OffloadPolicy;
 use cairn_sql_exec::execute::{bulk_load, select};
 use cairn_sql_exec::failure::{Failure, txn_error};
-use cairn_sql_exec::functions::facts::LazyFacts;
-use cairn_sql_exec::functions::host::SessionHost;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_short::Stop;
 use cairn_sql_short::ddl::{DataContext, Place, Step, Task};
-use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::ddl::{DdlContext, DdlResult};
@@ -127,25 +123,17 @@ pub(crate) fn try_catalog_change(
 ) -> Result<(ChangeResult, Vec<Task>), Stop> {
     let own_schema = backend.temporary_schema();
     let had_own = backend.temporary_objects().is_some();
-    let base = backend.catalog();
-    let modes = backend.transaction_modes();
-    let bind = backend.bind_settings();
-    let own = backend.uncommitted_shared();
-    let Backend { core, state, settings, activity, sequences, set_config, side_effects, scratch, .. } = backend;
-    let facts = LazyFacts::new(core, &base, settings, activity, modes, own);
-    let policy = OffloadPolicy::Inline;
-    let host = SessionHost { core, catalog: &base, facts, sequences, set_config, side_effects, offload_policy: policy };
-    let eval = EvalContext { settings: &settings.decoded().eval, host: &host };
-    let active = state.active().expect("a transaction is running");
-    let (changed, begun, tasks, mut catalog) = core.with_shard(|shard| {
-        let mut edit = Edit::new(shard, &mut active.txn, &base);
+    let (core, base, bind) = (backend.core.clone(), backend.catalog(), backend.bind_settings());
+    let (changed, begun, tasks, mut catalog) = backend.run_ddl_step(&base, |data| {
+        let DataContext { shard, txn, eval, row_ids, scratch, .. } = data;
+        let mut edit = Edit::new(shard, txn, &base);
         edit.temporary = temporary;
         edit.creator = bind.identity.role;
         let mut ddl = DdlContext {
             edit,
-            eval: &eval,
+            eval,
             engines: &core.config.engines,
-            row_ids: &mut core.row_ids.borrow_mut(),
+            row_ids,
             scratch,
             before: &base,
             bind: &bind,
@@ -165,6 +153,7 @@ pub(crate) fn try_catalog_change(
     }
     drop(sequences);
     let own = catalog.take_temporary(own_schema, core.next_temporary_version());
+    let active = backend.state.active().expect("a transaction is running");
     if had_own || own.is_some() {
         active.temporary = Some(own.map(Arc::new));
     }
@@ -229,26 +218,8 @@ pub(crate) async fn fill_table_from_query(
     Ok(count)
 }
 
+/// Runs the next step of a task, starting at `place`.
 pub(crate) fn step_ddl_task(backend: &mut Backend, task: &Task, place: &mut Place) -> Result<Step, Stop> {
     let catalog = backend.catalog();
-    let modes = backend.transaction_modes();
-    let own = backend.uncommitted_shared();
-    let Backend { core, state, settings, activity, sequences, set_config, side_effects, scratch, .. } = backend;
-    let facts = LazyFacts::new(core, &catalog, settings, activity, modes, own);
-    let policy = OffloadPolicy::Inline;
-    let host =
-        SessionHost { core, catalog: &catalog, facts, sequences, set_config, side_effects, offload_policy: policy };
-    let eval = EvalContext { settings: &settings.decoded().eval, host: &host };
-    let active = state.active().expect("a transaction is running");
-    core.with_shard(|shard| {
-        let mut data = DataContext {
-            shard,
-            txn: &mut active.txn,
-            catalog: &catalog,
-            eval: &eval,
-            row_ids: &mut core.row_ids.borrow_mut(),
-            scratch,
-        };
-        task.step(&mut data, place)
-    })
+    backend.run_ddl_step(&catalog, |mut data| task.step(&mut data, place))
 }

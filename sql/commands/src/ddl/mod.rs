@@ -59,18 +59,18 @@ pub struct DdlContext<'a> {
     /// The edit of the catalog's rows and of the transaction's private catalog.
     pub edit: Edit<'a>,
     /// The context for evaluating defaults and constraints.
-    pub eval: &'a EvalContext<'a>,
+    pub(crate) eval: &'a EvalContext<'a>,
     pub(crate) engines: &'a [EngineEntry],
     pub(crate) row_ids: &'a mut cairn_sql_short::RowIds,
     /// The short executor's reusable buffers.
-    pub scratch: &'a mut cairn_sql_short::Scratch,
+    pub(crate) scratch: &'a mut cairn_sql_short::Scratch,
     /// The catalog before this change.
-    pub before: &'a Catalog,
+    pub(crate) before: &'a Catalog,
     pub(crate) bind: &'a BindSettings,
     pub(crate) notices: Vec<SqlError>,
     /// Altered, restarted or dropped sequences, each with the OID of its previous counter. They are finalized at
     /// commit.
-    pub sequences: Vec<(Oid, Oid)>,
+    pub(crate) sequences: Vec<(Oid, Oid)>,
     /// The schema of the session's temporary objects.
     pub(crate) temporary_schema: Oid,
     /// New sequence counters with their start values. They are initialized before the statement's tasks run.
@@ -392,7 +392,7 @@ impl DdlContext<'_> {
     }
 
     /// Finds an engine by name, or fails with 42704.
-    pub fn engine(&self, name: &str) -> Result<EngineEntry, Stop> {
+    pub(crate) fn engine(&self, name: &str) -> Result<EngineEntry, Stop> {
         Ok(engine_named(self.engines, name)?.clone())
     }
 

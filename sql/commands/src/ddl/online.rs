@@ -47,7 +47,10 @@ fn can_run_online(ddl: &Ddl) -> bool {
 /// transaction to READ COMMITTED, which is safe because the move last reads the rows under the table lock and
 /// changes none.
 pub(crate) fn begin_online_move(backend: &mut Backend, ddl: &Ddl) -> bool {
-    if !can_run_online(ddl) || backend.in_block() || backend.call_depth > 0 || !backend.with_txn(Shard::read_committed)
+    if !can_run_online(ddl)
+        || backend.in_block()
+        || backend.call_depth() > 0
+        || !backend.with_txn(Shard::read_committed)
     {
         return false;
     }

@@ -32,23 +32,6 @@ use cairn_sql_types::{Datum, SqlError};
 use crate::explain::estimate::{Estimate, EstimateInputs, Estimates, TableEstimate, estimates, width};
 use crate::explain::format::{Measured, format_plan};
 
-/// Appends PostgreSQL's cost and actual figures to each operator, and the execution time at the end.
-fn annotate(lines: &mut Vec<String>, estimates: Option<&Estimates>, measured: Option<Measured>) {
-    for (number, Estimate { startup, total, rows, width }) in estimates.into_iter().flatten() {
-        lines[*number].push_str(&format!("  (cost={startup:.2}..{total:.2} rows={rows:.0} width={width})"));
-    }
-    if let Some(Measured { nodes, millis }) = measured {
-        let space = if estimates.is_some() { " " } else { "  " };
-        for (line, Actual { loops, rows, first_ms, total_ms }) in nodes {
-            lines[line].push_str(&match loops {
-                0 => format!("{space}(never executed)"),
-                _ => format!("{space}(actual time={first_ms:.3}..{total_ms:.3} rows={rows} loops={loops})"),
-            });
-        }
-        lines.push(format!("Execution Time: {millis:.3} ms"));
-    }
-}
-
 /// Executes EXPLAIN and sends the plan to the client.
 pub async fn run_explain(
     backend: &mut Backend,
@@ -106,6 +89,23 @@ pub async fn run_explain(
     let columns: Vec<OutputColumn> = prepared.columns().unwrap_or(&[]).to_vec();
     sinks::send_utility_rows(backend, &columns, &rows, options, client)?;
     Ok(Completed::tag("EXPLAIN"))
+}
+
+/// Appends PostgreSQL's cost and actual figures to each operator, and the execution time at the end.
+fn annotate(lines: &mut Vec<String>, estimates: Option<&Estimates>, measured: Option<Measured>) {
+    for (number, Estimate { startup, total, rows, width }) in estimates.into_iter().flatten() {
+        lines[*number].push_str(&format!("  (cost={startup:.2}..{total:.2} rows={rows:.0} width={width})"));
+    }
+    if let Some(Measured { nodes, millis }) = measured {
+        let space = if estimates.is_some() { " " } else { "  " };
+        for (line, Actual { loops, rows, first_ms, total_ms }) in nodes {
+            lines[line].push_str(&match loops {
+                0 => format!("{space}(never executed)"),
+                _ => format!("{space}(actual time={first_ms:.3}..{total_ms:.3} rows={rows} loops={loops})"),
+            });
+        }
+        lines.push(format!("Execution Time: {millis:.3} ms"));
+    }
 }
 
 /// Returns the explained statement as if it had been bound on its own.

@@ -98,12 +98,29 @@ pub fn current_user<'a>(settings: &'a Settings, activity: &'a SessionActivity) -
 }
 
 /// Returns whether the session acts as the bootstrap superuser, in which case privilege checks can be skipped.
+#[inline]
 pub fn is_bootstrap_superuser(settings: &Settings, activity: &SessionActivity) -> bool {
     let decoded = settings.decoded();
     activity.role.get() == OWNER
         && decoded.role.is_none()
         && decoded.login.is_none()
         && activity.switched.borrow().is_none()
+}
+
+/// Hashes the current user's privileges, for plan cache keys. Returns 0 for a superuser.
+pub(crate) fn privileges_stamp(backend: &Backend) -> u64 {
+    use std::hash::{Hash, Hasher};
+    if is_bootstrap_superuser(&backend.settings, &backend.activity) {
+        return 0;
+    }
+    let who = backend.session_identity();
+    // During a role switch, `$user` and CURRENT_USER in DDL name another role even for a superuser.
+    if who.identity.superuser && backend.activity.switched.borrow().is_none() {
+        return 0;
+    }
+    let mut hasher = rustc_hash::FxHasher::default();
+    (&who.identity, &who.name).hash(&mut hasher);
+    hasher.finish() | 1
 }
 
 /// Returns error 42501, for a change of `role` or `session_authorization` during a role switch.
@@ -123,28 +140,11 @@ impl Backend {
     }
 
     /// Returns the shared catalog if the running transaction has changed it.
+    #[inline]
     pub fn uncommitted_shared(&self) -> UncommittedShared {
         self.state.active_ref().and_then(|active| active.shared.as_ref()).map(|own| own.shared.clone())
     }
-}
 
-/// Hashes the current user's privileges, for plan cache keys. Returns 0 for a superuser.
-pub(crate) fn privileges_stamp(backend: &Backend) -> u64 {
-    use std::hash::{Hash, Hasher};
-    if is_bootstrap_superuser(&backend.settings, &backend.activity) {
-        return 0;
-    }
-    let who = backend.session_identity();
-    // During a role switch, `$user` and CURRENT_USER in DDL name another role even for a superuser.
-    if who.identity.superuser && backend.activity.switched.borrow().is_none() {
-        return 0;
-    }
-    let mut hasher = rustc_hash::FxHasher::default();
-    (&who.identity, &who.name).hash(&mut hasher);
-    hasher.finish() | 1
-}
-
-impl Backend {
     /// Resolves a role name, or a specifier such as CURRENT_USER.
     pub fn resolve_role(&self, name: &str) -> Result<Oid, SqlError> {
         match name {

@@ -88,7 +88,7 @@ pub struct SessionActivity {
     /// The connection's addresses and TLS details.
     pub origin: Origin,
     /// The session's start time (`backend_start`).
-    pub began: i64,
+    pub(crate) began: i64,
     /// The value of `application_name`.
     pub application: RefCell<String>,
     /// Whether the session is active or idle.
@@ -109,7 +109,7 @@ pub struct SessionActivity {
     /// The nesting depth of triggers.
     pub trigger_depth: Cell<i32>,
     /// The session's activity on a reader core, while it is offloaded.
-    pub offloaded: RefCell<Option<Arc<OffloadedActivity>>>,
+    pub(crate) offloaded: RefCell<Option<Arc<OffloadedActivity>>>,
 }
 
 impl SessionActivity {
@@ -196,7 +196,7 @@ impl Sessions {
     }
 
     /// Removes a session that has closed.
-    pub fn unregister(&self, process: i32) {
+    pub(crate) fn unregister(&self, process: i32) {
         if let Some(activity) = self.0.borrow_mut().remove(&process) {
             let database = &activity.database;
             database.session_count.set(database.session_count.get() - 1);
@@ -242,7 +242,7 @@ impl SignalTargets {
     }
 
     /// Removes a session that has closed.
-    pub fn unregister(&self, process: i32) {
+    pub(crate) fn unregister(&self, process: i32) {
         self.all().remove(&process);
     }
 
@@ -289,7 +289,7 @@ impl ActivitySnapshot {
     }
 
     /// Returns the processes that block a session.
-    pub fn blockers(&self, process: i32) -> &[i32] {
+    pub(crate) fn blockers(&self, process: i32) -> &[i32] {
         self.blockers.get(&process).map_or(&[], Vec::as_slice)
     }
 

@@ -29,7 +29,7 @@ pub struct Database {
     /// The total number of sessions so far.
     pub(crate) total_sessions: Cell<i64>,
     /// The number of committed transactions.
-    pub commits: Cell<i64>,
+    pub(crate) commits: Cell<i64>,
     /// The number of aborted transactions.
     pub(crate) rollbacks: Cell<i64>,
     /// The sizes of its tables on other replica sets, as last fetched.
@@ -51,11 +51,13 @@ impl Database {
     }
 
     /// Returns the latest committed catalog.
+    #[inline]
     pub fn catalog(&self) -> Arc<Catalog> {
         self.catalog.borrow().clone()
     }
 
     /// Returns the version of the latest committed catalog.
+    #[inline]
     pub(crate) fn version(&self) -> u64 {
         self.catalog.borrow().version
     }
@@ -66,6 +68,7 @@ impl Database {
     }
 
     /// Counts a commit or rollback.
+    #[inline]
     pub fn count_transaction(&self, committed: bool) {
         let counter = if committed { &self.commits } else { &self.rollbacks };
         counter.set(counter.get() + 1);

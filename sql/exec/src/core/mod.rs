@@ -139,7 +139,7 @@ pub struct Core {
     /// The initial settings of every session.
     pub settings: Settings,
     /// The transaction manager. Use it through [`Core::with_shard`], which delivers its events.
-    pub shard: RefCell<Shard>,
+    pub(crate) shard: RefCell<Shard>,
     /// The shard's engines, for size statistics that do not borrow the shard.
     pub engines: Engines,
     /// The tasks that wait for a lock, for durability or for an engine.
@@ -174,7 +174,7 @@ pub struct Core {
     /// The transactions prepared for two-phase commit.
     pub prepared: PreparedTransactions,
     /// The replica sets of the other tiers.
-    pub replica_sets: RefCell<Topology>,
+    pub(crate) replica_sets: RefCell<Topology>,
     /// Whether other replica sets exist or may join.
     pub(crate) has_remote_tiers: Cell<bool>,
     /// Whether this core is read-only: on a follower, or a reader core.
@@ -346,6 +346,7 @@ impl Core {
     }
 
     /// Returns the wall-clock time in microseconds since 2000.
+    #[inline]
     pub fn now(&self) -> i64 {
         to_postgres_micros(self.clock.wall_micros())
     }
@@ -369,6 +370,41 @@ impl Core {
         state ^= state >> 27;
         self.random.set(state);
         state.wrapping_mul(0x2545_F491_4F6C_DD1D)
+    }
+
+    /// Returns whether the shard has failed permanently and can no longer commit.
+    pub fn has_failed(&self) -> bool {
+        self.with_shard(|shard| shard.poisoned().is_some())
+    }
+
+    /// Runs `work` on catalog rows in a transaction of its own, and returns once the result is durable.
+    pub async fn in_catalog_transaction<T>(
+        &self,
+        work: impl FnOnce(&mut Shard, &mut Txn) -> Result<T, CatalogError>,
+    ) -> Result<T, SqlError> {
+        let (found, commit) = self.with_shard(|shard| {
+            let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite).map_err(txn_error)?;
+            shard.begin_statement(&mut txn).map_err(txn_error)?;
+            let found = match work(shard, &mut txn) {
+                Ok(found) => found,
+                Err(error) => {
+                    shard.abort(txn);
+                    return Err(catalog_error(error));
+                }
+            };
+            Ok::<_, SqlError>((found, shard.commit(txn).map_err(txn_error)?))
+        })?;
+        self.services.kick();
+        self.wait_until_durable(commit.wait.unwrap_or(LogIndex::ZERO)).await?;
+        Ok(found)
+    }
+
+    /// Waits until `index` is durable. Fails with 40003 if the log stops first.
+    pub async fn wait_until_durable(&self, index: LogIndex) -> Result<(), SqlError> {
+        match self.waits.durable(index).await {
+            Fate::Happened => Ok(()),
+            _ => Err(SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, "the transaction log has failed")),
+        }
     }
 }
 
@@ -415,41 +451,4 @@ pub(crate) fn check_table_storage(catalog: &Catalog, config: &CoreConfig, sets: 
         }
     }
     Ok(())
-}
-
-impl Core {
-    /// Returns whether the shard has failed permanently and can no longer commit.
-    pub fn has_failed(&self) -> bool {
-        self.with_shard(|shard| shard.poisoned().is_some())
-    }
-
-    /// Runs `work` on catalog rows in a transaction of its own, and returns once the result is durable.
-    pub async fn in_catalog_transaction<T>(
-        &self,
-        work: impl FnOnce(&mut Shard, &mut Txn) -> Result<T, CatalogError>,
-    ) -> Result<T, SqlError> {
-        let (found, commit) = self.with_shard(|shard| {
-            let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite).map_err(txn_error)?;
-            shard.begin_statement(&mut txn).map_err(txn_error)?;
-            let found = match work(shard, &mut txn) {
-                Ok(found) => found,
-                Err(error) => {
-                    shard.abort(txn);
-                    return Err(catalog_error(error));
-                }
-            };
-            Ok::<_, SqlError>((found, shard.commit(txn).map_err(txn_error)?))
-        })?;
-        self.services.kick();
-        self.wait_until_durable(commit.wait.unwrap_or(LogIndex::ZERO)).await?;
-        Ok(found)
-    }
-
-    /// Waits until `index` is durable. Fails with 40003 if the log stops first.
-    pub async fn wait_until_durable(&self, index: LogIndex) -> Result<(), SqlError> {
-        match self.waits.durable(index).await {
-            Fate::Happened => Ok(()),
-            _ => Err(SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, "the transaction log has failed")),
-        }
-    }
 }

@@ -66,11 +66,52 @@ pub(crate) struct SchemaChangeGuard(Arc<CatalogSnapshot>);
 #[derive(Debug, Default)]
 pub struct OffloadedActivity {
     /// Whether the session is running a statement.
-    pub active: AtomicBool,
+    pub(crate) active: AtomicBool,
     /// The time of the last state change.
-    pub changed: AtomicI64,
+    pub(crate) changed: AtomicI64,
     /// The text of the last statement, truncated.
-    pub query: Mutex<String>,
+    pub(crate) query: Mutex<String>,
+}
+
+/// The fast-path state of a reader core.
+pub struct FastPathState {
+    /// The data that the primary core publishes to this reader core.
+    pub catalog_snapshot: Arc<CatalogSnapshot>,
+    /// The reader core's current snapshot guard.
+    pub snapshot_guard: Cell<Option<Look>>,
+    /// A fast-path statement has started since this flag was last read.
+    pub started: Cell<bool>,
+}
+
+impl FastPathState {
+    pub(crate) fn new(catalog_snapshot: Arc<CatalogSnapshot>) -> Self {
+        Self { catalog_snapshot, snapshot_guard: Cell::new(None), started: Cell::new(false) }
+    }
+}
+
+impl Backend {
+    /// Creates the record through which this session appears in `pg_stat_activity` while it runs on a reader core.
+    pub fn begin_offload(&self) -> Arc<OffloadedActivity> {
+        let offloaded = Arc::new(OffloadedActivity {
+            active: AtomicBool::new(false),
+            changed: AtomicI64::new(self.core.now()),
+            query: Mutex::new(self.activity.query.borrow().clone()),
+        });
+        *self.activity.offloaded.borrow_mut() = Some(offloaded.clone());
+        offloaded
+    }
+
+    /// Records that the session has returned from a reader core, and counts its offloaded reads as commits.
+    pub fn end_offload(&self, reads: u64) {
+        *self.activity.offloaded.borrow_mut() = None;
+        let commits = &self.database.commits;
+        commits.set(commits.get() + reads as i64);
+    }
+
+    /// Makes this backend, on a reader core, report its activity to the record from [`Self::begin_offload`].
+    pub fn report_activity_to(&mut self, activity: Arc<OffloadedActivity>) {
+        self.offloaded_activity = Some(activity);
+    }
 }
 
 impl Core {
@@ -152,6 +193,7 @@ impl Core {
     }
 
     /// Returns whether this is a reader core.
+    #[inline]
     pub fn is_reader(&self) -> bool {
         self.reader.is_some()
     }
@@ -189,6 +231,14 @@ impl Core {
     fn applies_promptly(&self, code: EngineCode) -> bool {
         self.engines.get(code).is_some_and(|engine| !engine.capabilities().slow_apply)
     }
+
+    /// Returns whether an offloaded session on this reader core has started a fast-path statement since the last call.
+    /// Such a statement does not need the core's snapshot. The caller must await it, and can then read its
+    /// `FastPathOutcome` from the session.
+    #[inline]
+    pub fn take_fast_path_started(&self) -> bool {
+        self.reader.as_ref().is_some_and(|post| post.started.take())
+    }
 }
 
 /// Checks that a reader core can run the plain read `prepared`, which must depend only on rows in the engines.
@@ -213,29 +263,4 @@ fn can_run_on_reader(backend: &Backend, prepared: &Prepared) -> bool {
 /// Returns the error that makes the primary core retry the statement. Clients never see it.
 pub fn retry_on_primary_error() -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "statement cannot run on a reader core")
-}
-
-/// The fast-path state of a reader core.
-pub struct FastPathState {
-    /// The data that the primary core publishes to this reader core.
-    pub catalog_snapshot: Arc<CatalogSnapshot>,
-    /// The reader core's current snapshot guard.
-    pub snapshot_guard: Cell<Option<Look>>,
-    /// A fast-path statement has started since this flag was last read.
-    pub started: Cell<bool>,
-}
-
-impl FastPathState {
-    pub(crate) fn new(catalog_snapshot: Arc<CatalogSnapshot>) -> Self {
-        Self { catalog_snapshot, snapshot_guard: Cell::new(None), started: Cell::new(false) }
-    }
-}
-
-impl Core {
-    /// Returns whether an offloaded session on this reader core has started a fast-path statement since the last call.
-    /// Such a statement does not need the core's snapshot. The caller must await it, and can then read its
-    /// `FastPathOutcome` from the session.
-    pub fn take_fast_path_started(&self) -> bool {
-        self.reader.as_ref().is_some_and(|post| post.started.take())
-    }
 }

@@ -119,15 +119,7 @@ impl Core {
         let name = made.map(|made| made.known_as.as_ref().unwrap_or(&made.name)).filter(|name| !name.is_empty());
         name.unwrap_or(&self.config.database).clone()
     }
-}
 
-/// Returns whether a database name has the form that [`Core::new_remote_database_name`] generates.
-pub fn is_generated_name(name: &str) -> bool {
-    name.strip_prefix(REMOTE_NAME_PREFIX)
-        .is_some_and(|digits| digits.len() == 16 && digits.bytes().all(|it| it.is_ascii_hexdigit()))
-}
-
-impl Core {
     /// Returns the removal flag of the replica set that currently has this name.
     pub fn removal_flag(&self, cluster: &str) -> RemovalFlag {
         self.removal_flags.borrow_mut().entry(cluster.to_owned()).or_default().clone()
@@ -218,6 +210,7 @@ impl Core {
     }
 
     /// Returns whether remote replica sets store tables or may do so.
+    #[inline]
     pub fn has_remote_tiers(&self) -> bool {
         self.has_remote_tiers.get()
     }
@@ -228,4 +221,10 @@ impl Core {
         let texts = catalogs.iter().flat_map(|catalog| catalog.comments().map(|(_, text)| &**text));
         texts.filter(|text| is_cluster_id(text)).map(str::to_owned).collect()
     }
+}
+
+/// Returns whether a database name has the form that [`Core::new_remote_database_name`] generates.
+pub fn is_generated_name(name: &str) -> bool {
+    name.strip_prefix(REMOTE_NAME_PREFIX)
+        .is_some_and(|digits| digits.len() == 16 && digits.bytes().all(|it| it.is_ascii_hexdigit()))
 }

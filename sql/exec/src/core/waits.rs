@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 /// How a wait for a lock ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LockOutcome {
+pub(crate) enum LockOutcome {
     /// The transaction holds the lock.
     Granted,
     /// `lock_timeout` has expired.
@@ -92,7 +92,7 @@ impl Waits {
 
     /// Waits for a lock. Dropping the future unregisters the waiter, but the caller must also cancel the wait in the
     /// shard.
-    pub fn lock(&self, ticket: Ticket) -> LockWait {
+    pub(crate) fn lock(&self, ticket: Ticket) -> LockWait {
         self.0.borrow_mut().locks.entry(ticket).or_insert(LockWaiter::Waiting(None));
         LockWait { state: self.0.clone(), ticket }
     }
@@ -108,6 +108,7 @@ impl Waits {
     }
 
     /// Returns the durable log index.
+    #[inline]
     pub fn durable_index(&self) -> LogIndex {
         self.0.borrow().durable.reached
     }
@@ -133,9 +134,7 @@ impl Waits {
     pub(crate) fn applied(&self, index: LogIndex) -> IndexWait {
         IndexWait { state: self.0.clone(), index, level: |state| &mut state.applied, key: None }
     }
-}
 
-impl Waits {
     /// Waits until any engine has applied a record.
     pub(crate) async fn progress(&self) {
         let progress = self.0.borrow().progress.clone();
@@ -170,7 +169,7 @@ impl State {
 
 /// See [`Waits::lock`].
 #[derive(Debug)]
-pub struct LockWait {
+pub(crate) struct LockWait {
     state: Rc<RefCell<State>>,
     ticket: Ticket,
 }

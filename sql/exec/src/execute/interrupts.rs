@@ -17,6 +17,7 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Backend {
     /// Returns the deadline that `statement_timeout` gives a statement that starts now.
+    #[inline]
     pub fn statement_deadline(&self) -> Option<Instant> {
         let timeout = self.settings.decoded().statement_timeout_ms;
         (timeout > 0).then(|| self.core.instant() + Duration::from_millis(timeout))
@@ -69,27 +70,7 @@ impl Backend {
             _ => Ok(()),
         }
     }
-}
 
-/// Waits until the engines of these spaces have applied the log up to `upto`.
-pub(crate) async fn wait_applied(
-    backend: &Backend,
-    upto: LogIndex,
-    spaces: &[SpaceId],
-    deadline: Option<Instant>,
-) -> Result<(), SqlError> {
-    let core = &backend.core;
-    core.services.kick();
-    let caught_up = async {
-        while core.timeout(DISK_CHECK_INTERVAL, core.waits.applied(upto)).await.is_err() {
-            core.with_shard(|shard| shard.check_disk(spaces))?;
-        }
-        Ok(())
-    };
-    backend.interruptible(deadline, caught_up).await?.map_err(txn_error)
-}
-
-impl Backend {
     /// Resolves the condition that stopped a statement. The caller must roll back its partial work.
     pub async fn resolve_stop(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
         match stop {
@@ -119,6 +100,24 @@ impl Backend {
         }
         Ok(())
     }
+}
+
+/// Waits until the engines of these spaces have applied the log up to `upto`.
+pub(crate) async fn wait_applied(
+    backend: &Backend,
+    upto: LogIndex,
+    spaces: &[SpaceId],
+    deadline: Option<Instant>,
+) -> Result<(), SqlError> {
+    let core = &backend.core;
+    core.services.kick();
+    let caught_up = async {
+        while core.timeout(DISK_CHECK_INTERVAL, core.waits.applied(upto)).await.is_err() {
+            core.with_shard(|shard| shard.check_disk(spaces))?;
+        }
+        Ok(())
+    };
+    backend.interruptible(deadline, caught_up).await?.map_err(txn_error)
 }
 
 fn timed_out() -> SqlError {

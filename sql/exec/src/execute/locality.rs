@@ -13,8 +13,15 @@ use crate::plan::prepared::Prepared;
 
 impl Backend {
     /// Returns whether a statement accesses any remote table.
+    #[inline]
     pub fn accesses_remote_tables(&self, prepared: &Prepared) -> bool {
         self.core.has_remote_tiers() && has_remote_tables(self, prepared)
+    }
+
+    /// Returns the older row placement that the running transaction reads with, if there is one.
+    #[inline]
+    pub(crate) fn snapshot_placement(&self) -> Option<Rc<Placement>> {
+        if self.core.has_remote_tiers() { self.remote.placement_at_snapshot(self) } else { None }
     }
 }
 
@@ -41,14 +48,6 @@ pub(crate) fn reject_remote_tables(backend: &Backend, prepared: &Prepared) -> Re
         Some((tier, table)) => {
             Err(SqlError::unsupported(format!("this command on remote table \"{table}\" in tier \"{tier}\"")))
         }
-    }
-}
-
-impl Backend {
-    /// Returns the older row placement that the running transaction reads with, if there is one.
-    #[inline]
-    pub(crate) fn snapshot_placement(&self) -> Option<Rc<Placement>> {
-        if self.core.has_remote_tiers() { self.remote.placement_at_snapshot(self) } else { None }
     }
 }
 

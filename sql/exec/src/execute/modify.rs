@@ -365,6 +365,7 @@ pub fn execute_write(
 }
 
 /// Returns the command tag of a write that affected `count` rows.
+#[inline]
 pub fn write_tag(prepared: &Prepared, count: u64) -> Result<Tag, SqlError> {
     match prepared.statement() {
         Some(Statement::Insert(_)) => Ok(Tag::rows("INSERT 0", count)),

@@ -44,7 +44,7 @@ struct LogEntry {
 
 /// The replay log of the running statement, in call order.
 #[derive(Debug, Default)]
-pub struct NestedCallLog {
+pub(crate) struct NestedCallLog {
     /// Whether the statement has nested calls. Other statements need not record volatile results.
     expected: Cell<bool>,
     pending: RefCell<Option<Call>>,
@@ -99,7 +99,7 @@ impl NestedCallLog {
     }
 
     /// Resets the state for a new statement.
-    pub fn begin(&self) {
+    pub(crate) fn begin(&self) {
         self.expected.set(false);
         if self.pending.borrow().is_some() {
             self.pending.take();
@@ -112,7 +112,8 @@ impl NestedCallLog {
     }
 
     /// Rewinds the replay position for a retry of the statement.
-    pub fn rewind(&self) {
+    #[inline]
+    pub(crate) fn rewind(&self) {
         self.position.take();
         if self.expected.get() {
             self.volatile.take();
@@ -133,7 +134,8 @@ impl NestedCallLog {
     }
 
     /// Clears the log, because the statement is moving on to new work.
-    pub fn clear(&self) {
+    #[inline]
+    pub(crate) fn clear(&self) {
         self.rewind();
         self.has_executed.set(false);
         self.has_discarded.set(false);
@@ -144,7 +146,7 @@ impl NestedCallLog {
     }
 
     /// Returns whether the statement has run a nested call, which cannot be undone.
-    pub fn has_executed(&self) -> bool {
+    pub(crate) fn has_executed(&self) -> bool {
         self.has_executed.get()
     }
 
@@ -157,6 +159,26 @@ impl NestedCallLog {
 impl Call {
     fn is(&self, name: &'static str, args: &[Datum]) -> bool {
         self.name == name && self.args.len() == args.len() && self.args.iter().zip(args).all(|(a, b)| a.is_same_as(b))
+    }
+}
+
+impl Backend {
+    /// Returns the number of PL/pgSQL function calls in progress.
+    #[inline]
+    pub fn call_depth(&self) -> usize {
+        self.call_depth
+    }
+
+    /// Records the start of a PL/pgSQL function. Its statements use the snapshot of the calling statement.
+    #[inline]
+    pub fn enter_function(&mut self) {
+        self.call_depth += 1;
+    }
+
+    /// Records the end of a PL/pgSQL function, whether it succeeded or failed.
+    #[inline]
+    pub fn leave_function(&mut self) {
+        self.call_depth -= 1;
     }
 }
 

@@ -28,13 +28,13 @@ pub struct OffloadedCalls {
     pending: RefCell<Option<Call>>,
     results: RefCell<Vec<(Call, Result<Datum, SqlError>)>>,
     /// The replay log of the statement's nested calls.
-    pub calls: NestedCallLog,
+    pub(crate) calls: NestedCallLog,
 }
 
 impl OffloadedCalls {
     /// Returns the cached result of a call. Otherwise records the call and returns the error that suspends the
     /// statement.
-    pub fn compute(&self, context: &EvalContext<'_>, call: Call) -> Result<Datum, SqlError> {
+    pub(crate) fn compute(&self, context: &EvalContext<'_>, call: Call) -> Result<Datum, SqlError> {
         let done = self.results.borrow();
         if let Some((_, result)) = done.iter().find(|(known, _)| known.is_same_as(&call)) {
             return result.clone();
@@ -53,6 +53,7 @@ impl OffloadedCalls {
     }
 
     /// Discards all cached results.
+    #[inline]
     pub fn clear(&self) {
         let mut done = self.results.borrow_mut();
         if !done.is_empty() {
@@ -64,7 +65,7 @@ impl OffloadedCalls {
 
 /// How the current thread handles expensive calls.
 #[derive(Clone, Copy, Debug)]
-pub enum OffloadPolicy<'a> {
+pub(crate) enum OffloadPolicy<'a> {
     /// Runs them inline.
     Inline,
     /// Rejects them, because the caller can do without the result.

@@ -8,24 +8,22 @@ use std::time::{Duration, Instant};
 use cairn_base::{LogIndex, SpaceId};
 use cairn_sql_analytics::{Input, Rows};
 use cairn_sql_binder::tree::{OutputColumn, Query};
-use cairn_sql_short::{Deferrals, Done, ExecContext, Limits, RowSink, RowView, ShortPlan, Stop};
+use cairn_sql_short::{Done, ExecContext, Limits, RowSink, RowView, ShortPlan, Stop};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError};
-use cairn_txn::{ReadLog, Txn};
+use cairn_txn::ReadLog;
 
 use crate::backend::Backend;
 use crate::client::Client;
 use crate::command_name::command_name;
 use crate::core::activity;
 use crate::core::reader::retry_on_primary_error;
-use crate::execute::offload::OffloadPolicy;
 use crate::execute::sinks::{ClientSink, CollectSink};
 use crate::execute::statements::{Completed, ResultOptions};
 use crate::execute::suspended::{self, PendingRows};
 use crate::execute::{interrupts, row_calls};
 use crate::failure::{Failure, txn_error};
-use crate::functions::facts::LazyFacts;
-use crate::functions::host::{PoolHost, SessionHost};
+use crate::functions::host::PoolHost;
 use crate::functions::set_config::SharedSettingChanges;
 use crate::plan::prepare;
 use crate::plan::prepared::Prepared;
@@ -37,9 +35,6 @@ const FETCH_ROUNDS_MAX: u32 = 4;
 
 /// The time after which a query moves from the core to the analytics pool.
 pub(crate) const CORE_TIME_MAX: Duration = Duration::from_millis(5);
-
-/// The time limit on the core when `cairn.executor` is `short`.
-const FORCED_TIME_MAX: Duration = Duration::from_millis(300);
 
 /// The time limit of a query that can run only on the core.
 const CORE_ONLY_TIME_MAX: Duration = Duration::from_secs(2);
@@ -131,6 +126,7 @@ async fn send_buffered_result(
 }
 
 /// Rejects row locks and nested writes in a READ ONLY transaction.
+#[inline]
 pub fn check_locking_allowed(backend: &Backend, prepared: &Prepared) -> Result<(), SqlError> {
     match &prepared.bound {
         Some(bound) if bound.flags.locking => {
@@ -261,64 +257,6 @@ async fn collect_short(
     }
     backend.restart_statement()?;
     Ok(None)
-}
-
-impl Backend {
-    /// Runs one synchronous step of a statement on the core.
-    pub fn run_on_core<T>(
-        &mut self,
-        work: impl FnOnce(&mut ExecContext<'_>, &EvalContext<'_>) -> T,
-        params: &[Datum],
-    ) -> T {
-        self.run_on_core_in(None, work, params)
-    }
-
-    /// Runs one synchronous step in the transaction `own`, or in the session's if that is `None`.
-    pub fn run_on_core_in<T>(
-        &mut self,
-        own: Option<(&mut Txn, &mut Deferrals)>,
-        work: impl FnOnce(&mut ExecContext<'_>, &EvalContext<'_>) -> T,
-        params: &[Datum],
-    ) -> T {
-        let catalog = self.catalog();
-        let (limits, modes, replica) =
-            (executor_limits(self), self.transaction_modes(), self.settings.decoded().replica);
-        let shared = self.uncommitted_shared();
-        let Backend {
-            core, state, settings, activity, sequences, set_config, side_effects, scratch, offloaded, ..
-        } = self;
-        let facts = LazyFacts::new(core, &catalog, settings, activity, modes, shared);
-        let policy = OffloadPolicy::Offload(offloaded);
-        let host =
-            SessionHost { core, catalog: &catalog, facts, sequences, set_config, side_effects, offload_policy: policy };
-        let context = EvalContext { settings: &settings.decoded().eval, host: &host };
-        let (txn, deferrals) = own.unwrap_or_else(|| {
-            let active = state.active().expect("a transaction is running");
-            (&mut active.txn, &mut active.deferrals)
-        });
-        core.with_shard(|shard| {
-            let mut exec = ExecContext {
-                shard,
-                txn,
-                catalog: &catalog,
-                eval: &context,
-                params,
-                row_ids: &mut core.row_ids.borrow_mut(),
-                scratch,
-                deferrals,
-                replica,
-                limits,
-            };
-            work(&mut exec, &context)
-        })
-    }
-}
-
-fn executor_limits(backend: &Backend) -> Limits {
-    match backend.settings.decoded().executor {
-        Executor::Short => Limits { rows_visited_max: None, time_max: Some(FORCED_TIME_MAX), ..Limits::default() },
-        Executor::Auto | Executor::Analytics => Limits::default(),
-    }
 }
 
 /// Starts a query on the analytics pool, after planning it and waiting for the engines to apply its snapshot.
@@ -472,6 +410,7 @@ impl Backend {
 }
 
 /// Returns whether the query locks rows or calls functions that only the core can evaluate.
+#[inline]
 pub fn needs_core(prepared: &Prepared, plan: &ShortPlan) -> bool {
     !plan.can_escalate() || prepared.calls_on_core()
 }
@@ -483,7 +422,7 @@ fn core_only_timeout_error() -> SqlError {
 
 /// Makes one attempt at a query and sends its rows. Returns the outcome, the number of rows sent, and the rows beyond
 /// the limit.
-pub fn execute_to_client(
+pub(crate) fn execute_to_client(
     plan: &ShortPlan,
     exec: &mut ExecContext<'_>,
     context: &EvalContext<'_>,
@@ -499,6 +438,7 @@ pub fn execute_to_client(
 }
 
 /// Sets a query's limits on the core. They are tight if `can_leave` allows it to move to the analytics pool.
+#[inline]
 fn set_core_limits(limits: &mut Limits, can_leave: bool) {
     let most = if can_leave { CORE_TIME_MAX } else { CORE_ONLY_TIME_MAX };
     limits.time_max = Some(limits.time_max.unwrap_or(most));

@@ -1,6 +1,5 @@
 //! Staged execution. Parts of a statement that write rows, lock rows or call core-only functions run first, one after
-//! another. The remainder of the statement then reads their results. [`cairn_sql_binder::stages`] decides what becomes
-//! a stage.
+//! another. The remainder of the statement then reads their results. The binder decides what becomes a stage.
 //!
 //! All stages are one statement of the transaction. As in PostgreSQL, no stage sees another's writes except through
 //! RETURNING: tables are read as they were when the statement began. Restarting a stage does not undo earlier stages.
@@ -13,7 +12,7 @@ use cairn_sql_binder::tree::{Cte, Expr, Query, Statement};
 use cairn_sql_short::{ExecContext, eval_constant, lock_named};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError};
-use cairn_txn::SpaceId;
+use cairn_txn::{SnapshotView, SpaceId};
 
 use crate::backend::Backend;
 use crate::execute::locality;
@@ -310,6 +309,20 @@ fn snapshot_own_writes(backend: &mut Backend, prepared: &Prepared) -> Result<(),
     let frozen = core.with_shard(|shard| shard.frozen(&active.txn, &spaces)).map_err(txn_error)?;
     backend.before_stages = Some(frozen.view);
     Ok(())
+}
+
+/// The view that a staged statement reads, saved while one of its stages runs statements of its own.
+#[must_use = "later stages need this view"]
+pub struct SavedStageView(Option<SnapshotView>);
+
+/// Saves the view of the running staged statement, because the start of another statement discards it.
+pub fn save_stage_view(backend: &mut Backend) -> SavedStageView {
+    SavedStageView(backend.before_stages.take())
+}
+
+/// Restores the view that [`save_stage_view`] returned.
+pub fn restore_stage_view(backend: &mut Backend, saved: SavedStageView) {
+    backend.before_stages = saved.0;
 }
 
 /// Wraps a fragment of a statement as if it had been bound on its own. It retains the whole statement's text, so it

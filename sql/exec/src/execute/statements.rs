@@ -5,7 +5,7 @@ use std::time::Instant;
 use cairn_sql_types::SqlError;
 
 use crate::backend::Backend;
-use crate::client::{Client, Formats};
+use crate::client::{Client, Formats, Severity};
 use crate::client_ref::ClientRef;
 use crate::execute::suspended::PendingRows;
 use crate::failure::{Failure, txn_error};
@@ -30,6 +30,7 @@ pub struct ResultOptions<'a> {
 
 impl ResultOptions<'_> {
     /// Returns whether the statement is one of several in a Query message.
+    #[inline]
     pub fn is_one_of_several(&self) -> bool {
         self.describe && !self.alone
     }
@@ -55,14 +56,21 @@ pub enum Completed {
 
 impl Completed {
     /// Returns a result whose command tag has no row count.
+    #[inline]
     pub fn tag(words: &'static str) -> Self {
         Completed::Tag(Tag::words(words))
     }
 
     /// Returns a result whose command tag has a row count.
+    #[inline]
     pub fn rows(words: &'static str, rows: u64) -> Self {
         Completed::Tag(Tag::rows(words, rows))
     }
+}
+
+/// Moves a function's notices to the backend, until [`send_deferred_notices`] sends them.
+pub fn defer_notices(backend: &mut Backend, notices: &mut Vec<(Severity, SqlError)>) {
+    backend.deferred_notices.append(notices);
 }
 
 /// Sends the notices that functions raised during the statement.
@@ -75,6 +83,7 @@ pub fn send_deferred_notices(backend: &mut Backend, client: &mut impl Client) {
 impl Backend {
     /// Records the arrival of a message as the statement timestamp, and as the timestamp of a transaction that starts
     /// with it. Literals such as `'now'` need it before the transaction has begun.
+    #[inline]
     pub fn record_statement_time(&mut self) {
         self.time_recorded.set(true);
         let now = self.core.now();
@@ -88,11 +97,18 @@ impl Backend {
     }
 
     /// Records the statement timestamp for Execute, unless an unused one from the preceding Parse or Bind is available.
+    #[inline]
     pub fn record_execute_time(&mut self) {
         if !self.time_recorded.take() {
             self.record_statement_time();
             self.time_recorded.set(false);
         }
+    }
+
+    /// Ends a sequence of messages that share a transaction timestamp. The next message records a new one.
+    #[inline]
+    pub fn end_pipeline(&mut self) {
+        self.pipeline_start = None;
     }
 
     /// Starts a statement in the running transaction.
@@ -120,16 +136,7 @@ impl Backend {
         }
         Ok(())
     }
-}
 
-/// Lets the next statement take a new snapshot, because this one has only taken locks.
-pub fn leave_snapshot_open(backend: &mut Backend) {
-    if let Some(active) = backend.state.active() {
-        backend.core.with_shard(|shard| shard.leave_snapshot_open(&mut active.txn));
-    }
-}
-
-impl Backend {
     /// Rolls back the statement so that it can run again.
     pub fn restart_statement(&mut self) -> Result<(), SqlError> {
         self.undo_side_effects();
@@ -153,19 +160,7 @@ impl Backend {
         self.side_effects.undo();
         self.sequences.borrow_mut().undo_allocations(&mut self.core.sequences.borrow_mut());
     }
-}
 
-/// Returns whether `end_statement` has work to do. Most statements can skip it.
-pub fn needs_end_statement(backend: &Backend) -> bool {
-    backend.sequences.borrow().has_allocations()
-        || backend.core.sequences.borrow().has_unsaved()
-        || backend.settings.decoded().captured_tables.is_some()
-        || backend.core.has_remote_tiers() && backend.remote.has_unchecked_changes(backend)
-        || !backend.set_config.borrow().is_empty()
-        || !backend.side_effects.is_empty()
-}
-
-impl Backend {
     /// Ends a statement: stores sequence positions, reports captured row changes, and applies settings and other
     /// deferred side effects.
     pub async fn end_statement(&mut self, deadline: Option<Instant>, client: &mut impl Client) -> Result<(), Failure> {
@@ -197,7 +192,26 @@ impl Backend {
     }
 }
 
+/// Returns whether `end_statement` has work to do. Most statements can skip it.
+#[inline]
+pub fn needs_end_statement(backend: &Backend) -> bool {
+    backend.sequences.borrow().has_allocations()
+        || backend.core.sequences.borrow().has_unsaved()
+        || backend.settings.decoded().captured_tables.is_some()
+        || backend.core.has_remote_tiers() && backend.remote.has_unchecked_changes(backend)
+        || !backend.set_config.borrow().is_empty()
+        || !backend.side_effects.is_empty()
+}
+
+/// Lets the next statement take a new snapshot, because this one has only taken locks.
+pub fn leave_snapshot_open(backend: &mut Backend) {
+    if let Some(active) = backend.state.active() {
+        backend.core.with_shard(|shard| shard.leave_snapshot_open(&mut active.txn));
+    }
+}
+
 /// Returns whether the statement is a SELECT without row locks or volatile functions.
+#[inline]
 pub fn is_plain_read(prepared: &Prepared) -> bool {
     prepared.query().is_some()
         && prepared.bound.as_ref().is_some_and(|bound| !bound.flags.volatile && !bound.flags.locking)

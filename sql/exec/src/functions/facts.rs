@@ -35,7 +35,8 @@ impl<'a> LazyFacts<'a> {
     }
 
     /// Captures the session's state without building the facts.
-    pub fn new(
+    #[inline]
+    pub(crate) fn new(
         core: &'a Core,
         catalog: &'a Catalog,
         settings: &'a Settings,
@@ -79,7 +80,7 @@ impl<'a> LazyFacts<'a> {
     }
 
     /// Returns the identifier with which other sessions can import the transaction's snapshot.
-    pub fn snapshot(&self) -> Option<String> {
+    pub(crate) fn snapshot(&self) -> Option<String> {
         // Append the process ID if the snapshot spans other replica sets.
         let process = self.activity.process;
         let is_shared = self.core.layers.remote.has_exported_snapshot(&self.core, process);

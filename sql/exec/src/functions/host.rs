@@ -38,7 +38,7 @@ const PREPARED: &str = "pg_prepared_xacts";
 
 /// A session's sequence state, for `currval` and `lastval`.
 #[derive(Debug, Default)]
-pub struct SessionSequences {
+pub(crate) struct SessionSequences {
     last_of: FxHashMap<Oid, i64>,
     last_used: Option<Oid>,
     /// The values that the current attempt of the statement has allocated.
@@ -58,12 +58,8 @@ struct Allocation {
 }
 
 impl SessionSequences {
-    /// Forgets the values of `currval` and `lastval`.
-    pub fn clear(&mut self) {
-        *self = Self::default();
-    }
-
     /// Returns whether the statement has allocated any value.
+    #[inline]
     pub(crate) fn has_allocations(&self) -> bool {
         !self.allocations.is_empty()
     }
@@ -88,21 +84,21 @@ impl SessionSequences {
 }
 
 /// The host on the core's thread.
-pub struct SessionHost<'a> {
+pub(crate) struct SessionHost<'a> {
     /// The backend's core.
-    pub core: &'a Core,
+    pub(crate) core: &'a Core,
     /// The catalog that the statement sees.
-    pub catalog: &'a Catalog,
+    pub(crate) catalog: &'a Catalog,
     /// The session information for catalog functions.
-    pub facts: LazyFacts<'a>,
+    pub(crate) facts: LazyFacts<'a>,
     /// The session's sequence state.
-    pub sequences: &'a RefCell<SessionSequences>,
+    pub(crate) sequences: &'a RefCell<SessionSequences>,
     /// The statement's `set_config` calls, applied when it ends.
-    pub set_config: &'a RefCell<PendingSettings>,
+    pub(crate) set_config: &'a RefCell<PendingSettings>,
     /// The statement's deferred side effects.
-    pub side_effects: &'a SideEffects,
+    pub(crate) side_effects: &'a SideEffects,
     /// How expensive calls are handled.
-    pub offload_policy: OffloadPolicy<'a>,
+    pub(crate) offload_policy: OffloadPolicy<'a>,
 }
 
 /// The role that a call runs as.
@@ -604,7 +600,13 @@ impl Backend {
         work(&EvalContext { settings: &self.settings.decoded().eval, host: &host })
     }
 
+    /// Forgets the values of `currval` and `lastval`, for DISCARD SEQUENCES.
+    pub fn discard_sequence_state(&self) {
+        self.sequences.take();
+    }
+
     /// Returns the session information for catalog functions.
+    #[inline]
     pub fn session_facts<'a>(&'a self, catalog: &'a Catalog) -> LazyFacts<'a> {
         LazyFacts::new(
             &self.core,

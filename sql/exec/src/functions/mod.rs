@@ -2,6 +2,6 @@
 
 pub(crate) mod domains;
 pub mod facts;
-pub mod host;
-pub mod set_config;
+pub(crate) mod host;
+pub(crate) mod set_config;
 pub mod side_effects;

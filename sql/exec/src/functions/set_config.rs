@@ -4,14 +4,14 @@
 use std::sync::{Arc, Mutex};
 
 /// A setting's name, its value (`None` for the default), and whether the change is local.
-pub type SettingChange = (String, Option<String>, bool);
+pub(crate) type SettingChange = (String, Option<String>, bool);
 
 /// The pending changes of an analytical query. They pass to its statement when the query ends.
 pub(crate) type SharedSettingChanges = Arc<Mutex<Vec<SettingChange>>>;
 
 /// The pending changes of the running statement.
 #[derive(Debug, Default)]
-pub struct PendingSettings {
+pub(crate) struct PendingSettings {
     all: Vec<SettingChange>,
     /// The number of changes that survive a restart of the statement.
     retained: usize,
@@ -19,12 +19,13 @@ pub struct PendingSettings {
 
 impl PendingSettings {
     /// Returns whether no change is pending.
-    pub fn is_empty(&self) -> bool {
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
     /// Appends changes, in call order.
-    pub fn add(&mut self, changes: impl IntoIterator<Item = SettingChange>) {
+    pub(crate) fn add(&mut self, changes: impl IntoIterator<Item = SettingChange>) {
         self.all.extend(changes);
     }
 
@@ -34,7 +35,7 @@ impl PendingSettings {
     }
 
     /// Discards the changes since the last `retain`, for a restart of the statement.
-    pub fn undo(&mut self) {
+    pub(crate) fn undo(&mut self) {
         self.all.truncate(self.retained);
     }
 

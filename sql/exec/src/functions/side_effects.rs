@@ -82,14 +82,14 @@ impl RequestLog {
 #[derive(Clone, Debug)]
 pub struct SideEffects {
     /// The session's process ID.
-    pub process: i32,
+    pub(crate) process: i32,
     database: Oid,
     advisory: AdvisoryLocks,
     backends: SignalTargets,
     /// The activity of all sessions at the start of the statement, if the statement reads it.
     pub(crate) activity: Option<Arc<ActivitySnapshot>>,
     /// The status of the other replica sets at that time.
-    pub replica_sets: Vec<cairn_sql_catalog::system::cluster::ClusterNow>,
+    pub(crate) replica_sets: Vec<cairn_sql_catalog::system::cluster::ClusterNow>,
     /// The lock waits on other replica sets at that time.
     pub remote_waits: Vec<RemoteWait>,
     has_requests: Arc<AtomicBool>,
@@ -126,6 +126,7 @@ impl SideEffects {
     }
 
     /// Returns whether no side effect is pending.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         !self.has_requests.load(Ordering::Acquire)
     }
@@ -163,7 +164,7 @@ impl SideEffects {
     }
 
     /// Undoes the requests since the last `retain`, for a restart of the statement.
-    pub fn undo(&self) {
+    pub(crate) fn undo(&self) {
         if self.is_empty() {
             return;
         }

@@ -12,17 +12,20 @@ pub struct Backoff(Cell<u8>);
 
 impl Backoff {
     /// Starts the countdown, because the fast path has failed.
-    pub fn start(&self) {
+    #[inline]
+    pub(crate) fn start(&self) {
         self.0.set(BACKOFF_EXECUTIONS);
     }
 
     /// Returns whether executions should skip the fast path.
+    #[inline]
     pub fn is_active(&self) -> bool {
         self.0.get() > 0
     }
 
     /// Returns whether the backoff is active, and counts one execution against it.
-    pub fn consume(&self) -> bool {
+    #[inline]
+    pub(crate) fn consume(&self) -> bool {
         let left = self.0.get();
         self.0.set(left.saturating_sub(1));
         left > 0

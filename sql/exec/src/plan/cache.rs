@@ -34,15 +34,15 @@ const TEXT_BYTES_MAX: usize = 16 << 10;
 
 /// What a cached statement depends on besides the catalog.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct PlanKey {
+pub(crate) struct PlanKey {
     /// The statement's text, with its literals parameterized if possible.
-    pub text: Rc<str>,
+    pub(crate) text: Rc<str>,
     /// Declared parameter types, 0 where they are inferred.
-    pub types: Vec<TypeId>,
+    pub(crate) types: Vec<TypeId>,
     /// The kinds of the parameterized literals, one character each.
     pub(crate) literals: Rc<str>,
     /// Fingerprint of `search_path`, default engine, executor and the like.
-    pub settings: u64,
+    pub(crate) settings: u64,
 }
 
 #[derive(Debug)]
@@ -84,7 +84,7 @@ impl PlanCache {
     }
 
     /// Returns the statement for this key, if it was bound to this catalog version.
-    pub fn get(&mut self, key: &PlanKey, catalog_version: u64) -> Option<Rc<Prepared>> {
+    pub(crate) fn get(&mut self, key: &PlanKey, catalog_version: u64) -> Option<Rc<Prepared>> {
         self.clock += 1;
         let entry = self.entries.get_mut(key)?;
         if entry.prepared.catalog_version != catalog_version {
@@ -96,7 +96,7 @@ impl PlanCache {
     }
 
     /// Caches a statement.
-    pub fn insert(&mut self, key: PlanKey, prepared: Rc<Prepared>) {
+    pub(crate) fn insert(&mut self, key: PlanKey, prepared: Rc<Prepared>) {
         if key.text.len() > TEXT_BYTES_MAX {
             return;
         }

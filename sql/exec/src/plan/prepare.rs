@@ -33,6 +33,7 @@ pub struct ParameterizedStatement {
 
 /// Rewrites string literals if `standard_conforming_strings` is off, so that the text no longer depends on that
 /// setting.
+#[inline]
 pub fn normalize_escapes<'t>(backend: &Backend, text: &'t str) -> Result<Cow<'t, str>, SqlError> {
     match backend.settings.decoded().plain_escapes {
         false => Ok(text.into()),

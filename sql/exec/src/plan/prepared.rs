@@ -50,7 +50,7 @@ pub struct Prepared {
     /// Active if the statement was recently too expensive for the core, so it goes directly to the analytics executor.
     pub escalation_backoff: Backoff,
     /// Active if the point-read fast path recently failed.
-    pub point_read_backoff: Backoff,
+    pub(crate) point_read_backoff: Backoff,
     /// Whether the analytics executor can find the rows of this write.
     pub(crate) can_split_write: OnceCell<bool>,
     /// Whether this write fires triggers.
@@ -125,6 +125,7 @@ impl Prepared {
 
     /// Returns the command name if the statement must be alone in its transaction, like VACUUM and CREATE INDEX
     /// CONCURRENTLY.
+    #[inline]
     pub fn non_transactional_command(&self) -> Option<&'static str> {
         match self.statement()? {
             Statement::Ddl(ddl) => ddl.runs_alone(),
@@ -148,6 +149,7 @@ impl Prepared {
     }
 
     /// Returns the bound statement.
+    #[inline]
     pub fn statement(&self) -> Option<&Statement> {
         self.bound.as_ref().map(|bound| &bound.statement)
     }
@@ -158,16 +160,19 @@ impl Prepared {
     }
 
     /// Returns the parameter types.
+    #[inline]
     pub fn params(&self) -> &[Type] {
         self.bound.as_ref().map_or(&[], |bound| &bound.params)
     }
 
     /// Returns the result columns, or `None` if it returns no rows.
+    #[inline]
     pub fn columns(&self) -> Option<&[OutputColumn]> {
         self.bound.as_ref()?.columns.as_deref()
     }
 
     /// Returns the tables that it uses.
+    #[inline]
     pub fn tables(&self) -> &[TableUse] {
         self.bound.as_ref().map_or(&[], |bound| &bound.tables)
     }
@@ -184,6 +189,7 @@ impl Prepared {
     }
 
     /// Returns the notices that the binder issued.
+    #[inline]
     pub fn notices(&self) -> &[Notice] {
         self.bound.as_ref().map_or(&[], |bound| &bound.notices)
     }
@@ -198,31 +204,37 @@ impl Prepared {
     }
 
     /// Returns whether it has a locking clause or a write inside a query.
+    #[inline]
     pub fn locks(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.locking)
     }
 
     /// Returns whether it may need staged execution.
+    #[inline]
     pub fn may_have_stages(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.locking || bound.flags.staged)
     }
 
     /// Returns whether it calls functions that only the core can evaluate.
+    #[inline]
     pub fn calls_on_core(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.on_core)
     }
 
     /// Returns whether it calls functions that run nested statements.
+    #[inline]
     pub fn calls_procedures(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.procedures)
     }
 
     /// Returns whether it can be suspended for a PL/pgSQL or large-object call. See `NestedCallLog`.
+    #[inline]
     pub(crate) fn has_nested_calls(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.procedures || bound.flags.large_objects)
     }
 
     /// Returns whether it needs staged execution.
+    #[inline]
     pub fn is_staged(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.staged)
     }
@@ -237,6 +249,7 @@ impl Prepared {
     }
 
     /// Returns the query of a SELECT.
+    #[inline]
     pub fn query(&self) -> Option<&Query> {
         match self.statement()? {
             Statement::Query(query) => Some(query),

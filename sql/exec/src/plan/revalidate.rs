@@ -76,6 +76,7 @@ fn is_result_type_changed(error: &SqlError) -> bool {
 }
 
 /// Returns whether the statement can run without being rebound.
+#[inline]
 pub fn is_plan_current(backend: &Backend, prepared: &Prepared) -> bool {
     prepared.catalog_version == backend.catalog_version() || prepared.is_fragment || prepared.bound.is_none()
 }

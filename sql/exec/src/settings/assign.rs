@@ -86,6 +86,13 @@ pub fn report_parameter(backend: &Backend, name: &str, value: &str, client: &mut
     client.parameter_status(name, value);
 }
 
+/// Schedules a ParameterStatus message for a setting that a function has changed. It is sent before ReadyForQuery.
+pub fn defer_parameter_status(backend: &mut Backend, name: &'static str) {
+    if !backend.unreported_settings.contains(&name) {
+        backend.unreported_settings.push(name);
+    }
+}
+
 /// Joins the values of SET into one string.
 pub fn join_set_values(name: &str, words: &[String]) -> Result<String, SqlError> {
     const LISTS: &[&str] = &["search_path", "datestyle", "temp_tablespaces", "wal_consistency_checking"];

@@ -21,27 +21,27 @@ use tokio::sync::Notify;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct AdvisoryKey {
     /// The database in which the lock was requested.
-    pub database: Oid,
+    pub(crate) database: Oid,
     /// The first key, or the high half of a 64-bit key (`classid`).
-    pub class: u32,
+    pub(crate) class: u32,
     /// The second key, or the low half of a 64-bit key (`objid`).
-    pub object: u32,
+    pub(crate) object: u32,
     /// PostgreSQL's `objsubid`: 1 for one 64-bit key, 2 for two 32-bit keys.
-    pub kind: i32,
+    pub(crate) kind: i32,
 }
 
 /// The mode and scope of an advisory lock.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct AdvisoryMode {
     /// Whether the lock is shared rather than exclusive.
-    pub shared: bool,
+    pub(crate) shared: bool,
     /// Whether the lock is transaction-level rather than session-level.
     pub(crate) transaction: bool,
 }
 
 impl AdvisoryMode {
     /// Returns PostgreSQL's name of the lock mode.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         if self.shared { "ShareLock" } else { "ExclusiveLock" }
     }
 }
@@ -187,7 +187,7 @@ impl AdvisoryLocks {
     }
 
     /// Atomically transfers one hold from `process` to `heir`.
-    pub fn transfer(&self, process: i32, heir: i32, key: AdvisoryKey, mode: AdvisoryMode) {
+    pub(crate) fn transfer(&self, process: i32, heir: i32, key: AdvisoryKey, mode: AdvisoryMode) {
         let mut table = self.table();
         if let Some(lock) = table.locks.get_mut(&key) {
             *lock.holders.entry(heir).or_default().of(mode) += 1;
@@ -222,7 +222,7 @@ impl AdvisoryLocks {
     }
 
     /// Returns the processes that block a session.
-    pub fn blockers(&self, process: i32) -> Vec<i32> {
+    pub(crate) fn blockers(&self, process: i32) -> Vec<i32> {
         self.table().blockers(process)
     }
 

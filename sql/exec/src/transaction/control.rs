@@ -574,6 +574,7 @@ pub fn leave_implicit_block(backend: &mut Backend, implicit: bool) {
 
 impl Backend {
     /// Fails with 25006 in a READ ONLY transaction.
+    #[inline]
     pub fn check_writable(&self, command: &str) -> Result<(), SqlError> {
         match self.state.active_ref() {
             Some(active) if active.access == Access::ReadOnly => Err(SqlError::new(

@@ -41,7 +41,7 @@ impl Descriptors {
     }
 
     /// Assigns the descriptors opened since the savepoint to the enclosing level, for RELEASE.
-    pub fn release(&mut self, savepoint: usize) {
+    pub(crate) fn release(&mut self, savepoint: usize) {
         self.open.iter_mut().flatten().for_each(|open| open.depth = open.depth.min(savepoint));
     }
 

@@ -43,6 +43,7 @@ impl InDoubtTransactions {
     }
 
     /// Returns whether no transaction is in doubt.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.transactions.borrow().is_empty()
     }
@@ -59,6 +60,7 @@ impl InDoubtTransactions {
 }
 
 /// Returns whether any transaction is in doubt, so that `wait_for_in_doubt_writes` may have to wait.
+#[inline]
 pub fn has_in_doubt_transactions(backend: &Backend) -> bool {
     !backend.core.in_doubt.is_empty()
 }

@@ -66,6 +66,7 @@ pub(crate) struct PendingNotifications {
 pub(crate) struct NotificationMark(usize, usize);
 
 impl PendingNotifications {
+    #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.changes.is_empty() && self.notifications.is_empty()
     }

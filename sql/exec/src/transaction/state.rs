@@ -46,14 +46,14 @@ pub struct ActiveTransaction {
     /// Whether the transaction is READ ONLY or READ WRITE.
     pub access: Access,
     /// Whether the transaction is DEFERRABLE.
-    pub deferrable: bool,
+    pub(crate) deferrable: bool,
     /// Whether AND CHAIN started the transaction. If so, the next one inherits its characteristics even after a
     /// failure. Modes given to BEGIN are lost on an error, as in PostgreSQL.
     pub(crate) chained: bool,
     /// Whether the transaction is a single plain read, whose commit has no side effects.
     pub is_plain_read: bool,
     /// Whether a statement has run, which fixes the transaction's modes.
-    pub has_run_statement: bool,
+    pub(crate) has_run_statement: bool,
     /// The private catalog of a transaction with DDL.
     pub catalog: Option<Arc<Catalog>>,
     /// The transaction's uncommitted changes to the shared catalog.
@@ -69,7 +69,7 @@ pub struct ActiveTransaction {
     /// The constraint modes and the pending checks of deferrable constraints.
     pub deferrals: Deferrals,
     /// The log index of sequence updates that must be durable before the commit is acknowledged.
-    pub durable_index: LogIndex,
+    pub(crate) durable_index: LogIndex,
 }
 
 /// The characteristics that AND CHAIN passes to the next transaction.
@@ -101,20 +101,20 @@ pub struct Savepoint {
     /// The shard's savepoint.
     pub id: SavepointId,
     /// The position in the undo log of settings.
-    pub settings: SettingsMark,
+    pub(crate) settings: SettingsMark,
     /// The private catalog at the savepoint.
     pub catalog: Option<Arc<Catalog>>,
     /// The changes to the shared catalog at the savepoint.
-    pub shared: Option<SharedChange>,
+    pub(crate) shared: Option<SharedChange>,
     /// The access mode at the savepoint, which ROLLBACK TO and RELEASE restore.
-    pub access: Access,
+    pub(crate) access: Access,
     /// The changed temporary objects at the savepoint.
-    pub temporary: Option<TemporarySet>,
+    pub(crate) temporary: Option<TemporarySet>,
     /// The constraint modes and pending checks at the savepoint.
-    pub deferrals: Deferrals,
+    pub(crate) deferrals: Deferrals,
     pub(crate) notifications: NotificationMark,
     /// The number of advisory locks that the transaction held.
-    pub locks: usize,
+    pub(crate) locks: usize,
     /// The number of deferred cross-shard foreign key checks that preceded it.
     pub remote_checks: usize,
     /// How many SET CONSTRAINTS commands for participants preceded it.
@@ -123,6 +123,7 @@ pub struct Savepoint {
 
 impl TransactionState {
     /// Returns the running transaction, unless it has failed.
+    #[inline]
     pub fn active(&mut self) -> Option<&mut ActiveTransaction> {
         match self {
             TransactionState::Implicit(active) | TransactionState::Block(active) => Some(active),
@@ -131,6 +132,7 @@ impl TransactionState {
     }
 
     /// Returns a shared reference to the running transaction, unless it has failed.
+    #[inline]
     pub fn active_ref(&self) -> Option<&ActiveTransaction> {
         match self {
             TransactionState::Implicit(active) | TransactionState::Block(active) => Some(active),
@@ -139,6 +141,7 @@ impl TransactionState {
     }
 
     /// Returns the modes of the running transaction, or those that a new one would have.
+    #[inline]
     pub(crate) fn modes(&self, decoded: &Decoded) -> Modes {
         match self.active_ref() {
             Some(active) => Modes {
@@ -152,11 +155,13 @@ impl TransactionState {
     }
 
     /// Returns whether a transaction block is open, failed or not.
+    #[inline]
     pub fn in_block(&self) -> bool {
         matches!(self, TransactionState::Block(_) | TransactionState::Failed(_))
     }
 
     /// Takes the transaction out, leaving Idle.
+    #[inline]
     pub fn take(&mut self) -> Option<ActiveTransaction> {
         match std::mem::take(self) {
             TransactionState::Implicit(active) | TransactionState::Block(active) => Some(active),
@@ -199,6 +204,7 @@ pub fn isolation_name(isolation: IsolationLevel) -> &'static str {
 }
 
 /// Maps an SQL isolation level to the level that implements it.
+#[inline]
 pub fn isolation_of(level: IsolationLevel) -> Isolation {
     match level {
         IsolationLevel::ReadUncommitted | IsolationLevel::ReadCommitted => Isolation::ReadCommitted,

@@ -20,7 +20,7 @@ pub type TemporarySet = Option<Arc<Temporary>>;
 
 /// The session's committed temporary objects.
 #[derive(Default)]
-pub struct TemporaryObjects {
+pub(crate) struct TemporaryObjects {
     pub(crate) committed: TemporarySet,
     /// The cached result of merging them into a catalog.
     merged: RefCell<Option<Merged>>,
@@ -55,6 +55,7 @@ impl Backend {
     }
 
     /// Returns the temporary objects that the next statement sees.
+    #[inline]
     pub fn temporary_objects(&self) -> Option<&Arc<Temporary>> {
         let changed = self.state.active_ref().and_then(|active| active.temporary.as_ref());
         changed.unwrap_or(&self.temporary.committed).as_ref()
@@ -62,6 +63,7 @@ impl Backend {
 
     /// Returns the catalog for the next statement, including the session's temporary objects. It is the transaction's
     /// private catalog if there is one.
+    #[inline]
     pub fn catalog(&self) -> Arc<Catalog> {
         let base = match self.state.active_ref().and_then(|active| active.catalog.clone()) {
             Some(private) => private,

@@ -81,6 +81,13 @@ pub struct PreparedHandle {
     pub wait: LogIndex,
 }
 
+/// The catalog changes of a prepared transaction, which are published when it commits.
+pub(crate) struct PreparedSchema {
+    catalog: Arc<Catalog>,
+    /// The sequences that it has changed: see `apply_sequence_changes`.
+    sequences: Vec<(Oid, Oid)>,
+}
+
 /// Reserves an identifier while its transaction is being prepared.
 struct GidReservation {
     core: Rc<Core>,
@@ -164,16 +171,7 @@ impl Core {
         }
         Ok(index)
     }
-}
 
-/// The catalog changes of a prepared transaction, which are published when it commits.
-pub(crate) struct PreparedSchema {
-    catalog: Arc<Catalog>,
-    /// The sequences that it has changed: see `apply_sequence_changes`.
-    sequences: Vec<(Oid, Oid)>,
-}
-
-impl Core {
     /// Returns the spaces of the tables that a prepared transaction changes if it commits.
     fn spaces_changed_by(&self, number: u32) -> Vec<SpaceId> {
         let place = prepared::place(number);

@@ -2,38 +2,24 @@
 
 use std::rc::Rc;
 
-use cairn_sql_exec::backend::Backend;
-use cairn_sql_exec::client::Client;
-use cairn_sql_exec::core::reader;
-use cairn_sql_exec::execute::select::{execute_to_client, needs_core};
-use cairn_sql_exec::execute::statements::{Completed, ResultOptions, is_plain_read};
-use cairn_sql_exec::plan::prepare;
-use cairn_sql_exec::plan::prepared::Prepared;
-use cairn_sql_exec::settings::Executor;
-use cairn_sql_exec::transaction::state::{TransactionState, isolation_of};
-use cairn_sql_exec::transaction::{control, in_doubt};
 use cairn_sql_short::{Deferrals, ShortPlan};
 use cairn_sql_types::Datum;
 use cairn_txn::{Access, Txn};
 
-use crate::protocol;
+use crate::backend::Backend;
+use crate::client::Client;
+use crate::core::reader;
+use crate::execute::select::{execute_to_client, needs_core};
+use crate::execute::statements::{Completed, ResultOptions, is_plain_read};
+use crate::plan::prepare;
+use crate::plan::prepared::Prepared;
+use crate::settings::Executor;
+use crate::transaction::state::isolation_of;
+use crate::transaction::{control, in_doubt};
 
-/// Runs a plain autocommit read, including its transaction. This path never waits or reports an error: it returns
-/// `None` with no effects, and the caller runs the statement on the general path.
-#[inline]
-pub(crate) fn try_point_read(
-    backend: &mut Backend,
-    prepared: &Prepared,
-    params: &[Datum],
-    options: ResultOptions<'_>,
-    client: &mut impl Client,
-) -> Option<Completed> {
-    // Checked first, because statements in a transaction block never take this path.
-    let is_lone = options.alone && options.rows_max.is_none() && matches!(backend.state, TransactionState::Idle);
-    if is_lone { run_point_read(backend, prepared, params, options, client) } else { None }
-}
-
-fn run_point_read(
+/// Runs a plain read in a transaction of its own. The backend must be idle. This path never waits or reports an error:
+/// it returns `None` with no effects, and the caller runs the statement on the general path.
+pub fn run_point_read(
     backend: &mut Backend,
     prepared: &Prepared,
     params: &[Datum],
@@ -49,9 +35,9 @@ fn run_point_read(
     if options.describe {
         client.row_description(columns, options.formats);
     }
-    let own = (&mut txn, &mut Deferrals::default());
+    let transaction = (&mut txn, &mut Deferrals::default());
     let (done, sent, _) = backend.run_on_core_in(
-        Some(own),
+        Some(transaction),
         |exec, context| execute_to_client(&plan, exec, context, true, columns, options, client),
         params,
     );
@@ -68,7 +54,6 @@ fn run_point_read(
         prepared.point_read_backoff.start();
         return None;
     }
-    protocol::close_transaction_portals(backend);
     backend.database.count_transaction(true);
     backend.consecutive_reads += 1;
     Some(Completed::rows("SELECT", sent))
@@ -92,6 +77,7 @@ fn point_read_plan(backend: &Backend, prepared: &Prepared) -> Option<Rc<ShortPla
     }
 }
 
+/// Begins the read-only transaction and its statement.
 fn begin_point_read(backend: &Backend) -> Option<Txn> {
     let (level, after) = (isolation_of(backend.settings.decoded().isolation), control::newest_acknowledged(backend));
     backend.core.with_shard(|shard| {
