@@ -149,8 +149,9 @@ impl<'a> User<'a> {
     fn require_admin(&self, name: &str) -> Checked {
         let Some(role) = self.role(name) else { return Ok(()) };
         require(!self.shared.is_superuser(role), "must be superuser to alter superusers")?;
-        let own = self.shared.roles_of(self.identity.role, false);
-        let mut memberships = own.iter().filter_map(|own| self.shared.role_by_oid(*own)).flat_map(|own| &own.member_of);
+        let member = self.shared.roles_of(self.identity.role, false);
+        let mut memberships =
+            member.iter().filter_map(|member| self.shared.role_by_oid(*member)).flat_map(|member| &member.member_of);
         let allowed = self.creates_roles() || memberships.any(|of| of.admin && of.role == role.0);
         require(allowed, format!("must have admin option on role \"{name}\""))
     }

@@ -32,7 +32,11 @@ impl TableChanges {
         let column = |name: &str, ty| OutputColumn { name: name.into(), ty, source: None };
         match self.table.primary_key() {
             [] => [column("ctid", Type::plain(TypeId::TID))].into(),
-            key => key.iter().map(|at| &self.table.columns[*at]).map(|own| column(&own.name, own.ty)).collect(),
+            key => key
+                .iter()
+                .map(|at| &self.table.columns[*at])
+                .map(|key_column| column(&key_column.name, key_column.ty))
+                .collect(),
         }
     }
 }

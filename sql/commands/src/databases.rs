@@ -47,11 +47,11 @@ pub(crate) async fn change_shared_catalog<T>(
         let active = backend.state.active().expect("a transaction is running");
         let done = core.with_shard(|shard| change(&mut shared, &mut Edit::new(shard, &mut active.txn, base)));
         match done {
-            Ok((made, answer)) => {
+            Ok((catalog, result)) => {
                 let mut catalogs = active.shared.take().map(|earlier| earlier.catalogs).unwrap_or_default();
-                catalogs.extend(made.map(Arc::new));
+                catalogs.extend(catalog.map(Arc::new));
                 active.shared = Some(SharedChange { shared: Arc::new(shared), catalogs });
-                return Ok(answer);
+                return Ok(result);
             }
             Err(CatalogError::Queued(ticket)) => {
                 locks::wait_for_lock(backend, ticket, deadline).await?;
@@ -110,9 +110,9 @@ pub async fn run_database_command(
                 return Err(SqlError::unsupported_message("current database cannot be renamed").into());
             }
             check_no_other_sessions(backend, "database", name, oid, deadline).await?;
-            let there = backend.core.remote_database_name(oid);
+            let remote_name = backend.core.remote_database_name(oid);
             let rename = |database: &mut cairn_sql_catalog::shared::Database| {
-                (database.name, database.known_as) = (to.clone(), Some(there.clone()));
+                (database.name, database.known_as) = (to.clone(), Some(remote_name.clone()));
             };
             alter_database(backend, oid, deadline, rename).await?;
         }
@@ -328,7 +328,7 @@ fn check_database_droppable(backend: &Backend, oid: Oid, name: &str) -> Result<(
     if oid == FIRST_DATABASE {
         return Err(SqlError::unsupported(format!("dropping the first database \"{name}\"")));
     }
-    if backend.shared_catalog().databases.iter().any(|made| made.oid() == oid && made.template) {
+    if backend.shared_catalog().databases.iter().any(|entry| entry.oid() == oid && entry.template) {
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));
     }
     Ok(())
@@ -338,8 +338,8 @@ async fn drop_database(backend: &mut Backend, name: &str, deadline: Option<Insta
     let oid = resolve_database(backend, name)?;
     check_database_droppable(backend, oid, name)?;
     let dropped = check_no_other_sessions(backend, "database", name, oid, deadline).await?.catalog();
-    let (base, own) = (backend.catalog(), dropped.clone());
-    let remove = |shared: &mut Shared, edit: &mut Edit<'_>| shared.remove(edit, &own).map(|()| (None, ()));
+    let (base, catalog) = (backend.catalog(), dropped.clone());
+    let remove = |shared: &mut Shared, edit: &mut Edit<'_>| shared.remove(edit, &catalog).map(|()| (None, ()));
     change_shared_catalog(backend, &base, deadline, remove).await?;
     let active = backend.state.active().expect("a transaction is running");
     // OID 0 matches no sequence, so the counters are removed when the transaction commits.
@@ -370,14 +370,14 @@ pub async fn alter_stored_defaults(
     match change {
         DefaultsChange::ResetAll if backend.session_identity().identity.superuser => values.clear(),
         DefaultsChange::ResetAll => values.retain(|(name, _)| !may_store_default(name)),
-        DefaultsChange::Set(name, None) => values.retain(|(own, _)| !own.eq_ignore_ascii_case(name)),
+        DefaultsChange::Set(name, None) => values.retain(|(stored, _)| !stored.eq_ignore_ascii_case(name)),
         DefaultsChange::Set(name, Some(words)) => {
             let value = assign::join_set_values(name, words)?;
             // Check that the value is valid as a session default.
             let value = backend.settings.canonical_value(name, Some(&value))?;
             backend.settings.clone().set_default(name, &value)?;
             let name = table::definition(name).map_or(name.as_str(), |definition| definition.name);
-            match values.iter_mut().find(|(own, _)| own == name) {
+            match values.iter_mut().find(|(stored, _)| stored == name) {
                 Some((_, old)) => *old = value,
                 None => values.push((name.to_owned(), value)),
             }

@@ -28,22 +28,22 @@ pub async fn run_internal(
     core.with_shard(|shard| shard.begin_part(&mut active.txn)).map_err(txn_error)?;
     let prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
     if let Some(Statement::Query(_)) = prepared.statement() {
-        let mut held = select::collect_query(backend, &prepared, params, deadline).await?;
-        let mut rows = Vec::with_capacity(held.rows.len());
-        while let Some(row) = suspended::next_pending_row(backend, &mut held, deadline).await? {
+        let mut pending = select::collect_query(backend, &prepared, params, deadline).await?;
+        let mut rows = Vec::with_capacity(pending.rows.len());
+        while let Some(row) = suspended::next_pending_row(backend, &mut pending, deadline).await? {
             rows.push(row);
         }
         return Ok(rows);
     }
     if let Some(Statement::Ddl(_)) = prepared.statement() {
-        let claimed = Box::pin(ddl::lock_catalog_and_rebind(backend, prepared, deadline)).await?;
-        Box::pin(ddl::run_local_ddl(backend, &claimed, params, false, deadline, &mut NullClient)).await?;
+        let locked = Box::pin(ddl::lock_catalog_and_rebind(backend, prepared, deadline)).await?;
+        Box::pin(ddl::run_local_ddl(backend, &locked, params, false, deadline, &mut NullClient)).await?;
         return Ok(Vec::new());
     }
     let formats = Formats::default();
     let options = ResultOptions { formats: &formats, rows_max: Some(0), describe: false, alone: false };
     Ok(match modify::run_write(backend, prepared, params, options, deadline, &mut NullClient).await? {
-        Completed::Suspended(held) => held.rows.into(),
+        Completed::Suspended(pending) => pending.rows.into(),
         Completed::Tag(_) | Completed::Empty => Vec::new(),
     })
 }

@@ -189,7 +189,7 @@ fn check_role_name_free(backend: &Backend, name: &str) -> Result<(), SqlError> {
 
 /// Applies the options to a role.
 fn apply_role_options(backend: &mut Backend, role: &mut Role, options: &RoleOptions) -> Result<(), SqlError> {
-    let set = |own: &mut bool, new: Option<bool>| *own = new.unwrap_or(*own);
+    let set = |attribute: &mut bool, new: Option<bool>| *attribute = new.unwrap_or(*attribute);
     set(&mut role.superuser, options.superuser);
     set(&mut role.inherit, options.inherit);
     set(&mut role.create_role, options.create_role);
@@ -221,7 +221,7 @@ async fn alter_role(
     let oid = backend.resolve_role(name)?;
     let Some(mut role) = backend.shared_catalog().role_by_oid(oid).cloned() else {
         // Accept attributes that the bootstrap superuser already has, because dumps set them.
-        let holds = |said: Option<bool>| said != Some(false);
+        let holds = |option: Option<bool>| option != Some(false);
         let same = [options.superuser, options.create_role, options.create_db, options.login, options.replication];
         let plain = options.password.is_none() && options.valid_until.is_none() && options.sessions_max.is_none();
         if oid == OWNER && plain && same.into_iter().all(holds) {
@@ -273,7 +273,7 @@ async fn drop_roles(
     client: &mut impl Client,
 ) -> Result<(), Failure> {
     let who = backend.session_identity();
-    let mut gone = Vec::new();
+    let mut dropped = Vec::new();
     for name in names {
         if matches!(name.as_str(), "current_user" | "session_user" | "current_role" | "public") {
             let message = "cannot use special role specifier in DROP ROLE";
@@ -305,9 +305,10 @@ async fn drop_roles(
             let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message);
             return Err(error.detail(dependents.join("\n")).into());
         }
-        gone.push(oid);
+        dropped.push(oid);
     }
-    change_roles(backend, deadline, |shared, edit| gone.iter().try_for_each(|oid| shared.remove_role(edit, *oid))).await
+    change_roles(backend, deadline, |shared, edit| dropped.iter().try_for_each(|oid| shared.remove_role(edit, *oid)))
+        .await
 }
 
 /// Describes the objects that the role owns or has privileges on, in all databases.
@@ -435,8 +436,8 @@ fn drop_owned_steps(catalog: &Catalog, roles: &[Oid], cascade: bool) -> Vec<Step
                 Relation::Sequence(sequence) if sequence.owned_by.is_none() => (3, "SEQUENCE"),
                 _ => continue,
             };
-            let (own, name, _) = relation.identity();
-            found.push((order, kind, format!("{}.{}", schema(own), quote_ident(&name))));
+            let (schema_oid, name, _) = relation.identity();
+            found.push((order, kind, format!("{}.{}", schema(schema_oid), quote_ident(&name))));
         }
     }
     found.sort();
@@ -451,7 +452,7 @@ fn drop_owned_steps(catalog: &Catalog, roles: &[Oid], cascade: bool) -> Vec<Step
 impl DdlContext<'_> {
     /// REASSIGN OWNED
     fn reassign(&mut self, roles: &[Oid], to: Oid) -> Result<String, cairn_sql_short::Stop> {
-        let all: Vec<_> = self.catalog().all_acls().filter(|own| roles.contains(&Oid(own.owner))).cloned().collect();
+        let all: Vec<_> = self.catalog().all_acls().filter(|acl| roles.contains(&Oid(acl.owner))).cloned().collect();
         for mut rights in all {
             rights.hand_over(to);
             self.edit.put_acl(rights).map_err(stop_from_catalog_error)?;
@@ -470,7 +471,7 @@ impl DdlContext<'_> {
             }
             let Some(grants) = &mut rights.grants else { continue };
             let before = grants.len();
-            grants.retain(|own| !of(own.grantee) && !of(own.grantor));
+            grants.retain(|grant| !of(grant.grantee) && !of(grant.grantor));
             if grants.len() < before {
                 self.edit.put_acl(rights).map_err(stop_from_catalog_error)?;
             }

@@ -13,9 +13,9 @@ use crate::ddl::{DdlContext, apply};
 
 /// Runs the ON COMMIT actions, just before the commit.
 pub async fn run_on_commit_actions(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), Failure> {
-    let Some(own) = backend.temporary_objects() else { return Ok(()) };
+    let Some(objects) = backend.temporary_objects() else { return Ok(()) };
     let with = |wanted: OnCommit| {
-        let due = own.tables().filter(|table| table.kind == TableKind::Temporary(wanted));
+        let due = objects.tables().filter(|table| table.kind == TableKind::Temporary(wanted));
         due.cloned().collect::<Vec<_>>()
     };
     let (emptied, dropped) = (with(OnCommit::DeleteRows), with(OnCommit::Drop));
@@ -46,10 +46,10 @@ pub async fn discard_temporary(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<(), Failure> {
-    let Some(own) = backend.temporary_objects().cloned() else { return Ok(()) };
+    let Some(objects) = backend.temporary_objects().cloned() else { return Ok(()) };
     backend.ensure_transaction(None)?;
     backend.begin_statement()?;
-    let all: Vec<Oid> = own.relations.iter().map(|relation| relation.identity().2).collect();
+    let all: Vec<Oid> = objects.relations.iter().map(|relation| relation.identity().2).collect();
     let change = |ddl: &mut DdlContext<'_>| ddl.drop_quietly(&all).map(|()| String::new());
     apply::change_catalog(backend, deadline, client, true, &[change]).await?;
     Ok(())

@@ -351,7 +351,7 @@ impl Backend {
     /// Waits for notifications. They are not delivered inside a transaction.
     pub async fn wait_for_notifications(&self) {
         match &self.notification_signal {
-            Some(mail) if matches!(self.state, TransactionState::Idle) => mail.notified().await,
+            Some(signal) if matches!(self.state, TransactionState::Idle) => signal.notified().await,
             _ => std::future::pending().await,
         }
     }

@@ -196,10 +196,10 @@ impl Settings {
 
     /// Returns the custom parameters, such as `app.tenant`, sorted by name.
     pub fn custom(&self) -> Vec<(&str, &str)> {
-        let own = self.session.iter().filter(|(name, _)| name.contains('.') && definition(name).is_none());
-        let mut own: Vec<(&str, &str)> = own.map(|(name, value)| (name.as_str(), value.as_str())).collect();
-        own.sort_unstable();
-        own
+        let custom = self.session.iter().filter(|(name, _)| name.contains('.') && definition(name).is_none());
+        let mut custom: Vec<(&str, &str)> = custom.map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        custom.sort_unstable();
+        custom
     }
 
     fn value_of(&self, definition: &Definition) -> &str {
@@ -308,16 +308,16 @@ impl Settings {
         self.unwind(mark, |_| true)
     }
 
-    fn unwind(&mut self, mark: SettingsMark, take_back: impl Fn(&Undo) -> bool) -> Vec<(&'static str, String)> {
+    fn unwind(&mut self, mark: SettingsMark, should_undo: impl Fn(&Undo) -> bool) -> Vec<(&'static str, String)> {
         let mut reports = Vec::new();
         // Names with a SET that persists, which overrides any earlier SET LOCAL.
-        let mut settled: Vec<String> = Vec::new();
+        let mut persistent: Vec<String> = Vec::new();
         for undo in self.undo.split_off(mark.0.min(self.undo.len())).into_iter().rev() {
-            if settled.contains(&undo.name) {
+            if persistent.contains(&undo.name) {
                 continue;
             }
-            if !take_back(&undo) {
-                settled.push(undo.name);
+            if !should_undo(&undo) {
+                persistent.push(undo.name);
                 continue;
             }
             self.store(&undo.name, undo.before).expect("a value that was in force is valid");

@@ -88,10 +88,10 @@ impl Frame {
         self.result.count
     }
 
-    /// Resets the result for a new statement, of which at most `most` rows are stored.
-    pub(crate) fn begin(&mut self, columns: &[OutputColumn], most: usize) {
+    /// Resets the result for a new statement, of which at most `rows_max` rows are stored.
+    pub(crate) fn begin(&mut self, columns: &[OutputColumn], rows_max: usize) {
         let columns = columns.iter().map(|column| (column.name.to_string(), column.ty)).collect();
-        self.result = StatementResult { columns, rows_max: most, ..StatementResult::default() };
+        self.result = StatementResult { columns, rows_max, ..StatementResult::default() };
     }
 
     pub(crate) fn raise(&mut self, level: &str, error: SqlError) {
@@ -149,19 +149,19 @@ impl Client for Frame {
     ) -> Result<(), SqlError> {
         // Evaluate the values even if the row is discarded, because evaluation can fail.
         let values = row.to_datums()?;
-        let answer = &mut self.result;
-        answer.count += 1;
-        if answer.rows.len() >= answer.rows_max {
+        let result = &mut self.result;
+        result.count += 1;
+        if result.rows.len() >= result.rows_max {
             return Ok(());
         }
-        if answer.rows.is_empty() {
+        if result.rows.is_empty() {
             let text = |(value, column): (&Datum, &OutputColumn)| match value {
                 Datum::Null => "<NULL>".to_owned(),
                 value => output_string(context, column.ty.id, value),
             };
-            answer.texts = values.iter().zip(columns).map(text).collect();
+            result.texts = values.iter().zip(columns).map(text).collect();
         }
-        answer.rows.push(values);
+        result.rows.push(values);
         Ok(())
     }
 

@@ -109,8 +109,8 @@ async fn run_with_handlers(
     frame.scope.leave(mark);
     let message = backend.with_type_names(&error.fields().message).into_owned();
     frame.warn_of_missing_feature(&error);
-    let told = [("sqlstate", error.state().as_str().to_owned()), ("sqlerrm", message)];
-    for (name, text) in told {
+    let variables = [("sqlstate", error.state().as_str().to_owned()), ("sqlerrm", message)];
+    for (name, text) in variables {
         frame.scope.declare(Variable::plain(name, TypeId::TEXT, Datum::text(text)));
     }
     frame.caught.push(error);
@@ -252,10 +252,10 @@ async fn run_loop(
     frame: &mut Frame,
 ) -> Result<Flow, Failure> {
     let mark = frame.scope.mark();
-    let mut rounds = start_loop(backend, over, frame).await?;
+    let mut state = start_loop(backend, over, frame).await?;
     let mut any = false;
     let flow = loop {
-        if !next_iteration(backend, over, &mut rounds, frame).await? {
+        if !next_iteration(backend, over, &mut state, frame).await? {
             break Flow::Next;
         }
         any = true;
@@ -340,10 +340,10 @@ async fn evaluate_loop_bound(backend: &mut Backend, what: &str, text: &str, fram
 async fn next_iteration(
     backend: &mut Backend,
     over: &Over,
-    rounds: &mut LoopState,
+    state: &mut LoopState,
     frame: &mut Frame,
 ) -> Result<bool, Failure> {
-    match (rounds, over) {
+    match (state, over) {
         (_, Over::While(condition)) => evaluate_condition(backend, condition, frame).await,
         (LoopState::Numbers { next, last, by }, Over::Numbers { variable, .. }) => {
             if if *by > 0 { *next > *last } else { *next < *last } {
@@ -428,16 +428,16 @@ enum LoopState {
 
 /// Returns the value of an expression, whose result must have one column and at most one row.
 pub(crate) fn one_value(frame: &mut Frame) -> Result<(cairn_sql_types::Type, Datum), SqlError> {
-    let answer = &mut frame.result;
-    if answer.columns.len() != 1 {
-        let message = format!("query returned {} columns", answer.columns.len());
+    let result = &mut frame.result;
+    if result.columns.len() != 1 {
+        let message = format!("query returned {} columns", result.columns.len());
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
-    if answer.rows.len() > 1 {
+    if result.rows.len() > 1 {
         return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, "query returned more than one row"));
     }
-    let value = answer.rows.pop().and_then(|mut row| row.pop()).unwrap_or(Datum::Null);
-    Ok((answer.columns[0].1, value))
+    let value = result.rows.pop().and_then(|mut row| row.pop()).unwrap_or(Datum::Null);
+    Ok((result.columns[0].1, value))
 }
 
 fn error_diagnostic(frame: &Frame, item: &str) -> Result<String, SqlError> {

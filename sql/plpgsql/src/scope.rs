@@ -211,7 +211,7 @@ impl Scope {
             (Value::Plain(ty, value), None) => Ok((*ty, value)),
             (Value::Row(row), Some(field)) => {
                 row.is_null = false;
-                let found = row.fields.iter_mut().find(|(own, ..)| own == field);
+                let found = row.fields.iter_mut().find(|(field_name, ..)| field_name == field);
                 let message = || format!("record \"{name}\" has no field \"{field}\"");
                 let found = found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_COLUMN, message()))?;
                 Ok((found.1, &mut found.2))

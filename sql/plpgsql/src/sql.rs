@@ -24,15 +24,15 @@ use crate::frame::{Frame, ResolvedText};
 use crate::interpreter;
 use crate::scope::{Value, Variable};
 
-/// Runs SQL that may refer to variables, and stores at most `most` rows.
+/// Runs SQL that may refer to variables, and stores at most `rows_max` rows.
 pub(crate) async fn run_with_variables(
     backend: &mut Backend,
     text: &str,
-    most: usize,
+    rows_max: usize,
     frame: &mut Frame,
 ) -> Result<(), Failure> {
     if !frame.scope.may_be_referenced(text) {
-        return run_nested_sql(backend, text, &[], &[], most, frame).await;
+        return run_nested_sql(backend, text, &[], &[], rows_max, frame).await;
     }
     let variables = frame.scope.visible_variables();
     let version = backend.catalog_version();
@@ -49,7 +49,7 @@ pub(crate) async fn run_with_variables(
     let types = found.variables.types();
     let types: Vec<TypeId> = found.used.iter().map(|at| types[*at]).collect();
     let values = frame.scope.values(&found.used);
-    run_nested_sql(backend, &found.text, &types, &values, most, frame).await
+    run_nested_sql(backend, &found.text, &types, &values, rows_max, frame).await
 }
 
 /// Resolves which names in a text refer to variables.
@@ -81,16 +81,16 @@ pub(crate) async fn run_nested_sql(
     text: &str,
     types: &[TypeId],
     values: &[Datum],
-    most: usize,
+    rows_max: usize,
     frame: &mut Frame,
 ) -> Result<(), Failure> {
     if !types.is_empty() {
         let prepared = pool_bind::prepare_async(backend, text, types).await.map_err(without_position)?;
-        return run_nested_statement(backend, prepared, values, most, frame).await;
+        return run_nested_statement(backend, prepared, values, rows_max, frame).await;
     }
     for statement in &parse(text).map_err(without_position)? {
         let prepared = pool_bind::bind_simple_async(backend, statement).await.map_err(without_position)?;
-        run_nested_statement(backend, prepared, &[], most, frame).await?;
+        run_nested_statement(backend, prepared, &[], rows_max, frame).await?;
     }
     Ok(())
 }
@@ -99,7 +99,7 @@ async fn run_nested_statement(
     backend: &mut Backend,
     mut prepared: Rc<Prepared>,
     values: &[Datum],
-    most: usize,
+    rows_max: usize,
     frame: &mut Frame,
 ) -> Result<(), Failure> {
     if let Some(Statement::Utility(utility)) = prepared.statement() {
@@ -108,7 +108,7 @@ async fn run_nested_statement(
     let formats = Formats::default();
     let options = ResultOptions { formats: &formats, rows_max: None, describe: false, alone: false };
     let done = loop {
-        frame.begin(prepared.columns().unwrap_or_default(), most);
+        frame.begin(prepared.columns().unwrap_or_default(), rows_max);
         match backend.dispatcher.run_statement(backend, prepared.clone(), values, options, ClientRef::new(frame)).await
         {
             Ok(done) => break done,
@@ -153,7 +153,7 @@ pub(crate) async fn run_static_sql(
 pub(crate) async fn run_dynamic_sql(
     backend: &mut Backend,
     dynamic: &Dynamic,
-    most: usize,
+    rows_max: usize,
     frame: &mut Frame,
 ) -> Result<(), Failure> {
     let (types, values) = match &dynamic.using {
@@ -170,7 +170,7 @@ pub(crate) async fn run_dynamic_sql(
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message).into());
     };
     let text = text.clone();
-    run_nested_sql(backend, &text, &types, &values, most, frame).await
+    run_nested_sql(backend, &text, &types, &values, rows_max, frame).await
 }
 
 /// Assigns the first result row to the targets of INTO.
@@ -264,12 +264,12 @@ pub(crate) async fn cast_for_assignment(
             })?,
         };
         // Preserve the last statement's result, which the caller still needs.
-        let answer = std::mem::take(&mut frame.result);
+        let result = std::mem::take(&mut frame.result);
         let text = format!("SELECT $1::{name}");
         let done = run_nested_sql(backend, &text, &[from.id], &[value], 1, frame).await;
-        let answer = std::mem::replace(&mut frame.result, answer);
+        let result = std::mem::replace(&mut frame.result, result);
         done?;
-        value = answer.rows.into_iter().flatten().next().unwrap_or(Datum::Null);
+        value = result.rows.into_iter().flatten().next().unwrap_or(Datum::Null);
     }
     Ok(coerce_length(value, to, false)?)
 }

@@ -78,13 +78,13 @@ struct TriggerSet {
 impl TriggerSet {
     /// Returns the BEFORE or AFTER triggers that are FOR EACH ROW.
     fn row_triggers(&self, before: bool) -> impl Iterator<Item = &LoadedTrigger> {
-        self.all.iter().filter(move |own| own.trigger.before == before && own.trigger.row)
+        self.all.iter().filter(move |loaded| loaded.trigger.before == before && loaded.trigger.row)
     }
 
     /// Builds a row of the table's live columns from these values.
     fn fields(&self, columns: &[usize], values: &[Datum]) -> Fields {
         let value = |column: usize| {
-            let at = columns.iter().position(|own| *own == column);
+            let at = columns.iter().position(|other| *other == column);
             at.and_then(|at| values.get(at)).cloned().unwrap_or(Datum::Null)
         };
         self.table.live_columns().map(|(at, column)| (column.name.to_string(), column.ty, value(at))).collect()
@@ -105,8 +105,8 @@ pub async fn write_with_triggers(
     options.describe_to(prepared, client);
     let mut frame = Frame::default();
     let implicit = control::enter_implicit_block(backend);
-    let work = FiringStatement { statement: prepared, params, deadline };
-    let done = Box::pin(write_rows_with_triggers(backend, &work, statement, true, &mut frame)).await;
+    let firing = FiringStatement { statement: prepared, params, deadline };
+    let done = Box::pin(write_rows_with_triggers(backend, &firing, statement, true, &mut frame)).await;
     control::leave_implicit_block(backend, implicit);
     frame.flush_messages(client);
     let rows = done?;
@@ -133,8 +133,8 @@ pub async fn stage_with_triggers(
     let mut frame = Frame::default();
     let implicit = control::enter_implicit_block(backend);
     let stage_view = stages::save_stage_view(backend);
-    let work = FiringStatement { statement: prepared, params, deadline };
-    let done = Box::pin(write_rows_with_triggers(backend, &work, statement, true, &mut frame)).await;
+    let firing = FiringStatement { statement: prepared, params, deadline };
+    let done = Box::pin(write_rows_with_triggers(backend, &firing, statement, true, &mut frame)).await;
     stages::restore_stage_view(backend, stage_view);
     control::leave_implicit_block(backend, implicit);
     frame::defer_frame_messages(backend, &mut frame);
@@ -184,7 +184,7 @@ pub async fn insert_with_triggers(
 /// Writes the rows and returns the RETURNING row of each. If `alone` is set, statement-level triggers fire too.
 async fn write_rows_with_triggers(
     backend: &mut Backend,
-    work: &FiringStatement<'_>,
+    firing: &FiringStatement<'_>,
     statement: &Statement,
     alone: bool,
     frame: &mut Frame,
@@ -192,33 +192,33 @@ async fn write_rows_with_triggers(
     let parts = statement.triggered().ok_or_else(|| SqlError::unsupported("triggers for this statement"))?;
     let triggers = load_triggers(backend, &parts)?;
     if alone {
-        fire_statement_triggers(backend, &triggers, true, work.deadline, frame).await?;
+        fire_statement_triggers(backend, &triggers, true, firing.deadline, frame).await?;
     }
-    let rows = rows_for_triggers(backend, work, &parts).await?;
+    let rows = rows_for_triggers(backend, firing, &parts).await?;
     let given_columns = parts.rows.columns.len() - parts.old.len();
     let (mut given, mut old) = (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
     for mut row in rows {
         let before = row.split_off(given_columns);
-        if fire_before_row(backend, &triggers, &parts, &mut row, &before, work.deadline, frame).await? {
+        if fire_before_row(backend, &triggers, &parts, &mut row, &before, firing.deadline, frame).await? {
             given.push(row);
             old.push(before);
         }
     }
-    run_foreign_key_actions(backend, &parts, &old, work.deadline, frame).await?;
+    run_foreign_key_actions(backend, &parts, &old, firing.deadline, frame).await?;
     let upsert = match statement {
         Statement::Insert(insert) if triggers.table.calls_triggers(Event::Update) => insert.upsert(),
         _ => None,
     };
     let written = match upsert {
-        Some(upsert) => upsert_with_triggers(backend, work, &upsert, (&parts, &triggers), given, frame).await?,
+        Some(upsert) => upsert_with_triggers(backend, firing, &upsert, (&parts, &triggers), given, frame).await?,
         None => {
             let write = parts.write_of_changes(&mut given, &old);
-            let written = write_prepared_rows(backend, work, write, given).await?;
-            fire_after_row(backend, &triggers, &parts, written, &old, work.deadline, frame).await?
+            let written = write_prepared_rows(backend, firing, write, given).await?;
+            fire_after_row(backend, &triggers, &parts, written, &old, firing.deadline, frame).await?
         }
     };
     if alone {
-        fire_statement_triggers(backend, &triggers, false, work.deadline, frame).await?;
+        fire_statement_triggers(backend, &triggers, false, firing.deadline, frame).await?;
     }
     Ok(written)
 }
@@ -249,14 +249,14 @@ async fn fire_after_row(
 fn load_triggers(backend: &Backend, parts: &Triggered) -> Result<TriggerSet, SqlError> {
     let catalog = backend.catalog();
     let as_replica = backend.settings.decoded().replica;
-    let is_asked = |own: &&Arc<Trigger>| {
-        own.fires(parts.event, as_replica)
+    let fires = |trigger: &&Arc<Trigger>| {
+        trigger.fires(parts.event, as_replica)
             && (parts.event != Event::Update
-                || own.columns.is_empty()
-                || own.columns.iter().any(|column| parts.assigned.contains(column)))
+                || trigger.columns.is_empty()
+                || trigger.columns.iter().any(|column| parts.assigned.contains(column)))
     };
     let mut all = Vec::new();
-    for trigger in parts.table.triggers.iter().filter(is_asked) {
+    for trigger in parts.table.triggers.iter().filter(fires) {
         let routine = catalog.routine(Oid(trigger.routine));
         let routine = routine.ok_or_else(|| SqlError::internal("trigger function is missing from the catalog"))?;
         all.push(LoadedTrigger {
@@ -279,7 +279,7 @@ async fn fire_statement_triggers(
     deadline: Option<Instant>,
     frame: &mut Frame,
 ) -> Result<(), Failure> {
-    for loaded in triggers.all.iter().filter(|own| own.trigger.before == before && !own.trigger.row) {
+    for loaded in triggers.all.iter().filter(|other| other.trigger.before == before && !other.trigger.row) {
         fire_trigger(backend, triggers, loaded, None, None, deadline, frame).await?;
     }
     Ok(())
@@ -315,10 +315,10 @@ async fn fire_before_row(
 /// Finds and locks the rows of a write: see [`Triggered`]. If several match one target row, the first is used.
 async fn rows_for_triggers(
     backend: &mut Backend,
-    work: &FiringStatement<'_>,
+    firing: &FiringStatement<'_>,
     parts: &Triggered,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
-    let FiringStatement { statement: whole, params, deadline } = *work;
+    let FiringStatement { statement: whole, params, deadline } = *firing;
     backend.begin_statement()?;
     let mut source = statement_fragment(whole, Statement::Query(Box::new(parts.rows.clone())))?;
     if let Some(bound) = &mut source.bound {
@@ -352,11 +352,11 @@ async fn end_trigger_step(backend: &mut Backend, deadline: Option<Instant>) -> R
 /// Writes the given rows. Returns the statement's result rows.
 async fn write_prepared_rows(
     backend: &mut Backend,
-    work: &FiringStatement<'_>,
+    firing: &FiringStatement<'_>,
     write: Statement,
     rows: Vec<Vec<Datum>>,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
-    let FiringStatement { statement: whole, params, deadline } = *work;
+    let FiringStatement { statement: whole, params, deadline } = *firing;
     if rows.is_empty() {
         return Ok(rows);
     }
@@ -398,7 +398,7 @@ async fn write_prepared_rows_locally(
     let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
         let attempt = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
             let mut sink = CollectSink::default();
-            execute_write(&plan, exec, rows, write_options, &mut sink).map(|_| sink.held.rows)
+            execute_write(&plan, exec, rows, write_options, &mut sink).map(|_| sink.pending.rows)
         };
         backend.run_on_core(attempt, params)
     };
@@ -410,7 +410,7 @@ async fn write_prepared_rows_locally(
 /// Runs ON CONFLICT DO UPDATE with UPDATE triggers. Each row is inserted, or else the conflicting row is updated.
 async fn upsert_with_triggers(
     backend: &mut Backend,
-    work: &FiringStatement<'_>,
+    firing: &FiringStatement<'_>,
     upsert: &Upsert,
     (parts, triggers): (&Triggered, &TriggerSet),
     rows: Vec<Vec<Datum>>,
@@ -421,19 +421,19 @@ async fn upsert_with_triggers(
     let nothing = Statement::Update(Box::new(upsert.update(Vec::new()))).triggered();
     let updates =
         load_triggers(backend, &nothing.ok_or_else(|| SqlError::internal("could not split UPDATE for its triggers"))?)?;
-    fire_statement_triggers(backend, &updates, true, work.deadline, frame).await?;
+    fire_statement_triggers(backend, &updates, true, firing.deadline, frame).await?;
     let mut returned = Vec::with_capacity(rows.len());
     for row in rows {
         let mut proposed = vec![Datum::Null; triggers.table.columns.len()];
         parts.new.iter().zip(&row).for_each(|(column, value)| proposed[*column] = value.clone());
         for _ in 0..UPSERT_ATTEMPTS {
-            let written = write_prepared_rows(backend, work, write.clone(), vec![row.clone()]).await?;
+            let written = write_prepared_rows(backend, firing, write.clone(), vec![row.clone()]).await?;
             if !written.is_empty() {
-                returned.extend(fire_after_row(backend, triggers, parts, written, &[], work.deadline, frame).await?);
+                returned.extend(fire_after_row(backend, triggers, parts, written, &[], firing.deadline, frame).await?);
                 break;
             }
             let update = Statement::Update(Box::new(upsert.update(proposed.clone())));
-            let changed = Box::pin(write_rows_with_triggers(backend, work, &update, false, frame)).await?;
+            let changed = Box::pin(write_rows_with_triggers(backend, firing, &update, false, frame)).await?;
             // Without a WHERE clause, the update matches no row only if the conflicting row has been deleted.
             let is_done = !changed.is_empty() || upsert.may_keep();
             returned.extend(changed);
@@ -442,7 +442,7 @@ async fn upsert_with_triggers(
             }
         }
     }
-    fire_statement_triggers(backend, &updates, false, work.deadline, frame).await?;
+    fire_statement_triggers(backend, &updates, false, firing.deadline, frame).await?;
     Ok(returned)
 }
 
@@ -482,7 +482,7 @@ async fn run_foreign_key_actions(
         let text = format!("{verb} WHERE ({}) = ({})", columns.join(", "), places.join(", "));
         let types: Vec<TypeId> = key.target_columns.iter().map(|at| parts.table.columns[*at].ty.id).collect();
         for row in old {
-            let value = |column: &usize| parts.old.iter().position(|own| own == column).map(|at| row[at].clone());
+            let value = |column: &usize| parts.old.iter().position(|other| other == column).map(|at| row[at].clone());
             let values: Vec<Datum> = key.target_columns.iter().filter_map(value).collect();
             if !values.iter().any(Datum::is_null) {
                 sql::run_nested_sql(backend, &text, &types, &values, 0, frame).await?;
@@ -593,9 +593,13 @@ fn returned_row(table: &Table, loaded: &LoadedTrigger, value: Value) -> Result<F
     };
     let columns: Vec<_> = table.live_columns().map(|(_, column)| column).collect();
     if values.len() != columns.len()
-        || values.iter().zip(&columns).any(|((ty, value), own)| *ty != own.ty.id && !value.is_null())
+        || values.iter().zip(&columns).any(|((ty, value), column)| *ty != column.ty.id && !value.is_null())
     {
         return Err(wrong());
     }
-    Ok(columns.into_iter().zip(values).map(|(own, (_, value))| (own.name.to_string(), own.ty, value)).collect())
+    Ok(columns
+        .into_iter()
+        .zip(values)
+        .map(|(column, (_, value))| (column.name.to_string(), column.ty, value))
+        .collect())
 }

@@ -89,13 +89,9 @@ fn combine_rules(select: &Select, grouping: &Grouping) -> Option<Vec<Combine>> {
 }
 
 /// Combines the rows that have equal grouping keys. `columns` has the rule for each column.
-pub fn merge_groups(
-    answers: Vec<Vec<Datum>>,
-    columns: &[Combine],
-    types: &[TypeId],
-) -> Result<Vec<Vec<Datum>>, SqlError> {
+pub fn merge_groups(rows: Vec<Vec<Datum>>, columns: &[Combine], types: &[TypeId]) -> Result<Vec<Vec<Datum>>, SqlError> {
     let mut groups: BTreeMap<Vec<u8>, Vec<Datum>> = BTreeMap::new();
-    for row in answers {
+    for row in rows {
         let mut key = Vec::new();
         let mut writer = KeyWriter::new(&mut key);
         for ((value, ty), _) in row.iter().zip(types).zip(columns).filter(|(_, column)| **column == Combine::Key) {

@@ -35,8 +35,8 @@ pub struct TableLocation {
 
 impl TableLocation {
     /// Returns the location on these replica sets, or `None` if there are none.
-    pub fn of(tier: Option<&str>, clusters: &[Arc<str>]) -> Option<Self> {
-        (!clusters.is_empty()).then(|| Self { tier: tier.unwrap_or_default().to_owned(), sets: clusters.to_vec() })
+    pub fn of(tier: Option<&str>, set_names: &[Arc<str>]) -> Option<Self> {
+        (!set_names.is_empty()).then(|| Self { tier: tier.unwrap_or_default().to_owned(), sets: set_names.to_vec() })
     }
 
     /// Returns a location on these replica sets, in the table's tier.
@@ -71,10 +71,10 @@ fn is_replicated_to(table: &Table, location: &TableLocation) -> bool {
 }
 
 /// Returns whether the coordinator must enforce a foreign key after one of its tables has moved.
-pub fn is_cross_shard_after_move(own: &Table, key: &ForeignKey, target: &Table) -> bool {
-    let is_here = own.clusters.is_empty() && target.clusters.is_empty();
+pub fn is_cross_shard_after_move(table: &Table, key: &ForeignKey, target: &Table) -> bool {
+    let is_local = table.clusters.is_empty() && target.clusters.is_empty();
     // Tables that were co-located are now either separated, or their replica set has dropped the constraint.
-    !is_here && (key.target != own.oid || is_apart(own, key, target))
+    !is_local && (key.target != table.oid || is_apart(table, key, target))
 }
 
 /// Returns the same placement without the replica sets that have no rows, from which the table may be dropped at any

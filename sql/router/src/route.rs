@@ -134,8 +134,8 @@ pub fn route_statement(
     // Every replica set has the global tables.
     mentions.retain(|mention| mention.table.copies.is_empty());
     let routes = mentions.iter().map(|mention| route_table(context, mention, params)).collect::<Result<Vec<_>, _>>()?;
-    let is_asked = |set: &&Arc<str>| routes.is_empty() || routes.iter().any(|route| route.sets.contains(set));
-    let sets = location.sets.iter().filter(is_asked).cloned().collect();
+    let is_needed = |set: &&Arc<str>| routes.is_empty() || routes.iter().any(|route| route.sets.contains(set));
+    let sets = location.sets.iter().filter(is_needed).cloned().collect();
     let buckets = routes.iter().map(|route| route.buckets).max().unwrap_or(BUCKETS.into());
     Ok((Route { sets, buckets }, mentions.len()))
 }

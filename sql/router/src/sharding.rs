@@ -42,19 +42,19 @@ pub fn set_for_values(table: &Table, values: &[Datum]) -> Result<usize, SqlError
 }
 
 /// Returns the position of the replica set that owns an encoded distribution key.
-pub fn set_for_key(table: &Table, place: &[u8]) -> Result<usize, SqlError> {
+pub fn set_for_key(table: &Table, key: &[u8]) -> Result<usize, SqlError> {
     let Some(spread) = &table.spread else { return Ok(0) };
-    let mut reader = KeyReader::new(place);
+    let mut reader = KeyReader::new(key);
     if let Some(column) = distribution_columns(table).first() {
         decode_key(table.columns[*column].ty.id, KeyOrder::ASC, &mut reader)?;
     }
-    let first = place.len() - reader.rest().len();
-    Ok(spread.cluster(bucket_of(place), &place[..first]))
+    let first = key.len() - reader.rest().len();
+    Ok(spread.cluster(bucket_of(key), &key[..first]))
 }
 
 /// Returns the bucket of an encoded distribution key.
-pub(crate) fn bucket_of(place: &[u8]) -> u16 {
-    (crc32c::crc32c(place) % u32::from(BUCKETS)) as u16
+pub(crate) fn bucket_of(key: &[u8]) -> u16 {
+    (crc32c::crc32c(key) % u32::from(BUCKETS)) as u16
 }
 
 /// Returns the maximum number of rows per remote statement for this number of columns.

@@ -150,17 +150,17 @@ impl Core {
         self.inner.has_failed()
     }
 
-    /// Publishes this core's data to `hosts` reader cores.
+    /// Publishes this core's data to `readers` reader cores.
     #[inline]
-    pub fn publish_to_readers(&self, hosts: usize) -> Arc<CatalogSnapshot> {
-        self.inner.publish_to_readers(hosts)
+    pub fn publish_to_readers(&self, readers: usize) -> Arc<CatalogSnapshot> {
+        self.inner.publish_to_readers(readers)
     }
 
-    /// Sets the snapshot for the reader core's next statement. `reshaped` means that the schema has changed since the
+    /// Sets the snapshot for the reader core's next statement. `schema_changed` means that DDL has committed since the
     /// last one.
     #[inline]
-    pub fn set_read_snapshot(&self, look: Look, reshaped: bool, catalog_snapshot: &CatalogSnapshot) {
-        self.inner.set_read_snapshot(look, reshaped, catalog_snapshot)
+    pub fn set_read_snapshot(&self, guard: Look, schema_changed: bool, catalog_snapshot: &CatalogSnapshot) {
+        self.inner.set_read_snapshot(guard, schema_changed, catalog_snapshot)
     }
 
     /// Returns whether an offloaded session on this reader core has started a fast-path statement since the last call.
@@ -191,8 +191,8 @@ impl Core {
 
     /// Returns whether a replica set stores rows of any table.
     #[inline]
-    pub fn is_used(&self, cluster: &str) -> bool {
-        self.inner.is_used(cluster)
+    pub fn is_used(&self, set_name: &str) -> bool {
+        self.inner.is_used(set_name)
     }
 
     /// Returns whether remote replica sets store tables or may do so.
@@ -213,10 +213,10 @@ impl Core {
         self.inner.refresh()
     }
 
-    /// Takes the shard from the read-only sessions, and replaces it with `instead`, which is poisoned.
+    /// Takes the shard from the read-only sessions, and replaces it with `placeholder`, which is poisoned.
     #[inline]
-    pub fn take_shard(&self, instead: Shard) -> Shard {
-        self.inner.take_shard(instead)
+    pub fn take_shard(&self, placeholder: Shard) -> Shard {
+        self.inner.take_shard(placeholder)
     }
 
     /// Rebalances all databases until no work is left. The server calls this periodically.
@@ -278,8 +278,8 @@ impl Core {
 
     /// Returns whether a replica set stores no rows, and no transaction that could involve it is committing or
     /// prepared.
-    pub fn can_remove_replica_set(&self, cluster: &str) -> bool {
-        replica_sets::can_remove_replica_set(&self.inner, cluster)
+    pub fn can_remove_replica_set(&self, set_name: &str) -> bool {
+        replica_sets::can_remove_replica_set(&self.inner, set_name)
     }
 
     /// Returns the cluster id, by which other replica sets identify this database. It is generated and stored on first

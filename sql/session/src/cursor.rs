@@ -68,12 +68,12 @@ pub(crate) struct Cursor {
 enum CursorRows {
     /// Streamed from the query. `current` is the row that the cursor is on, if any.
     Streaming {
-        held: PendingRows,
+        pending: PendingRows,
         current: Option<Vec<Datum>>,
     },
     /// Streamed from the query, with all earlier rows buffered.
     Buffered {
-        held: PendingRows,
+        pending: PendingRows,
         rows: Vec<Vec<Datum>>,
         ended: bool,
     },
@@ -150,10 +150,10 @@ pub(crate) async fn declare_cursor(
         CursorRows::Materialized(materialize_rows(backend, running, deadline).await?)
     } else {
         let more = Some(suspended::suspend_query(backend, running));
-        let held = PendingRows { more, ..PendingRows::default() };
+        let pending = PendingRows { more, ..PendingRows::default() };
         match scroll.is_none() && supports_backward_scan(query) {
-            true => CursorRows::Buffered { held, rows: Vec::new(), ended: false },
-            false => CursorRows::Streaming { held, current: None },
+            true => CursorRows::Buffered { pending, rows: Vec::new(), ended: false },
+            false => CursorRows::Streaming { pending, current: None },
         }
     };
     let scroll = scroll.unwrap_or_else(|| supports_backward_scan(query));
@@ -288,8 +288,8 @@ async fn fetch_from_cursor(
     }
     let options = ResultOptions { describe: false, ..options };
     let (mut count, mut gathered) = (0, Vec::new());
-    let mut walk = cursor.start_fetch(step);
-    while let Some(mut row) = next_cursor_row(backend, cursor, &mut walk, deadline).await? {
+    let mut progress = cursor.start_fetch(step);
+    while let Some(mut row) = next_cursor_row(backend, cursor, &mut progress, deadline).await? {
         count += 1;
         if is_move {
             continue;
@@ -312,40 +312,40 @@ async fn fetch_from_cursor(
 async fn next_cursor_row(
     backend: &mut Backend,
     cursor: &mut Cursor,
-    walk: &mut FetchProgress,
+    progress: &mut FetchProgress,
     deadline: Option<Instant>,
 ) -> Result<Option<Vec<Datum>>, Failure> {
     match &mut cursor.rows {
         CursorRows::Materialized(spool) => {
-            let Some(row) = walk.next_materialized(&mut cursor.at, spool.len()) else { return Ok(None) };
+            let Some(row) = progress.next_materialized(&mut cursor.at, spool.len()) else { return Ok(None) };
             if let Some(mut rows) = spool.recent(row - 1, 1) {
                 return Ok(rows.pop());
             }
-            let mut spool_away = std::mem::replace(spool, backend.core.analytics.spool());
-            let read = backend.core.analytics.compute(move || (spool_away.get(row - 1, 1), spool_away));
+            let mut taken = std::mem::replace(spool, backend.core.analytics.spool());
+            let read = backend.core.analytics.compute(move || (taken.get(row - 1, 1), taken));
             // This wait is not interruptible, because the task owns the spool.
             let (found, back) = read.await?;
             *spool = back;
             Ok(found?.and_then(|mut rows| rows.pop()))
         }
-        CursorRows::Buffered { held, rows, ended } => {
-            let wanted = walk.rows_needed(cursor.at);
+        CursorRows::Buffered { pending, rows, ended } => {
+            let wanted = progress.rows_needed(cursor.at);
             while rows.len() < wanted && !*ended {
-                match suspended::next_pending_row(backend, held, deadline).await? {
+                match suspended::next_pending_row(backend, pending, deadline).await? {
                     Some(row) => rows.push(row),
                     None => *ended = true,
                 }
             }
-            let found = walk.next_materialized(&mut cursor.at, rows.len());
+            let found = progress.next_materialized(&mut cursor.at, rows.len());
             let row = found.and_then(|row| rows.get(row - 1).cloned());
             if rows.len() * cursor.columns.len().max(1) > BUFFERED_VALUES_MAX && found == Some(rows.len()) && !*ended {
-                cursor.rows = CursorRows::Streaming { held: std::mem::take(held), current: row.clone() };
+                cursor.rows = CursorRows::Streaming { pending: std::mem::take(pending), current: row.clone() };
                 cursor.scroll = false;
             }
             Ok(row)
         }
         CursorRows::Changes(changes) => {
-            while let StreamAction::Next { wanted } = walk.next_streamed(cursor.at) {
+            while let StreamAction::Next { wanted } = progress.next_streamed(cursor.at) {
                 let Some(key) = changes::next_change(backend, changes, deadline).await? else { break };
                 cursor.at += 1;
                 if wanted {
@@ -354,11 +354,11 @@ async fn next_cursor_row(
             }
             Ok(None)
         }
-        CursorRows::Streaming { held, current } => loop {
-            match walk.next_streamed(cursor.at) {
+        CursorRows::Streaming { pending, current } => loop {
+            match progress.next_streamed(cursor.at) {
                 StreamAction::Nothing => return Ok(None),
                 StreamAction::Current => return Ok(current.clone()),
-                StreamAction::Next { wanted } => match suspended::next_pending_row(backend, held, deadline).await? {
+                StreamAction::Next { wanted } => match suspended::next_pending_row(backend, pending, deadline).await? {
                     Some(row) => {
                         cursor.at += 1;
                         *current = Some(row.clone());
@@ -369,7 +369,7 @@ async fn next_cursor_row(
                     None => {
                         // Move past the last row, but only once.
                         cursor.at += usize::from(current.take().is_some() || cursor.at == 0);
-                        walk.end();
+                        progress.end();
                         return Ok(None);
                     }
                 },
@@ -380,11 +380,11 @@ async fn next_cursor_row(
 
 /// Buffers all remaining rows, so that a position can be counted from the end.
 async fn buffer_all_rows(backend: &mut Backend, cursor: &mut Cursor, deadline: Option<Instant>) -> Result<(), Failure> {
-    let CursorRows::Buffered { held, rows, ended } = &mut cursor.rows else {
+    let CursorRows::Buffered { pending, rows, ended } = &mut cursor.rows else {
         return Ok(());
     };
     while !*ended {
-        match suspended::next_pending_row(backend, held, deadline).await? {
+        match suspended::next_pending_row(backend, pending, deadline).await? {
             Some(row) => rows.push(row),
             None => *ended = true,
         }
@@ -562,8 +562,8 @@ mod tests {
     /// Returns the row numbers that a cursor over `len` materialized rows yields, and its final position.
     fn fetched(at: usize, len: usize, step: Step) -> (Vec<usize>, usize) {
         let left = if let Step::Forward(count) | Step::Backward(count) = step { count } else { 1 };
-        let (mut walk, mut at) = (FetchProgress { step, left }, at);
-        let rows = std::iter::from_fn(|| walk.next_materialized(&mut at, len)).collect();
+        let (mut progress, mut at) = (FetchProgress { step, left }, at);
+        let rows = std::iter::from_fn(|| progress.next_materialized(&mut at, len)).collect();
         (rows, at)
     }
 
@@ -582,10 +582,10 @@ mod tests {
 
     #[test]
     fn rows_to_come_are_passed_or_returned() {
-        let mut walk = FetchProgress { step: Step::To(3), left: 1 };
-        assert_eq!(walk.next_streamed(1), StreamAction::Next { wanted: false });
-        assert_eq!(walk.next_streamed(2), StreamAction::Next { wanted: true });
-        assert_eq!(walk.next_streamed(3), StreamAction::Nothing);
+        let mut progress = FetchProgress { step: Step::To(3), left: 1 };
+        assert_eq!(progress.next_streamed(1), StreamAction::Next { wanted: false });
+        assert_eq!(progress.next_streamed(2), StreamAction::Next { wanted: true });
+        assert_eq!(progress.next_streamed(3), StreamAction::Nothing);
         assert_eq!(FetchProgress { step: Step::To(2), left: 1 }.next_streamed(2), StreamAction::Current);
         assert_eq!(
             FetchProgress { step: Step::Forward(1), left: 1 }.next_streamed(2),

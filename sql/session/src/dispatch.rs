@@ -92,17 +92,17 @@ async fn run_data_statement(
     options: ResultOptions<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    let reaches_out = backend.accesses_remote_tables(&prepared);
-    let lone_read =
-        options.alone && matches!(backend.state, TransactionState::Idle) && is_plain_read(&prepared) && !reaches_out;
+    let is_remote = backend.accesses_remote_tables(&prepared);
+    let is_autocommit_read =
+        options.alone && matches!(backend.state, TransactionState::Idle) && is_plain_read(&prepared) && !is_remote;
     if in_doubt::has_in_doubt_transactions(backend) && matches!(backend.state, TransactionState::Idle) {
         // Resolve in-doubt transactions first, or they would commit after this transaction's snapshot.
         in_doubt::wait_for_in_doubt_writes(backend, &prepared, backend.statement_deadline()).await?;
     }
-    backend.ensure_transaction(lone_read.then_some(Access::ReadOnly))?;
+    backend.ensure_transaction(is_autocommit_read.then_some(Access::ReadOnly))?;
     backend.begin_statement()?;
     let deadline = backend.statement_deadline();
-    let mut prepared = match lone_read {
+    let mut prepared = match is_autocommit_read {
         true => {
             if in_doubt::has_in_doubt_transactions(backend)
                 && in_doubt::wait_for_in_doubt_writes(backend, &prepared, deadline).await?
@@ -113,7 +113,7 @@ async fn run_data_statement(
         }
         false => locks::lock_statement_tables(backend, prepared, deadline).await?,
     };
-    if lone_read && backend.accesses_remote_tables(&prepared) {
+    if is_autocommit_read && backend.accesses_remote_tables(&prepared) {
         prepared = locks::lock_statement_tables(backend, prepared, deadline).await?;
     }
     // A statement that writes in one step can check deferred constraints as it goes. Functions, triggers and
@@ -160,7 +160,7 @@ async fn run_data_statement(
         },
         None => Completed::Empty,
     };
-    if lone_read && backend.side_effects.is_empty() {
+    if is_autocommit_read && backend.side_effects.is_empty() {
         let has_participants = backend.core.has_remote_tiers() && backend.remote.has_participants(backend);
         // A query that is still running on the pool may yet have side effects.
         if let (Completed::Tag(_), TransactionState::Implicit(active)) = (&completed, &mut backend.state) {

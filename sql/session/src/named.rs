@@ -29,11 +29,11 @@ impl<T> Named<T> {
     }
 
     /// Inserts a value, replacing any with the same name.
-    pub(crate) fn insert(&mut self, name: &str, thing: T) {
+    pub(crate) fn insert(&mut self, name: &str, value: T) {
         if name.is_empty() {
-            self.unnamed = Some(thing);
+            self.unnamed = Some(value);
         } else {
-            self.named.insert(name.to_owned(), thing);
+            self.named.insert(name.to_owned(), value);
         }
     }
 
@@ -50,11 +50,11 @@ impl<T> Named<T> {
     }
 
     pub(crate) fn retain(&mut self, keep: impl Fn(&T) -> bool) {
-        if self.unnamed.as_ref().is_some_and(|thing| !keep(thing)) {
+        if self.unnamed.as_ref().is_some_and(|value| !keep(value)) {
             self.unnamed = None;
         }
         if !self.named.is_empty() {
-            self.named.retain(|_, thing| keep(thing));
+            self.named.retain(|_, value| keep(value));
         }
     }
 

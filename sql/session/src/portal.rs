@@ -169,12 +169,12 @@ pub(crate) fn check_new_statement(backend: &Backend, name: &str) -> Result<(), S
 pub(crate) fn new_named_statement(backend: &Backend, prepared: Rc<Prepared>) -> Result<NamedStatement, SqlError> {
     dispatch::check_not_failed(backend, &prepared)?;
     let columns = result_columns(backend, &prepared);
-    let made = backend.settings.decoded().eval.statement_start;
+    let prepared_at = backend.settings.decoded().eval.statement_start;
     Ok(NamedStatement {
         params: prepared.params().into(),
         columns,
         prepared: prepared.into(),
-        prepared_at: made,
+        prepared_at,
         from_sql: None,
     })
 }

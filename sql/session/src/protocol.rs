@@ -86,7 +86,7 @@ impl Session {
                     },
                 }
             }
-            PortalState::Rows(held) => resume_portal(backend, &statement, held, &formats, rows_max, client).await,
+            PortalState::Rows(pending) => resume_portal(backend, &statement, pending, &formats, rows_max, client).await,
             PortalState::Done => Ok(Completed::Tag(done_tag(&statement))),
         };
         // BEGIN, COMMIT and DISCARD may have closed the portal.
@@ -97,10 +97,10 @@ impl Session {
         match completed? {
             Completed::Tag(tag) => client.command_complete(&tag),
             Completed::Empty => client.empty_query(),
-            Completed::Suspended(held) => {
+            Completed::Suspended(pending) => {
                 client.portal_suspended();
                 if let Some(portal) = portal {
-                    portal.progress = PortalState::Rows(held);
+                    portal.progress = PortalState::Rows(pending);
                 }
             }
         }
@@ -209,19 +209,26 @@ async fn run_and_commit(
 async fn resume_portal(
     backend: &mut Backend,
     statement: &NamedStatement,
-    mut held: PendingRows,
+    mut pending: PendingRows,
     formats: &Formats,
     rows_max: Option<u64>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     dispatch::check_not_failed(backend, &statement.prepared.borrow())?;
     let columns = statement.columns.clone().unwrap_or_else(|| [].into());
-    let most = rows_max.unwrap_or(u64::MAX);
-    let sent =
-        suspended::send_pending_rows(backend, &mut held, &columns, formats, most, backend.statement_deadline(), client)
-            .await?;
-    Ok(match held.rows.is_empty() && held.more.is_none() {
-        false => Completed::Suspended(held),
+    let limit = rows_max.unwrap_or(u64::MAX);
+    let sent = suspended::send_pending_rows(
+        backend,
+        &mut pending,
+        &columns,
+        formats,
+        limit,
+        backend.statement_deadline(),
+        client,
+    )
+    .await?;
+    Ok(match pending.rows.is_empty() && pending.more.is_none() {
+        false => Completed::Suspended(pending),
         true => match &**statement.prepared.borrow() {
             write if write.statement().is_some_and(|write| write.target().is_some()) => {
                 Completed::Tag(modify::write_tag(write, sent)?)

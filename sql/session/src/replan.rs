@@ -67,20 +67,20 @@ pub(crate) fn would_wait_for_ddl(backend: &mut Backend, prepared: &Prepared) -> 
     if in_doubt::tables_have_in_doubt_ddl(backend, prepared) {
         return true;
     }
-    let is_lone_read = matches!(backend.state, TransactionState::Idle)
+    let is_autocommit_read = matches!(backend.state, TransactionState::Idle)
         && is_plain_read(prepared)
         && !backend.accesses_remote_tables(prepared);
-    if is_lone_read
+    if is_autocommit_read
         && !prepared.escalation_backoff.is_active()
         && matches!(select::choose_executor(backend, prepared), Ok(Route::Short(_)))
     {
         // The read takes no locks unless it escalates to the analytics executor.
         return false;
     }
-    let (own, objects) =
+    let (txn, objects) =
         (backend.state.active_ref().map(|active| &active.txn), backend.database.catalog_spaces.objects);
     let mut keys = prepared.tables().iter().map(|used| table_lock_key(used.table));
-    backend.core.with_shard(|shard| keys.any(|key| shard.would_wait(own, objects, &key, LockMode::KeyShare)))
+    backend.core.with_shard(|shard| keys.any(|key| shard.would_wait(txn, objects, &key, LockMode::KeyShare)))
 }
 
 /// Locks a statement's tables until the transaction ends, which outside a block is at the next Sync. Returns the

@@ -23,7 +23,7 @@ pub trait Services {
     /// Collects old versions of all engines now (VACUUM).
     fn collect(&self) -> LocalFuture<Result<(), String>>;
     /// Connects to the leader of another replica set, at its configured address or through `addresses`.
-    fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>>;
+    fn reach(&self, set_name: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>>;
     /// Returns whether the named replica set is a shard on one of this server's own cores.
     fn has_shard(&self, _: &str) -> bool {
         false
@@ -68,8 +68,8 @@ impl Runtime for Adapter {
         self.0.collect()
     }
 
-    fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
-        self.0.reach(cluster, addresses)
+    fn reach(&self, set_name: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
+        self.0.reach(set_name, addresses)
     }
 
     fn has_shard(&self, name: &str) -> bool {

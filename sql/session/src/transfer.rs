@@ -56,13 +56,13 @@ impl Session {
         let backend = &mut self.backend;
         backend.consecutive_reads = 0;
         let decoded = backend.settings.decoded();
-        let bound = !matches!(backend.state, TransactionState::Idle)
+        let is_pinned = !matches!(backend.state, TransactionState::Idle)
             || backend.is_listening()
             || !backend.session_state.get().cursors.is_empty()
             || backend.temporary_objects().is_some()
             || decoded.idle_session_timeout_ms > 0
             || backend.session_state.get().statements.with_names().count() > STATEMENTS_MAX;
-        if bound || backend.remote.is_fast_path_closed(backend) {
+        if is_pinned || backend.remote.is_fast_path_closed(backend) {
             return None;
         }
         // A statement that the reader core does not have makes the session return to the primary core.

@@ -42,8 +42,8 @@ impl<'a, C: Client> FileClient<'a, C> {
             true => FileReader::open(&path).map(OpenFile::Reader),
             false => FileWriter::create(&path).map(OpenFile::Writer),
         };
-        let way = analytics.compute(open).await??;
-        Ok(Self { client, analytics, file: Some(way), buffer: Vec::new(), error: None })
+        let file = analytics.compute(open).await??;
+        Ok(Self { client, analytics, file: Some(file), buffer: Vec::new(), error: None })
     }
 
     /// Completes the file after a successful COPY. Otherwise returns the underlying error.
@@ -64,14 +64,14 @@ impl<'a, C: Client> FileClient<'a, C> {
         &mut self,
         work: impl FnOnce(&mut OpenFile) -> Result<T, SqlError> + Send + 'static,
     ) -> io::Result<T> {
-        let Some(mut way) = self.file.take() else { return Err(io::Error::other("the file is closed")) };
+        let Some(mut file) = self.file.take() else { return Err(io::Error::other("the file is closed")) };
         let done = self.analytics.compute(move || {
-            let done = work(&mut way);
-            (way, done)
+            let done = work(&mut file);
+            (file, done)
         });
         let failed = match done.await {
-            Ok((way, Ok(value))) => {
-                self.file = Some(way);
+            Ok((file, Ok(value))) => {
+                self.file = Some(file);
                 return Ok(value);
             }
             Ok((_, Err(error))) | Err(error) => error,
@@ -140,7 +140,7 @@ impl<C: Client> Client for FileClient<'_, C> {
 
     async fn relieve(&mut self) -> io::Result<()> {
         let data = std::mem::take(&mut self.buffer);
-        self.with_file_on_pool(move |way| match way {
+        self.with_file_on_pool(move |file| match file {
             OpenFile::Writer(writer) => writer.write(&data),
             OpenFile::Reader(_) => Ok(()),
         })
@@ -148,7 +148,7 @@ impl<C: Client> Client for FileClient<'_, C> {
     }
 
     async fn copy_input(&mut self) -> io::Result<CopyInput> {
-        let read = |way: &mut OpenFile| match way {
+        let read = |file: &mut OpenFile| match file {
             OpenFile::Reader(reader) => reader.read(PIECE_BYTES),
             OpenFile::Writer(_) => Ok(Vec::new()),
         };

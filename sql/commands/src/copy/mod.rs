@@ -97,8 +97,8 @@ async fn copy_with_client(
     client: &mut impl Client,
 ) -> Result<Tag, Failure> {
     // Without ENCODING, the data is in the client encoding.
-    let own = Some(backend.encoding()).filter(|own| !own.is_plain());
-    let format = CopyFormat { encoding: copy.format.encoding.or(own), ..copy.format.clone() };
+    let encoding = Some(backend.encoding()).filter(|encoding| !encoding.is_plain());
+    let format = CopyFormat { encoding: copy.format.encoding.or(encoding), ..copy.format.clone() };
     match &copy.source {
         CopySource::Table(table, columns) if copy.from => {
             let mut target = copy_target(backend, table, columns, copy.filter.as_ref())?;
@@ -259,7 +259,11 @@ pub(crate) fn copy_target(
     columns: &[usize],
     filter: Option<&(RelId, Expr)>,
 ) -> Result<CopyTarget, SqlError> {
-    if table.triggers.iter().any(|own| !own.row && own.fires(Event::Insert, backend.settings.decoded().replica)) {
+    if table
+        .triggers
+        .iter()
+        .any(|trigger| !trigger.row && trigger.fires(Event::Insert, backend.settings.decoded().replica))
+    {
         return Err(SqlError::unsupported("COPY into a table with triggers FOR EACH STATEMENT"));
     }
     let plan = copy_plan(backend, table, columns, filter, &backend.catalog())?;

@@ -38,9 +38,9 @@ pub(crate) async fn copy_out(
         CopySource::Query(query) => ((**query).clone(), None),
         CopySource::Table(table, columns) => copy_query(backend, table, columns)?,
     };
-    let own = prepared.as_deref().unwrap_or(outer);
+    let statement = prepared.as_deref().unwrap_or(outer);
     let columns = query.columns.clone();
-    let mut running = stages::start_inner_query(backend, &query, own, params, deadline).await?;
+    let mut running = stages::start_inner_query(backend, &query, statement, params, deadline).await?;
     if format.parquet {
         let copied = parquet::copy_out_parquet(backend, &mut running.rows, &columns, deadline, client).await?;
         backend.absorb_reads(&running.reads);

@@ -178,10 +178,10 @@ impl DdlContext<'_> {
         self.check_row_type_unused(table)?;
         let mut changed = (**table).clone();
         let has_key = table.primary_key().contains(&column);
-        let gone: Vec<_> = changed.indexes.iter().filter(|index| index.uses(table, column)).cloned().collect();
-        for index in gone {
+        let dropped: Vec<_> = changed.indexes.iter().filter(|index| index.uses(table, column)).cloned().collect();
+        for index in dropped {
             self.edit.drop_space(index.space).map_err(stop_from_catalog_error)?;
-            changed.indexes.retain(|own| own.oid != index.oid);
+            changed.indexes.retain(|other| other.oid != index.oid);
         }
         if has_key {
             changed = self.without_primary_key(&changed)?;
@@ -189,7 +189,7 @@ impl DdlContext<'_> {
         let name = &table.columns[column].name;
         changed.checks.retain(|check| !check_text::uses(&check.expression, name));
         changed.foreign_keys.retain(|key| !key.columns.contains(&column));
-        changed.statistics.retain(|own| !own.uses(table, column));
+        changed.statistics.retain(|other| !other.uses(table, column));
         for sequence in self.owned_sequences(table.oid, Some(column)) {
             self.drop_sequence(sequence)?;
         }
@@ -226,11 +226,11 @@ impl DdlContext<'_> {
         for index in &mut changed.indexes {
             *index = Arc::new(index.with_column_renamed(old, name));
         }
-        for own in &mut changed.statistics {
-            *own = Arc::new(own.with_column_renamed(old, name));
+        for item in &mut changed.statistics {
+            *item = Arc::new(item.with_column_renamed(old, name));
         }
-        for own in &mut changed.triggers {
-            *own = Arc::new(own.with_column_renamed(old, name));
+        for item in &mut changed.triggers {
+            *item = Arc::new(item.with_column_renamed(old, name));
         }
         changed.columns[column].name = name.into();
         self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
@@ -358,8 +358,8 @@ impl DdlContext<'_> {
 
     fn drop_constraint(&mut self, table: &Arc<Table>, name: &str, if_exists: bool, cascade: bool) -> Result<(), Stop> {
         let mut changed = (**table).clone();
-        if let TableKey::Primary { name: own, .. } = &table.key
-            && **own == *name
+        if let TableKey::Primary { name: other, .. } = &table.key
+            && **other == *name
         {
             self.drop_views_by_key(table, name, cascade)?;
             self.drop_references(table, name, table.primary_key(), cascade)?;
@@ -370,7 +370,7 @@ impl DdlContext<'_> {
             let columns = index.plain_columns().unwrap_or_default();
             self.drop_references(table, name, &columns, cascade)?;
             let mut changed = (*self.table(table.oid)?).clone();
-            changed.indexes.retain(|own| own.oid != index.oid);
+            changed.indexes.retain(|other| other.oid != index.oid);
             self.edit.drop_space(index.space).map_err(stop_from_catalog_error)?;
             return self.edit.put_table(changed).map_err(stop_from_catalog_error).map(drop);
         }
@@ -424,7 +424,7 @@ impl DdlContext<'_> {
             }
             self.notice(format!("drop cascades to constraint {} on table {}", key.name, other.name));
             let mut changed = (*other).clone();
-            changed.foreign_keys.retain(|own| own.oid != *oid);
+            changed.foreign_keys.retain(|existing| existing.oid != *oid);
             self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
         }
         Ok(())

@@ -68,13 +68,13 @@ pub async fn change_catalog(
 ) -> Result<String, Failure> {
     let before = backend.state.active_ref().map(|active| (active.catalog.clone(), active.temporary.clone()));
     let changed = loop {
-        let setback = match try_catalog_changes(backend, changes, temporary, deadline).await {
+        let interruption = match try_catalog_changes(backend, changes, temporary, deadline).await {
             Ok(changed) => break changed,
-            Err(setback) => setback,
+            Err(interruption) => interruption,
         };
         let active = backend.state.active().expect("a transaction is running");
         (active.catalog, active.temporary) = before.clone().unwrap_or_default();
-        match setback {
+        match interruption {
             Interruption::Retry(stop) => backend.wait_and_restart(stop, deadline).await?,
             Interruption::Failed(failure) => return Err(failure),
         }
@@ -121,10 +121,10 @@ pub(crate) fn try_catalog_change(
     temporary: bool,
     change: impl Fn(&mut DdlContext<'_>) -> DdlResult,
 ) -> Result<(ChangeResult, Vec<Task>), Stop> {
-    let own_schema = backend.temporary_schema();
-    let had_own = backend.temporary_objects().is_some();
+    let temporary_schema = backend.temporary_schema();
+    let had_temporary = backend.temporary_objects().is_some();
     let (core, base, bind) = (backend.core.clone(), backend.catalog(), backend.bind_settings());
-    let (changed, begun, tasks, mut catalog) = backend.run_ddl_step(&base, |data| {
+    let (changed, new_counters, tasks, mut catalog) = backend.run_ddl_step(&base, |data| {
         let DataContext { shard, txn, eval, row_ids, scratch, .. } = data;
         let mut edit = Edit::new(shard, txn, &base);
         edit.temporary = temporary;
@@ -139,23 +139,23 @@ pub(crate) fn try_catalog_change(
             bind: &bind,
             notices: Vec::new(),
             sequences: Vec::new(),
-            temporary_schema: own_schema,
+            temporary_schema,
             new_counters: Vec::new(),
             tasks: Vec::new(),
         };
         let tag = change(&mut ddl)?;
-        let DdlContext { notices, sequences, new_counters: begun, tasks, edit, .. } = ddl;
-        Ok::<_, Stop>((ChangeResult { tag, notices, sequences }, begun, tasks, edit.into_catalog()))
+        let DdlContext { notices, sequences, new_counters, tasks, edit, .. } = ddl;
+        Ok::<_, Stop>((ChangeResult { tag, notices, sequences }, new_counters, tasks, edit.into_catalog()))
     })?;
     let mut sequences = core.sequences.borrow_mut();
-    for (place, start) in begun {
+    for (place, start) in new_counters {
         sequences.set(place, Position { last: start, called: false });
     }
     drop(sequences);
-    let own = catalog.take_temporary(own_schema, core.next_temporary_version());
+    let objects = catalog.take_temporary(temporary_schema, core.next_temporary_version());
     let active = backend.state.active().expect("a transaction is running");
-    if had_own || own.is_some() {
-        active.temporary = Some(own.map(Arc::new));
+    if had_temporary || objects.is_some() {
+        active.temporary = Some(objects.map(Arc::new));
     }
     if !temporary {
         active.catalog = Some(Arc::new(catalog));

@@ -16,9 +16,9 @@ use crate::ddl::{DdlContext, DdlResult, stop_from_catalog_error};
 /// Returns the tables whose columns or indexes use these collations.
 pub(crate) fn tables_with(catalog: &Catalog, collations: &[Oid]) -> Vec<Arc<Table>> {
     let uses = |table: &&Arc<Table>| {
-        let own = |collation: Option<u32>| collation.is_some_and(|own| collations.contains(&Oid(own)));
-        table.live_columns().any(|(_, column)| own(column.notes.collation))
-            || table.indexes.iter().any(|index| index.columns.iter().any(|column| own(column.collation)))
+        let other = |collation: Option<u32>| collation.is_some_and(|other| collations.contains(&Oid(other)));
+        table.live_columns().any(|(_, column)| other(column.notes.collation))
+            || table.indexes.iter().any(|index| index.columns.iter().any(|column| other(column.collation)))
     };
     let mut tables: Vec<_> = catalog.tables().filter(uses).cloned().collect();
     tables.sort_by_key(|table| table.oid);
@@ -78,15 +78,15 @@ impl DdlContext<'_> {
         found: &mut Dependents,
     ) -> Result<(), Stop> {
         let object = format!("collation {}", self.collation_name(collation));
-        let own = |known: Option<u32>| known == Some(collation.0);
+        let other = |known: Option<u32>| known == Some(collation.0);
         let tables = tables_with(self.catalog(), &[collation]);
         for table in &tables {
-            for (at, column) in table.live_columns().filter(|(_, column)| own(column.notes.collation)) {
+            for (at, column) in table.live_columns().filter(|(_, column)| other(column.notes.collation)) {
                 let subject = format!("column {} of table {}", column.name, self.relation_name(table.oid));
                 found.push(Dependent::Column(table.oid, at), subject, &object);
             }
         }
-        let uses = |ty: &&Arc<UserType>| ty.domain().is_some_and(|own| own.collation == collation.0);
+        let uses = |ty: &&Arc<UserType>| ty.domain().is_some_and(|other| other.collation == collation.0);
         let domains = self.catalog().user_types().filter(uses).filter(|ty| !schemas.contains(&Oid(ty.schema)));
         let mut domains: Vec<TypeId> = domains.map(|ty| ty.id).collect();
         domains.sort_by_key(|ty| ty.object());
@@ -95,7 +95,8 @@ impl DdlContext<'_> {
             self.add_type_dependents(domain, &[domain], found);
         }
         for table in &tables {
-            for index in table.indexes.iter().filter(|index| index.columns.iter().any(|column| own(column.collation))) {
+            for index in table.indexes.iter().filter(|index| index.columns.iter().any(|column| other(column.collation)))
+            {
                 found.push(Dependent::Index(table.oid, index.oid), self.describe_relation(index.oid), &object);
             }
         }

@@ -111,9 +111,9 @@ impl DdlContext<'_> {
             let key = self.new_foreign_key(key, &table)?;
             table.foreign_keys.push(key);
         }
-        for own in &new.statistics {
+        for statistics in &new.statistics {
             let oid = self.edit.new_oid().map_err(stop_from_catalog_error)?.0;
-            table.statistics.push(Arc::new(Statistics { oid, ..own.clone() }));
+            table.statistics.push(Arc::new(Statistics { oid, ..statistics.clone() }));
         }
         let table = self.edit.put_table(table).map_err(stop_from_catalog_error)?;
         for (part, text) in &new.comments {
@@ -164,8 +164,8 @@ impl DdlContext<'_> {
         })
     }
 
-    pub(crate) fn new_foreign_key(&mut self, new: &NewForeignKey, own: &Table) -> Result<ForeignKey, Stop> {
-        let target = new.target.as_deref().unwrap_or(own);
+    pub(crate) fn new_foreign_key(&mut self, new: &NewForeignKey, table: &Table) -> Result<ForeignKey, Stop> {
+        let target = new.target.as_deref().unwrap_or(table);
         let key = ForeignKey {
             oid: self.edit.new_oid().map_err(stop_from_catalog_error)?,
             name: new.name.as_str().into(),
@@ -180,7 +180,7 @@ impl DdlContext<'_> {
             not_valid: new.not_valid,
             apart: false,
         };
-        Ok(ForeignKey { apart: is_apart(own, &key, target), ..key })
+        Ok(ForeignKey { apart: is_apart(table, &key, target), ..key })
     }
 
     pub(crate) fn create_schema(&mut self, name: &str, if_not_exists: bool, owner: Option<Oid>) -> DdlResult {
@@ -276,14 +276,15 @@ impl DdlContext<'_> {
             }
             Relation::Index(table, index) => {
                 let mut table = (*table).clone();
-                let place = table.indexes.iter_mut().find(|own| own.oid == index.oid).expect("the table's own index");
+                let place =
+                    table.indexes.iter_mut().find(|other| other.oid == index.oid).expect("the table's own index");
                 Arc::make_mut(place).name = name;
                 self.edit.put_table(table).map_err(stop_from_catalog_error)?;
             }
             Relation::PrimaryKey(table) => {
                 let mut table = (*table).clone();
-                if let TableKey::Primary { name: own, .. } = &mut table.key {
-                    *own = name;
+                if let TableKey::Primary { name: other, .. } = &mut table.key {
+                    *other = name;
                 }
                 self.edit.put_table(table).map_err(stop_from_catalog_error)?;
             }
@@ -327,19 +328,19 @@ pub(crate) async fn create_table_as(
         let materialized = matches!(new.kind, TableKind::Materialized(_));
         return Ok(Completed::tag(if materialized { "CREATE MATERIALIZED VIEW" } else { "CREATE TABLE AS" }));
     }
-    let settled = Box::pin(stages::materialize_staged_query(backend, query, prepared, params, deadline)).await?;
-    let made = Cell::new(None);
+    let staged = Box::pin(stages::materialize_staged_query(backend, query, prepared, params, deadline)).await?;
+    let created = Cell::new(None);
     let change = |ddl: &mut DdlContext<'_>| {
-        made.set(Some(ddl.new_table(new)?.oid));
+        created.set(Some(ddl.new_table(new)?.oid));
         Ok(String::new())
     };
     apply::change_catalog(backend, deadline, client, temporary, &[change]).await?;
-    let table = made.get().and_then(|oid| backend.catalog().table(oid).cloned());
+    let table = created.get().and_then(|oid| backend.catalog().table(oid).cloned());
     let table = table.ok_or_else(|| SqlError::internal("new table is missing from the catalog"))?;
     backend.remote.create_new_remote_table(backend, new.schema, &new.name, deadline).await?;
-    let query = settled.as_ref().and_then(Prepared::query).unwrap_or(query);
+    let query = staged.as_ref().and_then(Prepared::query).unwrap_or(query);
     let count =
-        apply::fill_table_from_query(backend, &table, query, settled.as_ref().unwrap_or(prepared), params, deadline)
+        apply::fill_table_from_query(backend, &table, query, staged.as_ref().unwrap_or(prepared), params, deadline)
             .await?;
     Ok(Completed::rows("SELECT", count))
 }

@@ -71,16 +71,16 @@ impl Dependents {
     }
 
     /// Adds the relations of a dropped schema. Sequences owned by columns are not listed.
-    pub(crate) fn add_members(&mut self, work: &DdlContext<'_>, schema: &str, members: &[Oid]) {
-        let owned = |oid: &Oid| work.catalog().sequence(*oid).is_some_and(|sequence| sequence.owned_by.is_some());
+    pub(crate) fn add_members(&mut self, ddl: &DdlContext<'_>, schema: &str, members: &[Oid]) {
+        let owned = |oid: &Oid| ddl.catalog().sequence(*oid).is_some_and(|sequence| sequence.owned_by.is_some());
         for oid in members.iter().filter(|oid| !owned(oid)) {
-            self.push(Dependent::Member, work.describe_relation(*oid), &format!("schema {schema}"));
+            self.push(Dependent::Member, ddl.describe_relation(*oid), &format!("schema {schema}"));
         }
     }
 
     /// Adds the extensions of a dropped schema.
-    pub(crate) fn add_extensions(&mut self, work: &DdlContext<'_>, schema: Oid, name: &str) {
-        for extension in work.catalog().extensions().filter(|extension| extension.schema == schema) {
+    pub(crate) fn add_extensions(&mut self, ddl: &DdlContext<'_>, schema: Oid, name: &str) {
+        for extension in ddl.catalog().extensions().filter(|extension| extension.schema == schema) {
             let subject = format!("extension {}", extension.name);
             self.push(Dependent::Extension(extension.oid), subject, &format!("schema {name}"));
         }
@@ -92,15 +92,15 @@ impl Dependents {
     }
 
     /// Adds the statistics objects of a dropped schema.
-    pub(crate) fn add_statistics(&mut self, work: &DdlContext<'_>, schema: Oid, name: &str) {
-        for (table, own) in work.catalog().statistics().filter(|(_, own)| own.schema == schema.0) {
-            let subject = format!("statistics object {}", own.name);
-            self.push(Dependent::Statistics(table.oid, Oid(own.oid)), subject, &format!("schema {name}"));
+    pub(crate) fn add_statistics(&mut self, ddl: &DdlContext<'_>, schema: Oid, name: &str) {
+        for (table, statistics) in ddl.catalog().statistics().filter(|(_, statistics)| statistics.schema == schema.0) {
+            let subject = format!("statistics object {}", statistics.name);
+            self.push(Dependent::Statistics(table.oid, Oid(statistics.oid)), subject, &format!("schema {name}"));
         }
     }
 
-    /// Appends `other`, except for duplicates and parts of the relations in `going`, which are dropped anyway.
-    pub(crate) fn append_outside(&mut self, other: Dependents, going: &[Oid]) {
+    /// Appends `other`, except for duplicates and parts of the relations in `dropped`.
+    pub(crate) fn append_outside(&mut self, other: Dependents, dropped: &[Oid]) {
         for ((dependent, line), subject) in other.found.into_iter().zip(other.subjects) {
             let relation = match &dependent {
                 Dependent::ForeignKey(oid, _)
@@ -123,7 +123,7 @@ impl Dependents {
                 Dependent::Routine(routine) => self.has_routine(*routine),
                 _ => false,
             };
-            if !known && !relation.is_some_and(|oid| going.contains(&oid)) {
+            if !known && !relation.is_some_and(|oid| dropped.contains(&oid)) {
                 self.found.push((dependent, line));
                 self.subjects.push(subject);
             }
@@ -131,16 +131,16 @@ impl Dependents {
     }
 
     pub(crate) fn has_type(&self, ty: TypeId) -> bool {
-        self.found.iter().any(|(dependent, _)| matches!(dependent, Dependent::Type(own) if *own == ty))
+        self.found.iter().any(|(dependent, _)| matches!(dependent, Dependent::Type(other) if *other == ty))
     }
 
     pub(crate) fn has_routine(&self, oid: Oid) -> bool {
-        self.found.iter().any(|(dependent, _)| matches!(dependent, Dependent::Routine(own) if *own == oid))
+        self.found.iter().any(|(dependent, _)| matches!(dependent, Dependent::Routine(other) if *other == oid))
     }
 
     pub(crate) fn has_column(&self, table: Oid, column: usize) -> bool {
         let is =
-            |dependent: &Dependent| matches!(dependent, Dependent::Column(own, at) if (*own, *at) == (table, column));
+            |dependent: &Dependent| matches!(dependent, Dependent::Column(oid, at) if (*oid, *at) == (table, column));
         self.found.iter().any(|(dependent, _)| is(dependent))
     }
 
@@ -176,21 +176,21 @@ impl Dependents {
 }
 
 impl DdlContext<'_> {
-    /// Returns the objects outside `going` that depend on a relation in it.
-    pub(crate) fn dependents(&self, going: &[Oid]) -> Dependents {
+    /// Returns the objects outside `dropped` that depend on a relation in it.
+    pub(crate) fn dependents(&self, dropped: &[Oid]) -> Dependents {
         let mut found = Dependents::default();
-        self.add_dependents(going, &mut found);
+        self.add_dependents(dropped, &mut found);
         found
     }
 
-    /// Appends the dependents of the relations in `going` to `found`.
-    pub(crate) fn add_dependents(&self, going: &[Oid], found: &mut Dependents) {
-        let all: BTreeSet<Oid> = going.iter().copied().collect();
-        for oid in going {
+    /// Appends the dependents of the relations in `dropped` to `found`.
+    pub(crate) fn add_dependents(&self, dropped: &[Oid], found: &mut Dependents) {
+        let all: BTreeSet<Oid> = dropped.iter().copied().collect();
+        for oid in dropped {
             match self.catalog().relation_by_oid(*oid) {
                 Some(Relation::Table(table)) => {
                     self.foreign_keys_on(table, &all, found);
-                    self.add_row_type_dependents(*oid, going, found);
+                    self.add_row_type_dependents(*oid, dropped, found);
                     self.views_on(*oid, &all, found);
                     for sequence in self.owned_sequences(*oid, None) {
                         if let Some(sequence) = self.catalog().sequence(sequence) {
@@ -199,7 +199,7 @@ impl DdlContext<'_> {
                     }
                 }
                 Some(Relation::View(_)) => {
-                    self.add_row_type_dependents(*oid, going, found);
+                    self.add_row_type_dependents(*oid, dropped, found);
                     self.views_on(*oid, &all, found);
                 }
                 Some(Relation::Sequence(sequence)) => {
@@ -217,17 +217,17 @@ impl DdlContext<'_> {
         let object = format!("column {} of table {}", before.columns[column].name, self.relation_name(before.oid));
         for (table, key) in &before.referenced_by {
             let Some(other) = self.catalog().table(*table) else { continue };
-            let Some(key) = other.foreign_keys.iter().find(|own| own.oid == *key) else { continue };
+            let Some(key) = other.foreign_keys.iter().find(|foreign_key| foreign_key.oid == *key) else { continue };
             if key.target_columns.contains(&column) && !(*table == before.oid && key.columns.contains(&column)) {
                 let subject = format!("constraint {} on table {}", key.name, self.relation_name(*table));
                 found.push(Dependent::ForeignKey(*table, key.oid), subject, &object);
             }
         }
-        let own = BTreeSet::from([before.oid]);
+        let this_table = BTreeSet::from([before.oid]);
         // The sequences have already been removed from the private catalog.
         for sequence in owned_sequences(self.before, before.oid, Some(column)) {
             if let Some(sequence) = self.before.sequence(sequence) {
-                self.defaults_on(sequence, &own, &mut found);
+                self.defaults_on(sequence, &this_table, &mut found);
             }
         }
         for (at, other) in before.live_columns().filter(|(at, other)| other.generated && *at != column) {
@@ -236,7 +236,7 @@ impl DdlContext<'_> {
                 found.push(Dependent::Column(before.oid, at), subject, &object);
             }
         }
-        self.add_triggers(before, &object, &mut found, |own| own.uses(before, column));
+        self.add_triggers(before, &object, &mut found, |trigger| trigger.uses(before, column));
         for view in self.views_reading(before.oid) {
             if !self.binds(&view) && !found.has_view(view.oid) {
                 found.push(Dependent::View(view.oid), self.describe_relation(view.oid), &object);
@@ -254,7 +254,7 @@ impl DdlContext<'_> {
                 Dependent::Member | Dependent::Collation => {}
                 Dependent::ForeignKey(table, key) => {
                     let mut changed = (*self.table(*table)?).clone();
-                    changed.foreign_keys.retain(|own| own.oid != *key);
+                    changed.foreign_keys.retain(|foreign_key| foreign_key.oid != *key);
                     self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
                 }
                 Dependent::View(view) => self.edit.remove(*view).map_err(stop_from_catalog_error)?,
@@ -268,19 +268,19 @@ impl DdlContext<'_> {
                 }
                 Dependent::Check(table, check) => {
                     let mut changed = (*self.table(*table)?).clone();
-                    changed.checks.retain(|own| own.oid != *check);
+                    changed.checks.retain(|existing| existing.oid != *check);
                     self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
                 }
                 Dependent::Index(_, index) => self.drop_one(*index)?,
                 Dependent::Column(table, column) => {
                     // The notice above already lists the column's dependents.
-                    let told = self.notices.len();
+                    let notice_count = self.notices.len();
                     let table = self.table(*table)?;
                     self.drop_column(&table, *column, true)?;
-                    self.notices.truncate(told);
+                    self.notices.truncate(notice_count);
                 }
-                Dependent::Statistics(table, own) => self.drop_statistics(*table, *own)?,
-                Dependent::Trigger(table, own) => self.drop_trigger(*table, *own)?,
+                Dependent::Statistics(table, oid) => self.drop_statistics(*table, *oid)?,
+                Dependent::Trigger(table, oid) => self.drop_trigger(*table, *oid)?,
                 Dependent::Routine(routine) => self.edit.remove_routine(*routine).map_err(stop_from_catalog_error)?,
                 Dependent::Type(ty) => self.edit.remove_type(*ty).map_err(stop_from_catalog_error)?,
                 Dependent::Attribute(ty, name) => self.drop_attribute(*ty, name)?,
@@ -314,32 +314,32 @@ impl DdlContext<'_> {
         }
     }
 
-    fn views_on(&self, oid: Oid, going: &BTreeSet<Oid>, found: &mut Dependents) {
+    fn views_on(&self, oid: Oid, dropped: &BTreeSet<Oid>, found: &mut Dependents) {
         let object = self.describe_relation(oid);
         for view in self.views_reading(oid) {
-            if going.contains(&view.oid) || found.has_view(view.oid) || view.oid == oid {
+            if dropped.contains(&view.oid) || found.has_view(view.oid) || view.oid == oid {
                 continue;
             }
             found.push(Dependent::View(view.oid), self.describe_relation(view.oid), &object);
-            self.views_on(view.oid, going, found);
+            self.views_on(view.oid, dropped, found);
         }
     }
 
-    fn foreign_keys_on(&self, table: &Table, going: &BTreeSet<Oid>, found: &mut Dependents) {
+    fn foreign_keys_on(&self, table: &Table, dropped: &BTreeSet<Oid>, found: &mut Dependents) {
         for (other, key) in &table.referenced_by {
-            if going.contains(other) {
+            if dropped.contains(other) {
                 continue;
             }
             let Some(other) = self.catalog().table(*other) else { continue };
-            let Some(key) = other.foreign_keys.iter().find(|own| own.oid == *key) else { continue };
+            let Some(key) = other.foreign_keys.iter().find(|foreign_key| foreign_key.oid == *key) else { continue };
             let subject = format!("constraint {} on table {}", key.name, self.relation_name(other.oid));
             found.push(Dependent::ForeignKey(other.oid, key.oid), subject, &self.describe_relation(table.oid));
         }
     }
 
-    fn defaults_on(&self, sequence: &Sequence, going: &BTreeSet<Oid>, found: &mut Dependents) {
+    fn defaults_on(&self, sequence: &Sequence, dropped: &BTreeSet<Oid>, found: &mut Dependents) {
         let call = reference_to(sequence.oid);
-        let users = self.catalog().tables_using(sequence.oid).iter().filter(|table| !going.contains(table));
+        let users = self.catalog().tables_using(sequence.oid).iter().filter(|table| !dropped.contains(table));
         let mut tables: Vec<&Arc<Table>> = users.filter_map(|table| self.catalog().table(*table)).collect();
         tables.sort_by_key(|table| table.oid);
         for table in tables {

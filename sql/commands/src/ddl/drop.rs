@@ -69,7 +69,7 @@ impl DdlContext<'_> {
                     .map_hint(format!("You can drop constraint {} on table {} instead.", index.name, table.name)));
                 }
                 let mut changed = (*table).clone();
-                changed.indexes.retain(|own| own.oid != oid);
+                changed.indexes.retain(|other| other.oid != oid);
                 self.edit.drop_space(index.space).map_err(stop_from_catalog_error)?;
                 self.edit.put_table(changed).map_err(stop_from_catalog_error).map(drop)
             }
@@ -130,21 +130,21 @@ impl DdlContext<'_> {
         let mut dependents = Dependents::default();
         let (mut inside, mut collations) = (Vec::new(), Vec::new());
         for schema in schemas {
-            let (own, name) = (self.relations_in(*schema), self.schema_name(*schema));
+            let (relations, name) = (self.relations_in(*schema), self.schema_name(*schema));
             dependents.add_extensions(self, *schema, &name);
-            let own_collations = self.catalog().collations().filter(|own| own.schema == schema.0);
-            for oid in own_collations.map(|own| Oid(own.oid)).collect::<Vec<_>>() {
+            let in_schema = self.catalog().collations().filter(|collation| collation.schema == schema.0);
+            for oid in in_schema.map(|collation| Oid(collation.oid)).collect::<Vec<_>>() {
                 dependents.add_collation(format!("collation {}", self.collation_name(oid)), &name);
                 collations.push(oid);
             }
-            dependents.add_members(self, &name, &own);
+            dependents.add_members(self, &name, &relations);
             dependents.add_statistics(self, *schema, &name);
-            inside.extend(own);
+            inside.extend(relations);
         }
         self.add_types_of(schemas, &inside, &mut dependents);
         for schema in schemas {
             let (object, mut found) = (format!("schema {}", self.schema_name(*schema)), Dependents::default());
-            self.add_routines(&object, &mut found, |own| own.schema == schema.0);
+            self.add_routines(&object, &mut found, |routine| routine.schema == schema.0);
             dependents.append_outside(found, &inside);
         }
         self.add_dependents(&inside, &mut dependents);

@@ -30,9 +30,9 @@ impl DdlContext<'_> {
             return Err(Stop::Error(SqlError::new(SqlState::DUPLICATE_OBJECT, message)));
         }
         for ty in TYPES.into_iter().filter(|ty| ty.extension() == Some(name)) {
-            let own = ty.internal_name().unwrap_or_default();
-            if self.catalog().type_by_name(schema, &own).is_some() {
-                let message = format!("type \"{own}\" already exists");
+            let type_name = ty.internal_name().unwrap_or_default();
+            if self.catalog().type_by_name(schema, &type_name).is_some() {
+                let message = format!("type \"{type_name}\" already exists");
                 return Err(Stop::Error(SqlError::new(SqlState::DUPLICATE_OBJECT, message)));
             }
         }
@@ -47,8 +47,9 @@ impl DdlContext<'_> {
         for ty in &types {
             self.add_type_dependents(*ty, &types, &mut dependents);
         }
-        let names: Vec<_> = self.catalog().extensions().filter(|own| extensions.contains(&own.oid)).collect();
-        let names: Vec<String> = names.into_iter().map(|own| own.name.to_string()).collect();
+        let names: Vec<_> =
+            self.catalog().extensions().filter(|extension| extensions.contains(&extension.oid)).collect();
+        let names: Vec<String> = names.into_iter().map(|extension| extension.name.to_string()).collect();
         self.add_indexes(&names, &mut dependents);
         if !cascade && !dependents.found.is_empty() {
             let object = if let [only] = names.as_slice() { format!("extension {only}") } else { String::new() };
@@ -63,7 +64,7 @@ impl DdlContext<'_> {
 
     /// Adds the indexes that use an access method or operator class of these extensions.
     fn add_indexes(&self, extensions: &[String], found: &mut Dependents) {
-        let goes = |name: Option<&str>| name.is_some_and(|name| extensions.iter().any(|own| own == name));
+        let goes = |name: Option<&str>| name.is_some_and(|name| extensions.iter().any(|extension| extension == name));
         let mut tables: Vec<_> = self.catalog().tables().collect();
         tables.sort_by_key(|table| table.oid);
         for table in tables {
@@ -71,12 +72,12 @@ impl DdlContext<'_> {
                 if goes(index.method.extension()) {
                     return Some(format!("access method {}", index.method.name()));
                 }
-                let mut classes = index.columns.iter().filter_map(|own| own.operator_class(table, index.method));
+                let mut classes = index.columns.iter().filter_map(|key| key.operator_class(table, index.method));
                 let class = classes.find(|class| goes(class.extension()))?;
                 Some(format!("operator class {} for access method {}", class.name, index.method.name()))
             };
             for index in &table.indexes {
-                let of_column = index.columns.iter().filter_map(|own| own.column());
+                let of_column = index.columns.iter().filter_map(|key| key.column());
                 let goes_anyway = of_column.into_iter().any(|column| found.has_column(table.oid, column));
                 if let Some(object) = needed(index).filter(|_| !goes_anyway) {
                     found.push(Dependent::Index(table.oid, index.oid), self.describe_relation(index.oid), &object);

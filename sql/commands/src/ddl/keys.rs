@@ -58,7 +58,7 @@ impl DdlContext<'_> {
         deferral: Deferral,
     ) -> Result<(), Stop> {
         let mut changed = (**table).clone();
-        let at = changed.indexes.iter().position(|own| own.oid == index);
+        let at = changed.indexes.iter().position(|existing| existing.oid == index);
         let at = at.ok_or_else(|| Stop::Error(SqlError::internal("index is missing from the catalog")))?;
         if primary && !deferral.is_deferrable() {
             // Rewrite the table in key order, as if it had been created with this primary key.
@@ -121,8 +121,8 @@ impl DdlContext<'_> {
         options: &[(String, String)],
     ) -> DdlResult {
         let mut changed = (*self.table(table.oid)?).clone();
-        if let Some(own) = changed.indexes.iter_mut().find(|own| own.oid == index) {
-            Arc::make_mut(own).options = options.to_vec();
+        if let Some(existing) = changed.indexes.iter_mut().find(|existing| existing.oid == index) {
+            Arc::make_mut(existing).options = options.to_vec();
         }
         self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
         Ok("ALTER INDEX".to_owned())

@@ -50,18 +50,18 @@ async fn replace_view_rows(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    let settled = match query {
+    let materialized = match query {
         Some(query) => Box::pin(stages::materialize_staged_query(backend, query, prepared, &[], deadline)).await?,
         None => None,
     };
-    let query = settled.as_ref().and_then(Prepared::query).or(query);
+    let query = materialized.as_ref().and_then(Prepared::query).or(query);
     let empty =
         |ddl: &mut DdlContext<'_>| ddl.reset_materialized_view(table.oid, query.is_some()).map(|()| String::new());
     apply::change_catalog(backend, deadline, client, false, &[empty]).await?;
     if let Some(query) = query {
         let table = backend.catalog().table(table.oid).cloned();
         let table = table.ok_or_else(|| SqlError::internal("locked table is missing from the catalog"))?;
-        apply::fill_table_from_query(backend, &table, query, settled.as_ref().unwrap_or(prepared), &[], deadline)
+        apply::fill_table_from_query(backend, &table, query, materialized.as_ref().unwrap_or(prepared), &[], deadline)
             .await?;
         let index = |ddl: &mut DdlContext<'_>| {
             let fill = |index: &Arc<Index>| Task::FillIndex { table: table.clone(), index: index.clone() };

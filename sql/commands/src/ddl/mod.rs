@@ -104,9 +104,9 @@ pub async fn run_ddl_statement(
         let message = format!("{command} cannot run inside a transaction block");
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).into());
     }
-    let claimed = lock_catalog_and_rebind(backend, prepared, deadline).await?;
-    let completed = run_local_ddl(backend, &claimed, params, alone, deadline, client).await?;
-    let ddl = ddl_of(&claimed.prepared)?;
+    let locked = lock_catalog_and_rebind(backend, prepared, deadline).await?;
+    let completed = run_local_ddl(backend, &locked, params, alone, deadline, client).await?;
+    let ddl = ddl_of(&locked.prepared)?;
     backend.remote.propagate_ddl(backend, ddl, deadline).await?;
     if let Ddl::SetTier(new) = ddl {
         backend.remote.wait_for_table_move(backend, new, deadline, ClientRef::new(client)).await?;
@@ -148,31 +148,31 @@ pub async fn lock_catalog_and_rebind(
 /// Executes the local part of a DDL statement.
 pub(crate) async fn run_local_ddl(
     backend: &mut Backend,
-    claimed: &LockedDdl,
+    locked: &LockedDdl,
     params: &[Datum],
     alone: bool,
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    let (prepared, temporary) = (&claimed.prepared, claimed.temporary);
+    let (prepared, temporary) = (&locked.prepared, locked.temporary);
     let ddl = ddl_of(prepared)?;
     for object in large_objects_of(ddl) {
         Box::pin(large_object::check_large_object(backend, object.0, deadline)).await?;
     }
-    let (tables, in_use) =
+    let (tables, is_online) =
         (tables_to_lock(backend, ddl), alone && !temporary && online::begin_online_move(backend, ddl));
     for table in &tables {
         if table.schema == Oid::PG_CATALOG {
             let message = format!("permission denied: \"{}\" is a system catalog", table.name);
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).into());
         }
-        if !in_use {
+        if !is_online {
             locks::lock_table_exclusive(backend, table, Wait::Wait, deadline).await?;
         }
     }
     check_ddl_pending_constraints(backend, ddl)?;
     if let Ddl::AlterTable { table, actions, tag } = ddl
-        && let ([AlterTable::SetEngine(engine)], true) = (&actions[..], in_use)
+        && let ([AlterTable::SetEngine(engine)], true) = (&actions[..], is_online)
     {
         Box::pin(engine::change_engine(backend, (table, &tables), engine, deadline, client)).await?;
         // The table's replica sets have changed engines. `propagate_ddl` must still move its global unique indexes,
@@ -254,7 +254,7 @@ fn check_ddl_pending_constraints(backend: &Backend, ddl: &Ddl) -> Result<(), Sql
 fn is_temporary_ddl(backend: &Backend, prepared: &Prepared) -> bool {
     let Some(Statement::Ddl(ddl)) = prepared.statement() else { return false };
     let catalog = backend.catalog();
-    let own =
+    let is_temporary =
         |oid: &Oid| catalog.relation_by_oid(*oid).is_some_and(|relation| relation.identity().0.is_temporary_schema());
     match &**ddl {
         Ddl::CreateTable(table) | Ddl::CreateTableAs { table, .. } => table.schema.is_temporary_schema(),
@@ -264,9 +264,9 @@ fn is_temporary_ddl(backend: &Backend, prepared: &Prepared) -> bool {
         }
         Ddl::CreateView { view, .. } => view.schema.is_temporary_schema(),
         Ddl::AlterView { view, .. } => view.schema.is_temporary_schema(),
-        Ddl::Rename { relation, .. } => own(relation),
-        Ddl::HandOver { class: class::RELATION, object, .. } => own(object),
-        Ddl::Drop { relations, .. } => relations.iter().all(own),
+        Ddl::Rename { relation, .. } => is_temporary(relation),
+        Ddl::HandOver { class: class::RELATION, object, .. } => is_temporary(object),
+        Ddl::Drop { relations, .. } => relations.iter().all(is_temporary),
         Ddl::Truncate { tables, .. } => tables.iter().all(|table| table.is_temporary()),
         Ddl::Reindex { tables, .. } => tables.iter().all(|one| one.table.is_temporary()),
         Ddl::Nothing { .. } | Ddl::LargeObjects { .. } => true,

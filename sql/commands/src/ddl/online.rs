@@ -72,16 +72,18 @@ pub async fn lock_tables_with_backoff(
     deadline: Option<Instant>,
     mut catch_up: impl AsyncFnMut(&mut Backend) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let patience = Some(backend.settings.decoded().lock_timeout_ms).filter(|ms| *ms > 0).map(Duration::from_millis);
-    let (mut waited, mut circles) = (Duration::ZERO, 0);
+    let lock_timeout = Some(backend.settings.decoded().lock_timeout_ms).filter(|ms| *ms > 0).map(Duration::from_millis);
+    let (mut waited, mut deadlocks) = (Duration::ZERO, 0);
     loop {
         catch_up(backend).await?;
         let before = backend.with_txn(Shard::savepoint);
         backend.with_txn(|_, txn| {
-            txn.set_lock_timeout(Some(patience.map_or(LOCK_ATTEMPT_TIMEOUT, |own| own.min(LOCK_ATTEMPT_TIMEOUT))))
+            txn.set_lock_timeout(Some(
+                lock_timeout.map_or(LOCK_ATTEMPT_TIMEOUT, |limit| limit.min(LOCK_ATTEMPT_TIMEOUT)),
+            ))
         });
         let locked = lock_tables_in_order(backend, tables, deadline).await;
-        backend.with_txn(|_, txn| txn.set_lock_timeout(patience));
+        backend.with_txn(|_, txn| txn.set_lock_timeout(lock_timeout));
         let refused = match locked {
             Ok(()) => {
                 backend.with_txn(|shard, txn| shard.release(txn, before)).map_err(txn_error)?;
@@ -93,13 +95,13 @@ pub async fn lock_tables_with_backoff(
             Err(failure) => return Err(failure),
         };
         waited += LOCK_ATTEMPT_TIMEOUT + LOCK_RETRY_DELAY;
-        circles += usize::from(refused.state() == SqlState::DEADLOCK_DETECTED);
-        let goes_on = match refused.state() {
-            SqlState::LOCK_NOT_AVAILABLE => patience.is_none_or(|patience| waited < patience),
-            SqlState::DEADLOCK_DETECTED => circles < DEADLOCKS_MAX,
+        deadlocks += usize::from(refused.state() == SqlState::DEADLOCK_DETECTED);
+        let should_retry = match refused.state() {
+            SqlState::LOCK_NOT_AVAILABLE => lock_timeout.is_none_or(|lock_timeout| waited < lock_timeout),
+            SqlState::DEADLOCK_DETECTED => deadlocks < DEADLOCKS_MAX,
             _ => false,
         };
-        if !goes_on {
+        if !should_retry {
             return Err(refused.into());
         }
         release_locks_since(backend, before)?;

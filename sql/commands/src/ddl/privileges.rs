@@ -32,8 +32,8 @@ impl DdlContext<'_> {
             return Ok(change.tag.to_owned());
         }
         let database = self.catalog().home.database;
-        for own in change.objects.iter().filter(|own| !is_other_database(own, database)) {
-            if let Some(rights) = privileges_after(&self.edit.catalog, self.bind, change, own, &mut self.notices)? {
+        for object in change.objects.iter().filter(|object| !is_other_database(object, database)) {
+            if let Some(rights) = privileges_after(&self.edit.catalog, self.bind, change, object, &mut self.notices)? {
                 self.edit.put_acl(rights).map_err(stop_from_catalog_error)?;
             }
         }
@@ -88,11 +88,11 @@ fn privileges_after(
     catalog: &Catalog,
     bind: &BindSettings,
     change: &GrantChange,
-    own: &Granted,
+    object: &Granted,
     warnings: &mut Vec<SqlError>,
 ) -> Result<Option<Rights>, SqlError> {
-    let kind = own.kind;
-    if let Some(Relation::System(_)) = catalog.relation_by_oid(own.object)
+    let kind = object.kind;
+    if let Some(Relation::System(_)) = catalog.relation_by_oid(object.object)
         && kind.class() == class::RELATION
     {
         // Without roles there is nothing to restrict.
@@ -102,27 +102,27 @@ fn privileges_after(
         };
     }
     let wanted = if change.all { kind.all() } else { change.privileges.within(kind.all()) };
-    let mut rights = catalog.acl(kind.class(), own.object);
-    let (grantor, may) = match kind == Kind::Database && bind.identity.has(bind.shared.owner_of(own.object)) {
+    let mut rights = catalog.acl(kind.class(), object.object);
+    let (grantor, grantable) = match kind == Kind::Database && bind.identity.has(bind.shared.owner_of(object.object)) {
         // A database's stored privileges name the bootstrap superuser as its owner.
         true => (OWNER, wanted),
         false => grantor(&bind.identity, &rights, kind, wanted),
     };
     let (state, words) =
         if change.revoke { (b"01006", "could be revoked for") } else { (b"01007", "were granted for") };
-    if may.is_empty() && !wanted.is_empty() {
-        if catalog.held(&bind.identity, kind, own.object, kind.all()).0.is_empty() {
-            let word = if kind == Kind::Relation { "table" } else { own.word };
-            let message = format!("permission denied for {word} {}", own.name);
+    if grantable.is_empty() && !wanted.is_empty() {
+        if catalog.held(&bind.identity, kind, object.object, kind.all()).0.is_empty() {
+            let word = if kind == Kind::Relation { "table" } else { object.word };
+            let message = format!("permission denied for {word} {}", object.name);
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
-        warnings.push(SqlError::new(SqlState::of(state), format!("no privileges {words} \"{}\"", own.name)));
+        warnings.push(SqlError::new(SqlState::of(state), format!("no privileges {words} \"{}\"", object.name)));
         return Ok(None);
     }
-    if may != wanted && !change.all {
-        warnings.push(SqlError::new(SqlState::of(state), format!("not all privileges {words} \"{}\"", own.name)));
+    if grantable != wanted && !change.all {
+        warnings.push(SqlError::new(SqlState::of(state), format!("not all privileges {words} \"{}\"", object.name)));
     }
-    apply_grant(&mut rights, change, kind, may, grantor).map_err(|PassedOn| {
+    apply_grant(&mut rights, change, kind, grantable, grantor).map_err(|PassedOn| {
         SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
             .hint("Use CASCADE to revoke them too.")
     })?;
@@ -136,11 +136,12 @@ fn grantor(who: &Identity, rights: &Rights, kind: Kind, wanted: Privileges) -> (
     }
     let grants = rights.all_grants(kind);
     let of = |role: &Oid| {
-        let own = grants.iter().filter(|own| own.grantee == role.0);
-        own.fold(Privileges::NONE, |all, own| all.and(own.grantable)).within(wanted)
+        let grant = grants.iter().filter(|grant| grant.grantee == role.0);
+        grant.fold(Privileges::NONE, |all, grant| all.and(grant.grantable)).within(wanted)
     };
     let best = who.roles.iter().map(|role| (*role, of(role)));
-    best.max_by_key(|(role, may)| (may.names().count(), *role == who.role)).unwrap_or((who.role, Privileges::NONE))
+    best.max_by_key(|(role, grantable)| (grantable.names().count(), *role == who.role))
+        .unwrap_or((who.role, Privileges::NONE))
 }
 
 /// Grants or revokes the privileges for each grantee.

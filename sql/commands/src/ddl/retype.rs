@@ -33,7 +33,7 @@ impl DdlContext<'_> {
             changed.columns[new.column].notes = new.notes.clone();
         }
         self.rebind_indexes(table, &mut changed, columns)?;
-        let anew = |name: &str| checks.iter().find(|(own, _)| own == name).map(|(_, text)| text.as_str());
+        let anew = |name: &str| checks.iter().find(|(check, _)| check == name).map(|(_, text)| text.as_str());
         for check in &mut changed.checks {
             if let Some(text) = anew(&check.name) {
                 check.expression = text.into();
@@ -113,7 +113,7 @@ impl DdlContext<'_> {
         }
         for (other, key) in &table.referenced_by {
             let other = self.table(*other)?;
-            let Some(key) = other.foreign_keys.iter().find(|own| own.oid == *key) else { continue };
+            let Some(key) = other.foreign_keys.iter().find(|foreign_key| foreign_key.oid == *key) else { continue };
             let known = other.oid == table.oid && key.columns.iter().any(retyped);
             if known || !key.target_columns.iter().any(retyped) {
                 continue;
@@ -132,16 +132,16 @@ fn check_comparable(
     (from, from_columns): (&Table, &[usize]),
     (to, to_columns): (&Table, &[usize]),
 ) -> Result<(), Stop> {
-    for (own, other) in from_columns.iter().zip(to_columns) {
-        let (own, other) = (&from.columns[*own], &to.columns[*other]);
-        let (from_type, to_type): (TypeId, TypeId) = (own.ty.id, other.ty.id);
+    for (referencing, other) in from_columns.iter().zip(to_columns) {
+        let (referencing, other) = (&from.columns[*referencing], &to.columns[*other]);
+        let (from_type, to_type): (TypeId, TypeId) = (referencing.ty.id, other.ty.id);
         if operator("=", Some(to_type), from_type).is_ok() {
             continue;
         }
         let message = format!("foreign key constraint \"{name}\" cannot be implemented");
         let detail = format!(
             "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
-            own.name,
+            referencing.name,
             other.name,
             from_type.sql_name(),
             to_type.sql_name()

@@ -38,7 +38,7 @@ impl DdlContext<'_> {
 
     /// Adds the functions for which `needs` holds, and their dependents.
     pub(crate) fn add_routines(&self, object: &str, found: &mut Dependents, needs: impl Fn(&Routine) -> bool) {
-        for oid in self.catalog().routines().filter(|own| needs(own)).map(|own| Oid(own.oid)) {
+        for oid in self.catalog().routines().filter(|routine| needs(routine)).map(|routine| Oid(routine.oid)) {
             if !found.has_routine(oid) {
                 let subject = format!("function {}", self.routine_name(oid));
                 found.push(Dependent::Routine(oid), subject.clone(), object);
@@ -52,7 +52,7 @@ impl DdlContext<'_> {
         let with = self.catalog();
         let without = LazyCell::new(|| with.without_routines(routines));
         let names: Vec<String> =
-            routines.iter().filter_map(|oid| with.routine(*oid)).map(|own| own.name.to_lowercase()).collect();
+            routines.iter().filter_map(|oid| with.routine(*oid)).map(|routine| routine.name.to_lowercase()).collect();
         for view in with.stored_queries() {
             let text = view.query.to_lowercase();
             if names.iter().any(|name| text.contains(name))
@@ -63,7 +63,7 @@ impl DdlContext<'_> {
             }
         }
         for table in with.tables() {
-            self.add_triggers(table, object, found, |own| routines.contains(&Oid(own.routine)));
+            self.add_triggers(table, object, found, |trigger| routines.contains(&Oid(trigger.routine)));
         }
     }
 

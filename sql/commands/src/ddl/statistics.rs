@@ -13,7 +13,7 @@ impl DdlContext<'_> {
     pub(crate) fn change_statistics(&mut self, change: &StatisticsChange) -> Result<(), Stop> {
         let mut table = (*self.table(change.table.oid)?).clone();
         if let Some(before) = change.before {
-            table.statistics.retain(|own| own.oid != before.0);
+            table.statistics.retain(|existing| existing.oid != before.0);
         }
         if let Some(after) = &change.after {
             let oid = if change.before.is_some() {

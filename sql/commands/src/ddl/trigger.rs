@@ -15,7 +15,7 @@ impl DdlContext<'_> {
     pub(crate) fn change_trigger(&mut self, change: &TriggerChange) -> Result<(), Stop> {
         let mut table = (*self.table(change.table.oid)?).clone();
         if let Some(before) = change.before {
-            table.triggers.retain(|own| own.oid() != before);
+            table.triggers.retain(|existing| existing.oid() != before);
         }
         if let Some(after) = &change.after {
             let oid = if change.before.is_some() {
@@ -45,9 +45,9 @@ impl DdlContext<'_> {
         found: &mut Dependents,
         needs: impl Fn(&Trigger) -> bool,
     ) {
-        for own in table.triggers.iter().filter(|own| needs(own)) {
-            let subject = format!("trigger {} on table {}", own.name, self.relation_name(table.oid));
-            found.push(Dependent::Trigger(table.oid, own.oid()), subject, object);
+        for existing in table.triggers.iter().filter(|existing| needs(existing)) {
+            let subject = format!("trigger {} on table {}", existing.name, self.relation_name(table.oid));
+            found.push(Dependent::Trigger(table.oid, existing.oid()), subject, object);
         }
     }
 }

@@ -49,8 +49,8 @@ fn is_made_of(catalog: &Catalog, declared: TypeId, ty: TypeId) -> bool {
 fn has_attribute_of(catalog: &Catalog, declared: TypeId, ty: TypeId) -> bool {
     let known = catalog.user_type(declared.element().unwrap_or(declared));
     known.as_ref().and_then(|known| known.attributes()).unwrap_or_default().iter().any(|attribute| {
-        let own = attribute.domain.unwrap_or(attribute.ty.id);
-        is_made_of(catalog, own, ty) || has_attribute_of(catalog, own, ty)
+        let attribute_type = attribute.domain.unwrap_or(attribute.ty.id);
+        is_made_of(catalog, attribute_type, ty) || has_attribute_of(catalog, attribute_type, ty)
     })
 }
 
@@ -148,23 +148,29 @@ impl DdlContext<'_> {
 
     /// Adds the dependents of a dropped type: array columns, domains, attributes, columns and functions, then the
     /// views, defaults and checks that name it.
-    pub(crate) fn add_type_dependents(&self, ty: TypeId, going: &[TypeId], found: &mut Dependents) {
+    pub(crate) fn add_type_dependents(&self, ty: TypeId, dropped: &[TypeId], found: &mut Dependents) {
         let object = format!("type {}", self.type_name(ty));
         let tables = self.catalog().tables_with_types();
-        let mut all: Vec<&Arc<UserType>> = self.catalog().user_types().filter(|own| !going.contains(&own.id)).collect();
-        all.sort_by_key(|own| own.id.object());
+        let mut all: Vec<&Arc<UserType>> =
+            self.catalog().user_types().filter(|user_type| !dropped.contains(&user_type.id)).collect();
+        all.sort_by_key(|user_type| user_type.id.object());
         let array = ty.array();
         for (declared, object) in [(array, format!("{object}[]")), (Some(ty), object.clone())] {
-            for own in &all {
-                let below = own.domain().map(|domain| domain.parent.unwrap_or(domain.base.id));
-                if below == declared && !found.has_type(own.id) {
-                    found.push(Dependent::Type(own.id), format!("type {}", self.type_name(own.id)), &object);
-                    self.add_type_dependents(own.id, going, found);
+            for user_type in &all {
+                let below = user_type.domain().map(|domain| domain.parent.unwrap_or(domain.base.id));
+                if below == declared && !found.has_type(user_type.id) {
+                    found.push(
+                        Dependent::Type(user_type.id),
+                        format!("type {}", self.type_name(user_type.id)),
+                        &object,
+                    );
+                    self.add_type_dependents(user_type.id, dropped, found);
                 }
-                for attribute in own.attributes().unwrap_or_default() {
+                for attribute in user_type.attributes().unwrap_or_default() {
                     if Some(attribute.domain.unwrap_or(attribute.ty.id)) == declared {
-                        let subject = format!("column {} of composite type {}", attribute.name, self.type_name(own.id));
-                        found.push(Dependent::Attribute(own.id, attribute.name.clone()), subject, &object);
+                        let subject =
+                            format!("column {} of composite type {}", attribute.name, self.type_name(user_type.id));
+                        found.push(Dependent::Attribute(user_type.id, attribute.name.clone()), subject, &object);
                     }
                 }
             }
@@ -177,9 +183,9 @@ impl DdlContext<'_> {
                     found.push(Dependent::Column(table.oid, at), subject, &object);
                 }
             }
-            self.add_routines(&object, found, |own| {
-                let mut types = own.parameters.iter().map(|parameter| parameter.ty).chain([own.result]);
-                types.any(|own| Some(TypeId(own)) == declared)
+            self.add_routines(&object, found, |routine| {
+                let mut types = routine.parameters.iter().map(|parameter| parameter.ty).chain([routine.result]);
+                types.any(|id| Some(TypeId(id)) == declared)
             });
         }
         self.add_expression_dependents(ty, &tables, &object, found);
@@ -231,7 +237,7 @@ impl DdlContext<'_> {
             let schema = self.catalog().schema_by_oid(table.schema).map(|schema| schema.name.clone());
             let schema = schema.unwrap_or_default();
             columns_of(table, ty).any(|name| query.contains(name))
-                && named.iter().any(|(own, name)| **own == *schema && **name == *table.name)
+                && named.iter().any(|(named_schema, name)| **named_schema == *schema && **name == *table.name)
         })
     }
 
@@ -244,17 +250,17 @@ impl DdlContext<'_> {
             .map(|ty| (ty.id, ty.schema))
             .collect();
         types.sort_by_key(|(ty, _)| ty.object());
-        let going: Vec<TypeId> = types.iter().map(|(ty, _)| *ty).collect();
+        let dropped: Vec<TypeId> = types.iter().map(|(ty, _)| *ty).collect();
         for (ty, schema) in &types {
             let schema =
                 self.catalog().schema_by_oid(Oid(*schema)).map(|schema| schema.name.clone()).unwrap_or_default();
             found.push(Dependent::Type(*ty), format!("type {}", self.type_name(*ty)), &format!("schema {schema}"));
         }
         // An extension and its types are dropped with its schema.
-        let brought = extension::types_in(self.catalog(), schemas);
-        for ty in going.iter().chain(&brought) {
+        let extension_types = extension::types_in(self.catalog(), schemas);
+        for ty in dropped.iter().chain(&extension_types) {
             let mut users = Dependents::default();
-            self.add_type_dependents(*ty, &going, &mut users);
+            self.add_type_dependents(*ty, &dropped, &mut users);
             found.append_outside(users, inside);
         }
     }
@@ -290,11 +296,11 @@ impl DdlContext<'_> {
     }
 
     /// Adds the dependents of a dropped relation's row type.
-    pub(crate) fn add_row_type_dependents(&self, relation: Oid, going: &[Oid], found: &mut Dependents) {
+    pub(crate) fn add_row_type_dependents(&self, relation: Oid, dropped: &[Oid], found: &mut Dependents) {
         let Some(ty) = TypeId::user(UserKind::Composite, relation.0) else { return };
         let mut users = Dependents::default();
         self.add_type_dependents(ty, &[], &mut users);
-        found.append_outside(users, going);
+        found.append_outside(users, dropped);
     }
 
     /// Checks that no type has the name of a new relation, whose row type needs that name.

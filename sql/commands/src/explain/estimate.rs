@@ -116,7 +116,7 @@ fn estimate(node: &Node, known: &EstimateInputs, returned: bool, all: &mut Estim
         let found = details.iter().find(|(detail, _)| *detail == name);
         found.and_then(|(_, value)| value.text()).unwrap_or_default()
     };
-    let mut own = match kind {
+    let mut result = match kind {
         "Seq Scan" | "Index Scan" | "Index Only Scan" => {
             let table = known.tables.iter().find(|table| table.name == detail("Relation Name"));
             scan(node, table, detail("Index Name"))
@@ -151,12 +151,12 @@ fn estimate(node: &Node, known: &EstimateInputs, returned: bool, all: &mut Estim
             Estimate { total: below.total + CPU_TUPLE_COST * below.rows, ..below }
         }
     };
-    own.rows = if kind == "ModifyTable" { own.rows } else { own.rows.round().max(1.0) };
+    result.rows = if kind == "ModifyTable" { result.rows } else { result.rows.round().max(1.0) };
     if returned && let Some(width) = known.width {
-        own.width = width;
+        result.width = width;
     }
-    all.insert(node.line, own);
-    own
+    all.insert(node.line, result);
+    result
 }
 
 /// Estimates a source of rows without inputs.

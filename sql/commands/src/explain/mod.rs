@@ -56,15 +56,15 @@ pub async fn run_explain(
     let operators = Arc::<Operators>::default();
     inner.measured = analyze.then(|| operators.clone());
     let inner = Rc::new(inner);
-    let is_far = backend.accesses_remote_tables(&inner) && !matches!(**statement, Statement::Ddl(_));
-    let mut lines = match is_far {
+    let is_remote = backend.accesses_remote_tables(&inner) && !matches!(**statement, Statement::Ddl(_));
+    let mut lines = match is_remote {
         true => backend.remote.explain_distributed(backend, &inner, params, deadline).await?,
         false => plan_lines(backend, &inner, deadline).await?,
     };
     let mut measured = None;
     if *analyze {
         let began = Instant::now();
-        let rows = match is_far || modify::fires_triggers(backend, &inner) {
+        let rows = match is_remote || modify::fires_triggers(backend, &inner) {
             true => run_discarding_output(backend, inner.clone(), params).await?,
             false => run_explained(backend, &inner, params, deadline).await?,
         };
@@ -80,7 +80,7 @@ pub async fn run_explain(
         measured = Some(Measured { nodes, millis });
     }
     // Distributed plans have no estimates.
-    let estimates = (*costs && !is_far).then(|| estimates(&lines, &estimate_inputs(backend, &inner, params)));
+    let estimates = (*costs && !is_remote).then(|| estimates(&lines, &estimate_inputs(backend, &inner, params)));
     match format {
         ExplainFormat::Text => annotate(&mut lines, estimates.as_ref(), measured),
         format => lines = vec![format_plan(&lines, *format, estimates.as_ref(), measured.as_ref())],

@@ -51,11 +51,11 @@ pub type UncommittedShared = Option<Arc<Shared>>;
 /// Resolves a role name. The bootstrap superuser matches its configured name, `postgres`, and the name under which this
 /// session logged in as it.
 pub(crate) fn find_role(shared: &Shared, activity: &SessionActivity, owner: &str, name: &str) -> Option<Oid> {
-    let made = shared.role(name).map(Role::oid);
+    let created = shared.role(name).map(Role::oid);
     let first = || {
         (activity.role.get() == OWNER && name == activity.user || name == owner || name == "postgres").then_some(OWNER)
     };
-    made.or_else(first).or_else(|| predefined(name))
+    created.or_else(first).or_else(|| predefined(name))
 }
 
 /// Computes the session's identity. `owner` is the configured name of the bootstrap superuser.
@@ -125,8 +125,8 @@ pub(crate) fn privileges_stamp(backend: &Backend) -> u64 {
 
 /// Returns error 42501, for a change of `role` or `session_authorization` during a role switch.
 pub(crate) fn role_switch_error(parameter: &str, restricted: bool) -> SqlError {
-    let place = if restricted { "security-restricted operation" } else { "security-definer function" };
-    denied(format!("cannot set parameter \"{parameter}\" within {place}"))
+    let context = if restricted { "security-restricted operation" } else { "security-definer function" };
+    denied(format!("cannot set parameter \"{parameter}\" within {context}"))
 }
 
 fn no_role(name: &str) -> SqlError {
@@ -142,7 +142,7 @@ impl Backend {
     /// Returns the shared catalog if the running transaction has changed it.
     #[inline]
     pub fn uncommitted_shared(&self) -> UncommittedShared {
-        self.state.active_ref().and_then(|active| active.shared.as_ref()).map(|own| own.shared.clone())
+        self.state.active_ref().and_then(|active| active.shared.as_ref()).map(|change| change.shared.clone())
     }
 
     /// Resolves a role name, or a specifier such as CURRENT_USER.
@@ -178,8 +178,8 @@ impl Core {
             // `check_trusted_user` has already refused the name or sent a warning.
             None => return Ok(OWNER),
         };
-        let present = self.sessions.count_by_role(role.oid());
-        if role.sessions_max.is_some_and(|most| present >= most as usize) {
+        let sessions = self.sessions.count_by_role(role.oid());
+        if role.sessions_max.is_some_and(|limit| sessions >= limit as usize) {
             let message = format!("too many connections for role \"{user}\"");
             return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
         }

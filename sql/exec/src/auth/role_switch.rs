@@ -22,7 +22,7 @@ pub(crate) struct SwitchedRole {
 /// Restores the previous current user when it is dropped.
 #[must_use = "the switch ends when this is dropped"]
 pub struct RoleSwitch {
-    presence: Rc<SessionActivity>,
+    activity: Rc<SessionActivity>,
     outer: Option<SwitchedRole>,
 }
 
@@ -44,13 +44,13 @@ impl RoleSwitch {
             None => backend.session_facts(&catalog).get().role_name(role).unwrap_or_default(),
         };
         let outer = activity.switched.replace(Some(SwitchedRole { role, name, restricted }));
-        Self { presence: activity, outer }
+        Self { activity, outer }
     }
 }
 
 impl Drop for RoleSwitch {
     fn drop(&mut self) {
-        *self.presence.switched.borrow_mut() = self.outer.take();
+        *self.activity.switched.borrow_mut() = self.outer.take();
     }
 }
 

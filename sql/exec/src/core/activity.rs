@@ -137,8 +137,8 @@ impl SessionActivity {
     fn read_offloaded_activity(&self) {
         let published = self.offloaded.borrow();
         let Some(offloaded) = published.as_ref() else { return };
-        let works = offloaded.active.load(Ordering::Relaxed);
-        self.state.set(if works { ActivityState::Active } else { ActivityState::Idle });
+        let is_active = offloaded.active.load(Ordering::Relaxed);
+        self.state.set(if is_active { ActivityState::Active } else { ActivityState::Idle });
         self.changed.set(offloaded.changed.load(Ordering::Relaxed));
         self.query.borrow_mut().clone_from(&offloaded.query.lock().unwrap_or_else(PoisonError::into_inner));
     }
@@ -150,9 +150,9 @@ impl SessionActivity {
 
     fn to_row_data(&self, waits_for_table: bool) -> Activity {
         self.read_offloaded_activity();
-        let doing = self.state.get();
+        let state = self.state.get();
         let time = |at: i64| (at != 0).then_some(at);
-        let waits_for = match (self.wait_event.get(), doing) {
+        let waits_for = match (self.wait_event.get(), state) {
             (Some(("Lock", "transactionid", _)), _) if waits_for_table => Some(("Lock", "relation")),
             (Some((kind, event, _)), _) => Some((kind, event)),
             (None, ActivityState::Active) => None,
@@ -167,11 +167,11 @@ impl SessionActivity {
             address: self.origin.client.map(|client| client.ip()),
             port: self.origin.client.map_or(-1, |client| client.port().into()),
             began: self.began,
-            transaction: time(self.transaction_began.get()).filter(|_| doing != ActivityState::Idle),
+            transaction: time(self.transaction_began.get()).filter(|_| state != ActivityState::Idle),
             statement: time(self.statement_began.get()),
             changed: time(self.changed.get()),
             waits_for,
-            state: doing.name(),
+            state: state.name(),
             writes_as: None,
             query: self.query.borrow().clone(),
         }
@@ -204,9 +204,9 @@ impl Sessions {
     }
 
     /// Returns the process IDs of the sessions in a database, except the process `except`.
-    pub fn in_database(&self, database: &Rc<Database>, but: i32) -> Vec<i32> {
+    pub fn in_database(&self, database: &Rc<Database>, except: i32) -> Vec<i32> {
         let sessions = self.0.borrow();
-        let others = sessions.values().filter(|other| Rc::ptr_eq(&other.database, database) && other.process != but);
+        let others = sessions.values().filter(|other| Rc::ptr_eq(&other.database, database) && other.process != except);
         others.map(|other| other.process).collect()
     }
 
@@ -258,10 +258,10 @@ impl SignalTargets {
 
     /// Cancels a session's statement, or terminates the session if `terminate` is set. Returns `false` if it does not
     /// exist.
-    pub fn signal(&self, process: i32, for_good: bool) -> bool {
+    pub fn signal(&self, process: i32, terminate: bool) -> bool {
         let all = self.all();
         let Some(SignalTarget { cancel, .. }) = all.get(&process) else { return false };
-        if for_good {
+        if terminate {
             cancel.end_session()
         } else {
             cancel.raise()
@@ -325,10 +325,10 @@ impl Core {
         let blockers = sessions.iter().map(|session| (session.process, self.blockers(session, &by_txn)));
         let blockers = blockers.filter(|(_, blockers)| !blockers.is_empty()).collect();
         let mut snapshot = ActivitySnapshot { blockers, ..ActivitySnapshot::default() };
-        let homes = self.table_lock_spaces();
+        let lock_spaces = self.table_lock_spaces();
         let row = |session: &Rc<SessionActivity>| {
-            let place = self.with_shard(|shard| shard.waits_in(session.txn.get()));
-            let activity = session.to_row_data(place.is_some_and(|space| homes.contains(&space)));
+            let waits_in = self.with_shard(|shard| shard.waits_in(session.txn.get()));
+            let activity = session.to_row_data(waits_in.is_some_and(|space| lock_spaces.contains(&space)));
             if session.is_visible_to(reader) { activity.row() } else { activity.restricted_row() }
         };
         snapshot.rows.insert(activity::ACTIVITY, sessions.iter().map(row).collect());
@@ -349,11 +349,11 @@ impl Core {
         let visible = || sessions.iter().filter(|session| session.is_visible_to(reader));
         snapshot.rows.insert(activity::TLS, visible().map(tls).collect());
         snapshot.rows.insert(activity::GSS, visible().map(|session| activity::gss(session.process)).collect());
-        let own = ClusterNow { holdings: others.map(|_| self.holdings()), ..self.services.cluster() };
-        snapshot.rows.extend(own.rows(others.unwrap_or_default()));
+        let local = ClusterNow { holdings: others.map(|_| self.holdings()), ..self.services.cluster() };
+        snapshot.rows.extend(local.rows(others.unwrap_or_default()));
         if locks {
             let advisory = self.advisory.list_locks();
-            let all = advisory.iter().chain(&self.locks(&sessions, &homes)).map(HeldLock::row).collect();
+            let all = advisory.iter().chain(&self.locks(&sessions, &lock_spaces)).map(HeldLock::row).collect();
             snapshot.rows.insert(activity::LOCKS, all);
         }
         snapshot
@@ -372,10 +372,10 @@ impl Core {
     }
 
     /// Lists locks as PostgreSQL shows them: a wait for a row appears as a wait for the transaction that holds it.
-    fn locks(&self, sessions: &[Rc<SessionActivity>], homes: &FxHashSet<SpaceId>) -> Vec<HeldLock> {
+    fn locks(&self, sessions: &[Rc<SessionActivity>], lock_spaces: &FxHashSet<SpaceId>) -> Vec<HeldLock> {
         let owners: FxHashMap<TxnId, &Rc<SessionActivity>> =
             sessions.iter().map(|session| (session.txn.get(), session)).collect();
-        let seen = self.with_shard(|shard| shard.seen_locks(|space| homes.contains(&space)));
+        let seen = self.with_shard(|shard| shard.seen_locks(|space| lock_spaces.contains(&space)));
         let lock = |session: &SessionActivity, what, mode, waits: bool| {
             let since = session.wait_event.get().map_or(session.changed.get(), |(.., since)| since);
             let (database, process) = (session.database.oid, session.process);
@@ -392,7 +392,7 @@ impl Core {
         }
         for SeenLock { txn, space, key, mode, granted } in &seen.each {
             let Some(session) = owners.get(txn) else { continue };
-            if homes.contains(space) {
+            if lock_spaces.contains(space) {
                 let Some(table) = locked_table(key) else { continue };
                 let writes = || self.writes_to(session, table, *txn, &seen.owners);
                 let mode = match mode {
@@ -447,8 +447,8 @@ impl Core {
         while let Some((_, open)) = path.last_mut() {
             match open.pop() {
                 Some(found) if found == process => {
-                    let circle: Vec<i32> = path.iter().map(|(process, _)| *process).collect();
-                    return Some(self.deadlock_error(&circle));
+                    let cycle: Vec<i32> = path.iter().map(|(process, _)| *process).collect();
+                    return Some(self.deadlock_error(&cycle));
                 }
                 Some(other) if seen.insert(other) => path.push((other, next(other))),
                 Some(_) => {}
@@ -460,13 +460,13 @@ impl Core {
         None
     }
 
-    fn deadlock_error(&self, circle: &[i32]) -> SqlError {
+    fn deadlock_error(&self, cycle: &[i32]) -> SqlError {
         let line = |(at, process): (usize, &i32)| {
-            let blocker = circle[(at + 1) % circle.len()];
+            let blocker = cycle[(at + 1) % cycle.len()];
             let wanted = self.advisory.describe_wait(*process).unwrap_or_else(|| "ShareLock on a row".to_owned());
             format!("Process {process} waits for {wanted}; blocked by process {blocker}.")
         };
-        let lines: Vec<String> = circle.iter().enumerate().map(line).collect();
+        let lines: Vec<String> = cycle.iter().enumerate().map(line).collect();
         SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
             .detail(lines.join("\n"))
             .hint("See server log for query details.")
@@ -475,12 +475,12 @@ impl Core {
 
 /// Fetches the status of the other replica sets, for a statement that reads it.
 pub(crate) async fn fetch_replica_set_status(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
-    let mut clusters = backend.interruptible(deadline, backend.core.services.other_clusters(&backend.core)).await?;
+    let mut set_names = backend.interruptible(deadline, backend.core.services.other_clusters(&backend.core)).await?;
     let tiers = backend.core.remote_tiers();
     for (name, weight) in tiers.iter().flat_map(|tier| &tier.clusters) {
-        clusters.iter_mut().filter(|it| it.name.as_deref() == Some(name)).for_each(|it| it.weight = Some(*weight));
+        set_names.iter_mut().filter(|it| it.name.as_deref() == Some(name)).for_each(|it| it.weight = Some(*weight));
     }
-    backend.side_effects.replica_sets = clusters;
+    backend.side_effects.replica_sets = set_names;
     Ok(())
 }
 

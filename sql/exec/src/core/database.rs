@@ -87,32 +87,29 @@ pub struct SharedChange {
 impl Core {
     /// Finds the database that a client connects to. The first database matches its own name and `postgres`. Until it
     /// is renamed, it also matches the user's name if no other database does, because clients default to that name.
-    pub fn find_database(&self, asked: &str, user: &str) -> Result<Rc<Database>, SqlError> {
+    pub fn find_database(&self, name: &str, user: &str) -> Result<Rc<Database>, SqlError> {
         let shared = self.shared.borrow();
         let fatal = |state, message: String| {
             let mut error = SqlError::new(state, message);
             error.fields_mut().fatal = true;
             error
         };
-        let made = shared.database(asked);
-        let by_user = asked == user && shared.name_of_first().is_none();
-        let first = || (self.is_first_database(&shared, asked) || by_user).then_some(FIRST_DATABASE);
-        let oid = made.map(cairn_sql_catalog::shared::Database::oid).or_else(first);
-        let made = made.or(shared.first.as_ref().filter(|_| oid == Some(FIRST_DATABASE)));
+        let entry = shared.database(name);
+        let by_user = name == user && shared.name_of_first().is_none();
+        let first = || (self.is_first_database(&shared, name) || by_user).then_some(FIRST_DATABASE);
+        let oid = entry.map(cairn_sql_catalog::shared::Database::oid).or_else(first);
+        let entry = entry.or(shared.first.as_ref().filter(|_| oid == Some(FIRST_DATABASE)));
         let databases = self.databases.borrow();
         let Some(found) = oid.and_then(|oid| databases.get(&oid)) else {
-            return Err(fatal(SqlState::INVALID_CATALOG_NAME, format!("database \"{asked}\" does not exist")));
+            return Err(fatal(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist")));
         };
-        if made.is_some_and(|made| made.closed) {
-            let message = format!("database \"{asked}\" is not currently accepting connections");
+        if entry.is_some_and(|entry| entry.closed) {
+            let message = format!("database \"{name}\" is not currently accepting connections");
             return Err(fatal(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
-        let most = made.and_then(|made| made.sessions_max).map(|most| most as usize);
-        if most.is_some_and(|most| found.session_count.get() as usize >= most) {
-            return Err(fatal(
-                SqlState::TOO_MANY_CONNECTIONS,
-                format!("too many connections for database \"{asked}\""),
-            ));
+        let limit = entry.and_then(|entry| entry.sessions_max).map(|limit| limit as usize);
+        if limit.is_some_and(|limit| found.session_count.get() as usize >= limit) {
+            return Err(fatal(SqlState::TOO_MANY_CONNECTIONS, format!("too many connections for database \"{name}\"")));
         }
         Ok(found.clone())
     }
@@ -164,12 +161,12 @@ impl Core {
         let SharedChange { shared, catalogs } = change;
         let mut databases = self.databases.borrow_mut();
         databases.retain(|oid, database| {
-            let stays = *oid == FIRST_DATABASE || shared.databases.iter().any(|made| made.oid() == *oid);
-            if !stays {
+            let exists = *oid == FIRST_DATABASE || shared.databases.iter().any(|entry| entry.oid() == *oid);
+            if !exists {
                 // Terminate the sessions that connected during the drop.
                 self.end_sessions_in(database);
             }
-            stays
+            exists
         });
         for catalog in catalogs.into_iter().map(Arc::unwrap_or_clone) {
             let oid = catalog.home.database;
@@ -206,14 +203,14 @@ pub(crate) fn apply_stored_defaults(settings: &mut Settings, shared: &Shared, da
 impl Backend {
     /// Returns the shared catalog, including the running transaction's changes.
     pub fn shared_catalog(&self) -> Arc<Shared> {
-        let own = self.state.active_ref().and_then(|active| active.shared.as_ref());
-        own.map_or_else(|| self.core.shared.borrow().clone(), |own| own.shared.clone())
+        let change = self.state.active_ref().and_then(|active| active.shared.as_ref());
+        change.map_or_else(|| self.core.shared.borrow().clone(), |change| change.shared.clone())
     }
 }
 
 /// The catalog of another database, including this transaction's changes to it.
 pub fn catalog_of(backend: &Backend, database: Oid) -> Option<Arc<Catalog>> {
-    let own = backend.state.active_ref().and_then(|active| active.shared.as_ref());
-    let changed = own.and_then(|own| own.catalogs.iter().rfind(|catalog| catalog.home.database == database));
+    let change = backend.state.active_ref().and_then(|active| active.shared.as_ref());
+    let changed = change.and_then(|change| change.catalogs.iter().rfind(|catalog| catalog.home.database == database));
     changed.cloned().or_else(|| backend.core.databases.borrow().get(&database).map(|found| found.catalog()))
 }

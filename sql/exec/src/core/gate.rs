@@ -50,24 +50,24 @@ impl FastPathGate {
     }
 
     /// Returns a permit, or `None` if the gate is closed.
-    pub fn try_permit(&self, changes: bool) -> Option<Permit<'_>> {
+    pub fn try_permit(&self, is_write: bool) -> Option<Permit<'_>> {
         // Increment before reading the generation: if this statement misses the closing of the gate, the primary core
         // sees the count.
-        if changes {
+        if is_write {
             self.writes_in_flight.fetch_add(1, Ordering::SeqCst);
         }
-        Some(Permit { gate: self, generation: self.generation.load(Ordering::SeqCst), is_write: changes })
-            .filter(|pass| pass.generation % 2 == 1)
+        Some(Permit { gate: self, generation: self.generation.load(Ordering::SeqCst), is_write })
+            .filter(|permit| permit.generation % 2 == 1)
     }
 
     /// Waits, after the gate has been closed, until no fast-path write is in flight.
     pub async fn wait_for_writes(&self) {
         loop {
-            let quiet = self.drained.notified();
+            let drained = self.drained.notified();
             if self.writes_in_flight.load(Ordering::SeqCst) == 0 {
                 return;
             }
-            quiet.await;
+            drained.await;
         }
     }
 }

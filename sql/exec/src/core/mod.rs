@@ -71,7 +71,7 @@ pub trait Runtime {
     /// Collects old versions of all engines now (VACUUM).
     fn collect(&self) -> LocalFuture<Result<(), String>>;
     /// Connects to the leader of another replica set, at its configured address or through `addresses`.
-    fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>>;
+    fn reach(&self, set_name: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>>;
     /// Returns whether the named replica set is a shard on one of this server's own cores.
     fn has_shard(&self, _: &str) -> bool {
         false
@@ -437,10 +437,10 @@ pub(crate) fn initial_settings(config: &CoreConfig) -> Result<Settings, SqlError
 /// Checks that every table's engine is available and its replica sets are known. Otherwise queries would miss rows.
 pub(crate) fn check_table_storage(catalog: &Catalog, config: &CoreConfig, sets: &Topology) -> Result<(), SqlError> {
     for table in catalog.tables() {
-        if let Some(cluster) = table.clusters.iter().find(|cluster| !sets.contains(cluster)) {
+        if let Some(set_name) = table.clusters.iter().find(|set_name| !sets.contains(set_name)) {
             return Err(catalog_error(cairn_sql_catalog::CatalogError::NoSuchCluster {
                 table: table.name.to_string(),
-                cluster: cluster.to_string(),
+                cluster: set_name.to_string(),
             }));
         }
         if !config.engines.iter().any(|engine| engine.name == table.engine && engine.code == table.space.engine()) {

@@ -120,9 +120,9 @@ impl Core {
         Catalogs { catalogs, shared: self.shared.borrow().clone() }
     }
 
-    /// Publishes this core's data to `hosts` reader cores.
-    pub fn publish_to_readers(&self, hosts: usize) -> Arc<CatalogSnapshot> {
-        let watermark = Arc::new(Tide::new(hosts));
+    /// Publishes this core's data to `readers` reader cores.
+    pub fn publish_to_readers(&self, readers: usize) -> Arc<CatalogSnapshot> {
+        let watermark = Arc::new(Tide::new(readers));
         let catalog_snapshot = Arc::new(CatalogSnapshot {
             tide: watermark.clone(),
             gate: self.fast_path_gate.clone(),
@@ -142,8 +142,8 @@ impl Core {
     }
 
     /// Publishes the catalogs and resumes reader cores, after the schema change was applied or aborted.
-    pub(crate) fn end_schema_change(&self, reshaping: Option<SchemaChangeGuard>) {
-        if let Some(SchemaChangeGuard(catalog_snapshot)) = reshaping {
+    pub(crate) fn end_schema_change(&self, schema_change: Option<SchemaChangeGuard>) {
+        if let Some(SchemaChangeGuard(catalog_snapshot)) = schema_change {
             *catalog_snapshot.lock_catalogs() = self.current_catalogs();
             catalog_snapshot.tide.open();
         }
@@ -198,14 +198,14 @@ impl Core {
         self.reader.is_some()
     }
 
-    /// Sets the snapshot for the reader core's next statement. `reshaped` means that the schema has changed since the
+    /// Sets the snapshot for the reader core's next statement. `schema_changed` means that DDL has committed since the
     /// last one.
-    pub fn set_read_snapshot(&self, look: Look, reshaped: bool, catalog_snapshot: &CatalogSnapshot) {
-        if reshaped {
+    pub fn set_read_snapshot(&self, guard: Look, schema_changed: bool, catalog_snapshot: &CatalogSnapshot) {
+        if schema_changed {
             self.load_catalogs(&catalog_snapshot.lock_catalogs().clone());
         }
-        self.reader.iter().for_each(|post| post.snapshot_guard.set(Some(look)));
-        self.with_shard(|shard| shard.stand_at(look.at));
+        self.reader.iter().for_each(|reader| reader.snapshot_guard.set(Some(guard)));
+        self.with_shard(|shard| shard.stand_at(guard.at));
     }
 
     /// Copies the published catalogs, so that cores do not contend on the same reference counts.
@@ -237,14 +237,14 @@ impl Core {
     /// `FastPathOutcome` from the session.
     #[inline]
     pub fn take_fast_path_started(&self) -> bool {
-        self.reader.as_ref().is_some_and(|post| post.started.take())
+        self.reader.as_ref().is_some_and(|reader| reader.started.take())
     }
 }
 
 /// Checks that a reader core can run the plain read `prepared`, which must depend only on rows in the engines.
 pub fn check_runs_on_reader(backend: &Backend, prepared: &Prepared) -> Result<(), SqlError> {
-    let here = prepared.runs_on_reader.get_or_init(|| can_run_on_reader(backend, prepared));
-    if *here && !prepared.escalation_backoff.is_active() { Ok(()) } else { Err(retry_on_primary_error()) }
+    let runs_on_reader = prepared.runs_on_reader.get_or_init(|| can_run_on_reader(backend, prepared));
+    if *runs_on_reader && !prepared.escalation_backoff.is_active() { Ok(()) } else { Err(retry_on_primary_error()) }
 }
 
 fn can_run_on_reader(backend: &Backend, prepared: &Prepared) -> bool {
@@ -252,12 +252,12 @@ fn can_run_on_reader(backend: &Backend, prepared: &Prepared) -> bool {
         !(flags.stable || flags.system || flags.sessions || flags.sequences || flags.on_core || flags.staged)
     };
     let catalog = backend.catalog();
-    let is_near = |used: &cairn_sql_binder::TableUse| {
+    let is_local = |used: &cairn_sql_binder::TableUse| {
         catalog
             .table(used.table)
             .is_some_and(|table| backend.core.applies_promptly(table.space.engine()) && table.clusters.is_empty())
     };
-    prepared.bound.as_ref().is_some_and(|bound| fits(bound.flags)) && prepared.tables().iter().all(is_near)
+    prepared.bound.as_ref().is_some_and(|bound| fits(bound.flags)) && prepared.tables().iter().all(is_local)
 }
 
 /// Returns the error that makes the primary core retry the statement. Clients never see it.

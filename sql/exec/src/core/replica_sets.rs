@@ -74,8 +74,8 @@ impl Topology {
     }
 
     /// Returns whether this replica set belongs to any tier.
-    pub fn contains(&self, cluster: &str) -> bool {
-        self.tiers.iter().flat_map(|tier| &tier.clusters).any(|(name, _)| **name == *cluster)
+    pub fn contains(&self, set_name: &str) -> bool {
+        self.tiers.iter().flat_map(|tier| &tier.clusters).any(|(name, _)| **name == *set_name)
     }
 }
 
@@ -96,10 +96,10 @@ impl RemovalFlag {
     }
 
     /// Fails with 40001 if the replica set has been removed.
-    pub fn check(&self, cluster: &str) -> Result<(), SqlError> {
+    pub fn check(&self, set_name: &str) -> Result<(), SqlError> {
         match self.is_set() {
             true => {
-                Err(serialization_failure(format!("replica set \"{cluster}\" was removed while the transaction ran")))
+                Err(serialization_failure(format!("replica set \"{set_name}\" was removed while the transaction ran")))
             }
             false => Ok(()),
         }
@@ -115,20 +115,20 @@ impl Core {
     /// Returns the name of a database on the other replica sets.
     pub fn remote_database_name(&self, database: Oid) -> String {
         let shared = self.shared.borrow();
-        let made = shared.databases.iter().chain(&shared.first).find(|made| made.oid() == database);
-        let name = made.map(|made| made.known_as.as_ref().unwrap_or(&made.name)).filter(|name| !name.is_empty());
+        let entry = shared.databases.iter().chain(&shared.first).find(|entry| entry.oid() == database);
+        let name = entry.map(|entry| entry.known_as.as_ref().unwrap_or(&entry.name)).filter(|name| !name.is_empty());
         name.unwrap_or(&self.config.database).clone()
     }
 
     /// Returns the removal flag of the replica set that currently has this name.
-    pub fn removal_flag(&self, cluster: &str) -> RemovalFlag {
-        self.removal_flags.borrow_mut().entry(cluster.to_owned()).or_default().clone()
+    pub fn removal_flag(&self, set_name: &str) -> RemovalFlag {
+        self.removal_flags.borrow_mut().entry(set_name.to_owned()).or_default().clone()
     }
 
     /// Marks a replica set as removed. A later one with the same name gets a new flag.
-    pub fn mark_set_removed(&self, cluster: &str) {
-        if let Some(departure) = self.removal_flags.borrow_mut().remove(cluster) {
-            departure.mark();
+    pub fn mark_set_removed(&self, set_name: &str) {
+        if let Some(flag) = self.removal_flags.borrow_mut().remove(set_name) {
+            flag.mark();
         }
     }
 
@@ -161,16 +161,16 @@ impl Core {
     }
 
     /// Connects to the leader of a replica set.
-    pub fn connect_to_set(&self, cluster: &str) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
+    pub fn connect_to_set(&self, set_name: &str) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
         let formed = self.replica_sets();
-        let set = formed.iter().find(|set| set.name() == cluster);
+        let set = formed.iter().find(|set| set.name() == set_name);
         if set.is_some_and(ReplicaSet::is_awaited) {
             let missing =
                 "the cluster was restored from a backup, and no restored instance of this replica set has joined yet";
             return Box::pin(std::future::ready(Err(missing.to_owned())));
         }
         // A replica set that was not formed by joining has its addresses in the configuration.
-        self.services.reach(cluster, set.map(ReplicaSet::addresses).unwrap_or_default())
+        self.services.reach(set_name, set.map(ReplicaSet::addresses).unwrap_or_default())
     }
 
     /// Returns the names of all tiers except that of the primary replica set.
@@ -182,30 +182,30 @@ impl Core {
 
     /// Returns whether DDL would create a table on a replica set that has been removed since the statement was bound.
     pub fn targets_removed_set(&self, ddl: &Ddl) -> bool {
-        let clusters = match ddl {
+        let set_names = match ddl {
             Ddl::SetTier(new) => &new.clusters,
             Ddl::CreateTable(new) | Ddl::CreateTableAs { table: new, .. } => &new.clusters,
             _ => return false,
         };
-        clusters.iter().any(|cluster| !self.replica_sets.borrow().contains(cluster))
+        set_names.iter().any(|set_name| !self.replica_sets.borrow().contains(set_name))
     }
 
     /// Returns whether a replica set stores rows of any table.
-    pub fn is_used(&self, cluster: &str) -> bool {
-        self.databases.borrow().values().any(|database| database.catalog().has_rows_on(cluster))
+    pub fn is_used(&self, set_name: &str) -> bool {
+        self.databases.borrow().values().any(|database| database.catalog().has_rows_on(set_name))
     }
 
     /// Returns the remote replica sets that store rows of any table.
     pub fn sets_with_rows(&self) -> Vec<Arc<str>> {
         let tiers = self.remote_tiers();
-        let clusters = tiers.iter().flat_map(|tier| &tier.clusters).map(|(name, _)| name);
-        clusters.filter(|cluster| self.is_used(cluster)).cloned().collect()
+        let set_names = tiers.iter().flat_map(|tier| &tier.clusters).map(|(name, _)| name);
+        set_names.filter(|set_name| self.is_used(set_name)).cloned().collect()
     }
 
     /// Returns the remote names of the databases that have rows on a replica set.
-    pub fn databases_with_rows_on(&self, cluster: &str) -> Vec<String> {
+    pub fn databases_with_rows_on(&self, set_name: &str) -> Vec<String> {
         let databases = self.databases.borrow();
-        let with_rows = databases.values().filter(|database| database.catalog().has_rows_on(cluster));
+        let with_rows = databases.values().filter(|database| database.catalog().has_rows_on(set_name));
         with_rows.map(|database| self.remote_database_name(database.oid)).collect()
     }
 

@@ -33,10 +33,10 @@ impl LoadedMetadata {
     /// Loads the metadata at the transaction's snapshot.
     pub(crate) fn read(config: &CoreConfig, shard: &Shard, txn: &Txn) -> Result<Self, SqlError> {
         let shared = Shared::load(shard, txn).map_err(catalog_error)?;
-        let homes = std::iter::once(Home::default()).chain(shared.databases.iter().map(|made| made.home()));
-        let catalogs = homes.map(|home| load::load_from(shard, txn, home).map_err(catalog_error));
+        let lock_spaces = std::iter::once(Home::default()).chain(shared.databases.iter().map(|entry| entry.home()));
+        let catalogs = lock_spaces.map(|home| load::load_from(shard, txn, home).map_err(catalog_error));
         let catalogs = catalogs.collect::<Result<Vec<_>, SqlError>>()?;
-        let has_rows = |cluster: &str| catalogs.iter().any(|catalog| catalog.has_rows_on(cluster));
+        let has_rows = |set_name: &str| catalogs.iter().any(|catalog| catalog.has_rows_on(set_name));
         let sets = Topology::read(config, shard, txn, has_rows).map_err(catalog_error)?;
         catalogs.iter().try_for_each(|catalog| check_table_storage(catalog, config, &sets))?;
         let databases = catalogs.into_iter().map(|catalog| (catalog.home.database, Database::new(catalog))).collect();
@@ -103,11 +103,11 @@ impl Core {
         }
         let mut databases = self.databases.borrow_mut();
         databases.retain(|oid, database| {
-            let stays = newer.contains_key(oid);
-            if !stays {
+            let exists = newer.contains_key(oid);
+            if !exists {
                 self.end_sessions_in(database);
             }
-            stays
+            exists
         });
         for (oid, database) in newer {
             databases.entry(oid).or_insert(database);
@@ -118,18 +118,18 @@ impl Core {
         Ok(())
     }
 
-    /// Takes the shard from the read-only sessions, and replaces it with `instead`, which is poisoned.
-    pub fn take_shard(&self, mut instead: Shard) -> Shard {
-        instead.poison("this instance has become the leader of its replica set");
-        let shard = self.shard.replace(instead);
+    /// Takes the shard from the read-only sessions, and replaces it with `placeholder`, which is poisoned.
+    pub fn take_shard(&self, mut placeholder: Shard) -> Shard {
+        placeholder.poison("this instance has become the leader of its replica set");
+        let shard = self.shard.replace(placeholder);
         // Deliver the poison event to waiting sessions.
         self.with_shard(|_| ());
         shard
     }
 
     /// Fails with 0A000 if a READ WRITE transaction is requested on a read-only core.
-    pub(crate) fn check_access(&self, asked: Option<bool>) -> Result<(), SqlError> {
-        if self.is_read_only && asked == Some(false) {
+    pub(crate) fn check_access(&self, read_only: Option<bool>) -> Result<(), SqlError> {
+        if self.is_read_only && read_only == Some(false) {
             let message = "cannot set transaction read-write mode during recovery";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }

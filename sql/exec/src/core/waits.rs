@@ -102,7 +102,7 @@ impl Waits {
         let wait = IndexWait { state: self.0.clone(), index, level: |state| &mut state.durable, key: None };
         match wait.await {
             true => Fate::Happened,
-            false if self.0.borrow().first_lost.is_some_and(|never| index >= never) => Fate::DidNotHappen,
+            false if self.0.borrow().first_lost.is_some_and(|lost| index >= lost) => Fate::DidNotHappen,
             false => Fate::Unknown,
         }
     }

@@ -52,19 +52,19 @@ pub async fn run_write(
     if let Some(statement) = prepared.statement() {
         backend.check_tables_writable(command_name(statement), prepared.tables())?;
     }
-    let mut away = prepared.escalation_backoff.consume();
-    let mut plan = prepare::write_plan(backend, &prepared, away);
+    let mut escalated = prepared.escalation_backoff.consume();
+    let mut plan = prepare::write_plan(backend, &prepared, escalated);
     if plan.is_err()
-        && let Some(settled) = evaluate_conflict_subqueries(backend, &prepared, params, deadline).await?
+        && let Some(substituted) = evaluate_conflict_subqueries(backend, &prepared, params, deadline).await?
     {
-        prepared = Rc::new(settled);
-        plan = prepare::write_plan(backend, &prepared, away);
+        prepared = Rc::new(substituted);
+        plan = prepare::write_plan(backend, &prepared, escalated);
     }
     let mut plan = match plan {
         Ok(plan) => plan,
         Err(refused) => {
-            let apart = prepared.statement().and_then(Statement::returning_apart).ok_or(refused)?;
-            return write_with_returning_query(backend, &prepared, apart, params, options, deadline, client).await;
+            let split = prepared.statement().and_then(Statement::returning_apart).ok_or(refused)?;
+            return write_with_returning_query(backend, &prepared, split, params, options, deadline, client).await;
         }
     };
     let columns = prepared.columns();
@@ -76,23 +76,23 @@ pub async fn run_write(
     let returns = columns.is_some();
     let columns = columns.unwrap_or(&[]);
     let begin = client.mark();
-    let (count, held) = loop {
+    let (count, pending) = loop {
         let write_options = WriteOptions {
             uninterrupted: returns && options.rows_max.is_some(),
-            can_escalate: !away && *prepared.can_split_write.get_or_init(|| can_split_write(&prepared)),
+            can_escalate: !escalated && *prepared.can_split_write.get_or_init(|| can_split_write(&prepared)),
         };
         // The output up to this mark is retained when the write resumes.
-        let mut kept = begin;
+        let mut retained = begin;
         let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
-            client.rewind(if backend.scratch.goes_on() { kept } else { begin });
+            client.rewind(if backend.scratch.goes_on() { retained } else { begin });
             let attempt = |exec: &mut ExecContext<'_>, context: &EvalContext<'_>| {
                 let mut sink = ClientSink::new(client, context, columns, options.formats, options.rows_max, false);
                 let done = execute_write(&plan, exec, rows, write_options, &mut sink)?;
-                Ok((done.rows, sink.held))
+                Ok((done.rows, sink.pending))
             };
             let done = backend.run_on_core(attempt, params);
             if matches!(done, Err(Stop::Pause)) {
-                kept = client.mark();
+                retained = client.mark();
             }
             done
         };
@@ -100,14 +100,14 @@ pub async fn run_write(
             Some(done) => break done,
             None => {
                 client.rewind(begin);
-                away = true;
-                plan = prepare::write_plan(backend, &prepared, away)?;
+                escalated = true;
+                plan = prepare::write_plan(backend, &prepared, escalated)?;
             }
         }
     };
     backend.flush_if_full(deadline, client).await?;
-    if returns && !held.rows.is_empty() {
-        return Ok(Completed::Suspended(held));
+    if returns && !pending.rows.is_empty() {
+        return Ok(Completed::Suspended(pending));
     }
     Ok(Completed::Tag(write_tag(&prepared, count)?))
 }
@@ -158,17 +158,17 @@ pub async fn evaluate_conflict_subqueries(
 pub async fn write_with_returning_query(
     backend: &mut Backend,
     prepared: &Prepared,
-    apart: Statement,
+    split: Statement,
     params: &[Datum],
     options: ResultOptions<'_>,
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     options.describe_to(prepared, client);
-    let rest = stages::run_stages(backend, &statement_fragment(prepared, apart)?, params, deadline).await?;
+    let rest = stages::run_stages(backend, &statement_fragment(prepared, split)?, params, deadline).await?;
     let rest = Box::pin(stages::fetch_and_lock_rows(backend, rest, params, deadline)).await?;
-    let held = select::collect_query(backend, &rest, params, deadline).await?;
-    finish_write(backend, prepared, held.rows.len() as u64, held, options, deadline, client).await
+    let pending = select::collect_query(backend, &rest, params, deadline).await?;
+    finish_write(backend, prepared, pending.rows.len() as u64, pending, options, deadline, client).await
 }
 
 /// Completes a write of `count` rows by sending its buffered RETURNING rows.
@@ -176,16 +176,16 @@ pub async fn finish_write(
     backend: &mut Backend,
     prepared: &Prepared,
     count: u64,
-    mut held: PendingRows,
+    mut pending: PendingRows,
     options: ResultOptions<'_>,
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     if let Some(columns) = prepared.columns() {
-        let most = options.rows_max.unwrap_or(u64::MAX);
-        suspended::send_pending_rows(backend, &mut held, columns, options.formats, most, deadline, client).await?;
-        if !held.rows.is_empty() {
-            return Ok(Completed::Suspended(held));
+        let limit = options.rows_max.unwrap_or(u64::MAX);
+        suspended::send_pending_rows(backend, &mut pending, columns, options.formats, limit, deadline, client).await?;
+        if !pending.rows.is_empty() {
+            return Ok(Completed::Suspended(pending));
         }
     }
     Ok(Completed::Tag(write_tag(prepared, count)?))
@@ -289,13 +289,13 @@ async fn find_input_rows(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<InputRows, Failure> {
-    let apart = if prepared.calls_on_core() { query.calls_apart() } else { None };
-    let query = apart.as_ref().map_or(query, |apart| &apart.rows);
+    let split = if prepared.calls_on_core() { query.calls_apart() } else { None };
+    let query = split.as_ref().map_or(query, |split| &split.rows);
     let running = select::start_query(backend, query, prepared, params, deadline).await?;
     let reads = Some((running.reads.clone(), statement_snapshot(backend)));
     let mut rows = select::collect_rows(backend, running, deadline).await?.rows.into();
-    if let Some(apart) = apart {
-        rows = row_calls::evaluate_core_calls(backend, &apart, rows, prepared, params, deadline).await?;
+    if let Some(split) = split {
+        rows = row_calls::evaluate_core_calls(backend, &split, rows, prepared, params, deadline).await?;
     }
     // Retain the reads, even if a time slice of the write is rolled back.
     backend.mark_progress();

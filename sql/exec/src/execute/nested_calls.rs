@@ -63,11 +63,11 @@ impl NestedCallLog {
     /// Replays the result of the next nested call. Otherwise records the call and returns the error that suspends the
     /// statement.
     pub(crate) fn replay_or_suspend(&self, name: &'static str, args: &[Datum]) -> Result<Datum, SqlError> {
-        let (leg, _) = self.position.get();
-        match self.done.borrow().get(leg) {
-            Some(LogEntry { nested: (call, answer), .. }) if call.is(name, args) => {
-                self.position.set((leg + 1, 0));
-                Ok(answer.clone())
+        let (entry, _) = self.position.get();
+        match self.done.borrow().get(entry) {
+            Some(LogEntry { nested: (call, result), .. }) if call.is(name, args) => {
+                self.position.set((entry + 1, 0));
+                Ok(result.clone())
             }
             Some(_) => Err(replay_diverged_error()),
             None => {
@@ -87,13 +87,14 @@ impl NestedCallLog {
         if !self.expected.get() {
             return compute();
         }
-        let (leg, draws) = self.position.get();
-        let Some(before) = self.done.borrow().get(leg).map(|leg| leg.volatile.get(draws).cloned()) else {
+        let (entry, volatile_calls) = self.position.get();
+        let Some(before) = self.done.borrow().get(entry).map(|entry| entry.volatile.get(volatile_calls).cloned())
+        else {
             let value = compute()?;
             self.volatile.borrow_mut().push((Call { name, args: args.to_vec() }, value.clone()));
             return Ok(value);
         };
-        self.position.set((leg, draws + 1));
+        self.position.set((entry, volatile_calls + 1));
         // Rows may have changed since the last attempt. That matters only if the next nested call differs.
         before.filter(|(call, _)| call.is(name, args)).map_or_else(compute, |(_, value)| Ok(value))
     }
@@ -123,13 +124,13 @@ impl NestedCallLog {
     /// Discards the entries that a finished time slice has consumed. Later entries may remain, because slices end by
     /// the clock and an earlier attempt may have got further.
     pub(crate) fn discard_consumed(&self) {
-        let (legs, draws) = self.position.get();
+        let (entries, volatile_calls) = self.position.get();
         let mut done = self.done.borrow_mut();
-        done.drain(..legs);
-        if let Some(LogEntry { volatile: drawn, .. }) = done.first_mut() {
-            drawn.drain(..draws.min(drawn.len()));
+        done.drain(..entries);
+        if let Some(LogEntry { volatile, .. }) = done.first_mut() {
+            volatile.drain(..volatile_calls.min(volatile.len()));
         }
-        self.has_discarded.set(self.has_discarded.get() || legs > 0);
+        self.has_discarded.set(self.has_discarded.get() || entries > 0);
         self.rewind();
     }
 
@@ -198,7 +199,7 @@ async fn call_as_role(backend: &mut Backend, args: &[Datum], deadline: Option<In
 /// Executes the nested call that suspended the statement. Returns `false` if it was suspended for another reason.
 pub(crate) async fn run_pending_nested_call(backend: &mut Backend, deadline: Option<Instant>) -> Result<bool, Failure> {
     let Some(call) = backend.offloaded.calls.pending.take() else { return Ok(false) };
-    let drawn = backend.offloaded.calls.volatile.take();
+    let volatile = backend.offloaded.calls.volatile.take();
     // Roll back to the last progress mark. The replay repeats that work.
     if !backend.resume_statement()? {
         return Ok(true);
@@ -208,14 +209,14 @@ pub(crate) async fn run_pending_nested_call(backend: &mut Backend, deadline: Opt
     let before_stages = backend.before_stages.take();
     let calls = std::mem::take(&mut backend.offloaded.calls);
     let remote = backend.remote.suspend_statement(backend);
-    let answer = match procedure::is_call(call.name) {
+    let result = match procedure::is_call(call.name) {
         _ if call.name == CALL_AS_ROLE => Box::pin(call_as_role(backend, &call.args, deadline)).await,
         true => backend.dispatcher.call_procedure(backend, &call.args, deadline).await,
         false => backend.dispatcher.call_large_object_function(backend, call.name, &call.args, deadline).await,
     };
     (backend.scratch, backend.before_stages, backend.offloaded.calls) = (scratch, before_stages, calls);
     backend.remote.continue_statement(backend, remote);
-    backend.offloaded.calls.done.borrow_mut().push(LogEntry { volatile: drawn, nested: (call, answer?) });
+    backend.offloaded.calls.done.borrow_mut().push(LogEntry { volatile, nested: (call, result?) });
     backend.offloaded.calls.has_executed.set(true);
     let core = backend.core.clone();
     let active = backend.state.active().expect("a transaction is running");

@@ -81,8 +81,8 @@ pub(crate) async fn run_offloaded_call(backend: &Backend, deadline: Option<Insta
         .pending
         .take()
         .ok_or_else(|| SqlError::internal("statement was suspended without an offloaded call"))?;
-    let away = call.clone();
-    let result = run_on_pool(backend, deadline, move |context| away.run(context)).await?;
+    let offloaded = call.clone();
+    let result = run_on_pool(backend, deadline, move |context| offloaded.run(context)).await?;
     backend.offloaded.results.borrow_mut().push((call, result));
     Ok(())
 }

@@ -41,7 +41,7 @@ pub fn run_point_read(
         |exec, context| execute_to_client(&plan, exec, context, true, columns, options, client),
         params,
     );
-    let ended = match done.is_ok() && backend.side_effects.is_empty() {
+    let committed = match done.is_ok() && backend.side_effects.is_empty() {
         true => backend.core.with_shard(|shard| shard.commit(txn)).is_ok_and(|commit| commit.wait.is_none()),
         false => {
             backend.side_effects.undo();
@@ -49,7 +49,7 @@ pub fn run_point_read(
             false
         }
     };
-    if !ended {
+    if !committed {
         client.rewind(mark);
         prepared.point_read_backoff.start();
         return None;
@@ -64,14 +64,14 @@ fn point_read_plan(backend: &Backend, prepared: &Prepared) -> Option<Rc<ShortPla
     if !is_plain_read(prepared) {
         return None;
     }
-    let may_be_quick = !(prepared.escalation_backoff.is_active() || prepared.point_read_backoff.consume());
-    let has_nothing_to_say = !prepared.bound.as_ref()?.flags.sessions && prepared.notices().is_empty();
-    let is_here = !backend.core.has_remote_tiers()
+    let is_cheap = !(prepared.escalation_backoff.is_active() || prepared.point_read_backoff.consume());
+    let is_simple = !prepared.bound.as_ref()?.flags.sessions && prepared.notices().is_empty();
+    let is_local = !backend.core.has_remote_tiers()
         && !in_doubt::has_in_doubt_transactions(backend)
         && backend.core.last_decision.get() <= backend.core.waits.durable_index()
         && backend.settings.decoded().executor == Executor::Auto
         && (!backend.core.is_reader() || reader::check_runs_on_reader(backend, prepared).is_ok());
-    match may_be_quick && has_nothing_to_say && is_here && prepared.catalog_version == backend.catalog_version() {
+    match is_cheap && is_simple && is_local && prepared.catalog_version == backend.catalog_version() {
         true => prepare::short_plan(backend, prepared, false).ok().filter(|plan| !needs_core(prepared, plan)),
         false => None,
     }

@@ -39,8 +39,8 @@ pub async fn run_split_query(
             None => Ok(None),
         };
     }
-    let Some(apart) = query.calls_apart() else { return Ok(None) };
-    find_rows_and_call(backend, &apart, prepared, params, deadline).await.map(Some)
+    let Some(split) = query.calls_apart() else { return Ok(None) };
+    find_rows_and_call(backend, &split, prepared, params, deadline).await.map(Some)
 }
 
 /// Runs in split mode a query that the short executor rejects. Returns `None` if it has no core-only calls, or has
@@ -52,44 +52,44 @@ pub(crate) async fn run_split_query_with_calls(
     deadline: Option<Instant>,
 ) -> Result<Option<PendingRows>, Failure> {
     match prepared.query().and_then(Query::calls_apart).filter(CallsApart::has_calls) {
-        Some(apart) => find_rows_and_call(backend, &apart, prepared, params, deadline).await.map(Some),
+        Some(split) => find_rows_and_call(backend, &split, prepared, params, deadline).await.map(Some),
         None => Ok(None),
     }
 }
 
 async fn find_rows_and_call(
     backend: &mut Backend,
-    apart: &CallsApart,
+    split: &CallsApart,
     prepared: &Prepared,
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<PendingRows, Failure> {
-    let running = select::start_query(backend, &apart.rows, prepared, params, deadline).await?;
+    let running = select::start_query(backend, &split.rows, prepared, params, deadline).await?;
     let rows = select::collect_rows(backend, running, deadline).await?.rows.into();
-    let rows = evaluate_core_calls(backend, apart, rows, prepared, params, deadline).await?;
+    let rows = evaluate_core_calls(backend, split, rows, prepared, params, deadline).await?;
     Ok(PendingRows { rows: rows.into(), more: None })
 }
 
 /// Evaluates the core-only calls for rows that were already found.
 pub(crate) async fn evaluate_core_calls(
     backend: &mut Backend,
-    apart: &CallsApart,
+    split: &CallsApart,
     rows: Vec<Vec<Datum>>,
     prepared: &Prepared,
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
-    if !apart.has_calls() {
+    if !split.has_calls() {
         return Ok(rows);
     }
     // Retain the reads that found the rows, even if a batch is rolled back.
     backend.mark_progress();
     backend.retain_side_effects();
-    let mut answer = Vec::with_capacity(rows.len());
+    let mut results = Vec::with_capacity(rows.len());
     // Avoid cloning the statement for each batch, because it may contain many rows.
-    let bare = statement_fragment(prepared, Statement::Query(Box::new(apart.over(&[]))))?;
+    let template = statement_fragment(prepared, Statement::Query(Box::new(split.over(&[]))))?;
     for rows in rows.chunks(if prepared.calls_procedures() { PROCEDURES_PER_BATCH } else { CALLS_PER_BATCH }) {
-        let calls = statement_fragment(&bare, Statement::Query(Box::new(apart.over(rows))))?;
+        let calls = statement_fragment(&template, Statement::Query(Box::new(split.over(rows))))?;
         let plan = prepare::short_plan(backend, &calls, true).map_err(|reason| {
             cairn_sql_types::SqlError::internal(format!(
                 "could not plan the function calls of a split query: {}",
@@ -100,7 +100,7 @@ pub(crate) async fn evaluate_core_calls(
             let mut sink = CollectSink::default();
             match backend.run_on_core(|exec, _| plan.execute(exec, &mut sink), params) {
                 Ok(_) => {
-                    answer.extend(sink.held.rows);
+                    results.extend(sink.pending.rows);
                     break;
                 }
                 Err(stop) => wait_and_retry_batch(backend, stop, deadline).await?,
@@ -110,7 +110,7 @@ pub(crate) async fn evaluate_core_calls(
         backend.offloaded.calls.discard_consumed();
         backend.yield_and_check(deadline).await?;
     }
-    Ok(answer)
+    Ok(results)
 }
 
 /// Waits, then rolls back the current batch. The side effects of finding the rows are retained.

@@ -86,8 +86,8 @@ pub async fn run_query(
             }
         }
         if needs_core {
-            if let Some(held) = row_calls::run_split_query(backend, &prepared, params, deadline).await? {
-                return send_buffered_result(backend, held, columns, options, deadline, client).await;
+            if let Some(pending) = row_calls::run_split_query(backend, &prepared, params, deadline).await? {
+                return send_buffered_result(backend, pending, columns, options, deadline, client).await;
             }
             return match run_short_query(backend, &plan, false, params, columns, options, deadline, client).await? {
                 ShortOutcome::Completed(completed) => Ok(completed),
@@ -102,10 +102,10 @@ pub async fn run_query(
     prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
     let columns = prepared.columns().unwrap_or(&[]);
     if prepared.calls_on_core()
-        && let Some(held) =
+        && let Some(pending) =
             Box::pin(row_calls::run_split_query_with_calls(backend, &prepared, params, deadline)).await?
     {
-        return send_buffered_result(backend, held, columns, options, deadline, client).await;
+        return send_buffered_result(backend, pending, columns, options, deadline, client).await;
     }
     let rows = start_analytics(backend, &prepared, params, deadline).await?;
     stream_rows(backend, rows, columns, options, deadline, client).await
@@ -114,15 +114,15 @@ pub async fn run_query(
 /// Sends a query's buffered rows, up to the portal's row limit.
 async fn send_buffered_result(
     backend: &mut Backend,
-    mut held: PendingRows,
+    mut pending: PendingRows,
     columns: &[OutputColumn],
     options: ResultOptions<'_>,
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    let (found, most) = (held.rows.len() as u64, options.rows_max.unwrap_or(u64::MAX));
-    suspended::send_pending_rows(backend, &mut held, columns, options.formats, most, deadline, client).await?;
-    Ok(if held.rows.is_empty() { Completed::rows("SELECT", found) } else { Completed::Suspended(held) })
+    let (found, limit) = (pending.rows.len() as u64, options.rows_max.unwrap_or(u64::MAX));
+    suspended::send_pending_rows(backend, &mut pending, columns, options.formats, limit, deadline, client).await?;
+    Ok(if pending.rows.is_empty() { Completed::rows("SELECT", found) } else { Completed::Suspended(pending) })
 }
 
 /// Rejects row locks and nested writes in a READ ONLY transaction.
@@ -163,7 +163,7 @@ pub fn choose_executor(backend: &mut Backend, prepared: &Prepared) -> Result<Rou
 async fn run_short_query(
     backend: &mut Backend,
     plan: &ShortPlan,
-    can_leave: bool,
+    can_escalate: bool,
     params: &[Datum],
     columns: &[OutputColumn],
     options: ResultOptions<'_>,
@@ -173,16 +173,16 @@ async fn run_short_query(
     let mark = client.mark();
     let mut rounds = 0;
     loop {
-        let (done, sent, held) = backend.run_on_core(
-            |exec, context| execute_to_client(plan, exec, context, can_leave, columns, options, client),
+        let (done, sent, pending) = backend.run_on_core(
+            |exec, context| execute_to_client(plan, exec, context, can_escalate, columns, options, client),
             params,
         );
         let stop = match done {
-            Ok(_) if held.rows.is_empty() => {
+            Ok(_) if pending.rows.is_empty() => {
                 backend.flush_if_full(deadline, client).await?;
                 return Ok(ShortOutcome::Completed(Completed::rows("SELECT", sent)));
             }
-            Ok(_) => return Ok(ShortOutcome::Completed(Completed::Suspended(held))),
+            Ok(_) => return Ok(ShortOutcome::Completed(Completed::Suspended(pending))),
             Err(stop) => stop,
         };
         client.rewind(mark);
@@ -191,8 +191,8 @@ async fn run_short_query(
             Stop::Escalate => ShortOutcome::TooLarge,
             // No backoff, because it may be fast next time.
             Stop::Slow => ShortOutcome::Cold,
-            Stop::Aside if can_leave => ShortOutcome::Cold,
-            _ if rounds > FETCH_ROUNDS_MAX && can_leave => ShortOutcome::Cold,
+            Stop::Aside if can_escalate => ShortOutcome::Cold,
+            _ if rounds > FETCH_ROUNDS_MAX && can_escalate => ShortOutcome::Cold,
             stop => {
                 backend.wait_and_restart(stop, deadline).await?;
                 continue;
@@ -211,12 +211,12 @@ pub async fn collect_query(
     deadline: Option<Instant>,
 ) -> Result<PendingRows, Failure> {
     if let Route::Short(plan) = choose_executor(backend, prepared)? {
-        if let Some(held) = collect_short(backend, &plan, true, params, deadline).await? {
-            return Ok(held);
+        if let Some(pending) = collect_short(backend, &plan, true, params, deadline).await? {
+            return Ok(pending);
         }
         if needs_core(prepared, &plan) {
             return match Box::pin(row_calls::run_split_query(backend, prepared, params, deadline)).await? {
-                Some(held) => Ok(held),
+                Some(pending) => Ok(pending),
                 None => collect_short(backend, &plan, false, params, deadline)
                     .await?
                     .ok_or_else(|| core_only_timeout_error().into()),
@@ -224,9 +224,10 @@ pub async fn collect_query(
         }
     }
     if prepared.calls_on_core()
-        && let Some(held) = Box::pin(row_calls::run_split_query_with_calls(backend, prepared, params, deadline)).await?
+        && let Some(pending) =
+            Box::pin(row_calls::run_split_query_with_calls(backend, prepared, params, deadline)).await?
     {
-        return Ok(held);
+        return Ok(pending);
     }
     let rows = start_analytics(backend, prepared, params, deadline).await?;
     collect_rows(backend, rows, deadline).await
@@ -236,21 +237,21 @@ pub async fn collect_query(
 async fn collect_short(
     backend: &mut Backend,
     plan: &ShortPlan,
-    can_leave: bool,
+    can_escalate: bool,
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Option<PendingRows>, Failure> {
     loop {
         let (done, sink) = backend.run_on_core(
             |exec, _| {
-                set_core_limits(&mut exec.limits, can_leave);
+                set_core_limits(&mut exec.limits, can_escalate);
                 let mut sink = CollectSink::default();
                 (plan.execute(exec, &mut sink), sink)
             },
             params,
         );
         match done {
-            Ok(_) => return Ok(Some(sink.held)),
+            Ok(_) => return Ok(Some(sink.pending)),
             Err(Stop::Escalate | Stop::Slow) => break,
             Err(stop) => backend.wait_and_restart(stop, deadline).await?,
         }
@@ -388,14 +389,14 @@ pub(crate) async fn collect_rows(
         }
     }
     finish_query(backend, &running);
-    Ok(sink.held)
+    Ok(sink.pending)
 }
 
 /// Adds a finished analytical query's reads and `set_config` calls to the transaction.
 pub fn finish_query(backend: &mut Backend, running: &RunningQuery) {
     backend.absorb_reads(&running.reads);
-    if let Ok(mut side_effects) = running.set_config.lock() {
-        backend.set_config.borrow_mut().add(side_effects.drain(..));
+    if let Ok(mut changes) = running.set_config.lock() {
+        backend.set_config.borrow_mut().add(changes.drain(..));
     }
 }
 
@@ -426,24 +427,24 @@ pub(crate) fn execute_to_client(
     plan: &ShortPlan,
     exec: &mut ExecContext<'_>,
     context: &EvalContext<'_>,
-    can_leave: bool,
+    can_escalate: bool,
     columns: &[OutputColumn],
     options: ResultOptions<'_>,
     client: &mut impl Client,
 ) -> (Result<Done, Stop>, u64, PendingRows) {
-    set_core_limits(&mut exec.limits, can_leave);
-    let mut sink = ClientSink::new(client, context, columns, options.formats, options.rows_max, can_leave);
+    set_core_limits(&mut exec.limits, can_escalate);
+    let mut sink = ClientSink::new(client, context, columns, options.formats, options.rows_max, can_escalate);
     let done = plan.execute(exec, &mut sink);
-    (done, sink.sent, sink.held)
+    (done, sink.sent, sink.pending)
 }
 
-/// Sets a query's limits on the core. They are tight if `can_leave` allows it to move to the analytics pool.
+/// Sets a query's limits on the core. They are tight if `can_escalate` allows it to move to the analytics pool.
 #[inline]
-fn set_core_limits(limits: &mut Limits, can_leave: bool) {
-    let most = if can_leave { CORE_TIME_MAX } else { CORE_ONLY_TIME_MAX };
-    limits.time_max = Some(limits.time_max.unwrap_or(most));
+fn set_core_limits(limits: &mut Limits, can_escalate: bool) {
+    let limit = if can_escalate { CORE_TIME_MAX } else { CORE_ONLY_TIME_MAX };
+    limits.time_max = Some(limits.time_max.unwrap_or(limit));
     limits.parts_escalate = true;
-    limits.rows_visited_max = limits.rows_visited_max.filter(|_| can_leave);
+    limits.rows_visited_max = limits.rows_visited_max.filter(|_| can_escalate);
 }
 
 /// A query that is running on the analytics pool, with its read log.

@@ -11,11 +11,11 @@ use crate::execute::statements::ResultOptions;
 use crate::execute::suspended::PendingRows;
 
 /// The maximum number of rows that a statement may buffer.
-const HELD_ROWS_MAX: usize = 10_000_000;
+const BUFFERED_ROWS_MAX: usize = 10_000_000;
 
 /// The maximum size of the rows that the short executor buffers beyond a portal's row limit. A larger result moves to
 /// the analytics executor, which can be suspended.
-const HELD_BYTES_MAX: usize = 4 << 20;
+const BUFFERED_BYTES_MAX: usize = 4 << 20;
 
 /// Sends rows to the client up to a limit, and buffers the remainder.
 pub(crate) struct ClientSink<'a, C: Client> {
@@ -25,8 +25,8 @@ pub(crate) struct ClientSink<'a, C: Client> {
     pub(crate) formats: &'a Formats,
     pub(crate) rows_max: u64,
     pub(crate) sent: u64,
-    pub(crate) held: PendingRows,
-    held_bytes: usize,
+    pub(crate) pending: PendingRows,
+    buffered_bytes: usize,
     /// Whether the statement can move to the analytics executor.
     can_escalate: bool,
 }
@@ -48,8 +48,8 @@ impl<'a, C: Client> ClientSink<'a, C> {
             formats,
             rows_max,
             sent: 0,
-            held: PendingRows::default(),
-            held_bytes: 0,
+            pending: PendingRows::default(),
+            buffered_bytes: 0,
             can_escalate,
         }
     }
@@ -62,11 +62,11 @@ impl<C: Client> RowSink for ClientSink<'_, C> {
             self.sent += 1;
         } else {
             let row = row.to_datums()?;
-            self.held_bytes += row.iter().map(bytes_of).sum::<usize>();
-            if self.can_escalate && self.held_bytes > HELD_BYTES_MAX {
+            self.buffered_bytes += row.iter().map(bytes_of).sum::<usize>();
+            if self.can_escalate && self.buffered_bytes > BUFFERED_BYTES_MAX {
                 return Err(large::elsewhere());
             }
-            buffer_row(&mut self.held, row)?;
+            buffer_row(&mut self.pending, row)?;
         }
         Ok(Flow::More)
     }
@@ -76,37 +76,37 @@ impl<C: Client> RowSink for ClientSink<'_, C> {
 #[derive(Debug, Default)]
 pub struct CollectSink {
     /// The rows collected so far.
-    pub held: PendingRows,
+    pub pending: PendingRows,
 }
 
 impl RowSink for CollectSink {
     fn row(&mut self, row: &RowView<'_>) -> Result<Flow, SqlError> {
-        buffer_row(&mut self.held, row.to_datums()?)?;
+        buffer_row(&mut self.pending, row.to_datums()?)?;
         Ok(Flow::More)
     }
 }
 
 /// Estimates the memory used by a value.
 fn bytes_of(value: &Datum) -> usize {
-    let own = match value {
+    let heap_bytes = match value {
         Datum::Text(text) => text.len(),
         Datum::Bytea(bytes) => bytes.len(),
         Datum::Array(array) => array.elements.iter().map(bytes_of).sum(),
         Datum::Record(fields) => fields.iter().map(bytes_of).sum(),
         _ => 0,
     };
-    size_of::<Datum>() + own
+    size_of::<Datum>() + heap_bytes
 }
 
-fn buffer_row(held: &mut PendingRows, row: Vec<Datum>) -> Result<(), SqlError> {
-    if held.rows.len() >= HELD_ROWS_MAX {
-        let message = format!("cannot buffer more than {HELD_ROWS_MAX} rows in memory");
+fn buffer_row(pending: &mut PendingRows, row: Vec<Datum>) -> Result<(), SqlError> {
+    if pending.rows.len() >= BUFFERED_ROWS_MAX {
+        let message = format!("cannot buffer more than {BUFFERED_ROWS_MAX} rows in memory");
         return Err(SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message));
     }
-    if held.rows.len().is_multiple_of(1024) {
+    if pending.rows.len().is_multiple_of(1024) {
         large::check_shortage()?;
     }
-    held.rows.push_back(row);
+    pending.rows.push_back(row);
     Ok(())
 }
 

@@ -84,8 +84,8 @@ pub async fn start_inner_query(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<RunningQuery, Failure> {
-    if let Some(brought) = backend.remote.gather_for_nested_query(backend, query, prepared, params, deadline).await? {
-        return select::start_analytics(backend, &brought, params, deadline).await;
+    if let Some(gathered) = backend.remote.gather_for_nested_query(backend, query, prepared, params, deadline).await? {
+        return select::start_analytics(backend, &gathered, params, deadline).await;
     }
     match materialize_staged_query(backend, query, prepared, params, deadline).await? {
         Some(rows) => select::start_analytics(backend, &rows, params, deadline).await,
@@ -130,15 +130,15 @@ pub(crate) async fn find_and_lock_rows(
 ) -> Result<PendingRows, Failure> {
     let refused = || SqlError::unsupported("FOR UPDATE/SHARE in this query");
     let wanted = query.lock_query().ok_or_else(refused)?;
-    let (mut skip, most) = locked_row_window(backend, query, &wanted, params)?;
+    let (mut skip, limit) = locked_row_window(backend, query, &wanted, params)?;
     'again: loop {
         let running = select::start_query(backend, &wanted.query, prepared, params, deadline).await?;
         let rows: Vec<Vec<Datum>> = select::collect_rows(backend, running, deadline).await?.rows.into();
-        let mut held = PendingRows::default();
+        let mut result = PendingRows::default();
         // With SKIP LOCKED and LIMIT, lock one row at a time so that no extra rows are locked.
-        let turn = if most.is_some() { 1 } else { LOCKS_PER_BATCH };
-        for rows in rows.chunks(turn) {
-            if most.is_some_and(|most| held.rows.len() >= most) {
+        let batch_rows = if limit.is_some() { 1 } else { LOCKS_PER_BATCH };
+        for rows in rows.chunks(batch_rows) {
+            if limit.is_some_and(|limit| result.rows.len() >= limit) {
                 break;
             }
             let locked = backend.run_on_core(|exec, _| lock_named(&wanted.locks, rows, exec), params);
@@ -151,15 +151,15 @@ pub(crate) async fn find_and_lock_rows(
             };
             for (row, _) in rows.iter().zip(locked).filter(|(_, locked)| *locked) {
                 match skip {
-                    0 => held.rows.push_back(row[..wanted.visible].to_vec()),
+                    0 => result.rows.push_back(row[..wanted.visible].to_vec()),
                     _ => skip -= 1,
                 }
             }
-            if turn > 1 {
+            if batch_rows > 1 {
                 backend.yield_and_check(deadline).await?;
             }
         }
-        return Ok(held);
+        return Ok(result);
     }
 }
 
@@ -282,7 +282,7 @@ async fn run_stage(
             let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
                 let attempt = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
                     let mut sink = CollectSink::default();
-                    execute_write(&plan, exec, rows, write_options, &mut sink).map(|_| sink.held.rows)
+                    execute_write(&plan, exec, rows, write_options, &mut sink).map(|_| sink.pending.rows)
                 };
                 backend.run_on_core(attempt, params)
             };

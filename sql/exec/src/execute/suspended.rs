@@ -62,36 +62,36 @@ pub fn suspend_query(backend: &mut Backend, running: RunningQuery) -> SuspendedQ
 /// Returns the next row, or `None` at the end.
 pub async fn next_pending_row(
     backend: &mut Backend,
-    held: &mut PendingRows,
+    pending: &mut PendingRows,
     deadline: Option<Instant>,
 ) -> Result<Option<Vec<Datum>>, Failure> {
-    while held.rows.is_empty()
-        && let Some(rest) = &mut held.more
+    while pending.rows.is_empty()
+        && let Some(rest) = &mut pending.more
     {
         match backend.interruptible(deadline, rest.running.rows.next()).await? {
-            Some(rows) => held.rows = rows?.into(),
-            None => held.more = None,
+            Some(rows) => pending.rows = rows?.into(),
+            None => pending.more = None,
         }
     }
-    Ok(held.rows.pop_front())
+    Ok(pending.rows.pop_front())
 }
 
 /// Sends up to `limit` rows and returns their number. A smaller number means that the result is exhausted.
 pub async fn send_pending_rows(
     backend: &mut Backend,
-    held: &mut PendingRows,
+    pending: &mut PendingRows,
     columns: &[OutputColumn],
     formats: &Formats,
-    most: u64,
+    limit: u64,
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<u64, Failure> {
     let mut sent = 0;
-    while sent < most {
-        let Some(first) = next_pending_row(backend, held, deadline).await? else { break };
-        let more = usize::try_from(most - sent - 1).unwrap_or(usize::MAX).min(SEND_BATCH_ROWS).min(held.rows.len());
+    while sent < limit {
+        let Some(first) = next_pending_row(backend, pending, deadline).await? else { break };
+        let more = usize::try_from(limit - sent - 1).unwrap_or(usize::MAX).min(SEND_BATCH_ROWS).min(pending.rows.len());
         backend.with_eval_context(|context| {
-            let rows = std::iter::once(first).chain(held.rows.drain(..more));
+            let rows = std::iter::once(first).chain(pending.rows.drain(..more));
             rows.into_iter().try_for_each(|row| client.row(context, columns, formats, &RowView::values(&row)))
         })?;
         sent += 1 + more as u64;

@@ -37,7 +37,7 @@ impl Domains {
     ) -> Result<Datum, SqlError> {
         if let Some(element) = domain.element() {
             let Datum::Array(array) = &value else { return Ok(value) };
-            let elements = array.elements.iter().map(|own| self.check(catalog, element, own.clone(), context));
+            let elements = array.elements.iter().map(|item| self.check(catalog, element, item.clone(), context));
             let elements = elements.collect::<Result<Vec<_>, _>>()?;
             let (element, dimensions) = (array.element, array.dimensions.clone());
             return Ok(Datum::Array(Arc::new(Array { element, dimensions, elements })));
@@ -71,17 +71,17 @@ impl Domains {
         domain: TypeId,
         context: &EvalContext<'_>,
     ) -> Result<Arc<DomainConstraints>, SqlError> {
-        let made_of = rules_of(catalog, domain);
+        let definitions = rules_of(catalog, domain);
         let same = |rules: &Arc<DomainConstraints>| {
-            rules.definitions.len() == made_of.len()
-                && rules.definitions.iter().zip(&made_of).all(|(a, b)| Arc::ptr_eq(a, b))
+            rules.definitions.len() == definitions.len()
+                && rules.definitions.iter().zip(&definitions).all(|(a, b)| Arc::ptr_eq(a, b))
         };
         let known =
             self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&domain).filter(|rules| same(rules)).cloned();
         if let Some(rules) = known {
             return Ok(rules);
         }
-        let rules = Arc::new(compile(catalog, made_of, context)?);
+        let rules = Arc::new(compile(catalog, definitions, context)?);
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(domain, rules.clone());
         Ok(rules)
     }
@@ -89,23 +89,23 @@ impl Domains {
 
 fn compile(
     catalog: &Catalog,
-    made_of: Vec<Arc<UserType>>,
+    definitions: Vec<Arc<UserType>>,
     context: &EvalContext<'_>,
 ) -> Result<DomainConstraints, SqlError> {
     let settings = BindSettings::default();
     let (mut checks, mut not_null, mut elements) = (Vec::new(), false, None);
-    for domain in made_of.iter().filter_map(|ty| ty.domain()) {
+    for domain in definitions.iter().filter_map(|ty| ty.domain()) {
         not_null |= domain.not_null;
         elements = elements.or(domain.parent.filter(|parent| parent.element().is_some()));
-        let mut own: Vec<&DomainCheck> = domain.checks.iter().collect();
-        own.sort_by(|a, b| a.name.cmp(&b.name));
-        for check in own {
+        let mut sorted: Vec<&DomainCheck> = domain.checks.iter().collect();
+        sorted.sort_by(|a, b| a.name.cmp(&b.name));
+        for check in sorted {
             let params = vec![Parameter::Declared(domain.base)];
             let condition = Binder::new(catalog, &settings, context, params).domain_check(domain, check)?;
             checks.push((check.clone(), Condition::new(&condition)?));
         }
     }
-    Ok(DomainConstraints { definitions: made_of, not_null, checks, elements })
+    Ok(DomainConstraints { definitions, not_null, checks, elements })
 }
 
 fn with_schema_field(mut error: SqlError, catalog: &Catalog, rules: &DomainConstraints) -> SqlError {

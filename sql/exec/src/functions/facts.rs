@@ -42,9 +42,9 @@ impl<'a> LazyFacts<'a> {
         settings: &'a Settings,
         activity: &'a SessionActivity,
         modes: Modes,
-        own: UncommittedShared,
+        uncommitted_shared: UncommittedShared,
     ) -> Self {
-        Self { core, catalog, settings, activity, modes, uncommitted_shared: own, facts: OnceCell::new() }
+        Self { core, catalog, settings, activity, modes, uncommitted_shared, facts: OnceCell::new() }
     }
 
     /// Returns the facts, building them on first use.
@@ -84,7 +84,9 @@ impl<'a> LazyFacts<'a> {
         // Append the process ID if the snapshot spans other replica sets.
         let process = self.activity.process;
         let is_shared = self.core.layers.remote.has_exported_snapshot(&self.core, process);
-        self.modes.snapshot.map(|own| if is_shared { format!("{own}-{process}") } else { own.to_string() })
+        self.modes
+            .snapshot
+            .map(|snapshot| if is_shared { format!("{snapshot}-{process}") } else { snapshot.to_string() })
     }
 
     fn make(&self) -> Facts {

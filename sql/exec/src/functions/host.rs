@@ -72,13 +72,13 @@ impl SessionSequences {
     /// Undoes the statement's allocations for a restart, so that it gets the same values unless another session has
     /// allocated since.
     pub(crate) fn undo_allocations(&mut self, sequences: &mut Sequences) {
-        for drawn in self.allocations.drain(..).rev() {
-            sequences.take_back(drawn.counter, drawn.before, drawn.after);
-            match drawn.last {
-                Some(last) => self.last_of.insert(drawn.sequence, last),
-                None => self.last_of.remove(&drawn.sequence),
+        for allocation in self.allocations.drain(..).rev() {
+            sequences.take_back(allocation.counter, allocation.before, allocation.after);
+            match allocation.last {
+                Some(last) => self.last_of.insert(allocation.sequence, last),
+                None => self.last_of.remove(&allocation.sequence),
             };
-            self.last_used = drawn.last_used;
+            self.last_used = allocation.last_used;
         }
     }
 }
@@ -156,7 +156,7 @@ impl SessionHost<'_> {
             }
             "pg_notification_queue_usage" => Ok(Datum::Float8(self.core.notifications.borrow().usage())),
             name => match self.side_effects.call(name, args, self.core.now()) {
-                Some(answer) => answer,
+                Some(result) => result,
                 None => {
                     let facts = caller.facts(self.catalog, self.facts.get());
                     catalog_functions::call(self.catalog, &facts, function, context, args)
@@ -209,11 +209,11 @@ impl SessionHost<'_> {
         let mut sequences = self.core.sequences.borrow_mut();
         let before = sequences.position(&sequence);
         let value = sequences.next(&sequence).map_err(|end| sequence_exhausted_error(&sequence, end))?;
-        let mut memory = self.sequences.borrow_mut();
-        let last = memory.last_of.insert(sequence.oid, value);
-        let last_used = memory.last_used.replace(sequence.oid);
+        let mut session = self.sequences.borrow_mut();
+        let last = session.last_of.insert(sequence.oid, value);
+        let last_used = session.last_used.replace(sequence.oid);
         let after = sequences.position(&sequence);
-        memory.allocations.push(Allocation {
+        session.allocations.push(Allocation {
             sequence: sequence.oid,
             counter: sequence.place,
             before,
@@ -227,20 +227,20 @@ impl SessionHost<'_> {
     fn current_value(&self, caller: Caller<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
         let sequence = self.sequence(args.first())?;
         self.check_sequence(caller, &sequence, Privileges::USAGE.and(Privileges::SELECT))?;
-        let memory = self.sequences.borrow();
-        memory.last_of.get(&sequence.oid).map(|value| Datum::Int8(*value)).ok_or_else(|| {
+        let session = self.sequences.borrow();
+        session.last_of.get(&sequence.oid).map(|value| Datum::Int8(*value)).ok_or_else(|| {
             let message = format!("currval of sequence \"{}\" is not yet defined in this session", sequence.name);
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         })
     }
 
     fn last_value(&self, caller: Caller<'_>) -> Result<Datum, SqlError> {
-        let memory = self.sequences.borrow();
-        let last = memory.last_used.and_then(|oid| self.catalog.sequence(oid));
+        let session = self.sequences.borrow();
+        let last = session.last_used.and_then(|oid| self.catalog.sequence(oid));
         if let Some(sequence) = last {
             self.check_sequence(caller, sequence, Privileges::USAGE.and(Privileges::SELECT))?;
         }
-        last.and_then(|sequence| memory.last_of.get(&sequence.oid)).map(|value| Datum::Int8(*value)).ok_or_else(|| {
+        last.and_then(|sequence| session.last_of.get(&sequence.oid)).map(|value| Datum::Int8(*value)).ok_or_else(|| {
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "lastval is not yet defined in this session")
         })
     }
@@ -271,9 +271,9 @@ impl SessionHost<'_> {
     fn set_config(&self, caller: Caller<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
         let change = parse_set_config(args)?;
         caller.check_set_config(&change.0, self.facts.is_participant())?;
-        let kept = self.facts.settings().canonical_value(&change.0, change.1.as_deref())?;
+        let canonical = self.facts.settings().canonical_value(&change.0, change.1.as_deref())?;
         self.set_config.borrow_mut().add([change]);
-        Ok(Datum::text(kept))
+        Ok(Datum::text(canonical))
     }
 }
 
@@ -319,28 +319,28 @@ fn check_call(who: Option<&Identity>, side_effects: &SideEffects, name: &str, ar
 
 impl Host for SessionHost<'_> {
     fn call(&self, function: &'static Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
-        let (definer, own) = run_as::split(function, args);
+        let (definer, call_args) = run_as::split(function, args);
         // Identity columns allocate each value as the bootstrap superuser, so that case avoids the lookup.
         let identity = definer.filter(|role| *role != OWNER);
         let identity = identity.map(|role| self.facts.get().shared.identity(role, self.catalog.home.database));
-        let guarded = match definer {
+        let non_superuser = match definer {
             Some(_) => identity.as_ref().filter(|who| !who.superuser),
             None => self.facts.non_superuser(),
         };
-        let caller = Caller { definer, non_superuser: guarded };
-        check_call(guarded, self.side_effects, function.name, own)?;
+        let caller = Caller { definer, non_superuser };
+        check_call(non_superuser, self.side_effects, function.name, call_args)?;
         let name = function.name;
-        let stops = is_of_large_objects(name) || procedure::is_call(name);
+        let suspends = is_of_large_objects(name) || procedure::is_call(name);
         match self.offload_policy {
             OffloadPolicy::Offload(offloaded) if definer.is_some() && procedure::is_call(name) => {
                 offloaded.calls.replay_or_suspend(CALL_AS_ROLE, args)
             }
-            OffloadPolicy::Offload(offloaded) if stops => offloaded.calls.replay_or_suspend(name, own),
-            _ if stops => Err(SqlError::unsupported(format!("calling {name}() in this context"))),
+            OffloadPolicy::Offload(offloaded) if suspends => offloaded.calls.replay_or_suspend(name, call_args),
+            _ if suspends => Err(SqlError::unsupported(format!("calling {name}() in this context"))),
             OffloadPolicy::Offload(offloaded) if function.volatility == Volatility::Volatile => {
-                offloaded.calls.replay_or_evaluate(name, args, || self.evaluate(caller, function, context, own))
+                offloaded.calls.replay_or_evaluate(name, args, || self.evaluate(caller, function, context, call_args))
             }
-            _ => self.evaluate(caller, function, context, own),
+            _ => self.evaluate(caller, function, context, call_args),
         }
     }
 
@@ -453,9 +453,9 @@ impl Host for PoolHost {
     fn call(&self, function: &'static Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
         let (definer, args) = run_as::split(function, args);
         let identity = definer.map(|role| self.facts.shared.identity(role, self.catalog.home.database));
-        let guarded = Some(identity.as_ref().unwrap_or(&self.facts.identity)).filter(|who| !who.superuser);
-        let caller = Caller { definer, non_superuser: guarded };
-        check_call(guarded, &self.side_effects, function.name, args)?;
+        let non_superuser = Some(identity.as_ref().unwrap_or(&self.facts.identity)).filter(|who| !who.superuser);
+        let caller = Caller { definer, non_superuser };
+        check_call(non_superuser, &self.side_effects, function.name, args)?;
         match function.name {
             "nextval" | "currval" | "lastval" | "setval" => {
                 let what = format!("{}() in a query that needs the analytics executor", function.name);
@@ -471,17 +471,17 @@ impl Host for PoolHost {
                 let change = parse_set_config(args)?;
                 // The session checks the parameters of participants when it applies the change.
                 caller.check_set_config(&change.0, true)?;
-                let kept = canonical_setting(&change.0, change.1.as_deref())?;
+                let canonical = canonical_setting(&change.0, change.1.as_deref())?;
                 if let Ok(mut side_effects) = self.set_config.lock() {
                     side_effects.push(change);
                 }
-                Ok(Datum::text(kept))
+                Ok(Datum::text(canonical))
             }
             name => match self.side_effects.call(name, args, self.clock) {
-                Some(answer) => {
+                Some(result) => {
                     // Apply unlocks now, because a cursor's query may outlive its statement.
                     self.side_effects.apply_unlocks();
-                    answer
+                    result
                 }
                 None => {
                     let facts = caller.facts(&self.catalog, &self.facts);

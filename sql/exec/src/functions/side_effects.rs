@@ -49,21 +49,13 @@ struct Requests {
 
 impl Requests {
     fn add(&mut self, later: Self) {
-        let Self {
-            notifications: notes,
-            warnings,
-            lock_waits: wanted,
-            taken,
-            released,
-            terminations: farewells,
-            sleep,
-        } = later;
-        self.notifications.extend(notes);
+        let Self { notifications, warnings, lock_waits, taken, released, terminations, sleep } = later;
+        self.notifications.extend(notifications);
         self.warnings.extend(warnings);
-        self.lock_waits.extend(wanted);
+        self.lock_waits.extend(lock_waits);
         self.taken.extend(taken);
         released.into_iter().for_each(|(lock, count)| *self.released.entry(lock).or_default() += count);
-        self.terminations.extend(farewells);
+        self.terminations.extend(terminations);
         self.sleep = self.sleep.saturating_add(sleep);
     }
 }
@@ -100,19 +92,9 @@ type CallResult = Result<Datum, SqlError>;
 
 impl SideEffects {
     pub(crate) fn new(process: i32, database: Oid, advisory: AdvisoryLocks, backends: SignalTargets) -> Self {
-        let (any, ledger) = (Arc::default(), Arc::default());
-        let (clusters, remote_waits) = (Vec::new(), Vec::new());
-        Self {
-            process,
-            database,
-            advisory,
-            backends,
-            activity: None,
-            replica_sets: clusters,
-            remote_waits,
-            has_requests: any,
-            log: ledger,
-        }
+        let (has_requests, log) = (Arc::default(), Arc::default());
+        let (replica_sets, remote_waits) = (Vec::new(), Vec::new());
+        Self { process, database, advisory, backends, activity: None, replica_sets, remote_waits, has_requests, log }
     }
 
     fn lock_log(&self) -> MutexGuard<'_, RequestLog> {
@@ -120,9 +102,9 @@ impl SideEffects {
     }
 
     fn record<T>(&self, request: impl FnOnce(&mut Requests) -> T) -> T {
-        let mut ledger = self.lock_log();
+        let mut log = self.lock_log();
         self.has_requests.store(true, Ordering::Release);
-        request(&mut ledger.recent)
+        request(&mut log.recent)
     }
 
     /// Returns whether no side effect is pending.
@@ -137,10 +119,10 @@ impl SideEffects {
             return None;
         }
         self.apply_unlocks();
-        let mut ledger = self.lock_log();
+        let mut log = self.lock_log();
         self.has_requests.store(false, Ordering::Release);
-        ledger.retain();
-        ledger.retained.take()
+        log.retain();
+        log.retained.take()
     }
 
     /// Applies the pending advisory unlocks. A restart cannot undo this.
@@ -168,11 +150,11 @@ impl SideEffects {
         if self.is_empty() {
             return;
         }
-        let mut ledger = self.lock_log();
-        self.has_requests.store(ledger.retained.is_some(), Ordering::Release);
-        let forgotten = std::mem::take(&mut ledger.recent);
-        drop(ledger);
-        for (key, mode) in forgotten.taken {
+        let mut log = self.lock_log();
+        self.has_requests.store(log.retained.is_some(), Ordering::Release);
+        let undone = std::mem::take(&mut log.recent);
+        drop(log);
+        for (key, mode) in undone.taken {
             self.advisory.unlock(self.process, key, mode);
         }
     }
@@ -248,10 +230,10 @@ impl SideEffects {
         Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
     }
 
-    /// Cancels a session's statement, or terminates the session if `for_good` is set.
-    fn signal_backend(&self, for_good: bool, args: &[Datum]) -> CallResult {
+    /// Cancels a session's statement, or terminates the session if `terminate` is set.
+    fn signal_backend(&self, terminate: bool, args: &[Datum]) -> CallResult {
         let Some(Datum::Int4(process)) = args.first() else { return Ok(Datum::Null) };
-        let patience = match args.get(1) {
+        let timeout = match args.get(1) {
             Some(Datum::Int8(millis)) if *millis < 0 => {
                 let message = "\"timeout\" must not be negative";
                 return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
@@ -259,9 +241,9 @@ impl SideEffects {
             Some(Datum::Int8(millis)) => Duration::from_millis(*millis as u64),
             _ => Duration::ZERO,
         };
-        let found = self.backends.signal(*process, for_good);
+        let found = self.backends.signal(*process, terminate);
         self.record(|requests| match found {
-            true if patience > Duration::ZERO => requests.terminations.push((*process, patience)),
+            true if timeout > Duration::ZERO => requests.terminations.push((*process, timeout)),
             true => {}
             false => {
                 let message = format!("PID {process} is not a PostgreSQL backend process");
@@ -285,14 +267,14 @@ impl SideEffects {
     /// Records an unlock. Returns `false` if no hold in this mode remains after the unlocks already recorded.
     fn unlock(&self, key: AdvisoryKey, mode: AdvisoryMode) -> bool {
         let holds = self.advisory.hold_count(self.process, key, mode);
-        let mut ledger = self.lock_log();
+        let mut log = self.lock_log();
         self.has_requests.store(true, Ordering::Release);
-        let released: u32 = ledger.parts().filter_map(|requests| requests.released.get(&(key, mode))).sum();
+        let released: u32 = log.parts().filter_map(|requests| requests.released.get(&(key, mode))).sum();
         if released < holds {
-            *ledger.recent.released.entry((key, mode)).or_default() += 1;
+            *log.recent.released.entry((key, mode)).or_default() += 1;
         } else {
             let message = format!("you don't own a lock of type {}", mode.name());
-            ledger.recent.warnings.push(SqlError::new(SqlState::WARNING, message));
+            log.recent.warnings.push(SqlError::new(SqlState::WARNING, message));
         }
         released < holds
     }
@@ -340,20 +322,20 @@ pub async fn apply_side_effects(
         }
     }
     let Some(requests) = backend.side_effects.take() else { return Ok(()) };
-    let held = |locks: &[(AdvisoryKey, AdvisoryMode)]| {
+    let transaction_level = |locks: &[(AdvisoryKey, AdvisoryMode)]| {
         locks.iter().copied().filter(|(_, mode)| mode.transaction).collect::<Vec<_>>()
     };
-    backend.transaction_locks.extend(held(&requests.taken));
+    backend.transaction_locks.extend(transaction_level(&requests.taken));
     for warning in requests.warnings {
         client.notice(Severity::Warning, &warning);
     }
     for (key, mode) in requests.lock_waits {
         wait_for_advisory(backend, key, mode, deadline).await?;
-        backend.transaction_locks.extend(held(&[(key, mode)]));
+        backend.transaction_locks.extend(transaction_level(&[(key, mode)]));
     }
     requests.notifications.into_iter().for_each(|note| backend.pending_notifications.push(note));
-    for (process, patience) in requests.terminations {
-        wait_for_backend_exit(backend, process, patience, deadline, client).await?;
+    for (process, timeout) in requests.terminations {
+        wait_for_backend_exit(backend, process, timeout, deadline, client).await?;
     }
     if requests.sleep > Duration::ZERO {
         backend.activity.wait_event.set(Some(("Timeout", "PgSleep", backend.core.now())));
@@ -369,14 +351,14 @@ pub async fn apply_side_effects(
 async fn wait_for_backend_exit(
     backend: &Backend,
     process: i32,
-    patience: Duration,
+    timeout: Duration,
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<(), SqlError> {
-    let limit = backend.core.instant() + patience;
+    let limit = backend.core.instant() + timeout;
     while backend.core.backends.has(process) {
         if backend.core.instant() >= limit {
-            let millis = patience.as_millis();
+            let millis = timeout.as_millis();
             let message = format!("backend with PID {process} did not terminate within {millis} milliseconds");
             client.notice(Severity::Warning, &SqlError::new(SqlState::WARNING, message));
             break;
@@ -404,7 +386,7 @@ async fn wait_for_advisory(
     backend.activity.wait_event.set(Some(("Lock", "advisory", now)));
     let waited = backend.interruptible(deadline, core.timeout(limit, granted.notified())).await;
     backend.activity.wait_event.set(None);
-    let held = core.advisory.stop_waiting(backend.process);
+    let is_held = core.advisory.stop_waiting(backend.process);
     match waited {
         Ok(Ok(())) => {
             // Take a new snapshot, so that the transaction sees what the previous holder committed under the lock.
@@ -414,11 +396,11 @@ async fn wait_for_advisory(
             Ok(())
         }
         failed => {
-            if held {
+            if is_held {
                 core.advisory.unlock(backend.process, key, mode);
             }
-            let late = || SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout");
-            Err(failed.err().unwrap_or_else(late))
+            let timed_out = || SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout");
+            Err(failed.err().unwrap_or_else(timed_out))
         }
     }
 }

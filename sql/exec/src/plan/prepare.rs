@@ -208,12 +208,12 @@ pub fn short_plan(backend: &Backend, prepared: &Prepared, forced: bool) -> Resul
     }
 }
 
-/// Returns the plan of a write. If `away` is set, the analytics executor finds its rows.
-pub(crate) fn write_plan(backend: &Backend, prepared: &Prepared, away: bool) -> Result<Rc<ShortPlan>, SqlError> {
-    let plan = match away {
+/// Returns the plan of a write. If `escalated` is set, the analytics executor finds its rows.
+pub(crate) fn write_plan(backend: &Backend, prepared: &Prepared, escalated: bool) -> Result<Rc<ShortPlan>, SqlError> {
+    let plan = match escalated {
         false => short_plan(backend, prepared, false),
         true => {
-            let (catalog, options) = (backend.catalog(), PlanOptions { away, ..PlanOptions::default() });
+            let (catalog, options) = (backend.catalog(), PlanOptions { away: escalated, ..PlanOptions::default() });
             prepared.split_write_plan(|bound| cairn_sql_short::plan(&bound.statement, &catalog, options)).cloned()
         }
     };
@@ -253,8 +253,8 @@ fn settings_fingerprint(backend: &Backend) -> u64 {
         current_user(&backend.settings, &backend.activity).hash(&mut hasher);
     }
     current_role::privileges_stamp(backend).hash(&mut hasher);
-    if let Some(own) = &backend.temporary.committed {
-        own.stamp.hash(&mut hasher);
+    if let Some(temporary) = &backend.temporary.committed {
+        temporary.stamp.hash(&mut hasher);
     }
     hasher.finish()
 }

@@ -112,12 +112,14 @@ fn number(text: &str) -> Option<(f64, &str)> {
 }
 
 /// Parses a number with an optional unit, and converts it to the setting's base unit.
-fn parse_with_unit(given: &str, text: &str, own: Option<Unit>) -> Result<f64, SqlError> {
+fn parse_with_unit(given: &str, text: &str, base_unit: Option<Unit>) -> Result<f64, SqlError> {
     let (value, rest) = number(text).ok_or_else(|| invalid(given, text))?;
-    match (rest.trim(), own) {
+    match (rest.trim(), base_unit) {
         ("", _) => Ok(value),
         (_, None) => Err(invalid(given, text)),
-        (unit, Some(own)) => own.convert(value, unit).ok_or_else(|| invalid(given, text).hint(own.hint())),
+        (unit, Some(base_unit)) => {
+            base_unit.convert(value, unit).ok_or_else(|| invalid(given, text).hint(base_unit.hint()))
+        }
     }
 }
 

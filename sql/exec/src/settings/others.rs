@@ -44,7 +44,7 @@ pub(crate) fn with_notice(name: &str) -> Option<&'static Definition> {
 
 fn read(line: &'static str) -> Definition {
     let fields: Vec<&'static str> = line.split('\t').collect();
-    let [name, marks, context, kind, unit, least, most, words, default, category, description] = fields[..] else {
+    let [name, marks, context, kind, unit, min, max, words, default, category, description] = fields[..] else {
         panic!("others.tsv has a line with {} fields", fields.len());
     };
     let unit = (!unit.is_empty()).then(|| Unit::named(unit).expect("the table names units that exist"));
@@ -55,8 +55,8 @@ fn read(line: &'static str) -> Definition {
         default,
         kind: match kind {
             "bool" => Kind::Bool,
-            "integer" => Kind::Counted(unit, whole(least), whole(most)),
-            "real" => Kind::Real(unit, number(least), number(most)),
+            "integer" => Kind::Counted(unit, whole(min), whole(max)),
+            "real" => Kind::Real(unit, number(min), number(max)),
             "enum" => Kind::Words(words.split('|').collect()),
             _ => Kind::Text,
         },

@@ -304,8 +304,8 @@ pub fn definitions() -> impl Iterator<Item = &'static Definition> {
 pub fn definition(name: &str) -> Option<&'static Definition> {
     let lower = name.to_ascii_lowercase();
     let name = if lower == "time zone" { "timezone" } else { &lower };
-    let own = DEFINITIONS.iter().find(|definition| definition.name.eq_ignore_ascii_case(name));
-    own.or_else(|| others::named(name))
+    let built_in = DEFINITIONS.iter().find(|definition| definition.name.eq_ignore_ascii_case(name));
+    built_in.or_else(|| others::named(name))
 }
 
 impl Definition {

@@ -186,11 +186,11 @@ impl AdvisoryLocks {
             .any(|shared| self.hold_count(process, key, AdvisoryMode { shared, transaction: false }) > 0)
     }
 
-    /// Atomically transfers one hold from `process` to `heir`.
-    pub(crate) fn transfer(&self, process: i32, heir: i32, key: AdvisoryKey, mode: AdvisoryMode) {
+    /// Atomically transfers one hold from `process` to `new_owner`.
+    pub(crate) fn transfer(&self, process: i32, new_owner: i32, key: AdvisoryKey, mode: AdvisoryMode) {
         let mut table = self.table();
         if let Some(lock) = table.locks.get_mut(&key) {
-            *lock.holders.entry(heir).or_default().of(mode) += 1;
+            *lock.holders.entry(new_owner).or_default().of(mode) += 1;
         }
         table.release(process, key, |holds| {
             *holds.of(mode) = holds.of(mode).saturating_sub(1);
@@ -291,29 +291,29 @@ mod tests {
     use super::*;
 
     const KEY: AdvisoryKey = AdvisoryKey { database: Oid(5), class: 0, object: 7, kind: 1 };
-    const ALONE: AdvisoryMode = AdvisoryMode { shared: false, transaction: false };
+    const EXCLUSIVE: AdvisoryMode = AdvisoryMode { shared: false, transaction: false };
     const SHARED: AdvisoryMode = AdvisoryMode { shared: true, transaction: false };
 
     #[test]
     fn a_lock_is_held_as_often_as_it_was_taken() {
         let locks = AdvisoryLocks::default();
-        assert!(locks.try_lock(1, KEY, ALONE) && locks.try_lock(1, KEY, ALONE));
+        assert!(locks.try_lock(1, KEY, EXCLUSIVE) && locks.try_lock(1, KEY, EXCLUSIVE));
         assert!(!locks.try_lock(2, KEY, SHARED));
-        assert!(locks.unlock(1, KEY, ALONE) && !locks.try_lock(2, KEY, SHARED));
-        assert!(locks.unlock(1, KEY, ALONE) && locks.try_lock(2, KEY, SHARED));
-        assert!(!locks.unlock(1, KEY, ALONE));
+        assert!(locks.unlock(1, KEY, EXCLUSIVE) && !locks.try_lock(2, KEY, SHARED));
+        assert!(locks.unlock(1, KEY, EXCLUSIVE) && locks.try_lock(2, KEY, SHARED));
+        assert!(!locks.unlock(1, KEY, EXCLUSIVE));
     }
 
     #[test]
     fn the_queue_is_served_in_turn_and_can_be_left() {
         let locks = AdvisoryLocks::default();
         assert!(locks.try_lock(1, KEY, SHARED));
-        assert!(locks.queue(2, KEY, ALONE, 0).is_some());
+        assert!(locks.queue(2, KEY, EXCLUSIVE, 0).is_some());
         // A later request must not overtake the waiter.
         assert!(!locks.try_lock(3, KEY, SHARED));
         assert!(!locks.stop_waiting(2));
         assert!(locks.queue(3, KEY, SHARED, 0).is_none());
-        assert!(locks.queue(4, KEY, ALONE, 0).is_some());
+        assert!(locks.queue(4, KEY, EXCLUSIVE, 0).is_some());
         locks.unlock_all(1, false);
         locks.unlock_all(3, true);
         assert!(locks.stop_waiting(4));
@@ -321,12 +321,12 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_for_whom_is_known() {
+    fn blockers_are_reported() {
         let locks = AdvisoryLocks::default();
         let other = AdvisoryKey { object: 8, ..KEY };
-        assert!(locks.try_lock(1, KEY, ALONE) && locks.try_lock(2, other, ALONE));
-        assert!(locks.queue(1, other, ALONE, 0).is_some() && locks.blockers(2).is_empty());
-        assert!(locks.queue(2, KEY, ALONE, 0).is_some());
+        assert!(locks.try_lock(1, KEY, EXCLUSIVE) && locks.try_lock(2, other, EXCLUSIVE));
+        assert!(locks.queue(1, other, EXCLUSIVE, 0).is_some() && locks.blockers(2).is_empty());
+        assert!(locks.queue(2, KEY, EXCLUSIVE, 0).is_some());
         assert_eq!((locks.blockers(1), locks.blockers(2)), (vec![2], vec![1]));
     }
 }

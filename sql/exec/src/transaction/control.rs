@@ -71,14 +71,14 @@ fn begin_transaction(
     backend: &mut Backend,
     isolation: IsolationLevel,
     access: Access,
-    lasting: Access,
+    txn_access: Access,
 ) -> Result<ActiveTransaction, SqlError> {
     let after = newest_acknowledged(backend);
     let level = local_isolation(backend, isolation, access);
     backend.remote.on_begin(backend);
-    let (access, lasting) =
-        if backend.core.is_read_only { (Access::ReadOnly, Access::ReadOnly) } else { (access, lasting) };
-    let mut txn = backend.core.with_shard(|shard| shard.begin_after(level, lasting, after)).map_err(txn_error)?;
+    let (access, txn_access) =
+        if backend.core.is_read_only { (Access::ReadOnly, Access::ReadOnly) } else { (access, txn_access) };
+    let mut txn = backend.core.with_shard(|shard| shard.begin_after(level, txn_access, after)).map_err(txn_error)?;
     let timeout = backend.settings.decoded().lock_timeout_ms;
     if timeout > 0 {
         txn.set_lock_timeout(Some(Duration::from_millis(timeout)));
@@ -143,8 +143,8 @@ pub fn begin_block(backend: &mut Backend, modes: &TransactionModes, client: &mut
 pub fn set_transaction_modes(backend: &mut Backend, modes: &TransactionModes) -> Result<(), SqlError> {
     backend.core.check_access(modes.read_only)?;
     let core = backend.core.clone();
-    let has_own = backend.temporary_objects().is_some();
-    let has_concerns = backend.remote.has_cross_shard_constraints(backend);
+    let has_temporary = backend.temporary_objects().is_some();
+    let has_cross_shard = backend.remote.has_cross_shard_constraints(backend);
     let Some(active) = backend.state.active() else { return Ok(()) };
     let isolation = modes.isolation.unwrap_or(active.isolation);
     let access = match modes.read_only {
@@ -153,12 +153,12 @@ pub fn set_transaction_modes(backend: &mut Backend, modes: &TransactionModes) ->
         None => active.access,
     };
     if active.has_run_statement {
-        return change_modes_late(active, isolation, access, has_own);
+        return change_modes_late(active, isolation, access, has_temporary);
     }
     // A rollback to a savepoint may undo READ ONLY.
-    let lasting = if active.savepoints.is_empty() && !has_own { access } else { Access::ReadWrite };
-    let level = if has_concerns { isolation_for_cross_shard(isolation, access) } else { isolation_of(isolation) };
-    core.with_shard(|shard| shard.set_mode(&mut active.txn, level, lasting)).map_err(txn_error)?;
+    let txn_access = if active.savepoints.is_empty() && !has_temporary { access } else { Access::ReadWrite };
+    let level = if has_cross_shard { isolation_for_cross_shard(isolation, access) } else { isolation_of(isolation) };
+    core.with_shard(|shard| shard.set_mode(&mut active.txn, level, txn_access)).map_err(txn_error)?;
     (active.isolation, active.access) = (isolation, access);
     active.deferrable = modes.deferrable.unwrap_or(active.deferrable);
     Ok(())
@@ -169,7 +169,7 @@ fn change_modes_late(
     active: &mut ActiveTransaction,
     isolation: IsolationLevel,
     access: Access,
-    has_own: bool,
+    has_temporary: bool,
 ) -> Result<(), SqlError> {
     let refused = |message: &str| Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
     if isolation != active.isolation {
@@ -180,7 +180,7 @@ fn change_modes_late(
             refused("cannot set transaction read-write mode inside a read-only transaction")
         }
         (Access::ReadWrite, Access::ReadOnly) => {
-            if active.savepoints.is_empty() && !has_own {
+            if active.savepoints.is_empty() && !has_temporary {
                 active.txn.forbid_writes();
             }
             active.access = access;
@@ -295,20 +295,13 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
     let Some(active) = backend.state.take() else { return Ok(()) };
     backend.dispatcher.close_transaction_portals(backend);
     let ActiveTransaction {
-        mut txn,
-        catalog,
-        shared,
-        temporary,
-        sequences,
-        durable_index: wait,
-        suspended_reads: read_later,
-        ..
+        mut txn, catalog, shared, temporary, sequences, durable_index: wait, suspended_reads, ..
     } = active;
-    for reads in &read_later {
+    for reads in &suspended_reads {
         backend.core.with_shard(|shard| shard.absorb(&mut txn, reads));
     }
-    let reshapes = catalog.is_some() || shared.is_some();
-    let reshaping = if reshapes { backend.core.begin_schema_change() } else { None };
+    let changes_schema = catalog.is_some() || shared.is_some();
+    let schema_change = if changes_schema { backend.core.begin_schema_change() } else { None };
     let id = txn.id();
     let result = match backend.core.with_shard(|shard| shard.take_writes(&mut txn)) {
         None => match backend.core.with_shard(|shard| shard.commit(txn)) {
@@ -325,8 +318,8 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
         if let Some(catalog) = catalog {
             publish_catalog(backend, catalog, commit);
         }
-        if let Some(own) = temporary {
-            backend.temporary.committed = own;
+        if let Some(objects) = temporary {
+            backend.temporary.committed = objects;
         }
         backend.core.apply_sequence_changes(&backend.catalog(), &sequences);
     }
@@ -337,7 +330,7 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
     let commit = match result {
         Ok(commit) => commit,
         Err(error) => {
-            backend.core.end_schema_change(reshaping);
+            backend.core.end_schema_change(schema_change);
             return Err(error);
         }
     };
@@ -350,7 +343,7 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
             backend.core.notifications.borrow_mut().release(wait);
         }
     }
-    backend.core.end_schema_change(reshaping);
+    backend.core.end_schema_change(schema_change);
     if commit.wrote {
         backend.proof = LeadershipProof { commits: backend.proof.commits + 1, fresh: true };
     }
@@ -453,11 +446,11 @@ impl Backend {
     pub fn statement_failed(&mut self) {
         self.set_config.take();
         self.side_effects.discard();
-        let goes_back = match &self.state {
+        let is_recoverable = match &self.state {
             TransactionState::Block(active) | TransactionState::Failed(Some(active)) => !active.savepoints.is_empty(),
             TransactionState::Failed(None) | TransactionState::Implicit(_) | TransactionState::Idle => false,
         };
-        if !goes_back {
+        if !is_recoverable {
             self.remote.on_abort(self);
         }
         match std::mem::take(&mut self.state) {
@@ -472,8 +465,8 @@ impl Backend {
             TransactionState::Implicit(active) => {
                 self.core.with_shard(|shard| shard.abort(active.txn));
                 self.database.count_transaction(false);
-                let taken_back = self.settings.end_transaction(false);
-                self.unreported_settings.extend(taken_back.into_iter().map(|(name, _)| name));
+                let restored = self.settings.end_transaction(false);
+                self.unreported_settings.extend(restored.into_iter().map(|(name, _)| name));
                 release_transaction_resources(self);
                 self.dispatcher.close_transaction_portals(self);
             }
@@ -589,9 +582,9 @@ impl Backend {
     pub fn check_tables_writable(&self, command: &str, tables: &[TableUse]) -> Result<(), SqlError> {
         self.check_writable(command).or_else(|refused| {
             let catalog = self.catalog();
-            let own = |oid: Oid| catalog.table(oid).is_some_and(|table| table.is_temporary());
+            let is_temporary = |oid: Oid| catalog.table(oid).is_some_and(|table| table.is_temporary());
             let mut changed = tables.iter().filter(|used| used.write || used.locked).peekable();
-            match changed.peek().is_some() && changed.all(|used| own(used.table)) {
+            match changed.peek().is_some() && changed.all(|used| is_temporary(used.table)) {
                 true => Ok(()),
                 false => Err(refused),
             }

@@ -109,10 +109,10 @@ pub fn resolve_constraints(backend: &Backend, names: &[Vec<String>], deferred: b
             let tables = catalog.tables().filter(|table| table.schema == *schema);
             tables.flat_map(|table| constraints_of(table, name)).collect()
         };
-        let own = schemas.iter().map(in_schema).find(|own| !own.is_empty()).ok_or_else(|| {
+        let matches = schemas.iter().map(in_schema).find(|matches| !matches.is_empty()).ok_or_else(|| {
             SqlError::new(SqlState::UNDEFINED_OBJECT, format!("constraint \"{name}\" does not exist"))
         })?;
-        for (constraint, deferral) in own {
+        for (constraint, deferral) in matches {
             if deferral.is_deferrable() {
                 found.push(constraint);
             } else if deferred {
@@ -128,7 +128,7 @@ pub fn resolve_constraints(backend: &Backend, names: &[Vec<String>], deferred: b
 fn constraints_of(table: &Table, name: &str) -> Vec<(Oid, Deferral)> {
     use cairn_sql_catalog::schema::TableKey;
     let primary = match &table.key {
-        TableKey::Primary { oid, name: own, .. } if **own == *name => Some((*oid, Deferral::Never)),
+        TableKey::Primary { oid, name: key_name, .. } if **key_name == *name => Some((*oid, Deferral::Never)),
         _ => None,
     };
     let unique = table.indexes.iter().filter(|index| *index.name == *name);

@@ -31,13 +31,13 @@ pub struct InDoubtTransactions {
 
 impl InDoubtTransactions {
     /// Marks the prepared transaction with this number as in doubt.
-    pub fn add(&self, prepared_part: u32) {
-        self.transactions.borrow_mut().insert(prepared_part);
+    pub fn add(&self, number: u32) {
+        self.transactions.borrow_mut().insert(number);
     }
 
     /// Marks a transaction as resolved, and wakes the statements that wait for it.
-    pub fn remove(&self, prepared_part: u32) {
-        if self.transactions.borrow_mut().remove(&prepared_part) {
+    pub fn remove(&self, number: u32) {
+        if self.transactions.borrow_mut().remove(&number) {
             self.change.notify_waiters();
         }
     }
@@ -49,8 +49,8 @@ impl InDoubtTransactions {
     }
 
     /// Returns whether the prepared transaction with this number is in doubt.
-    pub fn contains(&self, prepared_part: u32) -> bool {
-        self.transactions.borrow().contains(&prepared_part)
+    pub fn contains(&self, number: u32) -> bool {
+        self.transactions.borrow().contains(&number)
     }
 
     /// Records that an in-doubt transaction has committed and changed these spaces.
@@ -124,11 +124,11 @@ pub async fn wait_for_in_doubt_writes(
 /// snapshot was taken. Its commit may have been acknowledged before this transaction began, and the snapshot misses
 /// it.
 pub(crate) fn check_snapshot_covers_resolved_commits(backend: &Backend, prepared: &Prepared) -> Result<(), SqlError> {
-    let late = backend.core.in_doubt.resolved_commits.borrow();
-    let Some(active) = backend.state.active_ref().filter(|_| !late.is_empty()) else { return Ok(()) };
+    let resolved = backend.core.in_doubt.resolved_commits.borrow();
+    let Some(active) = backend.state.active_ref().filter(|_| !resolved.is_empty()) else { return Ok(()) };
     let catalog = backend.catalog();
     let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
-    match tables.find(|table| late.get(&table.space).is_some_and(|at| active.txn.snapshot() < *at)) {
+    match tables.find(|table| resolved.get(&table.space).is_some_and(|at| active.txn.snapshot() < *at)) {
         None => Ok(()),
         Some(table) => {
             let message = format!("could not serialize access to table \"{}\"", table.name);

@@ -56,11 +56,11 @@ pub async fn lock_local_tables(
     prepared: Rc<Prepared>,
     deadline: Option<Instant>,
 ) -> Result<Rc<Prepared>, Failure> {
-    let was_near = !backend.accesses_remote_tables(&prepared);
+    let was_local = !backend.accesses_remote_tables(&prepared);
     let prepared = lock_statement_tables(backend, prepared, deadline).await?;
     match locality::reject_remote_tables(backend, &prepared) {
-        Err(_) if was_near => Err(rows_moved_error(&prepared).into()),
-        near => Ok(near.map(|()| prepared)?),
+        Err(_) if was_local => Err(rows_moved_error(&prepared).into()),
+        checked => Ok(checked.map(|()| prepared)?),
     }
 }
 
@@ -97,11 +97,11 @@ pub async fn lock_statement_tables(
 /// if all are granted.
 pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> Result<Option<Ticket>, SqlError> {
     let (core, objects) = (backend.core.clone(), backend.database.catalog_spaces.objects);
-    let followers = prepared.foreign_key_tables(|| backend.catalog()).iter().copied();
+    let key_tables = prepared.foreign_key_tables(|| backend.catalog()).iter().copied();
     let placement = backend.snapshot_placement();
     let active = backend.state.active().expect("a transaction was begun");
     core.with_shard(|shard| {
-        for table in prepared.tables().iter().map(|used| used.table).chain(followers) {
+        for table in prepared.tables().iter().map(|used| used.table).chain(key_tables) {
             let key = table_lock_key(table);
             let lock = match placement.as_ref().is_some_and(|placement| placement.covers(table)) {
                 true => shard.lock_constraint(&mut active.txn, objects, &key, LockMode::KeyShare, Wait::Wait),

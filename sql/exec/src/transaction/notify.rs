@@ -72,9 +72,9 @@ impl PendingNotifications {
     }
 
     /// Queues a notification, unless an identical one is already pending.
-    pub(crate) fn push(&mut self, note: Notification) {
-        if self.seen.insert(note.clone()) {
-            self.notifications.push(note);
+    pub(crate) fn push(&mut self, notification: Notification) {
+        if self.seen.insert(notification.clone()) {
+            self.notifications.push(notification);
         }
     }
 
@@ -84,8 +84,8 @@ impl PendingNotifications {
 
     pub(crate) fn rollback_to(&mut self, mark: NotificationMark) {
         self.changes.truncate(mark.0);
-        for note in self.notifications.drain(mark.1.min(self.notifications.len())..) {
-            self.seen.remove(&note);
+        for notification in self.notifications.drain(mark.1.min(self.notifications.len())..) {
+            self.seen.remove(&notification);
         }
     }
 }
@@ -138,7 +138,7 @@ impl NotificationQueue {
         &mut self,
         process: i32,
         database: Oid,
-        mail: &Rc<Notify>,
+        signal: &Rc<Notify>,
         pending: PendingNotifications,
         index: LogIndex,
     ) {
@@ -147,7 +147,7 @@ impl NotificationQueue {
                 ListenAction::Listen(channel) => {
                     let at = self.first + self.queue.len() as u64;
                     let new =
-                        || Listener { database, channels: FxHashSet::default(), position: at, signal: mail.clone() };
+                        || Listener { database, channels: FxHashSet::default(), position: at, signal: signal.clone() };
                     self.listeners.entry(process).or_insert_with(new).channels.insert(channel);
                 }
                 ListenAction::Unlisten(channel) => {
@@ -171,18 +171,19 @@ impl NotificationQueue {
         while let Some((index, ..)) = self.in_flight.front()
             && *index <= durable
         {
-            let Some((_, database, notes)) = self.in_flight.pop_front() else { return };
-            for note in notes {
-                let hears =
-                    |listener: &&Listener| listener.database == database && listener.channels.contains(&note.channel);
-                let mut heard = false;
-                for listener in self.listeners.values().filter(hears) {
+            let Some((_, database, notifications)) = self.in_flight.pop_front() else { return };
+            for notification in notifications {
+                let listens = |listener: &&Listener| {
+                    listener.database == database && listener.channels.contains(&notification.channel)
+                };
+                let mut has_listener = false;
+                for listener in self.listeners.values().filter(listens) {
                     listener.signal.notify_one();
-                    heard = true;
+                    has_listener = true;
                 }
-                if heard {
-                    self.bytes += note.bytes();
-                    self.queue.push_back((database, note));
+                if has_listener {
+                    self.bytes += notification.bytes();
+                    self.queue.push_back((database, notification));
                 }
             }
         }
@@ -198,12 +199,13 @@ impl NotificationQueue {
         let end = self.first + self.queue.len() as u64;
         let Some(listener) = self.listeners.get_mut(&process) else { return Vec::new() };
         let new = self.queue.iter().skip((listener.position - self.first) as usize);
-        let own =
-            new.filter(|(database, note)| *database == listener.database && listener.channels.contains(&note.channel));
-        let notes = own.map(|(_, note)| note.clone()).collect();
+        let wanted = new.filter(|(database, notification)| {
+            *database == listener.database && listener.channels.contains(&notification.channel)
+        });
+        let notifications = wanted.map(|(_, notification)| notification.clone()).collect();
         listener.position = end;
         self.trim();
-        notes
+        notifications
     }
 
     /// Returns the channels that a session listens on.
@@ -225,8 +227,8 @@ impl NotificationQueue {
     fn trim(&mut self) {
         let end = self.first + self.queue.len() as u64;
         let oldest = self.listeners.values().map(|listener| listener.position).min().unwrap_or(end);
-        for (_, note) in self.queue.drain(..(oldest - self.first) as usize) {
-            self.bytes -= note.bytes();
+        for (_, notification) in self.queue.drain(..(oldest - self.first) as usize) {
+            self.bytes -= notification.bytes();
         }
         self.first = oldest;
     }
@@ -234,10 +236,10 @@ impl NotificationQueue {
 
 /// Applies the committed transaction's actions. Its notifications are delivered when `index` is durable.
 pub(crate) fn commit_notifications(backend: &mut Backend, pending: PendingNotifications, index: LogIndex) {
-    let mail = backend.notification_signal.take().unwrap_or_default();
-    let mut hub = backend.core.notifications.borrow_mut();
-    hub.commit(backend.process, backend.database.oid, &mail, pending, index);
-    backend.notification_signal = hub.listens(backend.process).then_some(mail);
+    let signal = backend.notification_signal.take().unwrap_or_default();
+    let mut queue = backend.core.notifications.borrow_mut();
+    queue.commit(backend.process, backend.database.oid, &signal, pending, index);
+    backend.notification_signal = queue.listens(backend.process).then_some(signal);
 }
 
 /// Returns the channels that this session listens on.
@@ -273,46 +275,46 @@ mod tests {
 
     const DATABASE: Oid = Oid(5);
 
-    fn note(payload: &str) -> Notification {
+    fn notification(payload: &str) -> Notification {
         Notification { process: 1, channel: "c".into(), payload: payload.into() }
     }
 
-    fn say(hub: &mut NotificationQueue, payload: &str, index: u64) {
+    fn commit_notify(queue: &mut NotificationQueue, payload: &str, index: u64) {
         let mut pending = PendingNotifications::default();
-        pending.push(note(payload));
-        pending.push(note(payload));
-        hub.commit(1, DATABASE, &Rc::default(), pending, LogIndex(index));
+        pending.push(notification(payload));
+        pending.push(notification(payload));
+        queue.commit(1, DATABASE, &Rc::default(), pending, LogIndex(index));
     }
 
     #[test]
     fn messages_arrive_once_in_the_order_of_the_commits_when_these_are_durable() {
-        let mut hub = NotificationQueue::default();
+        let mut queue = NotificationQueue::default();
         let mut listen = PendingNotifications::default();
         listen.changes.push(ListenAction::Listen("c".into()));
-        hub.commit(2, DATABASE, &Rc::default(), listen, LogIndex::ZERO);
-        say(&mut hub, "a", 1);
-        say(&mut hub, "b", 2);
-        assert_eq!(hub.take(2), []);
-        hub.release(LogIndex(2));
-        assert_eq!(hub.take(2), [note("a"), note("b")]);
-        assert_eq!((hub.take(2).len(), hub.queue.len(), hub.bytes), (0, 0, 0));
+        queue.commit(2, DATABASE, &Rc::default(), listen, LogIndex::ZERO);
+        commit_notify(&mut queue, "a", 1);
+        commit_notify(&mut queue, "b", 2);
+        assert_eq!(queue.take(2), []);
+        queue.release(LogIndex(2));
+        assert_eq!(queue.take(2), [notification("a"), notification("b")]);
+        assert_eq!((queue.take(2).len(), queue.queue.len(), queue.bytes), (0, 0, 0));
     }
 
     #[test]
     fn a_notification_without_listeners_is_dropped() {
-        let mut hub = NotificationQueue::default();
-        say(&mut hub, "a", 0);
-        hub.release(LogIndex::ZERO);
-        assert_eq!(hub.queue.len(), 0);
+        let mut queue = NotificationQueue::default();
+        commit_notify(&mut queue, "a", 0);
+        queue.release(LogIndex::ZERO);
+        assert_eq!(queue.queue.len(), 0);
     }
 
     #[test]
     fn rollback_to_savepoint_discards_notifications() {
         let mut pending = PendingNotifications::default();
         let mark = pending.mark();
-        pending.push(note("a"));
+        pending.push(notification("a"));
         pending.rollback_to(mark);
-        pending.push(note("a"));
+        pending.push(notification("a"));
         assert_eq!(pending.notifications.len(), 1);
     }
 }

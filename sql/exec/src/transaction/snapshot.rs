@@ -25,17 +25,17 @@ pub fn import_snapshot(backend: &mut Backend, name: &str) -> Result<(), SqlError
     }
     let invalid = |message: &str| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
     // A fourth number is the exporting process, whose transaction also has snapshots on other replica sets.
-    let (own, process) = match name.match_indices('-').nth(2) {
+    let (local, process) = match name.match_indices('-').nth(2) {
         Some((at, _)) => (&name[..at], name[at + 1..].parse::<i32>().ok()),
         None => (name, None),
     };
     let snapshot: ExportedSnapshot =
-        own.parse().map_err(|()| invalid(&format!("invalid snapshot identifier: \"{name}\"")))?;
+        local.parse().map_err(|()| invalid(&format!("invalid snapshot identifier: \"{name}\"")))?;
 
-    let is_there = process.is_none_or(|process| core.layers.remote.has_exported_snapshot(&core, process))
+    let is_imported = process.is_none_or(|process| core.layers.remote.has_exported_snapshot(&core, process))
         && core.with_shard(|shard| shard.import_snapshot(&mut active.txn, snapshot)).map_err(txn_error)?;
     backend.remote.import_remote_snapshot(backend, process);
-    match is_there {
+    match is_imported {
         true => Ok(()),
         false => Err(invalid("could not import the requested snapshot")
             .detail("The source transaction is not running anymore, or it is read-only and this one is not.")),

@@ -34,16 +34,16 @@ struct Merged {
 
 impl TemporaryObjects {
     /// Returns `base` with the temporary objects added.
-    fn merge(&self, base: Arc<Catalog>, own: &Temporary) -> Arc<Catalog> {
+    fn merge(&self, base: Arc<Catalog>, objects: &Temporary) -> Arc<Catalog> {
         let mut merged = self.merged.borrow_mut();
         if let Some(known) = &*merged
-            && known.stamp == own.stamp
+            && known.stamp == objects.stamp
             && Arc::ptr_eq(&known.base, &base)
         {
             return known.catalog.clone();
         }
-        let catalog = Arc::new(base.with_temporary(own));
-        *merged = Some(Merged { base, stamp: own.stamp, catalog: catalog.clone() });
+        let catalog = Arc::new(base.with_temporary(objects));
+        *merged = Some(Merged { base, stamp: objects.stamp, catalog: catalog.clone() });
         catalog
     }
 }
@@ -71,7 +71,7 @@ impl Backend {
         };
         match self.temporary_objects() {
             None => base,
-            Some(own) => self.temporary.merge(base, own),
+            Some(objects) => self.temporary.merge(base, objects),
         }
     }
 
@@ -91,17 +91,17 @@ pub(crate) fn shared_version(backend: &Backend) -> u64 {
 
 /// Drops all temporary objects in a separate transaction.
 pub fn drop_temporary_objects(backend: &mut Backend) -> Result<(), SqlError> {
-    let Some(own) = backend.temporary.committed.take() else { return Ok(()) };
+    let Some(objects) = backend.temporary.committed.take() else { return Ok(()) };
     let core = backend.core.clone();
     core.with_shard(|shard| {
         let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite)?;
         shard.begin_statement(&mut txn)?;
-        temporary::remove(shard, &mut txn, &own)?;
+        temporary::remove(shard, &mut txn, &objects)?;
         shard.commit(txn)
     })
     .map_err(txn_error)?;
     let mut sequences = core.sequences.borrow_mut();
-    for relation in &own.relations {
+    for relation in &objects.relations {
         if let Relation::Sequence(sequence) = relation {
             sequences.forget(sequence.place);
         }

@@ -133,30 +133,30 @@ impl Core {
     /// index.
     pub fn resolve_prepared(self: &Rc<Self>, number: u32, decision: Decision) -> Result<LogIndex, TxnError> {
         let reshapes = self.prepared.table().get(&number).is_some_and(|one| one.reshapes);
-        let reshaping = if reshapes && decision == Decision::Commit { self.begin_schema_change() } else { None };
-        let doubtful = self.in_doubt.contains(number) && decision == Decision::Commit;
-        let changed = if doubtful { self.spaces_changed_by(number) } else { Vec::new() };
+        let schema_change = if reshapes && decision == Decision::Commit { self.begin_schema_change() } else { None };
+        let was_in_doubt = self.in_doubt.contains(number) && decision == Decision::Commit;
+        let changed = if was_in_doubt { self.spaces_changed_by(number) } else { Vec::new() };
         let commit = match self.with_shard(|shard| shard.decide(&prepared::place(number), decision)) {
             Ok(commit) => {
                 self.in_doubt.record_resolved_commit(changed, commit.at);
                 commit
             }
             Err(error) => {
-                self.end_schema_change(reshaping);
+                self.end_schema_change(schema_change);
                 return Err(error);
             }
         };
         let transaction = self.prepared.table().remove(&number);
-        let shape = self.prepared_ddl.borrow_mut().remove(&number);
+        let schema = self.prepared_ddl.borrow_mut().remove(&number);
         if reshapes
             && decision == Decision::Commit
             && let Some(transaction) = &transaction
         {
-            self.publish_prepared_schema(Oid(transaction.database), shape, &commit);
+            self.publish_prepared_schema(Oid(transaction.database), schema, &commit);
             let (core, index) = (self.clone(), commit.wait.unwrap_or(LogIndex::ZERO));
             tokio::task::spawn_local(async move {
                 core.waits.durable(index).await;
-                core.end_schema_change(reshaping);
+                core.end_schema_change(schema_change);
             });
         }
         for (key, mode) in transaction.iter().flat_map(advisory_keys) {
@@ -180,11 +180,11 @@ impl Core {
         self.with_shard(|shard| spaces.filter(|space| shard.may_write(&place, *space)).collect())
     }
 
-    /// Publishes the catalog of a committed prepared transaction. Without `shape`, it was prepared before startup,
+    /// Publishes the catalog of a committed prepared transaction. Without `schema`, it was prepared before startup,
     /// and the catalog is reloaded from storage.
-    fn publish_prepared_schema(&self, database: Oid, shape: Option<PreparedSchema>, commit: &Commit) {
+    fn publish_prepared_schema(&self, database: Oid, schema: Option<PreparedSchema>, commit: &Commit) {
         let Some(database) = self.databases.borrow().get(&database).cloned() else { return };
-        let Some(PreparedSchema { catalog, sequences }) = shape else {
+        let Some(PreparedSchema { catalog, sequences }) = schema else {
             let read = self.with_shard(|shard| {
                 let mut txn = shard.begin(Isolation::RepeatableRead, Access::ReadWrite)?;
                 shard.begin_statement(&mut txn)?;
@@ -235,39 +235,38 @@ pub async fn prepare_transaction(
 async fn try_prepare_transaction(backend: &mut Backend, gid: &str, client: &mut impl Client) -> Result<(), SqlError> {
     check_deferred_constraints(backend).await?;
     check_preparable(backend, is_distributed_gid(gid))?;
-    let prepared_part = prepare_local(backend, gid, Vec::new()).await?;
+    let handle = prepare_local(backend, gid, Vec::new()).await?;
     control::clean_up_transaction(backend, true, client);
-    control::wait_durable(backend, prepared_part.wait).await
+    control::wait_durable(backend, handle.wait).await
 }
 
 /// Checks the deferred constraints.
 pub async fn check_deferred_constraints(backend: &mut Backend) -> Result<(), SqlError> {
     if backend.state.active_ref().is_some_and(|active| active.deferrals.next_due(true).is_some()) {
-        let settled = deferred::check_pending_constraints(backend, true, backend.statement_deadline()).await;
-        settled.map_err(|failure| redact(backend, None, failure))?;
+        let checked = deferred::check_pending_constraints(backend, true, backend.statement_deadline()).await;
+        checked.map_err(|failure| redact(backend, None, failure))?;
     }
     Ok(())
 }
 
-/// Prepares the running transaction, whose participants are on the replica sets `clusters`. The caller must wait
+/// Prepares the running transaction, whose participants are on the replica sets `set_names`. The caller must wait
 /// for durability.
 pub async fn prepare_local(
     backend: &mut Backend,
     gid: &str,
-    clusters: Vec<String>,
+    set_names: Vec<String>,
 ) -> Result<PreparedHandle, SqlError> {
-    let is_participant = is_distributed_gid(gid) && clusters.is_empty();
-    let mut reserved = reserve_gid(backend, gid, clusters)?;
+    let is_participant = is_distributed_gid(gid) && set_names.is_empty();
+    let mut reserved = reserve_gid(backend, gid, set_names)?;
     let note = backend.core.prepared.table()[&reserved.number].to_bytes().map_err(catalog_error)?;
-    let Some(ActiveTransaction {
-        mut txn, suspended_reads: read_later, durable_index: wait, catalog, sequences, ..
-    }) = backend.state.take()
+    let Some(ActiveTransaction { mut txn, suspended_reads, durable_index: wait, catalog, sequences, .. }) =
+        backend.state.take()
     else {
         return Err(SqlError::internal("no transaction to prepare"));
     };
     backend.dispatcher.close_transaction_portals(backend);
     let core = backend.core.clone();
-    for reads in &read_later {
+    for reads in &suspended_reads {
         core.with_shard(|shard| shard.absorb(&mut txn, reads));
     }
     let draft = core.with_shard(|shard| shard.draft_prepare(&mut txn, prepared::place(reserved.number), note));
@@ -286,7 +285,7 @@ pub async fn prepare_local(
             let ended = retry_blocked_commit(
                 backend,
                 error,
-                Some(backend.statement_deadline().map_or(limit, |own| own.min(limit))),
+                Some(backend.statement_deadline().map_or(limit, |deadline| deadline.min(limit))),
             )
             .await;
             ended.map_err(|error| match error.fields().state {
@@ -310,9 +309,9 @@ pub async fn prepare_local(
     Ok(PreparedHandle { number, wait: commit.wait.unwrap_or(LogIndex::ZERO).max(wait) })
 }
 
-/// Fails with 0A000 if the transaction has state that cannot be prepared. `ends_itself` marks a distributed
+/// Fails with 0A000 if the transaction has state that cannot be prepared. `is_distributed` marks a distributed
 /// transaction, which Cairn resolves promptly.
-pub fn check_preparable(backend: &mut Backend, ends_itself: bool) -> Result<(), SqlError> {
+pub fn check_preparable(backend: &mut Backend, is_distributed: bool) -> Result<(), SqlError> {
     if !backend.pending_notifications.is_empty() {
         return Err(cannot_prepare_error("has executed LISTEN, UNLISTEN, or NOTIFY"));
     }
@@ -323,28 +322,29 @@ pub fn check_preparable(backend: &mut Backend, ends_itself: bool) -> Result<(), 
         return Err(SqlError::unsupported("PREPARE TRANSACTION for a distributed transaction"));
     }
     let core = backend.core.clone();
-    let (own, objects) = (backend.temporary_objects().cloned(), backend.database.catalog_spaces.objects);
+    let (temporary, objects) = (backend.temporary_objects().cloned(), backend.database.catalog_spaces.objects);
     let Some(active) = backend.state.active_ref() else { return Ok(()) };
     let uses = |oid| core.with_shard(|shard| shard.lock_held(&active.txn, objects, &table_lock_key(oid)).is_some());
-    if active.temporary.is_some() || own.is_some_and(|own| own.tables().any(|table| uses(table.oid))) {
+    if active.temporary.is_some() || temporary.is_some_and(|temporary| temporary.tables().any(|table| uses(table.oid)))
+    {
         return Err(cannot_prepare_error("has operated on temporary objects"));
     }
-    if (active.catalog.is_some() && !ends_itself) || active.shared.is_some() {
+    if (active.catalog.is_some() && !is_distributed) || active.shared.is_some() {
         return Err(SqlError::unsupported("PREPARE TRANSACTION after a schema change"));
     }
     advisory_locks_to_prepare(backend).map(drop)
 }
 
 /// Reserves a transaction identifier.
-fn reserve_gid(backend: &Backend, gid: &str, clusters: Vec<String>) -> Result<GidReservation, SqlError> {
+fn reserve_gid(backend: &Backend, gid: &str, set_names: Vec<String>) -> Result<GidReservation, SqlError> {
     if gid.len() > GID_BYTES_MAX {
         let message = format!("transaction identifier \"{gid}\" is too long");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    let most: usize = backend.settings.get(LIMIT_SETTING)?.parse().unwrap_or(0);
+    let limit: usize = backend.settings.get(LIMIT_SETTING)?.parse().unwrap_or(0);
     // Distributed transactions are resolved automatically, so the limit does not apply to them.
-    let ends_itself = is_distributed_gid(gid);
-    if most == 0 && !ends_itself {
+    let is_distributed = is_distributed_gid(gid);
+    if limit == 0 && !is_distributed {
         let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "prepared transactions are disabled");
         return Err(error.hint(format!("Set {LIMIT_SETTING} to a nonzero value.")));
     }
@@ -354,9 +354,9 @@ fn reserve_gid(backend: &Backend, gid: &str, clusters: Vec<String>) -> Result<Gi
         let message = format!("transaction identifier \"{gid}\" is already in use");
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
     }
-    if !ends_itself && prepared.values().filter(|other| !is_distributed_gid(&other.gid)).count() >= most {
+    if !is_distributed && prepared.values().filter(|other| !is_distributed_gid(&other.gid)).count() >= limit {
         let error = SqlError::new(SqlState::OUT_OF_MEMORY, "maximum number of prepared transactions reached");
-        return Err(error.hint(format!("Increase {LIMIT_SETTING} (currently {most}).")));
+        return Err(error.hint(format!("Increase {LIMIT_SETTING} (currently {limit}).")));
     }
     let advisory = advisory?;
     let number = prepared.last_key_value().map_or(1, |(last, _)| last + 1);
@@ -364,7 +364,8 @@ fn reserve_gid(backend: &Backend, gid: &str, clusters: Vec<String>) -> Result<Gi
     let database = backend.database.oid.0;
     let gid = gid.to_owned();
     let reshapes = backend.state.active_ref().is_some_and(|active| active.catalog.is_some());
-    let transaction = PreparedTransaction { gid, owner, database, at, advisory, clusters, reshapes, promised: false };
+    let transaction =
+        PreparedTransaction { gid, owner, database, at, advisory, clusters: set_names, reshapes, promised: false };
     prepared.insert(number, transaction);
     Ok(GidReservation { core: backend.core.clone(), number, kept: false })
 }
