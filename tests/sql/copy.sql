@@ -103,3 +103,8 @@ copy forms (arr) from stdin csv;
 "{4,5}"
 \.
 select arr from forms where a is null;
+-- Only the query form copies from a materialized view.
+create materialized view copied_view as select 1 as a;
+copy copied_view to stdout;
+copy copied_view (a) to stdout;
+drop materialized view copied_view;

@@ -66,6 +66,14 @@ pub async fn run_copy(
     {
         backend.check_writable("COPY FROM")?;
     }
+    if let CopySource::Table(table, _) = &copy.source
+        && !copy.from
+        && table.materialized().is_some()
+    {
+        let message = format!("cannot copy from materialized view \"{}\"", table.name);
+        let hint = "Try the COPY (SELECT ...) TO variant.";
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).hint(hint).into());
+    }
     let tag = match &copy.file {
         Some(path) if copy.from && copy.format.parquet => {
             parquet::copy_in_parquet(backend, copy, path, deadline, client).await?
