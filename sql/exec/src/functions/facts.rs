@@ -121,13 +121,25 @@ impl<'a> LazyFacts<'a> {
         }
     }
 
+    /// Returns the value of `transaction_read_only`. Autocommit reads and all transactions on a reader core are
+    /// read-only internally, but show the session's mode. A follower always shows `on`, like a hot standby.
+    fn shows_read_only(&self) -> bool {
+        if self.core.is_read_only && !self.core.is_reader() {
+            return true;
+        }
+        match self.modes.has_forced_access || self.core.is_reader() {
+            true => self.settings.decoded().read_only,
+            false => self.is_read_only(),
+        }
+    }
+
     fn current_settings(&self) -> rustc_hash::FxHashMap<String, String> {
         let mut settings = self.settings.all_values();
         let on = |yes| if yes { "on" } else { "off" }.to_owned();
-        let Modes { isolation, access, deferrable, .. } = self.modes;
+        let Modes { isolation, deferrable, .. } = self.modes;
         let level = state::isolation_name(isolation);
         settings.insert("transaction_isolation".to_owned(), level.to_owned());
-        settings.insert("transaction_read_only".to_owned(), on(access == Access::ReadOnly));
+        settings.insert("transaction_read_only".to_owned(), on(self.shows_read_only()));
         settings.insert("transaction_deferrable".to_owned(), on(deferrable));
         settings
     }

@@ -25,10 +25,12 @@ use crate::transaction::{deferred, two_phase};
 
 impl Backend {
     /// Begins an implicit transaction with the session's modes, unless one is running.
+    ///
+    /// `access` overrides the access mode for a statement that is alone in its transaction and cannot write.
     pub fn ensure_transaction(&mut self, access: Option<Access>) -> Result<(), SqlError> {
         if matches!(self.state, TransactionState::Idle) {
             let decoded = self.settings.decoded();
-            let active = match access {
+            let mut active = match access {
                 Some(access) => begin_transaction(self, decoded.isolation, access, access)?,
                 None => begin_transaction(
                     self,
@@ -37,6 +39,7 @@ impl Backend {
                     storage_access(self, decoded.access()),
                 )?,
             };
+            active.has_forced_access = access.is_some();
             self.state = TransactionState::Implicit(active);
         }
         Ok(())
@@ -92,6 +95,7 @@ fn begin_transaction(
         txn,
         isolation,
         access,
+        has_forced_access: false,
         deferrable: false,
         chained: false,
         is_plain_read: false,

@@ -45,6 +45,9 @@ pub struct ActiveTransaction {
     pub isolation: IsolationLevel,
     /// Whether the transaction is READ ONLY or READ WRITE.
     pub access: Access,
+    /// Whether `access` was chosen for a single statement as an optimization. `transaction_read_only` then shows the
+    /// session's mode, but `access` still decides whether the transaction can write.
+    pub(crate) has_forced_access: bool,
     /// Whether the transaction is DEFERRABLE.
     pub(crate) deferrable: bool,
     /// Whether AND CHAIN started the transaction. If so, the next one inherits its characteristics even after a
@@ -87,6 +90,8 @@ pub struct Modes {
     pub isolation: IsolationLevel,
     /// Whether the transaction is READ ONLY or READ WRITE.
     pub access: Access,
+    /// Whether `access` is an optimization that the client must not see.
+    pub(crate) has_forced_access: bool,
     /// Whether the transaction is DEFERRABLE.
     pub deferrable: bool,
     /// The snapshot that `pg_export_snapshot()` returns.
@@ -147,10 +152,17 @@ impl TransactionState {
             Some(active) => Modes {
                 isolation: active.isolation,
                 access: active.access,
+                has_forced_access: active.has_forced_access,
                 deferrable: active.deferrable,
                 snapshot: active.txn.exported(),
             },
-            None => Modes { isolation: decoded.isolation, access: decoded.access(), deferrable: false, snapshot: None },
+            None => Modes {
+                isolation: decoded.isolation,
+                access: decoded.access(),
+                has_forced_access: false,
+                deferrable: false,
+                snapshot: None,
+            },
         }
     }
 
