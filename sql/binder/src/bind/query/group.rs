@@ -206,7 +206,7 @@ pub(super) fn rewrite_grouped_exprs(
     };
     let mut rels = Vec::new();
     select.from.iter().for_each(|item| collect_rels(item, &mut rels));
-    let mut stage = GroupRewriter { binder: binder, grouping, from: &select.from, rels: &rels, results: Vec::new() };
+    let mut stage = GroupRewriter { binder, grouping, from: &select.from, rels: &rels, results: Vec::new() };
     stage.results = stage.direct_arguments()?;
     for (index, target) in select.targets.iter_mut().enumerate() {
         match targets.iter().position(|known| *known == Some(index)) {
