@@ -359,6 +359,11 @@ impl Txn {
         self.state().writes.since(mark)
     }
 
+    /// Iterates over the keys that were deleted and then written again, both since `mark`. A key may repeat.
+    pub fn reinserted_since(&self, mark: WriteMark) -> impl Iterator<Item = (SpaceId, &[u8])> {
+        self.state().writes.reinserted_since(mark)
+    }
+
     /// Bytes of keys and rows written so far.
     pub fn write_bytes(&self) -> usize {
         self.state().writes.bytes()

@@ -32,6 +32,43 @@ fn cascades_follow_unique_keys_that_take_each_others_values() {
 }
 
 #[test]
+fn children_never_follow_the_wrong_primary_key() {
+    const SHIFT: &str = "update root set id = id - 1";
+    const UPSERT: &str =
+        "insert into root select generate_series(1, 8) on conflict (id) do update set id = root.id - 1";
+    const TRIGGER: &str = "create trigger t before update on root for each row execute function keep()";
+    const SECOND_LEVEL: &str = "create table middle (id int primary key references root on update cascade); \
+        insert into middle select id from root";
+    let server = start();
+    let mut client = server.connect();
+    client.ok("create function keep() returns trigger language plpgsql as $$ begin return new; end $$");
+    for (placement, setup, target, statement) in [
+        ("", "select", "root", UPSERT),
+        ("", SECOND_LEVEL, "middle", SHIFT),
+        ("", TRIGGER, "root", SHIFT),
+        ("distributed globally", TRIGGER, "root", SHIFT),
+    ] {
+        for action in ["cascade", "set null"] {
+            client.ok(&format!("create table root (id int primary key) {placement}"));
+            client.ok("insert into root select generate_series(1, 8)");
+            client.ok(setup);
+            create_children(&mut client, target, &format!("on update {action}"));
+            // The remaining children reference only keys that exist both before and after the statement.
+            client.ok("delete from child where id > 3");
+            let expected = if action == "cascade" {
+                assert_eq!(client.err(statement), "0A000", "{setup}; {statement}");
+                "1 2 3"
+            } else {
+                client.ok(statement);
+                "- - -"
+            };
+            assert_eq!(client.ok(CHILDREN).value(), expected, "{setup}; {statement}; {action}");
+            client.ok("drop table if exists child, middle, root");
+        }
+    }
+}
+
+#[test]
 fn a_table_of_another_database_does_not_shadow_ours() {
     let tiers = Tiers::start(&[]);
     let mut neighbour = tiers.home.connect();

@@ -240,6 +240,17 @@ impl WriteSet {
         })
     }
 
+    /// The keys that were deleted and then written again, both since `mark`. A key may repeat.
+    pub(crate) fn reinserted_since(&self, mark: WriteMark) -> impl Iterator<Item = (SpaceId, &[u8])> {
+        let mut seen = FxHashSet::default();
+        (mark.undo..self.undo.len()).filter_map(move |at| {
+            let (entry, replaced) = *self.undo.get(at);
+            // The first undo record of an older entry has the value from before the mark.
+            let is_since_mark = entry as usize >= mark.entries || !seen.insert(entry);
+            (is_since_mark && matches!(replaced, Value::Deleted)).then(|| self.key(entry))
+        })
+    }
+
     /// Keys written in a space.
     pub(crate) fn keys_in(&self, space: SpaceId) -> usize {
         self.order.between(self.lower_bound(space, b""), self.upper_end(space))

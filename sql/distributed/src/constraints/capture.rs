@@ -18,7 +18,7 @@ use cairn_sql_short::Stop;
 use cairn_sql_types::io::send;
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{SpaceId, WriteMark};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::state::RemoteStateExt;
 
@@ -62,6 +62,9 @@ struct CapturedTable {
 /// The table, old version and new version of a changed row.
 type CapturedChange<'a> = (&'a CapturedTable, Option<Vec<Datum>>, Option<Vec<Datum>>);
 
+/// The primary keys that a statement has freed and used again, by table.
+type ReusedKeys = FxHashMap<SpaceId, FxHashSet<Vec<u8>>>;
+
 /// Starts capturing at the transaction's next write.
 pub(crate) fn begin_change_capture(backend: &mut Backend) {
     if (backend.settings.decoded().captured_tables.is_some() || backend.core.has_remote_tiers())
@@ -99,9 +102,10 @@ pub(crate) async fn collect_change_reports(
     deadline: Option<Instant>,
 ) -> Result<Vec<String>, Failure> {
     let tables = parse_capture_setting(backend, setting);
+    let reused = reused_keys(backend, &tables);
     let (mut seen, mut report) = (0, Vec::new());
     loop {
-        match next_captured_changes(backend, &tables, seen) {
+        match next_captured_changes(backend, &tables, &reused, seen) {
             Ok((changes, examined)) => {
                 if !changes.is_empty() {
                     report.push(encode_change_report(backend, &changes)?);
@@ -147,10 +151,23 @@ fn parse_capture_setting(backend: &mut Backend, text: Arc<str>) -> Rc<CapturedTa
     captured
 }
 
+/// Returns the keys whose old and new versions belong to different rows, as after `SET id = id - 1`.
+fn reused_keys(backend: &Backend, captured: &CapturedTables) -> ReusedKeys {
+    let mut reused = ReusedKeys::default();
+    let Some(active) = backend.state.active_ref() else { return reused };
+    for (space, key) in active.txn.reinserted_since(backend.remote_state.get().capture.mark) {
+        if captured.tables.contains_key(&space) {
+            reused.entry(space).or_default().insert(key.to_vec());
+        }
+    }
+    reused
+}
+
 /// Returns the next batch of changes after the first `seen` writes, and the number of writes examined.
 fn next_captured_changes<'a>(
     backend: &Backend,
     captured: &'a CapturedTables,
+    reused: &ReusedKeys,
     seen: usize,
 ) -> Result<(Vec<CapturedChange<'a>>, usize), Stop> {
     let Some(active) = backend.state.active_ref() else { return Ok((Vec::new(), 0)) };
@@ -172,7 +189,10 @@ fn next_captured_changes<'a>(
                 }
             };
             let (before, after) = (captured_table.values(before.as_deref()), captured_table.values(write.now));
-            if !captured_table.is_same(before.as_ref(), after.as_ref()) {
+            let is_reused = reused.get(&write.space).is_some_and(|keys| keys.contains(write.key));
+            if is_reused && before.is_some() && after.is_some() {
+                changes.extend([(captured_table, before, None), (captured_table, None, after)]);
+            } else if !captured_table.is_same(before.as_ref(), after.as_ref()) {
                 changes.push((captured_table, before, after));
             }
         }
