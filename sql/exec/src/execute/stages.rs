@@ -290,7 +290,7 @@ async fn run_stage(
             done.ok_or_else(|| SqlError::internal("unexpected escalation of a stage"))?
         }
     };
-    backend.scratch.begin_again();
+    backend.scratch.discard_progress();
     backend.offloaded.clear();
     backend.retain_side_effects();
     let core = backend.core.clone();
@@ -330,13 +330,6 @@ pub fn restore_stage_view(backend: &mut Backend, saved: SavedStageView) {
 pub fn statement_fragment(prepared: &Prepared, statement: Statement) -> Result<Prepared, SqlError> {
     let mut bound = prepared.bound.clone().ok_or_else(|| SqlError::internal("staged statement is empty"))?;
     bound.columns = statement.returned_columns().map(<[_]>::to_vec);
-    // The default of an identity column needs the core only when it moves into a query, as for a table with triggers.
-    if let Statement::Query(query) = &statement
-        && bound.flags.volatile
-        && !bound.flags.on_core
-    {
-        bound.flags.on_core = query.calls_apart().is_some_and(|apart| apart.has_calls());
-    }
     (bound.statement, bound.flags.staged) = (statement, false);
     let mut part = Prepared::new(prepared.text.clone(), Some(bound), prepared.catalog_version);
     part.is_fragment = true;
