@@ -10,7 +10,7 @@ use cairn_cluster::{
 use cairn_config::Config;
 use cairn_engine_api::Persisted;
 use cairn_sql_analytics::Analytics;
-use cairn_sql_session::{ClusterNow, Core, CoreConfig};
+use cairn_sql_session::{Core, CoreConfig, ReplicaSetOverview};
 use cairn_sql_wire::{Auth, CancelRegistry, LeaderLease, ListenerContext, ReaderCores};
 use cairn_txn::{CommitLog, Shard};
 use tokio::sync::mpsc;
@@ -51,7 +51,7 @@ impl Context {
     pub(crate) fn open_primary(
         &self,
         shard: Shard,
-        view: Box<dyn Fn() -> ClusterNow>,
+        view: Box<dyn Fn() -> ReplicaSetOverview>,
         lease: Option<Lease>,
     ) -> Result<Primary, Error> {
         let (config, services) = (self.core_config(), self.services(view, lease));
@@ -106,7 +106,7 @@ impl Context {
         config
     }
 
-    fn services(&self, view: Box<dyn Fn() -> ClusterNow>, lease: Option<Lease>) -> Rc<NodeServices> {
+    fn services(&self, view: Box<dyn Fn() -> ReplicaSetOverview>, lease: Option<Lease>) -> Rc<NodeServices> {
         Rc::new(NodeServices {
             log: self.storage.log.clone(),
             readers: self.readers.clone(),
@@ -119,7 +119,7 @@ impl Context {
     }
 }
 
-fn view_of(replica: &Rc<Replica>) -> Box<dyn Fn() -> ClusterNow> {
+fn view_of(replica: &Rc<Replica>) -> Box<dyn Fn() -> ReplicaSetOverview> {
     let replica = replica.clone();
     Box::new(move || replica.cluster_view())
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cairn_cluster::{AccessControl, Endpoint, Packet, RemoteSets, Replica, ReplicaParts, RestartNeeded, SharedLease};
 use cairn_config::{Config, Durability};
-use cairn_sql_session::{ClusterNow, InstanceNow, LocalFuture};
+use cairn_sql_session::{InstanceOverview, LocalFuture, ReplicaSetOverview};
 use cairn_sql_wire::{CancelRegistry, ListenerContext};
 use cairn_storage::Log;
 use tokio::sync::mpsc;
@@ -252,9 +252,9 @@ impl Instance {
 }
 
 /// Returns the source of the cluster views for a standalone instance, which appears as the leader of one replica.
-fn standalone_view(config: &Config, clients: String, log: Log) -> impl Fn() -> ClusterNow + use<> {
+fn standalone_view(config: &Config, clients: String, log: Log) -> impl Fn() -> ReplicaSetOverview + use<> {
     let domain = config.failure_domain.iter().map(|(key, value)| format!("{key}={value}"));
-    let instance = InstanceNow {
+    let instance = InstanceOverview {
         number: 1,
         name: config.instance_name.clone(),
         role: "leader".to_owned(),
@@ -263,12 +263,12 @@ fn standalone_view(config: &Config, clients: String, log: Log) -> impl Fn() -> C
         clients,
         tier: config.tier.clone(),
         failure_domain: domain.collect::<Vec<_>>().join(","),
-        ..InstanceNow::default()
+        ..InstanceOverview::default()
     };
     move || {
         let last = log.with(|wal| wal.synced()).0;
-        let instances = vec![InstanceNow { matched: Some(last), ..instance.clone() }];
-        ClusterNow { term: None, copies_wanted: 1, last, instances, ..ClusterNow::default() }
+        let instances = vec![InstanceOverview { matched: Some(last), ..instance.clone() }];
+        ReplicaSetOverview { term: None, copies_wanted: 1, last, instances, ..ReplicaSetOverview::default() }
     }
 }
 

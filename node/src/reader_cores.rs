@@ -9,7 +9,7 @@ use cairn_cluster::SharedLease;
 use cairn_config::Config;
 use cairn_engine_api::{EngineError, Persisted};
 use cairn_sql_analytics::Analytics;
-use cairn_sql_session::{ClusterNow, Core, CoreConfig, Line, LocalFuture, Outlook, Services};
+use cairn_sql_session::{CatalogSnapshot, Core, CoreConfig, LocalFuture, PeerConnection, ReplicaSetOverview, Services};
 use cairn_sql_types::SqlError;
 use cairn_sql_wire::{OffloadTask, ReaderCores, serve_reader_core};
 use cairn_txn::{Encoded, Engines, NoApplier, ReadTask, Shard, ShardConfig};
@@ -26,7 +26,7 @@ const READ_ONLY: &str = "a reader core cannot write";
 #[derive(Clone)]
 struct Setup {
     engines: Engines,
-    catalog: Arc<Outlook>,
+    catalog: Arc<CatalogSnapshot>,
     lease: Arc<SharedLease>,
     analytics: Arc<Analytics>,
     config: CoreConfig,
@@ -110,7 +110,7 @@ impl Services for ReaderServices {
         refused()
     }
 
-    fn reach(&self, cluster: &str, _: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>> {
+    fn reach(&self, cluster: &str, _: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
         match self.0.reach(cluster) {
             Some(line) => Box::pin(std::future::ready(line)),
             None => refused(),
@@ -121,7 +121,7 @@ impl Services for ReaderServices {
         self.0.has(cluster)
     }
 
-    fn cluster(&self) -> ClusterNow {
-        ClusterNow::default()
+    fn cluster(&self) -> ReplicaSetOverview {
+        ReplicaSetOverview::default()
     }
 }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use cairn_cluster::{Lease, RemoteSets, remote_set_views};
 use cairn_engine_api::EngineError;
-use cairn_sql_session::{ClusterNow, Core, Line, LocalFuture, Services};
+use cairn_sql_session::{Core, LocalFuture, PeerConnection, ReplicaSetOverview, Services};
 use cairn_storage::Log;
 use cairn_txn::{Encoded, ReadTask};
 use tokio::sync::{mpsc, oneshot};
@@ -31,7 +31,7 @@ pub(crate) struct NodeServices {
     pub(crate) readers: Rc<Readers>,
     pub(crate) requests: mpsc::UnboundedSender<Request>,
     /// Returns the state of this replica set for the system views.
-    pub(crate) cluster: Box<dyn Fn() -> ClusterNow>,
+    pub(crate) cluster: Box<dyn Fn() -> ReplicaSetOverview>,
     /// The remote replica sets.
     pub(crate) remote: Rc<RemoteSets>,
     /// The per-core shards.
@@ -101,7 +101,7 @@ impl Services for NodeServices {
         as_text(self.request(Request::Collect, Call::Collect))
     }
 
-    fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>> {
+    fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
         if let Some(line) = self.shards.reach(cluster) {
             return Box::pin(std::future::ready(line));
         }
@@ -114,11 +114,11 @@ impl Services for NodeServices {
         self.shards.has(cluster)
     }
 
-    fn cluster(&self) -> ClusterNow {
+    fn cluster(&self) -> ReplicaSetOverview {
         (self.cluster)()
     }
 
-    fn other_clusters(&self, core: &Core) -> LocalFuture<Vec<ClusterNow>> {
+    fn other_clusters(&self, core: &Core) -> LocalFuture<Vec<ReplicaSetOverview>> {
         let (others, shards) = (remote_set_views(&self.remote, core), self.shards.clone());
         // Only a failed shard gives no answer, and its error is stopping the node.
         Box::pin(async move { [others.await, shards.call_all(Call::Describe).await.unwrap_or_default()].concat() })

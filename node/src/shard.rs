@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 
 use cairn_config::{AuthMethod, Config};
-use cairn_sql_session::{ClusterNow, LocalFuture, Services};
+use cairn_sql_session::{LocalFuture, ReplicaSetOverview, Services};
 use cairn_sql_wire::Stream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -87,9 +87,9 @@ pub(crate) async fn run(
     }
 }
 
-fn describe(config: &Config, primary: &Primary) -> ClusterNow {
+fn describe(config: &Config, primary: &Primary) -> ReplicaSetOverview {
     let (name, holdings) = (Some(config.instance_name.clone()), Some(primary.core.holdings()));
-    ClusterNow { name, holdings, ..primary.services.cluster() }
+    ReplicaSetOverview { name, holdings, ..primary.services.cluster() }
 }
 
 /// Runs `work` in a task and sends its result. The caller may have been cancelled meanwhile.

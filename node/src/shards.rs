@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use cairn_base::seam::{Disk, RealDisk};
 use cairn_config::{Config, Durability};
-use cairn_sql_session::{ClusterNow, Core, FarTier, Line, LocalFuture};
+use cairn_sql_session::{Core, LocalFuture, PeerConnection, RemoteTier, ReplicaSetOverview};
 use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, oneshot};
 
@@ -38,7 +38,7 @@ pub(crate) enum Call {
     Checkpoint(Reply<()>),
     Collect(Reply<()>),
     /// Returns the shard's state for the system views, as soon as the shard is open.
-    Describe(Reply<ClusterNow>),
+    Describe(Reply<ReplicaSetOverview>),
     Stop(Reply<()>),
 }
 
@@ -183,11 +183,11 @@ fn check(config: &Config) -> Result<(), Error> {
 
 impl Shards {
     /// Returns their tier, or `None` if there are no shards.
-    pub(crate) fn tier(&self, config: &Config) -> Option<FarTier> {
+    pub(crate) fn tier(&self, config: &Config) -> Option<RemoteTier> {
         let weight = |handle: &Handle| if handle.is_active { config.weight_of(&handle.name) } else { 0 };
         let clusters = self.0.iter().map(|handle| (handle.name.clone(), weight(handle))).collect();
         let keeps_rows = self.0.iter().any(|handle| handle.is_active);
-        (!self.0.is_empty()).then(|| FarTier { clusters, keeps_rows, ..FarTier::named(TIER) })
+        (!self.0.is_empty()).then(|| RemoteTier { clusters, keeps_rows, ..RemoteTier::named(TIER) })
     }
 
     fn handle(&self, name: &str) -> Option<&Handle> {
@@ -199,10 +199,10 @@ impl Shards {
     }
 
     /// Opens a session on the named shard. Returns `None` if there is no such shard.
-    pub(crate) fn reach(&self, name: &str) -> Option<Result<Box<dyn Line>, String>> {
+    pub(crate) fn reach(&self, name: &str) -> Option<Result<Box<dyn PeerConnection>, String>> {
         let (handle, (own, other)) = (self.handle(name)?, tokio::io::duplex(PIPE_BYTES));
         let sent = handle.calls.send(Call::Session(other));
-        Some(sent.map(|()| Box::new(own) as Box<dyn Line>).map_err(|_| "the shard has stopped".to_owned()))
+        Some(sent.map(|()| Box::new(own) as Box<dyn PeerConnection>).map_err(|_| "the shard has stopped".to_owned()))
     }
 
     /// Calls all shards in parallel. Waits for all replies, and then returns the first error if there is one.

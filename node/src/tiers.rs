@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cairn_cluster::RemoteSets;
 use cairn_config::Config;
-use cairn_sql_session::{Core, FarTier};
+use cairn_sql_session::{Core, RemoteTier};
 use cairn_sql_types::SqlError;
 
 use crate::Error;
@@ -16,14 +16,14 @@ use crate::ticker::Ticker;
 
 /// Returns the tiers that the configuration names. In `cluster.tiers`, `hot/1` and `hot/2` are two replica sets of tier
 /// `hot`. Replica sets that form by placement are not included: the catalog lists them.
-pub(crate) fn of(config: &Config) -> Vec<FarTier> {
+pub(crate) fn of(config: &Config) -> Vec<RemoteTier> {
     let keeps_rows = |name: &str| config.own_tiers.iter().any(|tier| tier.name == name && tier.keeps_rows);
-    let own = |(name, _): (&str, u32)| FarTier { keeps_rows: keeps_rows(name), ..FarTier::named(name) };
-    let mut tiers: Vec<FarTier> = config.other_tiers().map(own).collect();
+    let own = |(name, _): (&str, u32)| RemoteTier { keeps_rows: keeps_rows(name), ..RemoteTier::named(name) };
+    let mut tiers: Vec<RemoteTier> = config.other_tiers().map(own).collect();
     for (set, _) in &config.tiers {
         let name = set.split_once('/').map_or(set.as_str(), |(name, _)| name);
         let set: (Arc<str>, u32) = (set.as_str().into(), config.weight_of(set));
-        let tier = FarTier::find_or_insert(&mut tiers, name);
+        let tier = RemoteTier::find_or_insert(&mut tiers, name);
         if !tier.clusters.contains(&set) {
             tier.clusters.push(set);
         }

@@ -22,13 +22,13 @@
 //! ```
 //!
 //! * **The model** ([`model::Store`]) keeps every version in `BTreeMap`s, so it knows the correct result of a read
-//! at any timestamp. [`model::ModelEngine`] wraps it in a complete engine, which is also the smallest example.
+//!   at any timestamp. [`model::ModelEngine`] wraps it in a complete engine, which is also the smallest example.
 //! * **The generator** ([`ops::Generator`]) derives batches, reads and restarts from a seed, with key families that
-//! stress index structures ([`ops::Shape`]).
+//!   stress index structures ([`ops::Shape`]).
 //! * **The cases** ([`conformance`]) are random histories checked against the model, or directed tests: a cursor that
 //!   outlives its space, readers racing the writer, a checkpoint in the middle of a load followed by a crash.
 //! * **A simulated disk engine** ([`on_disk::OnDisk`]) adds cache misses and write throttling to the model, for
-//! tests of the layers above.
+//!   tests of the layers above.
 //! * **A counting allocator** ([`allocator`]) supports tests of memory usage.
 //! * **The suite is tested too**: `tests/saboteurs.rs` injects bugs into the model, and the suite must catch each one.
 //!

@@ -1,5 +1,5 @@
 //! Detaches a restored database with several replica sets from its original: gives it a new identity and resolves its
-//! distributed transactions. See [`Copied`].
+//! distributed transactions. See [`RestoredCluster`].
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use cairn_base::seam::SystemClock;
 use cairn_cluster::handshake::random;
 use cairn_cluster::storage::apply_to_all;
 use cairn_engine_api::{Persisted, Stamp};
-use cairn_sql_session::{CatalogError, Copied};
+use cairn_sql_session::{CatalogError, RestoredCluster};
 use cairn_storage::Registered;
 use cairn_txn::record::RecordView;
 use cairn_txn::{CommitLog, CommitLogError, Engines, NoApplier, Shard, ShardConfig};
@@ -19,17 +19,17 @@ use crate::Error;
 
 /// Returns the other replica sets that store rows, according to the restored catalog.
 pub(crate) fn others(engines: &[Registered], last: Persisted) -> Result<BTreeSet<String>, Error> {
-    change(engines, last, Copied::others).map(|(others, _)| others)
+    change(engines, last, RestoredCluster::others).map(|(others, _)| others)
 }
 
 /// Detaches the primary replica set. Also returns its new last commit.
-pub(crate) fn primary(engines: &[Registered], last: Persisted) -> Result<(Copied, Persisted), Error> {
+pub(crate) fn primary(engines: &[Registered], last: Persisted) -> Result<(RestoredCluster, Persisted), Error> {
     let name = format!("cairn:{}", random());
-    change(engines, last, |shard| Copied::from_primary(shard, name))
+    change(engines, last, |shard| RestoredCluster::from_primary(shard, name))
 }
 
 /// Detaches another replica set, and returns its new last commit.
-pub(crate) fn other(engines: &[Registered], last: Persisted, copied: &Copied) -> Result<Persisted, Error> {
+pub(crate) fn other(engines: &[Registered], last: Persisted, copied: &RestoredCluster) -> Result<Persisted, Error> {
     change(engines, last, |shard| copied.take_over(shard)).map(|((), last)| last)
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use cairn_base::seam::{Clock, SystemClock};
 use cairn_base::{LogIndex, Timestamp};
 use cairn_engine_api::Persisted;
-use cairn_sql_session::Marker;
+use cairn_sql_session::BackupPointSession;
 use cairn_sql_wire::TcpTransport;
 use serde::{Deserialize, Serialize};
 
@@ -94,7 +94,8 @@ impl BackupPointReport {
 /// Sends backup points for as long as this instance leads.
 pub(crate) async fn send(replica: &Rc<Replica>, stream: &mut TcpTransport) -> Result<(), Error> {
     let core = replica.core().ok_or(Error::RoleChanged)?;
-    let mut marker = Marker::new(&core).map_err(|error| Error::failed("cannot take a backup point", error))?;
+    let mut marker =
+        BackupPointSession::new(&core).map_err(|error| Error::failed("cannot take a backup point", error))?;
     while replica.core().is_some_and(|now| Rc::ptr_eq(&now, &core)) {
         let point = take_point(&mut marker).await;
         let pause = if point == Ok(None) { RETRY_INTERVAL } else { INTERVAL };
@@ -106,7 +107,7 @@ pub(crate) async fn send(replica: &Rc<Replica>, stream: &mut TcpTransport) -> Re
     Ok(())
 }
 
-async fn take_point(marker: &mut Marker) -> Result<Option<BackupPoint>, Refusal> {
+async fn take_point(marker: &mut BackupPointSession) -> Result<Option<BackupPoint>, Refusal> {
     let found = marker.take_backup_point().await.map_err(|error| error.fields().message.clone())?;
     Ok(found.map(|found| BackupPoint {
         at: SystemClock::new().wall_micros(),

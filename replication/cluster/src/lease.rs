@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use cairn_base::seam::{Clock, SystemClock};
-use cairn_sql_session::{Core, Line, LocalFuture};
+use cairn_sql_session::{Core, LocalFuture, PeerConnection};
 use cairn_sql_wire::LeaderLease;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -36,7 +36,7 @@ impl Lease {
     }
 
     /// Wraps a connection so that writes wait while the lease has lapsed, and fail once it has ended.
-    pub fn guard(self, line: Box<dyn Line>) -> Box<dyn Line> {
+    pub fn guard(self, line: Box<dyn PeerConnection>) -> Box<dyn PeerConnection> {
         Box::new(Guarded { line, lease: self, regains: None })
     }
 }
@@ -95,7 +95,7 @@ impl SharedLease {
 }
 
 struct Guarded {
-    line: Box<dyn Line>,
+    line: Box<dyn PeerConnection>,
     lease: Lease,
     /// The wait of a blocked write for the lease.
     regains: Option<LocalFuture<bool>>,

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_config::{Config, REPLICATION_FACTOR_MAX, WEIGHT_MAX, checked_name};
-use cairn_sql_session::{Applicant, ClusterNow, Core, Place, ReplicaSet};
+use cairn_sql_session::{Core, JoiningInstance, ReplicaSet, ReplicaSetOverview, SetAssignment};
 use cairn_sql_types::SqlError;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -111,7 +111,7 @@ impl PeerListener {
         if let Err(reason) = self.check_founders(core, newcomer).await {
             return Ok(Answer::Later(reason));
         }
-        let new = Applicant { address: &newcomer.peer, failure_domain: &newcomer.failure_domain };
+        let new = JoiningInstance { address: &newcomer.peer, failure_domain: &newcomer.failure_domain };
         let placed = match &newcomer.brings {
             None => {
                 let down = self.replaceable_instances(core, &newcomer.tier).await?;
@@ -127,7 +127,7 @@ impl PeerListener {
                 placed.ok_or_else(|| already_restored(cluster))?
             }
         };
-        let Place { set, name, copies, .. } = placed;
+        let SetAssignment { set, name, copies, .. } = placed;
         let others = self.peers_to_join(core, &set, newcomer).await?;
         tracing::info!(instance = %name, at = %newcomer.peer, "placed a new instance in a replica set");
         let cluster_name = format!("{}.{}", self.identity.cluster_name, set.replace('/', "."));
@@ -328,8 +328,8 @@ pub(crate) fn statuses(tiers: &Rc<RemoteSets>, core: &Core) -> impl Future<Outpu
 }
 
 /// Returns the state of all remote replica sets for the system views.
-pub fn remote_set_views(tiers: &Rc<RemoteSets>, core: &Core) -> impl Future<Output = Vec<ClusterNow>> + use<> {
+pub fn remote_set_views(tiers: &Rc<RemoteSets>, core: &Core) -> impl Future<Output = Vec<ReplicaSetOverview>> + use<> {
     let asked = statuses(tiers, core);
-    let now = |status: Status| ClusterNow { name: Some(status.cluster.clone()), ..status.now() };
+    let now = |status: Status| ReplicaSetOverview { name: Some(status.cluster.clone()), ..status.now() };
     async move { asked.await.into_iter().map(now).collect() }
 }

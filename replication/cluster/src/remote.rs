@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
 use cairn_config::Config;
-use cairn_sql_session::{Core, Line, LocalFuture};
+use cairn_sql_session::{Core, LocalFuture, PeerConnection};
 
 use crate::Error;
 use crate::connector::{Connector, Target, no_address};
@@ -55,7 +55,7 @@ impl RemoteSets {
     }
 
     /// Opens a remote session on the leader of a replica set. `formed` are its addresses in the catalog, if any.
-    pub fn reach(&self, cluster: &str, formed: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, Error>> {
+    pub fn reach(&self, cluster: &str, formed: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, Error>> {
         let configured = self.configured.iter().filter(|(name, _)| name == cluster).map(|(_, address)| address.clone());
         let addresses: Vec<String> = configured.chain(formed).collect();
         let (connector, has_tables) = (self.connector.clone(), self.has_tables(cluster));
@@ -69,7 +69,7 @@ impl RemoteSets {
                 }
                 reached => reached,
             };
-            Ok(Box::new(line?) as Box<dyn Line>)
+            Ok(Box::new(line?) as Box<dyn PeerConnection>)
         })
     }
 

@@ -24,7 +24,7 @@ use cairn_raft::governor::Step;
 use cairn_raft::{Base, Group, Member, StepDown};
 use cairn_replica::{ApplyError, Change, Committed, GroupJournal, Large, Leadership, Proposals, Role};
 
-use cairn_sql_session::{ClusterNow, Core, Termination};
+use cairn_sql_session::{Core, ReplicaSetOverview, Termination};
 use cairn_sql_wire::{CancelRegistry, Stream};
 use cairn_storage::{Log, LogNote, Noted, Registered};
 use cairn_txn::record::RecordError;
@@ -222,7 +222,7 @@ impl Replica {
     }
 
     /// Returns the state of the replica set for the system views.
-    pub fn cluster_view(&self) -> ClusterNow {
+    pub fn cluster_view(&self) -> ReplicaSetOverview {
         Status::of(&self.group(), "").now()
     }
 

@@ -13,7 +13,7 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_types::key::decode_key;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
-use cairn_txn::Trail;
+use cairn_txn::ChangeSubscription;
 
 use crate::ddl::online::CHANGES_PER_STEP;
 
@@ -21,7 +21,7 @@ use crate::ddl::online::CHANGES_PER_STEP;
 #[derive(Debug)]
 pub struct TableChanges {
     table: Arc<Table>,
-    subscription: Trail,
+    subscription: ChangeSubscription,
     /// Keys read from the subscription but not yet returned.
     keys: VecDeque<Vec<Datum>>,
 }
@@ -43,7 +43,7 @@ impl TableChanges {
 
 /// Subscribes to a table's changes. Every later statement sees all changes committed before the subscription.
 pub fn subscribe_to_changes(backend: &mut Backend, table: &Arc<Table>) -> TableChanges {
-    let subscription = backend.with_txn(|shard, _| shard.trail(vec![table.space]));
+    let subscription = backend.with_txn(|shard, _| shard.subscribe(vec![table.space]));
     TableChanges { table: table.clone(), subscription, keys: VecDeque::new() }
 }
 

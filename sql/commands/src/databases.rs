@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use cairn_sql_binder::utility::{DatabaseCommand, DatabaseOptions, DefaultsChange};
 use cairn_sql_catalog::functions::OWNER;
-use cairn_sql_catalog::shared::{Copied, Defaults, FIRST_DATABASE, Shared};
+use cairn_sql_catalog::shared::{Defaults, FIRST_DATABASE, Shared, TemplateCopy};
 use cairn_sql_catalog::{Catalog, CatalogError, Edit, Oid, large_objects};
 use cairn_sql_exec::auth::parameters::may_store_default;
 use cairn_sql_exec::backend::Backend;
@@ -272,7 +272,7 @@ async fn open_template(backend: &mut Backend, name: &str, deadline: Option<Insta
 /// Copies the template's rows and sequence positions into a new database.
 async fn copy_template_rows(
     backend: &mut Backend,
-    copied: Copied,
+    copied: TemplateCopy,
     deadline: Option<Instant>,
 ) -> Result<(), Interruption> {
     for (from, to) in copied.spaces {

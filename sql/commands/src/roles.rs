@@ -2,12 +2,11 @@
 
 use std::time::Instant;
 
-use cairn_sql_binder::procedure::{Block, Step};
 use cairn_sql_binder::relation_kind;
 use cairn_sql_binder::utility::{RoleCommand, RoleOptions};
+use cairn_sql_catalog::acl::ObjectAcl;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::functions::{OWNER, reg_out};
-use cairn_sql_catalog::rights::Rights;
 use cairn_sql_catalog::role::{DATABASE_OWNER, Membership, Role, predefined};
 use cairn_sql_catalog::schema::Relation;
 use cairn_sql_catalog::shared::Shared;
@@ -17,6 +16,7 @@ use cairn_sql_exec::client::{Client, Severity};
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::transaction::locks;
+use cairn_sql_parser::plpgsql::{Block, Step};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, io, password};
 
@@ -202,7 +202,7 @@ fn apply_role_options(backend: &mut Backend, role: &mut Role, options: &RoleOpti
         let md5 = backend.settings.get("password_encryption")? == "md5";
         role.password = match password.as_deref() {
             None | Some("") => None,
-            Some(password) => password::kept(password, &role.name, md5)?,
+            Some(password) => password::stored_password(password, &role.name, md5)?,
         };
     }
     if let Some(until) = &options.valid_until {
@@ -314,7 +314,7 @@ async fn drop_roles(
 /// Describes the objects that the role owns or has privileges on, in all databases.
 fn role_dependents(backend: &Backend, role: Oid) -> Vec<String> {
     let (catalog, shared) = (backend.catalog(), backend.shared_catalog());
-    let of = |rights: &Rights| if rights.owner == role.0 { "owner of" } else { "privileges for" };
+    let of = |rights: &ObjectAcl| if rights.owner == role.0 { "owner of" } else { "privileges for" };
     let here = catalog.all_acls().filter(|rights| rights.names(role));
     let mut all: Vec<String> =
         here.map(|rights| format!("{} {}", of(rights), describe_owned_object(backend, &catalog, rights))).collect();
@@ -334,7 +334,7 @@ fn role_dependents(backend: &Backend, role: Oid) -> Vec<String> {
 }
 
 /// Describes an object for messages.
-fn describe_owned_object(backend: &Backend, catalog: &Catalog, rights: &Rights) -> String {
+fn describe_owned_object(backend: &Backend, catalog: &Catalog, rights: &ObjectAcl) -> String {
     let (of, object) = rights.subject();
     let name = |ty| {
         let facts = backend.session_facts(catalog);

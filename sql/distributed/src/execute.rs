@@ -185,7 +185,7 @@ async fn run_on_coordinator(
     if modify::fires_triggers(backend, &prepared) {
         return Ok(Err(prepared));
     }
-    if let Some(apart) = statement.returning_apart() {
+    if let Some(apart) = statement.split_returning() {
         return Ok(Ok(modify::write_with_returning_query(
             backend, &prepared, apart, params, options, deadline, client,
         )

@@ -3,8 +3,8 @@
 use std::rc::Rc;
 use std::time::Instant;
 
-use cairn_sql_binder::procedure::Block;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_parser::plpgsql::Block;
 use cairn_sql_types::Datum;
 
 use crate::backend::Backend;

@@ -5,13 +5,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::procedure::{Block, parse_block};
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::routine::Routine;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::functions::side_effects;
 use cairn_sql_exec::transaction::control;
+use cairn_sql_parser::plpgsql::{Block, parse_block};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 use rustc_hash::FxHashMap;
 

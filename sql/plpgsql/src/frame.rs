@@ -3,7 +3,7 @@
 use std::io;
 use std::rc::Rc;
 
-use cairn_sql_binder::procedure::Variables;
+use cairn_sql_binder::Variables;
 use cairn_sql_binder::tree::OutputColumn;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, CopyInput, Format, Formats, Severity};

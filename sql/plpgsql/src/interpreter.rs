@@ -2,12 +2,12 @@
 
 use std::time::Instant;
 
-use cairn_sql_binder::procedure::{Block, Handler, Over, Raise, Step, Target};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::execute::statements::Completed;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::transaction::{control, savepoint};
+use cairn_sql_parser::plpgsql::{Block, Handler, Over, Raise, Step, Target};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use crate::frame::{Frame, RAISE_ROUTINE};
@@ -396,7 +396,7 @@ async fn run_raise(backend: &mut Backend, raise: &Raise, frame: &mut Frame) -> R
             "detail" => detail = Some(value),
             "hint" => hint = Some(value),
             "errcode" => {
-                let known = cairn_sql_binder::procedure::condition(&value);
+                let known = cairn_sql_parser::plpgsql::condition(&value);
                 let message = || format!("unrecognized exception condition \"{value}\"");
                 state = Some(known.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message()))?);
             }

@@ -1,6 +1,7 @@
 //! The variables of the blocks that are running.
 
-use cairn_sql_binder::procedure::{Target, Variables};
+use cairn_sql_binder::Variables;
+use cairn_sql_parser::plpgsql::Target;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 /// A variable.

@@ -2,10 +2,10 @@
 
 use std::rc::Rc;
 
-use cairn_sql_binder::procedure::{Declaration, Dynamic, Into, Target, VariableType, Variables};
+use cairn_sql_binder::Binder;
+use cairn_sql_binder::Variables;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::Utility;
-use cairn_sql_binder::{Binder, parse};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Formats;
 use cairn_sql_exec::client_ref::ClientRef;
@@ -16,8 +16,10 @@ use cairn_sql_exec::plan::prepare::parameters;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::{self, params_of};
 use cairn_sql_exec::transaction::in_doubt;
+use cairn_sql_parser::parse;
+use cairn_sql_parser::plpgsql::{Declaration, Dynamic, Into, Target, VariableType};
 use cairn_sql_types::casts::coerce_length;
-use cairn_sql_types::large::is_elsewhere;
+use cairn_sql_types::large::is_offloaded;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use crate::frame::{Frame, ResolvedText};
@@ -36,7 +38,10 @@ pub(crate) async fn run_with_variables(
     }
     let variables = frame.scope.visible_variables();
     let version = backend.catalog_version();
-    let known = frame.texts.get(text).filter(|known| known.version == version && known.variables.are_as(&variables));
+    let known = frame
+        .texts
+        .get(text)
+        .filter(|known| known.version == version && known.variables.has_same_declarations(&variables));
     let found = match known {
         Some(found) => found.clone(),
         None => {
@@ -66,7 +71,7 @@ fn resolve_variables(
         let bound = backend.with_fold_context(|context| {
             Binder::new(&catalog, &settings, context, params).closed().with_variables(&variables).bind(statement)
         });
-        bound.map_err(|error| match is_elsewhere(&error) {
+        bound.map_err(|error| match is_offloaded(&error) {
             true => SqlError::unsupported("reading files in a PL/pgSQL statement that uses variables"),
             false => without_position(error),
         })?;

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_base::key::{KeyOrder, KeyWriter};
-use cairn_sql_binder::procedure::{Block, parse_block};
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::{Triggered, Upsert};
 use cairn_sql_catalog::Oid;
@@ -30,6 +29,7 @@ use cairn_sql_exec::execute::{locality, select};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::control;
+use cairn_sql_parser::plpgsql::{Block, parse_block};
 use cairn_sql_short::{ExecContext, PlanOptions};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::kernel::EvalContext;

@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use cairn_base::key::{KeyOrder, KeyWriter};
-use cairn_sql_binder::elsewhere::{Mention, decides};
-use cairn_sql_binder::groups_apart::{Combine, GroupsApart};
+use cairn_sql_binder::partial_aggregate::{Combine, PartialAggregation};
+use cairn_sql_binder::remote::{TableReference, is_preserved};
 use cairn_sql_binder::tree::{Body, Distinct, Expr, Grouping, Query, Select, SortKey, Statement};
 use cairn_sql_short::eval_constant;
 use cairn_sql_types::compare::{compare, compare_ordered};
@@ -35,27 +35,28 @@ pub enum MergePlan {
         order: Vec<SortKey>,
     },
     /// Combines the partial aggregates of a rewritten query, and evaluates the rest of the query on them.
-    PartialAggregates(GroupsApart),
+    PartialAggregates(PartialAggregation),
 }
 
 /// Returns whether each row of the query's join derives from one row of a driving table, and only from rows on the same
 /// replica set.
 pub fn is_shard_local(statement: &mut Statement) -> bool {
-    let mut mentions = statement.mentions();
+    let mut mentions = statement.table_references();
     // Every replica set has the global tables.
     mentions.retain(|mention| mention.table.copies.is_empty());
     let Statement::Query(query) = &*statement else { return false };
     let Query { with, body: Body::Select(select), .. } = &**query else { return false };
-    let is_first = |mention: &Mention| select.from.iter().any(|item| decides(item, mention.rel));
+    let is_first = |mention: &TableReference| select.from.iter().any(|item| is_preserved(item, mention.rel));
     let Some(first) = mentions.iter().position(is_first).filter(|_| with.is_empty()) else { return false };
     mentions.swap(0, first);
     mentions.len() == 1 || are_colocated(statement, &mentions)
 }
 
 /// Returns whether the tables have the same placement and are joined on their distribution keys.
-fn are_colocated(statement: &mut Statement, mentions: &[Mention]) -> bool {
+fn are_colocated(statement: &mut Statement, mentions: &[TableReference]) -> bool {
     let first = &mentions[0].table;
-    let is_alike = |mention: &Mention| mention.table.spread == first.spread && mention.table.clusters == first.clusters;
+    let is_alike =
+        |mention: &TableReference| mention.table.spread == first.spread && mention.table.clusters == first.clusters;
     let relations: Vec<_> =
         mentions.iter().map(|mention| (mention.rel, distribution_columns(&mention.table).to_vec())).collect();
     first.spread.is_some() && mentions.iter().all(is_alike) && statement.joins_by(&relations)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::TableUse;
 use cairn_sql_catalog::schema::{ForeignKey, Table};
-use cairn_sql_catalog::spread::is_apart;
+use cairn_sql_catalog::sharding::is_cross_shard;
 use cairn_sql_catalog::{Catalog, Oid};
 
 /// The newest catalog, with an older placement for some tables.
@@ -74,7 +74,7 @@ fn is_replicated_to(table: &Table, location: &TableLocation) -> bool {
 pub fn is_cross_shard_after_move(table: &Table, key: &ForeignKey, target: &Table) -> bool {
     let is_local = table.clusters.is_empty() && target.clusters.is_empty();
     // Tables that were co-located are now either separated, or their replica set has dropped the constraint.
-    !is_local && (key.target != table.oid || is_apart(table, key, target))
+    !is_local && (key.target != table.oid || is_cross_shard(table, key, target))
 }
 
 /// Returns the same placement without the replica sets that have no rows, from which the table may be dropped at any

@@ -9,11 +9,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cairn_sql_binder::elsewhere::{Among, Mention};
+use cairn_sql_binder::remote::{AllowedValues, TableReference};
 use cairn_sql_binder::tree::{ConflictAction, Expr, Statement};
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Column;
-use cairn_sql_catalog::spread::BUCKETS;
+use cairn_sql_catalog::sharding::BUCKETS;
 use cairn_sql_short::eval_constant;
 use cairn_sql_types::comparison::{KeyValue, comparable};
 use cairn_sql_types::kernel::EvalContext;
@@ -29,9 +29,9 @@ const KEYS_MAX: usize = 1_000;
 #[derive(Debug)]
 pub enum FastPathStatement {
     /// A query of these tables, and possibly of global table replicas.
-    Query(Vec<Mention>),
+    Query(Vec<TableReference>),
     /// UPDATE or DELETE.
-    Change(Mention),
+    Change(TableReference),
     /// INSERT of one row.
     Insert,
 }
@@ -65,13 +65,14 @@ pub fn table_with_key_update(statement: &Statement) -> Option<Oid> {
 /// many.
 pub fn possible_keys(
     context: &EvalContext<'_>,
-    mention: &Mention,
+    mention: &TableReference,
     columns: &[usize],
     params: &[Datum],
 ) -> Option<Vec<Vec<u8>>> {
     let mut keys = vec![Vec::new()];
     for column in columns {
-        let values = possible_values(context, mention.among(*column)?, &mention.table.columns[*column], params)?;
+        let values =
+            possible_values(context, mention.allowed_values(*column)?, &mention.table.columns[*column], params)?;
         if keys.len() * values.len() > KEYS_MAX {
             return None;
         }
@@ -86,17 +87,17 @@ pub fn possible_keys(
 /// the error to the execution.
 fn possible_values(
     context: &EvalContext<'_>,
-    among: Among<'_>,
+    among: AllowedValues<'_>,
     column: &Column,
     params: &[Datum],
 ) -> Option<Vec<Datum>> {
     let value = |value: &Expr| eval_constant(value, value.ty(), params, context).ok();
     let is_alike = |ty| comparable(column.ty.id, ty);
     let values = match among {
-        Among::Values(values) if values.iter().all(|value| is_alike(value.ty().id)) => {
+        AllowedValues::Values(values) if values.iter().all(|value| is_alike(value.ty().id)) => {
             values.iter().map(value).collect::<Option<_>>()?
         }
-        Among::Array(array) if array.ty().id.element().is_some_and(is_alike) => match value(array)? {
+        AllowedValues::Array(array) if array.ty().id.element().is_some_and(is_alike) => match value(array)? {
             Datum::Array(array) => array.elements.clone(),
             _ => Vec::new(),
         },
@@ -107,7 +108,7 @@ fn possible_values(
 }
 
 /// Returns the route for one table reference.
-pub fn route_table(context: &EvalContext<'_>, mention: &Mention, params: &[Datum]) -> Result<Route, SqlError> {
+pub fn route_table(context: &EvalContext<'_>, mention: &TableReference, params: &[Datum]) -> Result<Route, SqlError> {
     let table = &mention.table;
     let Some(keys) =
         table.spread.as_ref().and_then(|_| possible_keys(context, mention, distribution_columns(table), params))
@@ -130,7 +131,7 @@ pub fn route_statement(
     statement: &mut Statement,
     params: &[Datum],
 ) -> Result<(Route, usize), SqlError> {
-    let mut mentions = statement.mentions();
+    let mut mentions = statement.table_references();
     // Every replica set has the global tables.
     mentions.retain(|mention| mention.table.copies.is_empty());
     let routes = mentions.iter().map(|mention| route_table(context, mention, params)).collect::<Result<Vec<_>, _>>()?;

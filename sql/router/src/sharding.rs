@@ -5,7 +5,7 @@
 
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
 use cairn_sql_catalog::schema::{Distribution, Table};
-use cairn_sql_catalog::spread::BUCKETS;
+use cairn_sql_catalog::sharding::BUCKETS;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::key::{decode_key, encode_key};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};

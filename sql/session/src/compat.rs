@@ -7,17 +7,17 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use cairn_base::seam::Clock;
-use cairn_base::{Fate, LogIndex};
+use cairn_base::{CommitOutcome, LogIndex};
 use cairn_sql_analytics::Analytics;
-use cairn_sql_catalog::replica_sets::{Applicant, Place};
+use cairn_sql_catalog::replica_sets::{JoiningInstance, SetAssignment};
 use cairn_sql_distributed::query::fast_path::FastPathOutcome;
 use cairn_sql_exec::core::CoreConfig;
 use cairn_sql_exec::core::reader::CatalogSnapshot;
 use cairn_sql_exec::core::standby::OpenFollowerError;
 use cairn_sql_exec::transaction::notify::Notification;
 use cairn_sql_types::{SqlError, TypeId};
-use cairn_txn::Look;
 use cairn_txn::Shard;
+use cairn_txn::SnapshotGuard;
 
 use crate::transfer::SessionState;
 use crate::{BackupPointSession, Core, Services, Session};
@@ -26,10 +26,18 @@ pub use crate::BackupPoint as Mark;
 pub use crate::BackupPointSession as Marker;
 pub use crate::CatalogSnapshot as Outlook;
 pub use crate::FastPathOutcome as Fared;
+pub use crate::InstanceOverview as InstanceNow;
+pub use crate::JoiningInstance as Applicant;
 pub use crate::LeadershipProof as Proof;
 pub use crate::OpenFollowerError as NoReaders;
 pub use crate::PeerConnection as Line;
+pub use crate::RemoteTier as FarTier;
+pub use crate::ReplicaSetContents as Holdings;
+pub use crate::ReplicaSetOverview as ClusterNow;
+pub use crate::RestoredCluster as Copied;
 pub use crate::SessionState as Luggage;
+pub use crate::SetAssignment as Place;
+pub use crate::SnapshotGuard as Look;
 
 impl Session {
     /// The released name of `export_state`.
@@ -114,7 +122,7 @@ impl Core {
 
     /// The released name of `report_commit_outcome`.
     #[deprecated(note = "renamed to `report_commit_outcome`")]
-    pub fn settle(&self, index: LogIndex, outcome: Fate) {
+    pub fn settle(&self, index: LogIndex, outcome: CommitOutcome) {
         self.report_commit_outcome(index, outcome)
     }
 
@@ -132,7 +140,7 @@ impl Core {
 
     /// The released name of `set_read_snapshot`.
     #[deprecated(note = "renamed to `set_read_snapshot`")]
-    pub fn stand_at(&self, look: Look, reshaped: bool, catalog_snapshot: &CatalogSnapshot) {
+    pub fn stand_at(&self, look: SnapshotGuard, reshaped: bool, catalog_snapshot: &CatalogSnapshot) {
         self.set_read_snapshot(look, reshaped, catalog_snapshot)
     }
 
@@ -217,8 +225,8 @@ impl Core {
         &self,
         set: &str,
         copies: u32,
-        new: Applicant<'_>,
-    ) -> Result<Option<Place>, SqlError> {
+        new: JoiningInstance<'_>,
+    ) -> Result<Option<SetAssignment>, SqlError> {
         self.register_restored_instance(set, copies, new).await
     }
 

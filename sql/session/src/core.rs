@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use cairn_base::seam::Clock;
-use cairn_base::{Fate, LogIndex};
+use cairn_base::{CommitOutcome, LogIndex};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_catalog::access::AccessRecord;
 use cairn_sql_catalog::replica_sets::ReplicaSet;
-use cairn_sql_catalog::replica_sets::{Applicant, Place, Release};
-use cairn_sql_catalog::system::cluster::Holdings;
+use cairn_sql_catalog::replica_sets::{JoiningInstance, Release, SetAssignment};
 use cairn_sql_catalog::system::cluster::Rebalancing;
+use cairn_sql_catalog::system::cluster::ReplicaSetContents;
 use cairn_sql_distributed::participant::replica_sets;
 use cairn_sql_distributed::remote::Distributed;
 use cairn_sql_distributed::schema::{progress, rebalancer};
@@ -24,8 +24,8 @@ use cairn_sql_exec::core::{Core as ExecCore, CoreConfig};
 use cairn_sql_exec::layers::Layers;
 use cairn_sql_types::SqlError;
 use cairn_sql_types::password;
-use cairn_txn::Look;
 use cairn_txn::Shard;
+use cairn_txn::SnapshotGuard;
 
 use crate::dispatcher::SessionDispatcher;
 use crate::services::{Services, runtime};
@@ -108,7 +108,7 @@ impl Core {
 
     /// Returns this replica set's row count and prepared transactions.
     #[inline]
-    pub fn holdings(&self) -> Holdings {
+    pub fn holdings(&self) -> ReplicaSetContents {
         self.inner.holdings()
     }
 
@@ -134,7 +134,7 @@ impl Core {
     /// Reports a commit's outcome after the shard has stopped. If it committed, so did all earlier ones. If not, no
     /// later one did.
     #[inline]
-    pub fn report_commit_outcome(&self, index: LogIndex, outcome: Fate) {
+    pub fn report_commit_outcome(&self, index: LogIndex, outcome: CommitOutcome) {
         self.inner.report_commit_outcome(index, outcome)
     }
 
@@ -159,7 +159,7 @@ impl Core {
     /// Sets the snapshot for the reader core's next statement. `schema_changed` means that DDL has committed since the
     /// last one.
     #[inline]
-    pub fn set_read_snapshot(&self, guard: Look, schema_changed: bool, catalog_snapshot: &CatalogSnapshot) {
+    pub fn set_read_snapshot(&self, guard: SnapshotGuard, schema_changed: bool, catalog_snapshot: &CatalogSnapshot) {
         self.inner.set_read_snapshot(guard, schema_changed, catalog_snapshot)
     }
 
@@ -246,7 +246,12 @@ impl Core {
     }
 
     /// Assigns a new instance of a remote tier to a replica set.
-    pub async fn place_instance(&self, tier: &str, copies: u32, new: Applicant<'_>) -> Result<Place, SqlError> {
+    pub async fn place_instance(
+        &self,
+        tier: &str,
+        copies: u32,
+        new: JoiningInstance<'_>,
+    ) -> Result<SetAssignment, SqlError> {
         replica_sets::place_instance(&self.inner, tier, copies, new).await
     }
 
@@ -255,9 +260,9 @@ impl Core {
         &self,
         tier: &str,
         copies: u32,
-        new: Applicant<'_>,
+        new: JoiningInstance<'_>,
         down: &[String],
-    ) -> Result<Place, SqlError> {
+    ) -> Result<SetAssignment, SqlError> {
         replica_sets::place_instance_replacing(&self.inner, tier, copies, new, down).await
     }
 
@@ -266,8 +271,8 @@ impl Core {
         &self,
         set: &str,
         copies: u32,
-        new: Applicant<'_>,
-    ) -> Result<Option<Place>, SqlError> {
+        new: JoiningInstance<'_>,
+    ) -> Result<Option<SetAssignment>, SqlError> {
         replica_sets::register_restored_instance(&self.inner, set, copies, new).await
     }
 

@@ -122,7 +122,7 @@ async fn run_data_statement(
         && !(prepared.calls_procedures() || prepared.is_staged() || modify::fires_triggers(backend, &prepared))
         && let TransactionState::Implicit(active) = &mut backend.state
     {
-        active.deferrals.ends_here();
+        active.deferrals.check_at_statement_end();
     }
     if backend.core.is_reader() {
         reader::check_runs_on_reader(backend, &prepared)?;

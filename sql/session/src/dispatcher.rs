@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::Instant;
 
-use cairn_sql_binder::procedure::Block;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::system::activity::{self, CursorNow};
 use cairn_sql_commands::{large_object, temp_tables};
@@ -15,6 +14,7 @@ use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::layers::{BoxFuture, RoutineSlot, SessionSlot, Slot};
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_parser::plpgsql::Block;
 use cairn_sql_plpgsql::{call, interpreter, triggers};
 use cairn_sql_types::functions::row_address::CURSOR_PLACES;
 use cairn_sql_types::{Datum, TypeId};

@@ -35,12 +35,12 @@ mod state;
 mod transfer;
 mod utility;
 
-pub use cairn_sql_binder::FarTier;
+pub use cairn_sql_binder::RemoteTier;
 pub use cairn_sql_catalog::CatalogError;
 pub use cairn_sql_catalog::access::{AccessPolicy, AccessRule, FirstRolePassword, InheritedRules, Policies};
-pub use cairn_sql_catalog::copied::Copied;
-pub use cairn_sql_catalog::replica_sets::{Applicant, Place, Release, ReplicaSet, SetInstance};
-pub use cairn_sql_catalog::system::cluster::{ClusterNow, Holdings, InstanceNow, Rebalancing};
+pub use cairn_sql_catalog::replica_sets::{JoiningInstance, Release, ReplicaSet, SetAssignment, SetInstance};
+pub use cairn_sql_catalog::restore::RestoredCluster;
+pub use cairn_sql_catalog::system::cluster::{InstanceOverview, Rebalancing, ReplicaSetContents, ReplicaSetOverview};
 pub use cairn_sql_distributed::query::fast_path::FastPathOutcome;
 pub use cairn_sql_distributed::transaction::backup_point::BackupPoint;
 pub use cairn_sql_exec::backend::{ConnectInfo, LeadershipProof};
@@ -57,7 +57,7 @@ pub use cairn_sql_exec::settings;
 pub use cairn_sql_exec::tag::Tag;
 pub use cairn_sql_exec::transaction::notify::Notification;
 pub use cairn_sql_short::{Cell, RowView};
-pub use cairn_txn::Look;
+pub use cairn_txn::SnapshotGuard;
 
 pub use crate::compat::*;
 pub use crate::core::{BackupPointSession, Core};

@@ -75,7 +75,7 @@ impl Session {
         let backend = &mut self.backend;
         let prepared = prepare_for_parse(backend, name, text, types)?;
         if replan::would_wait_for_ddl(backend, &prepared) {
-            Err(large::elsewhere())
+            Err(large::offloaded())
         } else {
             store_statement(backend, name, prepared)
         }

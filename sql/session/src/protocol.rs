@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 
-use cairn_sql_binder::parse;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats};
 use cairn_sql_exec::core::activity;
@@ -16,6 +15,7 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::tag::Tag;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::{control, deferred};
+use cairn_sql_parser::parse;
 use cairn_sql_types::Datum;
 
 use crate::long_messages::{self, LONG_BYTES};

@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 
-use cairn_sql_binder::parse;
 use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
@@ -15,6 +14,7 @@ use cairn_sql_exec::plan::revalidate::{self, same_columns};
 use cairn_sql_exec::plan::{pool_bind, prepare};
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::{in_doubt, locks};
+use cairn_sql_parser::parse;
 use cairn_sql_types::{SqlError, TypeId};
 use cairn_txn::LockMode;
 

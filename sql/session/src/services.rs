@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cairn_sql_catalog::system::cluster::ClusterNow;
+use cairn_sql_catalog::system::cluster::ReplicaSetOverview;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
 use cairn_sql_exec::core::{Core as ExecCore, LocalFuture, Runtime};
 use cairn_txn::{Encoded, EngineError, ReadTask};
@@ -29,9 +29,9 @@ pub trait Services {
         false
     }
     /// Returns the status of this replica set. A standalone instance reports only itself.
-    fn cluster(&self) -> ClusterNow;
+    fn cluster(&self) -> ReplicaSetOverview;
     /// Fetches the status of the other replica sets.
-    fn other_clusters(&self, _: &Core) -> LocalFuture<Vec<ClusterNow>> {
+    fn other_clusters(&self, _: &Core) -> LocalFuture<Vec<ReplicaSetOverview>> {
         Box::pin(std::future::ready(Vec::new()))
     }
     /// Sleeps for `time`.
@@ -76,11 +76,11 @@ impl Runtime for Adapter {
         self.0.has_shard(name)
     }
 
-    fn cluster(&self) -> ClusterNow {
+    fn cluster(&self) -> ReplicaSetOverview {
         self.0.cluster()
     }
 
-    fn other_clusters(&self, core: &Rc<ExecCore>) -> LocalFuture<Vec<ClusterNow>> {
+    fn other_clusters(&self, core: &Rc<ExecCore>) -> LocalFuture<Vec<ReplicaSetOverview>> {
         self.0.other_clusters(&Core { inner: core.clone() })
     }
 

@@ -8,7 +8,9 @@ use std::time::Duration;
 use cairn_sql_protocol::backend::{self, TransactionStatus};
 use cairn_sql_protocol::frontend::{self, Bind, Fields, Frontend, ProtocolError};
 use cairn_sql_session::{CancelFlag, Severity, Termination};
-use cairn_sql_session::{Client, ConnectInfo, Core, Failure, Fared, Format, Formats, LONG_BYTES, Origin, Session};
+use cairn_sql_session::{
+    Client, ConnectInfo, Core, Failure, FastPathOutcome, Format, Formats, LONG_BYTES, Origin, Session,
+};
 use cairn_sql_types::large::is_offloaded;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 use tokio_rustls::TlsAcceptor;
@@ -220,7 +222,7 @@ impl Connection {
         self.buffered
     }
 
-    pub(crate) fn fast_path_outcome(&self) -> Fared {
+    pub(crate) fn fast_path_outcome(&self) -> FastPathOutcome {
         self.session.fast_path_outcome()
     }
 

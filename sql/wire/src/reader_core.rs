@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use cairn_sql_protocol::frontend::{self, Frontend};
-use cairn_sql_session::{Core, Fared, Look, Luggage, Outlook, Session};
+use cairn_sql_session::{CatalogSnapshot, Core, FastPathOutcome, Session, SessionState, SnapshotGuard};
 use cairn_sql_types::SqlError;
 use tokio::sync::{mpsc, oneshot};
 
@@ -44,7 +44,7 @@ pub enum OffloadTask {
 /// A session's socket and state, on their way to a reader core.
 pub struct OffloadedSession {
     socket: DetachedStream,
-    state: Luggage,
+    state: SessionState,
     back: oneshot::Sender<ReturnedSession>,
 }
 
@@ -113,7 +113,7 @@ pub(crate) fn core_stopped() -> io::Error {
 pub(crate) async fn offload_session(
     channel: &mpsc::UnboundedSender<OffloadTask>,
     socket: DetachedStream,
-    state: Luggage,
+    state: SessionState,
 ) -> io::Result<ReturnedSession> {
     let (back, returned) = oneshot::channel();
     channel
@@ -125,7 +125,7 @@ pub(crate) async fn offload_session(
 /// Runs offloaded tasks until the channel closes. `number` identifies this reader core.
 pub async fn serve_reader_core(
     core: Rc<Core>,
-    shared: Arc<Outlook>,
+    shared: Arc<CatalogSnapshot>,
     may_answer: Box<dyn Fn() -> bool>,
     number: usize,
     mut tasks: mpsc::UnboundedReceiver<OffloadTask>,
@@ -142,7 +142,7 @@ pub async fn serve_reader_core(
 
 struct ReaderCore {
     core: Rc<Core>,
-    shared: Arc<Outlook>,
+    shared: Arc<CatalogSnapshot>,
     /// Checks the leader lease. It is called after reading, because the process may have been paused before the read.
     may_answer: Box<dyn Fn() -> bool>,
     number: usize,
@@ -181,7 +181,7 @@ impl ReaderCore {
         }
     }
 
-    fn unpack(&self, state: Luggage) -> Option<Result<Session, SqlError>> {
+    fn unpack(&self, state: SessionState) -> Option<Result<Session, SqlError>> {
         self.begin_snapshot()?;
         let session = Session::import_state(&self.core, state);
         self.shared.tide.release(self.number);
@@ -189,7 +189,7 @@ impl ReaderCore {
     }
 
     /// Takes a snapshot at the read watermark, which the caller must release. Returns `None` while reads are suspended.
-    fn begin_snapshot(&self) -> Option<Look> {
+    fn begin_snapshot(&self) -> Option<SnapshotGuard> {
         let look = self.shared.tide.acquire(self.number)?;
         let catalog_changed = self.catalog_version.replace(look.era) != look.era;
         self.core.set_read_snapshot(look, catalog_changed, &self.shared);
@@ -216,15 +216,15 @@ impl ReaderCore {
             }
         };
         match fast_path.map(|done| (connection.fast_path_outcome(), done)) {
-            Some((Fared::Answered, done)) => {
+            Some((FastPathOutcome::Answered, done)) => {
                 if !done? {
                     // The statement's error is final, but the Sync has not been processed yet.
                     Box::pin(connection.resume_after_error(end)).await?;
                 }
                 answered = Some(true);
             }
-            Some((Fared::Refused, _)) => answered = Some(false),
-            Some((Fared::Hindered, _)) | None => {}
+            Some((FastPathOutcome::Refused, _)) => answered = Some(false),
+            Some((FastPathOutcome::Hindered, _)) | None => {}
         }
         if answered != Some(true) {
             connection.buffered.roll_back_to(begun);

@@ -32,23 +32,26 @@ const ALLOWED: &[(&str, &str)] = &[
     ("cairn-sql-short", "base sql-binder sql-catalog sql-eval sql-types txn"),
     ("cairn-sql-analytics", "base sql-binder sql-catalog sql-eval sql-parser sql-types txn"),
     ("cairn-sql-router", "base sql-binder sql-catalog sql-short sql-types"),
-    ("cairn-sql-exec", "base sql-analytics sql-binder sql-catalog sql-files sql-router sql-short sql-types txn"),
+    (
+        "cairn-sql-exec",
+        "base sql-analytics sql-binder sql-catalog sql-files sql-parser sql-router sql-short sql-types txn",
+    ),
     // These three are functions over the executor's backend, and never depend on the session.
     (
         "cairn-sql-commands",
-        "base sql-analytics sql-binder sql-catalog sql-exec sql-files sql-protocol sql-router sql-short \
-         sql-types txn",
+        "base sql-analytics sql-binder sql-catalog sql-exec sql-files sql-parser sql-protocol sql-router \
+         sql-short sql-types txn",
     ),
-    ("cairn-sql-plpgsql", "base sql-binder sql-catalog sql-exec sql-short sql-types"),
+    ("cairn-sql-plpgsql", "base sql-binder sql-catalog sql-exec sql-parser sql-short sql-types"),
     (
         "cairn-sql-distributed",
-        "base sql-analytics sql-binder sql-catalog sql-commands sql-exec sql-protocol sql-router sql-short \
-         sql-types txn",
+        "base sql-analytics sql-binder sql-catalog sql-commands sql-exec sql-parser sql-protocol sql-router \
+         sql-short sql-types txn",
     ),
     (
         "cairn-sql-session",
-        "base sql-analytics sql-binder sql-catalog sql-commands sql-distributed sql-exec sql-plpgsql \
-         sql-short sql-types txn",
+        "base sql-analytics sql-binder sql-catalog sql-commands sql-distributed sql-exec sql-parser \
+         sql-plpgsql sql-short sql-types txn",
     ),
     // Everything above the session uses only the session.
     ("cairn-sql-wire", "sql-binder sql-protocol sql-session sql-types"),

@@ -7,7 +7,9 @@ pub(crate) mod probe;
 mod report;
 
 use cairn_raft::{Group, Role};
-use cairn_sql_session::{ClusterNow, Holdings, InstanceNow, Rebalancing, ReplicaSet, SetInstance};
+use cairn_sql_session::{
+    InstanceOverview, Rebalancing, ReplicaSet, ReplicaSetContents, ReplicaSetOverview, SetInstance,
+};
 use serde::{Deserialize, Serialize};
 
 pub use self::health::Health;
@@ -41,7 +43,7 @@ pub struct Status {
     pub(crate) sets: Vec<Status>,
     /// The amount of data and the prepared transactions on the replica set.
     #[serde(default)]
-    pub(crate) holdings: Option<Holdings>,
+    pub(crate) holdings: Option<ReplicaSetContents>,
     /// The leader cannot serve clients yet.
     #[serde(default)]
     pub(crate) is_closed: bool,
@@ -195,8 +197,8 @@ impl Status {
     }
 
     /// Converts the status for the system views.
-    pub(crate) fn now(self) -> ClusterNow {
-        let instance = |instance: Instance| InstanceNow {
+    pub(crate) fn now(self) -> ReplicaSetOverview {
+        let instance = |instance: Instance| InstanceOverview {
             number: instance.number,
             name: instance.name,
             role: instance.role,
@@ -211,7 +213,14 @@ impl Status {
         };
         let instances = self.instances.into_iter().map(instance).collect();
         let Self { term, copies_wanted, last, holdings, .. } = self;
-        ClusterNow { term: Some(term), copies_wanted, last, instances, holdings, ..ClusterNow::default() }
+        ReplicaSetOverview {
+            term: Some(term),
+            copies_wanted,
+            last,
+            instances,
+            holdings,
+            ..ReplicaSetOverview::default()
+        }
     }
 
     /// Returns whether a follower could take over from the leader.

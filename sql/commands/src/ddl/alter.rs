@@ -7,8 +7,8 @@ use cairn_sql_binder::ddl::AlterTable;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::notes::ColumnNotes;
 use cairn_sql_catalog::schema::{Check, Column, Distribution, Table, TableKey, TableKind};
+use cairn_sql_catalog::sharding::{BucketMap, BucketPlacement, can_shard_by};
 use cairn_sql_catalog::spaces::engine_options;
-use cairn_sql_catalog::spread::{Shares, Spread, can_spread_by};
 use cairn_sql_catalog::{Oid, check_text};
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_router::placement::is_cross_shard_after_move;
@@ -279,11 +279,12 @@ impl DdlContext<'_> {
     /// Shards a table on a single replica set by its primary key, unless a constraint requires its rows to stay
     /// together.
     fn shard_by_primary_key(&mut self, table: &Table) -> Result<(), Stop> {
-        if !can_spread_by(table.primary_key(), table.indexes.iter().map(|index| &**index)) {
+        if !can_shard_by(table.primary_key(), table.indexes.iter().map(|index| &**index)) {
             return Ok(());
         }
         let distribution = Distribution::By(table.primary_key().to_vec());
-        let spread = Table { distribution, spread: Some(Spread::at_rest(Shares::new(&[1]))), ..table.clone() };
+        let spread =
+            Table { distribution, spread: Some(BucketPlacement::at_rest(BucketMap::new(&[1]))), ..table.clone() };
         self.set_tier(&spread, false)?;
         self.update_cross_shard_keys(&spread)
     }

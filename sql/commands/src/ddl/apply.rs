@@ -21,7 +21,7 @@ use cairn_sql_exec::execute::{bulk_load, select};
 use cairn_sql_exec::failure::{Failure, txn_error};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_short::Stop;
-use cairn_sql_short::ddl::{DataContext, Place, Step, Task};
+use cairn_sql_short::ddl::{DataContext, ScanPosition, Step, Task};
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::ddl::{DdlContext, DdlResult};
@@ -169,7 +169,7 @@ pub(crate) async fn run_ddl_task(
     task: &Task,
     deadline: Option<Instant>,
 ) -> Result<(), Interruption> {
-    let mut place = Place::default();
+    let mut place = ScanPosition::default();
     loop {
         backend.mark_progress();
         bulk_load::maybe_flush_bulk_load(backend, deadline).await?;
@@ -219,7 +219,7 @@ pub(crate) async fn fill_table_from_query(
 }
 
 /// Runs the next step of a task, starting at `place`.
-pub(crate) fn step_ddl_task(backend: &mut Backend, task: &Task, place: &mut Place) -> Result<Step, Stop> {
+pub(crate) fn step_ddl_task(backend: &mut Backend, task: &Task, place: &mut ScanPosition) -> Result<Step, Stop> {
     let catalog = backend.catalog();
     backend.run_ddl_step(&catalog, |mut data| task.step(&mut data, place))
 }

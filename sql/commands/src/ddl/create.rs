@@ -15,8 +15,8 @@ use cairn_sql_catalog::notes::{ReplicaIdentity, Statistics};
 use cairn_sql_catalog::schema::{
     Check, Column, ForeignKey, Index, Materialized, Relation, Schema, Sequence, Table, TableKey, TableKind, View,
 };
+use cairn_sql_catalog::sharding::is_cross_shard;
 use cairn_sql_catalog::spaces::engine_options;
-use cairn_sql_catalog::spread::is_apart;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::execute::stages;
@@ -180,7 +180,7 @@ impl DdlContext<'_> {
             not_valid: new.not_valid,
             apart: false,
         };
-        Ok(ForeignKey { apart: is_apart(table, &key, target), ..key })
+        Ok(ForeignKey { apart: is_cross_shard(table, &key, target), ..key })
     }
 
     pub(crate) fn create_schema(&mut self, name: &str, if_not_exists: bool, owner: Option<Oid>) -> DdlResult {

@@ -14,9 +14,9 @@ use cairn_sql_exec::client::Client;
 use cairn_sql_exec::execute::bulk_load;
 use cairn_sql_exec::failure::{Failure, catalog_error};
 use cairn_sql_short::Stop;
-use cairn_sql_short::ddl::{Place, Step, Task};
+use cairn_sql_short::ddl::{ScanPosition, Step, Task};
 use cairn_sql_types::SqlError;
-use cairn_txn::Trail;
+use cairn_txn::ChangeSubscription;
 
 use crate::ddl::online::{self, CHANGES_PER_STEP};
 use crate::ddl::{DdlContext, apply, engine_named, stop_from_catalog_error};
@@ -38,9 +38,9 @@ pub(crate) async fn change_engine(
     }
     let changed = Table { engine: engine.into(), ..(**table).clone() };
     let moved = backend.with_txn(|shard, txn| new_spaces(shard, txn, &changed, code)).map_err(catalog_error)?;
-    let mut subscription = backend.with_txn(|shard, _| shard.trail(table.spaces().collect()));
+    let mut subscription = backend.with_txn(|shard, _| shard.subscribe(table.spaces().collect()));
     for (from, to) in &moved.spaces {
-        let (task, mut place) = (Task::CopySpace { from: *from, to: *to }, Place::default());
+        let (task, mut place) = (Task::CopySpace { from: *from, to: *to }, ScanPosition::default());
         while copy_next_batch(backend, &task, &mut place, deadline).await? == Step::More {
             replay_changes(backend, &mut subscription, &moved, deadline).await?;
         }
@@ -66,7 +66,7 @@ pub(crate) async fn change_engine(
 async fn copy_next_batch(
     backend: &mut Backend,
     task: &Task,
-    place: &mut Place,
+    place: &mut ScanPosition,
     deadline: Option<Instant>,
 ) -> Result<Step, Failure> {
     online::advance_snapshot(backend)?;
@@ -82,7 +82,7 @@ async fn copy_next_batch(
 /// Replays concurrent commits from the old spaces into the new ones, yielding between batches.
 async fn replay_changes(
     backend: &mut Backend,
-    subscription: &mut Trail,
+    subscription: &mut ChangeSubscription,
     moved: &Moved,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {

@@ -4,9 +4,9 @@ use std::time::Instant;
 
 use cairn_sql_binder::BindSettings;
 use cairn_sql_binder::ddl::{GrantChange, Granted};
+use cairn_sql_catalog::acl::{DependentPrivileges, Grant, Kind, ObjectAcl, Privileges};
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::functions::OWNER;
-use cairn_sql_catalog::rights::{Grant, Kind, PassedOn, Privileges, Rights};
 use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::Relation;
 use cairn_sql_catalog::shared::Shared;
@@ -26,7 +26,7 @@ impl DdlContext<'_> {
         if let Some(places) = &change.defaults_of {
             for (owner, schema) in places {
                 let wanted = if change.all { change.kind.all() } else { change.privileges };
-                let apply = |rights: &mut Rights| apply_grant(rights, change, change.kind, wanted, *owner);
+                let apply = |rights: &mut ObjectAcl| apply_grant(rights, change, change.kind, wanted, *owner);
                 self.edit.change_defaults(*owner, change.kind, *schema, apply).map_err(stop_from_catalog_error)?;
             }
             return Ok(change.tag.to_owned());
@@ -90,7 +90,7 @@ fn privileges_after(
     change: &GrantChange,
     object: &Granted,
     warnings: &mut Vec<SqlError>,
-) -> Result<Option<Rights>, SqlError> {
+) -> Result<Option<ObjectAcl>, SqlError> {
     let kind = object.kind;
     if let Some(Relation::System(_)) = catalog.relation_by_oid(object.object)
         && kind.class() == class::RELATION
@@ -122,7 +122,7 @@ fn privileges_after(
     if grantable != wanted && !change.all {
         warnings.push(SqlError::new(SqlState::of(state), format!("not all privileges {words} \"{}\"", object.name)));
     }
-    apply_grant(&mut rights, change, kind, grantable, grantor).map_err(|PassedOn| {
+    apply_grant(&mut rights, change, kind, grantable, grantor).map_err(|DependentPrivileges| {
         SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
             .hint("Use CASCADE to revoke them too.")
     })?;
@@ -130,7 +130,7 @@ fn privileges_after(
 }
 
 /// The role in whose name `who` grants, and the subset of `wanted` for which that role has the grant option.
-fn grantor(who: &Identity, rights: &Rights, kind: Kind, wanted: Privileges) -> (Oid, Privileges) {
+fn grantor(who: &Identity, rights: &ObjectAcl, kind: Kind, wanted: Privileges) -> (Oid, Privileges) {
     if who.has(Oid(rights.owner)) {
         return (Oid(rights.owner), wanted);
     }
@@ -146,12 +146,12 @@ fn grantor(who: &Identity, rights: &Rights, kind: Kind, wanted: Privileges) -> (
 
 /// Grants or revokes the privileges for each grantee.
 fn apply_grant(
-    rights: &mut Rights,
+    rights: &mut ObjectAcl,
     change: &GrantChange,
     kind: Kind,
     what: Privileges,
     grantor: Oid,
-) -> Result<(), PassedOn> {
+) -> Result<(), DependentPrivileges> {
     for grantee in &change.grantees {
         let privileges = if change.revoke && change.option { Privileges::NONE } else { what };
         let grantable = if change.option { what } else { Privileges::NONE };

@@ -262,6 +262,7 @@ fn xml(name: &str, value: &Value, depth: usize, out: &mut String) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::explain::estimate::{self, EstimateInputs};
 
     fn lines() -> Vec<String> {
         [

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_analytics::{Actual, Measured as Operators};
-use cairn_sql_binder::elsewhere::explained_text;
+use cairn_sql_binder::remote::explained_text;
 use cairn_sql_binder::tree::{Body, Expr, InsertSource, OutputColumn, Query, Statement};
 use cairn_sql_binder::utility::{ExplainFormat, Utility};
 use cairn_sql_catalog::schema::Table;

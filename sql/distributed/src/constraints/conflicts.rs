@@ -12,7 +12,7 @@ use cairn_sql_catalog::Oid;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_router::sharding::{RoutedRow, expand_row, set_for_key};
-use cairn_sql_short::apart::{UniqueKey, check_rows};
+use cairn_sql_short::distributed::{UniqueKey, check_rows};
 use cairn_sql_types::{Datum, TypeId};
 
 use crate::constraints::cross_shard;

@@ -14,14 +14,14 @@ use std::time::Instant;
 use cairn_sql_binder::TableUse;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_catalog::schema::{ForeignKey, Relation, Table};
-use cairn_sql_catalog::spread::LISTS;
+use cairn_sql_catalog::sharding::GLOBAL_INDEX_SCHEMA;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::{Failure, txn_error};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::locks;
 use cairn_sql_router::sharding::{distribution_columns, set_for_key};
-use cairn_sql_short::apart::UniqueKey;
+use cairn_sql_short::distributed::UniqueKey;
 use cairn_sql_types::io::receive;
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{LockMode, Wait};
@@ -139,7 +139,9 @@ impl CrossShardConstraints {
 
 impl TableConstraints {
     fn of(table: &Arc<Table>, catalog: &Catalog, moves: bool) -> Option<Self> {
-        let key = |key: UniqueKey| match catalog.relation(catalog.schema(LISTS)?.oid, &global_index_name(table, &key)) {
+        let key = |key: UniqueKey| match catalog
+            .relation(catalog.schema(GLOBAL_INDEX_SCHEMA)?.oid, &global_index_name(table, &key))
+        {
             Some(Relation::Table(list)) => Some((key, list.oid)),
             _ => None,
         };

@@ -26,7 +26,7 @@ use cairn_sql_router::placement::TableLocation;
 use cairn_sql_router::sharding::{
     distribution_columns, expand_row, parameter_rows, quoted_column_list, set_for_values,
 };
-use cairn_sql_short::apart;
+use cairn_sql_short::distributed;
 use cairn_sql_types::comparison::KeyValue;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::key::KeyColumn;
@@ -163,7 +163,7 @@ fn referencing_values(
     let values = non_null_key(row, &key.columns);
     if values.is_none() && key.match_full && key.columns.iter().any(|column| !row[*column].is_null()) {
         let catalog = backend.catalog();
-        return backend.with_eval_context(|context| Err(apart::mixed_nulls(table, key, &catalog, context)));
+        return backend.with_eval_context(|context| Err(distributed::mixed_nulls(table, key, &catalog, context)));
     }
     Ok(values)
 }
@@ -236,7 +236,7 @@ fn missing_parent_error(
     values: &[Datum],
 ) -> Result<SqlError, SqlError> {
     let catalog = backend.catalog();
-    backend.with_eval_context(|context| Ok(apart::no_parent(table, key, values, &catalog, context)))
+    backend.with_eval_context(|context| Ok(distributed::no_parent(table, key, values, &catalog, context)))
 }
 
 fn still_referenced_error(
@@ -247,7 +247,8 @@ fn still_referenced_error(
     key: &ForeignKey,
 ) -> Result<SqlError, SqlError> {
     let catalog = backend.catalog();
-    backend.with_eval_context(|context| Ok(apart::still_referenced(parent, values, child, key, &catalog, context)))
+    backend
+        .with_eval_context(|context| Ok(distributed::still_referenced(parent, values, child, key, &catalog, context)))
 }
 
 /// Returns the foreign key values that have no parent row. Locks the parents of the others.

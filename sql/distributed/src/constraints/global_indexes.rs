@@ -6,13 +6,13 @@ use std::time::Instant;
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{Relation, Table};
-use cairn_sql_catalog::spread::{LISTS, holds_apart};
+use cairn_sql_catalog::sharding::{GLOBAL_INDEX_SCHEMA, is_enforceable_when_sharded};
 use cairn_sql_commands::internal;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_router::placement::TableLocation;
 use cairn_sql_router::sharding::{distribution_columns, expand_row, quoted_column_list};
-use cairn_sql_short::apart::UniqueKey;
+use cairn_sql_short::distributed::UniqueKey;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
@@ -30,7 +30,7 @@ fn keys_needing_global_index(table: &Arc<Table>, backend: &Backend) -> Result<Ve
         return Ok(Vec::new());
     }
     let by = distribution_columns(table);
-    if let Some(index) = table.indexes.iter().find(|index| !holds_apart(index, by)) {
+    if let Some(index) = table.indexes.iter().find(|index| !is_enforceable_when_sharded(index, by)) {
         let what = if index.is_exclusion() { "an EXCLUDE constraint" } else { "a deferrable unique constraint" };
         return Err(unsupported(&format!(
             "{what} without the columns of DISTRIBUTED BY ({})",
@@ -58,7 +58,7 @@ pub(crate) async fn sync_global_indexes(
             build_global_indexes(backend, table, &made, deadline).await?;
         }
     }
-    let lists = backend.catalog().schema(LISTS).map(|schema| schema.oid);
+    let lists = backend.catalog().schema(GLOBAL_INDEX_SCHEMA).map(|schema| schema.oid);
     let extra = tables.iter().filter(|table| Some(table.schema) == lists && !wanted.contains(&*table.name));
     for list in extra {
         drop_global_index(backend, list, deadline).await?;
@@ -97,12 +97,12 @@ async fn create_global_indexes(
             }
             continue;
         }
-        if backend.catalog().schema(LISTS).is_none() {
-            run_as_owner(backend, &format!("CREATE SCHEMA {LISTS}"), deadline).await?;
+        if backend.catalog().schema(GLOBAL_INDEX_SCHEMA).is_none() {
+            run_as_owner(backend, &format!("CREATE SCHEMA {GLOBAL_INDEX_SCHEMA}"), deadline).await?;
         }
         let tier = quote_ident(table.tier.as_deref().unwrap_or_default());
         let text = format!(
-            "CREATE TABLE {LISTS}.{} (key bytea PRIMARY KEY, place bytea NOT NULL) USING {} \
+            "CREATE TABLE {GLOBAL_INDEX_SCHEMA}.{} (key bytea PRIMARY KEY, place bytea NOT NULL) USING {} \
              DISTRIBUTED BY (key) IN TIER {tier}",
             quote_ident(&name),
             quote_ident(&table.engine)
@@ -121,7 +121,7 @@ async fn create_global_indexes(
 /// Looks up a global index table by name.
 fn find_global_index(backend: &Backend, name: &str) -> Option<Arc<Table>> {
     let catalog = backend.catalog();
-    match catalog.relation(catalog.schema(LISTS)?.oid, name) {
+    match catalog.relation(catalog.schema(GLOBAL_INDEX_SCHEMA)?.oid, name) {
         Some(Relation::Table(list)) => Some(list.clone()),
         _ => None,
     }

@@ -20,7 +20,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_router::placement::TableLocation;
 use cairn_sql_router::sharding::{distribution_columns, encode_as_key, parameter_rows, set_for_values};
-use cairn_sql_short::apart::UniqueKey;
+use cairn_sql_short::distributed::UniqueKey;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use crate::constraints::cross_shard::{self, RowChange, TableConstraints};

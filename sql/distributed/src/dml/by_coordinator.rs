@@ -24,7 +24,7 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_router::route::table_with_key_update;
 use cairn_sql_router::sharding::distribution_columns;
-use cairn_sql_short::{apart, eval_constant};
+use cairn_sql_short::{distributed, eval_constant};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError};
 
@@ -189,7 +189,7 @@ pub(crate) async fn evaluate_returning(
         let returned = |context: &EvalContext<'_>| {
             for check in returning.checks.iter().filter(|check| check.view) {
                 if !matches!(eval_with_columns(&check.expr, &column, params, context)?, Datum::Bool(true)) {
-                    return Err(apart::outside_view(returning.table, &check.name, row, &catalog, context));
+                    return Err(distributed::outside_view(returning.table, &check.name, row, &catalog, context));
                 }
             }
             returning.targets.iter().map(|target| eval_with_columns(&target.expr, &column, params, context)).collect()

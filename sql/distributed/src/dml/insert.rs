@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use cairn_sql_binder::elsewhere::{InsertFrame, Writer, insert_frame};
+use cairn_sql_binder::remote::{InsertClauses, RemoteDeparser, insert_clauses};
 use cairn_sql_binder::tree::{Insert, InsertSource, OutputColumn, Statement};
 use cairn_sql_catalog::schema::{ForeignKey, Table};
 use cairn_sql_exec::backend::Backend;
@@ -45,7 +45,7 @@ pub(crate) fn can_forward_insert_clauses(backend: &Backend, insert: &Insert, pre
             prepared.bound.as_ref().is_some_and(|bound| bound.flags.through_view || bound.flags.numbers_tables);
         let mut statement = Statement::Insert(Box::new(insert.clone()));
         !(prepared.is_fragment || is_renamed)
-            && statement.frame_stands_alone(&prepared.text, &backend.catalog(), &insert.table)
+            && statement.insert_clauses_are_shippable(&prepared.text, &backend.catalog(), &insert.table)
     })
 }
 
@@ -59,7 +59,7 @@ pub(crate) async fn insert_with_forwarded_clauses(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    let frame = insert_frame(prepared.text_as_bound())?;
+    let frame = insert_clauses(prepared.text_as_bound())?;
     let (into, rows) = compute_insert_rows(backend, insert, prepared, params, deadline).await?;
     let rows =
         conflicts::reserve_arbiter_keys(backend, insert, &into, route_rows(&insert.table, &into, rows)?, deadline)
@@ -101,8 +101,9 @@ pub(crate) async fn insert_computed_rows(
     let (table, into) = (&insert.table, &insert.columns);
     by_coordinator::expect_row_movement(backend, write.statement())?;
     let (catalog, settings) = (backend.catalog(), backend.bind_settings());
-    let mut tail = backend
-        .with_eval_context(|eval| Writer { catalog: &catalog, settings: &settings, eval, params }.conflict(insert))?;
+    let mut tail = backend.with_eval_context(|eval| {
+        RemoteDeparser { catalog: &catalog, settings: &settings, eval, params }.conflict(insert)
+    })?;
     let returning = Returning { table, rel: insert.rel, targets: &insert.returning, checks: &insert.checks };
     let live: Vec<usize> = table.live_columns().map(|(at, _)| at).collect();
     let mut columns = Vec::new();
@@ -115,7 +116,7 @@ pub(crate) async fn insert_computed_rows(
     }
     let rows = conflicts::reserve_arbiter_keys(backend, insert, into, route_rows(table, into, rows)?, deadline).await?;
     let formats = Formats::default();
-    let (mut answer, frame) = (RemoteResult::buffered(&columns, &formats), InsertFrame { alias: "own", tail: &tail });
+    let (mut answer, frame) = (RemoteResult::buffered(&columns, &formats), InsertClauses { alias: "own", tail: &tail });
     insert_remote_rows(backend, table, into, rows, (frame, Vec::new()), &mut answer, deadline, &mut NullClient).await?;
     // In RETURNING, the relation of the proposed row has a single column: `xmax`.
     let proposed = insert.on_conflict.as_ref().and_then(|conflict| conflict.proposed());
@@ -221,7 +222,7 @@ pub(crate) async fn insert_remote_rows_silently(
 ) -> Result<(), Failure> {
     let formats = Formats::default();
     let mut answer = RemoteResult::buffered(&[], &formats);
-    let nothing = (InsertFrame::default(), Vec::new());
+    let nothing = (InsertClauses::default(), Vec::new());
     let rows = route_rows(table, into, rows)?;
     insert_remote_rows(backend, table, into, rows, nothing, &mut answer, deadline, &mut NullClient).await
 }
@@ -234,7 +235,7 @@ async fn insert_remote_rows(
     table: &Table,
     into: &[usize],
     rows: Vec<RoutedRow>,
-    (InsertFrame { alias, tail }, own): (InsertFrame<'_>, Vec<BinaryValue>),
+    (InsertClauses { alias, tail }, own): (InsertClauses<'_>, Vec<BinaryValue>),
     answer: &mut RemoteResult<'_>,
     deadline: Option<Instant>,
     client: &mut impl Client,

@@ -10,7 +10,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::modify::WriteResult;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
-use cairn_sql_short::apart;
+use cairn_sql_short::distributed;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError};
 
@@ -56,7 +56,7 @@ pub(crate) async fn run_remote_merge(
     for row in &found {
         let Some((at, inputs)) = clause_of(row)? else { continue };
         if merge.clauses[at].matched && !seen.insert(RowKey(table).bytes(row)?) {
-            return Err(apart::merged_twice().into());
+            return Err(distributed::merged_twice().into());
         }
         let values = |context: &EvalContext<'_>| clause_values(merge, at, row, &inputs, params, context);
         by_clause[at].push(evaluate::evaluate_row(backend, params, deadline, values).await?);

@@ -46,7 +46,7 @@ pub(crate) fn changes_referenced_key(
 pub(crate) fn coordinator_upsert(insert: &Insert) -> Option<Upsert> {
     let ConflictAction::Update { assignments, filter, .. } = &insert.on_conflict.as_ref()?.action else { return None };
     let mut values = assignments.iter().map(|(_, value)| value).chain(filter);
-    let needs_coordinator = values.any(|value| value.needs_here() || value.any(Expr::is_subquery));
+    let needs_coordinator = values.any(|value| value.needs_coordinator() || value.any(Expr::is_subquery));
     // `excluded` would lack the generated columns, which shards compute.
     let has_generated = insert.table.live_columns().any(|(_, column)| column.generated);
     if needs_coordinator && !has_generated { insert.upsert() } else { None }
@@ -95,7 +95,7 @@ pub(crate) fn updates_referenced_keys(backend: &Backend, statement: &Statement, 
     if table.referenced_by.is_empty() || !changes_referenced_key(table, assigned, &backend.catalog()) {
         return false;
     }
-    let mentions = statement.clone().mentions();
+    let mentions = statement.clone().table_references();
     let keys =
         mentions.first().and_then(|target| routing::keys_from_conditions(backend, target, table.primary_key(), params));
     keys.is_none_or(|keys| keys.len() > 1)

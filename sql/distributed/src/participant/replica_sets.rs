@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_sql_catalog::replica_sets::{self, Applicant, NamedTier, Place, Release, ReplicaSet};
+use cairn_sql_catalog::replica_sets::{self, JoiningInstance, NamedTier, Release, ReplicaSet, SetAssignment};
 use cairn_sql_catalog::{CatalogError, edit};
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::replica_sets::Topology;
@@ -51,7 +51,12 @@ pub async fn set_replica_set_weight(core: &Core, name: &str, weight: u32) -> Res
 }
 
 /// Assigns a new instance of a remote tier to a replica set.
-pub async fn place_instance(core: &Core, tier: &str, copies: u32, new: Applicant<'_>) -> Result<Place, SqlError> {
+pub async fn place_instance(
+    core: &Core,
+    tier: &str,
+    copies: u32,
+    new: JoiningInstance<'_>,
+) -> Result<SetAssignment, SqlError> {
     place_instance_replacing(core, tier, copies, new, &[]).await
 }
 
@@ -60,9 +65,9 @@ pub async fn place_instance_replacing(
     core: &Core,
     tier: &str,
     copies: u32,
-    new: Applicant<'_>,
+    new: JoiningInstance<'_>,
     down: &[String],
-) -> Result<Place, SqlError> {
+) -> Result<SetAssignment, SqlError> {
     if let Some(configured) = core.config.far_tiers.iter().find(|configured| configured.name == tier) {
         core.in_catalog_transaction(|shard, txn| replica_sets::set_keeps_rows(shard, txn, tier, configured.keeps_rows))
             .await?;
@@ -75,8 +80,8 @@ pub async fn register_restored_instance(
     core: &Core,
     set: &str,
     copies: u32,
-    new: Applicant<'_>,
-) -> Result<Option<Place>, SqlError> {
+    new: JoiningInstance<'_>,
+) -> Result<Option<SetAssignment>, SqlError> {
     update_replica_sets(core, |sets| Ok(replica_sets::take_back(sets, set, copies, new))).await
 }
 

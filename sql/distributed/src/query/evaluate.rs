@@ -10,7 +10,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_short::{Stop, eval_constant};
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::large::is_elsewhere;
+use cairn_sql_types::large::is_offloaded;
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::query::locking::retries_exhausted;
@@ -25,7 +25,7 @@ pub(crate) async fn evaluate_row<T>(
     backend.retain_side_effects();
     loop {
         match backend.run_on_core(|_, context| work(context), params) {
-            Err(error) if is_elsewhere(&error) => {}
+            Err(error) if is_offloaded(&error) => {}
             done => {
                 backend.offloaded.end_slice();
                 return Ok(done?);
@@ -47,7 +47,7 @@ pub(crate) fn inline_sequence_values(
     statement: &mut Statement,
     params: &[Datum],
 ) -> Result<(), SqlError> {
-    if matches!(&*statement, Statement::Query(query) if query.calls_apart().is_some()) {
+    if matches!(&*statement, Statement::Query(query) if query.split_core_calls().is_some()) {
         return Ok(());
     }
     backend.with_eval_context(|context| {

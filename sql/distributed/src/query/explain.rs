@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use cairn_sql_binder::tree::Statement;
-use cairn_sql_catalog::spread::BUCKETS;
+use cairn_sql_catalog::sharding::BUCKETS;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::locality;
 use cairn_sql_exec::failure::Failure;
@@ -61,7 +61,7 @@ pub(crate) async fn explain_distributed(
         };
         lines.push(format!("Rows of {} are {what} {}", table.name, location.sets.join(", ")));
     }
-    for mention in statement.mentions() {
+    for mention in statement.table_references() {
         let Some(location) = TableLocation::of_table(&mention.table) else { continue };
         let route = routing::route_mention(backend, &mention, params)?;
         lines.push(format!(

@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_sql_binder::elsewhere::Mention;
+use cairn_sql_binder::remote::TableReference;
 use cairn_sql_binder::tree::{Insert, InsertSource, Statement};
 use cairn_sql_catalog::schema::Column;
 use cairn_sql_exec::backend::Backend;
@@ -122,7 +122,7 @@ fn classify_for_fast_path(backend: &mut Backend, prepared: &Prepared) -> Option<
     if !routing::can_push_down(backend, prepared, &mut statement) {
         return None;
     }
-    let mut mentions = statement.mentions();
+    let mut mentions = statement.table_references();
     match &statement {
         Statement::Query(_) => {
             mentions.retain(|mention| mention.table.copies.is_empty());
@@ -147,7 +147,7 @@ fn classify_for_fast_path(backend: &mut Backend, prepared: &Prepared) -> Option<
 
 /// Returns the only shard that can have the rows. Errors are ignored, because the primary core runs into them again
 /// and reports them.
-fn single_shard_of(backend: &Backend, mention: &Mention, params: &[Datum]) -> Option<Arc<str>> {
+fn single_shard_of(backend: &Backend, mention: &TableReference, params: &[Datum]) -> Option<Arc<str>> {
     let [shard] = routing::route_mention(backend, mention, params).ok()?.sets.try_into().ok()?;
     Some(shard)
 }
@@ -187,8 +187,8 @@ pub async fn run_fast_path(
     // Take the permit before checking the snapshot guard: DDL may have closed and reopened the gate since the guard
     // was taken.
     let permit = reader.catalog_snapshot.gate.try_permit(changes);
-    let permit =
-        permit.filter(|_| reader.snapshot_guard.get().is_some_and(|guard| reader.catalog_snapshot.tide.still(guard)));
+    let permit = permit
+        .filter(|_| reader.snapshot_guard.get().is_some_and(|guard| reader.catalog_snapshot.tide.is_valid(guard)));
     let permit = permit.ok_or_else(retry_on_primary_error)?;
     backend.remote_state.get_mut().fast_path_outcome = FastPathOutcome::Refused;
     let mut connection = take_shard_connection(backend, &shard).await?;

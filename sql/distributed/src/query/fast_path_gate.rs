@@ -55,6 +55,8 @@ fn fast_path_tables_are_unlocked(core: &Core) -> bool {
 mod tests {
     use futures::FutureExt;
 
+    use cairn_sql_exec::core::gate::FastPathGate;
+
     use super::*;
     use crate::transaction::pending_commits::CommitNotifications;
 

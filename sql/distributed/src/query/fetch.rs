@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_base::key::{KeyOrder, KeyWriter};
-use cairn_sql_binder::elsewhere::{Mention, Place, TableRows, Writer};
+use cairn_sql_binder::remote::{ColumnId, RemoteDeparser, TableReference, TableRows};
 use cairn_sql_binder::tree::{ROW_ID_COLUMN, RelId, Statement};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_commands::internal;
@@ -41,7 +41,7 @@ type RemoteQuery = (Vec<Arc<str>>, String, Vec<BinaryValue>);
 /// The state of fetching one statement's remote tables.
 struct Fetch {
     /// Filtered local tables, which can supply join keys.
-    local: Vec<Mention>,
+    local: Vec<TableReference>,
     /// Constant rows of the statement, which can supply join keys.
     constant_rows: BTreeMap<RelId, Vec<Vec<Datum>>>,
     fetched: BTreeMap<RelId, Arc<FetchedRows>>,
@@ -50,14 +50,14 @@ struct Fetch {
 
 impl Fetch {
     /// Ranks a table for fetching. Lower ranks are fetched first.
-    fn rank(&self, mention: &Mention) -> usize {
-        let says = |(_, (rel, _)): &(usize, Place)| {
+    fn rank(&self, mention: &TableReference) -> usize {
+        let says = |(_, (rel, _)): &(usize, ColumnId)| {
             self.fetched.contains_key(rel)
                 || self.constant_rows.contains_key(rel)
                 || self.local.iter().any(|local| local.rel == *rel)
         };
         match () {
-            () if (0..mention.table.columns.len()).any(|column| mention.among(column).is_some()) => 0,
+            () if (0..mention.table.columns.len()).any(|column| mention.allowed_values(column).is_some()) => 0,
             () if mention.equal.iter().any(says) => 1,
             () => 2 + usize::from(mention.conditions.is_empty()),
         }
@@ -68,14 +68,15 @@ impl Fetch {
 pub(crate) async fn fetch_remote_tables(
     backend: &mut Backend,
     statement: &mut Statement,
-    wanted: impl Fn(&Mention) -> bool,
+    wanted: impl Fn(&TableReference) -> bool,
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<TableRows, Failure> {
-    let given = statement.take_in_constants();
+    let given = statement.inline_constant_relations();
     let read = statement.columns_read();
-    let is_remote = |mention: &Mention| !mention.table.clusters.is_empty();
-    let (mut left, mut local): (Vec<Mention>, Vec<Mention>) = statement.mentions().into_iter().partition(is_remote);
+    let is_remote = |mention: &TableReference| !mention.table.clusters.is_empty();
+    let (mut left, mut local): (Vec<TableReference>, Vec<TableReference>) =
+        statement.table_references().into_iter().partition(is_remote);
     // The copies of a duplicated subquery share their relation ids.
     let mut seen = BTreeSet::new();
     left.retain(|mention| wanted(mention) && seen.insert(mention.rel));
@@ -102,7 +103,7 @@ pub(crate) async fn fetch_remote_tables(
 
 async fn fetch_remote_table(
     backend: &mut Backend,
-    mention: &Mention,
+    mention: &TableReference,
     read: &[usize],
     fetch: &mut Fetch,
     params: &[Datum],
@@ -151,17 +152,17 @@ async fn fetch_remote_table(
     Ok(rows)
 }
 
-fn deparse_filter(backend: &Backend, mention: &Mention, params: &[Datum]) -> Result<Option<String>, SqlError> {
+fn deparse_filter(backend: &Backend, mention: &TableReference, params: &[Datum]) -> Result<Option<String>, SqlError> {
     let (catalog, settings) = (backend.catalog(), backend.bind_settings());
     backend.with_eval_context(|eval| {
-        Ok(Writer { catalog: &catalog, settings: &settings, eval, params }.conditions(mention))
+        Ok(RemoteDeparser { catalog: &catalog, settings: &settings, eval, params }.conditions(mention))
     })
 }
 
 /// Returns the join column with the fewest known values, and those values, if there are at most [`VALUES_MAX`].
 async fn known_join_keys(
     backend: &mut Backend,
-    mention: &Mention,
+    mention: &TableReference,
     fetch: &Fetch,
     params: &[Datum],
     deadline: Option<Instant>,
@@ -196,7 +197,7 @@ async fn known_join_keys(
 /// [`VALUES_MAX`] rows.
 async fn local_join_keys(
     backend: &mut Backend,
-    local: &Mention,
+    local: &TableReference,
     column: usize,
     params: &[Datum],
     deadline: Option<Instant>,

@@ -4,11 +4,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use cairn_sql_analytics::Spool;
-use cairn_sql_binder::files::{FileRelation, FileRows};
+use cairn_sql_binder::ROW_ID_TYPE;
 use cairn_sql_binder::tree::ROW_ID_COLUMN;
-use cairn_sql_binder::{Notice, ROW_ID_TYPE};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_parser::Notice;
+use cairn_sql_parser::files::{FileRelation, FileRows};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, Type};
 

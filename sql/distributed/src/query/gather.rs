@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use cairn_sql_binder::TableUse;
-use cairn_sql_binder::elsewhere::Mention;
+use cairn_sql_binder::remote::TableReference;
 use cairn_sql_binder::tree::{Cte, Query, Statement};
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
@@ -36,7 +36,7 @@ pub(crate) async fn gather_remote_rows(
     inline_remote_tables(backend, &mut statement, |_| true, params, deadline).await?;
     let rest = without_remote_tables(backend, statement_fragment(&prepared, statement)?);
     // Only the analytics executor can read fetched rows, and only the session's core can make these calls.
-    if let Some(query) = rest.query().filter(|query| query.calls_apart().is_some_and(|apart| apart.has_calls()))
+    if let Some(query) = rest.query().filter(|query| query.split_core_calls().is_some_and(|apart| apart.has_calls()))
         && let Some(answer) = Box::pin(row_calls::run_split_query(backend, &rest, params, deadline)).await?
     {
         backend.offloaded.clear();
@@ -50,7 +50,7 @@ pub(crate) async fn gather_remote_rows(
 async fn inline_remote_tables(
     backend: &mut Backend,
     statement: &mut Statement,
-    wanted: impl Fn(&Mention) -> bool,
+    wanted: impl Fn(&TableReference) -> bool,
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
@@ -58,7 +58,7 @@ async fn inline_remote_tables(
     if statement.locked_relations().iter().any(|rel| found.contains_key(rel)) {
         return Err(unsupported("FOR UPDATE/SHARE on a remote table in this subquery").into());
     }
-    statement.put_rows(&found);
+    statement.substitute_rows(&found);
     Ok(())
 }
 
@@ -101,7 +101,7 @@ async fn prefetch_changed_tables(
     }
     // Referential actions may also change the referencing tables.
     let follows = |table: Oid| Some(table) != target && changed.referenced_by.iter().any(|(other, _)| *other == table);
-    let is_changed = |mention: &Mention| mention.table.oid == changed.oid || follows(mention.table.oid);
+    let is_changed = |mention: &TableReference| mention.table.oid == changed.oid || follows(mention.table.oid);
     inline_remote_tables(backend, statement, is_changed, params, deadline).await
 }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::groups_apart::{Combine, GroupsApart};
+use cairn_sql_binder::partial_aggregate::{Combine, PartialAggregation};
 use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::stages::statement_fragment;
@@ -46,22 +46,24 @@ fn plan_partial_aggregation(
 ) -> Result<Option<MergePlan>, SqlError> {
     let text = prepared.text_as_bound();
     let (catalog, settings) = (backend.catalog(), backend.bind_settings());
-    let apart = backend.with_eval_context(|context| Ok(query.groups_apart(text, (&catalog, &settings, context))))?;
-    let has_keys =
-        |apart: &GroupsApart| apart.columns.iter().all(|(ty, combine)| *combine != Combine::Key || is_indexable(*ty));
+    let apart =
+        backend.with_eval_context(|context| Ok(query.partial_aggregation(text, (&catalog, &settings, context))))?;
+    let has_keys = |apart: &PartialAggregation| {
+        apart.columns.iter().all(|(ty, combine)| *combine != Combine::Key || is_indexable(*ty))
+    };
     let Some(apart) = apart.filter(has_keys) else { return Ok(None) };
     let types: Vec<TypeId> = prepared.params().iter().map(|ty| ty.id).collect();
     // Bind the rewritten text to verify that it computes the intended partial aggregates.
     let asks = prepare::prepare_one(backend, &apart.text, &types);
     let is_right = asks.is_ok_and(|asks| asks.query().is_some_and(|other| query.has_parts_in(other)));
-    Ok((is_right && apart.rest(query, Vec::new())?.is_some()).then_some(MergePlan::PartialAggregates(apart)))
+    Ok((is_right && apart.final_query(query, Vec::new())?.is_some()).then_some(MergePlan::PartialAggregates(apart)))
 }
 
 /// Fetches and combines partial aggregates. Returns the rest of the query, which reads the combined groups.
 pub(crate) async fn finish_partial_aggregation(
     backend: &mut Backend,
     prepared: &Prepared,
-    apart: &GroupsApart,
+    apart: &PartialAggregation,
     sets: &[Arc<str>],
     values: &[BinaryValue],
     deadline: Option<Instant>,
@@ -72,7 +74,7 @@ pub(crate) async fn finish_partial_aggregation(
         results::collect_rows_from_all(backend, sets, (&apart.text, values), &types, ROWS_MAX, deadline).await?;
     let groups = merge_groups(answers, &combine, &types)?;
     let rest = match prepared.query() {
-        Some(query) => apart.rest(query, groups)?,
+        Some(query) => apart.final_query(query, groups)?,
         None => None,
     };
     let rest = rest.ok_or_else(|| SqlError::internal("partial aggregates have no query"))?;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::elsewhere::with_named_types;
+use cairn_sql_binder::remote::with_named_types;
 use cairn_sql_binder::tree::OutputColumn;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats};

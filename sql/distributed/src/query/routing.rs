@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cairn_sql_binder::Bound;
-use cairn_sql_binder::elsewhere::Mention;
+use cairn_sql_binder::remote::TableReference;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{Column, Table};
@@ -45,7 +45,7 @@ pub(crate) fn accessed_row_set(backend: &Backend, statement: &mut Statement, par
             rows.add(table.oid, None);
         }
     }
-    for mention in statement.mentions() {
+    for mention in statement.table_references() {
         match keys_from_conditions(backend, &mention, mention.table.primary_key(), params) {
             Some(keys) => keys.iter().for_each(|key| rows.add(mention.table.oid, Some(key))),
             None => rows.add(mention.table.oid, None),
@@ -100,7 +100,7 @@ pub(crate) fn pushdown_targets(
 /// Calls `possible_keys` with the session's settings.
 pub(crate) fn keys_from_conditions(
     backend: &Backend,
-    mention: &Mention,
+    mention: &TableReference,
     columns: &[usize],
     params: &[Datum],
 ) -> Option<Vec<Vec<u8>>> {
@@ -108,7 +108,7 @@ pub(crate) fn keys_from_conditions(
 }
 
 /// Calls `route_table` with the session's settings.
-pub(crate) fn route_mention(backend: &Backend, mention: &Mention, params: &[Datum]) -> Result<Route, SqlError> {
+pub(crate) fn route_mention(backend: &Backend, mention: &TableReference, params: &[Datum]) -> Result<Route, SqlError> {
     backend.with_eval_context(|context| route_table(context, mention, params))
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn can_push_down(backend: &Backend, prepared: &Prepared, statement: &
             || flags.through_view
             || may_call
             || modify::fires_triggers(backend, prepared))
-            && statement.stands_alone(&prepared.text, &catalog, &tables)
+            && statement.is_shippable(&prepared.text, &catalog, &tables)
             && !session_context::may_be_shadowed(backend, &tables, &prepared.text)
     })
 }

@@ -9,9 +9,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cairn_sql_binder::FarTier;
+use cairn_sql_binder::RemoteTier;
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_catalog::spread::{Moving, Spread};
+use cairn_sql_catalog::sharding::{BucketMove, BucketPlacement};
 use cairn_sql_catalog::system::cluster::{MoveState, Rebalancing, TableMove};
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::core::Core;
@@ -51,7 +51,7 @@ struct Record {
 #[derive(Clone)]
 pub(crate) struct Scan {
     /// The position that the counts belong to.
-    pub(crate) position: Moving,
+    pub(crate) position: BucketMove,
     pub(crate) rows_scanned: u64,
     /// An estimate from the start of the move.
     pub(crate) rows_expected: u64,
@@ -59,7 +59,7 @@ pub(crate) struct Scan {
 
 impl Rebalancer {
     /// Returns the counts for a table, unless they belong to another position, as after a failed commit.
-    pub(crate) fn scan(&self, database: Oid, table: Oid, position: &Moving) -> Option<Scan> {
+    pub(crate) fn scan(&self, database: Oid, table: Oid, position: &BucketMove) -> Option<Scan> {
         let scan = self.records.borrow().get(&(database, table))?.scan.clone();
         scan.filter(|scan| scan.position == *position)
     }
@@ -214,14 +214,14 @@ fn describe_blockers(core: &Core, subject: &str, processes: &[i32]) -> Vec<Strin
 }
 
 /// Returns what remains to be done for a table under the current weights.
-fn planned_move(table: &Table, tier: &FarTier, record: &Record) -> Option<TableMove> {
+fn planned_move(table: &Table, tier: &RemoteTier, record: &Record) -> Option<TableMove> {
     let buckets = |sets: &[Arc<str>], sizes: Vec<u16>| -> Vec<_> { sets.iter().cloned().zip(sizes).collect() };
     match &table.spread {
         None => {
             let must_move = tier.weight(table.clusters.first()?) == 0 && tier.clusters.iter().any(|set| set.1 > 0);
             must_move.then(|| TableMove { has_started: record.is_copying, ..TableMove::default() })
         }
-        Some(Spread { moving: Some(moving), .. }) => {
+        Some(BucketPlacement { moving: Some(moving), .. }) => {
             let scan = record.scan.as_ref().filter(|scan| scan.position.shares == moving.shares);
             Some(TableMove {
                 has_started: true,

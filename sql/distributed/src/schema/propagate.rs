@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::ddl::{AlterTable, Ddl, Indexes};
-use cairn_sql_binder::elsewhere::Writer;
+use cairn_sql_binder::remote::RemoteDeparser;
 use cairn_sql_binder::tree::{Query, Statement};
-use cairn_sql_catalog::outline::{FirstValue, Outline};
+use cairn_sql_catalog::remote_ddl::{InitialValue, RemoteSchema};
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_commands::ddl;
@@ -37,7 +37,7 @@ use crate::state::RemoteStateExt;
 use crate::transaction::recovery;
 
 /// The initial values of added or retyped columns, by table and column.
-pub(crate) type InitialValues = BTreeMap<(Oid, usize), FirstValue>;
+pub(crate) type InitialValues = BTreeMap<(Oid, usize), InitialValue>;
 
 /// Returns the replica sets that store rows or replicas of any table.
 fn sets_with_tables(catalog: &Catalog) -> BTreeSet<Arc<str>> {
@@ -135,11 +135,13 @@ pub(crate) async fn propagate_catalog_changes(
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     let catalog = backend.catalog();
-    let fills: Vec<_> = values.iter().filter(|(_, value)| matches!(value, FirstValue::FromHere)).collect();
+    let fills: Vec<_> = values.iter().filter(|(_, value)| matches!(value, InitialValue::FromHere)).collect();
     let mut last = Vec::new();
     for replica_set in sets_with_tables(before) {
-        let (was, is) =
-            (Outline { catalog: before, cluster: &replica_set }, Outline { catalog: &catalog, cluster: &replica_set });
+        let (was, is) = (
+            RemoteSchema { catalog: before, cluster: &replica_set },
+            RemoteSchema { catalog: &catalog, cluster: &replica_set },
+        );
         let mut changes = is.changes_since(was, values, remade)?;
         changes.columns.splice(0..0, free_renamed_table_names(backend, was, is, remade, deadline).await?);
         changes.columns.extend(mark_remote_types(backend, is, &is.types_new_since(was, remade), deadline).await?);
@@ -170,8 +172,8 @@ pub(crate) async fn propagate_catalog_changes(
 /// their names.
 async fn free_renamed_table_names(
     backend: &mut Backend,
-    was: Outline<'_>,
-    is: Outline<'_>,
+    was: RemoteSchema<'_>,
+    is: RemoteSchema<'_>,
     remade: Option<Oid>,
     deadline: Option<Instant>,
 ) -> Result<Vec<String>, Failure> {
@@ -213,25 +215,25 @@ fn initial_column_values(backend: &Backend, ddl: &Ddl) -> Result<InitialValues, 
                     return Err(execute::unsupported("adding a column of a table's row type to a remote table"));
                 }
                 let needs_coordinator =
-                    new.sequence.is_some() || new.default_expr.as_ref().is_some_and(|value| value.needs_here());
+                    new.sequence.is_some() || new.default_expr.as_ref().is_some_and(|value| value.needs_coordinator());
                 let value = match &new.default {
                     // The replicas' rows are found by their primary key.
                     _ if needs_coordinator && now.clusters.is_empty() && now.primary_key() != table.primary_key() => {
                         let what = "adding a column with a sequence while changing a global table's primary key";
                         return Err(execute::unsupported(what));
                     }
-                    _ if needs_coordinator => Some(FirstValue::FromHere),
-                    default => default.clone().map(FirstValue::Text),
+                    _ if needs_coordinator => Some(InitialValue::FromHere),
+                    default => default.clone().map(InitialValue::Text),
                 };
                 values.extend(value.map(|value| ((now.oid, at), value)));
             }
             AlterTable::SetTypes { columns, .. } => {
                 for new in columns {
                     let text = backend.with_eval_context(|eval| {
-                        Writer { catalog: &catalog, settings: &settings, eval, params: &[] }
+                        RemoteDeparser { catalog: &catalog, settings: &settings, eval, params: &[] }
                             .new_value(table, &new.value)
                     })?;
-                    values.insert((now.oid, new.column), FirstValue::Text(text));
+                    values.insert((now.oid, new.column), InitialValue::Text(text));
                 }
             }
             _ => {}
@@ -310,7 +312,7 @@ pub(crate) async fn create_remote_tables(
 ) -> Result<(), Failure> {
     let (catalog, mark) = (backend.catalog(), recovery::cluster_id(&backend.core).await?);
     for replica_set in &location.sets {
-        let outline = Outline { catalog: &catalog, cluster: replica_set };
+        let outline = RemoteSchema { catalog: &catalog, cluster: replica_set };
         let mut commands = outline.extensions_and_collations();
         for table in tables {
             let way = free_remote_table_name(backend, replica_set, &outline.name(table), deadline).await?;
@@ -337,7 +339,7 @@ pub(crate) async fn create_remote_tables(
 /// the names.
 async fn mark_remote_types(
     backend: &mut Backend,
-    outline: Outline<'_>,
+    outline: RemoteSchema<'_>,
     types: &[Arc<UserType>],
     deadline: Option<Instant>,
 ) -> Result<Vec<String>, Failure> {

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use cairn_base::fault;
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
-use cairn_sql_binder::FarTier;
+use cairn_sql_binder::RemoteTier;
 use cairn_sql_binder::ddl::{Ddl, SetTier};
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_catalog::spread::{Moving, Shares, Spread};
+use cairn_sql_catalog::sharding::{BucketMap, BucketMove, BucketPlacement};
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_commands::ddl::{self, DdlContext, apply, online, stop_from_catalog_error};
 use cairn_sql_exec::backend::{Backend, ConnectInfo};
@@ -76,7 +76,7 @@ enum Step {
     /// Continue a move that is in progress.
     Move(Vec<Arc<Table>>),
     /// Start a move to these replica sets, with these shares.
-    Begin(Vec<Arc<Table>>, Vec<Arc<str>>, Shares),
+    Begin(Vec<Arc<Table>>, Vec<Arc<str>>, BucketMap),
     /// Drop the tables from the replica set at this position, which has none of their rows.
     Leave(Vec<Arc<Table>>, usize),
     /// Move an unsharded table to this replica set.
@@ -105,7 +105,7 @@ impl Step {
     }
 
     /// Returns the next step, ignoring the tables in `except`.
-    fn next(catalog: &Catalog, tiers: &[FarTier], except: &BTreeSet<Oid>) -> Option<Self> {
+    fn next(catalog: &Catalog, tiers: &[RemoteTier], except: &BTreeSet<Oid>) -> Option<Self> {
         let copies = catalog.tables().filter(|table| !except.contains(&table.oid));
         if let Some(copies) = copies.into_iter().find_map(|table| Self::for_global_table(table, catalog, tiers)) {
             return Some(copies);
@@ -152,15 +152,15 @@ impl Step {
     /// other replica sets.
     fn for_group(
         tables: Vec<Arc<Table>>,
-        spread: &Spread,
+        spread: &BucketPlacement,
         replica_sets: &[Arc<str>],
-        tier: &FarTier,
+        tier: &RemoteTier,
         there: Option<&Table>,
     ) -> Option<Self> {
         if spread.moving.is_some() {
             return Some(Self::Move(tables));
         }
-        if let Some(Table { clusters: others, spread: Some(Spread { shares, moving: None }), .. }) = there {
+        if let Some(Table { clusters: others, spread: Some(BucketPlacement { shares, moving: None }), .. }) = there {
             return Some(Self::Begin(tables, [replica_sets, others].concat(), shares.behind(replica_sets.len())));
         }
         let (all, shares) = wanted_shares(spread, replica_sets, tier);
@@ -170,7 +170,7 @@ impl Step {
         emptied_set(spread, replica_sets, tier).map(|left| Self::Leave(tables, left))
     }
 
-    fn for_global_table(table: &Arc<Table>, catalog: &Catalog, tiers: &[FarTier]) -> Option<Self> {
+    fn for_global_table(table: &Arc<Table>, catalog: &Catalog, tiers: &[RemoteTier]) -> Option<Self> {
         // A replica set that is being drained needs its replica until its last row has moved.
         let has_rows = |replica_set| catalog.tables().any(|other| other.clusters.contains(replica_set));
         let all = || tiers.iter().flat_map(|tier| &tier.clusters);
@@ -198,7 +198,11 @@ impl Step {
 }
 
 /// The replica sets and shares that a table should have under its tier's weights. Its current sets come first.
-pub(crate) fn wanted_shares(spread: &Spread, sets: &[Arc<str>], tier: &FarTier) -> (Vec<Arc<str>>, Shares) {
+pub(crate) fn wanted_shares(
+    spread: &BucketPlacement,
+    sets: &[Arc<str>],
+    tier: &RemoteTier,
+) -> (Vec<Arc<str>>, BucketMap) {
     let mut all = sets.to_vec();
     let others = tier.clusters.iter().filter(|(one, weight)| *weight > 0 && !sets.contains(one));
     all.extend(others.map(|(one, _)| one.clone()));
@@ -207,7 +211,7 @@ pub(crate) fn wanted_shares(spread: &Spread, sets: &[Arc<str>], tier: &FarTier) 
 }
 
 /// The position of a replica set that has neither buckets nor weight, so that the table can be dropped from it.
-pub(crate) fn emptied_set(spread: &Spread, sets: &[Arc<str>], tier: &FarTier) -> Option<usize> {
+pub(crate) fn emptied_set(spread: &BucketPlacement, sets: &[Arc<str>], tier: &RemoteTier) -> Option<usize> {
     let sizes = spread.shares.sizes(sets.len());
     (0..sets.len()).find(|at| sets.len() > 1 && sizes[*at] == 0 && tier.weight(&sets[*at]) == 0)
 }
@@ -401,9 +405,9 @@ async fn apply_rebalance_step(
                     .await?;
             }
             lock_tables_for_rebalance(backend, &tables).await?;
-            let begin = |spread: &Spread| {
-                let moving = Moving { shares: shares.clone(), upto: Vec::new() };
-                Spread { moving: Some(moving), ..spread.clone() }
+            let begin = |spread: &BucketPlacement| {
+                let moving = BucketMove { shares: shares.clone(), upto: Vec::new() };
+                BucketPlacement { moving: Some(moving), ..spread.clone() }
             };
             update_placement(backend, &tables, begin, &replica_sets).await?;
         }
@@ -411,7 +415,7 @@ async fn apply_rebalance_step(
             let mut replica_sets = tables[0].clusters.clone();
             let leaves = vec![replica_sets.remove(left)];
             wait_for_snapshot_readers(&core, database, &tables, &leaves[0], SNAPSHOT_WAIT).await?;
-            let without = |spread: &Spread| Spread::at_rest(spread.shares.without(left));
+            let without = |spread: &BucketPlacement| BucketPlacement::at_rest(spread.shares.without(left));
             let change = async |backend: &mut Backend| update_placement(backend, &tables, without, &replica_sets).await;
             return remove_tables_from_sets(backend, leaves, &tables, change).await.map(Some);
         }
@@ -496,7 +500,7 @@ async fn lock_tables_for_rebalance(backend: &mut Backend, tables: &[Arc<Table>])
 async fn update_placement(
     backend: &mut Backend,
     tables: &[Arc<Table>],
-    spread: impl Fn(&Spread) -> Spread,
+    spread: impl Fn(&BucketPlacement) -> BucketPlacement,
     replica_sets: &[Arc<str>],
 ) -> Result<(), Failure> {
     let changed = |table: &Arc<Table>| Table {
@@ -522,7 +526,7 @@ async fn store_rebalanced_tables(backend: &mut Backend, tables: &[Table]) -> Res
 async fn estimate_rows_to_move(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
     let (core, database) = (backend.core.clone(), backend.database.oid);
     for table in tables {
-        let Some(Spread { moving: Some(moving), .. }) = &table.spread else { continue };
+        let Some(BucketPlacement { moving: Some(moving), .. }) = &table.spread else { continue };
         if core.remote_state.get().rebalancer.scan(database, table.oid, moving).is_some() {
             continue;
         }
@@ -558,7 +562,7 @@ async fn sum_over_sets(backend: &mut Backend, table: &Table, query: (&str, &[Bin
 
 /// Moves the rows of the next key range.
 async fn move_next_range(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
-    let Some(Spread { moving: Some(moving), .. }) = &tables[0].spread else { return Ok(()) };
+    let Some(BucketPlacement { moving: Some(moving), .. }) = &tables[0].spread else { return Ok(()) };
     let ty = tables[0].columns[distribution_columns(&tables[0])[0]].ty.id;
     let after = last_moved(ty, moving)?;
     let mut upto: Option<(Vec<u8>, Datum)> = None;
@@ -576,9 +580,9 @@ async fn move_next_range(backend: &mut Backend, tables: &[Arc<Table>]) -> Result
         Some((key, _)) => {
             let shares =
                 tables[0].spread.as_ref().map_or_else(|| moving.shares.clone(), |spread| spread.shares.clone());
-            Spread { shares, moving: Some(Moving { shares: moving.shares.clone(), upto: key.clone() }) }
+            BucketPlacement { shares, moving: Some(BucketMove { shares: moving.shares.clone(), upto: key.clone() }) }
         }
-        None => Spread::at_rest(moving.shares.clone()),
+        None => BucketPlacement::at_rest(moving.shares.clone()),
     };
     for table in tables {
         let moved = Arc::new(Table { spread: Some(spread.clone()), ..(**table).clone() });
@@ -687,7 +691,7 @@ fn first_distribution_column(table: &Table) -> (String, TypeId) {
 }
 
 /// Returns the greatest value of the first distribution column whose rows have moved.
-fn last_moved(ty: TypeId, moving: &Moving) -> Result<Option<Datum>, SqlError> {
+fn last_moved(ty: TypeId, moving: &BucketMove) -> Result<Option<Datum>, SqlError> {
     match moving.upto.as_slice() {
         [] => Ok(None),
         key => Ok(Some(decode_key(ty, KeyOrder::ASC, &mut KeyReader::new(key))?)),

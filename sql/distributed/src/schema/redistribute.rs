@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use cairn_sql_binder::ddl::{AlterTable, Ddl};
 use cairn_sql_catalog::schema::{Distribution, Table};
-use cairn_sql_catalog::spread::{Shares, Spread};
+use cairn_sql_catalog::sharding::{BucketMap, BucketPlacement};
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_commands::ddl::{DdlContext, apply};
 use cairn_sql_exec::backend::Backend;
@@ -74,7 +74,7 @@ fn first_placement(backend: &Backend, table: &Table) -> Option<Table> {
             let tier = tiers.iter().find(|tier| Some(tier.name.as_str()) == table.tier.as_deref())?;
             let (sets, weights): (Vec<Arc<str>>, Vec<u32>) =
                 tier.clusters.iter().filter(|set| set.1 > 0).cloned().unzip();
-            (sets, Some(Spread::at_rest(Shares::new(&weights))))
+            (sets, Some(BucketPlacement::at_rest(BucketMap::new(&weights))))
         }
     };
     let state = backend.remote_state.get();
@@ -90,8 +90,9 @@ pub(crate) async fn set_distribution(
     distribution: Distribution,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let at_rest =
-        |spread: &Spread| Spread::at_rest(spread.moving.as_ref().map_or(&spread.shares, |to| &to.shares).clone());
+    let at_rest = |spread: &BucketPlacement| {
+        BucketPlacement::at_rest(spread.moving.as_ref().map_or(&spread.shares, |to| &to.shares).clone())
+    };
     store_placement(
         backend,
         &Table { distribution, spread: table.spread.as_ref().map(at_rest), ..table.clone() },

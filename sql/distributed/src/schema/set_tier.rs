@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use cairn_sql_binder::ddl::SetTier;
 use cairn_sql_catalog::edit::new_spaces;
 use cairn_sql_catalog::schema::{ForeignKey, Table};
-use cairn_sql_catalog::spread::{Shares, Spread};
+use cairn_sql_catalog::sharding::{BucketMap, BucketPlacement};
 use cairn_sql_commands::ddl::{DdlContext, apply, online, stop_from_catalog_error};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
@@ -51,7 +51,7 @@ pub(crate) async fn set_tier(
     if !old.clusters.is_empty() && new.spread.is_some() {
         // Keep the current placement. The rebalancer moves the rows from there.
         moved.clusters = old.clusters.clone();
-        moved.spread = old.spread.clone().or_else(|| Some(Spread::at_rest(Shares::new(&[1]))));
+        moved.spread = old.spread.clone().or_else(|| Some(BucketPlacement::at_rest(BucketMap::new(&[1]))));
     }
     let copy = moved.clone();
     let target = |key: &ForeignKey| match key.target == copy.oid {

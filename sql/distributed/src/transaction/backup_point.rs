@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cairn_base::Fate;
+use cairn_base::CommitOutcome;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::NullClient;
 use cairn_sql_exec::core::Core;
@@ -84,7 +84,7 @@ impl BackupPointSession {
             Ok(Some(mark)) => mark,
         };
         match backend.core.waits.durable(mark.home.index).await {
-            Fate::Happened => Ok(Some(mark)),
+            CommitOutcome::Happened => Ok(Some(mark)),
             _ => Err(SqlError::new(
                 SqlState::CONNECTION_EXCEPTION,
                 "could not take a backup point: the primary replica set has lost its leader",

@@ -21,10 +21,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cairn_base::{Fate, LogIndex, fault};
+use cairn_base::{CommitOutcome, LogIndex, fault};
 use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_catalog::{Oid, decided};
+use cairn_sql_catalog::{Oid, decision_log};
 use cairn_sql_commands::ddl::apply;
 use cairn_sql_exec::auth::redact::redact;
 use cairn_sql_exec::backend::Backend;
@@ -123,7 +123,7 @@ async fn commit_participants(
     }
     let Some(active) = backend.state.active() else { return Err(SqlError::internal("no transaction to commit")) };
     let replica_sets = participant_names(&parts);
-    core.with_shard(|shard| decided::note(shard, &mut active.txn, &name, &replica_sets)).map_err(catalog_error)?;
+    core.with_shard(|shard| decision_log::note(shard, &mut active.txn, &name, &replica_sets)).map_err(catalog_error)?;
     snapshot::wait_for_snapshot_takers(&core).await;
     // Queue the notifications first: a reader that sees the local changes must also see the remote ones.
     let before = core.remote_state.get().notifications.enqueue(&parts, &name, changed);
@@ -164,7 +164,7 @@ pub(crate) async fn wait_before_one_phase_commit(
     let basis = core.last_definition.get().max(read.unwrap_or(LogIndex::ZERO));
     if basis > core.waits.durable_index() && !fault!(RestOnUnstable) {
         core.services.kick();
-        if backend.interruptible(deadline, core.waits.durable(basis)).await? != Fate::Happened {
+        if backend.interruptible(deadline, core.waits.durable(basis)).await? != CommitOutcome::Happened {
             let message = "could not commit distributed transaction";
             return Err(serialization_failure(message)
                 .detail("The transaction depends on a commit that did not become durable."));
@@ -172,7 +172,7 @@ pub(crate) async fn wait_before_one_phase_commit(
     }
     let notifications = &core.remote_state.get().notifications;
     backend.interruptible(deadline, notifications.wait_for_turn(replica_set, notifications.count.get())).await?;
-    snapshot::wait_for_snapshot_takers(&core).await;
+    snapshot::wait_for_snapshot_takers(core).await;
     Ok(())
 }
 
@@ -305,7 +305,7 @@ async fn commit_in_parallel(
     let Some(active) = backend.state.active() else { return Err(SqlError::internal("no transaction to commit")) };
     let id = active.txn.id();
     let replica_sets = participant_names(&parts);
-    core.with_shard(|shard| decided::note(shard, &mut active.txn, &name, &replica_sets)).map_err(catalog_error)?;
+    core.with_shard(|shard| decision_log::note(shard, &mut active.txn, &name, &replica_sets)).map_err(catalog_error)?;
     let PreparedHandle { number, wait } = two_phase::prepare_local(backend, &name, replica_sets).await?;
     core.services.kick();
     let prepare = format!("PREPARE TRANSACTION '{name}'");
@@ -355,7 +355,7 @@ fn notify_participants(
 ) {
     let (core, free) = (backend.core.clone(), backend.remote_state.get().returned.clone());
     tokio::task::spawn_local(async move {
-        if core.waits.durable(decided).await != Fate::Happened {
+        if core.waits.durable(decided).await != CommitOutcome::Happened {
             return;
         }
         let commit = format!("COMMIT PREPARED '{}'", running_commit.gid);
@@ -405,7 +405,7 @@ async fn abort_prepared_locally(core: &Rc<Core>, number: u32) -> Result<(), SqlE
     let index = core.resolve_prepared(number, Decision::Abort).map_err(|error| unknown(error.to_string()))?;
     core.services.kick();
     match core.waits.durable(index).await {
-        Fate::Happened => Ok(()),
+        CommitOutcome::Happened => Ok(()),
         _ => Err(unknown("the transaction log failed".to_owned())),
     }
 }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_base::{LogIndex, fault};
-use cairn_sql_catalog::decided;
+use cairn_sql_catalog::decision_log;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::gate::FastPathGate;
@@ -121,7 +121,7 @@ pub async fn cluster_id(core: &Core) -> Result<String, SqlError> {
         return Ok(name.clone());
     }
     let new = format!("{CLUSTER_ID_PREFIX}{:016x}{:016x}", core.next_random(), core.next_random());
-    let name = core.in_catalog_transaction(|shard, txn| decided::name(shard, txn, new)).await?;
+    let name = core.in_catalog_transaction(|shard, txn| decision_log::name(shard, txn, new)).await?;
     Ok(core.remote_state.get().cluster_id.get_or_init(|| name).clone())
 }
 
@@ -156,7 +156,7 @@ pub async fn resolve_in_doubt(core: &Rc<Core>) -> Result<(), SqlError> {
     let mut finished = BTreeMap::new();
     if has_decision_records.replace(false) {
         let in_progress = running.borrow().clone();
-        finished = core.in_catalog_transaction(|shard, txn| decided::all(shard, txn)).await?;
+        finished = core.in_catalog_transaction(|shard, txn| decision_log::all(shard, txn)).await?;
         let notes = finished.len();
         finished.retain(|name, _| !in_progress.contains(name));
         has_decision_records.set(notes > 0 || !in_progress.is_empty());
@@ -181,8 +181,10 @@ pub async fn resolve_in_doubt(core: &Rc<Core>) -> Result<(), SqlError> {
         }
     }
     if !finished.is_empty() {
-        core.in_catalog_transaction(|shard, txn| finished.keys().try_for_each(|one| decided::forget(shard, txn, one)))
-            .await?;
+        core.in_catalog_transaction(|shard, txn| {
+            finished.keys().try_for_each(|one| decision_log::forget(shard, txn, one))
+        })
+        .await?;
     }
     done
 }
@@ -222,7 +224,7 @@ pub(crate) async fn resolve_on_set(core: &Rc<Core>, replica_set: &Arc<str>, dura
     // Read the running commits before the decisions: a transaction that commits in between has then left its
     // decision record.
     let in_progress = running.borrow().clone();
-    let decided = core.in_catalog_transaction(|shard, txn| decided::all(shard, txn)).await?;
+    let decided = core.in_catalog_transaction(|shard, txn| decision_log::all(shard, txn)).await?;
     let abandoned: BTreeSet<String> =
         abandoned_transactions(core, &name).into_iter().map(|prepared_part| prepared_part.gid).collect();
     for (database, transactions) in &prepared {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cairn_sql_binder::tree::{ConflictAction, Expr, Statement};
 use cairn_sql_binder::utility::{Copy, CopySource, Utility};
 use cairn_sql_catalog::Catalog;
-use cairn_sql_catalog::rights::{Kind, Privileges};
+use cairn_sql_catalog::acl::{Kind, Privileges};
 use cairn_sql_catalog::schema::{Relation, Table};
 use cairn_sql_types::error::ErrorFields;
 

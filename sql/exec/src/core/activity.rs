@@ -15,7 +15,7 @@ use cairn_sql_catalog::role::{Identity, MONITOR, READ_ALL_STATS};
 use cairn_sql_catalog::schema::Relation;
 use cairn_sql_catalog::spaces::locked_table;
 use cairn_sql_catalog::system::activity::{self, Activity, HeldLock, Locked};
-use cairn_sql_catalog::system::cluster::{ClusterNow, Holdings, SHARES, rows_stored, shares};
+use cairn_sql_catalog::system::cluster::{ReplicaSetContents, ReplicaSetOverview, SHARES, rows_stored, shares};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{LockMode, SeenLock, SpaceId, TxnId};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -319,7 +319,12 @@ fn by_txn(sessions: &[Rc<SessionActivity>]) -> ByTxn {
 
 impl Core {
     /// Takes an activity snapshot as visible to `reader`. It includes `pg_locks` if `locks` is set.
-    fn activity_snapshot(&self, reader: &Identity, locks: bool, others: Option<&[ClusterNow]>) -> ActivitySnapshot {
+    fn activity_snapshot(
+        &self,
+        reader: &Identity,
+        locks: bool,
+        others: Option<&[ReplicaSetOverview]>,
+    ) -> ActivitySnapshot {
         let sessions = self.sessions.all();
         let by_txn = by_txn(&sessions);
         let blockers = sessions.iter().map(|session| (session.process, self.blockers(session, &by_txn)));
@@ -349,7 +354,7 @@ impl Core {
         let visible = || sessions.iter().filter(|session| session.is_visible_to(reader));
         snapshot.rows.insert(activity::TLS, visible().map(tls).collect());
         snapshot.rows.insert(activity::GSS, visible().map(|session| activity::gss(session.process)).collect());
-        let local = ClusterNow { holdings: others.map(|_| self.holdings()), ..self.services.cluster() };
+        let local = ReplicaSetOverview { holdings: others.map(|_| self.holdings()), ..self.services.cluster() };
         snapshot.rows.extend(local.rows(others.unwrap_or_default()));
         if locks {
             let advisory = self.advisory.list_locks();
@@ -360,10 +365,13 @@ impl Core {
     }
 
     /// Returns this replica set's row count and prepared transactions.
-    pub fn holdings(&self) -> Holdings {
+    pub fn holdings(&self) -> ReplicaSetContents {
         let rows = self.databases.borrow().values().map(|it| rows_stored(&it.catalog(), &self.engines)).sum();
         let table = self.prepared.table();
-        Holdings { rows, prepared: table.values().filter(|it| it.promised).map(|it| (it.gid.clone(), it.at)).collect() }
+        ReplicaSetContents {
+            rows,
+            prepared: table.values().filter(|it| it.promised).map(|it| (it.gid.clone(), it.at)).collect(),
+        }
     }
 
     /// Returns the spaces that hold table locks.

@@ -5,10 +5,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::functions::size::SizesThere;
-use cairn_sql_catalog::rights::Privileges;
-use cairn_sql_catalog::shared::{FIRST_DATABASE, Home, Shared};
-use cairn_sql_catalog::system::DatabaseNow;
+use cairn_sql_catalog::shared::{CatalogLocation, FIRST_DATABASE, Shared};
+use cairn_sql_catalog::system::DatabaseActivity;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -22,7 +22,7 @@ pub struct Database {
     /// The database's OID.
     pub oid: Oid,
     /// The spaces that store its catalog and hold its table locks.
-    pub catalog_spaces: Home,
+    pub catalog_spaces: CatalogLocation,
     catalog: RefCell<Arc<Catalog>>,
     /// The number of connected sessions.
     pub(crate) session_count: Cell<i32>,
@@ -145,8 +145,8 @@ impl Core {
     }
 
     /// Returns the current catalog and statistics of every database.
-    pub(crate) fn database_stats(&self) -> Vec<DatabaseNow> {
-        let now = |database: &Rc<Database>| DatabaseNow {
+    pub(crate) fn database_stats(&self) -> Vec<DatabaseActivity> {
+        let now = |database: &Rc<Database>| DatabaseActivity {
             catalog: database.catalog(),
             sessions: database.session_count.get(),
             visits: database.total_sessions.get(),

@@ -21,12 +21,12 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use cairn_base::seam::Clock;
-use cairn_base::{EngineCode, Fate, LogIndex, Timestamp};
+use cairn_base::{CommitOutcome, EngineCode, LogIndex, Timestamp};
 use cairn_sql_analytics::Analytics;
-use cairn_sql_binder::FarTier;
+use cairn_sql_binder::RemoteTier;
 use cairn_sql_catalog::sequence::Sequences;
 use cairn_sql_catalog::shared::Shared;
-use cairn_sql_catalog::system::cluster::ClusterNow;
+use cairn_sql_catalog::system::cluster::ReplicaSetOverview;
 use cairn_sql_catalog::{Catalog, CatalogError, Oid, large_objects, load, prepared, temporary};
 use cairn_sql_short::RowIds;
 use cairn_sql_types::{SqlError, SqlState};
@@ -77,9 +77,9 @@ pub trait Runtime {
         false
     }
     /// Returns the status of this replica set. A standalone instance reports only itself.
-    fn cluster(&self) -> ClusterNow;
+    fn cluster(&self) -> ReplicaSetOverview;
     /// Fetches the status of the other replica sets.
-    fn other_clusters(&self, _: &Rc<Core>) -> LocalFuture<Vec<ClusterNow>> {
+    fn other_clusters(&self, _: &Rc<Core>) -> LocalFuture<Vec<ReplicaSetOverview>> {
         Box::pin(std::future::ready(Vec::new()))
     }
     /// Sleeps for `time`.
@@ -107,7 +107,7 @@ pub struct CoreConfig {
     /// The tier of this core's own tables.
     pub tier: String,
     /// The other tiers that IN TIER may name, with their configured replica sets.
-    pub far_tiers: Vec<FarTier>,
+    pub far_tiers: Vec<RemoteTier>,
     /// The rebalancing weight of each replica set. The default is 1.
     pub weights: Vec<(String, u32)>,
     /// The number of a table's rows that rebalancing moves off a replica set in one batch.
@@ -341,7 +341,7 @@ impl Core {
 
     /// Reports a commit's outcome after the shard has stopped. If it committed, so did all earlier ones. If not, no
     /// later one did.
-    pub fn report_commit_outcome(&self, index: LogIndex, outcome: Fate) {
+    pub fn report_commit_outcome(&self, index: LogIndex, outcome: CommitOutcome) {
         self.waits.report_commit_outcome(index, outcome);
     }
 
@@ -402,7 +402,7 @@ impl Core {
     /// Waits until `index` is durable. Fails with 40003 if the log stops first.
     pub async fn wait_until_durable(&self, index: LogIndex) -> Result<(), SqlError> {
         match self.waits.durable(index).await {
-            Fate::Happened => Ok(()),
+            CommitOutcome::Happened => Ok(()),
             _ => Err(SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, "the transaction log has failed")),
         }
     }

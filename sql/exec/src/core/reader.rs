@@ -18,12 +18,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_base::seam::Clock;
-use cairn_base::{EngineCode, Fate, LogIndex};
+use cairn_base::{CommitOutcome, EngineCode, LogIndex};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_catalog::shared::Shared;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{Look, Shard, Tide};
+use cairn_txn::{ReadWatermark, Shard, SnapshotGuard};
 use rustc_hash::FxHashMap;
 
 use crate::backend::Backend;
@@ -38,7 +38,7 @@ use crate::plan::prepared::Prepared;
 #[derive(Debug)]
 pub struct CatalogSnapshot {
     /// The watermark up to which the engines can be read.
-    pub tide: Arc<Tide>,
+    pub tide: Arc<ReadWatermark>,
     /// The gate of the single-shard fast path.
     pub gate: Arc<FastPathGate>,
     published: Mutex<Catalogs>,
@@ -78,7 +78,7 @@ pub struct FastPathState {
     /// The data that the primary core publishes to this reader core.
     pub catalog_snapshot: Arc<CatalogSnapshot>,
     /// The reader core's current snapshot guard.
-    pub snapshot_guard: Cell<Option<Look>>,
+    pub snapshot_guard: Cell<Option<SnapshotGuard>>,
     /// A fast-path statement has started since this flag was last read.
     pub started: Cell<bool>,
 }
@@ -122,7 +122,7 @@ impl Core {
 
     /// Publishes this core's data to `readers` reader cores.
     pub fn publish_to_readers(&self, readers: usize) -> Arc<CatalogSnapshot> {
-        let watermark = Arc::new(Tide::new(readers));
+        let watermark = Arc::new(ReadWatermark::new(readers));
         let catalog_snapshot = Arc::new(CatalogSnapshot {
             tide: watermark.clone(),
             gate: self.fast_path_gate.clone(),
@@ -137,7 +137,7 @@ impl Core {
     /// Suspends reader cores before a schema change commits.
     pub(crate) fn begin_schema_change(&self) -> Option<SchemaChangeGuard> {
         let catalog_snapshot = self.shared_snapshot.get()?;
-        catalog_snapshot.tide.shut();
+        catalog_snapshot.tide.begin_schema_change();
         Some(SchemaChangeGuard(catalog_snapshot.clone()))
     }
 
@@ -145,7 +145,7 @@ impl Core {
     pub(crate) fn end_schema_change(&self, schema_change: Option<SchemaChangeGuard>) {
         if let Some(SchemaChangeGuard(catalog_snapshot)) = schema_change {
             *catalog_snapshot.lock_catalogs() = self.current_catalogs();
-            catalog_snapshot.tide.open();
+            catalog_snapshot.tide.end_schema_change();
         }
     }
 
@@ -156,10 +156,10 @@ impl Core {
             return;
         };
         let (core, watermark) = (self.clone(), catalog_snapshot.tide.clone());
-        watermark.shut();
+        watermark.begin_schema_change();
         tokio::task::spawn_local(async move {
-            if core.waits.durable(index).await == Fate::Happened {
-                watermark.open();
+            if core.waits.durable(index).await == CommitOutcome::Happened {
+                watermark.end_schema_change();
             }
         });
     }
@@ -200,7 +200,7 @@ impl Core {
 
     /// Sets the snapshot for the reader core's next statement. `schema_changed` means that DDL has committed since the
     /// last one.
-    pub fn set_read_snapshot(&self, guard: Look, schema_changed: bool, catalog_snapshot: &CatalogSnapshot) {
+    pub fn set_read_snapshot(&self, guard: SnapshotGuard, schema_changed: bool, catalog_snapshot: &CatalogSnapshot) {
         if schema_changed {
             self.load_catalogs(&catalog_snapshot.lock_catalogs().clone());
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_sql_binder::FarTier;
+use cairn_sql_binder::RemoteTier;
 use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_catalog::replica_sets::{self, NamedTier, ReplicaSet};
 use cairn_sql_catalog::{CatalogError, Oid};
@@ -33,7 +33,7 @@ pub struct Topology {
     /// The tiers defined with `cairn tier`.
     named: Arc<[NamedTier]>,
     /// All remote tiers with their replica sets, including those from the configuration.
-    pub(crate) tiers: Arc<[FarTier]>,
+    pub(crate) tiers: Arc<[RemoteTier]>,
 }
 
 impl Topology {
@@ -50,11 +50,11 @@ impl Topology {
         // The catalog supplies the setting for tiers that this instance's configuration lacks.
         for name in replica_sets::read_tiers_without_rows(shard, txn)? {
             if tiers.iter().all(|tier| tier.name != name) && formed.iter().any(|set| set.tier == name) {
-                FarTier::among(&mut tiers, &name).keeps_rows = false;
+                RemoteTier::find_or_insert(&mut tiers, &name).keeps_rows = false;
             }
         }
         for tier in &named {
-            FarTier::among(&mut tiers, &tier.name).keeps_rows = tier.keeps_rows;
+            RemoteTier::find_or_insert(&mut tiers, &tier.name).keeps_rows = tier.keeps_rows;
         }
         for set in &formed {
             let name = set.name();
@@ -62,7 +62,7 @@ impl Topology {
             if has_rows(&name) || (is_wanted && (set.leaves || set.is_complete())) {
                 let configured = config.weights.iter().find(|(other, _)| *other == name).map(|(_, weight)| *weight);
                 let weight = if set.leaves { 0 } else { set.weight.or(configured).unwrap_or(1) };
-                FarTier::among(&mut tiers, &set.tier).clusters.push((name.into(), weight));
+                RemoteTier::find_or_insert(&mut tiers, &set.tier).clusters.push((name.into(), weight));
             }
         }
         Ok(Self { formed: formed.into(), named: named.into(), tiers: tiers.into() })
@@ -151,7 +151,7 @@ impl Core {
     }
 
     /// Returns the remote tiers.
-    pub fn remote_tiers(&self) -> Arc<[FarTier]> {
+    pub fn remote_tiers(&self) -> Arc<[RemoteTier]> {
         self.replica_sets.borrow().tiers.clone()
     }
 

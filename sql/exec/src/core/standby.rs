@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use cairn_sql_analytics::Analytics;
 use cairn_sql_catalog::sequence::Sequences;
-use cairn_sql_catalog::shared::{Home, Shared};
+use cairn_sql_catalog::shared::{CatalogLocation, Shared};
 use cairn_sql_catalog::{Oid, load};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Isolation, Shard, Txn};
@@ -33,7 +33,8 @@ impl LoadedMetadata {
     /// Loads the metadata at the transaction's snapshot.
     pub(crate) fn read(config: &CoreConfig, shard: &Shard, txn: &Txn) -> Result<Self, SqlError> {
         let shared = Shared::load(shard, txn).map_err(catalog_error)?;
-        let lock_spaces = std::iter::once(Home::default()).chain(shared.databases.iter().map(|entry| entry.home()));
+        let lock_spaces =
+            std::iter::once(CatalogLocation::default()).chain(shared.databases.iter().map(|entry| entry.home()));
         let catalogs = lock_spaces.map(|home| load::load_from(shard, txn, home).map_err(catalog_error));
         let catalogs = catalogs.collect::<Result<Vec<_>, SqlError>>()?;
         let has_rows = |set_name: &str| catalogs.iter().any(|catalog| catalog.has_rows_on(set_name));

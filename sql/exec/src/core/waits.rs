@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use cairn_base::{Fate, LogIndex};
+use cairn_base::{CommitOutcome, LogIndex};
 use cairn_txn::{Event, Ticket};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
@@ -98,12 +98,12 @@ impl Waits {
     }
 
     /// Waits until `index` is durable, is known to be lost, or has an unknown outcome.
-    pub async fn durable(&self, index: LogIndex) -> Fate {
+    pub async fn durable(&self, index: LogIndex) -> CommitOutcome {
         let wait = IndexWait { state: self.0.clone(), index, level: |state| &mut state.durable, key: None };
         match wait.await {
-            true => Fate::Happened,
-            false if self.0.borrow().first_lost.is_some_and(|lost| index >= lost) => Fate::DidNotHappen,
-            false => Fate::Unknown,
+            true => CommitOutcome::Happened,
+            false if self.0.borrow().first_lost.is_some_and(|lost| index >= lost) => CommitOutcome::DidNotHappen,
+            false => CommitOutcome::Unknown,
         }
     }
 
@@ -120,12 +120,12 @@ impl Waits {
 
     /// Reports a commit's outcome after the shard has stopped. Success also applies to all earlier commits, and any
     /// other outcome to all later ones.
-    pub(crate) fn report_commit_outcome(&self, index: LogIndex, outcome: Fate) {
+    pub(crate) fn report_commit_outcome(&self, index: LogIndex, outcome: CommitOutcome) {
         let mut state = self.0.borrow_mut();
-        if outcome == Fate::Happened {
+        if outcome == CommitOutcome::Happened {
             state.durable.advance(index);
         } else {
-            state.first_lost = Some(index).filter(|_| outcome == Fate::DidNotHappen);
+            state.first_lost = Some(index).filter(|_| outcome == CommitOutcome::DidNotHappen);
             state.durable.end();
         }
     }

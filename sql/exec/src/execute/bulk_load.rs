@@ -37,11 +37,11 @@ pub async fn flush_bulk_load(backend: &mut Backend, deadline: Option<Instant>) -
     let (encoded, going) = encoded.map_err(|error| SqlError::internal(format!("encoding rows failed: {error}")))?;
     let encoded = core.services.lay_by(encoded).await.map_err(SqlError::internal)?;
     // The engines apply one batch while the next one is being built.
-    let (before, spaces) = (active.txn.ahead_index(), active.txn.ahead().to_vec());
+    let (before, spaces) = (active.txn.bulk_load_index(), active.txn.bulk_loaded_spaces().to_vec());
     if !core.with_shard(|shard| shard.is_applied(before)) {
         interrupts::wait_applied(backend, before, &spaces, deadline).await?;
     }
     let active = backend.state.active().expect("a transaction is running");
-    core.with_shard(|shard| shard.go_ahead(&mut active.txn, encoded, going)).map_err(txn_error)?;
+    core.with_shard(|shard| shard.submit_bulk_load(&mut active.txn, encoded, going)).map_err(txn_error)?;
     Ok(())
 }

@@ -61,7 +61,7 @@ impl Backend {
     /// Yields the core to other sessions, then checks for memory shortage, cancellation and the deadline.
     pub async fn yield_and_check(&self, deadline: Option<Instant>) -> Result<(), SqlError> {
         tokio::task::yield_now().await;
-        large::check_shortage()?;
+        large::check_low_memory()?;
         if self.cancel.is_raised() {
             return Err(self.cancel.error());
         }

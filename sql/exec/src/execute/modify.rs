@@ -63,7 +63,7 @@ pub async fn run_write(
     let mut plan = match plan {
         Ok(plan) => plan,
         Err(refused) => {
-            let split = prepared.statement().and_then(Statement::returning_apart).ok_or(refused)?;
+            let split = prepared.statement().and_then(Statement::split_returning).ok_or(refused)?;
             return write_with_returning_query(backend, &prepared, split, params, options, deadline, client).await;
         }
     };
@@ -84,7 +84,7 @@ pub async fn run_write(
         // The output up to this mark is retained when the write resumes.
         let mut retained = begin;
         let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
-            client.rewind(if backend.scratch.goes_on() { retained } else { begin });
+            client.rewind(if backend.scratch.can_resume() { retained } else { begin });
             let attempt = |exec: &mut ExecContext<'_>, context: &EvalContext<'_>| {
                 let mut sink = ClientSink::new(client, context, columns, options.formats, options.rows_max, false);
                 let done = execute_write(&plan, exec, rows, write_options, &mut sink)?;
@@ -231,7 +231,7 @@ pub async fn retry_write_with_rows<T>(
                 if matches!(stop, Stop::Escalate) {
                     prepared.escalation_backoff.start();
                 }
-                backend.scratch.begin_again();
+                backend.scratch.discard_progress();
                 backend.restart_statement()?;
                 return Ok(None);
             }
@@ -260,7 +260,7 @@ pub async fn retry_write_with_rows<T>(
 /// Resolves the condition that stopped a write. Returns `true` if it can resume, and `false` if it was rolled back
 /// entirely.
 async fn resolve_write_stop(backend: &mut Backend, stop: Stop, deadline: Option<Instant>) -> Result<bool, Failure> {
-    if !backend.scratch.goes_on() {
+    if !backend.scratch.can_resume() {
         backend.wait_and_restart(stop, deadline).await?;
         return Ok(false);
     }
@@ -277,7 +277,7 @@ async fn resolve_write_stop(backend: &mut Backend, stop: Stop, deadline: Option<
     if backend.offloaded.calls.has_executed() {
         return Err(nested_calls::replay_diverged_error().into());
     }
-    backend.scratch.begin_again();
+    backend.scratch.discard_progress();
     backend.restart_statement()?;
     Ok(false)
 }
@@ -289,7 +289,7 @@ async fn find_input_rows(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<InputRows, Failure> {
-    let split = if prepared.calls_on_core() { query.calls_apart() } else { None };
+    let split = if prepared.calls_on_core() { query.split_core_calls() } else { None };
     let query = split.as_ref().map_or(query, |split| &split.rows);
     let running = select::start_query(backend, query, prepared, params, deadline).await?;
     let reads = Some((running.reads.clone(), statement_snapshot(backend)));
@@ -340,7 +340,7 @@ fn can_split_write(prepared: &Prepared) -> bool {
     match (&prepared.bound, prepared.statement()) {
         (Some(bound), _) if !bound.flags.on_core => true,
         (_, Some(Statement::Insert(insert))) => match &insert.source {
-            InsertSource::Query(query) => query.calls_apart().is_some(),
+            InsertSource::Query(query) => query.split_core_calls().is_some(),
             InsertSource::Values(_) => false,
         },
         _ => false,

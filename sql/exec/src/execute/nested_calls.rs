@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_types::functions::procedure;
-use cairn_sql_types::large::elsewhere;
+use cairn_sql_types::large::offloaded;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::auth::role_switch::RoleSwitch;
@@ -72,7 +72,7 @@ impl NestedCallLog {
             Some(_) => Err(replay_diverged_error()),
             None => {
                 *self.pending.borrow_mut() = Some(Call { name, args: args.to_vec() });
-                Err(elsewhere())
+                Err(offloaded())
             }
         }
     }

@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::time::Instant;
 
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::large::{Call, elsewhere};
+use cairn_sql_types::large::{Call, offloaded};
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::backend::Backend;
@@ -43,7 +43,7 @@ impl OffloadedCalls {
             return call.run(context);
         }
         *self.pending.borrow_mut() = Some(call);
-        Err(elsewhere())
+        Err(offloaded())
     }
 
     /// Discards the results of a finished time slice, which will not be retried.

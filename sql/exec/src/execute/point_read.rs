@@ -28,7 +28,7 @@ pub fn run_point_read(
 ) -> Option<Completed> {
     let plan = point_read_plan(backend, prepared)?;
     let mut txn = begin_point_read(backend)?;
-    backend.scratch.begin_again();
+    backend.scratch.discard_progress();
     backend.offloaded.clear();
     backend.proof.fresh = false;
     let (mark, columns) = (client.mark(), prepared.columns().unwrap_or(&[]));

@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-use cairn_sql_binder::CallsApart;
+use cairn_sql_binder::SplitCalls;
 use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_short::Stop;
 use cairn_sql_types::Datum;
@@ -39,7 +39,7 @@ pub async fn run_split_query(
             None => Ok(None),
         };
     }
-    let Some(split) = query.calls_apart() else { return Ok(None) };
+    let Some(split) = query.split_core_calls() else { return Ok(None) };
     find_rows_and_call(backend, &split, prepared, params, deadline).await.map(Some)
 }
 
@@ -51,7 +51,7 @@ pub(crate) async fn run_split_query_with_calls(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Option<PendingRows>, Failure> {
-    match prepared.query().and_then(Query::calls_apart).filter(CallsApart::has_calls) {
+    match prepared.query().and_then(Query::split_core_calls).filter(SplitCalls::has_calls) {
         Some(split) => find_rows_and_call(backend, &split, prepared, params, deadline).await.map(Some),
         None => Ok(None),
     }
@@ -59,7 +59,7 @@ pub(crate) async fn run_split_query_with_calls(
 
 async fn find_rows_and_call(
     backend: &mut Backend,
-    split: &CallsApart,
+    split: &SplitCalls,
     prepared: &Prepared,
     params: &[Datum],
     deadline: Option<Instant>,
@@ -73,7 +73,7 @@ async fn find_rows_and_call(
 /// Evaluates the core-only calls for rows that were already found.
 pub(crate) async fn evaluate_core_calls(
     backend: &mut Backend,
-    split: &CallsApart,
+    split: &SplitCalls,
     rows: Vec<Vec<Datum>>,
     prepared: &Prepared,
     params: &[Datum],

@@ -64,7 +64,7 @@ impl<C: Client> RowSink for ClientSink<'_, C> {
             let row = row.to_datums()?;
             self.buffered_bytes += row.iter().map(bytes_of).sum::<usize>();
             if self.can_escalate && self.buffered_bytes > BUFFERED_BYTES_MAX {
-                return Err(large::elsewhere());
+                return Err(large::offloaded());
             }
             buffer_row(&mut self.pending, row)?;
         }
@@ -104,7 +104,7 @@ fn buffer_row(pending: &mut PendingRows, row: Vec<Datum>) -> Result<(), SqlError
         return Err(SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message));
     }
     if pending.rows.len().is_multiple_of(1024) {
-        large::check_shortage()?;
+        large::check_low_memory()?;
     }
     pending.rows.push_back(row);
     Ok(())

@@ -113,7 +113,7 @@ impl Backend {
 
     /// Starts a statement in the running transaction.
     pub fn begin_statement(&mut self) -> Result<(), SqlError> {
-        self.scratch.begin_again();
+        self.scratch.discard_progress();
         self.before_stages = None;
         self.offloaded.clear();
         self.proof.fresh = false;

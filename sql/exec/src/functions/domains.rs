@@ -3,8 +3,9 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use cairn_sql_binder::{BindSettings, Binder, Parameter, rules_of};
+use cairn_sql_binder::{BindSettings, Binder, rules_of};
 use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_parser::Parameter;
 use cairn_sql_short::Condition;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::user::{DomainCheck, UserType};

@@ -83,7 +83,7 @@ impl<'a> LazyFacts<'a> {
     pub(crate) fn snapshot(&self) -> Option<String> {
         // Append the process ID if the snapshot spans other replica sets.
         let process = self.activity.process;
-        let is_shared = self.core.layers.remote.has_exported_snapshot(&self.core, process);
+        let is_shared = self.core.layers.remote.has_exported_snapshot(self.core, process);
         self.modes
             .snapshot
             .map(|snapshot| if is_shared { format!("{snapshot}-{process}") } else { snapshot.to_string() })

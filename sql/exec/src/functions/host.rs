@@ -6,8 +6,8 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use cairn_sql_binder::run_as;
+use cairn_sql_catalog::acl::{Kind, Privileges};
 use cairn_sql_catalog::functions::{self as catalog_functions, FOR_SUPERUSERS, Facts, OWNER};
-use cairn_sql_catalog::rights::{Kind, Privileges};
 use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::{Relation, Sequence};
 use cairn_sql_catalog::sequence::{Exhausted, Position, Sequences};
@@ -361,7 +361,7 @@ impl Host for SessionHost<'_> {
 
     fn grow(&self, bytes: usize) -> Result<(), SqlError> {
         match self.offload_policy {
-            OffloadPolicy::Reject | OffloadPolicy::Offload(_) if bytes > LARGE_BYTES => Err(large::elsewhere()),
+            OffloadPolicy::Reject | OffloadPolicy::Offload(_) if bytes > LARGE_BYTES => Err(large::offloaded()),
             _ => large::check_memory(bytes),
         }
     }
@@ -369,7 +369,7 @@ impl Host for SessionHost<'_> {
     fn compute(&self, context: &EvalContext<'_>, call: large::Call) -> Result<Datum, SqlError> {
         match self.offload_policy {
             OffloadPolicy::Inline => call.run(context),
-            OffloadPolicy::Reject => Err(large::elsewhere()),
+            OffloadPolicy::Reject => Err(large::offloaded()),
             OffloadPolicy::Offload(offloaded) => offloaded.compute(context, call),
         }
     }

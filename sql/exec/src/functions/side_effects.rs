@@ -81,7 +81,7 @@ pub struct SideEffects {
     /// The activity of all sessions at the start of the statement, if the statement reads it.
     pub(crate) activity: Option<Arc<ActivitySnapshot>>,
     /// The status of the other replica sets at that time.
-    pub(crate) replica_sets: Vec<cairn_sql_catalog::system::cluster::ClusterNow>,
+    pub(crate) replica_sets: Vec<cairn_sql_catalog::system::cluster::ReplicaSetOverview>,
     /// The lock waits on other replica sets at that time.
     pub remote_waits: Vec<RemoteWait>,
     has_requests: Arc<AtomicBool>,

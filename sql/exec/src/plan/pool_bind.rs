@@ -6,12 +6,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::files::Files;
-use cairn_sql_binder::{BindSettings, Binder, Parameter, ParsedStatement, parse};
+use cairn_sql_binder::{BindSettings, Binder};
 use cairn_sql_files::{NoFiles, ServerFiles};
+use cairn_sql_parser::files::Files;
+use cairn_sql_parser::{Parameter, ParsedStatement, parse};
 use cairn_sql_short::PlanOptions;
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::large::is_elsewhere;
+use cairn_sql_types::large::is_offloaded;
 use cairn_sql_types::{SqlError, TypeId};
 
 use crate::auth::parameters;
@@ -24,7 +25,7 @@ use crate::transaction::in_doubt;
 /// Binds a statement of a simple query, on the worker pool if it reads files.
 pub async fn bind_simple_async(backend: &mut Backend, statement: &ParsedStatement) -> Result<Rc<Prepared>, SqlError> {
     match prepare::bind_simple(backend, statement) {
-        Err(error) if is_elsewhere(&error) => bind_on_pool(backend, statement, Vec::new(), true).await,
+        Err(error) if is_offloaded(&error) => bind_on_pool(backend, statement, Vec::new(), true).await,
         bound => bound,
     }
 }
@@ -32,7 +33,7 @@ pub async fn bind_simple_async(backend: &mut Backend, statement: &ParsedStatemen
 /// Prepares a single statement, on the worker pool if it reads files.
 pub async fn prepare_async(backend: &mut Backend, text: &str, types: &[TypeId]) -> Result<Rc<Prepared>, SqlError> {
     match prepare::prepare_one(backend, text, types) {
-        Err(error) if is_elsewhere(&error) => prepare_on_pool(backend, text, types).await,
+        Err(error) if is_offloaded(&error) => prepare_on_pool(backend, text, types).await,
         prepared => prepared,
     }
 }

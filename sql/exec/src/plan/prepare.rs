@@ -8,10 +8,11 @@ use std::sync::Arc;
 use cairn_base::SpaceId;
 use cairn_sql_binder::tree::{Expr, Statement};
 use cairn_sql_binder::utility::Utility;
-use cairn_sql_binder::{BindSettings, Binder, Lifted, Parameter, ParsedStatement, lift, parse, with_escapes};
+use cairn_sql_binder::{BindSettings, Binder};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::{Table, View, ViewSource};
+use cairn_sql_parser::{Parameter, Parameterized, ParsedStatement, parameterize, parse, with_escapes};
 use cairn_sql_short::{NotShort, PlanOptions, ShortPlan};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
@@ -74,7 +75,7 @@ pub fn lookup_simple_query(backend: &mut Backend, text: &str) -> Option<Paramete
     if backend.is_failed() {
         return None;
     }
-    match lift(text) {
+    match parameterize(text) {
         Some(lifted) => match prepare_with_literals(backend, &lifted) {
             Some(ready) if ready.prepared.needs_literals => lookup_exact_text(backend, text),
             ready => ready,
@@ -99,7 +100,7 @@ fn needs_literals(backend: &Backend, prepared: &Prepared) -> bool {
 
 /// Prepares a parameterized text. Returns `None` on any error, so that the caller binds the original text and
 /// reports the error against that.
-fn prepare_with_literals(backend: &mut Backend, lifted: &Lifted) -> Option<ParameterizedStatement> {
+fn prepare_with_literals(backend: &mut Backend, lifted: &Parameterized) -> Option<ParameterizedStatement> {
     let prepared = prepare_parameterized(backend, lifted).ok()?;
     let literals = lifted.literals.iter().zip(prepared.params());
     let params =
@@ -107,7 +108,7 @@ fn prepare_with_literals(backend: &mut Backend, lifted: &Lifted) -> Option<Param
     Some(ParameterizedStatement { prepared: prepared.clone(), params: params.ok()? })
 }
 
-fn prepare_parameterized(backend: &mut Backend, lifted: &Lifted) -> Result<Rc<Prepared>, SqlError> {
+fn prepare_parameterized(backend: &mut Backend, lifted: &Parameterized) -> Result<Rc<Prepared>, SqlError> {
     let key = plan_cache_key(backend, &lifted.text, &[], &lifted.kinds());
     if let Some(prepared) = cached_plan(backend, &key) {
         return Ok(prepared);

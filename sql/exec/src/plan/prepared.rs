@@ -7,10 +7,11 @@ use std::sync::Arc;
 use cairn_sql_analytics::{Measured, PreparedQuery};
 use cairn_sql_binder::tree::{ConflictAction, OutputColumn, Query, Statement};
 use cairn_sql_binder::utility::{CopySource, DatabaseCommand, Discard, Utility};
-use cairn_sql_binder::{Bound, Lifted, Notice, TableUse};
+use cairn_sql_binder::{Bound, TableUse};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_parser::{Notice, Parameterized};
 use cairn_sql_router::route::FastPathStatement;
 use cairn_sql_short::{NotShort, ShortPlan};
 use cairn_sql_types::Type;
@@ -34,7 +35,7 @@ pub struct Prepared {
     /// The formats under which its literals were read, if their values depend on them.
     literal_formats: Option<u64>,
     /// The literals that were replaced by parameters.
-    pub(crate) parameterized: Option<Rc<Lifted>>,
+    pub(crate) parameterized: Option<Rc<Parameterized>>,
     /// Whether its literals must stay in the text: see `needs_literals`.
     pub(crate) needs_literals: bool,
     /// Whether it is a fragment of a running statement, which cannot be rebound: see `statement_fragment`.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::OutputColumn;
-use cairn_sql_types::large::is_elsewhere;
+use cairn_sql_types::large::is_offloaded;
 use cairn_sql_types::{SqlError, TypeId};
 
 use crate::backend::Backend;
@@ -24,7 +24,7 @@ const REVALIDATE: &str = "RevalidateCachedQuery";
 /// parameterized literals have changed.
 pub async fn rebind(backend: &mut Backend, prepared: &Prepared) -> Result<Rc<Prepared>, SqlError> {
     let again = match prepare::prepare_again(backend, prepared) {
-        Err(error) if is_elsewhere(&error) => {
+        Err(error) if is_offloaded(&error) => {
             Box::pin(pool_bind::prepare_on_pool(backend, &prepared.text, &params_of(prepared))).await?
         }
         // The error would refer to the parameterized text, which the client did not write.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cairn_base::{Fate, LogIndex};
+use cairn_base::{CommitOutcome, LogIndex};
 use cairn_sql_binder::TableUse;
 use cairn_sql_binder::utility::{IsolationLevel, TransactionModes};
 use cairn_sql_catalog::{Catalog, Oid};
@@ -418,12 +418,12 @@ pub async fn wait_durable(backend: &mut Backend, index: LogIndex) -> Result<(), 
     }
     backend.last_commit = backend.last_commit.max(index);
     match backend.core.waits.durable(index).await {
-        Fate::Happened => Ok(()),
-        Fate::DidNotHappen => {
+        CommitOutcome::Happened => Ok(()),
+        CommitOutcome::DidNotHappen => {
             let message = "could not commit because the leader changed before the transaction was replicated";
             Err(serialization_failure(message))
         }
-        Fate::Unknown => {
+        CommitOutcome::Unknown => {
             let mut error = SqlError::new(
                 SqlState::STATEMENT_COMPLETION_UNKNOWN,
                 "transaction outcome is unknown because the log failed during commit",

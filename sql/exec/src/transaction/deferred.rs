@@ -44,7 +44,7 @@ pub async fn check_pending_constraints(
     while let Some(due) = backend.state.active_ref().and_then(|active| active.deferrals.next_due(at_end)) {
         while !try_check_constraint(backend, &due, deadline).await? {}
         if let Some(active) = backend.state.active() {
-            active.deferrals.settled(&due);
+            active.deferrals.mark_checked(&due);
         }
     }
     Ok(())
@@ -77,7 +77,9 @@ async fn try_check_constraint(backend: &mut Backend, due: &Due, deadline: Option
 /// Fails with 55006 if DDL would change a table that has pending constraint checks.
 pub fn check_no_pending_constraints(backend: &Backend, command: &str, table: &Table) -> Result<(), SqlError> {
     match backend.state.active_ref() {
-        Some(active) if active.deferrals.concern(table.oid) || backend.remote.has_deferred_checks(backend, table) => {
+        Some(active)
+            if active.deferrals.has_pending(table.oid) || backend.remote.has_deferred_checks(backend, table) =>
+        {
             Err(SqlError::new(
                 SqlState::OBJECT_IN_USE,
                 format!("cannot {command} \"{}\" because it has pending trigger events", table.name),

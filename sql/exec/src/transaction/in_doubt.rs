@@ -10,7 +10,7 @@ use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_catalog::prepared;
 use cairn_sql_types::SqlError;
-use cairn_sql_types::large::elsewhere;
+use cairn_sql_types::large::offloaded;
 use tokio::sync::Notify;
 
 use crate::backend::Backend;
@@ -74,7 +74,7 @@ fn has_in_doubt_ddl(backend: &Backend) -> bool {
 /// Handles a binding error. If in-doubt DDL could make the statement valid, returns the signal to call
 /// `wait_for_in_doubt_ddl` and bind again.
 pub(crate) fn retry_if_ddl_in_doubt(backend: &Backend, error: SqlError) -> SqlError {
-    if has_in_doubt_ddl(backend) { elsewhere() } else { error }
+    if has_in_doubt_ddl(backend) { offloaded() } else { error }
 }
 
 /// Returns whether a statement skips an object because of IF EXISTS or IF NOT EXISTS while DDL is in doubt.

@@ -472,7 +472,7 @@ async fn wait_for_prepared_outcome(
         return Err(SqlError::internal("state of a commit that waits for a prepared transaction is missing"));
     };
     match locks::wait_for_lock(backend, ticket, deadline).await {
-        Ok(()) => Ok(core.with_shard(|shard| shard.go_on(unfinished))),
+        Ok(()) => Ok(core.with_shard(|shard| shard.resume_commit(unfinished))),
         Err(error) => {
             core.with_shard(|shard| shard.abort(unfinished.into_txn()));
             Err(error)
