@@ -2,7 +2,7 @@
 
 use cairn_base::SpaceId;
 
-/// An engine's failure. None of them leaves a batch half applied.
+/// An engine error. No error leaves a batch partially applied.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
     /// The space was never created or was dropped.
@@ -23,7 +23,7 @@ pub enum EngineError {
     /// An I/O error.
     #[error("{context}: {source}")]
     Io {
-        /// What was being done: verb and object.
+        /// The operation that failed, as a verb and its object.
         context: String,
         /// The OS error.
         #[source]
@@ -32,7 +32,7 @@ pub enum EngineError {
     /// The disk is full. Nothing was changed, and the same call can succeed when there is space again.
     #[error("{context}: {message}")]
     NoSpace {
-        /// What was being done: verb and object.
+        /// The operation that failed, as a verb and its object.
         context: String,
         /// The error message of the OS or the library.
         message: String,
@@ -40,7 +40,7 @@ pub enum EngineError {
     /// The engine's library returned an error.
     #[error("{context}: {message}")]
     Library {
-        /// What was being done: verb and object.
+        /// The operation that failed, as a verb and its object.
         context: String,
         /// The library's error message.
         message: String,
@@ -48,7 +48,7 @@ pub enum EngineError {
 }
 
 impl EngineError {
-    /// An I/O error with what was being done.
+    /// Wraps an I/O error with a description of the failed operation.
     pub fn io(context: impl Into<String>, source: std::io::Error) -> Self {
         Self::Io { context: context.into(), source }
     }

@@ -42,7 +42,7 @@ pub use error::EngineError;
 pub use op::{Op, SpaceOptions, Stamp};
 pub use range::{Direction, KeyRange};
 
-/// A storage engine. See the crate documentation for the contract and its picture.
+/// A storage engine. See the crate documentation for the contract and a diagram.
 pub trait Engine: Send + Sync + fmt::Debug {
     /// Checks the settings for a later [`Op::CreateSpace`]. Called when the statement runs, so that an invalid `WITH
     /// (...)` is rejected before it reaches the log.
@@ -54,11 +54,11 @@ pub trait Engine: Send + Sync + fmt::Debug {
     /// [`EngineError::NoSpace`] from an engine with `slow_apply`, where the batch is retried until it fits.
     fn apply(&self, ops: &[Op<'_>], stamp: Stamp) -> Result<(), EngineError>;
 
-    /// Reads the version of `key` visible at `at`. On `Ok(true)` the row's bytes have been appended to `out`; on
-    /// `Ok(false)` (no such key, or deleted) and on an error `out` is as it was.
+    /// Reads the version of `key` visible at `at`. On `Ok(true)` the row's bytes have been appended to `out`. On
+    /// `Ok(false)` (the key is missing or deleted) and on an error, `out` is unchanged.
     fn get(&self, space: SpaceId, key: &[u8], at: Timestamp, out: &mut Vec<u8>) -> Result<bool, EngineError>;
 
-    /// Opens a cursor over the rows of `range` visible at `at`, in key order or against it.
+    /// Opens a cursor over the rows of `range` visible at `at`, in ascending or descending key order.
     fn scan<'a>(
         &'a self,
         space: SpaceId,
@@ -93,13 +93,14 @@ pub trait Engine: Send + Sync + fmt::Debug {
     fn capabilities(&self) -> Capabilities<'_>;
 }
 
-/// A position in a scan. Lending: an entry is valid until the next call.
+/// A scan cursor. An entry borrows from the cursor and is valid until the next call.
 pub trait Cursor {
-    /// The next row in the cursor's direction, or `None` at the end of the range. After an error the cursor is dead.
+    /// Returns the next row in the cursor's direction, or `None` at the end of the range. The cursor is unusable after
+    /// an error.
     fn next(&mut self) -> Result<Option<Entry<'_>>, EngineError>;
 }
 
-/// One row under a cursor.
+/// A row returned by a cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry<'a> {
     /// The key's bytes.
@@ -108,7 +109,7 @@ pub struct Entry<'a> {
     pub value: &'a [u8],
 }
 
-/// A point in the log with the timestamp that its record carried.
+/// A log position and the commit timestamp of its record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Persisted {
     /// Last log index covered.
@@ -163,10 +164,10 @@ impl fmt::Debug for Capabilities<'_> {
 /// [`EngineError::NotResident`] if the data is not in memory. The caller then runs the blocking read on a reader pool,
 /// which loads the blocks, and retries.
 pub trait ResidentRead: Send + Sync {
-    /// [`Engine::get`] from memory only.
+    /// Like [`Engine::get`], but reads only from memory.
     fn get_resident(&self, space: SpaceId, key: &[u8], at: Timestamp, out: &mut Vec<u8>) -> Result<bool, EngineError>;
 
-    /// [`Engine::scan`] from memory only; the cursor's `next` may answer [`EngineError::NotResident`].
+    /// Like [`Engine::scan`], but reads only from memory. The cursor's `next` may return [`EngineError::NotResident`].
     fn scan_resident<'a>(
         &'a self,
         space: SpaceId,
@@ -187,14 +188,14 @@ pub trait Admission: Send + Sync {
 pub enum Admit {
     /// The write is admitted.
     Yes,
-    /// The engine is behind: ask again after it has applied more.
+    /// The engine is lagging. The caller retries after the engine has applied more batches.
     Later,
     /// The engine's disk is full: refuse the write (SQLSTATE 53100), deletes too, until there is space.
     NoSpace {
-        /// What cannot grow, for the message: "vinyl tables".
+        /// The objects that cannot grow, as named in the error message, for example "vinyl tables".
         what: &'static str,
     },
-    /// The engine's limit is reached: refuse the write (SQLSTATE 53200) until something was deleted and collected.
+    /// The engine's limit is reached: refuse the write (SQLSTATE 53200) until rows are deleted and garbage-collected.
     Full {
         /// Bytes in use.
         used: u64,

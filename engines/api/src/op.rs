@@ -1,4 +1,4 @@
-//! One committed change, and the stamp under which a batch of them becomes visible.
+//! The operations of a committed batch, and the batch's timestamp and log index.
 
 use cairn_base::{LogIndex, SpaceId, Timestamp};
 
@@ -17,7 +17,7 @@ pub enum Op<'a> {
         /// The space to drop.
         space: SpaceId,
     },
-    /// A key gets a new version.
+    /// Writes a new version of a key.
     Put {
         /// The space of the key.
         space: SpaceId,
@@ -26,7 +26,7 @@ pub enum Op<'a> {
         /// Row bytes, opaque to the engine; may be empty.
         value: &'a [u8],
     },
-    /// A key gets a tombstone. Deleting a key that does not exist is no error.
+    /// Writes a tombstone for a key. Deleting a missing key is not an error.
     Delete {
         /// The space of the key.
         space: SpaceId,
@@ -36,7 +36,7 @@ pub enum Op<'a> {
 }
 
 impl Op<'_> {
-    /// The space that this operation touches.
+    /// Returns the space that this operation touches.
     pub fn space(&self) -> SpaceId {
         match self {
             Op::CreateSpace { space, .. } | Op::DropSpace { space } => *space,

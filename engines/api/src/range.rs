@@ -5,9 +5,9 @@ use std::ops::Bound;
 /// A borrowed range of keys, compared as bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyRange<'a> {
-    /// Lower end.
+    /// The lower bound.
     pub start: Bound<&'a [u8]>,
-    /// Upper end.
+    /// The upper bound.
     pub end: Bound<&'a [u8]>,
 }
 
@@ -15,7 +15,7 @@ impl<'a> KeyRange<'a> {
     /// Every key.
     pub const ALL: Self = Self { start: Bound::Unbounded, end: Bound::Unbounded };
 
-    /// Keys from `start` on.
+    /// Returns the range of all keys at or above `start`.
     pub fn from(start: &'a [u8]) -> Self {
         Self { start: Bound::Included(start), end: Bound::Unbounded }
     }
@@ -36,7 +36,7 @@ impl<'a> KeyRange<'a> {
     }
 }
 
-/// Which way a cursor walks.
+/// The direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// In key order.

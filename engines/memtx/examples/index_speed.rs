@@ -46,7 +46,7 @@ fn shuffled(keys: &[Vec<u8>]) -> Vec<Vec<u8>> {
     keys
 }
 
-/// Nanoseconds of CPU that this thread has used, or else of wall time since `epoch`.
+/// Returns this thread's CPU time in nanoseconds or, if that is unavailable, the wall time since `epoch`.
 fn nanos(epoch: Instant) -> f64 {
     let told = std::fs::read_to_string("/proc/thread-self/schedstat").ok();
     let spent = told.and_then(|text| text.split_whitespace().next()?.parse().ok());
@@ -60,7 +60,7 @@ fn time(operations: usize, round: impl FnOnce()) -> f64 {
     (nanos(epoch) - start) / operations as f64
 }
 
-/// Minimum nanoseconds per operation.
+/// Returns the nanoseconds per operation of the fastest round.
 fn measure(operations: usize, mut round: impl FnMut()) -> f64 {
     (0..ROUNDS).map(|_| time(operations, &mut round)).fold(f64::INFINITY, f64::min)
 }

@@ -10,7 +10,7 @@ use crate::writer::{Snapshot, Writer};
 /// The engine's checkpoint files and the log position that the newest one covers.
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
-    /// Held for the whole of a checkpoint.
+    /// Held for the duration of a checkpoint.
     store: Mutex<CheckpointStore>,
     /// Locked only to copy the value, so that reading it never waits for a running checkpoint.
     done: Mutex<Done>,
@@ -23,7 +23,7 @@ struct Done {
 }
 
 impl Checkpoints {
-    /// Starts with what the directory holds.
+    /// Initializes the state from the newest checkpoint in `store`.
     pub(crate) fn new(store: CheckpointStore) -> Self {
         let done = Mutex::new(Done::of(&store));
         Self { store: Mutex::new(store), done }
@@ -72,7 +72,8 @@ impl Done {
     }
 }
 
-/// A snapshot whose versions are kept until this is dropped, also by an error or a panic on the way.
+/// A snapshot whose versions are protected from garbage collection until this guard is dropped, including on an error
+/// or a panic.
 struct PinnedSnapshot<'a> {
     writer: &'a Mutex<Writer>,
     snapshot: Snapshot,

@@ -10,14 +10,15 @@ pub struct MemtxConfig {
 }
 
 impl MemtxConfig {
-    /// Smallest sensible `memory_bytes_max`: 1 MiB.
+    /// The smallest allowed `memory_bytes_max`: 1 MiB.
     pub const MEMORY_BYTES_MIN: u64 = 1 << 20;
-    /// The part of the limit kept free for writes that were admitted before but not applied yet: one sixteenth.
+    /// The fraction of the limit that is reserved for writes that are admitted but not yet applied: one sixteenth.
     const MARGIN_PART: u64 = 16;
-    /// The margin's upper end: 64 MiB.
+    /// The maximum size of that margin: 64 MiB.
     const MARGIN_BYTES_MAX: u64 = 64 << 20;
 
-    /// Bytes at which writes are refused: the limit less a margin for what is already on its way. `None`: never.
+    /// Returns the memory usage above which writes are rejected: the limit minus the margin for writes in flight.
+    /// Returns `None` if there is no limit.
     pub(crate) fn refuse_above(&self) -> Option<u64> {
         self.memory_bytes_max.map(|limit| limit - (limit / Self::MARGIN_PART).min(Self::MARGIN_BYTES_MAX))
     }

@@ -21,20 +21,20 @@ use crate::sync::{Arc, Guard, pin};
 
 /// Rows copied in the first round.
 const ROUND_ROWS_MIN: usize = 4;
-/// How many times more rows each further round copies.
+/// The factor by which the row limit grows with each round.
 const ROUND_GROWTH: usize = 3;
-/// Rows copied in a round at most.
+/// The maximum number of rows copied per round.
 const ROUND_ROWS_MAX: usize = 256;
 /// A round ends when it has copied this many bytes.
 const ROUND_BYTES_MAX: usize = 64 << 10;
-/// A round ends when it has passed this many keys, visible or not: bounds the time of one pin.
+/// The maximum number of keys, visible or not, that a round examines. This bounds how long the epoch stays pinned.
 const ROUND_KEYS_MAX: usize = 4096;
-/// Room for the first round's bytes, so that small rows need one allocation.
+/// The initial buffer capacity, chosen so that a first round of small rows needs one allocation.
 const BUFFER_BYTES_MIN: usize = 256;
 /// The number of leaves that a walk finds and prefetches before reading them. Reading each one immediately would stall
 /// on memory for every row. Only the first of a group stalls, so groups are large.
 pub(crate) const GROUP_KEYS_MAX: usize = 64;
-/// Bytes of the two lengths before a row in the buffer.
+/// The size of the two length fields that precede each row in the buffer.
 const LENGTHS_BYTES: usize = size_of::<u64>();
 
 /// Newest versions of consecutive keys.
@@ -46,13 +46,13 @@ pub(crate) struct SpaceCursor {
     space: Arc<Space>,
     at: Timestamp,
     direction: Direction,
-    /// Where the next round starts: after the last key visited.
+    /// The start bound of the next round, which follows the last key visited.
     from: Bound<Vec<u8>>,
-    /// Where the scan ends.
+    /// The end bound of the scan.
     to: Bound<Vec<u8>>,
-    /// Rows of this round, copied.
+    /// The rows copied in the current round.
     buffer: Vec<u8>,
-    /// Where the next row to give out begins in the buffer.
+    /// The offset in the buffer of the next row to return.
     position: usize,
     round_rows: usize,
     /// Whether the range has no rows after those in the buffer.
@@ -60,7 +60,7 @@ pub(crate) struct SpaceCursor {
 }
 
 impl SpaceCursor {
-    /// A cursor before the first row in `direction`.
+    /// Creates a cursor that is positioned before the first row in `direction`.
     pub(crate) fn new(space: Arc<Space>, range: KeyRange<'_>, at: Timestamp, direction: Direction) -> Self {
         let (from, to) = match direction {
             Direction::Forward => (range.start, range.end),
@@ -79,7 +79,7 @@ impl SpaceCursor {
         }
     }
 
-    /// Copies the next rows. Wait-free: bounded by the round's limits, whatever the writer does.
+    /// Copies the next rows. Wait-free: the round's limits bound the work, regardless of concurrent writes.
     fn fill(&mut self, guard: &Guard) {
         self.buffer.clear();
         self.position = 0;
@@ -90,7 +90,7 @@ impl SpaceCursor {
         self.round_rows = (self.round_rows * ROUND_GROWTH).min(ROUND_ROWS_MAX);
     }
 
-    /// Copies one round's rows and returns the last key passed.
+    /// Copies one round's rows and returns the last key examined.
     fn copy_round<'g>(&mut self, walk: &mut Walk<'g>) -> Option<&'g [u8]> {
         let mut last = None;
         let (mut rows, mut keys) = (0, 0);

@@ -29,15 +29,15 @@ struct Page {
 }
 
 impl Directory {
-    /// Bytes that one page of space numbers takes.
+    /// The size of one directory page in bytes.
     pub(crate) const PAGE_BYTES: usize = size_of::<Page>();
 
-    /// A directory without spaces.
+    /// Creates an empty directory.
     pub(crate) fn new() -> Self {
         Self { pages: (0..PAGES).map(|_| OnceLock::new()).collect() }
     }
 
-    /// The space with this id, for as long as the guard is held. Wait-free.
+    /// Returns the space with this id. The reference is valid while the guard is held. Wait-free.
     #[inline]
     pub(crate) fn find<'g>(&self, id: SpaceId, _guard: &'g Guard) -> Option<&'g Space> {
         let raw = self.slot(id)?.load(Ordering::Acquire);
@@ -47,7 +47,7 @@ impl Directory {
         (space.id == id).then_some(space)
     }
 
-    /// A counted reference to the space, to be kept without a guard.
+    /// Returns a counted reference to the space, which remains valid without a guard.
     pub(crate) fn share(&self, id: SpaceId, guard: &Guard) -> Option<Arc<Space>> {
         let raw: *const Space = self.find(id, guard)?;
         // SAFETY: `raw` came from `Arc::into_raw` through the slot, and the slot's reference is not released while the
@@ -83,7 +83,7 @@ impl Directory {
         unsafe { guard.defer_unchecked(move || count.release()) };
     }
 
-    /// All spaces, by id.
+    /// Returns all spaces, sorted by id.
     pub(crate) fn share_all(&self, guard: &Guard) -> Vec<Arc<Space>> {
         let pages = self.pages.iter().filter_map(OnceLock::get);
         let raws = pages.flat_map(|page| &page.slots).map(|slot| slot.load(Ordering::Acquire));
@@ -100,7 +100,7 @@ impl Directory {
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        // SAFETY: `&mut self`: no reader and no writer is left.
+        // SAFETY: `&mut self` proves that no reader and no writer remains.
         let guard = unsafe { unprotected() };
         for space in self.share_all(guard) {
             self.remove(space.id, guard);
@@ -117,12 +117,13 @@ impl Page {
 /// The counted reference that a slot held.
 struct SlotCount(*const Space);
 
-// SAFETY: it stands for an `Arc<Space>`, and Space is Send and Sync.
+// SAFETY: the value represents an `Arc<Space>`, and Space is Send and Sync.
 unsafe impl Send for SlotCount {}
 
 impl SlotCount {
     fn release(self) {
-        // SAFETY: the pointer came from `Arc::into_raw` in `insert`, and the slot forgot it when this value was made.
+        // SAFETY: the pointer came from `Arc::into_raw` in `insert`, and the slot was cleared when this value was
+        // created.
         drop(unsafe { Arc::from_raw(self.0) });
     }
 }

@@ -19,17 +19,17 @@ use crate::space::Space;
 use crate::sync::{Arc, Mutex, lock, pin};
 use crate::writer::Writer;
 
-/// The code of memtx in every [`SpaceId`].
+/// The engine code of memtx, which is part of each of its [`SpaceId`]s.
 pub const MEMTX_CODE: EngineCode = EngineCode(1);
 
-/// The RAM engine. See the crate documentation.
+/// The in-memory engine. See the crate documentation.
 pub struct Memtx {
     config: MemtxConfig,
     directory: Directory,
     ledger: Arc<Ledger>,
-    /// The write side: `apply`, `collect` and the start and end of a checkpoint. Readers never come here.
+    /// The writer's state, locked by `apply`, `collect` and the start and end of a checkpoint. Readers never lock it.
     writer: Mutex<Writer>,
-    /// `None`: memory only.
+    /// The checkpoint files, or `None` for a memory-only engine.
     checkpoints: Option<Checkpoints>,
 }
 

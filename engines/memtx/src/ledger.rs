@@ -8,7 +8,7 @@ use crate::sync::{AtomicU64, Ordering};
 /// The counters of one space. Only the writer changes them, and any thread can read them.
 #[derive(Debug, Default)]
 pub(crate) struct SpaceCounts {
-    /// Keys whose newest version is a row.
+    /// The number of keys whose newest version is not a tombstone.
     pub(crate) rows: Count,
     /// Versions reachable from the tree, tombstones included.
     pub(crate) versions: Count,
@@ -19,13 +19,13 @@ pub(crate) struct SpaceCounts {
 }
 
 impl SpaceCounts {
-    /// Bytes of nodes and versions.
+    /// Returns the total size of the nodes and versions in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.version_bytes.get() + self.node_bytes.get()
     }
 }
 
-/// A number with one writer and many readers: plain loads and stores, no read-modify-write.
+/// A counter with one writer and many readers. It uses plain loads and stores, without read-modify-write operations.
 #[derive(Debug, Default)]
 pub(crate) struct Count(AtomicU64);
 
@@ -35,12 +35,12 @@ impl Count {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Writer only.
+    /// Writer only: increases the counter.
     pub(crate) fn add(&self, amount: u64) {
         self.0.store(self.get() + amount, Ordering::Relaxed);
     }
 
-    /// Writer only.
+    /// Writer only: decreases the counter.
     pub(crate) fn subtract(&self, amount: u64) {
         let value = self.get();
         debug_assert!(value >= amount, "count {value} cannot fall by {amount}");
@@ -48,7 +48,7 @@ impl Count {
     }
 }
 
-/// Bytes of the whole engine.
+/// The memory usage counters of the whole engine.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     taken: AtomicU64,
@@ -56,19 +56,19 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// Bytes allocated now, those that wait for readers included.
+    /// Returns the bytes currently allocated, including retired memory that readers may still use.
     pub(crate) fn used(&self) -> u64 {
         // Load `given_back` first: memory is freed after it is allocated, so the difference cannot be negative.
         let given_back = self.given_back.load(Ordering::Acquire);
         self.taken.load(Ordering::Relaxed).saturating_sub(given_back)
     }
 
-    /// Bytes were allocated.
+    /// Records an allocation.
     pub(crate) fn take(&self, bytes: usize) {
         self.taken.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Bytes were freed. Any thread.
+    /// Records a deallocation. Any thread may call it.
     pub(crate) fn give_back(&self, bytes: usize) {
         self.given_back.fetch_add(bytes as u64, Ordering::Release);
     }

@@ -19,10 +19,10 @@ use crate::sync::{Arc, Guard, Mutex, lock, pin};
 /// Allocations freed after each change, which is more than a change retires.
 const FREE_STEPS: usize = 4;
 
-/// One tree with its garbage.
+/// A standalone tree and its retired allocations.
 pub struct TreeAlone {
     space: Space,
-    /// Behind a lock as in the engine, whose readers share what the writer owns.
+    /// Protected by a mutex as in the engine, where the writer's state is part of a value shared with readers.
     retire_list: Mutex<RetireList>,
     at: Timestamp,
 }
@@ -37,7 +37,7 @@ impl Default for TreeAlone {
 }
 
 impl TreeAlone {
-    /// Puts a row under a key, in place of the one that is there.
+    /// Inserts a row, replacing any existing row with that key.
     pub fn insert(&mut self, key: &[u8], row: &[u8]) {
         self.at = Timestamp(self.at.0 + 1);
         let guard = pin();

@@ -14,7 +14,7 @@ pub(crate) struct RecentBatches {
 }
 
 impl RecentBatches {
-    /// A batch has been applied.
+    /// Records the commit timestamp of an applied batch.
     pub(crate) fn applied(&mut self, at: Timestamp) {
         if self.last.len() == BATCHES {
             self.last.pop_front();

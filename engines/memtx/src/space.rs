@@ -1,4 +1,4 @@
-//! One space: its tree, its counters, its settings.
+//! A space, which consists of a tree, counters and settings.
 
 use std::fmt;
 
@@ -8,7 +8,8 @@ use crate::art::{Tree, TreeReclaimer};
 use crate::ledger::{Ledger, SpaceCounts};
 use crate::sync::{Arc, unprotected};
 
-/// An ordered map from keys to rows. Dropping it frees its tree in one go; [`Self::into_reclaimer`] does it in steps.
+/// An ordered map from keys to rows. Dropping it frees the whole tree at once, and [`Self::into_reclaimer`] frees it
+/// incrementally.
 pub(crate) struct Space {
     pub(crate) id: SpaceId,
     pub(crate) options: SpaceOptions,
@@ -18,7 +19,7 @@ pub(crate) struct Space {
 }
 
 impl Space {
-    /// An empty space that reports what it frees to `ledger`.
+    /// Creates an empty space that reports freed memory to `ledger`.
     pub(crate) fn new(id: SpaceId, options: SpaceOptions, ledger: Arc<Ledger>) -> Self {
         Self { id, options, tree: Tree::new(), counts: SpaceCounts::default(), ledger }
     }

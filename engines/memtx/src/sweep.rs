@@ -17,15 +17,15 @@ use cairn_engine_api::{SpaceId, Timestamp};
 use crate::ledger::Ledger;
 use crate::sync::Arc;
 
-/// Bytes of a block, unless one key is longer.
+/// The size of a block in bytes. A longer key gets a larger block.
 const BLOCK_BYTES: usize = 64 << 10;
-/// Bytes in front of a key.
+/// The size of the header that precedes each key.
 const HEADER_BYTES: usize = 16;
 
 /// A key with a tombstone or with more than one version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Dirty<'q> {
-    /// Collectible once the watermark has come this far.
+    /// The watermark at which the key becomes collectible.
     ready_at: Timestamp,
     pub(crate) space: SpaceId,
     pub(crate) key: &'q [u8],
@@ -37,20 +37,20 @@ pub(crate) struct Dirty<'q> {
 pub(crate) struct DirtyQueue {
     /// No block is empty, unless it is the only one.
     blocks: VecDeque<Vec<u8>>,
-    /// Bytes of the first block that were taken out.
+    /// The number of bytes already consumed from the first block.
     taken: usize,
-    /// When the last key becomes collectible.
+    /// The watermark at which the last key becomes collectible.
     last_ready_at: Timestamp,
     ledger: Arc<Ledger>,
 }
 
 impl DirtyQueue {
-    /// An empty queue that reports the bytes of its keys to `ledger`.
+    /// Creates an empty queue that reports the bytes of its keys to `ledger`.
     pub(crate) fn new(ledger: Arc<Ledger>) -> Self {
         Self { blocks: VecDeque::new(), taken: 0, last_ready_at: Timestamp::ZERO, ledger }
     }
 
-    /// Remembers a key that is collectible once the watermark has come to `ready_at`.
+    /// Queues a key that becomes collectible when the watermark reaches `ready_at`.
     pub(crate) fn push(&mut self, ready_at: Timestamp, space: SpaceId, key: &[u8]) {
         self.last_ready_at = self.last_ready_at.max(ready_at);
         let mut header = [0; HEADER_BYTES];
@@ -67,14 +67,14 @@ impl DirtyQueue {
         self.ledger.take(bytes);
     }
 
-    /// An empty block at the end with room for so many bytes.
+    /// Appends an empty block with capacity for at least `bytes`.
     #[cold]
     fn next_block(&mut self, bytes: usize) -> &mut Vec<u8> {
         self.blocks.pop_back_if(|block| block.is_empty());
         self.blocks.push_back_mut(Vec::with_capacity(bytes.max(BLOCK_BYTES)))
     }
 
-    /// The next key, if it is collectible at `watermark`.
+    /// Returns the next key, if it is collectible at `watermark`.
     pub(crate) fn first_ready(&self, watermark: Timestamp) -> Option<Dirty<'_>> {
         let (ready_at, rest) = self.blocks.front()?[self.taken..].split_first_chunk()?;
         let (space, rest) = rest.split_first_chunk()?;
@@ -125,7 +125,7 @@ mod tests {
         (DirtyQueue::new(Arc::clone(&ledger)), ledger)
     }
 
-    /// Takes the first key out, which must be ready.
+    /// Removes and returns the first key, which must be collectible.
     fn pop(queue: &mut DirtyQueue, watermark: u64) -> Vec<u8> {
         let dirty = queue.first_ready(Timestamp(watermark)).expect("it is ready");
         assert_eq!(dirty.space, SPACE);

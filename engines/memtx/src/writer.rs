@@ -13,26 +13,27 @@ use crate::space::Space;
 use crate::sweep::DirtyQueue;
 use crate::sync::{Arc, Guard, pin};
 
-/// Operations applied under one pin, so that a huge batch does not hold freed memory back.
+/// The number of operations applied per epoch pin, so that a huge batch does not delay memory reclamation.
 const OPS_PER_PIN: usize = 256;
-/// Keys that one call of [`Writer::collect`] sweeps at most.
+/// The maximum number of keys that one call of [`Writer::collect`] sweeps.
 const SWEEP_KEYS_MAX: usize = 2048;
 /// Keys swept per applied operation. It exceeds the garbage that one operation creates, so garbage stays bounded
 /// however rarely `collect` is called. These keys were written recently and are still in the CPU cache.
 const SWEEP_KEYS_PER_OP: usize = 2;
-/// Allocations of dropped spaces that one call of [`Writer::collect`] frees at most.
+/// The maximum number of allocations of dropped spaces that one call of [`Writer::collect`] frees.
 const DIG_STEPS_MAX: usize = 8192;
 /// Maximum number of retired allocations that one call of [`Writer::collect`] frees.
 const FREE_STEPS_MAX: usize = 8192;
-/// The number that each batch frees, plus two per operation, so that freeing keeps up without `collect`.
+/// The number of retired allocations that each batch frees, plus two per operation, so that freeing keeps up without
+/// `collect`.
 const FREE_STEPS_PER_BATCH: usize = 64;
 
-/// All that the one writer owns. It sits behind a mutex that only `apply`, `collect` and checkpoints take.
+/// The state of the single writer. It is protected by a mutex that only `apply`, `collect` and checkpoints take.
 #[derive(Debug)]
 pub(crate) struct Writer {
     /// The last batch applied.
     applied: Persisted,
-    /// The snapshot of a running checkpoint: its versions stay.
+    /// The snapshot timestamp of a running checkpoint, whose versions must be retained.
     checkpoint_at: Option<Timestamp>,
     dirty: DirtyQueue,
     dropped_spaces: DroppedSpaces,
@@ -44,16 +45,16 @@ pub(crate) struct Writer {
     ledger: Arc<Ledger>,
 }
 
-/// What a checkpoint writes.
+/// The snapshot that a checkpoint writes.
 pub(crate) struct Snapshot {
-    /// The last batch in it.
+    /// The last batch that the snapshot includes.
     pub(crate) applied: Persisted,
-    /// By id.
+    /// The spaces, sorted by id.
     pub(crate) spaces: Vec<Arc<Space>>,
 }
 
 impl Writer {
-    /// A writer that has applied nothing.
+    /// Creates a writer with no applied batches.
     pub(crate) fn new(ledger: Arc<Ledger>) -> Self {
         Self {
             applied: Persisted::default(),
@@ -89,7 +90,7 @@ impl Writer {
         self.checkpoint_at = None;
     }
 
-    /// Applies one batch whole, or refuses it whole; skips one that was applied before.
+    /// Applies or rejects a batch atomically. Skips a batch that was already applied.
     pub(crate) fn apply(&mut self, ops: &[Op<'_>], stamp: Stamp, directory: &Directory) -> Result<(), EngineError> {
         if stamp.index <= self.applied.index {
             return Ok(());
@@ -111,7 +112,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Sweeps some keys, frees some of what was dropped. Returns whether there is more to do at this watermark.
+    /// Runs one bounded step of garbage collection: sweeps keys, and frees retired memory and dropped spaces. Returns
+    /// whether more work remains at this watermark.
     pub(crate) fn collect(&mut self, watermark: Timestamp, directory: &Directory) -> bool {
         let watermark = self.watermark(watermark);
         let guard = pin();
@@ -160,7 +162,7 @@ impl Writer {
         self.checkpoint_at.map_or(callers, |checkpoint| checkpoint.min(callers))
     }
 
-    /// Performs one operation that [`check`] has found possible.
+    /// Applies one operation that [`check`] has validated.
     fn perform(&mut self, op: &Op<'_>, at: Timestamp, watermark: Timestamp, directory: &Directory, guard: &Guard) {
         match *op {
             Op::CreateSpace { space, ref options } => {
@@ -241,7 +243,7 @@ fn check(ops: &[Op<'_>], directory: &Directory, guard: &Guard) -> Result<(), Eng
 
 /// Advances the epoch as far as readers allow, so that retired memory can be freed now.
 fn let_epoch_pass() {
-    // What is deferred runs two epochs later; one flush moves the epoch by one at most.
+    // A deferred function runs two epochs later, and each flush advances the epoch by at most one.
     for _ in 0..3 {
         pin().flush();
     }

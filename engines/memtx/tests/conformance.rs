@@ -1,4 +1,4 @@
-//! The suite that every engine passes, on a real directory.
+//! Runs the conformance suite on memtx, in a real directory.
 
 use std::sync::Arc;
 

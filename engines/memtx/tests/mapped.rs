@@ -10,7 +10,7 @@ use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 
 const SPACE: SpaceId = SpaceId::new(MEMTX_CODE, 1);
 const ROWS: u64 = 40_000;
-/// Rows of 100 bytes with key and header: more than 15 windows of 256 KiB.
+/// With the key and the header, a row takes 100 bytes, so all rows fill more than 15 windows of 256 KiB.
 const VALUE_BYTES: usize = 68;
 
 fn open(directory: &Path) -> Memtx {
@@ -53,7 +53,7 @@ fn collect_below(engine: &Memtx, watermark: u64, bytes: u64) {
     }
 }
 
-/// The row's version; `None` where there is none.
+/// Returns the version number stored in the row, or `None` if there is no row.
 fn read(engine: &Memtx, n: u64, at: u64) -> Option<u64> {
     let mut row = Vec::new();
     let found = engine.get(SPACE, &n.to_be_bytes(), Timestamp(at), &mut row).expect("the space exists");

@@ -78,7 +78,7 @@ fn everything_comes_back() {
     assert_eq!(engine.stats(Some(space(1))), Default::default());
 }
 
-/// Bytes of retired nodes that await reclamation: counted, but unreachable from the trees.
+/// Returns the size of the retired nodes that await reclamation. They are counted, but unreachable from the trees.
 fn engine_waiting(engine: &Memtx, reachable: u64) -> u64 {
     engine.stats(None).memory_bytes.checked_sub(reachable).expect("the engine counts at least what its trees hold")
 }

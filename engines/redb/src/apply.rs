@@ -32,7 +32,7 @@ impl<'t> Batch<'t> {
         })
     }
 
-    /// The applied position before this transaction.
+    /// Returns the applied position before this transaction.
     pub(crate) fn applied(&self) -> Result<cairn_engine_api::Persisted, EngineError> {
         let state = self.state.get(APPLIED).map_err(failed("read the applied index"))?;
         Ok(state.map(|state| persisted(state.value())).unwrap_or_default())
@@ -87,7 +87,7 @@ impl<'t> Batch<'t> {
         self.count(space, change)
     }
 
-    /// Whether the newest version of a key is a row; `None` if there is no version.
+    /// Returns whether the newest version of a key is a row and not a tombstone, or `None` if the key has no versions.
     fn newest(&self, space: SpaceId, key: &[u8]) -> Result<Option<bool>, EngineError> {
         let mut versions = self
             .rows
@@ -110,7 +110,7 @@ impl<'t> Batch<'t> {
     }
 }
 
-/// Bytes of a version: key, timestamp, row.
+/// Returns the size of a version, which consists of the key, the timestamp and the row.
 pub(crate) fn entry_bytes(key: &[u8], row: Option<&[u8]>) -> i64 {
     (key.len() + size_of::<u64>() + row.map_or(0, <[u8]>::len)) as i64
 }

@@ -33,7 +33,8 @@ impl Batch<'_> {
         Ok(ready.len() == KEYS_MAX)
     }
 
-    /// Keeps the newest version at or below `watermark` (not if it is a tombstone) and those above it.
+    /// Removes all versions of a key at or below `watermark` except the newest, which is also removed if it is a
+    /// tombstone.
     fn trim(&mut self, space: SpaceId, key: &[u8], watermark: Timestamp) -> Result<(), EngineError> {
         let mut change = Change::default();
         let mut seen = false;

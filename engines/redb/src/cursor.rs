@@ -30,7 +30,8 @@ impl Scan {
         Self { range, at, direction, key: None, row: Vec::new(), candidate: None, given: Vec::new() }
     }
 
-    /// Versions arrive newest first, so the first one at or below the timestamp is the visible one.
+    /// Advances to the next row. Versions arrive newest first, so the first one at or below the timestamp is the
+    /// visible one.
     fn forward(&mut self) -> Result<bool, EngineError> {
         for entry in self.range.by_ref() {
             let (key, row) = entry.map_err(failed("read the next row"))?;
@@ -48,7 +49,8 @@ impl Scan {
         Ok(false)
     }
 
-    /// Versions arrive oldest first, so the visible one is only known when the next key begins.
+    /// Advances to the previous row. Versions arrive oldest first, so the visible one is known only when the next key
+    /// begins.
     fn backward(&mut self) -> Result<bool, EngineError> {
         while let Some(entry) = self.range.next_back() {
             let (key, row) = entry.map_err(failed("read the next row"))?;
@@ -90,7 +92,7 @@ impl Cursor for Scan {
     }
 }
 
-/// A scan of a range without keys.
+/// The cursor of an empty range.
 pub(crate) struct Nothing;
 
 impl Cursor for Nothing {

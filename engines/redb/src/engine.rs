@@ -15,7 +15,7 @@ use crate::cursor::{Nothing, Scan};
 use crate::error::failed;
 use crate::tables::{ROWS, SPACES, is_crossed, span, versions};
 
-/// The code of redb in every [`SpaceId`].
+/// The engine code of redb, which is part of each of its [`SpaceId`]s.
 pub const REDB_CODE: EngineCode = EngineCode(4);
 
 /// The name of redb's file in the engine's directory.
@@ -67,7 +67,7 @@ impl Redb {
     }
 }
 
-/// Whether the space exists in this snapshot.
+/// Fails unless the space exists in this snapshot.
 fn check(snapshot: &ReadTransaction, space: SpaceId) -> Result<(), EngineError> {
     let spaces = snapshot.open_table(SPACES).map_err(failed("open table spaces"))?;
     let found = spaces.get(space.0).map_err(failed("look up a space"))?;
@@ -144,7 +144,7 @@ impl Engine for Redb {
         self.write(Durability::None, |batch| batch.collect(watermark))
     }
 
-    /// On a read error, report empty statistics. The next read reports the error.
+    /// Returns empty statistics on a read error. The next read reports the error.
     fn stats(&self, space: Option<SpaceId>) -> EngineStats {
         self.count(space).unwrap_or_default()
     }

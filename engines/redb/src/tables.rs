@@ -9,7 +9,7 @@ use redb::TableDefinition;
 pub(crate) type RowKey = (u32, &'static [u8], u64);
 /// Rows; `None` is a tombstone.
 pub(crate) const ROWS: TableDefinition<'_, RowKey, Option<&'static [u8]>> = TableDefinition::new("rows");
-/// Rows, versions and bytes of each space. A space exists when it is in here.
+/// The row, version and byte counts of each space. A space exists if it has an entry in this table.
 pub(crate) const SPACES: TableDefinition<'_, u32, (u64, u64, u64)> = TableDefinition::new("spaces");
 /// Keys whose older versions become garbage at a timestamp.
 pub(crate) const GARBAGE: TableDefinition<'_, (u64, u32, &'static [u8]), ()> = TableDefinition::new("garbage");
@@ -23,7 +23,7 @@ pub(crate) fn inverted(at: Timestamp) -> u64 {
     !at.0
 }
 
-/// All versions of a key at or below `at`, newest first.
+/// Returns the range of all versions of a key at or below `at`, newest first.
 pub(crate) fn versions(space: SpaceId, key: &[u8], at: Timestamp) -> std::ops::RangeInclusive<(u32, &[u8], u64)> {
     (space.0, key, inverted(at))..=(space.0, key, u64::MAX)
 }
@@ -31,7 +31,7 @@ pub(crate) fn versions(space: SpaceId, key: &[u8], at: Timestamp) -> std::ops::R
 /// One end of a range of versions.
 pub(crate) type End<'k> = Bound<(u32, &'k [u8], u64)>;
 
-/// The versions of all keys in a range. Empty if the range is inverted.
+/// Returns the bounds that cover all versions of the keys in `range`. They match nothing if the range is inverted.
 pub(crate) fn span<'k>(space: SpaceId, range: KeyRange<'k>) -> (End<'k>, End<'k>) {
     let start = match range.start {
         Bound::Included(key) => Bound::Included((space.0, key, 0)),
@@ -50,7 +50,7 @@ pub(crate) fn span<'k>(space: SpaceId, range: KeyRange<'k>) -> (End<'k>, End<'k>
     (start, end)
 }
 
-/// Whether a range is inverted and so contains no key.
+/// Returns whether a range is inverted and so contains no key.
 pub(crate) fn is_crossed(range: KeyRange<'_>) -> bool {
     match (range.start, range.end) {
         (Bound::Included(start), Bound::Included(end)) => start > end,
@@ -59,7 +59,7 @@ pub(crate) fn is_crossed(range: KeyRange<'_>) -> bool {
     }
 }
 
-/// A value of [`STATE`].
+/// Decodes a value of [`STATE`].
 pub(crate) fn persisted((index, at): (u64, u64)) -> Persisted {
     Persisted { index: LogIndex(index), at: Timestamp(at) }
 }

@@ -20,12 +20,12 @@ thread_local! {
 static TAKEN: AtomicU64 = AtomicU64::new(0);
 static GIVEN_BACK: AtomicU64 = AtomicU64::new(0);
 
-/// Number of allocations and reallocations by this thread.
+/// Returns the number of allocations and reallocations by this thread.
 pub fn calls() -> u64 {
     CALLS.get()
 }
 
-/// Bytes currently allocated by the whole process, excluding allocator overhead.
+/// Returns the bytes currently allocated by the whole process, excluding allocator overhead.
 pub fn bytes_in_use() -> u64 {
     let given_back = GIVEN_BACK.load(Relaxed);
     TAKEN.load(Relaxed).saturating_sub(given_back)

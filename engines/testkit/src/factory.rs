@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::model::ModelEngine;
 
-/// Makes engines over one directory of its own. Each case gets a new factory, so it starts with an empty engine.
+/// Opens engines in a directory that the factory owns. Each case gets a new factory, so it starts with an empty engine.
 pub trait EngineFactory: Sync {
     /// Opens the engine on the files of the previous one. Never called while an engine is open.
     fn open(&self) -> Result<Arc<dyn Engine>, EngineError>;
@@ -22,14 +22,14 @@ pub trait EngineFactory: Sync {
     fn crash(&self, engine: Arc<dyn Engine>) -> Result<(), EngineError>;
 }
 
-/// Makes [`ModelEngine`]s over a temporary directory.
+/// Opens [`ModelEngine`]s in a temporary directory.
 #[derive(Debug)]
 pub struct ModelFactory {
     directory: TempDir,
 }
 
 impl ModelFactory {
-    /// A factory with an empty directory.
+    /// Creates a factory with an empty directory.
     pub fn new() -> Self {
         Self { directory: TempDir::new().expect("the system has a temporary directory") }
     }

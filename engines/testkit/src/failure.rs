@@ -4,7 +4,7 @@ use std::fmt;
 
 use cairn_engine_api::EngineError;
 
-/// Why an engine did not pass.
+/// The reason why an engine failed a case.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Failure(String);
 

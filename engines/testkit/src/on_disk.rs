@@ -20,27 +20,27 @@ pub enum Touched<'a> {
     Row(&'a [u8]),
 }
 
-/// How an engine behaves. The default is one whose bytes are all in memory and that admits everything.
+/// The simulated behaviour of an engine. By default all data is in memory and every write is admitted.
 pub trait Habits: fmt::Debug + Send + Sync {
     /// Called when a blocking read loads the data into memory.
     fn fetch(&self, _space: SpaceId, _touched: Touched<'_>) {}
 
-    /// Whether a non-blocking read can access the data.
+    /// Returns whether a non-blocking read can access the data.
     fn is_resident(&self, _space: SpaceId, _touched: Touched<'_>) -> bool {
         true
     }
 
-    /// The result of an admission request.
+    /// Returns the result of an admission request.
     fn admit(&self, _bytes: u64) -> Admit {
         Admit::Yes
     }
 
-    /// A batch was applied to `data`.
+    /// Called after a batch was applied to `data`.
     fn applied(&self, _data: &ModelEngine, _stamp: Stamp) -> Result<(), EngineError> {
         Ok(())
     }
 
-    /// The capabilities that the engine reports.
+    /// Returns the capabilities that the engine reports.
     fn capabilities<'a>(&self, resident: &'a dyn ResidentRead, admission: &'a dyn Admission) -> Capabilities<'a> {
         Capabilities {
             resident: Some(resident),
@@ -61,7 +61,7 @@ pub struct OnDisk<H> {
 }
 
 impl<H> OnDisk<H> {
-    /// An empty engine without a directory.
+    /// Creates an empty engine without a directory.
     pub fn in_memory(habits: H) -> Self {
         Self { data: ModelEngine::in_memory(), habits }
     }

@@ -9,7 +9,7 @@ use crate::failure::{Failure, Outcome, ensure};
 use crate::model::Store;
 use crate::ops::{Batch, Range, Short, Step};
 
-/// Key and value of each row that a scan gave.
+/// The key and value of each row that a scan returned.
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Calls of `collect` after which an engine that still reports more work counts as stuck.
@@ -26,7 +26,7 @@ pub struct World<'f> {
 }
 
 impl<'f> World<'f> {
-    /// Opens a new engine and sets an empty model beside it.
+    /// Opens a new engine and creates an empty model.
     pub fn new(factory: &'f dyn EngineFactory) -> Outcome<Self> {
         let engine = factory.open()?;
         ensure!(engine.persisted() == Persisted::default(), "a new engine claims to keep {:?}", engine.persisted());
@@ -34,22 +34,22 @@ impl<'f> World<'f> {
         Ok(Self { factory, engine: Some(engine), model: Store::default(), log: Vec::new(), reported })
     }
 
-    /// The engine under test.
+    /// Returns the engine under test.
     pub fn engine(&self) -> &Arc<dyn Engine> {
         self.engine.as_ref().expect("an engine is open between steps")
     }
 
-    /// The model with the expected contents.
+    /// Returns the model with the expected contents.
     pub fn model(&self) -> &Store {
         &self.model
     }
 
-    /// Every batch applied so far, in order.
+    /// Returns all batches applied so far, in order.
     pub fn log(&self) -> &[Batch] {
         &self.log
     }
 
-    /// Does one step to both and compares.
+    /// Runs one step on the engine and the model, and compares the results.
     pub fn run(&mut self, step: &Step) -> Outcome {
         let done = match step {
             Step::Apply(batch) => self.apply(batch),
@@ -67,7 +67,7 @@ impl<'f> World<'f> {
         done.map_err(|failure| failure.during(format_args!("{step:?}")))
     }
 
-    /// Applies a new batch to both.
+    /// Applies a new batch to the engine and the model.
     pub fn apply(&mut self, batch: &Batch) -> Outcome {
         batch.apply_to(self.engine().as_ref())?;
         self.model.apply(&batch.ops(), batch.stamp)?;
@@ -75,7 +75,7 @@ impl<'f> World<'f> {
         Ok(())
     }
 
-    /// Delivers the last `count` batches to the engine once more. Nothing may change.
+    /// Replays the last `count` batches on the engine, which must ignore them.
     pub fn replay(&self, count: usize) -> Outcome {
         let first = self.log.len().saturating_sub(count);
         for batch in &self.log[first..] {
@@ -137,7 +137,7 @@ impl<'f> World<'f> {
         self.check_all(self.model.applied().at)
     }
 
-    /// Compares one read by key, also from memory only where the engine can.
+    /// Compares a point read with the model. Also checks the non-blocking read if the engine supports it.
     pub fn check_get(&self, space: SpaceId, key: &[u8], at: Timestamp) -> Outcome {
         let expected = self.model.get(space, key, at);
         let found = read_get(self.engine().as_ref(), space, key, at)?;
@@ -151,7 +151,8 @@ impl<'f> World<'f> {
         same_get(&found, &expected).map_err(|failure| failure.during("the read from memory"))
     }
 
-    /// Compares the first `limit` rows of a scan, also from memory only where the engine can.
+    /// Compares the first `limit` rows of a scan with the model. Also checks the non-blocking scan if the engine
+    /// supports it.
     pub fn check_scan(
         &self,
         space: SpaceId,
@@ -170,7 +171,7 @@ impl<'f> World<'f> {
         }
     }
 
-    /// The expected rows of a scan, or `None` if the space does not exist.
+    /// Returns the expected rows of a scan, or `None` if the space does not exist.
     pub fn expect_scan(
         &self,
         space: SpaceId,
@@ -186,7 +187,7 @@ impl<'f> World<'f> {
         })
     }
 
-    /// Compares every row of every space at `at`, both ways.
+    /// Compares every row of every space at `at` with the model, in both scan directions.
     pub fn check_all(&self, at: Timestamp) -> Outcome {
         for space in self.model.spaces() {
             for direction in [Direction::Forward, Direction::Backward] {
@@ -200,7 +201,7 @@ impl<'f> World<'f> {
         Ok(())
     }
 
-    /// Spaces that the log has created and dropped.
+    /// Iterates over the spaces that were created and dropped in the log.
     fn dropped(&self) -> impl Iterator<Item = SpaceId> + '_ {
         let changes = self.log.iter().flat_map(|batch| &batch.changes);
         changes.filter_map(|change| match change {
@@ -210,7 +211,7 @@ impl<'f> World<'f> {
     }
 }
 
-/// A blocking read by key. The outer `None` says that the space does not exist.
+/// Performs a blocking point read. The outer `None` means that the space does not exist.
 pub fn read_get(engine: &dyn Engine, space: SpaceId, key: &[u8], at: Timestamp) -> Outcome<Option<Option<Vec<u8>>>> {
     const BEFORE: &[u8] = b"before";
     let mut out = BEFORE.to_vec();
@@ -223,7 +224,7 @@ pub fn read_get(engine: &dyn Engine, space: SpaceId, key: &[u8], at: Timestamp) 
     plain(answer.map(|present| present.then_some(row)))
 }
 
-/// The first `limit` rows of a blocking scan. `None` says that the space does not exist.
+/// Returns the first `limit` rows of a blocking scan, or `None` if the space does not exist.
 pub fn read_scan(
     engine: &dyn Engine,
     space: SpaceId,

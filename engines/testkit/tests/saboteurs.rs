@@ -1,4 +1,4 @@
-//! The suite must be able to fail: the model is broken in one way at a time, and at least one case must notice.
+//! Mutation tests of the suite. Each injects one bug into the model, and at least one case must detect it.
 
 mod saboteur;
 
@@ -7,7 +7,7 @@ use saboteur::{Fault, SaboteurFactory};
 
 const SEEDS: std::ops::Range<u64> = 1..4;
 
-/// Does `case` fail against an engine with `fault`?
+/// Returns whether `case` fails against an engine with `fault`.
 fn notices(case: &Case, fault: Fault) -> bool {
     SEEDS.take(if case.seeded { 3 } else { 1 }).any(|seed| (case.run)(&SaboteurFactory::new(fault), seed).is_err())
 }
@@ -16,7 +16,7 @@ fn case(name: &str) -> &'static Case {
     CASES.iter().find(|case| case.name == name).unwrap_or_else(|| panic!("there is a case {name}"))
 }
 
-/// One test per fault: the case that was written for it must notice, whatever else does.
+/// Generates one test per fault. The cases written for that fault must detect it, whether or not others do.
 macro_rules! caught {
     ($($test:ident: $fault:ident by $($case:ident),+;)*) => {
         $(
@@ -26,7 +26,7 @@ macro_rules! caught {
             }
         )*
 
-        /// Lists every fault.
+        /// Checks that every fault has a test.
         #[test]
         fn every_fault_has_a_test() {
             let tested = [$(Fault::$fault),*];

@@ -81,7 +81,8 @@ fn options(layout: Layout) -> Options {
     }
 }
 
-/// Key number `n`; `kind` 0 is written, 1 is not. Multiplication by an odd constant shuffles.
+/// Returns key number `n`. Keys of `kind` 0 are written, and keys of `kind` 1 are not. Multiplying by an odd constant
+/// shuffles the keys.
 fn key(n: u64, rows: u64, kind: u8) -> [u8; 13] {
     let mut key = [0; 13];
     key[3] = 1;
@@ -159,7 +160,7 @@ fn scan(db: &DB, layout: Layout, at: u64, direction: Direction, rows: u64) -> f6
     let (mut last, mut count) = (Vec::new(), 0u64);
     for item in db.iterator_opt(mode, read) {
         let (key, _) = item.expect("scan");
-        // The least that a suffix scan must do: skip the other versions of a key.
+        // The minimum work of a suffix scan is to skip the other versions of each key.
         let key = if layout == Layout::Suffix { &key[..key.len() - 8] } else { &key[..] };
         if key != last {
             last.clear();

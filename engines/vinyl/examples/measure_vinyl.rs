@@ -28,7 +28,7 @@ fn key(n: u64, rows: u64, kind: u8) -> [u8; 9] {
     key
 }
 
-/// Nanoseconds per item of the best run.
+/// Returns the nanoseconds per item of the fastest run.
 fn best(items: u64, mut run: impl FnMut()) -> f64 {
     let times = (0..RUNS).map(|_| {
         let start = Instant::now();

@@ -25,17 +25,17 @@ impl Default for Catalog {
 }
 
 impl Catalog {
-    /// The number of a space that exists.
+    /// Returns the internal number of an existing space.
     pub(crate) fn find(&self, space: SpaceId) -> Result<Number, EngineError> {
         self.live.get(&space).copied().ok_or(EngineError::NoSuchSpace(space))
     }
 
-    /// The spaces that exist.
+    /// Iterates over the existing spaces.
     pub(crate) fn live(&self) -> impl ExactSizeIterator<Item = (SpaceId, Number)> + '_ {
         self.live.iter().map(|(space, number)| (*space, *number))
     }
 
-    /// Dropped spaces whose rows may not be erased yet, and when they were dropped.
+    /// Iterates over the dropped spaces whose rows may not be erased yet, with their drop timestamps.
     pub(crate) fn dropped(&self) -> impl Iterator<Item = (Number, Timestamp)> + '_ {
         self.dropped.iter().map(|(number, at)| (*number, *at))
     }
@@ -62,12 +62,12 @@ impl Catalog {
         number.is_some_and(|number| self.dropped.insert(number, at).is_none())
     }
 
-    /// Forgets a dropped space after its last row was erased.
+    /// Removes a dropped space from the catalog after its last row was erased.
     pub(crate) fn forget(&mut self, number: Number) {
         self.dropped.remove(&number);
     }
 
-    /// The stored form.
+    /// Serializes the catalog.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         let mut put = |word: u32| out.extend_from_slice(&word.to_le_bytes());
@@ -86,7 +86,7 @@ impl Catalog {
         out
     }
 
-    /// Reads the stored form; `None` when the bytes are anything else.
+    /// Deserializes a catalog. Returns `None` if the bytes are malformed.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (words, rest) = bytes.as_chunks::<4>();
         if !rest.is_empty() {

@@ -4,11 +4,11 @@
 //! Between rewrites the watermark follows `collect` periodically, so that ordinary flushes and compactions drop the old
 //! versions of hot rows.
 //!
-//! One rewrite, in this order, so that a crash at any point loses nothing:
-//! 1. flush: drops of spaces are durable before their rows go;
-//! 2. let compactions erase the dropped spaces, raise RocksDB's watermark;
-//! 3. compact everything, including the last level;
-//! 4. forget the dropped spaces whose last row is gone.
+//! A rewrite takes these steps in order, so that a crash at any point loses nothing:
+//! 1. Flush, so that the drop of a space is durable before its rows are erased.
+//! 2. Allow compactions to erase the dropped spaces, and raise RocksDB's watermark.
+//! 3. Compact everything, including the last level.
+//! 4. Remove the dropped spaces whose last row was erased from the catalog.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -29,7 +29,7 @@ const WAIT: Duration = Duration::from_millis(10);
 /// How long RocksDB's watermark may lag behind: raising it writes to the manifest.
 const LAG: Duration = Duration::from_secs(1);
 
-/// Owns the thread.
+/// The owner of the garbage collection thread.
 pub(crate) struct Collector {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -44,15 +44,15 @@ struct Shared {
 struct State {
     policy: Policy,
     watermark: Timestamp,
-    /// What the thread has been asked for, or is doing.
+    /// The task that is requested or running.
     task: Option<Task>,
-    /// RocksDB's watermark, and since when.
+    /// RocksDB's watermark and the time when it was last raised.
     raised: (Timestamp, Instant),
     failed: Option<EngineError>,
     stop: bool,
 }
 
-/// One thing for the thread to do.
+/// A task for the garbage collection thread.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Task {
     /// Raise the watermark.
@@ -113,7 +113,7 @@ impl Drop for Collector {
         // Cancels a running rewrite, which leaves either the old files or the new ones.
         self.shared.store.db.cancel_all_background_work(false);
         if let Some(thread) = self.thread.take() {
-            // A panic there was reported when it happened, and there is nothing left to save.
+            // A panic in the thread was reported when it happened, and no state remains to be saved.
             let _ = thread.join();
         }
     }
@@ -161,7 +161,7 @@ impl Shared {
         }
     }
 
-    /// Returns the number of versions before and after.
+    /// Runs a full compaction and returns the number of versions before and after it.
     fn rewrite(&self, watermark: Timestamp) -> Result<(u64, u64), EngineError> {
         let dropped: Vec<_> = self.store.catalog().dropped().collect();
         self.store.flush()?;
@@ -169,7 +169,7 @@ impl Shared {
         self.store.raise_watermark(watermark)?;
         let before = self.store.entries();
         for (number, _) in &dropped {
-            // Files that hold nothing else need no rewriting.
+            // Delete the files that contain only this space, instead of compacting them.
             let gone = self.store.db.delete_file_in_range_cf(self.store.family(), number.start(), number.end());
             gone.map_err(|error| library("delete files of a dropped space", error))?;
         }
@@ -189,12 +189,13 @@ impl Shared {
         };
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(last_level);
-        // Other compactions go on meanwhile, so that writers are not stalled by this one.
+        // Let other compactions run concurrently, so that this one does not stall writers.
         options.set_exclusive_manual_compaction(false);
         self.store.db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
     }
 
-    /// Forgets the spaces dropped below the watermark. All their versions were below it too, so none remain.
+    /// Removes the spaces that were dropped below the watermark from the catalog. All their versions were below it too,
+    /// so none remain.
     fn forget(&self, dropped: Vec<(Number, Timestamp)>, watermark: Timestamp) -> Result<(), EngineError> {
         let gone: Vec<_> = dropped.into_iter().filter(|(_, at)| *at < watermark).collect();
         if gone.is_empty() {

@@ -2,13 +2,13 @@
 
 use cairn_engine_api::EngineError;
 
-/// How blocks above the last level are compressed. The last level, nine tenths of the data, always takes zstd unless
-/// compression is off.
+/// The compression of blocks above the last level. The last level holds nine tenths of the data and always uses zstd,
+/// unless compression is off.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Compression {
-    /// Not at all: for data that is compressed already, and for measurements.
+    /// No compression, for data that is already compressed and for measurements.
     None,
-    /// LZ4 above, zstd at the bottom.
+    /// LZ4 on the upper levels and zstd on the last level.
     #[default]
     Lz4,
 }
@@ -16,15 +16,17 @@ pub enum Compression {
 /// Settings of the whole engine. The defaults suit a machine with 2 cores and 24 GiB that also runs memtx.
 #[derive(Clone, PartialEq, Debug)]
 pub struct VinylConfig {
-    /// Bytes of RAM for blocks. Default 1 GiB, minimum 1 MiB. What does not fit is read from disk by the reader pool.
+    /// The size of the block cache in bytes. Default 1 GiB, minimum 1 MiB. The reader pool reads uncached blocks from
+    /// disk.
     pub block_cache_bytes: usize,
     /// Whether indexes and bloom filters are stored in the block cache, in evictable partitions. By default they stay
     /// in RAM outside the cache. That takes about 1.6% of the data size with 100-byte rows, lets a core rule out an
     /// absent key without the disk, and is 0.3 to 0.5 microseconds faster. Enable it if they do not fit.
     pub index_in_cache: bool,
-    /// Bytes of one memtable. Default 64 MiB, minimum 64 KiB. Larger: fewer, larger files on level 0, longer replay.
+    /// The size of one memtable in bytes. Default 64 MiB, minimum 64 KiB. A larger memtable gives fewer, larger files
+    /// on level 0 and a longer log replay.
     pub write_buffer_bytes: usize,
-    /// Memtables before writers wait for a flush. Default 4, minimum 2.
+    /// The number of memtables at which writers wait for a flush. Default 4, minimum 2.
     pub write_buffers_max: u32,
     /// Uncompressed bytes per block, the unit of reading and caching. Default 8 KiB, minimum 1 KiB. With 4 KiB the
     /// index is twice as large, and with 16 KiB each point read decompresses twice as much.
@@ -36,7 +38,7 @@ pub struct VinylConfig {
     /// Maximum number of open files. The default, `None`, keeps all open, so that a read from memory never misses
     /// because a file is closed. With a limit, other files are opened when they are read.
     pub open_files_max: Option<u32>,
-    /// Compression of blocks. Default LZ4 above zstd.
+    /// Block compression. The default is LZ4, with zstd on the last level.
     pub compression: Compression,
     /// Threads for flushes and compactions together. Default 2, minimum 2 (one of each kind).
     pub background_threads: u32,
@@ -69,7 +71,7 @@ impl Default for VinylConfig {
 }
 
 impl VinylConfig {
-    /// Refuses values below their minimum.
+    /// Rejects values below their minimum.
     pub fn check(&self) -> Result<(), EngineError> {
         let at_least = |name: &str, value: u64, least: u64| {
             if value >= least {

@@ -1,7 +1,7 @@
 //! Cursors over a range at a timestamp.
 //!
-//! RocksDB's iterator holds the files and memtables that it began with, so later batches, drops and compactions change
-//! nothing for it, and it sees of each key the newest version at its timestamp.
+//! A RocksDB iterator pins the files and memtables that existed when it was created, so later batches, drops and
+//! compactions do not affect it. For each key it returns the newest version at its timestamp.
 
 use std::time::Instant;
 
@@ -45,7 +45,7 @@ pub(crate) fn count(store: &Store, number: Number, max: u64) -> u64 {
     rows
 }
 
-/// RocksDB's iterator over the stored keys from `start` up to `end`.
+/// Creates a RocksDB iterator over the stored keys from `start` up to, but excluding, `end`.
 fn between(store: &Store, start: Vec<u8>, end: Vec<u8>, mut options: ReadOptions) -> DBRawIterator<'_> {
     options.set_iterate_lower_bound(start);
     options.set_iterate_upper_bound(end);
@@ -75,7 +75,7 @@ struct Scan<'s> {
     start: Vec<u8>,
     end: Vec<u8>,
     at: Timestamp,
-    /// For [`Fronts::note`](crate::fronts::Fronts::note).
+    /// The batch counter when the scan was opened, for [`Fronts::note`](crate::fronts::Fronts::note).
     turn: u64,
     iterator: DBRawIterator<'s>,
     direction: Direction,
@@ -84,7 +84,7 @@ struct Scan<'s> {
 }
 
 impl Scan<'_> {
-    /// Goes to the first row, past what is known to be deleted.
+    /// Seeks to the first row, skipping a range that is known to be deleted.
     fn begin(&mut self) {
         let fronts = &self.store.fronts;
         let began = Instant::now();

@@ -25,11 +25,11 @@ const COUNTED_ROWS: u64 = 1000;
 
 /// The LSM engine. See the crate documentation for the model.
 pub struct Vinyl {
-    // Declared first, dropped first: its thread uses the store.
+    // Declared first so that it is dropped first, because its thread uses the store.
     collector: Collector,
     store: Arc<Store>,
     pressure: Pressure,
-    /// The last batch found the disk full.
+    /// Whether the last batch failed because the disk was full.
     disk_is_full: AtomicBool,
     /// The sampling interval for the garbage estimate, in operations.
     look_one_in: u64,
@@ -56,12 +56,12 @@ impl Vinyl {
         })
     }
 
-    /// How reads were served since the engine was opened; `None` unless [`VinylConfig::statistics`] is on.
+    /// Returns the read counters since the engine was opened, or `None` unless [`VinylConfig::statistics`] is on.
     pub fn read_counters(&self) -> Option<ReadCounters> {
         self.statistics.then(|| self.store.read_counters())
     }
 
-    /// Stored keys of the rows that a batch has written. Those of spaces that it dropped do not matter.
+    /// Returns the stored keys of the rows that a batch has written, omitting spaces that the batch dropped.
     fn stored_rows(&self, ops: &[Op<'_>]) -> Vec<Vec<u8>> {
         let catalog = self.store.catalog();
         let stored = |op: &Op<'_>| {
@@ -73,7 +73,7 @@ impl Vinyl {
         ops.iter().filter_map(stored).collect()
     }
 
-    /// The counters of one space, estimated from its share of the files.
+    /// Returns the counters of one space, estimated from its share of the files.
     fn space_stats(&self, number: Number, all: EngineStats, spaces: usize) -> EngineStats {
         let (start, end) = (number.start(), number.end());
         let bytes = self.store.db.get_approximate_sizes(&[rocksdb::Range::new(&start, &end)])[0];
@@ -118,7 +118,7 @@ struct Applying<'s> {
     writing: Writing<'s>,
     garbage: Garbage,
     at: Timestamp,
-    /// The stored key of the operation at hand.
+    /// The stored key of the current operation.
     stored: Vec<u8>,
 }
 
@@ -254,7 +254,8 @@ impl ResidentRead for Vinyl {
 }
 
 impl Admission for Vinyl {
-    /// `Later` while RocksDB slows or stops its writers. Never `Full`: the limit is the disk.
+    /// Returns `Later` while RocksDB delays or stalls writes. Never returns `Full`, because only the disk limits the
+    /// size.
     fn admit(&self, _bytes: u64) -> Admit {
         if self.disk_is_full.load(Ordering::Relaxed) {
             return Admit::NoSpace { what: "vinyl tables" };

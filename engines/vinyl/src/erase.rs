@@ -20,7 +20,7 @@ const NAME: &CStr = c"cairn-vinyl-dropped-spaces";
 pub(crate) struct Erased(Mutex<Arc<BTreeSet<Number>>>);
 
 impl Erased {
-    /// Replaces the set. Compactions that already run go on with the old one.
+    /// Replaces the set. Running compactions continue to use the old one.
     pub(crate) fn set(&self, numbers: BTreeSet<Number>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(numbers);
     }
@@ -30,7 +30,7 @@ impl Erased {
     }
 }
 
-/// Gives each compaction the set as it is when the compaction starts.
+/// Creates a filter for each compaction, from a snapshot of the set taken when the compaction starts.
 pub(crate) struct EraseFactory(pub(crate) Arc<Erased>);
 
 impl CompactionFilterFactory for EraseFactory {
@@ -50,7 +50,8 @@ pub(crate) struct Eraser(Arc<BTreeSet<Number>>);
 
 impl CompactionFilter for Eraser {
     fn filter(&mut self, _level: u32, stored: &[u8], _value: &[u8]) -> CompactionDecision {
-        // The engine's own records carry a timestamp of zeros here and read as number 0, which no space has.
+        // Here the keys of the engine's metadata records include an all-zero timestamp, so they decode as number 0,
+        // which no space has.
         match Number::of(stored) {
             Some(number) if self.0.contains(&number) => CompactionDecision::Remove,
             _ => CompactionDecision::Keep,

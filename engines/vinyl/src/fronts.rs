@@ -21,7 +21,7 @@ use crate::keys::Number;
 /// A scan that finds its first row faster than this records no gap.
 pub(crate) const SLOW: Duration = Duration::from_micros(100);
 
-/// The gaps known, one for each space at most.
+/// The known gaps, at most one per space.
 #[derive(Debug, Default)]
 pub(crate) struct Fronts {
     known: Mutex<Known>,
@@ -38,7 +38,7 @@ struct Known {
     newest: Timestamp,
 }
 
-/// Stored keys from `start` on, below `first`.
+/// A range of stored keys, `[start, first)`, that has no rows for snapshots at `at` or later.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Gap {
     start: Vec<u8>,
@@ -135,7 +135,7 @@ mod tests {
         fronts.note(fronts.turn(), &key(10), &key(50), Timestamp(5));
         assert_eq!((skip(10, 5), skip(30, 9)), (Some(key(50)), Some(key(50))));
         assert_eq!((skip(10, 4), skip(9, 5), skip(50, 5)), (None, None, None));
-        // It grows with the next scan, which began inside.
+        // A scan that starts inside the gap extends it.
         fronts.note(fronts.turn(), &key(50), &key(60), Timestamp(6));
         assert_eq!((skip(10, 6), skip(10, 5)), (Some(key(60)), None));
         fronts.begin();

@@ -32,7 +32,7 @@ pub(crate) fn one_in(versions_min: u64) -> u64 {
     (versions_min / SAMPLES).clamp(1, ONE_IN_MAX)
 }
 
-/// The garbage that one batch makes.
+/// The estimate of the garbage that one batch creates.
 #[derive(Debug)]
 pub(crate) struct Garbage {
     one_in: u64,
@@ -53,7 +53,7 @@ impl Garbage {
         }
     }
 
-    /// A row is deleted.
+    /// Counts a delete: the tombstone and, by sampling, the version that it supersedes.
     pub(crate) fn delete(&mut self, is_over: impl FnOnce() -> bool) {
         self.versions += 1;
         self.put(is_over);
@@ -70,7 +70,7 @@ impl Garbage {
     }
 }
 
-/// SplitMix64: steps of this, mixed.
+/// The increment of the SplitMix64 generator, whose output function is `mixed`.
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
 fn mixed(word: u64) -> u64 {
@@ -102,7 +102,7 @@ mod tests {
             ("the first", 1, |place| place == 0),
             ("the last", 1, |place| place == 15),
         ] {
-            // A hundred thousand versions, as the default minimum has them.
+            // Use a hundred thousand versions, which is the default minimum for a rewrite.
             let batches = 100_000 / per_batch.max(1);
             let (told, truth) = (estimate(batches, over), batches * per_batch);
             assert!(told.abs_diff(truth) * 20 <= truth, "{name}: {told} were estimated, {truth} are right");

@@ -12,16 +12,16 @@ use std::ops::Bound;
 
 use cairn_engine_api::KeyRange;
 
-/// Which batch was applied last.
+/// The key of the record that stores the last applied batch.
 pub(crate) const APPLIED: &[u8] = &[0];
-/// Which spaces exist.
+/// The key of the record that stores the catalog of spaces.
 pub(crate) const CATALOG: &[u8] = &[0, 0];
-/// The timestamp of the engine's own records. They are overwritten in place: only rows have versions.
+/// The timestamp of the engine's metadata records. They are overwritten in place, because only rows have versions.
 pub(crate) const OWN: [u8; 8] = [0; 8];
 /// A timestamp after every commit.
 pub(crate) const NEWEST: [u8; 8] = [0xff; 8];
 
-/// Length of the number before the user's key.
+/// The length of the space number that precedes the user key.
 pub(crate) const PREFIX: usize = size_of::<Number>();
 
 /// The internal number of a space. Numbers are never reused, so the rows of a dropped space cannot appear in another
@@ -30,7 +30,7 @@ pub(crate) const PREFIX: usize = size_of::<Number>();
 pub(crate) struct Number(pub(crate) u32);
 
 impl Number {
-    /// The first stored key that belongs to this space.
+    /// Returns the first stored key that belongs to this space.
     pub(crate) fn start(self) -> Vec<u8> {
         self.0.to_be_bytes().to_vec()
     }
@@ -40,19 +40,20 @@ impl Number {
         Number(self.0 + 1).start()
     }
 
-    /// The number in a stored key; `None` for the engine's own records.
+    /// Returns the space number of a stored key, or `None` for the engine's metadata records.
     pub(crate) fn of(stored: &[u8]) -> Option<Self> {
         stored.first_chunk::<PREFIX>().map(|bytes| Self(u32::from_be_bytes(*bytes)))
     }
 
-    /// Puts the stored form of `key` into `out`, replacing what is there.
+    /// Replaces the contents of `out` with the stored form of `key`.
     pub(crate) fn store(self, key: &[u8], out: &mut Vec<u8>) {
         out.clear();
         out.extend_from_slice(&self.0.to_be_bytes());
         out.extend_from_slice(key);
     }
 
-    /// The stored keys of `range` as an inclusive start and an exclusive end; `None` when no key can be inside.
+    /// Converts `range` to stored keys, with an inclusive start and an exclusive end. Returns `None` if the range is
+    /// empty.
     pub(crate) fn bounds(self, range: KeyRange<'_>) -> Option<(Vec<u8>, Vec<u8>)> {
         let start = match range.start {
             Bound::Unbounded => self.start(),

@@ -69,5 +69,5 @@ pub use engine::Vinyl;
 pub use store::ReadCounters;
 pub use tuning::bare_options;
 
-/// The code of this engine in every space id. Written to disk: it never changes.
+/// The engine code of vinyl, which is part of each of its space ids. It is stored on disk and must never change.
 pub const VINYL_CODE: EngineCode = EngineCode(2);

@@ -18,17 +18,17 @@ const PATIENCE_MIN: u64 = 3;
 const PATIENCE_MAX: u64 = 64;
 const SIXTEENTHS: u64 = 16;
 
-/// What has been superseded since the last rewrite, and when the next one is due.
+/// Tracks the versions superseded since the last rewrite, and decides when the next rewrite is due.
 #[derive(Debug)]
 pub(crate) struct Policy {
-    /// Up to this timestamp, that many versions have been superseded in all; oldest first.
+    /// Pairs of a timestamp and the cumulative number of versions superseded up to it, oldest first.
     marks: VecDeque<(Timestamp, u64)>,
     superseded: u64,
-    /// Versions between two marks, at least.
+    /// The minimum number of versions between two marks.
     step: u64,
-    /// Of those superseded, how many the last rewrite had below its watermark.
+    /// The number of superseded versions that were below the watermark of the last rewrite.
     handled: u64,
-    /// Versions that the last rewrite left, or that were there at the start.
+    /// The number of versions that remained after the last rewrite, or that existed at startup.
     kept: u64,
     versions_min: u64,
     patience: u64,
@@ -48,7 +48,7 @@ impl Policy {
         }
     }
 
-    /// A batch that superseded so many versions was applied.
+    /// Records that the batch at `at` superseded `versions` versions.
     pub(crate) fn superseded(&mut self, at: Timestamp, versions: u64) {
         self.superseded += versions;
         let count = self.marks.len();
@@ -81,7 +81,7 @@ impl Policy {
         rows.saturating_mul(self.patience) / SIXTEENTHS
     }
 
-    /// A rewrite at this watermark begins.
+    /// Records the start of a rewrite at this watermark.
     pub(crate) fn begin(&mut self, watermark: Timestamp) {
         self.handled = self.handled.max(self.below(watermark));
         let old = self.marks.partition_point(|(at, _)| *at <= watermark);
@@ -89,7 +89,7 @@ impl Policy {
         self.step = 1;
     }
 
-    /// A rewrite has ended; it found `before` versions and left `after`.
+    /// Records the end of a rewrite, with the version counts `before` and `after` it.
     pub(crate) fn end(&mut self, before: u64, after: u64) {
         let vain = before.saturating_sub(after).saturating_mul(WORTHWHILE) < before;
         self.patience = if vain { (self.patience * 2).min(PATIENCE_MAX) } else { PATIENCE_MIN };
@@ -123,7 +123,7 @@ mod tests {
         assert!(is_due(&policy, Timestamp(3)));
     }
 
-    /// The least garbage that makes a rewrite due with so many versions stored.
+    /// Returns the minimum garbage that makes a rewrite due when `stored` versions are stored.
     fn enough(policy: &Policy, stored: u64) -> u64 {
         policy.enough(stored).max(policy.versions_min)
     }

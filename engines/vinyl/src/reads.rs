@@ -1,4 +1,4 @@
-//! Reads by key.
+//! Point reads.
 
 use std::cell::RefCell;
 
@@ -8,12 +8,12 @@ use rocksdb::{ReadOptions, ReadTier};
 use crate::error::{library, resident};
 use crate::store::Store;
 
-/// How far down a read may go.
+/// The storage tiers that a read may access.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Depth {
-    /// Memtables and block cache.
+    /// Only the memtables and the block cache.
     Memory,
-    /// To the disk.
+    /// All tiers, including the disk.
     Disk,
 }
 
@@ -38,7 +38,7 @@ impl Depth {
 
 /// Per-thread buffers that let point reads avoid allocations.
 struct Kit {
-    /// Room for a stored key.
+    /// A buffer for the stored key.
     stored: Vec<u8>,
     memory: ReadOptions,
     disk: ReadOptions,
@@ -52,7 +52,7 @@ thread_local! {
     });
 }
 
-/// [`cairn_engine_api::Engine::get`] down to a depth.
+/// Implements [`cairn_engine_api::Engine::get`], accessing only the tiers that `depth` allows.
 pub(crate) fn get(
     store: &Store,
     space: SpaceId,

@@ -1,4 +1,4 @@
-//! The RocksDB database, the two records that the engine keeps in it, and the locks around them.
+//! The RocksDB database, the engine's two metadata records in it, and the locks that protect them.
 //!
 //! Lock order: `writer`, then `catalog`. Reads take `catalog` alone, for one lookup.
 
@@ -19,7 +19,7 @@ use crate::full::Full;
 use crate::keys::{APPLIED, CATALOG, NEWEST, OWN};
 use crate::{format, tuning};
 
-/// The engine's own records: the last batch and the catalog.
+/// The number of metadata records: one for the last applied batch and one for the catalog.
 const OWN_RECORDS: u64 = 2;
 
 /// An open database.
@@ -27,12 +27,12 @@ pub(crate) struct Store {
     pub(crate) db: DB,
     /// Kept for its statistics.
     options: Options,
-    /// The numbers whose rows compactions erase.
+    /// The numbers of the dropped spaces whose rows compactions erase.
     pub(crate) erased: Arc<Erased>,
     catalog: RwLock<Catalog>,
     /// The last batch applied. Every write to the database holds this lock.
     writer: Mutex<Persisted>,
-    /// What a flush has covered.
+    /// The log position that the last flush made durable.
     persisted: Mutex<Persisted>,
     full: Full,
     pub(crate) fronts: Fronts,
@@ -40,12 +40,12 @@ pub(crate) struct Store {
     opened: (Timestamp, Timestamp),
 }
 
-/// What RocksDB counted while answering reads, since the engine was opened.
+/// RocksDB's read counters since the engine was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ReadCounters {
-    /// Files that a bloom filter spared a read by key.
+    /// The number of times that a bloom filter let a point read skip a file.
     pub filtered: u64,
-    /// Files that a bloom filter let through.
+    /// The number of times that a bloom filter reported a possible match in a file.
     pub passed: u64,
     /// Blocks found in the block cache.
     pub cache_hits: u64,
@@ -93,7 +93,7 @@ impl Store {
         self.opened.0
     }
 
-    /// The one column family: rows and records in one, so that they reach the disk in the order of the batches.
+    /// Returns the only column family. Rows and metadata records share it, so that they reach the disk in batch order.
     pub(crate) fn family(&self) -> &ColumnFamily {
         self.db.cf_handle(rocksdb::DEFAULT_COLUMN_FAMILY_NAME).expect("it was named when the database was opened")
     }
@@ -123,14 +123,14 @@ impl Store {
         Ok(*persisted)
     }
 
-    /// The timestamp below which superseded versions may be dropped.
+    /// Returns the timestamp below which superseded versions may be dropped.
     pub(crate) fn watermark(&self) -> Result<Timestamp, EngineError> {
         let context = "read vinyl's watermark";
         let bytes = self.db.get_full_history_ts_low(self.family()).map_err(|error| library(context, error))?;
         Ok(bytes.first_chunk().map_or(Timestamp::ZERO, |bytes| Timestamp(u64::from_le_bytes(*bytes))))
     }
 
-    /// Lets superseded versions below `watermark` go from now on.
+    /// Allows RocksDB to drop superseded versions below `watermark` from now on.
     pub(crate) fn raise_watermark(&self, watermark: Timestamp) -> Result<(), EngineError> {
         if watermark <= self.watermark()? {
             return Ok(());
@@ -141,12 +141,12 @@ impl Store {
             .map_err(|error| library("raise vinyl's watermark", error))
     }
 
-    /// About how many versions of rows there are.
+    /// Returns the estimated number of row versions.
     pub(crate) fn entries(&self) -> u64 {
         self.number(ESTIMATE_NUM_KEYS).saturating_sub(OWN_RECORDS)
     }
 
-    /// A property of the database; 0 where RocksDB has no such number.
+    /// Returns an integer property of the database, or 0 if RocksDB does not provide it.
     pub(crate) fn number(&self, property: &rocksdb::properties::PropName) -> u64 {
         self.db.property_int_value(property).ok().flatten().unwrap_or(0)
     }
@@ -162,7 +162,7 @@ impl Store {
     }
 }
 
-/// A write that is being put together. Dropped without [`Writing::finish`], it leaves nothing behind.
+/// A write batch under construction. Dropping it without [`Writing::finish`] has no effect on the database.
 pub(crate) struct Writing<'s> {
     store: &'s Store,
     applied: MutexGuard<'s, Persisted>,
@@ -172,7 +172,7 @@ pub(crate) struct Writing<'s> {
 }
 
 impl Writing<'_> {
-    /// The last batch applied before this write.
+    /// Returns the last batch applied before this write.
     pub(crate) fn applied(&self) -> Persisted {
         *self.applied
     }
@@ -185,7 +185,7 @@ impl Writing<'_> {
         }
     }
 
-    /// The catalog for changing.
+    /// Returns a mutable copy of the catalog, which takes effect with this write.
     pub(crate) fn change_catalog(&mut self) -> &mut Catalog {
         self.catalog.get_or_insert_with(|| self.store.catalog().clone())
     }
@@ -198,7 +198,7 @@ impl Writing<'_> {
         self.batch.delete_cf_with_ts(self.store.family(), stored, at.0.to_le_bytes());
     }
 
-    /// Writes everything at once, together with the records of `applied` and of a changed catalog.
+    /// Writes the batch atomically, together with the `applied` position and the catalog if it has changed.
     pub(crate) fn finish(mut self, applied: Persisted) -> Result<(), EngineError> {
         let family = self.store.family();
         let record = [applied.index.0.to_le_bytes(), applied.at.0.to_le_bytes()].concat();

@@ -1,4 +1,4 @@
-//! [`VinylConfig`] in RocksDB's options.
+//! Translation of [`VinylConfig`] to RocksDB options.
 
 use std::sync::Arc;
 
@@ -14,11 +14,11 @@ use crate::erase::{EraseFactory, Erased};
 const BY_NAME: &str =
     "comparator=leveldb.BytewiseComparator.u64ts;avoid_flush_during_shutdown=true;uncache_aggressiveness=300";
 
-/// Diagnostic files of RocksDB that are kept, and their size in bytes.
+/// The number of RocksDB info log files to keep, and the size of each in bytes.
 const LOG_FILES: usize = 4;
 const LOG_BYTES: usize = 4 << 20;
 
-/// Share of a memtable that its own bloom filter takes.
+/// The size of a memtable's bloom filter, as a fraction of the memtable size.
 const MEMTABLE_BLOOM: f64 = 0.02;
 
 pub(crate) fn options(config: &VinylConfig, erased: Arc<Erased>) -> Result<Options, Error> {
@@ -28,7 +28,7 @@ pub(crate) fn options(config: &VinylConfig, erased: Arc<Erased>) -> Result<Optio
     Ok(options)
 }
 
-/// The same settings for a database without versions: for measuring what vinyl costs on top of RocksDB.
+/// Returns the same options for a database without versions, to measure vinyl's overhead over RocksDB.
 pub fn bare_options(config: &VinylConfig) -> Options {
     let mut options = Options::default();
     tune(config, &mut options);
@@ -40,7 +40,7 @@ fn tune(config: &VinylConfig, options: &mut Options) {
     options.set_block_based_table_factory(&table(config));
     memory(config, options);
     files(config, options);
-    // Where every file stays open, its index root is pinned.
+    // If all files stay open, the index root of each is pinned.
     options.set_max_open_files(config.open_files_max.map_or(-1, |files| files as i32));
     options.set_paranoid_checks(true);
     options.set_log_level(LogLevel::Warn);
@@ -51,7 +51,7 @@ fn tune(config: &VinylConfig, options: &mut Options) {
     }
 }
 
-/// Blocks, indexes and filters.
+/// Returns the options for blocks, indexes and filters.
 fn table(config: &VinylConfig) -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&Cache::new_lru_cache(config.block_cache_bytes));
@@ -59,7 +59,7 @@ fn table(config: &VinylConfig) -> BlockBasedOptions {
     table.set_bloom_filter(config.bloom_bits, false);
     table.set_whole_key_filtering(true);
     if config.index_in_cache {
-        // In partitions, so that the cache can hold the part in use; their roots are pinned.
+        // Partition indexes and filters, so that the cache can hold only the parts in use. Their roots are pinned.
         table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
         table.set_partition_filters(true);
         table.set_cache_index_and_filter_blocks(true);
@@ -73,7 +73,7 @@ fn table(config: &VinylConfig) -> BlockBasedOptions {
 fn memory(config: &VinylConfig, options: &mut Options) {
     options.set_write_buffer_size(config.write_buffer_bytes);
     options.set_max_write_buffer_number(i32::try_from(config.write_buffers_max).unwrap_or(i32::MAX));
-    // A read of a key that no memtable holds skips them all.
+    // Bloom filters let a point read skip the memtables that do not hold its key.
     options.set_memtable_whole_key_filtering(true);
     options.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM);
 }
@@ -81,10 +81,10 @@ fn memory(config: &VinylConfig, options: &mut Options) {
 fn files(config: &VinylConfig, options: &mut Options) {
     options.set_max_background_jobs(i32::try_from(config.background_threads).unwrap_or(i32::MAX));
     options.set_target_file_size_base(config.file_bytes);
-    // Level 1 takes what a full level 0 brings: 4 files of one memtable each.
+    // Size level 1 to match a full level 0, which has 4 files of one memtable each.
     options.set_max_bytes_for_level_base(4 * config.write_buffer_bytes as u64);
     options.set_level_compaction_dynamic_level_bytes(true);
-    // Writes back to the disk as it goes, so that the sync at a file's end does not hold up the log's syncs.
+    // Write files back incrementally, so that the final sync of a file does not delay the WAL's syncs.
     options.set_bytes_per_sync(1 << 20);
     match config.compression {
         Compression::None => options.set_compression_type(DBCompressionType::None),

@@ -24,15 +24,15 @@ impl EngineFactory for Factory {
         Ok(Arc::new(Vinyl::open(self.config.clone(), self.directory.path())?))
     }
 
-    /// Closing saves nothing (`avoid_flush_during_shutdown`), so what is left is what a killed process leaves; the real
-    /// SIGKILL is in `tests/crash.rs`.
+    /// Closing does not flush (`avoid_flush_during_shutdown`), so it leaves the same files as a killed process.
+    /// `tests/crash.rs` tests a real SIGKILL.
     fn crash(&self, engine: Arc<dyn Engine>) -> Result<(), EngineError> {
         drop(engine);
         Ok(())
     }
 }
 
-/// The minimum of every size setting.
+/// Returns a configuration with every size setting at its minimum.
 fn tiny() -> VinylConfig {
     VinylConfig {
         block_cache_bytes: 1 << 20,

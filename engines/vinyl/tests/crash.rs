@@ -37,7 +37,7 @@ fn apply(vinyl: &Vinyl, n: u64) {
     vinyl.apply(&ops, stamp).expect("a right batch");
 }
 
-/// The value of each key after batch `n`.
+/// Returns the value of each key after batch `n`.
 fn expected(n: u64) -> Vec<Option<u64>> {
     let mut rows = vec![None; KEYS as usize];
     for batch in 2..=n {
@@ -58,7 +58,7 @@ fn check(vinyl: &Vinyl, n: u64) {
     assert_eq!(found, expected(n), "the state is not that of batch {n}");
 }
 
-/// The child: writes until it is killed.
+/// Runs in the child process and writes until it is killed.
 #[test]
 #[ignore = "runs as the child process of a_killed_process_keeps_persisted_data"]
 fn child() {
@@ -134,7 +134,7 @@ fn a_killed_process_keeps_persisted_data() {
     assert!(replayed > 0, "no batch was lost and replayed: every kill came right after a checkpoint");
 }
 
-/// Up to a quarter of a second, different in each run.
+/// Returns a random number of milliseconds, up to a quarter of a second, that differs between runs.
 fn rand_millis() -> u8 {
     use std::hash::{BuildHasher, RandomState};
     RandomState::new().hash_one(0) as u8

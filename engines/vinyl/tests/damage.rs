@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 const SPACE: SpaceId = SpaceId::new(VINYL_CODE, 1);
 
-/// A directory with a thousand rows on disk.
+/// Creates a directory with a thousand rows on disk.
 fn filled() -> TempDir {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let config = VinylConfig { compression: Compression::None, ..VinylConfig::default() };
@@ -22,7 +22,7 @@ fn filled() -> TempDir {
     directory
 }
 
-/// The only file with that extension.
+/// Returns the only file with that extension.
 fn file(directory: &TempDir, ending: &str) -> std::path::PathBuf {
     let entries = fs::read_dir(directory.path()).expect("the directory exists").map(|entry| entry.expect("an entry"));
     let mut found = entries.map(|entry| entry.path()).filter(|path| path.to_string_lossy().ends_with(ending));
@@ -38,7 +38,8 @@ fn a_flipped_bit_in_a_block_is_found_by_the_read() {
     let directory = filled();
     let path = file(&directory, ".sst");
     let mut bytes = fs::read(&path).expect("the file");
-    // In the middle of the rows: the first block, with the engine's own records, is read when opening.
+    // Corrupt a block in the middle of the rows, because the first block holds the metadata records and is read at
+    // open.
     bytes[30_000] ^= 1;
     fs::write(&path, bytes).expect("the file can be written");
     let vinyl = Vinyl::open(VinylConfig::default(), directory.path()).expect("blocks are checked when they are read");

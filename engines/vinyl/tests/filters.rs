@@ -22,7 +22,7 @@ fn apply(vinyl: &Vinyl, index: u64, ops: &[Op<'_>]) {
     vinyl.apply(ops, stamp).expect("a right batch");
 }
 
-/// Rows 0, 2, 4... in files of their own, in three versions.
+/// Writes rows 0, 2, 4... in three versions, and flushes each version to a separate file.
 fn load(vinyl: &Vinyl) {
     apply(vinyl, 1, &[Op::CreateSpace { space: SPACE, options: SpaceOptions::default() }]);
     for index in 2..5 {
@@ -40,7 +40,7 @@ fn open(directory: &TempDir) -> Vinyl {
     Vinyl::open(config, directory.path()).expect("a directory of vinyl")
 }
 
-/// What `work` adds to the counters.
+/// Returns the increase in the read counters during `work`.
 fn counted(vinyl: &Vinyl, work: impl FnOnce()) -> ReadCounters {
     let before = vinyl.read_counters().expect("statistics are on");
     work();
@@ -104,7 +104,7 @@ fn a_read_from_memory_misses_then_hits() {
     drop(vinyl);
     let vinyl = open(&directory);
     let resident = vinyl.capabilities().resident.expect("vinyl can read from memory only");
-    // A row from the middle: the block with the engine's own records was read when opening.
+    // Use a row from the middle, because the block with the metadata records was cached at open.
     let wanted = key(1002);
     let mut row = b"kept".to_vec();
     let missed = resident.get_resident(SPACE, &wanted, at(4), &mut row);
@@ -146,7 +146,7 @@ fn a_scan_from_memory_stops_where_memory_ends() {
     }
 }
 
-/// An insert that asks whether its key is taken need not leave the core, even when no row is in memory.
+/// The duplicate key check of an insert can run on the core, even when no row is cached.
 #[test]
 fn absent_keys_are_known_without_the_disk() {
     let directory = tempfile::tempdir().expect("a temporary directory");

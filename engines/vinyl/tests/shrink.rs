@@ -53,7 +53,7 @@ fn superseded_versions_give_their_space_back() {
 #[test]
 fn new_rows_are_not_rewritten_and_overwritten_ones_are() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    // Large enough for sampling, as the default is.
+    // Like the default, this threshold is large enough to enable sampling.
     let config = VinylConfig { collect_versions_min: 20_000, ..config() };
     let vinyl = Vinyl::open(config, directory.path()).expect("an empty directory");
     create(&vinyl);
@@ -71,7 +71,7 @@ fn new_rows_are_not_rewritten_and_overwritten_ones_are() {
     for thousand in 100..200 {
         assert!(!write(2 + thousand, thousand), "a rewrite after {thousand} thousand new rows");
     }
-    // The first half of them in a file, the other in memory.
+    // Overwrite rows, of which the first half is in a file and the second half is in the memtable.
     for thousand in 70..130 {
         write(202 + thousand, thousand);
     }
@@ -90,7 +90,7 @@ fn dropping_a_space_frees_its_files_and_keeps_other_spaces() {
     apply(&vinyl, 4, &[Op::DropSpace { space: A }]);
     collect(&vinyl, 5);
     let after = vinyl.stats(None);
-    // The engine's own records are counted, too, until they are flushed.
+    // The count includes the engine's metadata records until they are flushed.
     assert!((ROWS..ROWS + 5).contains(&after.versions), "{after:?}");
     assert!(after.disk_bytes < 2 * ROWS * 500, "{after:?}");
     let mut row = Vec::new();

@@ -13,7 +13,7 @@ use super::version::VersionRef;
 ///  pending:     apply                        Open { depth 4, 'l' ...  }        nodes that may still get children
 /// ```
 pub(crate) struct Builder {
-    /// Nodes on the way to `pending`, outermost first, with rising depth.
+    /// The nodes on the path to `pending`, outermost first, in order of increasing depth.
     stack: Vec<Open>,
     /// The last key added. Its parent depends on the next key.
     pending: Option<VersionRef<'static>>,
@@ -22,14 +22,14 @@ pub(crate) struct Builder {
     built: Built,
 }
 
-/// What a builder has made.
+/// The counts and sizes of a built tree.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Built {
-    /// Keys.
+    /// The number of keys.
     pub(crate) leaves: u64,
-    /// Bytes of their versions.
+    /// The total size of their versions in bytes.
     pub(crate) leaf_bytes: usize,
-    /// Bytes of memory that those take.
+    /// The memory that the versions occupy in bytes. A mapped window counts in full.
     pub(crate) leaf_memory_bytes: usize,
     /// Bytes of inner nodes.
     pub(crate) node_bytes: usize,
@@ -114,7 +114,7 @@ impl Builder {
         edge
     }
 
-    /// Turns an open node into a real one; its prefix starts at `from` in any key below it.
+    /// Allocates the tree node for an open node. Its prefix starts at offset `from` in every key below it.
     fn make(&mut self, mut open: Open, key: &[u8], from: usize) -> Edge<'static> {
         let node = NodeRef::allocate(Kind::for_children(open.children.len()), &[&key[from..open.depth]]);
         self.built.node_bytes += node.bytes();

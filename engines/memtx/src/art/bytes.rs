@@ -1,15 +1,16 @@
-//! Searching and listing key bytes. No pointers here; the one `unsafe` is for instructions that every x86_64 has.
+//! Searching and listing the key bytes of a node. This module uses no pointers. Its only `unsafe` block calls
+//! instructions that every x86_64 processor supports.
 
 const LOW: u64 = 0x0101_0101_0101_0101;
 const HIGH: u64 = 0x8080_8080_8080_8080;
 
-/// 0x80 in every byte of the result where the byte of `word` is not zero.
+/// Returns a word with 0x80 in each byte position where `word` has a nonzero byte.
 #[inline]
 const fn nonzero_bytes(word: u64) -> u64 {
     (((word & !HIGH) + !HIGH) | word) & HIGH
 }
 
-/// Position of `byte` among the first `used` (at most 4) bytes of `keys`, lowest byte first.
+/// Returns the position of `byte` among the first `used` (at most 4) bytes of `keys`, counted from the lowest byte.
 #[inline]
 pub(crate) fn find_in_4(keys: u64, used: u16, byte: u8) -> Option<usize> {
     let equal = nonzero_bytes(keys ^ (LOW * byte as u64)) ^ HIGH;
@@ -17,7 +18,8 @@ pub(crate) fn find_in_4(keys: u64, used: u16, byte: u8) -> Option<usize> {
     (slot < u32::from(used)).then_some(slot as usize & 3)
 }
 
-/// Position of `byte` among the first `used` (at most 16) bytes of `keys`, lowest byte of the first word first.
+/// Returns the position of `byte` among the first `used` (at most 16) bytes of `keys`, counted from the lowest byte of
+/// the first word.
 #[cfg(target_arch = "x86_64")]
 #[inline]
 pub(crate) fn find_in_16(keys: [u64; 2], used: u16, byte: u8) -> Option<usize> {
@@ -31,7 +33,8 @@ pub(crate) fn find_in_16(keys: [u64; 2], used: u16, byte: u8) -> Option<usize> {
     (slot < u32::from(used)).then_some(slot as usize & 15)
 }
 
-/// Position of `byte` among the first `used` (at most 16) bytes of `keys`, lowest byte of the first word first.
+/// Returns the position of `byte` among the first `used` (at most 16) bytes of `keys`, counted from the lowest byte of
+/// the first word.
 #[cfg(not(target_arch = "x86_64"))]
 #[inline]
 pub(crate) fn find_in_16(keys: [u64; 2], used: u16, byte: u8) -> Option<usize> {
@@ -50,12 +53,12 @@ fn portable_find_in_16(keys: [u64; 2], used: u16, byte: u8) -> Option<usize> {
 pub(crate) struct ByteSet([u64; 4]);
 
 impl ByteSet {
-    /// No byte.
+    /// The empty set.
     pub(crate) const NONE: Self = Self([0; 4]);
     /// All 256 bytes.
     pub(crate) const ALL: Self = Self([u64::MAX; 4]);
 
-    /// One bit for each byte, lowest first.
+    /// Creates a set from a bitmap with one bit per byte value, lowest first.
     pub(crate) fn from_words(words: [u64; 4]) -> Self {
         Self(words)
     }
@@ -80,7 +83,7 @@ impl ByteSet {
         self.0[word] &= !(u64::MAX << (byte % 64));
     }
 
-    /// Takes the smallest byte out.
+    /// Removes and returns the smallest byte.
     #[inline]
     pub(crate) fn pop_first(&mut self) -> Option<u8> {
         for (position, word) in self.0.iter_mut().enumerate() {
@@ -93,7 +96,7 @@ impl ByteSet {
         None
     }
 
-    /// Takes the largest byte out.
+    /// Removes and returns the largest byte.
     #[inline]
     pub(crate) fn pop_last(&mut self) -> Option<u8> {
         for (position, word) in self.0.iter_mut().enumerate().rev() {

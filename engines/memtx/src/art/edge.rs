@@ -28,9 +28,9 @@ pub(crate) struct Edge<'g> {
     life: PhantomData<&'g Guard>,
 }
 
-/// What an edge leads to.
+/// The target of an edge.
 pub(crate) enum View<'g> {
-    /// Nothing.
+    /// The null edge.
     Empty,
     /// The newest version of one key.
     Leaf(VersionRef<'g>),
@@ -42,12 +42,12 @@ impl<'g> Edge<'g> {
     /// The null edge.
     pub(crate) const EMPTY: Self = Self { raw: ptr::null_mut(), life: PhantomData };
 
-    /// An edge to a key's newest version.
+    /// Creates an edge to a key's newest version.
     pub(crate) fn leaf(version: VersionRef<'g>) -> Self {
         Self { raw: version.into_raw(), life: PhantomData }
     }
 
-    /// An edge to an inner node.
+    /// Creates an edge to an inner node.
     pub(crate) fn node(node: NodeRef<'g>) -> Self {
         Self { raw: node.into_raw().map_addr(|address| address | node.kind() as usize), life: PhantomData }
     }
@@ -58,7 +58,7 @@ impl<'g> Edge<'g> {
         self.raw.is_null()
     }
 
-    /// Reads the tag.
+    /// Decodes the tag and returns the edge's target.
     #[inline]
     pub(crate) fn view(self) -> View<'g> {
         let tag = self.raw.addr() & TAG_MASK;
@@ -75,7 +75,8 @@ impl<'g> Edge<'g> {
             2 => Kind::Node16,
             3 => Kind::Node48,
             4 => Kind::Node256,
-            // SAFETY: `node` makes no other tag, and only `node` makes one. (The descent is a third shorter for it.)
+            // SAFETY: only `node` creates tags, and it creates no others. (Omitting the check shortens the descent by a
+            // third.)
             _ => unsafe { std::hint::unreachable_unchecked() },
         };
         // SAFETY: an edge with this tag was made by `node` from a node of this kind; it lives for `'g`.
@@ -103,12 +104,12 @@ impl<'g> Edge<'g> {
 pub(crate) struct AtomicEdge(AtomicPtr<u8>);
 
 impl AtomicEdge {
-    /// An empty slot.
+    /// Creates an empty slot.
     pub(crate) fn empty() -> Self {
         Self(AtomicPtr::new(ptr::null_mut()))
     }
 
-    /// Follows the slot; everything that was written into the target before it was published is visible.
+    /// Loads the edge. All writes to the target that preceded its publication are visible.
     #[inline]
     pub(crate) fn load<'g>(&self, _guard: &'g Guard) -> Edge<'g> {
         Edge { raw: self.0.load(Ordering::Acquire), life: PhantomData }

@@ -21,21 +21,21 @@ use crate::sync::{Arc, AtomicU64, Layout, Ordering, map, unmap};
 const CHUNK_BYTES: usize = 256 << 10;
 /// Larger versions are not moved, because the hole that they leave is large enough to be reused.
 const VERSION_BYTES_MAX: usize = CHUNK_BYTES / 32;
-/// Every version and every address of a chunk begins at a multiple of this.
+/// The alignment of every version and every chunk pointer.
 const ALIGN: usize = 8;
 
 /// The header of a chunk.
 #[repr(C)]
 struct Head {
-    /// Versions alive in it, and one more while it is being filled.
+    /// The reference count: one per live version in the chunk, plus one while the chunk is being filled.
     holders: AtomicU64,
 }
 
-/// Where superseded versions go. One writer fills it; they may be freed on any thread.
+/// The allocator for superseded versions. One writer allocates, and any thread may free.
 #[derive(Debug)]
 pub(crate) struct History {
     filling: Option<NonNull<Head>>,
-    /// Bytes used of the chunk that is being filled.
+    /// The number of bytes used in the current chunk.
     used: usize,
     ledger: Arc<Ledger>,
 }
@@ -135,7 +135,7 @@ mod tests {
         let mut placed: Vec<_> = (0..400).map(|_| history.place(2001).expect("it is small enough")).collect();
         assert_eq!(ledger.used(), 4 * CHUNK_BYTES as u64, "130 of 2,016 bytes fit a chunk");
         let last = placed.pop().expect("there are 400");
-        // SAFETY: each place is given back once, and nothing is in it.
+        // SAFETY: each allocation is released once and holds no data.
         let freed: usize = placed.into_iter().map(|raw| unsafe { release(raw) }).sum();
         assert_eq!(freed, 3 * CHUNK_BYTES);
         drop(history);

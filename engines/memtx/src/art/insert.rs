@@ -1,4 +1,4 @@
-//! Writer: new versions, and the nodes that new keys need.
+//! Insertion: the writer adds versions, and creates nodes for new keys.
 
 use cairn_base::fault;
 use cairn_engine_api::Timestamp;
@@ -42,7 +42,7 @@ impl Tree {
         }
     }
 
-    /// Puts a tombstone in front of the key's versions; does nothing where there is no row.
+    /// Prepends a tombstone to the key's version chain. Does nothing if the key has no live row.
     pub(crate) fn delete<'g>(
         &self,
         key: &[u8],
@@ -71,7 +71,7 @@ impl Tree {
         }
     }
 
-    /// The slot that holds the newest version of `key`, and that version.
+    /// Returns the slot that holds the newest version of `key`, and that version.
     pub(super) fn locate<'g, 't>(
         &'t self,
         key: &[u8],
@@ -99,7 +99,7 @@ impl Tree {
         }
     }
 
-    /// Publishes `fresh`; returns the version that was its key's newest until now.
+    /// Publishes `fresh` and returns the previous newest version of its key.
     fn insert<'g>(&self, fresh: VersionRef<'g>, handle: &mut WriteHandle<'g>) -> Option<VersionRef<'g>> {
         let key = fresh.key();
         let mut slot = &self.root;
@@ -148,7 +148,7 @@ impl Tree {
     }
 }
 
-/// A node that leads to two keys which agree up to `depth` and differ (or one ends) later.
+/// Creates a node for two keys that are equal up to `depth` and then diverge, or of which one is a prefix of the other.
 fn fork<'g>(a: VersionRef<'g>, b: VersionRef<'g>, depth: usize, handle: &mut WriteHandle<'g>) -> NodeRef<'g> {
     let common = common_prefix_len(&a.key()[depth..], &b.key()[depth..]);
     let node = handle.node(Kind::Node4, &[&a.key()[depth..depth + common]]);
@@ -188,7 +188,7 @@ fn split<'g>(
     unsafe { handle.retire_node(node) };
 }
 
-/// Adds a child, in place while there is room that was never used, else in a copy with more room.
+/// Adds a child in place if the node has a never-used slot. Otherwise replaces the node with a copy that has room.
 fn add_child<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: u8, fresh: VersionRef<'g>, handle: &mut WriteHandle<'g>) {
     if node.push(byte, Edge::leaf(fresh)) {
         return;
@@ -222,7 +222,8 @@ pub(super) fn is_dirty(newest: VersionRef<'_>) -> bool {
     newest.is_tombstone() || newest.older().is_some()
 }
 
-/// Cuts off all versions older than the newest one at or below `watermark`, unless that is further than `hops_max`.
+/// Unlinks all versions older than the newest one at or below `watermark`. Does nothing if that version is not among
+/// the first `hops_max` of the chain.
 pub(super) fn trim<'g>(newest: VersionRef<'g>, watermark: Timestamp, hops_max: usize, handle: &mut WriteHandle<'g>) {
     let mut keep = newest;
     for _ in 0..hops_max {

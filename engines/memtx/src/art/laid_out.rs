@@ -15,7 +15,7 @@ use cairn_engine_api::Timestamp;
 
 use super::version::{IN_WINDOW, LENGTH_MAX, Version, version_bytes};
 
-/// Every version begins at a multiple of this.
+/// The alignment of every version.
 pub(crate) const ALIGN: usize = 8;
 
 const AT: usize = 8;
@@ -28,12 +28,12 @@ const _: () = assert!(offset_of!(Version, older) == 0 && offset_of!(Version, at)
 const _: () = assert!(offset_of!(Version, key_len) == KEY_LEN && offset_of!(Version, row_len) == ROW_LEN);
 const _: () = assert!(align_of::<Version>() <= ALIGN && version_bytes(0, 0) >= HEADER_BYTES);
 
-/// Bytes of a version with a key and a row of these lengths.
+/// Returns the padded size of a version with the given key and row lengths.
 pub(crate) const fn laid_out_bytes(key_len: usize, row_len: usize) -> usize {
     (HEADER_BYTES + key_len + row_len).next_multiple_of(ALIGN)
 }
 
-/// Appends a version to bytes whose length is a multiple of [`ALIGN`].
+/// Appends a version to `out`, whose length must be a multiple of [`ALIGN`].
 pub(crate) fn lay_out(key: &[u8], row: &[u8], at: Timestamp, out: &mut Vec<u8>) {
     debug_assert!(key.len() <= LENGTH_MAX && row.len() <= LENGTH_MAX && out.len().is_multiple_of(ALIGN));
     out.extend_from_slice(&0u64.to_le_bytes());
@@ -45,7 +45,7 @@ pub(crate) fn lay_out(key: &[u8], row: &[u8], at: Timestamp, out: &mut Vec<u8>) 
     out.resize(out.len().next_multiple_of(ALIGN), 0);
 }
 
-/// A version as bytes.
+/// A version in its file layout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LaidOut<'b> {
     pub(crate) key: &'b [u8],
@@ -81,7 +81,7 @@ impl<'b> Iterator for Versions<'b> {
     }
 }
 
-/// The version, committed at `at`, that `bytes` begin with; `None` when they do not begin with one.
+/// Parses the version at the start of `bytes`. Returns `None` unless it is valid and was committed at `at`.
 fn read(bytes: &[u8], at: Timestamp) -> Option<LaidOut<'_>> {
     let header: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
     let word = |from: usize| u32::from_le_bytes([header[from], header[from + 1], header[from + 2], header[from + 3]]);

@@ -19,7 +19,7 @@ pub(super) struct Fork {
 }
 
 impl Fork {
-    /// `None`: the first key is not below the second.
+    /// Returns the point at which two keys diverge, or `None` if `lower` is not below `higher`.
     #[inline]
     pub(super) fn between(lower: &[u8], higher: &[u8]) -> Option<Self> {
         let common = common_prefix_len(lower, higher);
@@ -35,11 +35,11 @@ pub(super) type Leaf = (VersionRef<'static>, Fork);
 #[derive(Default)]
 pub(crate) struct Leaves {
     leaves: Vec<Leaf>,
-    /// A key is not above the one before it.
+    /// Whether any key is not above its predecessor.
     out_of_order: bool,
-    /// Their own bytes.
+    /// The total size of the versions in bytes.
     bytes: usize,
-    /// Bytes of memory that they take.
+    /// The memory that the versions occupy in bytes. A mapped window counts in full.
     memory_bytes: usize,
 }
 
@@ -79,17 +79,17 @@ impl Leaves {
         self.leaves.push((leaf, fork.unwrap_or_default()));
     }
 
-    /// How many there are.
+    /// Returns the number of versions.
     pub(super) fn len(&self) -> usize {
         self.leaves.len()
     }
 
-    /// Their own bytes, and the bytes of memory that they take.
+    /// Returns the total size of the versions and the memory that they occupy, both in bytes.
     pub(super) fn bytes(&self) -> (usize, usize) {
         (self.bytes, self.memory_bytes)
     }
 
-    /// The first one's key.
+    /// Returns the key of the first version.
     pub(crate) fn first_key(&self) -> Option<&[u8]> {
         self.leaves.first().map(|(leaf, _)| leaf.key())
     }
@@ -103,7 +103,7 @@ impl Leaves {
 impl Drop for Leaves {
     fn drop(&mut self) {
         for (leaf, _) in self.leaves.drain(..) {
-            // SAFETY: this value is the only one that knows the leaf, and it is being dropped.
+            // SAFETY: this value holds the only reference to the leaf, and it is being dropped.
             unsafe { leaf.free() };
         }
     }

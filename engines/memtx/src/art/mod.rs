@@ -56,12 +56,12 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
-    /// A tree without keys.
+    /// Creates an empty tree.
     pub(crate) fn new() -> Self {
         Self { root: AtomicEdge::empty() }
     }
 
-    /// The newest version of a key. Wait-free.
+    /// Returns the newest version of a key. Wait-free.
     #[inline]
     pub(crate) fn find<'g>(&self, key: &[u8], guard: &'g Guard) -> Option<VersionRef<'g>> {
         let mut edge = self.root.load(guard);
@@ -85,13 +85,13 @@ impl Tree {
         }
     }
 
-    /// The edge of the root.
+    /// Returns the root edge.
     pub(crate) fn root<'g>(&self, guard: &'g Guard) -> Edge<'g> {
         self.root.load(guard)
     }
 }
 
-/// Length of the common prefix.
+/// Returns the length of the common prefix of `a` and `b`.
 #[inline]
 fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
     let mut common = 0;

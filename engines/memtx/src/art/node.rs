@@ -39,7 +39,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// The smallest kind with room for this many children.
+    /// Returns the smallest kind with room for this many children.
     pub(crate) fn for_children(count: usize) -> Self {
         match count {
             0..=4 => Self::Node4,
@@ -49,7 +49,7 @@ impl Kind {
         }
     }
 
-    /// The kind to copy a full node of this kind into.
+    /// Returns the kind to copy a full node of this kind into.
     pub(crate) fn larger(self) -> Self {
         match self {
             Self::Node4 => Self::Node16,
@@ -58,7 +58,7 @@ impl Kind {
         }
     }
 
-    /// Children that fit.
+    /// Returns the maximum number of children.
     pub(crate) fn capacity(self) -> usize {
         match self {
             Self::Node4 => 4,
@@ -86,9 +86,9 @@ impl Kind {
 struct Header {
     terminal: AtomicEdge,
     prefix_len: u32,
-    /// Children alive. Writer only.
+    /// The number of live children. Only the writer uses it.
     count: AtomicU16,
-    /// Slots filled since the node was made (Node4, Node16, Node48).
+    /// The number of slots filled since the node was allocated (Node4, Node16, Node48).
     used: AtomicU16,
     access_check: AccessCheck,
 }
@@ -112,7 +112,7 @@ struct Node48 {
     header: Header,
     /// For each byte the slot number plus one, or 0; eight bytes to a word, lowest byte first.
     index: [AtomicU64; 32],
-    /// One bit for each byte with a slot, for walks.
+    /// A bitmap of the bytes that have a slot, used by traversals.
     present: [AtomicU64; 4],
     edges: [AtomicEdge; 48],
 }
@@ -175,7 +175,7 @@ pub(crate) struct NodeRef<'g> {
     life: PhantomData<&'g Guard>,
 }
 
-/// A reference to the kind's own struct.
+/// A typed reference to the struct of the node's kind.
 enum Body<'g> {
     Four(&'g Node4),
     Sixteen(&'g Node16),
@@ -190,7 +190,7 @@ impl<'g> NodeRef<'g> {
     pub(crate) fn allocate(kind: Kind, parts: &[&[u8]]) -> Self {
         let prefix_len = parts.iter().map(|part| part.len()).sum::<usize>();
         let layout = kind.layout(prefix_len);
-        // SAFETY: the layout is never empty, it holds at least a Node4.
+        // SAFETY: the layout's size is nonzero, because it holds at least a Node4.
         let raw = NonNull::new(unsafe { alloc(layout) }).unwrap_or_else(|| handle_alloc_error(layout));
         let header = Header::empty(prefix_len as u32);
         // SAFETY: fresh memory of `layout`, aligned for every kind, with room for the kind's struct and the prefix.
@@ -216,17 +216,17 @@ impl<'g> NodeRef<'g> {
     /// It was allocated with this kind and is not freed during `'g`.
     #[inline]
     pub(crate) unsafe fn from_raw(raw: *mut u8, kind: Kind) -> Self {
-        // SAFETY: `into_raw` never gives null.
+        // SAFETY: `into_raw` never returns null.
         Self { raw: unsafe { NonNull::new_unchecked(raw) }, kind, life: PhantomData }
     }
 
-    /// The address; its three low bits are zero.
+    /// Returns the node's address, whose three low bits are zero.
     #[inline]
     pub(crate) fn into_raw(self) -> *mut u8 {
         self.raw.as_ptr()
     }
 
-    /// Which of the four sizes it has.
+    /// Returns the node's kind.
     #[inline]
     pub(crate) fn kind(self) -> Kind {
         self.kind
@@ -255,7 +255,7 @@ impl<'g> NodeRef<'g> {
         }
     }
 
-    /// Length of the prefix in bytes.
+    /// Returns the length of the prefix in bytes.
     #[inline]
     pub(crate) fn prefix_len(self) -> usize {
         self.header().prefix_len as usize
@@ -279,7 +279,7 @@ impl<'g> NodeRef<'g> {
     /// Returns the bytes that all keys below this node share after the path to it.
     #[inline]
     pub(crate) fn prefix(self) -> &'g [u8] {
-        // SAFETY: `allocate` put `prefix_len` initialized bytes behind the kind's struct; they never change.
+        // SAFETY: `allocate` wrote `prefix_len` initialized bytes after the kind's struct, and they never change.
         unsafe { std::slice::from_raw_parts(self.raw.add(self.kind.size()).as_ptr(), self.prefix_len()) }
     }
 
@@ -289,12 +289,12 @@ impl<'g> NodeRef<'g> {
         &self.header().terminal
     }
 
-    /// Children alive. Writer only.
+    /// Writer only: returns the number of live children.
     pub(crate) fn count(self) -> usize {
         self.header().count.load(Ordering::Relaxed) as usize
     }
 
-    /// The slot of the child for this byte. The slot may hold nothing: then there is no such child.
+    /// Returns the child slot for `byte`. If the slot is empty, there is no such child.
     #[inline]
     pub(crate) fn find(self, byte: u8) -> Option<&'g AtomicEdge> {
         match self.body() {
@@ -336,7 +336,7 @@ impl<'g> NodeRef<'g> {
         }
     }
 
-    /// Calls `visit` with every child, in byte order. Writer only (or the only owner).
+    /// Calls `visit` with every child, in byte order. The caller must be the writer or the node's sole owner.
     pub(crate) fn for_each_child(self, guard: &'g Guard, mut visit: impl FnMut(u8, Edge<'g>)) {
         for byte in self.bytes_present() {
             let edge = self.find(byte).map_or(Edge::EMPTY, |slot| slot.load(guard));
@@ -346,7 +346,7 @@ impl<'g> NodeRef<'g> {
         }
     }
 
-    /// Writer only: publishes a child under a byte that has none. `false`: there is no unused room.
+    /// Writer only: publishes a child under a byte that has none. Returns `false` if no unused slot remains.
     #[must_use]
     pub(crate) fn push(self, byte: u8, edge: Edge<'_>) -> bool {
         let header = self.header();
@@ -378,7 +378,7 @@ impl<'g> NodeRef<'g> {
         true
     }
 
-    /// Publishes the children of a new node, each under a byte of its own, for which there is room.
+    /// Publishes the children of a new node. Their bytes must be distinct, and the node must have room for all of them.
     pub(crate) fn fill(self, children: &[(u8, Edge<'_>)]) {
         if let Body::Full(node) = self.body() {
             children.iter().for_each(|(byte, edge)| node.edges[*byte as usize].store(*edge));
@@ -412,7 +412,7 @@ impl<'g> NodeRef<'g> {
         true
     }
 
-    /// Bytes allocated for this node.
+    /// Returns the number of bytes allocated for this node.
     pub(crate) fn bytes(self) -> usize {
         self.kind.size() + self.prefix_len()
     }
@@ -430,7 +430,7 @@ impl<'g> NodeRef<'g> {
     }
 }
 
-/// Writer only: replaces one byte of a word and publishes what was written before.
+/// Writer only: replaces one byte of a word, with a release store that publishes all earlier writes.
 fn put_byte(word: &AtomicU64, position: usize, byte: u8) {
     let shift = position * 8;
     let others = word.load(Ordering::Relaxed) & !(0xff << shift);

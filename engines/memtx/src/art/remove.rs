@@ -1,4 +1,4 @@
-//! Writer: removing garbage from the tree and shrinking nodes.
+//! Removal: the writer unlinks garbage from the tree and shrinks nodes.
 
 use cairn_engine_api::Timestamp;
 
@@ -27,7 +27,7 @@ impl Tree {
         is_dirty(newest).then_some(newest.at())
     }
 
-    /// Takes a key and all its versions out of the tree.
+    /// Removes a key and all its versions from the tree.
     fn remove(&self, key: &[u8], handle: &mut WriteHandle<'_>) {
         let mut slot = &self.root;
         let mut depth = 0;
@@ -35,7 +35,7 @@ impl Tree {
             let node = match slot.load(handle.guard).view() {
                 View::Empty => return,
                 View::Leaf(leaf) => {
-                    // Only a leaf right under the root gets here: others are handled at their node.
+                    // Only a leaf in the root slot reaches this branch. Other leaves are handled at their parent node.
                     slot.store(Edge::EMPTY);
                     break leaf;
                 }
@@ -52,12 +52,12 @@ impl Tree {
             depth += 1;
         };
         debug_assert_eq!(common_prefix_len(leaf.key(), key), key.len(), "the caller located this very key");
-        // SAFETY: the leaf was in one slot only, and that slot (or its node) is out of the tree now.
+        // SAFETY: the leaf was in one slot only, and that slot (or its node) is now unlinked from the tree.
         unsafe { handle.retire_chain(leaf) };
     }
 }
 
-/// Takes a leaf (under `byte`, or the terminal) out of `node`, which `slot` leads to.
+/// Removes the leaf under `byte`, or the terminal if `byte` is `None`, from `node`. `slot` points to `node`.
 fn take_child_out<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: Option<u8>, handle: &mut WriteHandle<'g>) {
     let in_place = match byte {
         None => {
@@ -79,7 +79,7 @@ fn take_child_out<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: Option<u8>, ha
     replace_without(slot, node, byte.filter(|_| !in_place), left, handle);
 }
 
-/// Replaces `node` by what holds the same keys except the child under `absent`.
+/// Replaces `node` with a subtree that holds the same keys, except for the child under `absent`.
 fn replace_without<'g>(
     slot: &AtomicEdge,
     node: NodeRef<'g>,
@@ -110,7 +110,7 @@ fn replace_without<'g>(
     unsafe { handle.retire_node(node) };
 }
 
-/// The one child besides `absent`.
+/// Returns the only child other than the one under `absent`.
 fn only_child<'g>(node: NodeRef<'g>, absent: Option<u8>, handle: &WriteHandle<'g>) -> (u8, Edge<'g>) {
     let mut only = None;
     node.for_each_child(handle.guard, |byte, edge| {
@@ -127,7 +127,7 @@ fn merge_down<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: u8, child: Edge<'g
         View::Node(inner) => {
             let merged = handle.copy(inner, inner.kind(), &[node.prefix(), &[byte], inner.prefix()]);
             slot.store(Edge::node(merged));
-            // SAFETY: `inner` was reachable through `node` only, which `slot` has just stopped leading to.
+            // SAFETY: `inner` was reachable only through `node`, and `slot` no longer points to `node`.
             unsafe { handle.retire_node(inner) };
         }
         View::Leaf(_) | View::Empty => slot.store(child),

@@ -27,11 +27,11 @@ use super::leaves::{Fork, Leaves};
 use super::version::{VersionRef, version_bytes};
 use crate::sync::{AtomicU64, Layout, Ordering, map_file, map_over, reserve, unmap, withdraw};
 
-/// Bytes of a window.
+/// The size of a window in bytes.
 pub(crate) const WINDOW_BYTES: usize = 256 << 10;
-/// Bytes of a slab, and what its address is a multiple of.
+/// The size and alignment of a slab in bytes.
 const SLAB_BYTES: usize = 1 << 30;
-/// Windows of a slab; the head takes the place of one.
+/// The number of windows per slab. The header occupies the space of one more.
 const WINDOWS: usize = SLAB_BYTES / WINDOW_BYTES - 1;
 
 /// The header of a slab.
@@ -155,7 +155,7 @@ impl Window {
         unsafe { std::slice::from_raw_parts(self.start.as_ptr(), WINDOW_BYTES) }
     }
 
-    /// All versions that were laid out from byte `from` on, also those that were freed since.
+    /// Iterates over all versions stored from byte `from` on, including those that have since been freed.
     pub(crate) fn laid_out(&self, from: usize, at: Timestamp) -> Versions<'_> {
         Versions::of(&self.bytes()[from.next_multiple_of(laid_out::ALIGN)..], at)
     }
@@ -214,7 +214,7 @@ pub(super) unsafe fn release(raw: NonNull<u8>) -> usize {
     WINDOW_BYTES
 }
 
-/// The slab around an address, and the number of the window there.
+/// Returns the slab that contains an address, and the number of the address's window in that slab.
 ///
 /// # Safety
 /// The address is in a window of a slab.
@@ -249,7 +249,7 @@ mod tests {
 
     const AT: Timestamp = Timestamp(7);
 
-    /// A file of `windows` windows, each with 1,000 versions of 100 bytes from byte 64 on.
+    /// Creates a file of `windows` windows, each with 1,000 versions of 100 bytes that start at byte 64.
     fn file(windows: usize) -> File {
         let mut file = tempfile::tempfile().expect("a temporary file");
         for window in 0..windows {
@@ -270,7 +270,7 @@ mod tests {
 
     /// Returns the window count of the first slab, which includes one for `slabs`.
     fn windows(slabs: &Slabs) -> u64 {
-        // SAFETY: the hold of `slabs` keeps the slab there.
+        // SAFETY: the reference that `slabs` owns keeps the slab mapped.
         unsafe { slabs.heads[0].as_ref() }.windows.load(Ordering::Relaxed)
     }
 

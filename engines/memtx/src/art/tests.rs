@@ -1,4 +1,4 @@
-//! The tree against a model: `BTreeMap<key, versions>`.
+//! Tests that compare the tree with a model, `BTreeMap<key, versions>`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -11,12 +11,12 @@ use super::{Builder, History, Leaves, RetireList, Tree, TreeReclaimer, VersionRe
 use crate::ledger::{Ledger, SpaceCounts};
 use crate::sync::{Arc, pin};
 
-/// A snapshot is old when it is so far behind: superseded versions then go to the history.
+/// The lag at which a snapshot counts as old. Superseded versions then move to the history area.
 const OLD_AFTER: u64 = 10;
 
 type Model = BTreeMap<Vec<u8>, Vec<(u64, Option<Vec<u8>>)>>;
 
-/// A tree with all that its writer needs.
+/// A test fixture: a tree and its writer's state.
 struct Bed {
     tree: Tree,
     counts: SpaceCounts,
@@ -111,7 +111,7 @@ fn model_scan(model: &Model, range: KeyRange<'_>, at: u64, direction: Direction)
     rows
 }
 
-/// Keys of the shapes that break radix trees.
+/// Generates keys in the patterns that stress radix trees.
 fn any_key() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         3 => prop::collection::vec(prop_oneof![Just(0u8), Just(1), Just(2), Just(255)], 0..6),
@@ -127,10 +127,10 @@ fn any_key() -> impl Strategy<Value = Vec<u8>> {
 enum Step {
     Put(Vec<u8>, Vec<u8>),
     Delete(Vec<u8>),
-    /// Deletes the model's key at this place, so that deletes hit.
+    /// Deletes the model's key at this index, so that the delete targets a key that was written.
     DeleteNth(prop::sample::Index),
     UpdateNth(prop::sample::Index, Vec<u8>),
-    /// Lifts the watermark by this part of the distance to now, and sweeps.
+    /// Advances the watermark by this fraction (in 255ths) of its distance to the current timestamp, then sweeps.
     Sweep(u8),
 }
 
@@ -237,7 +237,7 @@ proptest! {
         for key in &keys {
             prop_assert_eq!(built.get(key, 1), Some(key.clone()));
         }
-        // The built tree is as changeable as the other one.
+        // A bulk-built tree can be modified like one built by inserts.
         built.now = 1;
         built.counts.rows.add(keys.len() as u64);
         built.counts.versions.add(keys.len() as u64);

@@ -23,15 +23,16 @@ use super::history::{self, History};
 use super::slab;
 use crate::sync::{AccessCheck, AtomicPtr, Guard, Layout, Ordering, alloc, dealloc, handle_alloc_error};
 
-/// Longest row and longest key that a version can hold: 1 GiB, PostgreSQL's own limit for a field.
+/// The maximum length of a row or a key: 1 GiB, which is PostgreSQL's limit for a field.
 pub(crate) const LENGTH_MAX: usize = 1 << 30;
 
-/// Bit of `row_len`: this version lies in a chunk of the [`History`].
+/// The flag in `row_len` that marks a version stored in a chunk of the [`History`].
 const IN_HISTORY: u32 = 1 << 31;
-/// Bit of `key_len`: this version lies in a window of a slab. It is alone on its key's chain, or the oldest.
+/// The flag in `key_len` that marks a version stored in a window of a slab. Such a version is the only or the oldest
+/// one in its chain.
 pub(super) const IN_WINDOW: u32 = 1 << 31;
 
-/// Bytes of a version with a short key and a short row.
+/// The size of a version with a short key and a short row.
 const SHORT_BYTES: usize = size_of::<Version>() + 16;
 
 /// `row_len` of a tombstone.
@@ -52,13 +53,13 @@ pub(super) struct Version {
 const _: () = assert!(size_of::<Version>() == 24);
 
 impl Version {
-    /// The key's length.
+    /// Returns the key's length.
     #[inline]
     fn key_len(&self) -> usize {
         (self.key_len & !IN_WINDOW) as usize
     }
 
-    /// The row's length; `None` for a tombstone.
+    /// Returns the row's length, or `None` for a tombstone.
     #[inline]
     fn row_len(&self) -> Option<usize> {
         let length = self.row_len & !IN_HISTORY;
@@ -66,7 +67,8 @@ impl Version {
     }
 }
 
-/// A version that stays allocated for `'g`: its reader is pinned, or its holder is the writer that owns it.
+/// A reference to a version that stays allocated for `'g`. It is held by a pinned reader or by the writer that owns the
+/// version.
 #[derive(Clone, Copy)]
 pub(crate) struct VersionRef<'g> {
     raw: NonNull<Version>,
@@ -80,7 +82,7 @@ impl<'g> VersionRef<'g> {
     pub(crate) fn allocate(key: &[u8], row: Option<&[u8]>, at: Timestamp) -> Self {
         assert!(key.len() <= LENGTH_MAX && row.is_none_or(|row| row.len() <= LENGTH_MAX), "lengths are checked before");
         let layout = layout(key.len(), row.map_or(0, <[u8]>::len));
-        // SAFETY: the layout is never empty, it holds at least the header.
+        // SAFETY: the layout's size is nonzero, because it holds at least the header.
         let raw = NonNull::new(unsafe { alloc(layout) }).unwrap_or_else(|| handle_alloc_error(layout));
         // SAFETY: `raw` is a fresh allocation of `layout`, which was computed from key and row.
         unsafe { Self::write(raw, key, row, at, 0) }
@@ -89,7 +91,7 @@ impl<'g> VersionRef<'g> {
     /// Allocates an unpublished tombstone in the history area, unless its key is too long.
     pub(super) fn bury(key: &[u8], at: Timestamp, history: &mut History) -> Option<Self> {
         let raw = history.place(size_of::<Version>() + key.len())?;
-        // SAFETY: the place is ours, and large enough for the key without a row.
+        // SAFETY: the allocation is exclusively owned, and large enough for the key without a row.
         Some(unsafe { Self::write(raw, key, None, at, IN_HISTORY) })
     }
 
@@ -100,13 +102,13 @@ impl<'g> VersionRef<'g> {
             return None;
         }
         let raw = history.place(self.bytes())?;
-        // SAFETY: the place is ours, and large enough for the same key and row.
+        // SAFETY: the allocation is exclusively owned, and large enough for the same key and row.
         let copy = unsafe { Self::write(raw, self.key(), self.row(), self.at(), IN_HISTORY) };
         copy.header().older.store(self.header().older.load(Ordering::Acquire), Ordering::Release);
         Some(copy)
     }
 
-    /// Writes a version into memory that is its own from now on.
+    /// Initializes a version at `raw`. The version takes ownership of that memory.
     ///
     /// # Safety
     /// `raw` is aligned for Version, has room for the header, key and row, and is owned exclusively.
@@ -132,11 +134,11 @@ impl<'g> VersionRef<'g> {
     /// The version is not freed during `'g`.
     #[inline]
     pub(crate) unsafe fn from_raw(raw: *mut u8) -> Self {
-        // SAFETY: `into_raw` never gives null.
+        // SAFETY: `into_raw` never returns null.
         Self { raw: unsafe { NonNull::new_unchecked(raw.cast()) }, life: PhantomData }
     }
 
-    /// The address to store in a tree slot; its three low bits are zero.
+    /// Returns the address to store in a tree slot; its three low bits are zero.
     #[inline]
     pub(crate) fn into_raw(self) -> *mut u8 {
         self.raw.as_ptr().cast()
@@ -164,18 +166,18 @@ impl<'g> VersionRef<'g> {
         }
     }
 
-    /// The key that this is a version of.
+    /// Returns the version's key.
     #[inline]
     pub(crate) fn key(self) -> &'g [u8] {
         let length = self.header().key_len();
-        // SAFETY: `write` put `key_len` initialized bytes behind the header; they never change.
+        // SAFETY: `write` stored `key_len` initialized bytes after the header, and they never change.
         unsafe { std::slice::from_raw_parts(self.tail().as_ptr(), length) }
     }
 
-    /// Where the key begins.
+    /// Returns the address of the key.
     #[inline]
     fn tail(self) -> NonNull<u8> {
-        // SAFETY: every version is allocated with its header and what follows it, so the end of the header is inside.
+        // SAFETY: a version's header and payload are allocated together, so the end of the header is in bounds.
         unsafe { self.raw.add(1).cast() }
     }
 
@@ -186,7 +188,7 @@ impl<'g> VersionRef<'g> {
         if own.len() != key.len() {
             return false;
         }
-        // Integers and short composites: two overlapping words instead of a call.
+        // Compare integers and short composite keys as two overlapping words, which avoids a function call.
         match (own.first_chunk::<8>(), own.last_chunk::<8>(), key.first_chunk::<8>(), key.last_chunk::<8>()) {
             (Some(own_first), Some(own_last), Some(first), Some(last)) if own.len() <= 16 => {
                 own_first == first && own_last == last
@@ -195,20 +197,20 @@ impl<'g> VersionRef<'g> {
         }
     }
 
-    /// The row's bytes; `None` for a tombstone.
+    /// Returns the row's bytes, or `None` for a tombstone.
     #[inline]
     pub(crate) fn row(self) -> Option<&'g [u8]> {
         self.key_and_row().map(|(bytes, key_len)| &bytes[key_len..])
     }
 
-    /// Key and row, which lie side by side, and the key's length; `None` for a tombstone.
+    /// Returns the key and the row as one contiguous slice, with the key's length. Returns `None` for a tombstone.
     #[inline]
     pub(crate) fn key_and_row(self) -> Option<(&'g [u8], usize)> {
         let header = self.header();
         let row_len = header.row_len()?;
         let key_len = header.key_len();
         let start = self.tail().as_ptr();
-        // SAFETY: `write` put key and row, both initialized, one behind the other; they never change.
+        // SAFETY: `write` stored the key and the row contiguously, both initialized, and they never change.
         Some((unsafe { std::slice::from_raw_parts(start, key_len + row_len) }, key_len))
     }
 
@@ -230,21 +232,21 @@ impl<'g> VersionRef<'g> {
         self.header().key_len & IN_WINDOW != 0
     }
 
-    /// When it was committed.
+    /// Returns the commit timestamp.
     #[inline]
     pub(crate) fn at(self) -> Timestamp {
         self.header().at
     }
 
-    /// The version before this one, unless it was trimmed.
+    /// Returns the next older version, unless it was trimmed.
     #[inline]
     pub(crate) fn older(self) -> Option<Self> {
         let raw = self.header().older.load(Ordering::Acquire);
-        // A trimmed version is freed only after every guard of `'g`'s time is gone.
+        // A trimmed version is freed only after every guard that was pinned during `'g` has been dropped.
         NonNull::new(raw).map(|raw| Self { raw, life: PhantomData })
     }
 
-    /// The newest version at or before `at`: what a snapshot sees of this key.
+    /// Returns the newest version at or before `at`, which is the one visible to that snapshot.
     #[inline]
     pub(crate) fn visible(self, at: Timestamp) -> Option<Self> {
         let mut version = self;
@@ -254,7 +256,7 @@ impl<'g> VersionRef<'g> {
         Some(version)
     }
 
-    /// Writer only, before publication: puts this version in front of `older`.
+    /// Writer only, before publication: links this version to its predecessor `older`.
     pub(crate) fn link(self, older: VersionRef<'_>) {
         self.header().older.store(older.raw.as_ptr(), Ordering::Release);
     }
@@ -268,7 +270,7 @@ impl<'g> VersionRef<'g> {
         older
     }
 
-    /// Bytes allocated for this version.
+    /// Returns the number of bytes allocated for this version.
     #[inline]
     pub(crate) fn bytes(self) -> usize {
         let header = self.header();
@@ -299,7 +301,7 @@ impl<'g> VersionRef<'g> {
     }
 }
 
-/// Bytes of a version with a key and a row of these lengths.
+/// Returns the size of a version with the given key and row lengths.
 pub(crate) const fn version_bytes(key_len: usize, row_len: usize) -> usize {
     size_of::<Version>() + key_len + row_len
 }

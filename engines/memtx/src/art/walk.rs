@@ -12,7 +12,7 @@ use super::node::NodeRef;
 use super::version::VersionRef;
 use crate::sync::Guard;
 
-/// Nodes on the way down that are kept without an allocation.
+/// The number of stack frames that are stored inline, without an allocation.
 const DEPTH_INLINE: usize = 8;
 
 /// A position in the tree that yields each key's newest version once. Each step is wait-free. It borrows the guard, so
@@ -21,11 +21,11 @@ pub(crate) struct Walk<'g> {
     guard: &'g Guard,
     direction: Direction,
     stack: SmallVec<[Frame<'g>; DEPTH_INLINE]>,
-    /// Found by the descent to the bound, not yet given out.
+    /// The leaf that the initial seek found, until it is returned.
     first: Option<VersionRef<'g>>,
 }
 
-/// What is left to visit of one node.
+/// The unvisited part of one node.
 struct Frame<'g> {
     node: NodeRef<'g>,
     /// The children still to visit. They are listed lazily, because a short scan never returns to most frames.
@@ -41,7 +41,7 @@ impl<'g> Frame<'g> {
         Self { node, children: None, beyond: None, terminal: true }
     }
 
-    /// Appends leaves until there are `most`, an inner node comes in between, or nothing is left here.
+    /// Appends leaves until `group` has `most` of them, the next child is an inner node, or this node is exhausted.
     fn gather<A: Array<Item = VersionRef<'g>>>(
         &mut self,
         direction: Direction,
@@ -49,7 +49,8 @@ impl<'g> Frame<'g> {
         most: usize,
         group: &mut SmallVec<A>,
     ) -> Gathered<'g> {
-        // A key that ends here comes before all longer ones: first going forward, last going backward.
+        // The terminal's key sorts before all longer keys, so it comes first in a forward scan and last in a backward
+        // scan.
         if direction == Direction::Forward {
             self.gather_terminal(guard, group);
         }
@@ -62,7 +63,7 @@ impl<'g> Frame<'g> {
                 }
                 return Gathered::Everything;
             };
-            // A child may have been taken out since the list was made.
+            // The writer may have removed a child since the children were listed.
             let edge = node.find(byte).map_or(Edge::EMPTY, |slot| slot.load(guard));
             match edge.view() {
                 View::Empty => {}
@@ -93,9 +94,9 @@ fn add<'g, A: Array<Item = VersionRef<'g>>>(version: VersionRef<'g>, group: &mut
 enum Gathered<'g> {
     /// The group is full.
     Full,
-    /// This node comes next.
+    /// The walk must descend into this node next.
     Inner(NodeRef<'g>),
-    /// Nothing is left here.
+    /// The node is exhausted.
     Everything,
 }
 
@@ -118,7 +119,8 @@ fn pop(children: &mut ByteSet, direction: Direction) -> Option<u8> {
 }
 
 impl Tree {
-    /// Starts a walk in `direction` at `from`: the lower end going forward, the upper end going backward.
+    /// Starts a walk in `direction` at `from`, which is the lower bound of a forward walk or the upper bound of a
+    /// backward walk.
     pub(crate) fn walk<'g>(&self, from: Bound<&[u8]>, direction: Direction, guard: &'g Guard) -> Walk<'g> {
         let mut walk = Walk { guard, direction, stack: SmallVec::new(), first: None };
         match from {
@@ -131,7 +133,7 @@ impl Tree {
 }
 
 impl<'g> Walk<'g> {
-    /// Appends the newest versions of the next keys, `most` of them unless the tree ends before.
+    /// Appends the newest versions of the next `most` keys, or of fewer at the end of the tree.
     pub(crate) fn next_group<A: Array<Item = VersionRef<'g>>>(&mut self, most: usize, group: &mut SmallVec<A>) {
         let most = group.len() + most;
         group.extend(self.first.take());
@@ -147,7 +149,7 @@ impl<'g> Walk<'g> {
         }
     }
 
-    /// The next key's newest version.
+    /// Returns the next key's newest version.
     #[cfg(all(test, not(cairn_loom)))]
     pub(crate) fn next(&mut self) -> Option<VersionRef<'g>> {
         let mut one = SmallVec::<[_; 1]>::new();
@@ -155,7 +157,7 @@ impl<'g> Walk<'g> {
         one.pop()
     }
 
-    /// Takes the whole subtree as still to visit.
+    /// Schedules the whole subtree for traversal.
     fn enter(&mut self, view: View<'g>) {
         match view {
             View::Empty => {}
@@ -164,7 +166,7 @@ impl<'g> Walk<'g> {
         }
     }
 
-    /// Descends along `bound`, remembering at every node what lies beyond it in the walk's direction.
+    /// Descends along `bound`, and records at each node the children that are beyond it in the walk's direction.
     fn seek(&mut self, root: View<'g>, bound: &[u8], included: bool) {
         let forward = self.direction == Direction::Forward;
         let mut view = root;
@@ -183,7 +185,7 @@ impl<'g> Walk<'g> {
             let rest = &bound[depth..];
             let prefix = node.prefix();
             if !rest.starts_with(prefix) {
-                // The whole node lies on one side of the bound. (Where `rest` is a prefix of `prefix`, above it.)
+                // The whole node is on one side of the bound. If `rest` is a prefix of `prefix`, the node is above it.
                 let beyond = if forward { prefix > rest } else { prefix < rest };
                 if beyond {
                     self.stack.push(Frame::whole(node));
@@ -202,7 +204,7 @@ impl<'g> Walk<'g> {
                 return;
             };
             frame.beyond = Some(byte);
-            // Going backward the terminal, being below all children, is still to come.
+            // The terminal sorts below all children, so only a backward walk still has to visit it.
             frame.terminal = !forward;
             self.stack.push(frame);
             let Some(child) = node.find(byte) else { return };

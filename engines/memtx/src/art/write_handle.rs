@@ -23,7 +23,7 @@ pub(crate) struct WriteHandle<'g> {
     pub(crate) guard: &'g Guard,
     /// The space's counters.
     pub(crate) counts: &'g SpaceCounts,
-    /// Where retired memory goes.
+    /// The list that receives retired allocations.
     pub(crate) retire_list: &'g mut RetireList,
     /// Set while an old snapshot is open. Superseded versions are then moved there.
     pub(crate) history: Option<&'g mut History>,
@@ -39,7 +39,7 @@ impl<'g> WriteHandle<'g> {
     /// becomes garbage when that snapshot ends.
     pub(crate) fn tombstone(&mut self, key: &[u8], at: Timestamp) -> VersionRef<'g> {
         match self.history.as_mut().and_then(|history| VersionRef::bury(key, at, history)) {
-            // The history counts its chunks whole.
+            // The history area accounts for whole chunks, not for individual versions.
             Some(tombstone) => self.counted(tombstone, false),
             None => self.counted(VersionRef::allocate(key, None, at), true),
         }
@@ -62,7 +62,7 @@ impl<'g> WriteHandle<'g> {
         node
     }
 
-    /// A new node of `kind` with the terminal and the children of `original`, which stays as it is.
+    /// Allocates a node of `kind` with the terminal and the children of `original`, which is not modified.
     pub(crate) fn copy(&mut self, original: NodeRef<'g>, kind: Kind, prefix_parts: &[&[u8]]) -> NodeRef<'g> {
         let copy = self.node(kind, prefix_parts);
         copy.terminal().store(original.terminal().load(self.guard));
@@ -73,11 +73,11 @@ impl<'g> WriteHandle<'g> {
         copy
     }
 
-    /// Moves `old`, which `newest` has just superseded, to the history, if an old snapshot is open.
+    /// Moves `old`, which `newest` has just superseded, to the history area if an old snapshot is open.
     pub(crate) fn set_aside(&mut self, newest: VersionRef<'g>, old: VersionRef<'g>) {
         let Some(copy) = self.history.as_mut().and_then(|history| old.copy_to(history)) else { return };
         newest.link(copy);
-        // Readers may still be at `old`; it leads on to the same older versions.
+        // Readers may still reference `old`, which links to the same older versions as the copy.
         self.retire_list.push(Edge::leaf(old).into_raw(), old.bytes());
     }
 
@@ -90,19 +90,19 @@ impl<'g> WriteHandle<'g> {
         copy
     }
 
-    /// Frees a node (not what it leads to) once no reader can be in it.
+    /// Retires a node, but not its children. It is freed once no reader can reference it.
     ///
     /// # Safety
-    /// It is in no slot of the tree any more and was not retired before.
+    /// No slot of the tree points to the node any more, and it was not retired before.
     pub(crate) unsafe fn retire_node(&mut self, node: NodeRef<'_>) {
         self.counts.node_bytes.subtract(node.bytes() as u64);
         self.retire_list.push(Edge::node(node).into_raw(), node.bytes());
     }
 
-    /// Frees a version and all older ones once no reader can be at them.
+    /// Retires a version and all older ones. They are freed once no reader can reference them.
     ///
     /// # Safety
-    /// No slot and no newer version that stays leads to it any more, and it was not retired before.
+    /// No slot and no retained newer version points to it any more, and it was not retired before.
     pub(crate) unsafe fn retire_chain(&mut self, newest: VersionRef<'_>) {
         let mut next = Some(newest);
         while let Some(version) = next {
@@ -137,7 +137,7 @@ struct Batch {
     unreachable: Arc<AtomicBool>,
 }
 
-/// An edge whose target is out of its tree.
+/// An edge whose target has been unlinked from its tree.
 #[derive(Debug)]
 struct Retired(*mut u8);
 
@@ -145,7 +145,7 @@ struct Retired(*mut u8);
 unsafe impl Send for Retired {}
 
 impl RetireList {
-    /// An empty bin that reports to `ledger`.
+    /// Creates an empty list that reports to `ledger`.
     pub(crate) fn new(ledger: Arc<Ledger>) -> Self {
         Self { retired: Vec::new(), bytes: 0, waiting: VecDeque::new(), ledger }
     }
@@ -234,7 +234,7 @@ pub(crate) struct TreeReclaimer {
 }
 
 impl TreeReclaimer {
-    /// Prepares to free everything that `root` leads to.
+    /// Prepares to free everything that is reachable from `root`.
     ///
     /// # Safety
     /// The tree is never read or written again.
@@ -242,7 +242,7 @@ impl TreeReclaimer {
         Self { stack: vec![Retired(root.into_raw())], ledger }
     }
 
-    /// Frees up to about `steps` allocations. Returns whether something is left.
+    /// Frees up to about `steps` allocations. Returns whether any remain.
     pub(crate) fn step(&mut self, steps: usize) -> bool {
         let mut bytes = 0;
         for _ in 0..steps {

@@ -18,12 +18,12 @@ use crate::art::{Leaves, Versions, laid_out_bytes, lay_out};
 
 /// The uncompressed size at which a compressed block is closed. It is also the minimum fill of a window: half its size.
 pub(super) const BLOCK_BYTES_MIN: usize = 128 << 10;
-/// Larger rows do not go into windows, where they could leave a hole of that size.
+/// The maximum size of a row in a window. A larger row could leave an equally large hole.
 const WINDOW_ROW_BYTES_MAX: usize = 8 << 10;
-/// zstd's level: the fastest that compresses. Checkpoints share two cores with the database.
+/// The zstd level, which is the fastest one that compresses. Checkpoints share two cores with the database.
 const ZSTD_LEVEL: i32 = 1;
 
-/// Bytes before the compressed part.
+/// The size of the header that precedes the compressed data.
 const HEAD_BYTES: usize = 12;
 
 /// The rows of a block that is being built.
@@ -31,7 +31,7 @@ pub(super) struct RawBlock {
     space: SpaceId,
     /// The rows' timestamp.
     at: Timestamp,
-    /// The rows as versions.
+    /// The rows, serialized as versions.
     versions: Vec<u8>,
     rows: u32,
     first_key: Vec<u8>,
@@ -72,7 +72,7 @@ impl RawBlock {
         !self.has_large_row && self.versions.len() >= BLOCK_BYTES_MIN
     }
 
-    /// The rows as a compressed block has them.
+    /// Returns the rows as length-prefixed key and row pairs, the format of a compressed block.
     fn pairs(&self) -> Vec<u8> {
         let mut pairs = Vec::with_capacity(self.versions.len());
         for version in Versions::of(&self.versions, self.at) {
@@ -83,14 +83,14 @@ impl RawBlock {
     }
 }
 
-/// A block as it goes into the file.
+/// A block that is encoded and ready to be written.
 pub(super) struct Sealed {
     pub(super) frame: Vec<u8>,
-    /// Its offset is still unknown.
+    /// The block's footer entry. Its offset is not set yet.
     pub(super) entry: BlockEntry,
 }
 
-/// Turns rows into frames.
+/// Encodes rows as frames.
 pub(super) struct BlockWriter {
     seed: FrameSeed,
     compressor: zstd::bulk::Compressor<'static>,
@@ -130,7 +130,7 @@ impl BlockWriter {
     }
 }
 
-/// Turns payloads into leaves.
+/// Decodes frame payloads into leaves.
 pub(super) struct BlockReader {
     raw: Vec<u8>,
     decompressor: zstd::bulk::Decompressor<'static>,

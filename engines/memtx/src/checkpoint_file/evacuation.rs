@@ -18,13 +18,13 @@ pub(crate) struct Windows {
     slabs: Slabs,
     /// The rows' timestamp.
     at: Timestamp,
-    /// Those that may still hold rows.
+    /// The windows that may still hold live rows.
     left: Vec<Filled>,
     /// The next window to check.
     next: usize,
 }
 
-/// What a window was loaded with.
+/// A window's number, space and row count at load time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Filled {
     pub(super) number: usize,
@@ -32,7 +32,7 @@ pub(super) struct Filled {
     pub(super) rows: u32,
 }
 
-/// A window to be emptied.
+/// A window that was selected for evacuation.
 pub(crate) struct Sparse {
     pub(crate) space: SpaceId,
     window: Window,
@@ -68,7 +68,7 @@ impl Windows {
 }
 
 impl Sparse {
-    /// Iterates over the keys that it was loaded with and the addresses of their original versions.
+    /// Iterates over the keys that were loaded from the window, with the addresses of their original versions.
     pub(crate) fn keys(&self) -> impl Iterator<Item = (&[u8], *const u8)> {
         window::rows(&self.window, self.at).map(|version| (version.key, version.whole.as_ptr()))
     }

@@ -1,4 +1,4 @@
-//! The footer: which spaces there are, with their settings, and where their rows lie.
+//! The footer, which lists the spaces, their settings and the locations of their blocks.
 //!
 //! ```text
 //! footer := u32 spaces, space*
@@ -16,7 +16,7 @@ use crate::art::WINDOW_BYTES;
 /// The content of a footer frame.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Footer {
-    /// By id.
+    /// The spaces, sorted by id.
     pub(super) spaces: Vec<SpaceEntry>,
 }
 
@@ -26,16 +26,16 @@ pub(super) struct SpaceEntry {
     pub(super) id: SpaceId,
     pub(super) options: SpaceOptions,
     pub(super) rows: u64,
-    /// In key order.
+    /// The blocks, in key order.
     pub(super) blocks: Vec<BlockEntry>,
 }
 
 /// One block of a space.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct BlockEntry {
-    /// Where its frame begins.
+    /// The file offset of the block's frame.
     pub(super) offset: u64,
-    /// Bytes of its frame, header included.
+    /// The size of the frame in bytes, including its header.
     pub(super) frame_bytes: u64,
     /// The frame's kind: compressed, or a window.
     pub(super) kind: u8,
@@ -67,7 +67,7 @@ impl Footer {
         out
     }
 
-    /// `None`: these bytes are not a footer of this version of the format.
+    /// Decodes a footer. Returns `None` if the bytes are not a valid footer in this format version.
     pub(super) fn decode(bytes: &[u8], version: u32) -> Option<Self> {
         let mut input = Input(bytes);
         let spaces = (0..input.u32()?).map(|_| SpaceEntry::decode(&mut input, version)).collect::<Option<_>>()?;
@@ -107,7 +107,7 @@ impl Footer {
         gaps.filter(|gap| !gap.is_empty())
     }
 
-    /// Rows of all spaces.
+    /// Returns the total row count of all spaces.
     pub(super) fn rows(&self) -> u64 {
         self.spaces.iter().map(|space| space.rows).sum()
     }

@@ -14,7 +14,7 @@ use cairn_base::frame::FrameSeed;
 
 use super::block::{BlockWriter, RawBlock, Sealed};
 
-/// Threads that seal. Compressing takes about twice the time of walking and writing.
+/// The number of worker threads. Compression takes about twice as long as scanning and writing.
 const LANES: usize = 2;
 /// Maximum number of blocks in flight per worker.
 const AHEAD: usize = 8;

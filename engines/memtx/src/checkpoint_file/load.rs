@@ -15,14 +15,14 @@ use crate::ledger::Ledger;
 use crate::space::Space;
 use crate::sync::{Arc, AtomicU64, Ordering};
 
-/// Threads that read and decode.
+/// The number of threads that read and decode blocks.
 const THREADS: usize = 2;
 /// Maximum number of windows per mapping call, because concurrent calls serialize in the kernel.
 const RUN_MAX: usize = 16;
-/// Decoded blocks that may wait for the calling thread.
+/// The maximum number of decoded blocks queued for the calling thread.
 const WAITING_MAX: usize = 16;
 
-/// A block by its place in the file, decoded.
+/// A block's index in the file and the result of decoding it.
 type Decoded = (usize, Result<Leaves, EngineError>);
 
 /// Loads all spaces and returns them with their mapped windows. `progress` receives the loaded and total row counts.
@@ -52,7 +52,7 @@ pub(super) fn load_spaces(
         };
         let threads: Vec<_> = (0..THREADS.min(runs.len())).map(start).collect();
         drop(results);
-        // When linking stops early the receiver goes, the next send fails, and the threads end.
+        // If linking stops early, the receiver is dropped, the next send fails, and the workers exit.
         let spaces = link_spaces(image, ledger, InOrder::new(decoded), progress);
         crate::sync::join(threads);
         spaces
@@ -129,7 +129,7 @@ fn link_block(
     builder.append(leaves).map_err(|()| image.corrupt(block.offset, "keys are out of order"))
 }
 
-/// Puts what the threads send back into the order of the file.
+/// Reorders the workers' results into file order.
 struct InOrder {
     decoded: mpsc::Receiver<Decoded>,
     early: BTreeMap<usize, Result<Leaves, EngineError>>,

@@ -38,9 +38,9 @@ use preamble::{FORMAT_VERSION, PreambleError};
 mod kind {
     /// Rows of one space, compressed.
     pub(super) const BLOCK: u8 = 1;
-    /// The index of everything.
+    /// The footer, which indexes all spaces and blocks.
     pub(super) const FOOTER: u8 = 2;
-    /// Rows of one space as they lie in memory.
+    /// Rows of one space in their in-memory layout.
     pub(super) const WINDOW: u8 = 3;
 }
 

@@ -20,9 +20,9 @@ use cairn_engine_api::{LogIndex, Persisted, Timestamp};
 
 /// The format that this program writes, and the newest that it reads.
 pub(super) const FORMAT_VERSION: u32 = 2;
-/// Bytes before the first block.
+/// The size of the preamble, which precedes the first block.
 pub(super) const PREAMBLE_BYTES: usize = 48;
-/// Bytes after the footer.
+/// The size of the trailer, which follows the footer.
 pub(super) const TRAILER_BYTES: usize = 16;
 
 /// The offset of the preamble's checksum, which covers all earlier bytes.
@@ -35,18 +35,18 @@ const END_MAGIC: &[u8; 4] = b"CIMG";
 pub(super) struct Preamble {
     /// The format version.
     pub(super) version: u32,
-    /// The log is not needed up to here.
+    /// The log position that the checkpoint covers. Recovery needs no log records up to it.
     pub(super) covered: Persisted,
-    /// The rows are those visible at this timestamp.
+    /// The snapshot timestamp. The file holds the rows that are visible at it.
     pub(super) snapshot: Timestamp,
 }
 
-/// Why bytes are not a preamble.
+/// The reason why a preamble cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum PreambleError {
-    /// Written by a newer program.
+    /// The file has this newer format version.
     Newer(u32),
-    /// Damaged, at this offset.
+    /// The preamble is corrupt at this offset.
     Corrupt(u64, &'static str),
 }
 
@@ -68,7 +68,7 @@ impl Preamble {
     }
 }
 
-/// Magic, version and three numbers with their checksums.
+/// Encodes a magic number, a format version and three integers, with their checksums.
 pub(super) fn encode_numbers(magic: &[u8; 8], version: u32, numbers: [u64; 3]) -> [u8; PREAMBLE_BYTES] {
     let mut out = Vec::with_capacity(PREAMBLE_BYTES);
     out.extend_from_slice(magic);
@@ -112,7 +112,7 @@ pub(super) fn encode_trailer(seed: FrameSeed, footer_offset: u64) -> [u8; TRAILE
     out
 }
 
-/// Where the footer begins; `None`: damaged, or the file was cut.
+/// Returns the footer's offset, or `None` if the trailer is corrupt or the file is truncated.
 pub(super) fn decode_trailer(seed: FrameSeed, bytes: &[u8; TRAILER_BYTES]) -> Option<u64> {
     let sound = &bytes[12..] == END_MAGIC && crc32c::crc32c_append(seed.0, &bytes[..8]) == u32_at(bytes, 8);
     sound.then(|| u64_at(bytes, 0))

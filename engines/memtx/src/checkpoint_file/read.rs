@@ -149,12 +149,12 @@ impl CheckpointReader {
         reader.read(payload, space.id, block, at).map_err(|what| self.corrupt(block.offset, what))
     }
 
-    /// An error about this file.
+    /// Builds a corruption error for this file.
     pub(super) fn corrupt(&self, offset: u64, what: &str) -> EngineError {
         corrupt(&self.path, offset, what)
     }
 
-    /// An input or output error about this file.
+    /// Builds an I/O error for this file.
     pub(super) fn io(&self, error: std::io::Error) -> EngineError {
         EngineError::io(format!("read checkpoint file {}", self.path.display()), error)
     }
@@ -166,7 +166,7 @@ impl CheckpointReader {
         Ok(bytes)
     }
 
-    /// The payload of the frame that fills `bytes`.
+    /// Validates the frame that spans all of `bytes`, and returns its payload.
     fn check_frame<'b>(&self, bytes: &'b [u8], kind: u8, offset: u64) -> Result<&'b [u8], EngineError> {
         let frame = frame::decode(self.seed, bytes).map_err(|error: FrameError| corrupt(&self.path, offset, error))?;
         if frame.kind != kind || frame.frame_bytes() != bytes.len() {

@@ -26,7 +26,7 @@ const TEMPORARY_SUFFIX: &str = ".tmp";
 pub(crate) struct CheckpointStore {
     disk: std::sync::Arc<dyn Disk>,
     dir: PathBuf,
-    /// The index in the newest file's name, which is what it covered when it was written.
+    /// The log index in the newest file's name, which is the position that the file covered when it was written.
     image: LogIndex,
     /// The position that it covers now, including its cover file.
     newest: Persisted,
@@ -34,7 +34,7 @@ pub(crate) struct CheckpointStore {
     bytes: u64,
 }
 
-/// What an engine starts with.
+/// The engine state that is loaded at startup.
 pub(crate) struct Loaded {
     pub(crate) spaces: Vec<Arc<Space>>,
     pub(crate) covered: Persisted,
@@ -60,7 +60,7 @@ impl CheckpointStore {
         let newest = names.iter().filter_map(|name| index_of(name, SUFFIX)).max();
         if newest.is_some() {
             // The previous process may have exited, or its sync may have failed, after the rename. The name must be
-            // durable now, because the log will be truncated on the strength of it.
+            // durable now, because log truncation will rely on this checkpoint.
             disk.sync_dir(&dir).map_err(|error| EngineError::io(context("sync"), error))?;
         }
         let mut store = Self { disk, dir, image: LogIndex::ZERO, newest: Persisted::default(), bytes: 0 };
@@ -146,7 +146,7 @@ impl CheckpointStore {
         Ok(true)
     }
 
-    /// Creates a file, or replaces it, in one durable step: `write` fills and syncs it under another name.
+    /// Creates or replaces a file atomically and durably. `write` fills and syncs it under a temporary name.
     fn create<T>(
         &self,
         path: &Path,
@@ -158,7 +158,7 @@ impl CheckpointStore {
         let error = |error| EngineError::io(format!("create {}", path.display()), error);
         let attempt = || {
             let file = self.disk.open(temporary, OpenMode::Create).map_err(error)?;
-            // A leftover of a failed attempt may be longer than what is written now.
+            // A file left by a failed attempt may be longer than the new contents.
             file.set_len(0).map_err(error)?;
             let written = write(file.as_ref(), temporary)?;
             self.disk.rename(temporary, path).map_err(error)?;
@@ -190,7 +190,7 @@ impl CheckpointStore {
     }
 }
 
-/// The log index in a name with this suffix.
+/// Parses the log index from a file name with this suffix.
 fn index_of(name: &str, suffix: &str) -> Option<LogIndex> {
     name.strip_suffix(suffix)?.parse().ok().map(LogIndex)
 }

@@ -32,7 +32,7 @@ fn create(number: u32) -> Op<'static> {
     Op::CreateSpace { space: space(number), options: SpaceOptions::default() }
 }
 
-/// Puts `rows` rows into a space by batch `index`.
+/// Writes `rows` rows to a space in the batch with log index `index`.
 fn fill(engine: &Memtx, index: u64, number: u32, rows: u64) {
     let rows: Vec<_> = (0..rows).map(|n| (n.to_be_bytes(), vec![(n ^ index) as u8; (n % 50) as usize])).collect();
     let ops: Vec<_> = rows.iter().map(|(key, value)| Op::Put { space: space(number), key, value }).collect();
@@ -140,14 +140,14 @@ fn a_flipped_byte_in_a_window_is_found() {
     let engine = open(&disk).expect("an empty directory opens");
     apply(&engine, 1, &[create(1), create(2)]);
     fill(&engine, 2, 1, 100);
-    // Some windows, of which the first does not begin where the block before it ends, and a rest.
+    // This produces several windows, with padding before the first, followed by a compressed remainder.
     fill(&engine, 3, 2, 14_000);
     checkpoint(&engine, 3).expect("the disk is sound");
     let path = checkpoint_path(3);
     let length = disk.read(&path).expect("it was written").len() as u64;
     assert!(length > 3 * WINDOW_BYTES as u64, "{length} bytes");
     let mut rng = SimRng::new(7);
-    // The gap before the first window, its header and first rows, and places anywhere.
+    // Corrupt the padding before the first window, its header and first rows, and random offsets.
     let places = (4000..4200).chain((0..300).map(|_| rng.below(length)));
     for offset in places.collect::<Vec<_>>() {
         disk.flip(&path, offset, 1 << (offset % 8)).expect("it exists");
@@ -305,7 +305,7 @@ fn a_crash_at_any_point_keeps_persisted_data() {
                 assert_eq!(engine.stats(Some(space(1))).rows, expected, "seed {seed}: {found:?}");
             }
             index = index.max(found.index.0) + 1;
-            // The log brings everything up to `index`: here one batch makes the state that belongs to it.
+            // Replay would restore the state at `index`. This test produces that state with a single batch.
             apply(&engine, index, &[create(1)]);
             index += 1;
             fill(&engine, index, 1, index * 7);

@@ -15,16 +15,16 @@ use super::footer::BlockEntry;
 use super::{Input, kind};
 use crate::art::{LaidOut, Leaves, Versions, WINDOW_BYTES, Window};
 
-/// Where a window may begin in a file.
+/// The alignment of a window in a file.
 pub(super) const PAGE_BYTES: u64 = 4096;
-/// Bytes of space and row count.
+/// The combined size of the space id and the row count.
 const HEAD_BYTES: usize = 8;
-/// Where the first version begins.
+/// The offset of the first version in a window.
 const VERSIONS_AT: usize = FRAME_HEADER_BYTES + HEAD_BYTES;
-/// Bytes of versions in one window at most.
+/// The maximum total size of the versions in one window.
 pub(super) const ROOM_BYTES: usize = WINDOW_BYTES - VERSIONS_AT;
 
-/// The frame of a window with these versions.
+/// Encodes the frame of a window that holds these versions.
 pub(super) fn seal(seed: FrameSeed, space: SpaceId, rows: u32, versions: &[u8]) -> Vec<u8> {
     let mut frame = Vec::with_capacity(WINDOW_BYTES);
     let begun = frame::begin(&mut frame);
@@ -43,7 +43,7 @@ pub(super) fn map(window: &Window, space: SpaceId, entry: &BlockEntry, at: Times
     check_first_key(leaves, entry)
 }
 
-/// The rows of a window that was loaded, also those that were replaced since.
+/// Iterates over the rows of a loaded window, including those that have since been replaced.
 pub(super) fn rows(window: &Window, at: Timestamp) -> impl Iterator<Item = LaidOut<'_>> {
     window.laid_out(VERSIONS_AT, at)
 }

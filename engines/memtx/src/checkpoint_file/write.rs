@@ -17,7 +17,7 @@ use crate::cursor::SpaceCursor;
 use crate::space::Space;
 use crate::sync::Arc;
 
-/// Bytes gathered before they go to the disk.
+/// The number of bytes that are buffered before each write.
 const WRITE_BYTES_MIN: usize = 1 << 20;
 /// Bytes written between two syncs. Regular syncs keep the final one short and prevent the WAL's syncs from queuing
 /// behind gigabytes of checkpoint data.
@@ -33,7 +33,7 @@ struct CheckpointWriter<'a> {
     /// For each block in flight, the index of its space in the footer.
     places: VecDeque<usize>,
     buffer: Vec<u8>,
-    /// Bytes handed to the disk.
+    /// The number of bytes written to the file so far.
     written: u64,
     synced: u64,
 }
@@ -108,7 +108,7 @@ impl CheckpointWriter<'_> {
         Ok(())
     }
 
-    /// Writes the next block; `false`: there is none.
+    /// Writes the next finished block. Returns `false` if no block is in flight.
     fn write_next(&mut self) -> Result<bool, EngineError> {
         let (Some(sealed), Some(place)) = (self.lanes.take(), self.places.pop_front()) else { return Ok(false) };
         let Sealed { frame, entry } = sealed.map_err(|error| self.error(error))?;

@@ -30,7 +30,7 @@ fn a_trimmed_tail_stays_for_those_who_are_in_it() {
         stage.put(b"k", 2, 0);
         let space = Arc::clone(&stage.space);
         loom::explore();
-        // The reader's snapshot is 2: the writer may trim what is older, not what it sees.
+        // The reader's snapshot is 2. The writer may trim older versions, but not the visible one.
         let reader = loom::thread::spawn(move || {
             assert_eq!(get(&space, b"k", 2, &pin()), Some(row(b"k", 2)));
         });

@@ -1,4 +1,4 @@
-//! A cursor goes through nodes that are replaced under it, within a round and between two rounds.
+//! A cursor traverses nodes while the writer replaces them, both within a round and between rounds.
 
 use cairn_engine_api::Direction;
 
@@ -6,7 +6,7 @@ use super::explore::explore;
 use super::stage::{Stage, scan};
 use crate::sync::Arc;
 
-/// One cursor reads all of timestamp 1 while the writer does `change` and frees what it can.
+/// Checks a full scan at timestamp 1 while the writer concurrently runs `change` and reclaims memory.
 fn cross(name: &str, keys: &'static [&'static [u8]], direction: Direction, change: fn(&mut Stage)) {
     explore(name, move || {
         let mut stage = Stage::with(keys);
@@ -37,7 +37,7 @@ fn backward_through_a_node_that_grows() {
     cross("cursor back, grow", &[b"a", b"b", b"c", b"d"], Direction::Backward, |stage| stage.put(b"e", 2, 1));
 }
 
-/// Five rows are two rounds: the second one seeks again, perhaps in another node.
+/// Five rows take two rounds. The second round seeks again and may reach a different node.
 #[test]
 fn over_two_rounds_and_a_split() {
     cross("cursor, two rounds, split", &[b"ka", b"kb", b"kc", b"kd", b"ke"], Direction::Forward, |stage| {

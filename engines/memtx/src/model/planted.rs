@@ -7,7 +7,8 @@ use super::explore::explore;
 use super::stage::{Stage, get, row};
 use crate::sync::{Arc, Guard, pin, unprotected};
 
-/// A reader as of timestamp 1 beside an update and a new key that makes the node grow; `guard` is how the reader pins.
+/// Runs a reader at timestamp 1 concurrently with an update and with an insert that grows the node. `guard` pins the
+/// epoch for the reader.
 fn scene(guard: fn() -> Option<Guard>) {
     explore("planted", move || {
         let mut stage = Stage::with(&[b"ab", b"ac", b"ad", b"ae"]);
@@ -28,7 +29,7 @@ fn scene(guard: fn() -> Option<Guard>) {
     });
 }
 
-/// The smallest scene in which memory is freed: a reader walks to the end of a chain while the writer trims it.
+/// Runs the smallest scenario that frees memory: a reader follows a chain to its end while the writer trims it.
 fn small_scene() {
     explore("planted, small", || {
         let mut stage = Stage::with(&[b"k"]);

@@ -1,4 +1,5 @@
-//! One space and its writer, as the engine has them, without the directory and the lock around them.
+//! The fixture of the loom tests: one space and the writer's state, without the engine's space directory and writer
+//! mutex.
 
 use cairn_engine_api::{Cursor, Direction, KeyRange, SpaceId, SpaceOptions, Timestamp};
 
@@ -12,7 +13,7 @@ use crate::sync::{Arc, Guard, pin};
 /// The number of collections after which all unreachable memory is free.
 const RECLAIMS: usize = 4;
 
-/// The writer's side.
+/// A space and its writer's state.
 pub(super) struct Stage {
     pub(super) space: Arc<Space>,
     ledger: Arc<Ledger>,
@@ -23,7 +24,7 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// A space with a row under each key, written at timestamp 1.
+    /// Creates a space with one row per key, written at timestamp 1.
     pub(super) fn with(keys: &[&[u8]]) -> Self {
         let ledger = Arc::new(Ledger::default());
         let id = SpaceId::new(MEMTX_CODE, 1);
@@ -40,13 +41,13 @@ impl Stage {
         stage
     }
 
-    /// Puts the row that [`row`] names.
+    /// Writes the value that [`row`] returns for `key` and `at`.
     pub(super) fn put(&mut self, key: &[u8], at: u64, watermark: u64) {
         let row = row(key, at);
         self.with_handle(|space, handle| space.tree.put(key, &row, Timestamp(at), Timestamp(watermark), handle));
     }
 
-    /// Deletes a row and, the watermark having passed it, takes its key out of the tree.
+    /// Deletes a row, then sweeps with the watermark at the deletion, which removes the key from the tree.
     pub(super) fn remove(&mut self, key: &[u8], at: u64) {
         self.with_handle(|space, handle| {
             space.tree.delete(key, Timestamp(at), Timestamp(at), handle);
@@ -59,7 +60,7 @@ impl Stage {
         self.with_handle(|space, handle| space.tree.sweep(key, Timestamp(watermark), handle));
     }
 
-    /// Frees what no reader sees any more, as `Engine::collect` does.
+    /// Advances the epoch and frees retired memory that no reader can reference, as `Engine::collect` does.
     pub(super) fn reclaim(&mut self) {
         self.retire_list.empty(&pin());
         for _ in 0..3 {
@@ -68,7 +69,7 @@ impl Stage {
         self.retire_list.free_some(usize::MAX);
     }
 
-    /// Frees what is known to be free already.
+    /// Frees the retired memory whose grace period has already ended.
     #[cfg(feature = "deliberate-bugs")]
     pub(super) fn free(&mut self) {
         self.retire_list.empty(&pin());
@@ -96,18 +97,18 @@ impl Stage {
     }
 }
 
-/// The row that the writer puts under `key` at `at`.
+/// Returns the row that the writer puts under `key` at `at`.
 pub(super) fn row(key: &[u8], at: u64) -> Vec<u8> {
     [key, &[at as u8]].concat()
 }
 
-/// A get, as the engine does it under a guard.
+/// Performs a point read under a guard, as the engine does.
 pub(super) fn get(space: &Space, key: &[u8], at: u64, guard: &Guard) -> Option<Vec<u8>> {
     let newest = space.tree.find(key, guard)?;
     newest.visible(Timestamp(at)).and_then(VersionRef::row).map(<[u8]>::to_vec)
 }
 
-/// A whole scan: the keys of the rows that it gives, each of which must be the one written at `at`.
+/// Scans the whole space and returns the keys. Asserts that each row is the one written at `at`.
 pub(super) fn scan(space: &Arc<Space>, at: u64, direction: Direction) -> Vec<Vec<u8>> {
     let mut cursor = SpaceCursor::new(Arc::clone(space), KeyRange::ALL, Timestamp(at), direction);
     let mut keys = Vec::new();

@@ -1,10 +1,10 @@
-//! A reader descends while the writer replaces the node that it is in.
+//! A reader descends the tree while the writer replaces the node that it is reading.
 
 use super::explore::explore;
 use super::stage::{Stage, get, row};
 use crate::sync::{Arc, pin};
 
-/// One reader looks for `wanted` as of timestamp 1, once, while the writer does `change` and frees what it can.
+/// Checks one lookup of `wanted` at timestamp 1 while the writer concurrently runs `change` and reclaims memory.
 fn descend(name: &str, keys: &'static [&'static [u8]], wanted: &'static [u8], change: fn(&mut Stage)) {
     explore(name, move || {
         let mut stage = Stage::with(keys);
@@ -57,7 +57,7 @@ fn a_node_loses_its_terminal() {
     descend("terminal", &[b"a", b"ab", b"ac"], b"ac", |stage| stage.remove(b"a", 2));
 }
 
-/// A key that the reader may or may not see yet: it finds nothing, or all of it.
+/// A reader that races with an insert finds either no row or the complete row.
 #[test]
 fn what_is_new_is_there_whole_or_not_at_all() {
     explore("new key", || {

@@ -48,7 +48,7 @@ mod watched {
 
         /// Records that the bytes are read.
         pub(crate) fn read(&self) {
-            // SAFETY: loom has checked that no write races this read; freed memory is kept (`heap.rs`).
+            // SAFETY: loom has checked that no write races with this read, and freed memory is retained (`heap.rs`).
             self.0.with(|there| assert!(unsafe { *there }, "a reader is at memory that was freed"));
         }
 

@@ -27,62 +27,63 @@ struct Counted<T> {
     value: T,
 }
 
-// SAFETY: as for std's: it gives shared references to T on every thread it goes to, and drops T on any.
+// SAFETY: as for std's `Arc`: it gives shared references to T on every thread that it is sent to, and may drop T on any
+// of them.
 unsafe impl<T: Send + Sync> Send for Arc<T> {}
 // SAFETY: as above.
 unsafe impl<T: Send + Sync> Sync for Arc<T> {}
 
 impl<T> Arc<T> {
-    /// A value with one reference.
+    /// Allocates a value with a reference count of one.
     pub(crate) fn new(value: T) -> Self {
         let counted = Box::new(Counted { count: AtomicUsize::new(1), value });
         Self { raw: NonNull::from(Box::leak(counted)), owns: PhantomData }
     }
 
-    /// References to the value now.
+    /// Returns the current reference count.
     pub(crate) fn strong_count(this: &Self) -> usize {
         this.counted().count.load(Ordering::Relaxed)
     }
 
-    /// The value, if this was the last reference.
+    /// Returns the value, if this was the last reference.
     pub(crate) fn into_inner(this: Self) -> Option<T> {
         let raw = ManuallyDrop::new(this).raw;
-        // SAFETY: this reference counted until now, so the allocation is alive.
+        // SAFETY: this reference is still counted, so the allocation is alive.
         let before = unsafe { raw.as_ref() }.count.fetch_sub(1, Ordering::AcqRel);
         // SAFETY: it was the last reference, and its memory came from a Box.
         (before == 1).then(|| unsafe { Box::from_raw(raw.as_ptr()) }.value)
     }
 
-    /// Gives the reference away as an address.
+    /// Converts the reference to a raw pointer without decrementing the count.
     pub(crate) fn into_raw(this: Self) -> *const T {
         let this = ManuallyDrop::new(this);
-        // SAFETY: the allocation is alive as long as this reference counts.
+        // SAFETY: the allocation is alive while this reference is counted.
         unsafe { &raw const (*this.raw.as_ptr()).value }
     }
 
-    /// Takes back what [`Self::into_raw`] gave away.
+    /// Restores a reference from the result of [`Self::into_raw`].
     ///
     /// # Safety
-    /// The address came out of `into_raw`, and its reference was not taken back before.
+    /// The pointer came from `into_raw`, and its reference has not been restored before.
     pub(crate) unsafe fn from_raw(raw: *const T) -> Self {
-        // SAFETY: the value lies at this offset in an allocation that the caller vouches for.
+        // SAFETY: the value is at this offset in an allocation that the caller guarantees to be valid.
         let counted = unsafe { raw.byte_sub(offset_of!(Counted<T>, value)) };
         // SAFETY: an address inside an allocation is not null.
         Self { raw: unsafe { NonNull::new_unchecked(counted.cast::<Counted<T>>().cast_mut()) }, owns: PhantomData }
     }
 
-    /// Counts one reference more for an address.
+    /// Increments the reference count through a raw pointer.
     ///
     /// # Safety
-    /// The address came out of `into_raw`, and its reference still counts.
+    /// The pointer came from `into_raw`, and its reference is still counted.
     pub(crate) unsafe fn increment_strong_count(raw: *const T) {
-        // SAFETY: the caller vouches for both; the value made here is not dropped.
+        // SAFETY: the caller guarantees both conditions, and the `Arc` created here is not dropped.
         let this = ManuallyDrop::new(unsafe { Self::from_raw(raw) });
         let _one_more = ManuallyDrop::new(Self::clone(&this));
     }
 
     fn counted(&self) -> &Counted<T> {
-        // SAFETY: the allocation lives as long as this reference counts.
+        // SAFETY: the allocation is alive while this reference is counted.
         unsafe { self.raw.as_ref() }
     }
 }

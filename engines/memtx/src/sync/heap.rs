@@ -1,4 +1,4 @@
-//! Raw memory for nodes and versions: by the piece from the allocator, or in whole pages from the system.
+//! Raw memory for nodes and versions, either as individual heap allocations or as whole pages from the OS.
 
 pub(crate) use std::alloc::{Layout, handle_alloc_error};
 
@@ -23,7 +23,8 @@ mod pages {
     const NO_ACCESS: libc::c_int = libc::PROT_NONE;
     const ANONYMOUS: libc::c_int = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
 
-    /// Fresh pages for a layout whose size and alignment pages meet; `None` when the system has none.
+    /// Maps new pages for a layout whose size and alignment are compatible with pages. Returns `None` if the mapping
+    /// fails.
     pub(crate) fn map(layout: Layout) -> Option<NonNull<u8>> {
         let access = libc::PROT_READ | libc::PROT_WRITE;
         // SAFETY: a new mapping at an address of the system's choice touches no other memory.
@@ -41,7 +42,7 @@ mod pages {
         }
         let raw = raw.cast::<u8>();
         let before = raw.align_offset(layout.align());
-        // SAFETY: both ends lie in the mapping just made, around what is handed out.
+        // SAFETY: both trimmed ranges are inside the new mapping, on either side of the returned range.
         unsafe {
             libc::munmap(raw.cast(), before);
             libc::munmap(raw.add(before + layout.size()).cast(), layout.align() - before);
@@ -63,7 +64,7 @@ mod pages {
     /// mapped, if that is not permitted or the file cannot be read.
     ///
     /// # Safety
-    /// As for [`map_over`], and the file's piece does not change as long as it is mapped.
+    /// As for [`map_over`], and that range of the file does not change while it is mapped.
     pub(crate) unsafe fn map_file(raw: NonNull<u8>, bytes: usize, file: RawFd, offset: u64) -> bool {
         let Ok(offset) = libc::off_t::try_from(offset) else { return false };
         let kind = libc::MAP_SHARED | libc::MAP_FIXED;
@@ -91,7 +92,7 @@ mod pages {
         unsafe { libc::mmap(raw.as_ptr().cast(), bytes, NO_ACCESS, kind, -1, 0) };
     }
 
-    /// Gives pages back.
+    /// Returns pages to the OS.
     ///
     /// # Safety
     /// They came from [`map`] with this layout and are no longer used.
@@ -119,7 +120,7 @@ mod kept {
     pub(crate) use std::alloc::alloc;
 
     thread_local! {
-        /// Loom runs all threads of a model on one thread of the system.
+        /// A thread-local is sufficient, because loom runs all threads of a model on one OS thread.
         static KEPT: RefCell<Vec<(*mut u8, Layout)>> = const { RefCell::new(Vec::new()) };
     }
 
@@ -133,7 +134,7 @@ mod kept {
 
     /// Replaces OS pages with a heap allocation.
     pub(crate) fn map(layout: Layout) -> Option<NonNull<u8>> {
-        // SAFETY: only layouts of whole pages are asked for.
+        // SAFETY: callers request only layouts of whole pages.
         NonNull::new(unsafe { alloc(layout) })
     }
 
@@ -152,7 +153,7 @@ mod kept {
     }
 
     /// # Safety
-    /// There are no reserved addresses to call it with.
+    /// Never called, because no addresses are reserved under loom.
     pub(crate) unsafe fn map_over(_raw: NonNull<u8>, _bytes: usize) -> bool {
         false
     }
@@ -167,11 +168,12 @@ mod kept {
     /// As for [`map_over`].
     pub(crate) unsafe fn withdraw(_raw: NonNull<u8>, _bytes: usize) {}
 
-    /// Frees what the execution before this one gave back. Called first by every model.
+    /// Frees the memory that the previous execution deallocated. Every model calls it first.
     #[cfg(test)]
     pub(crate) fn release_kept() {
         for (raw, layout) in KEPT.take() {
-            // SAFETY: `dealloc` took it over with its layout, and the execution that knew it is over.
+            // SAFETY: `dealloc` took ownership of the allocation with its layout, and the execution that used it has
+            // ended.
             unsafe { std::alloc::dealloc(raw, layout) };
         }
     }

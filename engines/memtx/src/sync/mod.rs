@@ -48,7 +48,8 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
-/// The variant for ThreadSanitizer, which sees an uncontended lock (inlined) but not a contended one (inside std).
+/// Locks a mutex by spinning, because ThreadSanitizer sees an uncontended lock (inlined) but not a contended one
+/// (inside std).
 #[cfg(cairn_tsan)]
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     use std::sync::TryLockError;

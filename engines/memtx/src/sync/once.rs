@@ -14,18 +14,18 @@ unsafe impl<T: Send + Sync> Sync for OnceLock<T> {}
 unsafe impl<T: Send> Send for OnceLock<T> {}
 
 impl<T> OnceLock<T> {
-    /// An empty cell.
+    /// Creates an empty cell.
     pub(crate) fn new() -> Self {
         Self(AtomicPtr::new(ptr::null_mut()))
     }
 
-    /// The content, once there is one.
+    /// Returns the value if the cell is initialized.
     pub(crate) fn get(&self) -> Option<&T> {
-        // SAFETY: null, or from the Box that `get_or_init` published and only `drop` takes back.
+        // SAFETY: the pointer is null, or comes from the Box that `get_or_init` published and that only `drop` frees.
         unsafe { self.0.load(Ordering::Acquire).as_ref() }
     }
 
-    /// The content, made now if there is none. One thread only.
+    /// Returns the value, initializing it first if necessary. Only one thread may call this.
     pub(crate) fn get_or_init(&self, make: impl FnOnce() -> T) -> &T {
         if self.get().is_none() {
             self.0.store(Box::into_raw(Box::new(make())), Ordering::Release);

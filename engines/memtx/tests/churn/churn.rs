@@ -7,11 +7,11 @@ use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 
 use crate::live::{Live, key, row};
 
-/// A key with its new row, or none.
+/// A key and its new row, or `None` for a delete.
 type Change = (Vec<u8>, Option<Vec<u8>>);
 
 const SPACE: SpaceId = SpaceId::new(MEMTX_CODE, 1);
-/// Operations of a batch.
+/// The number of operations per batch.
 pub(crate) const BATCH_OPS: usize = 64;
 /// Rows that a snapshot reads after each batch.
 const ROWS_PER_BATCH: usize = 20;
@@ -22,26 +22,26 @@ const COLD_PART: u64 = 4;
 /// One in this many rows is hot.
 const HOT_PART: usize = 16;
 
-/// An engine under churn.
+/// The state of the workload that runs against one engine.
 pub(crate) struct Churn<'e> {
     engine: &'e Memtx,
     pub(crate) live: Live,
     rows: usize,
     rng: SimRng,
-    /// The newest batch.
+    /// The number of the newest batch.
     n: u64,
     snapshots: Vec<Snapshot<'e>>,
 }
 
-/// A long-running reader, such as a report or a backup.
+/// A long-running reader, such as an analytical query or a backup.
 struct Snapshot<'e> {
     at: Timestamp,
-    /// The batch after which it ends.
+    /// The batch after which the snapshot is closed.
     until: u64,
     cursor: Box<dyn Cursor + 'e>,
 }
 
-/// An engine in memory with one empty space.
+/// Opens a memory-only engine with one empty space.
 pub(crate) fn open() -> Memtx {
     let engine = Memtx::open(MemtxConfig::default(), None, &|_, _| {}).expect("memory only opens");
     let create = Op::CreateSpace { space: SPACE, options: SpaceOptions::default() };
@@ -104,12 +104,13 @@ impl<'e> Churn<'e> {
         collect_all(self.engine, Timestamp(self.n));
     }
 
-    /// Snapshots that are open now.
+    /// Returns the number of open snapshots.
     pub(crate) fn snapshots(&self) -> usize {
         self.snapshots.len()
     }
 
-    /// Half updates, the rest deletes and inserts, which keep the number of rows about where it was.
+    /// Generates a batch. Half of it is updates, and the rest is deletes and inserts that keep the row count about
+    /// constant.
     fn draw(&mut self) -> Vec<Change> {
         let mut touched = std::collections::BTreeSet::new();
         let mut batch = Vec::with_capacity(BATCH_OPS);

@@ -6,7 +6,7 @@ use cairn_engine_api::Engine;
 use cairn_engine_testkit::allocator::bytes_in_use;
 use cairn_memtx::Memtx;
 
-/// Bytes.
+/// Memory usage in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Footprint {
     /// Bytes that the engine reports.
@@ -40,7 +40,7 @@ impl Before {
 }
 
 impl Footprint {
-    /// The ratios to `fresh`: counted, allocated, resident.
+    /// Returns the ratios to `fresh`: counted, allocated, resident.
     pub(crate) fn ratios(self, fresh: Self) -> [f64; 3] {
         let ratio = |now: u64, fresh: u64| now as f64 / fresh as f64;
         [
@@ -76,7 +76,7 @@ impl fmt::Display for Footprint {
     }
 }
 
-/// VmRSS of this process.
+/// Returns the VmRSS of this process in bytes.
 fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").expect("Linux tells about each process");
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("VmRSS is among it");

@@ -45,12 +45,12 @@ impl Live {
         self.numbers.swap_remove(position)
     }
 
-    /// The number at `position`.
+    /// Returns the number at `position`.
     pub(crate) fn number(&self, position: usize) -> u64 {
         self.numbers[position]
     }
 
-    /// All rows.
+    /// Iterates over the number and length of every row.
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = (u64, u16)> {
         self.numbers.iter().copied().zip(self.lengths.iter().copied())
     }
@@ -63,7 +63,7 @@ impl Live {
         })
     }
 
-    /// Reads what [`Self::save`] wrote, `rows` of them.
+    /// Reads `rows` entries that [`Self::save`] wrote.
     pub(crate) fn load(from: &mut impl Read, rows: usize) -> io::Result<Self> {
         let mut live = Self { numbers: Vec::with_capacity(rows), lengths: Vec::with_capacity(rows), next_number: 0 };
         let (mut number, mut length) = ([0; 8], [0; 2]);
@@ -81,7 +81,7 @@ fn any_length(rng: &mut impl Rng) -> u16 {
     (ROW_BYTES_MIN + rng.below(ROW_BYTES_MAX - ROW_BYTES_MIN)) as u16
 }
 
-/// Typical table and index keys: ascending integers, 24-byte composite keys and strings.
+/// Generates typical table and index keys: ascending integers, 24-byte composite keys and strings.
 pub(crate) fn key(number: u64) -> Vec<u8> {
     let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     match number % 3 {
@@ -91,7 +91,7 @@ pub(crate) fn key(number: u64) -> Vec<u8> {
     }
 }
 
-/// A row of this length.
+/// Generates a row of this length.
 pub(crate) fn row(number: u64, length: u16) -> Vec<u8> {
     vec![number as u8; length as usize]
 }

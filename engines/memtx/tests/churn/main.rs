@@ -1,9 +1,10 @@
 //! Memory usage after a long workload of updates, deletes, inserts and long-running snapshots. The live rows must take
 //! at most 1.2 times the memory that they take in a freshly loaded engine.
 //!
-//! The short form, in `make test`, counts bytes. `CAIRN_CHURN_MINUTES=60` (`make churn MINUTES=60`) is the long one,
-//! with the server's allocator, at a steady rate: every minute all snapshots end, and then the resident memory of this
-//! process is compared, too, with that of a second process that loads the same live rows into a fresh engine.
+//! The short form, in `make test`, counts bytes. The long form, `CAIRN_CHURN_MINUTES=60` (`make churn MINUTES=60`),
+//! runs at a steady rate with the server's allocator. Every minute it closes all snapshots and also measures the
+//! resident memory of this process. That is compared with a second process that loads the same live rows into a fresh
+//! engine.
 
 mod churn;
 mod footprint;
@@ -35,9 +36,9 @@ const SHORT_BATCHES: u64 = 4_000;
 
 /// Live rows of the long form.
 const LONG_ROWS: usize = 200_000;
-/// Batches a second of the long form: about twenty thousand changes.
+/// The batch rate of the long form, which amounts to about twenty thousand changes per second.
 const LONG_BATCHES_PER_SECOND: f64 = 20_000.0 / BATCH_OPS as f64;
-/// The longest life of a snapshot in the long form: forty seconds' batches.
+/// The maximum lifetime of a snapshot in the long form, in batches. It equals forty seconds.
 const LONG_SNAPSHOT_BATCHES: u64 = (40.0 * LONG_BATCHES_PER_SECOND) as u64;
 /// Interval between two measurements of the long form.
 const REST_EVERY: Duration = Duration::from_secs(60);
@@ -161,10 +162,10 @@ fn fresh_footprint(live: &Live) -> Footprint {
 
 /// Prefix of the footprint line that the second process prints.
 const FRESH: &str = "fresh footprint: ";
-/// Bytes of a row in the file: number and length.
+/// The size of a saved row, which consists of its number and its length.
 const SAVED_ROW_BYTES: u64 = 10;
 
-/// The second process.
+/// Runs in the second process: loads the saved rows into a fresh engine and prints the footprint.
 fn report_fresh(path: &Path) {
     let mut file = BufReader::new(File::open(path).expect("the first process wrote it"));
     let rows = std::fs::metadata(path).expect("it is there").len() / SAVED_ROW_BYTES;

@@ -9,10 +9,10 @@ use cairn_engine_api::{Direction, KeyRange};
 /// A row, or its absence.
 pub(crate) type Row = Option<Vec<u8>>;
 
-/// Batches that grow the tree, and then as many that let it decay.
+/// The number of batches per phase. Phases that grow the tree alternate with phases that shrink it.
 const PHASE: u64 = 500;
 
-/// All batches of a race. Batch `n` carries timestamp `n`, from 1 on.
+/// All batches of one run. Batch `n` has timestamp `n`, starting at 1.
 pub(crate) struct History {
     pub(crate) batches: Vec<BTreeMap<Vec<u8>, Row>>,
     /// The timestamped values of each key.
@@ -33,17 +33,17 @@ impl History {
         Self { batches, keys }
     }
 
-    /// Every key that is ever written.
+    /// Iterates over every key that the history writes.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.keys.keys().map(Vec::as_slice)
     }
 
-    /// The expected result of reading `key` at `at`.
+    /// Returns the expected result of reading `key` at `at`.
     pub(crate) fn row(&self, key: &[u8], at: u64) -> Option<&[u8]> {
         row_at(self.keys.get(key)?, at)
     }
 
-    /// The expected rows of a scan at `at`.
+    /// Returns the expected rows of a scan at `at`.
     pub(crate) fn rows(&self, range: KeyRange<'_>, at: u64, direction: Direction) -> Vec<(&[u8], &[u8])> {
         let inside = self.keys.iter().filter(|(key, _)| range.contains(key));
         let mut rows: Vec<_> = inside.filter_map(|(key, rows)| Some((key.as_slice(), row_at(rows, at)?))).collect();
@@ -66,7 +66,7 @@ fn batch(rng: &mut SimRng, n: u64) -> BTreeMap<Vec<u8>, Row> {
     (0..changes).map(change).collect()
 }
 
-/// Keys that share nodes of every size, end in the middle of others, and have long common prefixes.
+/// Generates keys that fill nodes of every size, are prefixes of other keys, and share long prefixes.
 pub(crate) fn key(rng: &mut SimRng) -> Vec<u8> {
     match rng.below(4) {
         0 => vec![b'd', rng.below(2) as u8, rng.below(256) as u8],

@@ -12,10 +12,10 @@ mod spaces;
 use history::History;
 use race::Race;
 
-/// Batches of a history, unless CAIRN_BATCHES says otherwise.
+/// The number of batches in a history, unless `CAIRN_BATCHES` overrides it.
 const BATCHES: u64 = 12_000;
 
-/// A number from the environment.
+/// Reads a number from an environment variable.
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{name} is not a number")))
 }

@@ -26,31 +26,31 @@ pub(crate) const SPACE: SpaceId = SpaceId::new(MEMTX_CODE, 1);
 const BATCHES_PER_READ: u64 = 16;
 /// Number of batches between garbage collections.
 const BATCHES_PER_COLLECT: u64 = 16;
-/// Reads of a long snapshot.
+/// The number of reads per long-lived snapshot.
 const LONG_READS: u64 = 60;
 
-/// How a reader behaves.
+/// The access pattern of a reader.
 #[derive(Clone, Copy)]
 pub(crate) enum Temper {
-    /// Newest snapshots, a few reads each.
+    /// Performs a few reads at each new snapshot.
     Brief,
-    /// Old snapshots, many reads each.
+    /// Performs many reads at one snapshot while it ages.
     Long,
-    /// One scan, in pieces.
+    /// Runs one scan with pauses between rows.
     Slow,
 }
 
-/// The readers of every race.
+/// The readers of every run.
 pub(crate) const READERS: [Temper; 3] = [Temper::Brief, Temper::Long, Temper::Slow];
 
-/// What all threads share.
+/// The state that all threads share.
 pub(crate) struct Race<'a> {
     engine: Memtx,
     history: &'a History,
     directory: TempDir,
     /// The newest batch.
     applied: AtomicU64,
-    /// Each reader announces the oldest timestamp that it may read; the writer keeps below all of them.
+    /// The oldest timestamp that each reader may read. The writer keeps the watermark at or below all of them.
     pins: [AtomicU64; READERS.len()],
     reads: AtomicU64,
     over: AtomicBool,
@@ -66,7 +66,7 @@ impl Drop for OnDrop<'_> {
 }
 
 impl<'a> Race<'a> {
-    /// An engine with one empty space.
+    /// Creates an engine with one empty space.
     pub(crate) fn new(history: &'a History) -> Self {
         let directory = TempDir::new().expect("the system has a temporary directory");
         let engine = open(&directory);
@@ -150,7 +150,8 @@ impl<'a> Race<'a> {
         let _over = OnDrop(&self.over);
         let pin = &self.pins[number];
         while !self.over.load(Ordering::Acquire) {
-            // Announce an old timestamp first, then load the current one, then announce that.
+            // Publish timestamp 0 first, which holds the watermark back. Then load the current timestamp and publish
+            // it.
             pin.store(0, Ordering::SeqCst);
             let at = self.applied.load(Ordering::SeqCst);
             pin.store(at, Ordering::SeqCst);

@@ -14,10 +14,10 @@ const SPACES: u32 = 300;
 const ROWS: u64 = 200;
 const READERS: u64 = 3;
 
-/// What the threads share.
+/// The state that the threads share.
 struct Scene {
     engine: Memtx,
-    /// The newest space that is full.
+    /// The number of the newest completely filled space.
     filled: AtomicU64,
     scans: AtomicU64,
     over: AtomicBool,

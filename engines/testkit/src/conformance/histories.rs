@@ -1,4 +1,4 @@
-//! Random histories, step by step against the model.
+//! Random histories, compared with the model after each step.
 
 use cairn_engine_api::Timestamp;
 
@@ -9,17 +9,17 @@ use crate::world::World;
 
 const STEPS: usize = 800;
 
-/// Reads by key and range, at old and new timestamps, between writes.
+/// Checks point reads and scans at old and new timestamps, interleaved with writes.
 pub(super) fn reads_equal_the_model(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     history(factory, seed, Mix::READS)
 }
 
-/// The same with garbage collection.
+/// Checks reads as above, with garbage collection.
 pub(super) fn reads_while_collecting_equal_the_model(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     history(factory, seed, Mix::COLLECTING)
 }
 
-/// The same with batches delivered twice, checkpoints, shutdowns and crashes.
+/// Checks reads as above, with replayed batches, checkpoints, shutdowns and crashes.
 pub(super) fn whole_life_equals_the_model(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     history(factory, seed, Mix::LIFE)
 }

@@ -9,7 +9,7 @@ use crate::failure::{Outcome, ensure};
 use crate::ops::{Change, Range};
 use crate::world::World;
 
-/// Values of a mebibyte and around powers of two, overwritten, scanned and recovered.
+/// Overwrites, scans and recovers values of a mebibyte and of sizes around powers of two.
 pub(super) fn large_values(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     let sizes = [0, 1, 127, 128, 255, 256, 4095, 4096, 65_535, 65_536, 1 << 20, (1 << 20) + 1];
     let rows = |fill: u8| -> Vec<Change> {
@@ -28,7 +28,7 @@ pub(super) fn large_values(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     world.crash()
 }
 
-/// Keys of up to [`KEY_BYTES_MAX`] that differ in their last byte only, and keys that are their prefixes.
+/// Checks keys of up to [`KEY_BYTES_MAX`] bytes that differ only in their last byte, and keys that are their prefixes.
 pub(super) fn long_keys(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     let mut world = World::new(factory)?;
     let mut changes = vec![create(SPACE)];
@@ -50,8 +50,8 @@ pub(super) fn long_keys(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     world.crash()
 }
 
-/// Keys above [`KEY_BYTES_MAX`] never come from the layers above. An engine that meets one either takes it as it is or
-/// refuses the batch whole; it never shortens a key. Reading and searching at such keys finds nothing.
+/// Higher layers never send keys longer than [`KEY_BYTES_MAX`]. An engine that receives one must either store it
+/// unchanged or reject the whole batch, and must never truncate it. Reads and seeks with such a key find no match.
 pub(super) fn keys_above_the_limit(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     const LENGTHS: [usize; 5] = [KEY_BYTES_MAX + 1, 65_535, 65_536, 65_537, 1 << 20];
     let mut world = World::new(factory)?;
@@ -74,7 +74,7 @@ pub(super) fn keys_above_the_limit(factory: &dyn EngineFactory, _seed: u64) -> O
     world.crash()
 }
 
-/// A hot row with thousands of versions above the GC watermark.
+/// Checks a hot row with thousands of versions above the GC watermark.
 pub(super) fn many_versions_of_one_key(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     const VERSIONS: u64 = 3000;
     let mut world = World::new(factory)?;
@@ -94,7 +94,7 @@ pub(super) fn many_versions_of_one_key(factory: &dyn EngineFactory, _seed: u64) 
     Ok(())
 }
 
-/// Counters grow with the data, and a dropped space has none. They may be estimates, so the limits are wide.
+/// Counters grow with the data and are zero for a dropped space. They may be estimates, so the tolerances are wide.
 pub(super) fn stats_follow_the_data(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     const ROWS: u64 = 1000;
     let other = SpaceId::new(EngineCode(9), 2);

@@ -10,8 +10,8 @@ use crate::world::{World, read_get};
 /// Maximum rounds of a non-blocking and a blocking read before the non-blocking read must succeed.
 const ROUNDS_MAX: usize = 3;
 
-/// After a restart nothing may be in memory. A blocking read brings the blocks in, and the same read from memory then
-/// gives the same answer: a caller that alternates the two makes progress.
+/// After a restart the cache may be empty. A blocking read loads the blocks, and the same non-blocking read then
+/// returns the same result. A caller that alternates the two therefore makes progress.
 pub(super) fn read_from_memory_after_blocking_read(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     let mut generator = Generator::new(seed, Mix { keys: 40, ..Mix::READS });
     let mut world = World::new(factory)?;

@@ -17,7 +17,7 @@ use crate::failure::Outcome;
 pub struct Case {
     /// The name of its test.
     pub name: &'static str,
-    /// Runs it once on a new engine.
+    /// Runs the case once on a new engine.
     pub run: fn(&dyn EngineFactory, u64) -> Outcome,
     /// Whether the case depends on the seed.
     pub seeded: bool,
@@ -27,7 +27,7 @@ pub struct Case {
 /// [`conformance_tests!`](crate::conformance_tests) expands to.
 macro_rules! cases {
     ($($module:ident :: $name:ident $seeded:literal),* $(,)?) => {
-        /// Every case, in the order from simple to hard.
+        /// All cases, from the simplest to the hardest.
         pub const CASES: &[Case] = &[$(Case { name: stringify!($name), run: $module::$name, seeded: $seeded }),*];
 
         cases!(@macro ($) $($name)*);
@@ -101,7 +101,7 @@ pub fn run(name: &str, make: &dyn Fn() -> Box<dyn EngineFactory>) {
     }
 }
 
-/// The seed from the environment, or else one fixed seed and a few random ones.
+/// Returns the seed from the environment, or else one fixed seed and a few random ones.
 fn seeds(case: &Case) -> Vec<u64> {
     let number = |name: &str| {
         let text = std::env::var(name).ok()?;

@@ -28,7 +28,7 @@ struct Race {
     history: Vec<Batch>,
     model: Store,
     spaces: Vec<(SpaceId, Shape)>,
-    /// Batches whose `apply` has returned.
+    /// The number of batches whose `apply` has returned.
     applied: AtomicUsize,
     /// The timestamp that each reader pins.
     pins: Mutex<Vec<Timestamp>>,
@@ -58,7 +58,7 @@ impl Race {
         })
     }
 
-    /// The timestamp of the last batch whose `apply` has returned.
+    /// Returns the timestamp of the last batch whose `apply` has returned.
     fn now(&self) -> Timestamp {
         let applied = self.applied.load(Ordering::Acquire);
         self.history[applied.saturating_sub(1)].stamp.at
@@ -72,13 +72,13 @@ impl Race {
         now
     }
 
-    /// The oldest timestamp that a reader may still read.
+    /// Returns the oldest timestamp that a reader may still read.
     fn watermark(&self) -> Timestamp {
         let pins = self.pins.lock().expect("no thread panics with this lock");
         pins.iter().copied().min().unwrap_or(Timestamp::MAX).min(self.now())
     }
 
-    /// Applies the history, collecting on the way.
+    /// Applies the history, with periodic garbage collection.
     fn write(&self, engine: &dyn Engine) -> Outcome {
         for (number, batch) in self.history.iter().enumerate().skip(1) {
             let mut stamp = batch.stamp;

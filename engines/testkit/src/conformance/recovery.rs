@@ -23,7 +23,7 @@ fn load(world: &mut World<'_>, generator: &mut Generator, batches: usize) -> Out
     Ok(())
 }
 
-/// The whole log delivered again, from any point, changes nothing: no old value returns, no dropped space comes back.
+/// Replaying the log from any point has no effect: no old value and no dropped space reappears.
 pub(super) fn batch_is_applied_once(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     let mut generator = Generator::new(seed, LOAD);
     let mut world = World::new(factory)?;
@@ -82,7 +82,7 @@ pub(super) fn checkpoint_then_crash(factory: &dyn EngineFactory, seed: u64) -> O
     world.reopen()
 }
 
-/// Without a checkpoint everything comes from the log.
+/// Without a checkpoint, recovery replays all data from the log.
 pub(super) fn crash_without_checkpoint(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     let mut generator = Generator::new(seed, LOAD);
     let mut world = World::new(factory)?;
@@ -94,7 +94,7 @@ pub(super) fn crash_without_checkpoint(factory: &dyn EngineFactory, seed: u64) -
     Ok(())
 }
 
-/// An engine that was opened and never used starts again as new.
+/// An engine that was opened but never written restarts empty.
 pub(super) fn crash_of_an_empty_engine(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     let mut world = World::new(factory)?;
     world.crash()?;

@@ -27,7 +27,7 @@ pub(super) fn delete(key: &[u8]) -> Change {
     Change::Delete { space: SPACE, key: key.to_vec() }
 }
 
-/// A batch with log index `n` at timestamp `10 n` that does not advance the GC watermark.
+/// Creates a batch with log index `n` at timestamp `10 n` that does not advance the GC watermark.
 pub(super) fn batch(n: u64, changes: impl Into<Vec<Change>>) -> Batch {
     Batch { changes: changes.into(), stamp: stamp(n) }
 }
@@ -36,12 +36,12 @@ pub(super) fn stamp(n: u64) -> Stamp {
     Stamp { at: time(n), index: LogIndex(n), watermark: Timestamp::ZERO }
 }
 
-/// The timestamp of batch `n`.
+/// Returns the timestamp of batch `n`.
 pub(super) fn time(n: u64) -> Timestamp {
     Timestamp(n * 10)
 }
 
-/// Key number `n` of a space with dense integer keys.
+/// Returns key number `n` of a space with dense integer keys.
 pub(super) fn key(n: u64) -> Vec<u8> {
     n.to_be_bytes().to_vec()
 }

@@ -10,7 +10,7 @@ use crate::failure::{Failure, Outcome, ensure};
 use crate::ops::{Batch, Change, Generator, Mix, Range, Step};
 use crate::world::{World, collect_all};
 
-/// Every pair of bounds over keys that are prefixes of each other, with bounds on and between them, inverted ones too.
+/// Scans keys that are prefixes of each other with every pair of bounds: on the keys, between them, and inverted.
 pub(super) fn bounds_of_every_kind(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     let keys: [&[u8]; 7] = [b"", b"\0", b"\0\0", b"a", b"a\0", b"ab", b"\xff"];
     let ends: [&[u8]; 9] = [b"", b"\0", b"\0\0", b"\0\x01", b"a", b"a\0", b"b", b"\xff", b"\xff\xff"];
@@ -103,7 +103,7 @@ pub(super) fn cursor_outlives_its_space(factory: &dyn EngineFactory, _seed: u64)
     world.check_get(SPACE, &key(1), time(1))
 }
 
-/// After each collection every timestamp from the watermark on still reads as before.
+/// After each garbage collection, reads at or above the watermark return the same results as before.
 pub(super) fn collect_keeps_what_is_visible(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     let mut generator = Generator::new(seed, Mix { keys: 10, ..Mix::READS });
     let mut world = World::new(factory)?;
@@ -125,7 +125,7 @@ pub(super) fn collect_keeps_what_is_visible(factory: &dyn EngineFactory, seed: u
     Ok(())
 }
 
-/// Batch `n`, which writes the first `keys` rows anew.
+/// Creates batch `n`, which overwrites the first `keys` rows.
 fn rewrite(n: u64, keys: u64, value: &[u8]) -> Batch {
     batch(n, (0..keys).map(|number| put(&key(number), value)).collect::<Vec<Change>>())
 }

@@ -1,4 +1,4 @@
-//! The model as an engine.
+//! The [`Engine`] implementation of the model.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -13,8 +13,8 @@ use cairn_engine_api::{
 use super::image;
 use super::store::Store;
 
-/// A whole engine in a `BTreeMap` behind a reader-writer lock: the reference for tests, and an example of how little an
-/// engine needs. A scan copies its rows when it is opened, so a cursor holds no lock.
+/// A complete engine that consists of a `BTreeMap` behind a reader-writer lock. It is the reference for tests and a
+/// minimal example of an engine. A scan copies its rows when it is opened, so a cursor holds no lock.
 ///
 /// With a directory, [`Engine::checkpoint`] writes all data to one file there, and [`ModelEngine::open`] loads it.
 /// Without one, the engine is not durable and a checkpoint does nothing.
@@ -22,7 +22,7 @@ pub struct ModelEngine {
     store: RwLock<Store>,
     /// The position of the last checkpoint. The lock is only held briefly.
     persisted: Mutex<Persisted>,
-    /// Held for the whole of a checkpoint.
+    /// Held for the duration of a checkpoint.
     checkpoint: Mutex<()>,
     home: Option<Home>,
 }
@@ -45,7 +45,7 @@ impl ModelEngine {
         Self::open_on(Arc::new(RealDisk), directory)
     }
 
-    /// [`Self::open`] on any disk.
+    /// Like [`Self::open`], but on the given disk.
     pub fn open_on(disk: Arc<dyn Disk>, directory: &Path) -> Result<Self, EngineError> {
         let store = image::load(disk.as_ref(), directory)?;
         Ok(Self::new(store, Some(Home { disk, directory: directory.to_owned() })))

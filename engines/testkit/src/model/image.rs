@@ -89,7 +89,7 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// FNV-1a, which is enough to detect torn files in tests.
+/// Computes FNV-1a, which is enough to detect torn files in tests.
 fn checksum(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
 }
@@ -117,7 +117,7 @@ fn decode(bytes: &[u8]) -> Option<Store> {
     input.0.is_empty().then_some(store)
 }
 
-/// What is left to read.
+/// The unread part of the input.
 struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {

@@ -1,11 +1,11 @@
-//! Versions of keys of spaces in `BTreeMap`s.
+//! The model's data: spaces, keys and versions in nested `BTreeMap`s.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use cairn_engine_api::{EngineError, KeyRange, Op, Persisted, SpaceId, Stamp, Timestamp};
 
-/// One value of a key, or its absence, from a timestamp on.
+/// A value or a tombstone of a key, which is visible from its commit timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version {
     /// Commit timestamp.
@@ -27,12 +27,12 @@ pub struct Store {
 }
 
 impl Store {
-    /// The last batch applied.
+    /// Returns the last batch applied.
     pub fn applied(&self) -> Persisted {
         self.applied
     }
 
-    /// The spaces that exist, in the order of their ids.
+    /// Returns the spaces that exist, in the order of their ids.
     pub fn spaces(&self) -> impl Iterator<Item = SpaceId> + '_ {
         self.spaces.keys().copied()
     }
@@ -51,7 +51,7 @@ impl Store {
         Ok(())
     }
 
-    /// Whether the space of every operation exists, given the preceding operations.
+    /// Checks that the space of every operation exists, taking the preceding operations into account.
     fn check_spaces(&self, ops: &[Op<'_>]) -> Result<(), EngineError> {
         let mut changed = BTreeMap::new();
         for op in ops {
@@ -84,12 +84,12 @@ impl Store {
         keys.entry(key.to_vec()).or_default().push(version);
     }
 
-    /// The row of `key` visible at `at`.
+    /// Returns the row of `key` visible at `at`.
     pub fn get(&self, space: SpaceId, key: &[u8], at: Timestamp) -> Result<Option<&[u8]>, EngineError> {
         Ok(self.keys(space)?.get(key).and_then(|versions| visible(versions, at)))
     }
 
-    /// The rows of `range` visible at `at`, in key order. An inverted range is empty.
+    /// Returns the rows of `range` visible at `at`, in key order. An inverted range is empty.
     pub fn range<'s>(
         &'s self,
         space: SpaceId,
@@ -102,7 +102,7 @@ impl Store {
         Ok(found.filter_map(move |(key, versions)| Some((key.as_slice(), visible(versions, at)?))))
     }
 
-    /// All versions of a key, oldest first; none when there is no such key.
+    /// Returns all versions of a key, oldest first. The slice is empty if the key does not exist.
     pub fn versions(&self, space: SpaceId, key: &[u8]) -> Result<&[Version], EngineError> {
         Ok(self.keys(space)?.get(key).map_or(&[], Vec::as_slice))
     }
@@ -117,7 +117,8 @@ impl Store {
         }
     }
 
-    /// Keys with a visible newest version, versions of all keys, and bytes of keys and values, of one space.
+    /// Returns three counts for one space: keys with a visible newest version, versions of all keys, and bytes of keys
+    /// and values.
     pub fn count(&self, space: SpaceId) -> (u64, u64, u64) {
         let (mut rows, mut count, mut bytes) = (0, 0, 0);
         for (key, versions) in self.spaces.get(&space).into_iter().flatten() {
@@ -133,13 +134,13 @@ impl Store {
     }
 }
 
-/// The newest version at or below `at`, if it is not a tombstone.
+/// Returns the newest version at or below `at`, if it is not a tombstone.
 fn visible(versions: &[Version], at: Timestamp) -> Option<&[u8]> {
     versions.iter().rev().find(|version| version.at <= at)?.value.as_deref()
 }
 
-/// Keeps the newest version at or below the watermark (unless it is a tombstone: then nothing below it is left to
-/// hide) and all versions above.
+/// Keeps all versions above the watermark and the newest one at or below it. If that one is a tombstone it is removed
+/// too, because no older version remains for it to hide.
 fn trim(versions: &mut Versions, watermark: Timestamp) {
     let old = versions.iter().take_while(|version| version.at <= watermark).count();
     versions.drain(..old.saturating_sub(1));
@@ -148,7 +149,7 @@ fn trim(versions: &mut Versions, watermark: Timestamp) {
     }
 }
 
-/// Whether the bounds admit no key. `BTreeMap::range` panics on such bounds.
+/// Returns whether the range is empty. `BTreeMap::range` panics on such bounds.
 fn is_empty(range: KeyRange<'_>) -> bool {
     match (range.start, range.end) {
         (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,

@@ -28,7 +28,7 @@ fn delete(key: &[u8]) -> Op<'_> {
     Op::Delete { space: SPACE, key }
 }
 
-/// `a` lives from 10 to 30 and again from 40 with an empty row, `b` from 20 on.
+/// Creates a store in which `a` is visible from 10 to 30 and, with an empty row, from 40 on. `b` is visible from 20 on.
 fn small() -> Store {
     let mut store = Store::default();
     store.apply(&[create(), put(b"a", b"1")], stamp(1)).expect("the space is new");

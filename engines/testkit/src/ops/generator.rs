@@ -25,7 +25,7 @@ pub struct Mix {
     pub ddl_percent: u32,
     /// Whether each batch advances the GC watermark. Otherwise the watermark stays at the last collection.
     pub watermark_in_stamps: bool,
-    /// Different keys per space: fewer means longer version chains.
+    /// The number of distinct keys per space. Fewer keys give longer version chains.
     pub keys: u64,
 }
 
@@ -46,7 +46,7 @@ impl Mix {
     };
     /// Reads while versions are collected.
     pub const COLLECTING: Self = Self { collect: 6, watermark_in_stamps: true, keys: 25, ..Self::READS };
-    /// Everything, crashes included.
+    /// All kinds of steps, including crashes.
     pub const LIFE: Self =
         Self { collect: 3, replay: 3, checkpoint: 2, reopen: 1, crash: 1, watermark_in_stamps: true, ..Self::READS };
 
@@ -100,17 +100,17 @@ impl<R: RngCore> Generator<R> {
         }
     }
 
-    /// The random number generator, for the caller's own choices.
+    /// Returns the random number generator, for the caller's own choices.
     pub fn rng(&mut self) -> &mut R {
         &mut self.rng
     }
 
-    /// The stamp of the last batch drawn.
+    /// Returns the stamp of the last batch drawn.
     pub fn last(&self) -> Stamp {
         self.last
     }
 
-    /// The spaces that exist after the last batch drawn.
+    /// Returns the spaces that exist after the last batch drawn.
     pub fn spaces(&self) -> impl Iterator<Item = SpaceId> + '_ {
         self.live.iter().map(|live| live.space)
     }
@@ -140,13 +140,13 @@ impl<R: RngCore> Generator<R> {
         }
     }
 
-    /// One space of every shape.
+    /// Generates the first batch, which creates one space for each key family.
     fn first_batch(&mut self) -> Batch {
         let changes = Shape::ALL.into_iter().map(|shape| self.create(shape)).collect();
         Batch { changes, stamp: self.stamp() }
     }
 
-    /// A batch of puts and deletes, now and then with a space created or dropped.
+    /// Generates a batch of puts and deletes that occasionally also creates or drops a space.
     pub fn batch(&mut self) -> Batch {
         let mut changes = Vec::new();
         if self.rng.random_range(0..100) < self.mix.ddl_percent {
@@ -190,7 +190,8 @@ impl<R: RngCore> Generator<R> {
         Change::Put { space, key, value: mark.into_iter().cycle().take(length).collect() }
     }
 
-    /// The next stamp: index and timestamp rise, by one or by more, since other engines' batches lie between.
+    /// Generates the next stamp. The index and the timestamp increase by one or more, because the log also holds
+    /// batches of other engines.
     fn stamp(&mut self) -> Stamp {
         let index = LogIndex(self.last.index.0 + self.rng.random_range(1..4));
         let at = Timestamp(self.last.at.0 + self.rng.random_range(1..5));
@@ -209,7 +210,7 @@ impl<R: RngCore> Generator<R> {
             return Step::Get { space, key: b"any".to_vec(), at };
         }
         let Live { space, shape } = self.pick();
-        // Twice the numbers that are written: keys that never existed are read as well.
+        // Draw from twice the range of written keys, so that keys that never existed are read too.
         Step::Get { space, key: shape.key(self.rng.random_range(0..self.mix.keys * 2)), at }
     }
 
@@ -240,7 +241,8 @@ impl<R: RngCore> Generator<R> {
         Step::Collect { watermark: self.floor, once: self.rng.random() }
     }
 
-    /// No snapshot outlives a restart, so an engine may come back with the newest versions only.
+    /// Raises the minimum read timestamp. No snapshot survives a restart, so an engine may recover only the newest
+    /// versions.
     fn restart(&mut self, step: Step) -> Step {
         self.floor = self.last.at;
         step
@@ -250,7 +252,7 @@ impl<R: RngCore> Generator<R> {
         self.live[self.rng.random_range(0..self.live.len())]
     }
 
-    /// A timestamp that may be read at: that of a batch, one beside it, or far in the future.
+    /// Picks a valid read timestamp: that of a random batch, one adjacent to it, or that of the last batch.
     fn time(&mut self) -> Timestamp {
         let at = match self.times.len() {
             0 => self.last.at,

@@ -1,4 +1,4 @@
-//! Families of keys that break index structures in different ways.
+//! Key families that stress index structures in different ways.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -6,13 +6,15 @@ use rand::{Rng, SeedableRng};
 /// A family of keys. Key number `n` of a family is always the same bytes, so a small range of numbers gives overwrites.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// Up to four bytes out of 00, 01, fe and ff: the empty key, keys that are prefixes of each other, escape bytes.
+    /// Up to four bytes from 00, 01, fe and ff. This covers the empty key, keys that are prefixes of each other, and
+    /// escape bytes.
     Tiny,
-    /// Big-endian integers one after the other: full nodes, like a SERIAL primary key.
+    /// Consecutive big-endian integers, like a SERIAL primary key. They fill nodes completely.
     Dense,
     /// Big-endian integers with wide gaps, as after hashing.
     Sparse,
-    /// A common prefix of hundreds of bytes, cut at any length, with a short tail: long compressed paths that split.
+    /// A common prefix of hundreds of bytes, truncated at any length or followed by a short suffix. This splits long
+    /// compressed paths.
     LongPrefix,
     /// Random bytes, zero to a few thousand of them.
     Random,
@@ -24,7 +26,7 @@ impl Shape {
     /// Every family.
     pub const ALL: [Self; 6] = [Self::Tiny, Self::Dense, Self::Sparse, Self::LongPrefix, Self::Random, Self::Text];
 
-    /// Key number `n` of the family. Different numbers may give the same key.
+    /// Returns key number `n` of the family. Different numbers may give the same key.
     pub fn key(self, n: u64) -> Vec<u8> {
         match self {
             Self::Tiny => tiny(n),
@@ -37,7 +39,7 @@ impl Shape {
     }
 }
 
-/// All strings over four bytes of length 0 to 4 are numbers 0 to 340.
+/// Maps the numbers 0 to 340 to all strings of length 0 to 4 over a four-byte alphabet.
 fn tiny(n: u64) -> Vec<u8> {
     const ALPHABET: [u8; 4] = [0x00, 0x01, 0xfe, 0xff];
     let mut rest = n % 341;

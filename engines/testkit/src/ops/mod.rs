@@ -26,7 +26,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// The borrowed form that engines take.
+    /// Returns the borrowed form that engines take.
     pub fn as_op(&self) -> Op<'_> {
         match self {
             Self::Create { space } => Op::CreateSpace { space: *space, options: SpaceOptions::default() },
@@ -58,12 +58,12 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// The borrowed form that engines take.
+    /// Returns the borrowed form that engines take.
     pub fn ops(&self) -> Vec<Op<'_>> {
         self.changes.iter().map(Change::as_op).collect()
     }
 
-    /// Hands the batch to an engine.
+    /// Applies the batch to an engine.
     pub fn apply_to(&self, engine: &dyn Engine) -> Result<(), EngineError> {
         engine.apply(&self.ops(), self.stamp)
     }
@@ -72,9 +72,9 @@ impl Batch {
 /// A [`KeyRange`] that owns its bytes.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Range {
-    /// Lower end.
+    /// The lower bound.
     pub start: Bound<Vec<u8>>,
-    /// Upper end.
+    /// The upper bound.
     pub end: Bound<Vec<u8>>,
 }
 
@@ -82,7 +82,7 @@ impl Range {
     /// Every key.
     pub const ALL: Self = Self { start: Bound::Unbounded, end: Bound::Unbounded };
 
-    /// The borrowed form that engines take.
+    /// Returns the borrowed form that engines take.
     pub fn borrow(&self) -> KeyRange<'_> {
         KeyRange { start: self.start.as_ref().map(Vec::as_slice), end: self.end.as_ref().map(Vec::as_slice) }
     }
@@ -106,13 +106,13 @@ pub enum Step {
     Get { space: SpaceId, key: Vec<u8>, at: Timestamp },
     /// [`Engine::scan`], stopped after `limit` rows.
     Scan { space: SpaceId, range: Range, at: Timestamp, direction: Direction, limit: usize },
-    /// [`Engine::collect`], until there is no more to do or (`once`) a single time.
+    /// [`Engine::collect`], repeated until no work remains, or called a single time if `once` is set.
     Collect { watermark: Timestamp, once: bool },
     /// [`Engine::checkpoint`] of everything applied so far.
     Checkpoint,
-    /// A clean shutdown and a new start.
+    /// A clean shutdown and a restart.
     Reopen,
-    /// The process is killed and starts again; the log is replayed from what the engine has kept.
+    /// A crash and a restart. The log is replayed from the engine's persisted position.
     Crash,
 }
 

@@ -9,17 +9,17 @@ use super::{Fault, Saboteur};
 /// A key and its value.
 type Row = (Vec<u8>, Vec<u8>);
 
-/// A cursor of the model with the engine's fault.
+/// A model cursor with the engine's injected bug.
 pub(super) struct SpoiltCursor<'a> {
     engine: &'a Saboteur,
     inner: Box<dyn Cursor + 'a>,
     space: SpaceId,
     at: Timestamp,
-    /// Rows given so far.
+    /// The number of rows returned so far.
     count: u64,
-    /// The row that comes too late.
+    /// The row that is held back to be returned out of order.
     held: Option<Row>,
-    /// The row under the cursor.
+    /// The current row.
     row: Row,
     _lock: Option<RwLockReadGuard<'a, ()>>,
 }
@@ -34,7 +34,7 @@ impl<'a> SpoiltCursor<'a> {
         Ok(self.inner.next()?.map(|entry| (entry.key.to_vec(), entry.value.to_vec())))
     }
 
-    /// The second and the third row change places.
+    /// Returns the next row, but holds back the second row so that it comes out of order.
     fn pull_unsorted(&mut self) -> Result<Option<Row>, EngineError> {
         if self.count == 2 {
             self.held = self.pull()?;

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use cursor::SpoiltCursor;
 
-/// What is wrong with the engine.
+/// Declares the bugs that can be injected into the engine.
 macro_rules! faults {
     ($($fault:ident),* $(,)?) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ faults! {
     NeverResident,
 }
 
-/// Makes [`Saboteur`]s over a temporary directory.
+/// Opens [`Saboteur`]s in a temporary directory.
 pub(crate) struct SaboteurFactory {
     directory: TempDir,
     fault: Option<Fault>,
@@ -77,7 +77,7 @@ impl SaboteurFactory {
         Self { fault: Some(fault), ..Self::sound() }
     }
 
-    /// No fault: the wrapper must be as good as the model.
+    /// Creates a factory without a bug, whose engines must behave like the model.
     pub(crate) fn sound() -> Self {
         Self { directory: TempDir::new().expect("the system has a temporary directory"), fault: None }
     }
@@ -103,9 +103,9 @@ struct Saboteur {
     applied: Mutex<Persisted>,
     /// Counts deliveries, for the fault that treats a replayed batch as new.
     deliveries: AtomicU64,
-    /// Tombstones delivered: key and time.
+    /// The key and timestamp of each tombstone delivered.
     tombstones: Mutex<BTreeMap<(SpaceId, Vec<u8>), Timestamp>>,
-    /// Held by cursors where the fault says so.
+    /// Held by cursors under `Fault::CursorHoldsLock`.
     lock: RwLock<()>,
 }
 
@@ -133,7 +133,7 @@ impl Saboteur {
         self.fault == Some(fault)
     }
 
-    /// The timestamp that a read really uses.
+    /// Returns the timestamp that a read really uses.
     fn time(&self, at: Timestamp) -> Timestamp {
         match self.fault {
             Some(Fault::IgnoresAt) => Timestamp::MAX,
@@ -150,7 +150,7 @@ impl Saboteur {
         if self.has(Fault::CutsLongKeys) { &key[..key.len().min(256)] } else { key }
     }
 
-    /// The operation as modified by the fault, or `None` if the fault drops it.
+    /// Returns the operation as modified by the fault, or `None` if the fault drops it.
     fn spoil<'o>(&self, op: &Op<'o>) -> Option<Op<'o>> {
         let space = self.space(op.space());
         match op {
@@ -167,7 +167,7 @@ impl Saboteur {
         }
     }
 
-    /// The stamp for the inner model. Indexes are doubled to leave room for injected batches.
+    /// Returns the stamp for the inner model. Indexes are doubled to leave room for injected batches.
     fn stamp(&self, stamp: Stamp) -> Stamp {
         let mut applied = self.applied.lock().expect("no panic under this lock");
         let newest = applied.at.max(stamp.at);
@@ -211,7 +211,7 @@ impl Saboteur {
     }
 }
 
-/// An existing space that the generator created.
+/// Returns an existing space that the generator created.
 fn any_space(engine: &ModelEngine) -> Option<SpaceId> {
     let made = (0..1000).map(|number| SpaceId::new(EngineCode(9), number));
     let mut there = made.filter(|space| engine.get(*space, b"", Timestamp::MAX, &mut Vec::new()).is_ok());
@@ -223,7 +223,7 @@ fn outside(inside: Persisted) -> Persisted {
     Persisted { index: LogIndex(inside.index.0 / 2), at: inside.at }
 }
 
-/// The reverse of [`outside`].
+/// Converts an external position to the inner model's numbering, which reverses [`outside`].
 fn inside(outside: Persisted) -> Persisted {
     Persisted { index: LogIndex(outside.index.0 * 2), at: outside.at }
 }
@@ -239,7 +239,7 @@ impl Engine for Saboteur {
         self.note_tombstones(ops, stamp.at);
         let ops: Vec<_> = ops.iter().filter_map(|op| self.spoil(op)).collect();
         if self.has(Fault::AppliesHalfOfWrongBatch) && self.inner.apply(&ops, stamp).is_err() {
-            // All but the last operation, which is the wrong one.
+            // Apply all operations except the last, which is the invalid one.
             return self
                 .inner
                 .apply(&ops[..ops.len() - 1], stamp)
