@@ -39,14 +39,14 @@ impl FrameSeed {
 /// A frame that passed both checksums.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Frame<'a> {
-    /// What the payload is; never 0.
+    /// The payload type; never 0.
     pub kind: u8,
     /// The payload's bytes.
     pub payload: &'a [u8],
 }
 
 impl Frame<'_> {
-    /// Header and payload together.
+    /// Returns the length of the header plus the payload.
     pub fn frame_bytes(&self) -> usize {
         FRAME_HEADER_BYTES + self.payload.len()
     }
@@ -55,20 +55,20 @@ impl Frame<'_> {
 /// A header that passed its checksum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FrameHeader {
-    /// What the payload is; never 0.
+    /// The payload type; never 0.
     pub kind: u8,
-    /// Bytes of the payload.
+    /// The payload length in bytes.
     pub payload_bytes: u32,
     payload_crc: u32,
 }
 
-/// Why bytes are not a frame.
+/// A frame decoding error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
     /// The input ends inside the frame. Either the frame is torn or more must be read.
     #[error("the frame is truncated: {have} of {need} bytes")]
     Incomplete {
-        /// Bytes of the whole frame, or of the header while the length is not known.
+        /// The length of the whole frame, or of the header if the header is incomplete.
         need: usize,
         /// The bytes available.
         have: usize,
@@ -115,7 +115,7 @@ pub fn finish(seed: FrameSeed, kind: u8, start: usize, out: &mut [u8]) {
     header[HEADER_CRC].copy_from_slice(&header_crc.to_le_bytes());
 }
 
-/// Reads the frame at the beginning of `bytes`, whatever follows it.
+/// Decodes the frame at the start of `bytes` and ignores any trailing data.
 pub fn decode(seed: FrameSeed, bytes: &[u8]) -> Result<Frame<'_>, FrameError> {
     let header = decode_header(seed, bytes)?;
     let need = FRAME_HEADER_BYTES + header.payload_bytes as usize;
@@ -126,7 +126,7 @@ pub fn decode(seed: FrameSeed, bytes: &[u8]) -> Result<Frame<'_>, FrameError> {
     Ok(Frame { kind: header.kind, payload })
 }
 
-/// Reads only the header at the beginning of `bytes`: enough to know how much must be read for [`decode`].
+/// Decodes only the header at the start of `bytes`. It gives the number of bytes that [`decode`] needs.
 pub fn decode_header(seed: FrameSeed, bytes: &[u8]) -> Result<FrameHeader, FrameError> {
     let header: &[u8; FRAME_HEADER_BYTES] =
         bytes.first_chunk().ok_or(FrameError::Incomplete { need: FRAME_HEADER_BYTES, have: bytes.len() })?;

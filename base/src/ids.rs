@@ -1,9 +1,9 @@
-//! Identifiers and timestamps as newtypes, so that a log index can never be handed over as a timestamp.
+//! Identifiers and timestamps. They are newtypes, so that a log index cannot be passed as a timestamp.
 
 use std::fmt;
 
-/// Which engine a space lives in. The code is part of every [`SpaceId`], is chosen once when an engine is registered
-/// and never changes afterwards: it is written to disk.
+/// Identifies a storage engine. The code is part of every [`SpaceId`]. It is chosen when the engine is registered and
+/// must never change, because it is stored on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct EngineCode(pub u8);
 
@@ -15,7 +15,7 @@ pub struct EngineCode(pub u8);
 /// |  engine  |   number in engine     |
 /// +----------+------------------------+
 /// ```
-/// The engine's code sits in the top byte, so routing a read to its engine is a shift, not a lookup.
+/// The engine code is the top byte, so routing a read to its engine needs a shift and no lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SpaceId(pub u32);
 
@@ -23,18 +23,19 @@ impl SpaceId {
     /// Largest space number inside one engine.
     pub const NUMBER_MAX: u32 = (1 << 24) - 1;
 
-    /// The space `number` of `engine`. Panics when `number` exceeds [`Self::NUMBER_MAX`]: the catalog checks it first.
+    /// Builds the id of space `number` in `engine`. Panics if `number` exceeds [`Self::NUMBER_MAX`], which the catalog
+    /// checks first.
     pub const fn new(engine: EngineCode, number: u32) -> Self {
         assert!(number <= Self::NUMBER_MAX);
         Self(((engine.0 as u32) << 24) | number)
     }
 
-    /// The engine that this space lives in.
+    /// Returns the engine that stores this space.
     pub const fn engine(self) -> EngineCode {
         EngineCode((self.0 >> 24) as u8)
     }
 
-    /// The number of this space inside its engine.
+    /// Returns the number of this space within its engine.
     pub const fn number(self) -> u32 {
         self.0 & Self::NUMBER_MAX
     }
@@ -54,27 +55,28 @@ pub struct Timestamp(pub u64);
 impl Timestamp {
     /// Bits of the logical counter.
     pub const COUNTER_BITS: u32 = 12;
-    /// Before every commit.
+    /// Lower than every commit timestamp.
     pub const ZERO: Self = Self(0);
-    /// After every commit: a read at `MAX` sees the newest versions.
+    /// Higher than every commit timestamp: a read at `MAX` sees the newest versions.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// The smallest timestamp at this wall time.
+    /// Returns the smallest timestamp at this wall-clock time.
     pub const fn from_micros(micros: u64) -> Self {
         Self(micros << Self::COUNTER_BITS)
     }
 
-    /// The wall time part, in microseconds since 1970.
+    /// Returns the wall-clock part, in microseconds since 1970.
     pub const fn micros(self) -> u64 {
         self.0 >> Self::COUNTER_BITS
     }
 
-    /// The timestamp directly after this one.
+    /// Returns the next higher timestamp.
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }
 
-    /// The next timestamp to give out: wall time when it has moved on, one more than the last one otherwise.
+    /// Returns the next timestamp to assign: the wall-clock time if it has advanced, and otherwise this timestamp plus
+    /// one.
     pub fn advance(self, wall_micros: u64) -> Self {
         self.next().max(Self::from_micros(wall_micros))
     }
@@ -109,7 +111,7 @@ impl LogIndex {
     /// After every record.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// The index directly after this one.
+    /// Returns the next index.
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }

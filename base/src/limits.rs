@@ -1,4 +1,4 @@
-//! Every size limit of the system, once, with its arithmetic checked at compile time.
+//! All size limits of the system. Their relationships are checked at compile time.
 //!
 //! Code that accepts external input checks it against these limits before changing anything, so that no lower layer
 //! receives a key, row or batch that it cannot handle.
@@ -17,13 +17,13 @@ pub const KEY_BYTES_MAX: usize = 8 * KIB;
 /// Longest encoded row.
 pub const ROW_BYTES_MAX: usize = 256 * MIB;
 
-/// Longest record of the log, and so the longest batch of one transaction.
+/// Maximum size of a log record, and therefore of one transaction's batch.
 pub const LOG_RECORD_BYTES_MAX: usize = GIB;
 
-/// Longest encoded batch of one transaction: one log record, less what the layers between add.
+/// Maximum size of one transaction's encoded batch: one log record minus the overhead of the intermediate layers.
 pub const BATCH_BYTES_MAX: usize = LOG_RECORD_BYTES_MAX - BATCH_OVERHEAD_BYTES_MAX;
 
-/// What the layers between a transaction and the log may add to its batch.
+/// Maximum overhead that the layers between a transaction and the log add to a batch.
 pub const BATCH_OVERHEAD_BYTES_MAX: usize = 4 * KIB;
 
 /// Maximum encoding overhead of one key and row in a batch.
@@ -35,10 +35,10 @@ pub const FRAME_PAYLOAD_BYTES_MAX: usize = u32::MAX as usize;
 /// Longest name of a table, column or any other object, as in PostgreSQL (NAMEDATALEN - 1).
 pub const NAME_BYTES_MAX: usize = 63;
 
-/// Most columns of a table, as in PostgreSQL.
+/// Maximum number of columns in a table, as in PostgreSQL.
 pub const COLUMNS_MAX: usize = 1_600;
 
-/// Most columns of an index or primary key, as in PostgreSQL.
+/// Maximum number of columns in an index or primary key, as in PostgreSQL.
 pub const KEY_COLUMNS_MAX: usize = 32;
 
 /// Maximum overhead of one key column: the NULL tag and the terminator.
@@ -49,7 +49,7 @@ const _: () = assert!(KEY_BYTES_MAX + ROW_BYTES_MAX + OP_OVERHEAD_BYTES_MAX <= B
 const _: () = assert!(BATCH_BYTES_MAX + BATCH_OVERHEAD_BYTES_MAX <= LOG_RECORD_BYTES_MAX);
 // A record fits into a frame together with a whole group of small ones before it.
 const _: () = assert!(2 * LOG_RECORD_BYTES_MAX <= FRAME_PAYLOAD_BYTES_MAX);
-// An index on the most columns still leaves room for their values (numeric is the longest fixed one, 24 bytes).
+// A key with the maximum number of columns has room for their values (numeric is the longest fixed one, 24 bytes).
 const _: () = assert!(KEY_COLUMNS_MAX * (KEY_COLUMN_OVERHEAD_BYTES + 24) <= KEY_BYTES_MAX);
 // Some formats store key lengths in 16 bits.
 const _: () = assert!(KEY_BYTES_MAX <= u16::MAX as usize);

@@ -1,6 +1,6 @@
 //! Commit outcomes. Every error that a committing client can receive carries one.
 
-/// What is known about an operation that ended in an error (Materialize's determinate / indeterminate split).
+/// The outcome of an operation that returned an error (Materialize's determinate / indeterminate split).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CommitOutcome {
     /// It took effect and is durable.

@@ -46,15 +46,15 @@ pub struct Done {
 /// A checkpoint failed. The log is not truncated.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
-    /// The log has failed. That is final: the core must stop.
+    /// The log has failed permanently, and the core must stop.
     #[error(transparent)]
     Log(#[from] WalError),
-    /// An engine could not write.
+    /// An engine could not write its checkpoint.
     #[error("engine {engine} could not write a checkpoint: {source}")]
     Engine {
-        /// Its name.
+        /// The engine's name.
         engine: &'static str,
-        /// Its reason.
+        /// The engine's error.
         #[source]
         source: EngineError,
     },

@@ -48,7 +48,7 @@ pub struct CommitDelay {
     return_nanos: u64,
 }
 
-/// Takes a new value into a moving average.
+/// Adds a sample to an exponential moving average.
 fn average(of: u64, new: u64) -> u64 {
     (7 * of + new) / 8
 }

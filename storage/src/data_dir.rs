@@ -1,19 +1,19 @@
-//! The data directory: its lock, its format version, its parts.
+//! The data directory: its lock, format version and layout.
 //!
 //! ```text
 //! cairn-data/
 //!   LOCK       held by the running server
 //!   FORMAT     "cairn 1": the version of this layout
-//!   LOG        how far the log was synced at least
+//!   LOG        a lower bound of the synced log index
 //!   log/       the write-ahead log
-//!   memtx/     images
+//!   memtx/     checkpoint files
 //!   vinyl/     RocksDB
-//!   spill/     what large queries keep there while they run
+//!   spill/     temporary files of large queries
 //! ```
 //! A replicated instance uses layout 2, with a directory for each shard and a log for each core.
 //! ```text
 //!   FORMAT     "cairn 2"
-//!   INSTANCE   which instance of which cluster this is
+//!   INSTANCE   the identity of this instance and its cluster
 //!   shards/0/  memtx/, vinyl/
 //!   logs/0/    the write-ahead log of core 0
 //! ```
@@ -27,7 +27,7 @@ use cairn_base::seam::{Disk, DiskLock, OpenMode};
 const FORMAT: &str = "cairn 1\n";
 const FORMAT_OF_CLUSTERS: &str = "cairn 2\n";
 
-/// How a data directory is laid out.
+/// The layout of a data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Layout {
     /// A single node without replication.
@@ -36,14 +36,14 @@ pub enum Layout {
     Cluster,
 }
 
-/// An open data directory. The lock is held as long as this lives.
+/// An open data directory. It holds the directory lock until it is dropped.
 #[derive(Debug)]
 pub struct DataDir {
     /// Its path.
     pub path: PathBuf,
     /// The disk that contains it.
     pub disk: Arc<dyn Disk>,
-    /// How it is laid out.
+    /// Its layout.
     pub layout: Layout,
     _lock: Box<dyn DiskLock>,
 }
@@ -54,7 +54,7 @@ pub enum DataDirError {
     /// Another process holds the lock.
     #[error("the data directory {} is in use by another cairn server", .0.display())]
     InUse(PathBuf),
-    /// Written by a version with another layout.
+    /// The directory has an unsupported layout version.
     #[error(
         "{} holds {found:?}: this version of cairn reads {:?} and {:?}",
         file.display(), FORMAT.trim_end(), FORMAT_OF_CLUSTERS.trim_end()
@@ -90,7 +90,7 @@ pub enum DataDirError {
     /// An I/O error.
     #[error("cannot {context}: {source}")]
     Io {
-        /// What was being done: verb and object.
+        /// The failed operation, as a verb and its object.
         context: String,
         /// The OS error.
         #[source]
@@ -99,7 +99,7 @@ pub enum DataDirError {
 }
 
 impl DataDir {
-    /// Opens or creates a data directory, refusing one that another server uses or that another format wrote.
+    /// Opens or creates a data directory. Fails if another server uses it or its format is not supported.
     pub fn open(disk: Arc<dyn Disk>, path: &Path) -> Result<Self, DataDirError> {
         disk.create_dir_all(path).map_err(failed("create the data directory", path))?;
         let lock = disk.lock(&path.join("LOCK")).map_err(|error| match error.kind() {
@@ -211,7 +211,7 @@ mod tests {
         for seed in 0..20 {
             let disk = SimDisk::new();
             let open = || DataDir::open(Arc::new(disk.clone()), Path::new("/data")).map_err(|error| error.to_string());
-            // Its second sync, that of the directory.
+            // Fail the second sync, which is the directory's.
             disk.fail_sync(1, SyncFault::Lost);
             assert!(open().expect_err("the sync fails").contains("sync_dir"), "seed {seed}");
             disk.kill_process();

@@ -32,8 +32,8 @@ struct Inner {
 }
 
 impl Log {
-    /// A log that is not open yet. `kick` is called when there may be something to submit; a [`Self::turn`] should
-    /// follow soon.
+    /// Creates a log that is not open yet. `kick` is called when there may be records to submit, and should schedule a
+    /// call of [`Self::turn`].
     pub fn new(kick: impl Fn() + 'static) -> Self {
         let (wal, since_checkpoint, large) = Default::default();
         Self(Rc::new(Inner { wal, kick: Box::new(kick), since_checkpoint, large }))
@@ -79,7 +79,7 @@ impl Log {
         self.0.since_checkpoint.set(self.0.since_checkpoint.get() + bytes);
     }
 
-    /// A checkpoint covers this many of the bytes written so far.
+    /// Subtracts the bytes that a completed checkpoint covers from the replay estimate.
     pub fn checkpointed(&self, bytes: u64) {
         self.0.since_checkpoint.set(self.0.since_checkpoint.get().saturating_sub(bytes));
     }
@@ -121,7 +121,7 @@ impl fmt::Debug for Log {
     }
 }
 
-/// `txn`'s view of the log.
+/// The [`CommitLog`] implementation that appends commit records to the WAL.
 #[derive(Debug)]
 pub struct LogAdapter(Log);
 

@@ -10,7 +10,7 @@ use crate::engine::{Registered, kept_by_all, kept_by_any};
 use crate::log::Log;
 use crate::{LargeRecords, Noted};
 
-/// Where the log lives and how it is written.
+/// The location and configuration of the log.
 #[derive(Debug)]
 pub struct LogHome {
     /// Disk and directory.

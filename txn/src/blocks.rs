@@ -1,7 +1,7 @@
 //! Arrays that grow without moving their elements.
 //!
-//! A vector copies all its elements when it doubles, which stalls the core for a transaction with a million rows. Here
-//! only the first block grows like a vector, and small transactions never need a second one.
+//! A vector copies all its elements when it doubles, which stalls the core for a transaction with a million rows. In
+//! these arrays only the first block grows like a vector, and small transactions never need a second one.
 //!
 //! ```text
 //!   first  [ 0 1 2 ... 4095 ]     rest  [ 4096 ... 8191 ] [ 8192 ... 9000        ]
@@ -31,7 +31,7 @@ impl<T> Default for Blocks<T> {
 }
 
 impl<T> Blocks<T> {
-    /// How many elements there are.
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         match self.rest.last() {
             None => self.first.len(),
@@ -44,7 +44,7 @@ impl<T> Blocks<T> {
         self.first.is_empty()
     }
 
-    /// The last element.
+    /// Returns the last element.
     pub fn last(&self) -> Option<&T> {
         self.rest.last().unwrap_or(&self.first).last()
     }
@@ -100,7 +100,7 @@ impl<T> Blocks<T> {
         first.iter().chain(rest)
     }
 
-    /// A copy of the first `len` elements.
+    /// Copies the first `len` elements.
     pub(crate) fn beginning(&self, len: usize) -> Self
     where
         T: Copy,

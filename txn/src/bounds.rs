@@ -21,22 +21,22 @@ pub(crate) fn raw(range: KeyRange<'_>) -> Option<RawRange<'_>> {
     (!empty).then_some((range.start, range.end))
 }
 
-/// A range that owns its ends.
+/// A key range that owns its bounds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnedRange {
-    /// Lower end.
+    /// The lower bound.
     pub start: Bound<Vec<u8>>,
-    /// Upper end.
+    /// The upper bound.
     pub end: Bound<Vec<u8>>,
 }
 
 impl OwnedRange {
-    /// Copies the ends of `range`.
+    /// Copies the bounds of `range`.
     pub fn copy(range: KeyRange<'_>) -> Self {
         Self { start: range.start.map(<[u8]>::to_vec), end: range.end.map(<[u8]>::to_vec) }
     }
 
-    /// The same range, borrowed.
+    /// Borrows the range.
     pub fn as_range(&self) -> KeyRange<'_> {
         KeyRange { start: as_slice(&self.start), end: as_slice(&self.end) }
     }

@@ -30,7 +30,7 @@ struct FeedRecord {
     record: Arc<[u8]>,
 }
 
-/// The consumer's side of the change feed.
+/// The receiving end of the change feed.
 pub struct ChangeFeed {
     since: Timestamp,
     waiting: AtomicUsize,
@@ -91,10 +91,10 @@ impl std::fmt::Debug for ChangeFeed {
     }
 }
 
-/// The core's side of the change feed and of all subscriptions.
+/// Publishes committed records to the change feed and to all subscriptions. Runs on the core.
 #[derive(Default)]
 pub(crate) struct ChangePublisher {
-    /// Set by readers that want a feed.
+    /// Set by a reader to request a feed.
     wanted: Arc<AtomicBool>,
     /// Whether there is a feed or a subscription. Every commit reads it.
     is_open: Cell<bool>,

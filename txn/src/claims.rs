@@ -13,7 +13,7 @@ use crate::locks::LockMode;
 use crate::readset::Read;
 use crate::record::RecordError;
 
-/// Version of the form in which prepared transactions are stored.
+/// The format version of stored prepared transactions.
 const VERSION: u8 = 1;
 
 /// Maximum number of stored ranges. Above it, one range per space covers them all, which can only cause more waiting.
@@ -25,7 +25,7 @@ pub enum RestoreError {
     /// Its commit record is malformed.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// Written by another version.
+    /// Its format version is not supported.
     #[error("prepared transaction has format {0}, this build reads format {VERSION}")]
     Version(u8),
     /// Its locks or reads are malformed.
@@ -120,7 +120,7 @@ impl Watched {
     }
 }
 
-/// Sorts spans and joins those that touch.
+/// Sorts spans and merges those that overlap or adjoin.
 fn join(spans: &mut Vec<Span>) {
     spans.sort_unstable();
     let mut joined: Vec<Span> = Vec::with_capacity(spans.len());
@@ -144,7 +144,7 @@ fn cover(spans: &mut Vec<Span>) {
     }
 }
 
-/// A lock as it is stored.
+/// The stored form of a lock.
 pub(crate) type Claim = (SpaceId, LockMode, Vec<u8>);
 
 /// The stored form of a prepared transaction: its commit record without a timestamp, its locks and its reads.

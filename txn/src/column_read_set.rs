@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-/// The columns that a reader uses from the rows of one space.
+/// The columns that a read uses from the rows of one space.
 pub trait ColumnReadSet: fmt::Debug + Send + Sync {
     /// Returns whether both rows are equal in those columns. `false` is always safe. `true` guarantees that the reader
     /// would have behaved the same with either row.

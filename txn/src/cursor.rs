@@ -1,4 +1,4 @@
-//! Cursors: own writes over the overlay over the engine, merged in key order.
+//! Cursors. They merge the transaction's own writes, the overlay and the engine in key order, with that precedence.
 
 use std::cmp::Ordering;
 
@@ -13,10 +13,10 @@ use crate::overlay::{OverlayScan, Visible};
 use crate::txn::State;
 use crate::writeset::{OwnScan, Written};
 
-/// The three layers of one range.
+/// A merge of the three layers over one key range.
 ///
-/// As long as only the engine has rows left, its entries are passed through untouched. Where layers interleave, the
-/// engine's row is copied to look ahead.
+/// Once only the engine has rows left, its entries are passed through without copying. While layers interleave, the
+/// engine's next row is copied into a lookahead buffer.
 pub(crate) struct Merge<'a> {
     direction: Direction,
     own: Option<OwnScan<'a>>,
@@ -55,7 +55,7 @@ impl<'a> Merge<'a> {
         Self { direction, own, own_head, overlay, overlay_head, engine, ahead, spare, newest }
     }
 
-    /// Newest commit in the overlay that the rows so far depended on.
+    /// Returns the newest overlay commit that the rows returned so far depend on.
     pub(crate) fn newest(&self) -> LogIndex {
         self.newest
     }
@@ -77,7 +77,7 @@ impl<'a> Merge<'a> {
         }
     }
 
-    /// Steps over deleted rows to the next one that exists.
+    /// Selects the layer with the next row, skipping deleted rows.
     fn choose(&mut self) -> Result<Source<'a>, EngineError> {
         loop {
             self.look_ahead()?;
@@ -195,8 +195,8 @@ impl Pulled {
 }
 
 impl TxnCursor<'_> {
-    /// The next row in the cursor's direction, or `None` at the end. After an error the cursor is dead.
-    /// [`TxnError::NotResident`] carries the task that brings the missing rows into memory.
+    /// Returns the next row in the cursor's direction, or `None` at the end. The cursor is unusable after an error.
+    /// [`TxnError::NotResident`] carries the task that loads the missing rows into memory.
     #[expect(clippy::should_implement_trait, reason = "a lending cursor is no Iterator")]
     pub fn next(&mut self) -> Result<Option<Entry<'_>>, TxnError> {
         match self.merge.next() {

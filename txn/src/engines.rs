@@ -1,4 +1,4 @@
-//! The engines of a shard, found by the code in a space's id.
+//! The engines of a shard, indexed by the engine code in a space id.
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ pub(crate) struct Registered {
     pub(crate) engine: Arc<dyn Engine>,
     /// Reads on the core must use `ResidentRead`.
     pub(crate) resident: bool,
-    /// Batches go to the applier.
+    /// Whether batches are applied by the background applier.
     pub(crate) slow_apply: bool,
-    /// Writes need admission.
+    /// Whether writes are subject to admission control.
     pub(crate) admission: bool,
 }
 
@@ -47,12 +47,12 @@ impl Engines {
         self.iter().map(|(_, engine)| engine.capabilities().floor).max().unwrap_or_default()
     }
 
-    /// The engine with this code.
+    /// Returns the engine with this code.
     pub fn get(&self, code: EngineCode) -> Option<&Arc<dyn Engine>> {
         self.registered(code).map(|entry| &entry.engine)
     }
 
-    /// All engines with their codes, in code order.
+    /// Iterates over all engines with their codes, in code order.
     pub fn iter(&self) -> impl Iterator<Item = (EngineCode, &Arc<dyn Engine>)> {
         self.slots().map(|(code, entry)| (code, &entry.engine))
     }

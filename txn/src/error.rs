@@ -6,13 +6,13 @@ use cairn_engine_api::EngineError;
 use crate::fetch::ReadTask;
 use crate::locks::{LockMode, Ticket, TxnId};
 
-/// A transaction's failure. The comment of each variant names its SQLSTATE; [`TxnError::sqlstate`] gives it.
+/// A transaction error. The comment of each variant names its SQLSTATE, which [`TxnError::sqlstate`] returns.
 ///
 /// Unless stated otherwise, only the statement has failed. The session decides whether to roll back to a savepoint or
 /// to abort.
 #[derive(Debug, thiserror::Error)]
 pub enum TxnError {
-    /// 40001: the transaction cannot go on at its isolation level. Retry the whole transaction.
+    /// 40001: a serialization failure. The client must retry the whole transaction.
     #[error("{0}")]
     Serialization(Conflict),
     /// Internal: the running statement's reads are stale, but those of earlier statements are not. Call
@@ -23,10 +23,10 @@ pub enum TxnError {
     /// 40P01: a deadlock. The requester is the victim.
     #[error("deadlock detected")]
     Deadlock(Vec<WaitEdge>),
-    /// 55P03: NOWAIT met a conflicting lock. The session adds the relation's name.
+    /// 55P03: a NOWAIT request found a conflicting lock. The session adds the relation's name.
     #[error("could not obtain lock on row")]
     LockNotAvailable,
-    /// 55P03: `lock_timeout` passed while waiting. Reported as an event, raised by the session.
+    /// 55P03: `lock_timeout` expired. The shard reports it as an event, and the session raises the error.
     #[error("canceling statement due to lock timeout")]
     LockTimeout,
     /// 25006: a write in a READ ONLY transaction.
@@ -41,7 +41,7 @@ pub enum TxnError {
     /// 53200: the engine's memory limit is reached. Reads and deletes still work.
     #[error("out of memory: {used} of {limit} bytes in use")]
     EngineFull {
-        /// The engine that refused.
+        /// The engine that rejected the write.
         engine: EngineCode,
         /// Bytes in use.
         used: u64,
@@ -54,9 +54,9 @@ pub enum TxnError {
         /// The engine's name for the affected data.
         what: &'static str,
     },
-    /// Not an error for the user: the engine is behind with applying. Undo the statement with
+    /// Internal: the engine has a backlog of unapplied records. Undo the statement with
     /// [`Shard::restart_statement`](crate::Shard::restart_statement), wait for
-    /// [`Event::Applied`](crate::Event::Applied), run it again.
+    /// [`Event::Applied`](crate::Event::Applied), and run it again.
     #[error("engine is behind")]
     EngineBusy(EngineCode),
     /// 54000: the transaction's batch would not fit into one log record.
@@ -65,7 +65,7 @@ pub enum TxnError {
         /// Longest batch in bytes ([`cairn_base::limits::BATCH_BYTES_MAX`]).
         limit: u64,
     },
-    /// Not an error for the user: bytes are not in memory. Run the task on a reader pool, then
+    /// Internal: a cache miss. Run the task on a reader pool, then call
     /// [`Shard::restart_statement`](crate::Shard::restart_statement) and run the statement again.
     #[error("not in memory")]
     NotResident(Box<ReadTask>),
@@ -77,7 +77,7 @@ pub enum TxnError {
     /// [`Shard::resume_commit`](crate::Shard::resume_commit).
     #[error("a conflicting prepared transaction has not been committed or rolled back")]
     Undecided(Ticket),
-    /// 42704: nothing is prepared under this name.
+    /// 42704: no prepared transaction has this name.
     #[error("prepared transaction does not exist")]
     NotPrepared,
     /// 58000: the log rejected the record. The transaction is aborted, and the shard remains usable.
@@ -103,7 +103,7 @@ pub enum TxnError {
 }
 
 impl TxnError {
-    /// The five-letter code of the SQL standard or of PostgreSQL.
+    /// Returns the five-character SQLSTATE.
     pub fn sqlstate(&self) -> &'static str {
         match self {
             Self::Serialization(_) | Self::Restart => "40001",
@@ -154,10 +154,11 @@ pub enum Conflict {
     /// Another transaction committed a new version of a row that this one wants to write.
     #[error("could not serialize access due to concurrent update")]
     ConcurrentUpdate,
-    /// Another transaction committed a write to something that this one has read.
+    /// Another transaction committed a write to a key or range that this one has read.
     #[error("could not serialize access due to read/write dependencies among transactions")]
     ReadWriteDependency,
-    /// The transaction is so old that the record of commits since its snapshot was dropped to save memory.
+    /// The transaction cannot be validated, because the commit history since its snapshot was discarded to limit memory
+    /// use.
     #[error("could not serialize access: the transaction's snapshot is too old to be validated")]
     SnapshotTooOld,
 }

@@ -10,7 +10,7 @@ use crate::locks::Ticket;
 pub enum Event {
     /// The lock of this ticket was granted: restart the statement.
     Granted(Ticket),
-    /// `lock_timeout` passed: fail the statement with [`TxnError::LockTimeout`](crate::TxnError::LockTimeout).
+    /// `lock_timeout` expired: fail the statement with [`TxnError::LockTimeout`](crate::TxnError::LockTimeout).
     Timeout(Ticket),
     /// Every record up to this index is durable under the log's durability mode. Respond to the clients that wait for
     /// it.

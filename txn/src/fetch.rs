@@ -1,4 +1,4 @@
-//! Bringing bytes into memory on a reader pool.
+//! Loading rows into an engine's cache on a reader pool.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,8 +8,8 @@ use cairn_engine_api::{Direction, Engine, EngineError, KeyRange};
 
 use crate::bounds::OwnedRange;
 
-/// A read that a core could not do from memory. [`ReadTask::run`] does it with the engine's blocking methods, on any
-/// thread, and throws the rows away: afterwards the engine's cache holds the blocks.
+/// A read that missed the cache on a core. [`ReadTask::run`] repeats it on any thread with the engine's blocking
+/// methods and discards the rows, which leaves the blocks in the engine's cache.
 pub struct ReadTask {
     engine: Arc<dyn Engine>,
     space: SpaceId,
@@ -24,20 +24,20 @@ enum What {
 }
 
 impl ReadTask {
-    /// Rows that one task reads ahead in a range when the caller does not know better.
+    /// The default number of rows that one task prefetches from a range.
     pub const ROWS_AHEAD: usize = 1_000;
 
-    /// The read of one key.
+    /// Creates a task that reads one key.
     pub(crate) fn key(engine: Arc<dyn Engine>, space: SpaceId, key: &[u8], at: Timestamp) -> Self {
         Self { engine, space, at, what: What::Key(key.to_vec()) }
     }
 
-    /// The read of several keys.
+    /// Creates a task that reads several keys.
     pub(crate) fn keys(engine: Arc<dyn Engine>, space: SpaceId, keys: Vec<Vec<u8>>, at: Timestamp) -> Self {
         Self { engine, space, at, what: What::Keys(keys) }
     }
 
-    /// The read of the first rows of a range.
+    /// Creates a task that reads the first rows of a range.
     pub(crate) fn range(
         engine: Arc<dyn Engine>,
         space: SpaceId,
@@ -48,7 +48,7 @@ impl ReadTask {
         Self { engine, space, at, what: What::Range { range, direction, rows_max: Self::ROWS_AHEAD } }
     }
 
-    /// Reads at most this many rows of a range.
+    /// Limits a range read to this many rows.
     pub fn with_rows_max(mut self, rows: usize) -> Self {
         if let What::Range { rows_max, .. } = &mut self.what {
             *rows_max = rows;
@@ -56,12 +56,12 @@ impl ReadTask {
         self
     }
 
-    /// The space that is read.
+    /// Returns the space that the task reads.
     pub fn space(&self) -> SpaceId {
         self.space
     }
 
-    /// Does the read, blocking. Returns how many rows were found.
+    /// Performs the blocking read and returns the number of rows found.
     pub fn run(&self) -> Result<usize, EngineError> {
         match &self.what {
             What::Key(key) => {

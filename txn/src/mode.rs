@@ -3,7 +3,7 @@
 /// Isolation level. `READ UNCOMMITTED` is [`Isolation::ReadCommitted`], as in PostgreSQL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Isolation {
-    /// As if transactions ran one after another, in commit order. The default.
+    /// Transactions behave as if they ran serially in commit order. The default.
     #[default]
     Serializable,
     /// Snapshot isolation: one snapshot for the whole transaction, first updater wins.

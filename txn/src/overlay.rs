@@ -107,7 +107,7 @@ impl Overlay {
         }
     }
 
-    /// The record that creates `space`, if its engine has not applied it yet.
+    /// Returns the index of the record that creates `space`, if its engine has not applied it yet.
     pub(crate) fn creation(&self, space: SpaceId) -> Option<LogIndex> {
         if self.created.is_empty() { None } else { self.created.get(&space).copied() }
     }
@@ -122,7 +122,7 @@ impl Overlay {
         large.chain(single).max_by_key(|version| version.index)
     }
 
-    /// Walks the versions of a range visible at `at`.
+    /// Iterates over the versions in a range that are visible at `at`.
     pub(crate) fn scan(
         &self,
         space: SpaceId,
@@ -142,7 +142,7 @@ impl Overlay {
         }
     }
 
-    /// The runs that a snapshot at `at` sees and the engine of `space` has not applied.
+    /// Iterates over the runs that are visible at `at` and not yet applied by the engine of `space`.
     fn visible_runs(&self, space: SpaceId, at: Timestamp) -> impl Iterator<Item = &Run> {
         let pending = self.runs.iter().filter(move |(_, engines)| engines.contains(&space.engine()));
         pending.map(|(run, _)| run.as_ref()).filter(move |run| run.record.at <= at)
@@ -158,7 +158,7 @@ impl Overlay {
         }
     }
 
-    /// Versions held.
+    /// Returns the number of versions in the overlay.
     pub(crate) fn len(&self) -> usize {
         self.versions
     }
@@ -204,7 +204,7 @@ fn visible(chain: &[Version], at: Timestamp) -> Option<Visible<'_>> {
     Some(Visible { index: version.record.index, row })
 }
 
-/// A walk over the overlay.
+/// An iterator over a key range of the overlay.
 #[derive(Debug)]
 pub(crate) enum OverlayScan<'a> {
     Singles(Singles<'a>),
@@ -236,7 +236,7 @@ impl<'a> Iterator for OverlayScan<'a> {
     }
 }
 
-/// A walk over the versions of small records.
+/// An iterator over the versions of small records.
 #[derive(Debug)]
 pub(crate) struct Singles<'a> {
     range: Option<btree_map::Range<'a, KeyBuf, Chain>>,

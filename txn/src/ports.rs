@@ -42,7 +42,8 @@ pub trait Applier {
     fn submit(&mut self, record: Arc<[u8]>, engine: EngineCode, stamp: Stamp);
 }
 
-/// For shards without slow engines. Panics when it is given work: a slow engine without an applier is a wiring error.
+/// The applier for shards without slow engines. Panics if it receives a record, because a slow engine without an
+/// applier is a programming error.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoApplier;
 

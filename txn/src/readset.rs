@@ -12,9 +12,9 @@ use crate::column_read_set::ColumnReadSet;
 /// One recorded read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Read<'a> {
-    /// One key, present or not.
+    /// One key, whether or not its row exists.
     Point(&'a [u8]),
-    /// Every key of a range, present or not.
+    /// Every key of a range, whether or not its row exists.
     Range(KeyRange<'a>),
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct Remembered<'a> {
     pub(crate) columns: Option<&'a Arc<dyn ColumnReadSet>>,
 }
 
-/// The reads of one transaction, in the order they were made. Keys lie in one arena.
+/// The reads of one transaction, in order. Their keys are stored in one arena.
 #[derive(Debug)]
 pub(crate) struct ReadSet {
     arena: Vec<u8>,
@@ -42,7 +42,7 @@ pub(crate) struct ReadSet {
     /// The end of the reads that a collapse produced. They are never truncated.
     collapsed: ReadMark,
     bytes_max: usize,
-    /// Beyond this the set collapses: `bytes_max`, or more when the covers themselves are large.
+    /// The size at which the set collapses: `bytes_max`, or more if the covering ranges themselves are large.
     collapse_at: usize,
     /// Whether anything was recorded since [`Self::clear`].
     used: bool,
@@ -56,12 +56,12 @@ struct Stored {
 
 #[derive(Clone, Copy, Debug)]
 enum StoredRead {
-    /// With the index of its column set.
+    /// A key and the index of its column set.
     Point(Slice, Option<u32>),
     Range(Bound<Slice>, Bound<Slice>),
 }
 
-/// Bytes of the arena.
+/// A byte range in the arena.
 #[derive(Clone, Copy, Debug)]
 struct Slice {
     at: usize,
@@ -102,7 +102,7 @@ impl ReadSet {
         self.reads.iter().map(|stored| self.resolve(stored))
     }
 
-    /// The reads from before `mark`.
+    /// Iterates over the reads made before `mark`.
     pub(crate) fn before(&self, mark: ReadMark) -> impl Iterator<Item = Remembered<'_>> {
         let upto = self.effective(mark).reads;
         self.reads[..upto].iter().map(|stored| self.resolve(stored))

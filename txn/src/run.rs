@@ -13,7 +13,7 @@ use crate::overlay::Visible;
 use crate::readset::Read;
 use crate::record::{self, Ops, Record};
 
-/// One large record, searchable.
+/// A large record with an index of its keys.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) record: Rc<Record>,
@@ -39,7 +39,7 @@ struct RunSpace {
 }
 
 impl Contents {
-    /// The contents of a record that this process encoded.
+    /// Indexes a well-formed record.
     pub(crate) fn of(record: &[u8]) -> Self {
         let mut contents = Self::default();
         for (place, op) in record::ops(record) {
@@ -59,7 +59,7 @@ impl Contents {
         contents
     }
 
-    /// Spaces in which the record writes keys.
+    /// Iterates over the spaces in which the record writes keys.
     pub(crate) fn written(&self) -> impl Iterator<Item = SpaceId> {
         self.spaces.iter().map(|written| written.space)
     }
@@ -79,12 +79,12 @@ impl Run {
         (self.record, self.contents)
     }
 
-    /// The last key written in a space.
+    /// Returns the largest key written in a space.
     pub(crate) fn last_key(&self, space: SpaceId) -> Option<&[u8]> {
         self.places(space).last().map(|place| self.op(*place).0)
     }
 
-    /// Keys written.
+    /// Returns the number of keys written.
     pub(crate) fn len(&self) -> usize {
         self.contents.keys
     }
@@ -100,14 +100,14 @@ impl Run {
         }
     }
 
-    /// The version of `key` that the record makes.
+    /// Returns the version of `key` that the record writes.
     pub(crate) fn get(&self, space: SpaceId, key: &[u8]) -> Option<Visible<'_>> {
         let places = self.places(space);
         let found = places.binary_search_by(|place| self.op(*place).0.cmp(key)).ok()?;
         Some(self.visible(places[found]).1)
     }
 
-    /// Walks the versions that the record makes in a range.
+    /// Iterates over the versions that the record writes in a range.
     pub(crate) fn scan(&self, space: SpaceId, range: KeyRange<'_>, direction: Direction) -> RunScan<'_> {
         let places = self.places(space);
         let below = KeyRange { end: range.end, ..KeyRange::ALL };
@@ -137,7 +137,7 @@ impl Run {
     }
 }
 
-/// A walk over a run.
+/// An iterator over a key range of a run.
 #[derive(Debug)]
 pub(crate) struct RunScan<'a> {
     run: &'a Run,
@@ -169,7 +169,7 @@ mod tests {
 
     const T: SpaceId = SpaceId(3);
 
-    /// A record that writes the even numbers below 100, deletes 50, and drops space 9.
+    /// Builds a record that writes the even numbers below 100, deletes 50, and drops space 9.
     fn run() -> Run {
         let even = || (0..100u8).step_by(2);
         let bytes = even().map(|key| if key == 50 { RecordWriter::delete_len(1) } else { RecordWriter::put_len(1, 1) });

@@ -13,8 +13,8 @@ pub(crate) struct Snapshot {
     pub(crate) index: LogIndex,
 }
 
-/// A multiset of timestamps that are added in rising order and removed in any order. Adding and removing cost no
-/// allocation in a steady state; the oldest is at the front.
+/// A multiset of timestamps that are added in increasing order and removed in any order. The oldest is at the front. In
+/// a steady state, adding and removing do not allocate.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveSet {
     open: VecDeque<(Timestamp, u32)>,

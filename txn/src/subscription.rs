@@ -64,7 +64,7 @@ impl ChangeSubscription {
     }
 }
 
-/// The shard's side of all subscriptions.
+/// The shard's list of active subscriptions.
 #[derive(Default)]
 pub(crate) struct Subscriptions(Vec<Weak<Pending>>);
 

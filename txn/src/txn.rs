@@ -1,4 +1,4 @@
-//! The transaction as its session holds it.
+//! The transaction handle that a session holds, and the transaction's state.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -21,8 +21,8 @@ const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One transaction, owned by its session. Every operation goes through the [`Shard`](crate::Shard) that began it.
 ///
-/// Ends with [`Shard::commit`](crate::Shard::commit) or [`Shard::abort`](crate::Shard::abort). One that is dropped
-/// instead is aborted by the shard at its next [`begin`](crate::Shard::begin) or [`tick`](crate::Shard::tick).
+/// End it with [`Shard::commit`](crate::Shard::commit) or [`Shard::abort`](crate::Shard::abort). If it is dropped
+/// instead, the shard aborts it at its next [`begin`](crate::Shard::begin) or [`tick`](crate::Shard::tick).
 #[must_use = "end it with commit or abort"]
 pub struct Txn {
     state: Option<Box<State>>,
@@ -61,12 +61,12 @@ impl StatePool {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct SavepointId(pub(crate) u64);
 
-/// Which class of snapshots a transaction's snapshot is registered in.
+/// The set of open snapshots in which a transaction's snapshot is registered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Registered {
     /// No snapshot is open.
     No,
-    /// Taken at the newest commit; the window reaches back to it.
+    /// Taken at the newest commit. The window retains all later commits for validation.
     Tracked,
     /// Taken at the durable timestamp.
     Plain,
@@ -107,9 +107,9 @@ pub(crate) struct Statement {
     pub(crate) first: bool,
     /// Whether it was the first statement and read nothing, so that the next one takes the snapshot.
     pub(crate) passes_on: bool,
-    /// A lock found a version newer than the snapshot.
+    /// Whether a lock found a version newer than the snapshot.
     pub(crate) stale: bool,
-    /// It queued for a lock.
+    /// Whether it waited for a lock.
     pub(crate) waited: bool,
     /// Whether some of its writes were [bulk-loaded](crate::shard::bulk_load), so that it cannot restart.
     pub(crate) is_final: bool,
@@ -119,23 +119,23 @@ pub(crate) struct Statement {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Admitted {
     pub(crate) engine: EngineCode,
-    /// Written so far, rolled back bytes included.
+    /// The bytes written so far, including those that were rolled back.
     pub(crate) written: u64,
     /// The bytes that the running statement may write before it requests more.
     pub(crate) credit: u64,
 }
 
-/// Everything about a transaction. Boxed and reused, so that beginning one allocates nothing.
+/// The state of a transaction. It is boxed and reused, so that beginning a transaction does not allocate.
 pub(crate) struct State {
     pub(crate) isolation: Isolation,
     pub(crate) access: Access,
     /// Whether reads are recorded, which they are for serializable read-write transactions.
     pub(crate) tracking: bool,
-    /// Began READ ONLY: its snapshots are taken at the durable timestamp.
+    /// Whether it began as READ ONLY, so that its snapshots are taken at the durable timestamp.
     pub(crate) durable_reads: bool,
     pub(crate) snapshot: Snapshot,
     pub(crate) registered: Registered,
-    /// The snapshot was another transaction's, and no statement has run yet.
+    /// Whether it has imported a snapshot and not run a statement yet.
     pub(crate) imported: bool,
     /// The snapshot must not be older than this commit of the same session.
     pub(crate) after: LogIndex,
@@ -276,12 +276,12 @@ impl Txn {
         self.state.take().expect("a transaction has a state until it ends")
     }
 
-    /// Identity in the shard.
+    /// Returns the transaction's id within its shard.
     pub fn id(&self) -> TxnId {
         self.state().locks.txn
     }
 
-    /// Isolation level.
+    /// Returns the isolation level.
     pub fn isolation(&self) -> Isolation {
         self.state().isolation
     }
@@ -291,7 +291,8 @@ impl Txn {
         self.state().access
     }
 
-    /// Everything committed up to here is visible. [`Timestamp::ZERO`] before the first statement.
+    /// Returns the snapshot timestamp, up to which all commits are visible. It is [`Timestamp::ZERO`] before the first
+    /// statement.
     pub fn snapshot(&self) -> Timestamp {
         self.state().snapshot.at
     }
@@ -364,17 +365,17 @@ impl Txn {
         self.state().writes.reinserted_since(mark)
     }
 
-    /// Bytes of keys and rows written so far.
+    /// Returns the bytes of keys and rows written so far.
     pub fn write_bytes(&self) -> usize {
         self.state().writes.bytes()
     }
 
-    /// The lock it waits for.
+    /// Returns the ticket of its pending lock request.
     pub fn waits_for(&self) -> Option<Ticket> {
         self.state().locks.pending()
     }
 
-    /// How long [`Wait::Wait`](crate::Wait::Wait) waits at most; `None` (the default) for ever.
+    /// Sets the timeout for [`Wait::Wait`](crate::Wait::Wait). `None`, the default, waits indefinitely.
     pub fn set_lock_timeout(&mut self, timeout: Option<Duration>) {
         let state = self.state_mut();
         state.locks.has_short_timeout = timeout.is_some_and(|timeout| timeout < DEADLOCK_TIMEOUT);
@@ -392,7 +393,7 @@ impl Txn {
         self.state_mut().pinned = true;
     }
 
-    /// From now on refuses writes; what was written stays (`SET TRANSACTION READ ONLY` in the middle).
+    /// Rejects further writes and retains earlier ones (`SET TRANSACTION READ ONLY` in a running transaction).
     pub fn forbid_writes(&mut self) {
         self.state_mut().access = Access::ReadOnly;
     }

@@ -15,8 +15,8 @@ pub trait Validator: fmt::Debug {
     fn holds(&self, window: &Window, space: SpaceId, read: Read<'_>, since: Timestamp) -> Result<(), Conflict>;
 }
 
-/// Backward validation (Härder, "Observations on Optimistic Concurrency Control Schemes", 1984): a read holds when no
-/// transaction that committed since the snapshot wrote into it.
+/// Backward validation (Härder, "Observations on Optimistic Concurrency Control Schemes", 1984): a read is valid if no
+/// transaction that committed since the snapshot wrote to its key or range.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BackwardValidator;
 

@@ -12,14 +12,14 @@ use crate::engines::Engines;
 use crate::readset::ReadSet;
 use crate::writeset::WriteSet;
 
-/// A snapshot for other threads, and what it must wait for.
+/// A snapshot view for other threads, with the log index that its readers must wait for.
 #[derive(Clone, Debug)]
 pub struct Frozen {
-    /// The data.
+    /// The snapshot view.
     pub view: SnapshotView,
-    /// Read only when everything up to this index is durable and applied
-    /// ([`Shard::is_applied`](crate::Shard::is_applied), [`Event::Applied`](crate::Event::Applied)).
-    /// [`LogIndex::ZERO`]: at once.
+    /// The view may be read once everything up to this index is durable and applied
+    /// ([`Shard::is_applied`](crate::Shard::is_applied), [`Event::Applied`](crate::Event::Applied)). [`LogIndex::ZERO`]
+    /// means immediately.
     pub ready: LogIndex,
 }
 
@@ -38,12 +38,12 @@ pub struct SnapshotView {
 }
 
 impl SnapshotView {
-    /// Everything committed up to here is visible.
+    /// Returns the snapshot timestamp, up to which all commits are visible.
     pub fn at(&self) -> Timestamp {
         self.at
     }
 
-    /// The same snapshot with only those own writes that an earlier view of the same transaction has.
+    /// Replaces the view's own writes with those of an earlier view of the same transaction. The snapshot is unchanged.
     #[must_use]
     pub fn with_own_writes_of(mut self, earlier: &SnapshotView) -> Self {
         self.own = earlier.own.clone();
@@ -65,7 +65,7 @@ impl SnapshotView {
         self.own.created(space)
     }
 
-    /// Keys in a range that the transaction has written itself, in order.
+    /// Iterates in order over the keys in a range that the transaction itself has written.
     pub fn own_keys(&self, space: SpaceId, range: KeyRange<'_>) -> impl Iterator<Item = &[u8]> {
         self.own.scan(space, range, Direction::Forward).map(|(key, _)| key)
     }
@@ -77,7 +77,7 @@ impl SnapshotView {
         }
     }
 
-    /// Where the reads are collected.
+    /// Returns the log in which the view records its reads.
     pub fn read_log(&self) -> &Arc<ReadLog> {
         &self.reads
     }
@@ -101,7 +101,7 @@ impl SnapshotView {
         self.engines.of(space)?.engine.get(space, key, self.own.read_timestamp(space, self.at), out)
     }
 
-    /// Opens a cursor over a range, in key order or against it.
+    /// Opens a forward or backward cursor over a range.
     pub fn scan<'a>(
         &'a self,
         space: SpaceId,
@@ -132,7 +132,7 @@ pub struct ViewCursor<'a> {
 }
 
 impl ViewCursor<'_> {
-    /// The next row in the cursor's direction, or `None` at the end. After an error the cursor is dead.
+    /// Returns the next row in the cursor's direction, or `None` at the end. The cursor is unusable after an error.
     #[expect(clippy::should_implement_trait, reason = "a lending cursor is no Iterator")]
     pub fn next(&mut self) -> Result<Option<Entry<'_>>, EngineError> {
         let entry = self.merge.next()?;

@@ -33,9 +33,9 @@ const GENERATIONS_PER_DOUBLING: u32 = 4;
 pub struct Window {
     generations: VecDeque<Generation>,
     write_filter: RecentWriteFilter,
-    /// Commits at or below this may be missing.
+    /// Commits at or below this timestamp may have been discarded.
     floor: Timestamp,
-    /// Newest commit seen.
+    /// The timestamp of the newest commit added.
     newest: Timestamp,
     keys: usize,
     keys_max: usize,
@@ -52,21 +52,21 @@ struct Generation {
 
 #[derive(Debug, Default)]
 struct SpaceWindow {
-    /// Newest commit of any key.
+    /// The newest commit that wrote to this space.
     newest: Timestamp,
-    /// When the space itself was created or dropped: that changes every key.
+    /// The commit that created or dropped the space, which counts as a write to every key.
     whole: Timestamp,
     keys: BTreeMap<KeyBuf, Timestamp>,
 }
 
-/// What the window knows about a key or range since a timestamp.
+/// Whether a key or range was written after a timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// No commit touched it.
+    /// No commit wrote to it.
     None,
-    /// A commit touched it.
+    /// A commit wrote to it.
     Changed,
-    /// The window does not reach back that far.
+    /// The timestamp is older than the window.
     Unknown,
 }
 

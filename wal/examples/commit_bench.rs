@@ -20,7 +20,7 @@ const SEGMENT_BYTES: u64 = 64 << 20;
 /// One line of the table.
 #[derive(Clone, Copy)]
 enum Subject {
-    /// `pwrite` and `fdatasync` in a file of zeros, or of reserved space.
+    /// `pwrite` and `fdatasync` on a zero-filled or preallocated file.
     Bare { reserved: bool },
     /// A log with this many writers.
     Log { device: DeviceKind, durability: Durability, writers: u64 },
@@ -182,7 +182,7 @@ impl Run {
     }
 }
 
-/// CPU time of this process, in user and kernel mode.
+/// Returns the user and kernel CPU time of this process.
 fn cpu_time() -> Duration {
     // SAFETY: rusage is plain data for which all zeros are valid, and getrusage fills the one that is passed.
     let usage = unsafe {

@@ -1,4 +1,4 @@
-//! One group of records as one frame.
+//! The batch format, which stores one group of records in one frame.
 //!
 //! ```text
 //!  frame header   first      durable    count     records ...
@@ -21,7 +21,7 @@ pub(crate) const BATCH_HEADER_BYTES: usize = 20;
 /// Bytes before a record's payload.
 pub(crate) const RECORD_HEADER_BYTES: usize = 7;
 
-/// The head of a batch.
+/// The header of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct BatchHeader {
     pub(crate) first: LogIndex,
@@ -39,7 +39,7 @@ impl BatchHeader {
     }
 }
 
-/// Appends a record to the records of a batch.
+/// Appends an encoded record to a batch.
 pub(crate) fn encode_record(record: &Record<'_>, out: &mut Buffer) {
     out.extend_from_slice(&(record.payload.len() as u32).to_le_bytes());
     out.extend_from_slice(&record.group.to_le_bytes());
@@ -55,7 +55,7 @@ pub(crate) struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// Reads a frame's payload; `None` when it is not exactly one batch.
+    /// Parses a frame's payload. Returns `None` unless it is exactly one batch.
     pub(crate) fn parse(payload: &'a [u8]) -> Option<Self> {
         let (first, rest) = payload.split_first_chunk()?;
         let (durable, rest) = rest.split_first_chunk()?;
@@ -73,12 +73,12 @@ impl<'a> Batch<'a> {
         (rest.is_empty() && header.count > 0 && indexes_fit).then_some(Self { header, records })
     }
 
-    /// Index of the last record.
+    /// Returns the index of the last record.
     pub(crate) fn last(&self) -> LogIndex {
         LogIndex(self.header.first.0 + u64::from(self.header.count) - 1)
     }
 
-    /// The records in order.
+    /// Iterates over the records in order.
     pub(crate) fn records(&self) -> impl Iterator<Item = Record<'a>> + use<'a> {
         let mut rest = self.records;
         let mut index = self.header.first;
@@ -91,7 +91,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// Takes one record, its index not filled in yet, off the front.
+/// Splits the first record off `bytes`. The caller fills in its index.
 fn split_record(bytes: &[u8]) -> Option<(Record<'_>, &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     let (group, rest) = rest.split_first_chunk()?;

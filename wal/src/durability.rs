@@ -1,6 +1,6 @@
-//! What "durable" means.
+//! Durability modes.
 
-/// When a record counts as durable, and so what an acknowledged transaction survives.
+/// Defines when a record counts as durable, and therefore which failures an acknowledged transaction survives.
 ///
 /// | survives                        | `Sync` | `Os` | `None` |
 /// |---------------------------------|--------|------|--------|
@@ -8,7 +8,7 @@
 /// | the system crashing, power loss | yes    | no   | no     |
 /// | the medium failing              | no     | no   | no     |
 ///
-/// In every mode what is found after a crash is a prefix of what was appended, in order, without gaps.
+/// In every mode, recovery finds a prefix of the appended records, in order and without gaps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Durability {
     /// A record is durable when `fdatasync` has returned after its write.
@@ -16,8 +16,8 @@ pub enum Durability {
     Sync,
     /// A record is durable once the OS has accepted the write, before it is synced.
     Os,
-    /// Nothing is written: a record is durable as soon as it is submitted, in name only. Existing segments are replayed
-    /// and left alone.
+    /// Nothing is written, and a record is reported as durable as soon as it is submitted. Existing segments are
+    /// replayed and not modified.
     None,
 }
 

@@ -17,18 +17,18 @@ pub enum WalError {
     /// The record needs a new segment and the disk is full. The log remains usable once there is space.
     #[error("{0}")]
     Full(Arc<Failure>),
-    /// The record's payload is longer than a record may be.
+    /// The record's payload exceeds the size limit.
     #[error("a log record of {bytes} bytes exceeds the limit of {limit} bytes")]
     RecordTooLarge {
-        /// Bytes of the payload.
+        /// The payload size.
         bytes: usize,
-        /// Most bytes allowed.
+        /// The maximum size.
         limit: usize,
     },
-    /// The record's index does not follow the last one's.
+    /// The record's index is not consecutive.
     #[error("the next log index is {}, not {}", expected.0, found.0)]
     IndexGap {
-        /// The index that would have been right.
+        /// The expected index.
         expected: LogIndex,
         /// The record's index.
         found: LogIndex,
@@ -50,7 +50,7 @@ impl WalError {
 #[derive(Debug, thiserror::Error)]
 #[error("{context}: {source}")]
 pub struct Failure {
-    /// What was being done: verb and object.
+    /// The failed operation, as a verb and its object.
     pub context: String,
     /// The OS error.
     #[source]
@@ -60,15 +60,15 @@ pub struct Failure {
 /// A log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Bytes that were durable are damaged or gone. Nothing was changed. A torn tail is never reported like this: see
-    /// the recovery rules in `docs/formats/log.md`.
+    /// Durable data is damaged or missing. No file was modified. A torn tail never causes this error: see the recovery
+    /// rules in `docs/formats/log.md`.
     #[error("the log is corrupt: {} at offset {offset}: {what}", file.display())]
     Corrupt {
         /// The damaged segment.
         file: PathBuf,
-        /// Where the damage begins.
+        /// The offset of the damage.
         offset: u64,
-        /// What is wrong, and how it is known that it was durable.
+        /// The kind of damage, and the evidence that the data was durable.
         what: String,
     },
     /// The segment was written by a newer version of Cairn.
@@ -78,7 +78,7 @@ pub enum OpenError {
         file: PathBuf,
         /// Its format version.
         found: u32,
-        /// The newest version known here.
+        /// The newest version that this build supports.
         known: u32,
     },
     /// The directory contains a segment of another log.
@@ -87,7 +87,7 @@ pub enum OpenError {
         /// The segment.
         file: PathBuf,
     },
-    /// Records are needed that the log does not have.
+    /// Recovery needs records that are missing from the log.
     #[error(
         "the log in {} lacks records {} to {}: some engines have persisted them and others need them replayed. The \
          cause is a removed file or a system crash with durability none. Restore the whole data directory from a \
@@ -97,9 +97,9 @@ pub enum OpenError {
     Missing {
         /// The log's directory.
         dir: PathBuf,
-        /// First record that is needed and absent.
+        /// The first missing record that is needed.
         from: LogIndex,
-        /// Last record known to be absent.
+        /// The last record known to be missing.
         upto: LogIndex,
     },
     /// A setting is out of bounds. The text is for the user.
@@ -110,7 +110,7 @@ pub enum OpenError {
     Replay {
         /// The segment that holds it.
         file: PathBuf,
-        /// Where the record's batch begins.
+        /// The offset of the record's batch.
         offset: u64,
         /// The callback's error.
         #[source]
@@ -119,7 +119,7 @@ pub enum OpenError {
     /// An I/O error.
     #[error("{context}: {source}")]
     Io {
-        /// What was being done: verb and object.
+        /// The failed operation, as a verb and its object.
         context: String,
         /// The OS error.
         #[source]

@@ -1,34 +1,34 @@
-//! How a log is set up.
+//! Log configuration.
 
 use crate::Durability;
 use crate::segment::SEGMENT_HEADER_BYTES;
 
-/// Smallest segment: below this, rotation would be most of the work.
+/// Minimum segment size. With smaller segments, rotation would dominate the cost.
 pub const SEGMENT_BYTES_MIN: u64 = 4 * 1024;
 
 /// Settings of one log. May change from one run to the next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Options {
-    /// Bytes that a segment is prepared with, at least [`SEGMENT_BYTES_MIN`]. Default 64 MiB. A batch that is larger
-    /// gets a segment of its own size.
+    /// The preallocated size of a segment, at least [`SEGMENT_BYTES_MIN`]. Default 64 MiB. A larger batch gets a
+    /// segment of its own size.
     pub segment_bytes: u64,
     /// The number of truncated segments that are recycled instead of deleted. Default 2; stress tests use 0.
     pub spare_segments_max: usize,
     /// The size at which a group is closed and the next one begins. Default 64 MiB; stress tests use 1.
     pub group_bytes_max: usize,
-    /// What "durable" means.
+    /// The durability mode.
     pub durability: Durability,
     /// The write device.
     pub device: DeviceKind,
 }
 
-/// Which device writes the log.
+/// The kind of device that writes the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DeviceKind {
-    /// io_uring where the kernel allows it, a thread where not; the calling thread on a simulated disk.
+    /// io_uring if the kernel allows it, and otherwise a writer thread. A simulated disk uses the calling thread.
     #[default]
     Auto,
-    /// io_uring, or an error.
+    /// io_uring. Opening the log fails if it is not available.
     Uring,
     /// A thread with `pwrite` and `fdatasync`.
     Portable,

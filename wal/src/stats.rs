@@ -1,6 +1,6 @@
 //! Counters since the log was opened.
 
-/// What the log has done since it was opened. `syncs / records` is the figure that group commit is about.
+/// Counters since the log was opened. `syncs / records` measures the effectiveness of group commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stats {
     /// Records made durable.
@@ -9,14 +9,14 @@ pub struct Stats {
     pub payload_bytes: u64,
     /// Groups made durable: one write each.
     pub writes: u64,
-    /// Bytes written: payloads, frames and segment headers. Not the zeros that fill each write's last page.
+    /// Bytes written: payloads, frames and segment headers. Excludes the zero padding of each write's last page.
     pub written_bytes: u64,
     /// Data syncs that made groups durable.
     pub syncs: u64,
-    /// New segments begun.
+    /// New segments started.
     pub rotations: u64,
     /// Rotations that had to wait because the next segment was not prepared yet.
     pub rotation_waits: u64,
-    /// Truncated segments that could not be removed; they are tried again when the log is opened.
+    /// Truncated segments that could not be removed. Removal is retried when the log is next opened.
     pub retire_failures: u64,
 }

@@ -16,7 +16,7 @@ pub(crate) struct World {
     pub(crate) options: Options,
 }
 
-/// An open log, what it replayed, and the gate in front of its syncs.
+/// An open log, the records that it replayed, and the gate that delays its syncs.
 #[derive(Debug)]
 pub(crate) struct Open {
     pub(crate) wal: Wal,
@@ -42,13 +42,13 @@ impl World {
         PathBuf::from(format!("/wal/{number:012}.log"))
     }
 
-    /// Bytes of a segment.
+    /// Returns the contents of a segment.
     pub(crate) fn bytes(&self, number: u64) -> Vec<u8> {
         use cairn_base::seam::Disk;
         self.disk.read(&self.path(number)).expect("read a segment")
     }
 
-    /// Names of all files in the log's directory.
+    /// Returns the names of all files in the log directory.
     pub(crate) fn names(&self) -> Vec<String> {
         use cairn_base::seam::Disk;
         self.disk.list(&PathBuf::from("/wal")).expect("list")
@@ -83,7 +83,7 @@ impl World {
     }
 }
 
-/// A payload that says its index and has this many bytes (at least 8).
+/// Builds a payload that encodes `index` and is `bytes` long (at least 8).
 pub(crate) fn payload(index: u64, bytes: usize) -> Vec<u8> {
     let mut payload = index.to_le_bytes().to_vec();
     payload.extend((8..bytes).map(|at| (index as usize * 31 + at) as u8));
@@ -96,14 +96,14 @@ impl Open {
         self.try_append(bytes).expect("append")
     }
 
-    /// Appends the next record, or says why it is refused.
+    /// Appends the next record, or returns the log's error.
     pub(crate) fn try_append(&mut self, bytes: usize) -> Result<u64, WalError> {
         let index = self.wal.next_index();
         let payload = payload(index.0, bytes);
         self.wal.append(Record { kind: 1, group: 2, index, payload: &payload }).map(|()| index.0)
     }
 
-    /// Commits records of this size until the disk is full. Answers how many.
+    /// Commits records of this size until the disk is full. Returns their number.
     pub(crate) fn commit_until_full(&mut self, bytes: usize) -> u64 {
         for count in 0..1000 {
             match self.try_append(bytes) {
@@ -137,7 +137,7 @@ impl Open {
     }
 }
 
-/// A resume point.
+/// Builds a resume point.
 pub(crate) fn resume(from: u64, floor: u64) -> Resume {
     Resume { from: LogIndex(from), floor: LogIndex(floor) }
 }

@@ -49,10 +49,10 @@ const TAG_NULL_LAST: u8 = 0x02;
 const ESCAPE: u8 = 0x00;
 /// After [`ESCAPE`]: the byte was a zero.
 const ESCAPED_ZERO: u8 = 0xFF;
-/// After [`ESCAPE`]: the byte string ends here. Below [`ESCAPED_ZERO`], so that "a" sorts before "a\0".
+/// After [`ESCAPE`]: the end of the byte string. It is less than [`ESCAPED_ZERO`], so that "a" sorts before "a\0".
 const ESCAPED_END: u8 = 0x00;
 
-/// The smallest key above every key that begins with `prefix`; `None` when there is none (an empty prefix, or all FF).
+/// Returns the smallest key above every key that starts with `prefix`, or `None` if the prefix is empty or all FF.
 pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|&byte| byte != 0xFF)?;
     let mut end = prefix[..=last].to_vec();

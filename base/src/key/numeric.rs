@@ -1,4 +1,4 @@
-//! Numeric values as key bytes.
+//! The key encoding of numeric values.
 //!
 //! ```text
 //!  class                     then
@@ -28,20 +28,20 @@ const CLASS_NAN: u8 = 0x06;
 
 /// Added to the exponent to make it unsigned.
 const EXPONENT_BIAS: i32 = 0x8000;
-/// Closes the digits; below every stored pair.
+/// Terminates the digits. It sorts below every stored pair.
 const DIGITS_END: u8 = 0x00;
-/// Most digit pairs of a coefficient: `u128::MAX` has 39 digits.
+/// Maximum number of digit pairs in a coefficient: `u128::MAX` has 39 digits.
 const PAIRS_MAX: usize = 20;
 
 const _: () = assert!((u128::MAX.ilog10() as usize) < 2 * PAIRS_MAX);
 const _: () = assert!((NUMERIC_SCALE_MAX as i32) < EXPONENT_BIAS && 2 * (PAIRS_MAX as i32) < EXPONENT_BIAS);
 
-/// A numeric value as keys see it: numerically equal values are equal, whatever scale they were written with.
+/// A normalized numeric value for keys. Numerically equal values compare equal, regardless of their original scale.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum NumericKey {
     /// Below every number.
     NegativeInfinity,
-    /// An ordinary number.
+    /// A finite number.
     Finite(Decimal),
     /// Above every number.
     Infinity,
@@ -57,10 +57,10 @@ pub struct Decimal {
 }
 
 impl NumericKey {
-    /// The number `coefficient / 10^scale`.
+    /// Builds the number `coefficient / 10^scale`.
     ///
     /// # Panics
-    /// When `scale` exceeds [`NUMERIC_SCALE_MAX`]: no numeric has more.
+    /// If `scale` exceeds [`NUMERIC_SCALE_MAX`], the limit for any numeric.
     pub fn from_parts(coefficient: i128, scale: u32) -> Self {
         assert!(scale <= NUMERIC_SCALE_MAX, "numeric scale {scale} exceeds {NUMERIC_SCALE_MAX}");
         let (mut coefficient, mut scale) = (coefficient, if coefficient == 0 { 0 } else { scale });
@@ -71,7 +71,7 @@ impl NumericKey {
         Self::Finite(Decimal { coefficient, scale })
     }
 
-    /// Coefficient and scale of an ordinary number, with the smallest scale; `None` for NaN and the infinities.
+    /// Returns the coefficient and the smallest scale of a finite number, or `None` for NaN and the infinities.
     pub fn to_parts(self) -> Option<(i128, u32)> {
         match self {
             Self::Finite(Decimal { coefficient, scale }) => Some((coefficient, scale)),
@@ -87,7 +87,7 @@ pub struct LongDecimal {
     pub negative: bool,
     /// Digits before the point.
     pub exponent: i32,
-    /// From the first that is not 0; each 0 to 9.
+    /// The decimal digits (0 to 9), without leading zeros.
     pub digits: Vec<u8>,
 }
 
@@ -115,7 +115,7 @@ pub(super) fn encode_long(value: &LongDecimal, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads an ordinary number of any length.
+/// Decodes a finite number of any length.
 pub(super) fn decode_long(mut next: impl FnMut() -> Result<u8, KeyError>) -> Result<LongDecimal, KeyError> {
     let negative = match next()? {
         CLASS_POSITIVE => false,
@@ -174,7 +174,7 @@ fn encode_magnitude(magnitude: u128, scale: u32, out: &mut Vec<u8>) {
     out.push(DIGITS_END);
 }
 
-/// Pushes the digits from the front, two to a byte. An odd count is filled with a zero at the end.
+/// Appends the digits, most significant first, two per byte. An odd count is padded with a trailing zero.
 fn push_pairs(magnitude: u128, digit_count: u32, out: &mut Vec<u8>) {
     let mut pairs = [0u8; PAIRS_MAX];
     let count = digit_count.div_ceil(2) as usize;
@@ -204,7 +204,7 @@ const fn pair_byte(pair: u8) -> u8 {
     pair + 1
 }
 
-/// Reads one ascending encoding from `next`, which gives the bytes one by one.
+/// Decodes one ascending encoding. `next` supplies one byte per call.
 pub(super) fn decode(mut next: impl FnMut() -> Result<u8, KeyError>) -> Result<NumericKey, KeyError> {
     match next()? {
         CLASS_NEGATIVE_INFINITY => Ok(NumericKey::NegativeInfinity),

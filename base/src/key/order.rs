@@ -1,6 +1,6 @@
 //! The direction of one key column.
 
-/// How one key column is sorted.
+/// The sort order of one key column.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct KeyOrder {
     /// Whether values sort from largest to smallest.
@@ -15,12 +15,12 @@ impl KeyOrder {
     /// `DESC`: NULLs first, as in PostgreSQL.
     pub const DESC: Self = Self { descending: true, nulls_first: true };
 
-    /// What every byte of a value is XORed with.
+    /// Returns the XOR mask for every byte of a value.
     pub(super) const fn mask(self) -> u8 {
         if self.descending { 0xFF } else { 0x00 }
     }
 
-    /// The tag of a NULL in this column.
+    /// Returns the tag of a NULL in this column.
     pub(super) const fn null_tag(self) -> u8 {
         if self.nulls_first { super::TAG_NULL_FIRST } else { super::TAG_NULL_LAST }
     }

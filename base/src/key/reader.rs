@@ -13,7 +13,7 @@ pub enum KeyError {
     Unexpected {
         /// The byte found.
         byte: u8,
-        /// What was expected instead.
+        /// A description of the expected byte.
         expected: &'static str,
     },
     /// A numeric whose digits or exponent are out of range or not in normal form.
@@ -21,14 +21,14 @@ pub enum KeyError {
     Numeric,
 }
 
-/// Takes key columns from the front of a key, in the order in which they were put.
+/// Decodes the columns of a key, in the order in which they were written.
 #[derive(Clone, Debug)]
 pub struct KeyReader<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> KeyReader<'a> {
-    /// A reader at the beginning of `key`.
+    /// Creates a reader at the start of `key`.
     pub fn new(key: &'a [u8]) -> Self {
         Self { rest: key }
     }
@@ -38,12 +38,12 @@ impl<'a> KeyReader<'a> {
         self.rest.is_empty()
     }
 
-    /// The bytes that have not been taken.
+    /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// The tag of a nullable column: `true` when a value follows, `false` for NULL.
+    /// Reads the tag of a nullable column. Returns `true` if a value follows and `false` for NULL.
     pub fn take_present(&mut self, order: KeyOrder) -> Result<bool, KeyError> {
         match self.take_byte()? {
             TAG_PRESENT => Ok(true),
@@ -52,7 +52,7 @@ impl<'a> KeyReader<'a> {
         }
     }
 
-    /// A boolean.
+    /// Reads a boolean.
     pub fn take_bool(&mut self, order: KeyOrder) -> Result<bool, KeyError> {
         match self.take_fixed::<1>(order)?[0] {
             0 => Ok(false),
@@ -61,49 +61,49 @@ impl<'a> KeyReader<'a> {
         }
     }
 
-    /// A 16-bit integer.
+    /// Reads a 16-bit integer.
     pub fn take_i16(&mut self, order: KeyOrder) -> Result<i16, KeyError> {
         Ok(scalar::to_i16(u16::from_be_bytes(self.take_fixed(order)?)))
     }
 
-    /// A 32-bit integer or a date.
+    /// Reads a 32-bit integer or a date.
     pub fn take_i32(&mut self, order: KeyOrder) -> Result<i32, KeyError> {
         Ok(scalar::to_i32(u32::from_be_bytes(self.take_fixed(order)?)))
     }
 
-    /// A 64-bit integer, a time or a timestamp.
+    /// Reads a 64-bit integer, a time or a timestamp.
     pub fn take_i64(&mut self, order: KeyOrder) -> Result<i64, KeyError> {
         Ok(scalar::to_i64(u64::from_be_bytes(self.take_fixed(order)?)))
     }
 
-    /// An unsigned 32-bit integer.
+    /// Reads an unsigned 32-bit integer.
     pub fn take_u32(&mut self, order: KeyOrder) -> Result<u32, KeyError> {
         Ok(u32::from_be_bytes(self.take_fixed(order)?))
     }
 
-    /// Single precision; zero has lost its sign and NaN its payload.
+    /// Reads a single-precision float. The sign of zero and the payload of NaN are not preserved.
     pub fn take_f32(&mut self, order: KeyOrder) -> Result<f32, KeyError> {
         Ok(scalar::to_f32(u32::from_be_bytes(self.take_fixed(order)?)))
     }
 
-    /// Double precision; zero has lost its sign and NaN its payload.
+    /// Reads a double-precision float. The sign of zero and the payload of NaN are not preserved.
     pub fn take_f64(&mut self, order: KeyOrder) -> Result<f64, KeyError> {
         Ok(scalar::to_f64(u64::from_be_bytes(self.take_fixed(order)?)))
     }
 
-    /// A UUID.
+    /// Reads a UUID.
     pub fn take_uuid(&mut self, order: KeyOrder) -> Result<[u8; 16], KeyError> {
         self.take_fixed(order)
     }
 
-    /// Bytes, or text in UTF-8 (which the caller checks).
+    /// Reads a byte string or text. The caller validates the UTF-8.
     pub fn take_bytes(&mut self, order: KeyOrder) -> Result<Vec<u8>, KeyError> {
         let mut out = Vec::new();
         self.take_bytes_into(order, &mut out)?;
         Ok(out)
     }
 
-    /// [`Self::take_bytes`], appended to a buffer that the caller reuses. On an error `out` is as it was.
+    /// Like [`Self::take_bytes`], but appends to a reusable buffer. On an error `out` is unchanged.
     pub fn take_bytes_into(&mut self, order: KeyOrder, out: &mut Vec<u8>) -> Result<(), KeyError> {
         let before = out.len();
         let taken = self.take_escaped(order, out);
@@ -113,12 +113,12 @@ impl<'a> KeyReader<'a> {
         taken
     }
 
-    /// An ordinary number of any length.
+    /// Reads a finite number of any length.
     pub fn take_long_numeric(&mut self, order: KeyOrder) -> Result<LongDecimal, KeyError> {
         numeric::decode_long(|| Ok(self.take_fixed::<1>(order)?[0]))
     }
 
-    /// A numeric value in normal form; [`KeyError::Numeric`] for one that is too long for a [`NumericKey`].
+    /// Reads a normalized numeric value. Fails with [`KeyError::Numeric`] if it is too long for a [`NumericKey`].
     pub fn take_numeric(&mut self, order: KeyOrder) -> Result<NumericKey, KeyError> {
         numeric::decode(|| Ok(self.take_fixed::<1>(order)?[0]))
     }

@@ -1,4 +1,4 @@
-//! Fixed-width values as unsigned integers whose order is the order of the values.
+//! Order-preserving mappings from fixed-width values to unsigned integers.
 
 const SIGN_16: u16 = 1 << 15;
 const SIGN_32: u32 = 1 << 31;
@@ -28,8 +28,8 @@ pub(super) const fn to_i64(bits: u64) -> i64 {
     (bits ^ SIGN_64) as i64
 }
 
-/// PostgreSQL's float order: -0 = 0, and NaN = NaN above +infinity. Positive values get the sign bit set, negative ones
-/// are inverted, so that greater magnitude means smaller.
+/// Maps a float to PostgreSQL's order: -0 = 0, and NaN = NaN above +infinity. Positive values get the sign bit set.
+/// Negative values are inverted, so that a greater magnitude sorts lower.
 pub(super) fn from_f64(value: f64) -> u64 {
     let bits = match value {
         _ if value.is_nan() => f64::NAN.to_bits() & !SIGN_64,

@@ -1,4 +1,4 @@
-//! The order of encodings is the order of values: alone, in tuples, both ways, with NULLs.
+//! Checks that encoded keys sort like their values: single columns and tuples, in both directions, with NULLs.
 
 use std::cmp::Ordering;
 
@@ -44,7 +44,7 @@ impl Value {
         }
     }
 
-    /// Takes a value of the same type as `self`.
+    /// Reads a value of the same type as `self`.
     fn take(&self, order: KeyOrder, from: &mut KeyReader<'_>) -> Result<Value, KeyError> {
         Ok(match self {
             Value::Bool(_) => Value::Bool(from.take_bool(order)?),
@@ -60,7 +60,7 @@ impl Value {
         })
     }
 
-    /// PostgreSQL's comparison, written without the encoding's help.
+    /// Compares as PostgreSQL does, independently of the encoding.
     fn compare(&self, other: &Value) -> Ordering {
         match (self, other) {
             (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
@@ -138,7 +138,7 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
     proptest::collection::vec(byte, 0..6)
 }
 
-/// Two values of one type, often equal or near each other.
+/// Generates two values of one type, often equal or close.
 fn pair() -> impl Strategy<Value = (Value, Value)> {
     fn two<T: Clone + std::fmt::Debug + 'static>(
         one: impl Strategy<Value = T> + Clone + 'static,
@@ -242,7 +242,7 @@ proptest! {
                 let taken = &foreign[..foreign.len() - reader.rest().len()];
                 let mut again = Vec::new();
                 found.put(ORDERS[order], &mut KeyWriter::new(&mut again));
-                // What was accepted is what the writer writes, but for the floats' many zeros and NaNs.
+                // Accepted bytes re-encode identically, except for floats, which have several zeros and NaNs.
                 let is_float = matches!(found, Value::F32(_) | Value::F64(_));
                 prop_assert!(is_float || again == taken, "{found:?}");
             }

@@ -10,62 +10,62 @@ pub struct KeyWriter<'a> {
 }
 
 impl<'a> KeyWriter<'a> {
-    /// A writer that appends to `out`.
+    /// Creates a writer that appends to `out`.
     pub fn new(out: &'a mut Vec<u8>) -> Self {
         Self { out }
     }
 
-    /// NULL in a nullable column.
+    /// Writes NULL for a nullable column.
     pub fn put_null(&mut self, order: KeyOrder) {
         self.out.push(order.null_tag());
     }
 
-    /// The tag before a value in a nullable column. NOT NULL columns (primary keys) write none.
+    /// Writes the tag that precedes a value in a nullable column. NOT NULL columns (primary keys) have no tag.
     pub fn put_present(&mut self, _order: KeyOrder) {
         self.out.push(TAG_PRESENT);
     }
 
-    /// A boolean: false before true.
+    /// Writes a boolean. False sorts before true.
     pub fn put_bool(&mut self, value: bool, order: KeyOrder) {
         self.put_fixed([u8::from(value)], order);
     }
 
-    /// A 16-bit integer.
+    /// Writes a 16-bit integer.
     pub fn put_i16(&mut self, value: i16, order: KeyOrder) {
         self.put_fixed(scalar::from_i16(value).to_be_bytes(), order);
     }
 
-    /// A 32-bit integer; also a date, as days.
+    /// Writes a 32-bit integer, or a date as days.
     pub fn put_i32(&mut self, value: i32, order: KeyOrder) {
         self.put_fixed(scalar::from_i32(value).to_be_bytes(), order);
     }
 
-    /// A 64-bit integer; also time, timestamp and timestamptz, as microseconds.
+    /// Writes a 64-bit integer, or a time, timestamp or timestamptz as microseconds.
     pub fn put_i64(&mut self, value: i64, order: KeyOrder) {
         self.put_fixed(scalar::from_i64(value).to_be_bytes(), order);
     }
 
-    /// An unsigned 32-bit integer (oid).
+    /// Writes an unsigned 32-bit integer (oid).
     pub fn put_u32(&mut self, value: u32, order: KeyOrder) {
         self.put_fixed(value.to_be_bytes(), order);
     }
 
-    /// Single precision in PostgreSQL's order: -0 equals 0, NaN equals NaN and is the greatest.
+    /// Writes a single-precision float in PostgreSQL's order: -0 equals 0, and NaN equals NaN and sorts highest.
     pub fn put_f32(&mut self, value: f32, order: KeyOrder) {
         self.put_fixed(scalar::from_f32(value).to_be_bytes(), order);
     }
 
-    /// Double precision in PostgreSQL's order: -0 equals 0, NaN equals NaN and is the greatest.
+    /// Writes a double-precision float in PostgreSQL's order: -0 equals 0, and NaN equals NaN and sorts highest.
     pub fn put_f64(&mut self, value: f64, order: KeyOrder) {
         self.put_fixed(scalar::from_f64(value).to_be_bytes(), order);
     }
 
-    /// A UUID, ordered as bytes.
+    /// Writes a UUID, which sorts bytewise.
     pub fn put_uuid(&mut self, value: &[u8; 16], order: KeyOrder) {
         self.put_fixed(*value, order);
     }
 
-    /// Bytes of any length, or text in UTF-8 under collation "C".
+    /// Writes a byte string of any length, or UTF-8 text under collation "C".
     pub fn put_bytes(&mut self, value: &[u8], order: KeyOrder) {
         let start = self.out.len();
         self.out.reserve(value.len() + 2);
@@ -80,14 +80,15 @@ impl<'a> KeyWriter<'a> {
         self.invert_from(start, order);
     }
 
-    /// A numeric value: numerically equal values have equal bytes, whatever their scale.
+    /// Writes a numeric value. Numerically equal values have equal bytes, regardless of their scale.
     pub fn put_numeric(&mut self, value: &NumericKey, order: KeyOrder) {
         let start = self.out.len();
         numeric::encode(value, self.out);
         self.invert_from(start, order);
     }
 
-    /// A number of more digits than [`Self::put_numeric`] takes; it sorts among the others.
+    /// Writes a number with more digits than [`Self::put_numeric`] accepts. Both encodings sort consistently with each
+    /// other.
     pub fn put_long_numeric(&mut self, value: &LongDecimal, order: KeyOrder) {
         let start = self.out.len();
         numeric::encode_long(value, self.out);

@@ -1,15 +1,15 @@
-//! Time.
+//! The clock interface and its system implementation.
 
 use std::fmt;
 use std::time::Duration;
 
 /// A source of time that any thread can read.
 pub trait Clock: Send + Sync + fmt::Debug {
-    /// Wall time: microseconds since 1970. May jump, also backwards.
+    /// Returns the wall-clock time in microseconds since 1970. It may jump forwards or backwards.
     fn wall_micros(&self) -> u64;
 
-    /// Nanoseconds since an arbitrary point in the past. Never decreases. Includes time during which the machine was
-    /// suspended, so that a leader's lease expires during a suspend.
+    /// Returns the nanoseconds since an arbitrary point in the past. Never decreases. Includes time during which the
+    /// machine was suspended, so that a leader's lease expires during a suspend.
     fn monotonic_nanos(&self) -> u64;
 }
 
@@ -19,7 +19,7 @@ pub trait Clock: Send + Sync + fmt::Debug {
 pub struct SystemClock(());
 
 impl SystemClock {
-    /// The clocks.
+    /// Creates a system clock.
     pub fn new() -> Self {
         Self::default()
     }
@@ -43,7 +43,7 @@ fn read(clock: libc::clockid_t) -> (i64, i64) {
 impl Clock for SystemClock {
     fn wall_micros(&self) -> u64 {
         let (seconds, nanos) = read(libc::CLOCK_REALTIME);
-        // A machine whose date lies before 1970 gets 1970: timestamps still rise by their counter.
+        // A system date before 1970 is clamped to 1970. Timestamps still increase through their logical counter.
         u64::try_from(seconds * 1_000_000 + nanos / 1_000).unwrap_or(0)
     }
 

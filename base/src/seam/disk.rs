@@ -1,8 +1,8 @@
 //! The file system interface, with exactly the durability guarantees of a real file system.
 //!
 //! ```text
-//!   write_at ----> live bytes ----sync_data----> durable bytes          what a file holds
-//!   open, rename, remove ----> live names ----sync_dir----> durable names    which files there are
+//!   write_at ----> live bytes ----sync_data----> durable bytes          file contents
+//!   open, rename, remove ----> live names ----sync_dir----> durable names    directory entries
 //! ```
 //! A machine crash can lose any subset of what is not durable: a later unsynced write may survive without an earlier
 //! one, and a write may survive in part. A process crash loses nothing. After a failed [`DiskFile::sync_data`] it is
@@ -15,7 +15,7 @@ use std::os::fd::RawFd;
 use std::path::Path;
 use std::sync::Arc;
 
-/// How [`Disk::open`] opens.
+/// The access mode for [`Disk::open`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenMode {
     /// An existing file, for reading.
@@ -30,7 +30,7 @@ pub enum OpenMode {
 
 /// A file system.
 pub trait Disk: Send + Sync + fmt::Debug {
-    /// Opens a file. A created one may vanish in a crash until [`Self::sync_dir`] of its directory.
+    /// Opens a file. A new file may be lost in a crash until its directory is synced with [`Self::sync_dir`].
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Renames a file within one file system, atomically replacing any file with the new name.
@@ -39,11 +39,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Removes a file's name. Open handles stay usable.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Names of the files (not the directories) in `dir`, sorted. Names that are not UTF-8 are left out: Cairn writes
-    /// none.
+    /// Returns the sorted names of the files in `dir`, without subdirectories. Skips names that are not UTF-8, which
+    /// Cairn never creates.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
-    /// Makes a directory and those above it, durably; existing ones are no error.
+    /// Durably creates a directory and its parents. Succeeds if they already exist.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 
     /// Makes the names in `dir` durable.
@@ -53,7 +53,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// [`io::ErrorKind::WouldBlock`] if the lock is held. The lock is released when it is dropped or the process exits.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
 
-    /// A whole file's bytes.
+    /// Reads a whole file.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let file = self.open(path, OpenMode::Read)?;
         let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
@@ -62,25 +62,26 @@ pub trait Disk: Send + Sync + fmt::Debug {
     }
 }
 
-/// An open file. Every call names its position, so a handle may be shared between threads.
+/// An open file. Every read and write takes an explicit offset, so threads can share a handle.
 pub trait DiskFile: Send + Sync + fmt::Debug {
     /// Reads up to `buffer.len()` bytes at `offset`. Returns fewer only at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// Writes all of `bytes` at `offset`, beyond the end too. After an error any part of them may have been written.
+    /// Writes all of `bytes` at `offset`, extending the file if necessary. After an error any part of them may have
+    /// been written.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
-    /// Makes all that was written through any handle of this file durable, its length included.
+    /// Makes all writes through any handle of this file durable, including its length.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Cuts the file, or extends it with zeros.
+    /// Truncates the file, or extends it with zeros.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
 
-    /// Reserves space up to `bytes`, so that writing there does not run out of it, and makes the file at least that
-    /// long. New bytes read as zeros.
+    /// Preallocates space up to `bytes`, so that writes in that range cannot run out of space, and extends the file to
+    /// at least that length. New bytes read as zeros.
     fn allocate(&self, bytes: u64) -> io::Result<()>;
 
-    /// The file's length in bytes.
+    /// Returns the file's length in bytes.
     fn len(&self) -> io::Result<u64>;
 
     /// Returns whether the file is empty.
@@ -88,11 +89,11 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
         Ok(self.len()? == 0)
     }
 
-    /// The descriptor of a real file, for devices that hand it to the kernel themselves; `None` in a simulation. Valid
-    /// while this handle lives.
+    /// Returns the descriptor of a real file, for devices that submit I/O to the kernel directly, or `None` for a
+    /// simulated file. It is valid for the lifetime of this handle.
     fn raw_fd(&self) -> Option<RawFd>;
 
-    /// Fills all of `buffer` from `offset` on; [`io::ErrorKind::UnexpectedEof`] when the file ends before.
+    /// Fills `buffer` from `offset`. Fails with [`io::ErrorKind::UnexpectedEof`] if the file is too short.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         match self.read_at(buffer, offset)? {
             n if n == buffer.len() => Ok(()),

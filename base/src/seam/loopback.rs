@@ -1,4 +1,4 @@
-//! Messages inside one process: every message arrives, once, and in order per receiver.
+//! An in-process network. It delivers every message exactly once, in order for each receiver.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,7 +7,7 @@ use super::{Address, Envelope, Net};
 
 type Mailboxes = BTreeMap<Address, VecDeque<Envelope>>;
 
-/// A network within the process. Clones are the same network.
+/// An in-process network. Clones share the same network.
 #[derive(Clone, Debug, Default)]
 pub struct Loopback {
     mailboxes: Arc<Mutex<Mailboxes>>,
@@ -30,7 +30,7 @@ impl Loopback {
     }
 }
 
-/// One instance's end of a [`Loopback`].
+/// One instance's endpoint on a [`Loopback`].
 #[derive(Debug)]
 pub struct LoopbackNet {
     address: Address,

@@ -5,27 +5,27 @@
 
 use std::fmt;
 
-/// Where messages go: an instance of the cluster.
+/// The network address of an instance of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct Address(pub u64);
 
 /// A message with its sender.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Envelope {
-    /// Who sent it.
+    /// The sender.
     pub from: Address,
-    /// Its bytes, whole.
+    /// The complete message.
     pub message: Vec<u8>,
 }
 
 /// One instance's network endpoint. No method blocks.
 pub trait Net: Send + fmt::Debug {
-    /// This instance's own address.
+    /// Returns this instance's address.
     fn address(&self) -> Address;
 
     /// Sends a message without a delivery guarantee. An instance may send to itself.
     fn send(&mut self, to: Address, message: Vec<u8>);
 
-    /// The next message that has arrived, if any.
+    /// Returns the next received message, if any.
     fn receive(&mut self) -> Option<Envelope>;
 }

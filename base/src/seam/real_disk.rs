@@ -14,7 +14,7 @@ const EBADF: i32 = 9;
 /// Returned for a kind of file that cannot be synced.
 const EINVAL: i32 = 22;
 
-/// Zeros written by one call of [`DiskFile::allocate`].
+/// The block of zeros that [`DiskFile::allocate`] writes at a time.
 static ZEROS: [u8; 256 * 1024] = [0; 256 * 1024];
 
 /// The file system of this machine.
@@ -132,7 +132,7 @@ impl DiskFile for RealFile {
     }
 }
 
-/// The lock is the operating system's; closing the file gives it back.
+/// An operating system file lock. Closing the file releases it.
 #[derive(Debug)]
 struct RealLock {
     _file: File,

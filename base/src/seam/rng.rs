@@ -6,7 +6,7 @@ use rand::TryRngCore;
 
 /// A source of random bits.
 pub trait Rng: Send + fmt::Debug {
-    /// The next 64 bits.
+    /// Returns 64 random bits.
     fn next_u64(&mut self) -> u64;
 
     /// Fills `out` with random bytes.
@@ -16,7 +16,7 @@ pub trait Rng: Send + fmt::Debug {
         }
     }
 
-    /// A number below `bound`, near enough to evenly distributed for everything but statistics.
+    /// Returns a number below `bound`. The slight bias matters only for statistical use.
     ///
     /// # Panics
     /// When `bound` is 0.
@@ -26,7 +26,7 @@ pub trait Rng: Send + fmt::Debug {
     }
 }
 
-/// The operating system's generator, fit for secrets.
+/// The operating system's cryptographically secure generator.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsRng;
 

@@ -6,7 +6,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 /// A message between members.
 pub type RaftMessage = Message;
-/// An entry as the library keeps it.
+/// A log entry in raft-rs's representation.
 pub type RaftEntry = Entry;
 
 /// Bytes that are not a valid message, entry or group description.
@@ -46,7 +46,7 @@ const MESSAGES: [(u8, MessageType); 9] = [
     (8, MessageType::MsgRequestPreVoteResponse),
     (9, MessageType::MsgTimeoutNow),
 ];
-/// Kinds of entries, by their number on the wire and on disk.
+/// The entry types, with their numbers on the wire and on disk.
 const ENTRIES: [(u8, EntryType); 2] = [(0, EntryType::EntryNormal), (2, EntryType::EntryConfChangeV2)];
 
 /// A bounds-checked reader of numbers and strings.
@@ -57,12 +57,12 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Reads `bytes`, which `what` names in errors.
+    /// Creates a reader over `bytes`. `what` describes the input in errors.
     pub fn new(bytes: Bytes, what: &'static str) -> Self {
         Self { bytes, what }
     }
 
-    /// The next `n` bytes, without a copy.
+    /// Reads the next `n` bytes without copying them.
     pub fn bytes(&mut self, n: usize) -> Result<Bytes, Malformed> {
         if n > self.bytes.len() { Err(Malformed(self.what)) } else { Ok(self.bytes.split_to(n)) }
     }
@@ -72,17 +72,17 @@ impl Reader {
         taken.as_ref().try_into().map_err(|_| Malformed(self.what))
     }
 
-    /// One byte.
+    /// Reads one byte.
     pub fn u8(&mut self) -> Result<u8, Malformed> {
         self.array().map(|[byte]| byte)
     }
 
-    /// Four bytes.
+    /// Reads a 32-bit integer.
     pub fn u32(&mut self) -> Result<u32, Malformed> {
         self.array().map(u32::from_le_bytes)
     }
 
-    /// Eight bytes.
+    /// Reads a 64-bit integer.
     pub fn u64(&mut self) -> Result<u64, Malformed> {
         self.array().map(u64::from_le_bytes)
     }
@@ -181,7 +181,7 @@ pub fn take_message(from: &mut Reader) -> Result<Message, Malformed> {
 /// Bytes of an entry before its data.
 const ENTRY_HEADER_BYTES: usize = 1 + 8 + 8 + 4 + 4;
 
-/// About as many bytes as [`put_entry`] appends.
+/// Returns the approximate number of bytes that [`put_entry`] appends.
 pub(crate) fn entry_bytes(entry: &Entry) -> usize {
     ENTRY_HEADER_BYTES + entry.context.len() + entry.data.len()
 }
@@ -197,7 +197,7 @@ pub fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
     put_sized(out, &entry.data);
 }
 
-/// Reads an entry. Its data shares the memory of what it is read from.
+/// Reads an entry. Its data shares the input's memory.
 pub fn take_entry(from: &mut Reader) -> Result<Entry, Malformed> {
     let kind = from.u8()?;
     let (_, kind) = ENTRIES.iter().find(|(number, _)| *number == kind).ok_or(Malformed("entry"))?;

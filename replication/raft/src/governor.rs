@@ -49,7 +49,7 @@ impl Candidate<'_> {
         others.into_iter().filter(|other| other.id != self.id).map(|other| self.shared(other)).sum()
     }
 
-    /// Keys of the failure domain that have the same value.
+    /// Counts the failure domain keys that have the same value in both members.
     fn shared(&self, other: &Candidate<'_>) -> usize {
         self.domain.iter().filter(|place| other.domain.contains(place)).count()
     }

@@ -79,7 +79,7 @@ pub struct Turn {
 #[error("this instance is not the leader of the Raft group")]
 pub struct NotLeader;
 
-/// Why Raft turned this leader into a follower.
+/// The reason why this leader became a follower.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StepDown {
     /// No majority of voters responded within the election timeout.
@@ -120,7 +120,7 @@ pub struct GroupStatus {
     pub last_term: u64,
     /// The commit index, as far as this instance knows.
     pub committed: u64,
-    /// Last entry applied here.
+    /// The last index applied on this instance.
     pub applied: u64,
 }
 
@@ -147,12 +147,12 @@ pub struct Group {
     place: LogPlace,
     /// The WAL position of the newest vote.
     voted_at: LogPlace,
-    /// Everything up to here is synced.
+    /// The WAL position up to which everything is synced.
     synced: LogPlace,
     /// A sparse map from entry index to WAL position, used to find how much of the WAL is needed.
     places: VecDeque<(u64, LogPlace)>,
     lease: Lease,
-    /// Ticks since the start.
+    /// Ticks since startup.
     ticks: u64,
     /// The tick at which this instance became the leader.
     leads_since: u64,
@@ -666,7 +666,7 @@ pub(crate) fn note_place(places: &mut VecDeque<(u64, LogPlace)>, index: u64, pla
     }
 }
 
-/// splitmix64's last steps (Steele et al., "Fast Splittable Pseudorandom Number Generators", 2014).
+/// Mixes bits with splitmix64's finalizer (Steele et al., "Fast Splittable Pseudorandom Number Generators", 2014).
 fn mix(mut x: u64) -> u64 {
     x = x.wrapping_add(0x9E37_79B9_7F4A_7C15);
     x = (x ^ (x >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

@@ -16,14 +16,14 @@ use crate::record::{Entry, Parts};
 pub struct HistoryEnd {
     /// Its index.
     pub index: u64,
-    /// Its term. Logs that diverge earlier have different terms here too.
+    /// Its term. Logs that diverge at an earlier entry also differ in this term.
     pub term: u64,
 }
 
 /// A possibly empty sequence of consecutive committed entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HistoryPiece {
-    /// The last of them.
+    /// The position of the last entry.
     pub end: HistoryEnd,
     /// The input for [`HistoryReader`].
     pub bytes: Vec<u8>,
@@ -68,7 +68,7 @@ pub struct HistoryReader {
 }
 
 impl HistoryReader {
-    /// The entries of the next piece.
+    /// Decodes the entries of the next piece.
     pub fn read(&mut self, piece: Bytes) -> Result<Vec<Entry>, Malformed> {
         HistoryEnd::of_piece(&piece)?;
         let mut from = Reader::new(piece.slice(16..), "piece of a history");

@@ -41,7 +41,7 @@ mod store;
 pub use group::{Group, GroupStatus, Journal, NotLeader, Progress, Settings, StepDown, Turn};
 pub use history::{HistoryEnd, HistoryPiece, HistoryReader};
 pub use member::{Member, Members, Role};
-/// What a [`Turn`] sends.
+/// The message types that a [`Turn`] contains.
 pub use raft::eraftpb::{Message, MessageType};
 pub use record::{Base, Entry, Payload, RecordKind};
 pub use restore::{RestoreError, Restored, Restoring};

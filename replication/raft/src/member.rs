@@ -37,7 +37,7 @@ pub enum Role {
     Expelled,
 }
 
-/// All members, those that have left included.
+/// All members, including expelled ones.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Members {
     by_id: BTreeMap<u64, (Member, bool)>,
@@ -65,7 +65,7 @@ impl Members {
         self.get(id).is_some_and(|member| member.arbiter)
     }
 
-    /// A present member by name.
+    /// Returns the member with this name, unless it was expelled.
     pub fn named(&self, name: &str) -> Option<&Member> {
         self.present().find(|member| member.name == name)
     }
@@ -122,7 +122,7 @@ impl Members {
 }
 
 impl Member {
-    /// Appends the description.
+    /// Appends the encoded member.
     pub fn put(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.id.to_le_bytes());
         for text in [&self.name, &self.peer, &self.clients, &self.tier] {
@@ -133,7 +133,7 @@ impl Member {
         put_sized(out, domain.join(",").as_bytes());
     }
 
-    /// Reads a description.
+    /// Decodes a member.
     pub fn take(from: &mut Reader) -> Result<Self, Malformed> {
         let id = from.u64()?;
         let (name, peer, clients, tier) = (from.text()?, from.text()?, from.text()?, from.text()?);

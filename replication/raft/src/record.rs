@@ -6,19 +6,19 @@ use raft::eraftpb::{self, ConfState, EntryType, HardState};
 use crate::codec::{Malformed, Reader, put_entry, put_numbers, take_entry};
 use crate::member::{Member, Members};
 
-/// Kinds of records. Number 1 belongs to the log of an instance without replication.
+/// The WAL record kinds. Kind 1 is used by instances without replication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecordKind {
     /// An entry, with the commit index that this instance knew when it wrote the record.
     Entry = 2,
-    /// The newest term, and whom this instance voted for.
+    /// The current term and this instance's vote in it.
     Vote = 3,
     /// The start of the log, and the membership.
     Base = 4,
 }
 
 impl RecordKind {
-    /// The kind with this number.
+    /// Returns the kind with this number.
     pub fn from_number(number: u8) -> Option<Self> {
         [Self::Entry, Self::Vote, Self::Base].into_iter().find(|kind| *kind as u8 == number)
     }
@@ -52,7 +52,7 @@ impl Base {
         Self { index, term: 1, members_at: index, voting, members, is_new: false }
     }
 
-    /// Appends the record's bytes.
+    /// Appends the encoded record.
     pub fn put(&self, out: &mut Vec<u8>) {
         out.push(u8::from(self.is_new));
         for number in [self.index, self.term, self.members_at] {
@@ -65,7 +65,7 @@ impl Base {
         self.members.put(out);
     }
 
-    /// Reads the record's bytes.
+    /// Decodes the record.
     pub fn take(bytes: Bytes) -> Result<Self, Malformed> {
         let mut from = Reader::new(bytes, "description of a group");
         let is_new = from.u8()? != 0;
@@ -107,7 +107,7 @@ pub enum Payload {
 const MEMBER: &[u8] = b"m";
 /// The context of an entry that sets the replication factor.
 const COPIES: &[u8] = b"c";
-/// The context of a piece of a batch. The last piece has none.
+/// The context of a non-final part of a batch. The final part has none.
 const PART: &[u8] = b"p";
 
 /// Reassembles large batches, whose parts are consecutive entries. If a leader was replaced in the middle of a batch,
@@ -150,7 +150,7 @@ impl Parts {
     }
 }
 
-/// Context and data of the entries for a batch: one, or several of this size.
+/// Splits a batch into entries of at most `bytes_max` bytes, and returns the context and data of each.
 pub(crate) fn pieces(batch: Bytes, bytes_max: usize) -> Vec<(Bytes, Bytes)> {
     let mut rest = batch;
     let mut pieces = Vec::new();
@@ -186,7 +186,7 @@ pub(crate) fn describe(members: &mut Members, entry: &eraftpb::Entry) -> bool {
     true
 }
 
-/// Context and data of an entry that describes a member.
+/// Returns the context and data of an entry that describes a member.
 pub(crate) fn description(member: &Member) -> (Bytes, Bytes) {
     let mut data = Vec::new();
     member.put(&mut data);
@@ -198,7 +198,7 @@ pub(crate) fn replica_count_entry(copies: u32) -> (Bytes, Bytes) {
     (Bytes::from_static(COPIES), copies.to_le_bytes().to_vec().into())
 }
 
-/// Bytes of an entry's record: the commit index known, then the entry.
+/// Appends an entry's WAL record: the known commit index, followed by the entry.
 pub(crate) fn put_entry_record(out: &mut Vec<u8>, commit: u64, entry: &eraftpb::Entry) {
     out.extend_from_slice(&commit.to_le_bytes());
     put_entry(out, entry);
@@ -217,7 +217,7 @@ pub(crate) fn put_vote(out: &mut Vec<u8>, state: &HardState) {
     out.extend_from_slice(&state.vote.to_le_bytes());
 }
 
-/// Term and vote.
+/// Decodes a term and a vote.
 pub(crate) fn take_vote(bytes: Bytes) -> Result<(u64, u64), Malformed> {
     let mut from = Reader::new(bytes, "vote");
     let vote = (from.u64()?, from.u64()?);

@@ -15,12 +15,12 @@ use crate::store::Store;
 /// The WAL does not contain a valid Raft log.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// Not a record of a group.
+    /// A record is not a valid Raft record.
     #[error("record {} of the log: {source}", place.0)]
     Malformed {
         /// Its WAL position.
         place: LogPlace,
-        /// What was expected.
+        /// The decoding error.
         #[source]
         source: Malformed,
     },
@@ -47,7 +47,7 @@ pub struct Restoring {
     parts: Parts,
 }
 
-/// A group as it was when the log ended.
+/// The state of a group at the end of the WAL.
 #[derive(Debug)]
 pub struct Restored {
     pub(crate) store: Store,
@@ -69,7 +69,7 @@ impl Restoring {
         self.commit = self.commit.max(index);
     }
 
-    /// Takes one record.
+    /// Processes one WAL record.
     pub fn take(&mut self, kind: RecordKind, place: LogPlace, payload: &[u8]) -> Result<(), RestoreError> {
         self.place = place;
         let malformed = |source| RestoreError::Malformed { place, source };
@@ -126,7 +126,7 @@ impl Restoring {
         Ok(())
     }
 
-    /// The next entry that is committed for certain and that the engines may lack.
+    /// Returns the next entry that is known to be committed and that the engines may lack.
     pub fn next_committed(&mut self) -> Option<Entry> {
         let store = self.store.as_mut()?;
         if self.given >= self.commit {

@@ -8,7 +8,7 @@ use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
 
 use crate::codec::entry_bytes;
 
-/// The entries after a point that this instance has applied.
+/// The retained log entries. All discarded entries have been applied on this instance.
 #[derive(Debug, Default)]
 pub(crate) struct Store {
     /// The index and term of the last discarded entry.
@@ -34,7 +34,7 @@ impl Store {
         self.before.0 + self.entries.len() as u64
     }
 
-    /// Bytes of the entries here.
+    /// Returns the total size of the retained entries.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

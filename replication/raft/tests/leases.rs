@@ -9,7 +9,7 @@ const TICKS: usize = 8;
 /// The last index that is in the engines and no longer in the log.
 const BASE: u64 = 1_000;
 
-/// Instance 2 of a cluster that instance 1 bootstrapped, some time after startup.
+/// Creates instance 2 of a cluster that instance 1 bootstrapped, some time after startup.
 fn follower() -> Group {
     let mut bytes = Vec::new();
     Base::bootstrap(BASE, Member { id: 1, name: "i1".to_owned(), ..Member::default() }).put(&mut bytes);
@@ -44,7 +44,7 @@ fn a_follower_refuses_votes_during_the_leader_lease() {
     assert_eq!(group.status().vote, 3);
 }
 
-/// Appends entries from a leader. The preceding entry has term 1.
+/// Builds a leader's append message. The entry at `BASE` has term 1.
 fn append(first: u64, count: u64, term: u64) -> Message {
     let entry = |index| Entry { index, term, ..Entry::default() };
     Message {
@@ -62,7 +62,7 @@ fn entries_that_the_log_has_no_more_are_answered() {
     assert!(group.step(message));
 }
 
-/// A log in memory, the first record at place 2.
+/// An in-memory log whose first record has position 2.
 #[derive(Default)]
 struct Records(Vec<(RecordKind, Vec<u8>)>);
 

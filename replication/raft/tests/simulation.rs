@@ -18,7 +18,7 @@ const SEEDS: u64 = 60;
 /// An in-memory log that tracks how many records survive a crash.
 #[derive(Default)]
 struct Disk {
-    /// Place of the first record.
+    /// The WAL position before the first record.
     first: u64,
     records: Vec<(RecordKind, Vec<u8>)>,
     synced: usize,
@@ -52,7 +52,7 @@ struct Node {
 
 struct World {
     seed: u64,
-    /// `None`: there are no arbiters.
+    /// `None` in a run without arbiters.
     arbiters: Option<Arbiters>,
     rng: SimRng,
     nodes: Vec<Node>,
@@ -309,7 +309,7 @@ impl World {
             // A leader that was removed proposes no more changes, here or below.
             let _ = group.promote(&learner);
         } else if group.members().present().count() < wanted && group.members().next_id() < 8 {
-            // If that is never committed, the next one gets this number.
+            // If this change never commits, the next new member gets the same id.
             let next = group.members().next_id();
             let _ = group.add(&member(next, false));
             if self.nodes.len() < next as usize {
@@ -322,8 +322,8 @@ impl World {
         self.turn(at);
     }
 
-    /// Acts as the server's governor: keeps two replicas and an arbiter voting, adds and removes members, and tells
-    /// arbiters which entries they may discard.
+    /// Acts as the server's governor: maintains two voting replicas and an arbiter, adds and removes members, and
+    /// notifies arbiters of the entries that they may discard.
     fn govern(&mut self, at: usize) {
         let (expels, joins) = (self.below(8) == 0, self.below(2) == 0);
         let Some(arbiters) = &mut self.arbiters else { return };

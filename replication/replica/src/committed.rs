@@ -47,7 +47,7 @@ pub enum ApplyError<E: std::error::Error> {
     /// The WAL has failed.
     #[error("{0}")]
     Log(E),
-    /// The shard refuses a record.
+    /// The shard rejected a record.
     #[error("could not apply a committed Raft entry: {0}")]
     Record(#[from] ReplayError),
     /// An engine has failed.
@@ -59,9 +59,9 @@ pub enum ApplyError<E: std::error::Error> {
 #[derive(Debug, Default)]
 pub struct Committed {
     waiting: VecDeque<RaftEntry>,
-    /// Everything up to here is applied.
+    /// The index up to which all entries are applied.
     applied: u64,
-    /// A large batch that is being read.
+    /// The index of a large batch that is being parsed.
     reading: Option<u64>,
 }
 
@@ -76,7 +76,7 @@ impl Committed {
         self.waiting.extend(entries);
     }
 
-    /// Everything up to here is applied.
+    /// Returns the index up to which all entries are applied.
     pub fn applied(&self) -> u64 {
         self.applied
     }
@@ -163,7 +163,7 @@ fn must_wait(role: &Role<'_>) -> bool {
     }
 }
 
-/// Gives a committed record to the engines.
+/// Applies a committed record to a follower's shard.
 fn follow<E: std::error::Error>(
     shard: &mut Shard,
     record: Result<ReplicatedRecord, RecordError>,

@@ -10,12 +10,12 @@ use cairn_storage::Log;
 use cairn_txn::{CommitLog, CommitLogError};
 use cairn_wal::{Record, WalError};
 
-/// A group's records in the core's log.
+/// Writes a Raft group's records to the core's WAL.
 #[derive(Debug)]
 pub struct GroupJournal<'a> {
     /// The log.
     pub log: &'a Log,
-    /// The group's number in it.
+    /// The group number in the WAL records.
     pub group: u16,
 }
 

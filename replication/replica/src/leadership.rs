@@ -10,7 +10,7 @@ use crate::Committed;
 pub enum Stage {
     /// It applies the leader's commits.
     Follower,
-    /// Transactions run.
+    /// It runs transactions.
     Leader,
     /// It is changing from leader to follower.
     Between,
@@ -21,7 +21,7 @@ pub enum Stage {
 /// A role change that the instance must make.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// Let transactions run.
+    /// Start accepting transactions.
     Lead,
     /// End all transactions, because another instance is or may be the leader.
     StepDown,

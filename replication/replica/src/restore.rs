@@ -31,12 +31,12 @@ pub enum RestoreError {
         /// The last record known to have been synced.
         synced: LogIndex,
     },
-    /// The shard refuses a record.
+    /// The shard rejected a record.
     #[error("{0}")]
     Replay(#[from] cairn_txn::ReplayError),
 }
 
-/// What recovery found in the WAL and replayed.
+/// A summary of a replica's recovery.
 #[derive(Debug)]
 pub struct Replayed {
     /// The WAL records that were read, and the incomplete tail that was truncated.

@@ -12,7 +12,7 @@ const FEW: usize = 8;
 pub(super) struct Holders {
     few: SmallVec<[(TxnId, LockMode); 2]>,
     many: Option<Box<FxHashMap<TxnId, LockMode>>>,
-    /// Holders per mode.
+    /// The number of holders in each mode.
     counts: [u32; 4],
 }
 

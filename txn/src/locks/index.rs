@@ -12,7 +12,7 @@ const PARTS: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct Index {
     one: HashTable<u32>,
-    /// Empty as long as `one` is enough.
+    /// Empty until the index outgrows `one`.
     parts: Vec<HashTable<u32>>,
     len: usize,
 }

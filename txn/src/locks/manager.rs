@@ -1,4 +1,4 @@
-//! All locks of a shard.
+//! The lock table of a shard.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::event::Event;
 use crate::shard::{SeenLock, SeenLocks};
 use crate::write_filter::hash;
 
-/// An idle lock table keeps room for this many locks.
+/// An idle lock table retains memory for at most this many locks.
 const IDLE_SLOTS_MAX: usize = 65_536;
 
 /// For a transaction with more locks than this, deadlock detection runs without first checking them for waiters.
@@ -46,16 +46,16 @@ pub(crate) struct Request<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) mode: LockMode,
     pub(crate) wait: Wait,
-    /// When to give up waiting, in monotonic nanoseconds.
+    /// The deadline of the wait, in monotonic nanoseconds.
     pub(crate) deadline: Option<u64>,
 }
 
 /// The result of a lock request.
 #[derive(Debug)]
 pub(crate) enum Acquired {
-    /// Newly taken, or taken while the transaction waited for it.
+    /// The lock was just acquired, immediately or after a wait.
     Now,
-    /// Held in this mode or a stronger one since earlier.
+    /// The transaction already held the lock in this mode or a stronger one.
     Before,
     /// Another transaction holds it, and the request does not wait.
     Busy,
@@ -79,7 +79,7 @@ pub(crate) struct HeldLocks {
 #[derive(Clone, Copy, Debug)]
 struct Held {
     slot: u32,
-    /// What was held before: `None` for a new lock.
+    /// The mode held before an upgrade, or `None` for a new lock.
     before: Option<LockMode>,
 }
 
@@ -93,7 +93,7 @@ struct Waiting {
 }
 
 impl HeldLocks {
-    /// A position to release back to.
+    /// Returns a position for [`LockManager::release_to`].
     pub(crate) fn mark(&self) -> usize {
         self.log.len()
     }
@@ -217,7 +217,7 @@ impl LockManager {
         }
     }
 
-    /// When the next wait ends by timeout, in monotonic nanoseconds.
+    /// Returns the earliest lock wait deadline, in monotonic nanoseconds.
     pub(crate) fn next_deadline(&self) -> Option<u64> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
@@ -287,7 +287,7 @@ impl LockManager {
         held.log.len() > LOOKED_AT || held.log.iter_from(0).any(|taken| entry(taken).is_some_and(Entry::has_waiters))
     }
 
-    /// All locks, held and waited for; see [`SeenLocks`].
+    /// Lists all held and awaited locks. See [`SeenLocks`].
     pub(crate) fn seen(&self, each: impl Fn(SpaceId) -> bool) -> SeenLocks {
         let mut seen = SeenLocks::default();
         for entry in self.entries.iter_from(0).flatten() {
@@ -303,13 +303,13 @@ impl LockManager {
         seen
     }
 
-    /// The space of the lock that a transaction waits for.
+    /// Returns the space of the lock that a transaction waits for.
     pub(crate) fn waits_in(&self, txn: TxnId) -> Option<SpaceId> {
         let waiting = self.waiting.get(&txn)?;
         self.entries.get(waiting.slot as usize).as_ref().map(|entry| entry.space)
     }
 
-    /// The transactions that one waits for.
+    /// Returns the transactions that `txn` waits for.
     pub(crate) fn blockers(&self, txn: TxnId) -> Vec<TxnId> {
         let Some(waiting) = self.waiting.get(&txn) else { return Vec::new() };
         let entry = self.entries.get(waiting.slot as usize).as_ref();

@@ -1,6 +1,6 @@
 //! PostgreSQL's row lock modes, and the types of lock requests and results.
 
-/// How strongly a key is locked. Each mode conflicts with everything that a weaker one conflicts with.
+/// A lock mode. Each mode conflicts with every mode that a weaker one conflicts with.
 ///
 /// | asked \ held  | KeyShare | Share | NoKeyUpdate | Update |
 /// |---------------|----------|-------|-------------|--------|
@@ -10,13 +10,13 @@
 /// | `Update`      | x        | x     | x           | x      |
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum LockMode {
-    /// `FOR KEY SHARE`; foreign keys; every statement on the tables it uses.
+    /// Taken by `FOR KEY SHARE`, by foreign key checks, and by every statement on the tables it uses.
     KeyShare,
-    /// `FOR SHARE`.
+    /// Taken by `FOR SHARE`.
     Share,
-    /// `FOR NO KEY UPDATE`; an UPDATE that leaves the key alone.
+    /// Taken by `FOR NO KEY UPDATE`, and by an UPDATE that does not change the key.
     NoKeyUpdate,
-    /// `FOR UPDATE`; DELETE, and UPDATE of a key; DDL on its table.
+    /// Taken by `FOR UPDATE`, by DELETE, by an UPDATE of a key, and by DDL on its table.
     Update,
 }
 
@@ -30,14 +30,14 @@ impl LockMode {
     }
 }
 
-/// What to do when the lock is taken.
+/// The wait policy for a conflicting lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wait {
     /// Wait, up to the transaction's lock timeout.
     Wait,
     /// Fail with 55P03.
     NoWait,
-    /// Leave the row out.
+    /// Skip the row.
     SkipLocked,
 }
 
@@ -54,10 +54,10 @@ pub enum Lock {
     Queued(Ticket),
 }
 
-/// One wait for one lock.
+/// Identifies one lock wait.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Ticket(pub u64);
 
-/// Identity of a transaction in its shard, rising in the order of `begin`. Never used twice while the process lives.
+/// A transaction's id within its shard. Ids increase in the order of `begin` and are never reused within a process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct TxnId(pub u64);

@@ -26,7 +26,7 @@ pub(super) struct Waiter {
     pub(super) txn: TxnId,
     pub(super) ticket: Ticket,
     pub(super) mode: LockMode,
-    /// Holds a weaker lock already: waits in front and only for holders.
+    /// Whether the transaction already holds a weaker lock. An upgrade goes to the front and waits only for holders.
     pub(super) upgrade: bool,
 }
 

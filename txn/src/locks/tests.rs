@@ -73,7 +73,7 @@ fn waiters_are_served_in_order() {
     let second = locks.queue(2, b"k", LockMode::KeyShare);
     let third = locks.queue(3, b"k", LockMode::KeyShare);
     assert_eq!(locks.end(0), [Event::Granted(first)]);
-    // The granted transaction learns of its lock when it asks again.
+    // The waiter finds the lock granted when it repeats its request.
     assert!(matches!(locks.ask(1, b"k", LockMode::Update, Wait::Wait, None), Acquired::Now));
     assert!(matches!(locks.ask(1, b"k", LockMode::Update, Wait::Wait, None), Acquired::Before));
     assert_eq!(locks.end(1), [Event::Granted(second), Event::Granted(third)]);
@@ -179,7 +179,7 @@ fn detects_a_cycle_of_three_through_a_queue() {
     locks.take(2, b"c", LockMode::Update);
     locks.queue(0, b"b", LockMode::Update);
     locks.queue(1, b"c", LockMode::Update);
-    // A bystander in the queue of `a` closes nothing.
+    // A waiter on `a` that holds no locks does not complete a cycle.
     locks.queue(3, b"a", LockMode::Update);
     let Acquired::Deadlock(edges) = locks.ask(2, b"a", LockMode::Update, Wait::Wait, None) else {
         panic!("a deadlock goes unnoticed");

@@ -5,16 +5,16 @@ use cairn_engine_api::{Op, SpaceOptions};
 
 use super::{FORMAT_VERSION, HEADER_BYTES, TAG_CREATE, TAG_DELETE, TAG_DROP, TAG_PUT, varint};
 
-/// Bytes that are not a commit record.
+/// A commit record decoding error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordError {
-    /// Shorter than its header or its operations.
+    /// The record ends inside its header or an operation.
     #[error("commit record is truncated at byte {0}")]
     Cut(usize),
-    /// Written by another version.
+    /// The format version is not supported.
     #[error("commit record has format {0}, this build reads format {FORMAT_VERSION}")]
     Version(u8),
-    /// An operation that does not exist.
+    /// An operation has an unknown tag.
     #[error("commit record has an unknown operation {tag} at byte {at}")]
     Tag {
         /// The unknown tag.
@@ -30,7 +30,7 @@ pub enum RecordError {
     Tail(usize),
 }
 
-/// A record's header over its bytes.
+/// A borrowed commit record with a parsed header.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordView<'a> {
     bytes: &'a [u8],
@@ -50,7 +50,7 @@ impl<'a> RecordView<'a> {
         Ok(Self { bytes, at, ops })
     }
 
-    /// The commit timestamp.
+    /// Returns the commit timestamp.
     pub fn at(&self) -> Timestamp {
         self.at
     }
@@ -65,7 +65,7 @@ impl<'a> RecordView<'a> {
         self.ops == 0
     }
 
-    /// The operations in order. Ends after the first error.
+    /// Iterates over the operations in order. Stops after the first error.
     pub fn ops(&self) -> Ops<'a> {
         Ops { bytes: self.bytes, at: HEADER_BYTES, left: self.ops, broken: false }
     }
@@ -112,7 +112,7 @@ impl<'a> Ops<'a> {
         (op, (ops.at < bytes.len()).then(|| ops.position()))
     }
 
-    /// Where the next operation begins.
+    /// Returns the offset of the next operation.
     pub(crate) fn position(&self) -> u32 {
         self.at as u32
     }

@@ -7,10 +7,10 @@ use cairn_engine_api::SpaceOptions;
 
 use super::{FORMAT_VERSION, HEADER_BYTES, TAG_CREATE, TAG_DELETE, TAG_DROP, TAG_PUT, varint};
 
-/// Bytes of tag and space.
+/// The size of an operation's tag and space id.
 const OP_PREFIX: usize = 1 + 4;
 
-/// Fills a buffer whose exact length was summed up before with the `*_len` functions.
+/// Encodes a record into a buffer whose exact length was computed with the `*_len` functions.
 pub(crate) struct RecordWriter {
     bytes: Arc<[u8]>,
     at: usize,
@@ -18,7 +18,7 @@ pub(crate) struct RecordWriter {
 }
 
 impl RecordWriter {
-    /// A record whose operations take `ops_bytes`.
+    /// Allocates a record with `ops_bytes` bytes of operations.
     pub(crate) fn new(ops_bytes: usize) -> Self {
         // `RepeatN` has a trusted length, so this is one allocation and one fill.
         let bytes = std::iter::repeat_n(0u8, HEADER_BYTES + ops_bytes).collect();
@@ -84,7 +84,7 @@ impl RecordWriter {
         self.advance(end);
     }
 
-    /// Writes the header and hands the buffer out.
+    /// Writes the header and returns the buffer.
     pub(crate) fn finish(self, at: Timestamp) -> Arc<[u8]> {
         let mut bytes = self.finish_unstamped();
         stamp(&mut bytes, at);

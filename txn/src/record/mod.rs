@@ -12,7 +12,7 @@
 //!            4 delete   key length varint | key
 //! ```
 //! Spaces are created first, then keys are written in (space, key) order, then spaces are dropped. Decoding is checked:
-//! foreign bytes give a [`RecordError`], never a panic.
+//! malformed input gives a [`RecordError`], never a panic.
 
 use std::sync::Arc;
 
@@ -78,10 +78,10 @@ pub fn encode(ops: &[Op<'_>], at: Timestamp) -> Arc<[u8]> {
 /// A record could not be applied.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
-    /// The bytes are not a record.
+    /// The record is malformed.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// The engine failed. Fatal: the batch is committed and cannot be refused any more.
+    /// The engine failed. This is fatal, because a committed batch cannot be rejected.
     #[error(transparent)]
     Engine(#[from] EngineError),
 }
@@ -95,7 +95,7 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// The operations of this record, which this process encoded itself.
+    /// Returns a view of this record, which is known to be well formed.
     pub(crate) fn view(&self) -> RecordView<'_> {
         RecordView::parse(&self.bytes).expect("own records are well formed")
     }

@@ -9,17 +9,17 @@ use super::{HEADER_BYTES, stamp_bytes};
 /// rejects them.
 const VERSION: u8 = 2;
 
-/// Bytes of a reference.
+/// The encoded size of a reference.
 const BYTES: usize = 36;
 
-/// Names a record in a file beside the log.
+/// A reference to a record that is stored in its own file in the log directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reference {
     /// The commit timestamp, which the file does not contain.
     pub at: Timestamp,
     /// The file's number.
     pub file: u64,
-    /// How long the record is.
+    /// The record's length.
     pub bytes: u64,
     /// CRC32C of the file.
     pub checksum: u32,

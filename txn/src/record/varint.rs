@@ -1,6 +1,6 @@
-//! LEB128 lengths: seven bits a byte, low bits first. A length of up to 127 costs one byte.
+//! LEB128 lengths: seven bits per byte, low bits first. A length of up to 127 takes one byte.
 
-/// Bytes that `value` takes.
+/// Returns the encoded length of `value`.
 pub(super) const fn len(value: u32) -> usize {
     match value {
         0..=0x7f => 1,
@@ -11,7 +11,7 @@ pub(super) const fn len(value: u32) -> usize {
     }
 }
 
-/// Writes `value` at the start of `out`; returns the bytes taken.
+/// Writes `value` at the start of `out` and returns the number of bytes written.
 pub(super) fn write(out: &mut [u8], mut value: u32) -> usize {
     let mut at = 0;
     while value >= 0x80 {
@@ -23,7 +23,8 @@ pub(super) fn write(out: &mut [u8], mut value: u32) -> usize {
     at + 1
 }
 
-/// Reads a length from the start of `bytes`: the value and the bytes taken; `None` when cut or longer than 32 bits.
+/// Decodes a length at the start of `bytes`. Returns the value and its encoded size, or `None` if it is truncated or
+/// exceeds 32 bits.
 pub(super) fn read(bytes: &[u8]) -> Option<(u32, usize)> {
     let mut value = 0u32;
     for (at, byte) in bytes.iter().take(5).enumerate() {

@@ -24,7 +24,7 @@ use crate::writeset::{SpaceChange, WriteSet};
 pub struct Commit {
     /// The commit timestamp, or the snapshot of a transaction without writes.
     pub at: Timestamp,
-    /// The client may get its response once this index is durable. `None` means immediately.
+    /// The client can be acknowledged once this index is durable. `None` means immediately.
     pub wait: Option<LogIndex>,
     /// Whether `wait` is this transaction's own record. Otherwise it is the newest commit that it read.
     pub wrote: bool,

@@ -16,7 +16,7 @@ use crate::mode::Access;
 use crate::snapshots::Snapshot;
 use crate::txn::{Registered, Txn};
 
-/// The name of a snapshot.
+/// The identifier of an exported snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ExportedSnapshot {
     snapshot: Snapshot,
@@ -54,7 +54,7 @@ impl ExportedSnapshot {
 }
 
 impl Txn {
-    /// The name of this transaction's snapshot; `None` before its first statement.
+    /// Exports this transaction's snapshot. Returns `None` before its first statement.
     pub fn exported(&self) -> Option<ExportedSnapshot> {
         let state = self.state();
         let tracked = match state.registered {

@@ -10,7 +10,7 @@ use crate::txn::{State, Txn};
 use crate::window::Change;
 
 impl Shard {
-    /// Locks a key until the transaction ends (or rolls back to a savepoint from before). The key need not hold a row.
+    /// Locks a key until the transaction ends or rolls back to an earlier savepoint. The row need not exist.
     ///
     /// After [`Lock::Granted`], no version of the key is newer than the snapshot: if one was, the snapshot has advanced
     /// and later reads see it. If the snapshot cannot advance, the result is [`TxnError::Restart`] when only this

@@ -36,7 +36,7 @@ impl Shard {
         self.locks.seen(each)
     }
 
-    /// The space of the lock that a transaction waits for.
+    /// Returns the space of the lock that a transaction waits for.
     pub fn waits_in(&self, txn: TxnId) -> Option<SpaceId> {
         self.locks.waits_in(txn)
     }

@@ -88,7 +88,7 @@ impl Default for ShardConfig {
     }
 }
 
-/// One core's transactions. Used by one thread; see the crate's documentation for the model.
+/// The transaction manager of one core. Only one thread uses it. The crate documentation describes the model.
 pub struct Shard {
     config: ShardConfig,
     store: CommittedStore,
@@ -113,7 +113,7 @@ pub struct Shard {
     has_obstacles: bool,
     /// The commit that last returned [`TxnError::Undecided`].
     unfinished: Option<Unfinished>,
-    /// Submitted and not durable (acknowledged or not), in log order.
+    /// The records that are submitted but not durable, acknowledged or not, in log order.
     unstable: VecDeque<Rc<Record>>,
     locks: LockManager,
     tracked: ActiveSet,
@@ -231,7 +231,7 @@ impl Shard {
         }
     }
 
-    /// The engines, for readers on other threads.
+    /// Returns the engines, for readers on other threads.
     pub fn engines(&self) -> &Engines {
         &self.store.engines
     }
@@ -276,7 +276,7 @@ impl Shard {
         self.locks.next_deadline().into_iter().chain(retry).min()
     }
 
-    /// Timestamp of the newest commit, durable or not.
+    /// Returns the timestamp of the newest commit, durable or not.
     pub fn newest(&self) -> Timestamp {
         self.last.at
     }
@@ -306,7 +306,7 @@ impl Shard {
         self.tracked.len()
     }
 
-    /// Counters and sizes.
+    /// Returns the shard's counters and sizes.
     pub fn stats(&self) -> ShardStats {
         let (locks, waiting) = self.locks.counts();
         ShardStats {
@@ -333,7 +333,7 @@ impl Shard {
         self.events.push(Event::Poisoned);
     }
 
-    /// Why the shard stopped, if it did.
+    /// Returns the reason why the shard stopped, if it has.
     pub fn poisoned(&self) -> Option<&str> {
         self.poisoned.as_deref()
     }

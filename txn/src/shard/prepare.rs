@@ -87,10 +87,10 @@ pub struct PrepareDraft {
 pub struct Proposal {
     at: PreparedAt,
     parts: u32,
-    /// The record that its commit will log.
+    /// The commit record to log if the transaction commits.
     record: Encoded,
     reads: Watched,
-    /// The rows that store it.
+    /// The record that stores the prepared transaction as rows.
     rows: Encoded,
     is_part: bool,
 }
@@ -118,7 +118,7 @@ pub(super) struct Undecided {
     writes: Run,
     reads: Watched,
     is_part: bool,
-    /// Holds only the locks.
+    /// The transaction's state, which retains only its locks.
     state: Box<State>,
 }
 

@@ -41,7 +41,7 @@ impl Shard {
         self.store.get_at(state, space, key, state.read_timestamp(space), out)
     }
 
-    /// Opens a cursor over a range at the transaction's snapshot, in key order or against it.
+    /// Opens a forward or backward cursor over a range at the transaction's snapshot.
     pub fn scan<'a>(
         &'a self,
         txn: &'a Txn,
@@ -54,8 +54,9 @@ impl Shard {
         self.store.scan_at(state, space, range, direction, state.read_timestamp(space), tracking)
     }
 
-    /// Reads one row for a constraint (uniqueness, foreign key): under SERIALIZABLE like [`Self::get`]; below, the
-    /// newest committed version whatever the snapshot, and the commit fails with 40001 if it has changed by then.
+    /// Reads one row for a unique or foreign key check. Under SERIALIZABLE this is [`Self::get`]. At weaker levels it
+    /// reads the newest committed version regardless of the snapshot, and the commit fails with 40001 if that has
+    /// changed by then.
     pub fn constraint_get(&self, txn: &Txn, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Result<bool, TxnError> {
         let state = self.reading(txn)?;
         if state.tracking {
@@ -69,8 +70,8 @@ impl Shard {
         self.store.get_at(state, space, key, self.last.at, out)
     }
 
-    /// Opens a cursor for a constraint: under SERIALIZABLE like [`Self::scan`]; below, over the newest committed
-    /// versions, and the commit fails with 40001 if anything in the whole range has changed by then.
+    /// Opens a cursor for a constraint check. Under SERIALIZABLE this is [`Self::scan`]. At weaker levels it reads the
+    /// newest committed versions, and the commit fails with 40001 if anything in the whole range has changed by then.
     pub fn constraint_scan<'a>(
         &'a self,
         txn: &'a Txn,

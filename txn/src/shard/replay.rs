@@ -16,18 +16,18 @@ pub enum ReplayError {
     Apply {
         /// The record's log index.
         index: LogIndex,
-        /// What went wrong.
+        /// The cause.
         #[source]
         source: ApplyError,
     },
-    /// Records must come in log order with rising timestamps.
+    /// The record is out of order: indexes and timestamps must increase.
     #[error("record {} at {} does not follow record {} at {}", index.0, at.0, last.index.0, last.at.0)]
     Order {
         /// The record's log index.
         index: LogIndex,
         /// The record's timestamp.
         at: Timestamp,
-        /// What was replayed before.
+        /// The last position replayed.
         last: Persisted,
     },
     /// An engine has persisted records that the log has lost. New records would reuse their indexes, and the engine
@@ -41,7 +41,7 @@ pub enum ReplayError {
         engine: EngineCode,
         /// The position that it has persisted.
         applied: Persisted,
-        /// Where the log ends.
+        /// The end of the log.
         last: Persisted,
     },
 }

@@ -30,7 +30,7 @@ use crate::writeset::WriteSet;
 /// [`ShardConfig::apply_ops_max`](super::ShardConfig::apply_ops_max).
 const APPLY_BYTES_MAX: usize = 4 * MIB;
 
-/// The engines and the committed records that are on their way to them.
+/// The engines and the committed records that they have not applied yet.
 pub(super) struct CommittedStore {
     pub(super) engines: Engines,
     /// Apply progress, indexed by engine code.
@@ -44,7 +44,7 @@ pub(super) struct CommittedStore {
 /// The apply progress of one engine.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Submitted and not applied by this engine, in log order.
+    /// The submitted records that this engine has not applied, in log order.
     pub(super) unapplied: VecDeque<Rc<Record>>,
     /// Last record applied.
     pub(super) applied: Persisted,

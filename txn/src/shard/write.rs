@@ -1,4 +1,4 @@
-//! Writing into the transaction's buffer.
+//! Buffering writes in the transaction's write set.
 
 use cairn_base::limits::KIB;
 use cairn_base::{EngineCode, SpaceId};
@@ -18,7 +18,7 @@ const CREDIT_BYTES: u64 = 64 * KIB as u64;
 const BUSY_RETRY_NANOS: u64 = 10_000_000;
 
 impl Shard {
-    /// Writes a row (a new one or a new version). The key must be locked in mode `NoKeyUpdate` or `Update`.
+    /// Inserts or updates a row. The key must be locked in mode `NoKeyUpdate` or `Update`.
     pub fn put(&self, txn: &mut Txn, space: SpaceId, key: &[u8], value: &[u8]) -> Result<(), TxnError> {
         self.debug_check_lock(txn, space, key);
         self.write(txn.state_mut(), space, key, Some(value))
@@ -35,18 +35,19 @@ impl Shard {
         self.write(txn.state_mut(), space, key, None)
     }
 
-    /// Writes a key that a lock on another key protects: an entry of an index that ends in the locked row's key.
+    /// Writes a key that is protected by the lock on another key, such as an index entry that ends in the locked row's
+    /// key.
     pub fn put_covered(&self, txn: &mut Txn, space: SpaceId, key: &[u8], value: &[u8]) -> Result<(), TxnError> {
         self.write(txn.state_mut(), space, key, Some(value))
     }
 
-    /// Deletes a key that a lock on another key protects; see [`Self::put_covered`].
+    /// Deletes a key that is protected by the lock on another key. See [`Self::put_covered`].
     pub fn delete_covered(&self, txn: &mut Txn, space: SpaceId, key: &[u8]) -> Result<(), TxnError> {
         self.write(txn.state_mut(), space, key, None)
     }
 
-    /// Creates a space at commit. Until then only this transaction can use it, without locks. The options are
-    /// checked at once.
+    /// Creates a space at commit. Until then only this transaction can use it, without locks. The options are validated
+    /// immediately.
     pub fn create_space(&self, txn: &mut Txn, space: SpaceId, options: SpaceOptions) -> Result<(), TxnError> {
         self.writable(txn.state())?;
         self.store.engines.of(space)?.engine.validate(&options)?;

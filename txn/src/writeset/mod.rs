@@ -1,10 +1,10 @@
 //! The write set: a transaction's new versions in key order, with undo information.
 //!
 //! ```text
-//!   arena    | space key | value | space key | value | value' |    append-only; a savepoint is a place in it
+//!   arena    | space key | value | space key | value | value' |    append-only; a savepoint is an offset in it
 //!   entries    [0: key, value'] [1: key, value]                    one per key written
 //!   order      1 0                                                 by (space, key)
-//!   undo       (0: value)                                          what an overwritten entry was before
+//!   undo       (0: value)                                          previous values of overwritten entries
 //! ```
 
 use std::cmp::Ordering;
@@ -22,7 +22,8 @@ mod tests;
 use crate::blocks::{Arena, At, Blocks};
 use order::{Order, Place, head};
 
-/// Bytes of the space in front of each stored key; big-endian, so that one comparison orders by space and key.
+/// The size of the space id that precedes each stored key. It is big-endian, so that one comparison orders by space and
+/// key.
 const SPACE_BYTES: usize = 4;
 
 /// The buffered writes of one transaction.
@@ -37,7 +38,7 @@ pub(crate) struct WriteSet {
     spaces_at: Vec<WriteMark>,
     /// The state of the bulk load, whose rows are no longer buffered.
     bulk_load: Option<Arc<BulkLoad>>,
-    /// Bytes that the entries would take in a record, roughly; only ever an over-estimate.
+    /// An estimate of the entries' encoded size in a record. It never underestimates.
     bytes: usize,
     /// Whether anything was written or rolled back since [`Self::clear`]. Most transactions only read.
     used: bool,
@@ -46,7 +47,7 @@ pub(crate) struct WriteSet {
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     key_at: At,
-    /// With the space in front.
+    /// Includes the space id prefix.
     key_len: u32,
     value: Value,
 }
@@ -95,7 +96,7 @@ impl WriteMark {
     }
 }
 
-/// A written key: its row, or `None` where it was deleted.
+/// A buffered write: the new row, or `None` for a deletion.
 pub(crate) type Written<'a> = Option<&'a [u8]>;
 
 /// A key that a transaction has written since a [`WriteMark`].
@@ -107,7 +108,7 @@ pub struct Rewritten<'a> {
     pub key: &'a [u8],
     /// The transaction's write of it before the mark, or `None` if there was none.
     pub before: Option<Option<&'a [u8]>>,
-    /// Its row, or `None` where it is deleted.
+    /// The current row, or `None` if it is deleted.
     pub now: Option<&'a [u8]>,
 }
 
@@ -116,12 +117,12 @@ impl WriteSet {
         self.entries.is_empty() && self.spaces.is_empty()
     }
 
-    /// Keys written.
+    /// Returns the number of keys written.
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Bytes written, keys included.
+    /// Returns the bytes written, including keys.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -196,13 +197,13 @@ impl WriteSet {
         }
     }
 
-    /// What this transaction wrote to `key`, if it did.
+    /// Returns this transaction's write to `key`, if any.
     pub(crate) fn get(&self, space: SpaceId, key: &[u8]) -> Option<Written<'_>> {
         let entry = self.order.at(self.lower_bound(space, key))?;
         (self.compare(entry, space, key) == Ordering::Equal).then(|| self.value(entry))
     }
 
-    /// Walks the written keys of a range.
+    /// Iterates over the written keys in a range.
     pub(crate) fn scan(&self, space: SpaceId, range: KeyRange<'_>, direction: Direction) -> OwnScan<'_> {
         let start = match range.start {
             Bound::Unbounded => self.lower_bound(space, b""),
@@ -218,7 +219,7 @@ impl WriteSet {
         OwnScan { writes: self, start, end: if upside_down { start } else { end }, direction }
     }
 
-    /// All written keys in (space, key) order.
+    /// Iterates over all written keys in (space, key) order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (SpaceId, &[u8], Written<'_>)> {
         self.order.iter().map(|entry| {
             let (space, key) = self.key(entry);
@@ -226,7 +227,7 @@ impl WriteSet {
         })
     }
 
-    /// The keys written since `mark`, each once.
+    /// Iterates over the keys written since `mark`, each once.
     pub(crate) fn since(&self, mark: WriteMark) -> impl Iterator<Item = Rewritten<'_>> {
         let mut seen = FxHashSet::default();
         let older = (mark.undo..self.undo.len()).filter_map(move |at| {
@@ -240,7 +241,7 @@ impl WriteSet {
         })
     }
 
-    /// The keys that were deleted and then written again, both since `mark`. A key may repeat.
+    /// Iterates over the keys that were deleted and then written again, both since `mark`. A key may repeat.
     pub(crate) fn reinserted_since(&self, mark: WriteMark) -> impl Iterator<Item = (SpaceId, &[u8])> {
         let mut seen = FxHashSet::default();
         (mark.undo..self.undo.len()).filter_map(move |at| {
@@ -251,7 +252,7 @@ impl WriteSet {
         })
     }
 
-    /// Keys written in a space.
+    /// Returns the number of keys written in a space.
     pub(crate) fn keys_in(&self, space: SpaceId) -> usize {
         self.order.between(self.lower_bound(space, b""), self.upper_end(space))
     }
@@ -414,7 +415,7 @@ impl WriteSet {
         entry_space.cmp(&space).then_with(|| entry_key.cmp(key))
     }
 
-    /// [`Self::lower_bound`], quick for keys that come in order.
+    /// Like [`Self::lower_bound`], with a fast path for keys that are written in order.
     fn place_for(&self, space: SpaceId, key: &[u8]) -> Place {
         match self.order.last() {
             Some(last) if self.compare(last, space, key) == Ordering::Less => self.order.end(),
@@ -442,7 +443,7 @@ impl WriteSet {
     }
 }
 
-/// A walk over own writes.
+/// An iterator over a key range of the write set.
 #[derive(Debug)]
 pub(crate) struct OwnScan<'a> {
     writes: &'a WriteSet,

@@ -1,9 +1,9 @@
 //! A two-level B-tree of entry numbers whose keys are stored in an arena.
 //!
 //! ```text
-//!   lasts:  [      c ] [    f ] [      z ]     the beginning of each chunk's last key
-//!   chunks: [ a b  c ] [ d  f ] [ g x  z ]     beginnings of keys, in order, at most CHUNK in each
-//!           [ 4 0  7 ] [ 2  9 ] [ 1 3  8 ]     numbers of entries
+//!   lasts:  [      c ] [    f ] [      z ]     the prefix of each chunk's last key
+//!   chunks: [ a b  c ] [ d  f ] [ g x  z ]     key prefixes, in order, at most CHUNK in each
+//!           [ 4 0  7 ] [ 2  9 ] [ 1 3  8 ]     entry numbers
 //! ```
 //! Most keys differ in their prefixes, so a search rarely reads the keys themselves. A small transaction has one chunk,
 //! which is a sorted vector. Inserting in key order, as COPY does, appends.
@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 
 use cairn_base::SpaceId;
 
-/// Most entries of a chunk.
+/// Maximum number of entries in a chunk.
 const CHUNK: usize = 512;
 
 /// Returns the space and the first 12 bytes of a key as a number. It orders keys unless their prefixes are equal.
@@ -25,7 +25,7 @@ pub(super) fn head(space: SpaceId, key: &[u8]) -> u128 {
     u128::from_be_bytes(bytes)
 }
 
-/// Entries in order.
+/// The entry numbers, sorted by key.
 #[derive(Debug, Default)]
 pub(super) struct Order {
     /// A chunk can be empty only if it is the only one.
@@ -60,7 +60,7 @@ impl Order {
         Place { chunk, slot }
     }
 
-    /// The last entry in order.
+    /// Returns the last entry in key order.
     pub(super) fn last(&self) -> Option<u32> {
         self.chunks.last()?.entries.last().copied()
     }
@@ -127,7 +127,7 @@ impl Order {
         before(upto).saturating_sub(before(from))
     }
 
-    /// The place after `place`.
+    /// Returns the position after `place`.
     pub(super) fn after(&self, place: Place) -> Place {
         let next = Place { slot: place.slot + 1, ..place };
         match self.chunks.get(place.chunk) {
@@ -136,7 +136,7 @@ impl Order {
         }
     }
 
-    /// The place before `place`, if there is one.
+    /// Returns the position before `place`, if any.
     pub(super) fn before(&self, place: Place) -> Option<Place> {
         if place.slot > 0 {
             return Some(Place { slot: place.slot - 1, ..place });
@@ -146,7 +146,7 @@ impl Order {
         Some(Place { chunk, slot })
     }
 
-    /// All entries in order.
+    /// Iterates over all entries in key order.
     pub(super) fn iter(&self) -> impl Iterator<Item = u32> {
         self.chunks.iter().flat_map(|chunk| chunk.entries.iter().copied())
     }

@@ -21,7 +21,7 @@ fn everywhere(script: impl Fn(&mut World, Isolation, [SpaceId; 2])) {
     }
 }
 
-/// The newest committed rows.
+/// Returns the newest committed rows.
 fn now(world: &mut World, tables: [SpaceId; 2]) -> [Option<String>; 2] {
     let txn = world.rw(Isolation::RepeatableRead);
     [world.get(&txn, tables[0], "1"), world.get(&txn, tables[1], "2")]

@@ -14,7 +14,7 @@ use crate::world::*;
 
 const NOTE: &str = "~note";
 
-/// The number of a space that the transaction creates.
+/// Returns the id of a space that the transaction creates.
 fn own(number: u8) -> SpaceId {
     SpaceId::new(if number.is_multiple_of(2) { FAST } else { SLOW }, 10 + u32::from(number))
 }
@@ -30,7 +30,7 @@ fn submit_bulk_load(world: &mut World, txn: &mut Txn) -> bool {
     true
 }
 
-/// What the transaction must see.
+/// The data that the transaction must see.
 #[derive(Clone, Debug, Default)]
 struct Model {
     /// Spaces that exist, and their rows.

@@ -13,7 +13,7 @@ pub type DiskEngine = OnDisk<Eager>;
 #[derive(Debug)]
 pub struct Eager {
     on_disk: bool,
-    /// Keys whose bytes are in memory; a blocking read brings them in. `None`: all of them are.
+    /// The cached keys. A blocking read adds its keys. `None` means that all keys are cached.
     resident: Option<Mutex<HashSet<Vec<u8>>>>,
     pub admission: Mutex<Admit>,
     /// The admission requests received.
@@ -22,14 +22,14 @@ pub struct Eager {
     pub floor: Timestamp,
 }
 
-/// An engine with a background applier.
+/// Creates an engine with a background applier.
 pub fn on_disk(all_resident: bool) -> DiskEngine {
     let resident = (!all_resident).then(Mutex::default);
     let (admission, asked) = (Mutex::new(Admit::Yes), Mutex::default());
     OnDisk::in_memory(Eager { on_disk: true, resident, admission, asked, floor: Timestamp::ZERO })
 }
 
-/// An engine that applies on the core and has everything in memory.
+/// Creates an in-memory engine that applies records on the core.
 pub fn in_memory() -> DiskEngine {
     let mut engine = on_disk(true);
     engine.habits.on_disk = false;

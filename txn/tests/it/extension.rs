@@ -1,4 +1,4 @@
-//! Snapshot extension and statement restarts: only true conflicts answer 40001.
+//! Snapshot extension and statement restarts: only real conflicts fail with 40001.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use cairn_txn::*;
 
 use crate::world::*;
 
-/// Runs `statement` to completion, restarting it as a session does. Calls `unblock` when it has to wait.
+/// Locks and increments the counter at `key`. Returns the ticket instead if the lock request has to wait.
 fn update_counter(world: &mut World, txn: &mut Txn, key: &str) -> Result<Option<Ticket>, TxnError> {
     match world.lock(txn, T, key)? {
         Lock::Queued(ticket) => return Ok(Some(ticket)),
@@ -250,7 +250,7 @@ fn a_change_to_an_unread_column_is_not_a_conflict() {
     let mut txn = world.rw(Isolation::Serializable);
     assert_eq!(first_byte(&world, &txn, "read"), Some(b'1'));
     world.seed(T, &[("read", "1b"), ("hot", "2")]);
-    // The snapshot moves ...
+    // The snapshot advances ...
     world.next(&mut txn);
     assert_eq!(world.lock(&mut txn, T, "hot").unwrap(), Lock::Granted);
     assert_eq!(world.get(&txn, T, "hot").as_deref(), Some("2"));

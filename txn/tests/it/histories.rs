@@ -56,7 +56,7 @@ struct Client {
     statement: Option<Statement>,
     statements_left: usize,
     waits: Option<Ticket>,
-    /// The savepoint, and how much was done before it.
+    /// The savepoint, and the number of operations before it.
     savepoint: Option<(SavepointId, usize)>,
 }
 
@@ -85,7 +85,7 @@ struct Run {
 
 /// Runs a plan. Returns the numbers of committed and failed transactions, and the anomalies found.
 fn run(plan: Plan) -> (usize, usize, Option<Anomaly>) {
-    // Some runs keep every batch of a few rows as a sorted run.
+    // Some runs index even batches of a few rows as sorted runs.
     let run_ops_min = if plan.seed.is_multiple_of(3) { 2 } else { 4_096 };
     let config = ShardConfig { validator: Rc::clone(&plan.validator), run_ops_min, ..ShardConfig::default() };
     let world = World::with(config, engines::on_disk(true));
@@ -347,7 +347,7 @@ impl Run {
     }
 }
 
-/// The space and key of a list's row, and the mark of the list's values in it.
+/// Returns the space and key of a list's row, and the flag that marks the list's values in it.
 fn place_of(list: u8) -> (SpaceId, u8, u64) {
     let row = list % ROWS;
     (space_of(row), row, if list < ROWS { 0 } else { SECOND })
@@ -363,7 +363,7 @@ fn saw(done: &mut Vec<Operation>, key: u8, mut list: Vec<u64>) {
     done.push(Operation::Read(key, list));
 }
 
-/// One list of a row.
+/// Decodes one list of a row.
 fn decode(row: &[u8], mark: u64) -> Vec<u64> {
     let values = row.chunks(8).map(|value| u64::from_be_bytes(value.try_into().unwrap()));
     values.filter(|value| value & SECOND == mark).map(|value| value & !SECOND).collect()
@@ -408,7 +408,7 @@ fn more_clients_and_longer_runs_have_no_cycle_either() {
     }
 }
 
-/// The checker can fail: it finds what weaker levels allow.
+/// Checks that the checker detects the anomalies that weaker levels allow.
 #[test]
 fn weaker_levels_turn_the_checker_red() {
     for level in [Isolation::RepeatableRead, Isolation::ReadCommitted] {

@@ -80,7 +80,7 @@ impl Model {
         Self { world: World::with(config, engines::on_disk(true)), open: Default::default(), commits: Vec::new() }
     }
 
-    /// What `open` must see.
+    /// Returns the rows that `open` must see.
     fn visible(&self, open: &Open, space: SpaceId) -> BTreeMap<Vec<u8>, Vec<u8>> {
         let mut rows = Rows::new();
         for (at, written) in &self.commits {
@@ -143,7 +143,7 @@ impl Model {
                 if open.txn.access() == Access::ReadWrite {
                     let lock = shard.lock(&mut open.txn, space, &key, LockMode::Update, Wait::NoWait);
                     if lock.is_err() {
-                        // An earlier transaction of this slot was newer than a snapshot taken before it.
+                        // An earlier transaction of this slot committed the key after this snapshot was taken.
                         shard.abort(open.txn);
                         return None;
                     }
@@ -173,7 +173,7 @@ impl Model {
             Step::Restart { .. } => {
                 shard.restart_statement(&mut open.txn).unwrap();
                 open.own = open.statement.clone();
-                // A savepoint cannot be younger than the statement; sessions take it between statements.
+                // Sessions create savepoints between statements, so none can be newer than the statement.
                 open.savepoints.clear();
             }
             Step::Get { slow, key, .. } => {

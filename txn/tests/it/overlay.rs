@@ -291,7 +291,7 @@ fn a_busy_engine_says_when_to_try_again() {
     world.events();
     world.apply_one();
     assert_eq!(world.events(), [Event::Applied(index)]);
-    // With nothing left to apply, time alone lets the session try again.
+    // With nothing left to apply, a timer triggers the session's retry.
     world.shard.restart_statement(&mut txn).unwrap();
     assert!(world.try_put(&mut txn, S, "b", "2").is_err());
     world.advance_millis(10);
@@ -396,7 +396,7 @@ fn a_statement_goes_on_where_it_kept_its_progress() {
     }
 }
 
-/// Names are looked up in the newest catalog, so an old snapshot may ask for a space that came later.
+/// Names are resolved in the newest catalog, so an old snapshot may read a space that was created later.
 #[test]
 fn a_space_younger_than_the_snapshot_is_empty_applied_or_not() {
     for engine in [FAST, SLOW] {

@@ -34,7 +34,7 @@ fn undecided(world: &mut World, result: Result<Commit, TxnError>) -> (Ticket, Un
     }
 }
 
-/// The rows of a table, excluding those that store prepared transactions.
+/// Returns the rows of a table, excluding those that store prepared transactions.
 fn rows(world: &mut World, space: SpaceId) -> Vec<String> {
     let reader = world.rw(Isolation::ReadCommitted);
     let range = KeyRange::from(b"a");

@@ -9,7 +9,7 @@ use cairn_txn::*;
 use crate::engines::{self, DiskEngine};
 use crate::world::*;
 
-/// A log with a few transactions across both engines.
+/// Returns a log with a few transactions across both engines.
 fn written() -> Vec<(LogIndex, Vec<u8>)> {
     let mut world = World::new();
     for round in 0..10 {

@@ -102,7 +102,7 @@ fn what_a_lock_kept_true_is_remembered_when_the_lock_goes() {
     let mut world = World::new();
     let mut txn = world.rw(Isolation::Serializable);
     let savepoint = world.shard.savepoint(&mut txn);
-    // "There is no such key": true while the lock is held, told to the client, then rolled back.
+    // The client learns that the key is absent while the lock is held. The rollback then releases the lock.
     assert_eq!(world.lock(&mut txn, T, "unique").unwrap(), Lock::Granted);
     assert!(!world.shard.get_locked(&txn, T, b"unique", &mut Vec::new()).unwrap());
     world.shard.rollback_to(&mut txn, savepoint).unwrap();

@@ -14,7 +14,7 @@ use crate::engines::{self, DiskEngine};
 
 /// An engine that applies on the core.
 pub const FAST: EngineCode = EngineCode(1);
-/// An engine with an applier thread (here: [`World::apply_one`]).
+/// An engine with an applier thread, which [`World::apply_one`] simulates.
 pub const SLOW: EngineCode = EngineCode(2);
 /// A table in [`FAST`].
 pub const T: SpaceId = SpaceId::new(FAST, 1);
@@ -45,7 +45,7 @@ impl CommitLog for SharedLog {
                 _ => CommitLogError::Failed { reason, fate },
             });
         }
-        // Other records share the log: indexes have gaps.
+        // Leave gaps between indexes, as if other records shared the log.
         let index = LogIndex(log.last().0 + 2);
         log.records.push((index, record.to_vec()));
         Ok(index)
@@ -72,7 +72,7 @@ pub struct World {
 }
 
 impl World {
-    /// A shard with tables [`T`] and [`S`], both empty and durable.
+    /// Creates a shard with tables [`T`] and [`S`], both empty and durable.
     pub fn new() -> Self {
         Self::with(ShardConfig::default(), engines::on_disk(true))
     }
@@ -98,14 +98,14 @@ impl World {
         Self { shard, log, work, clock, fast, slow }
     }
 
-    /// A writing transaction with its first statement begun.
+    /// Begins a read-write transaction and its first statement.
     pub fn rw(&mut self, isolation: Isolation) -> Txn {
         let mut txn = self.shard.begin(isolation, Access::ReadWrite).unwrap();
         self.shard.begin_statement(&mut txn).unwrap();
         txn
     }
 
-    /// A READ ONLY transaction with its first statement begun.
+    /// Begins a READ ONLY transaction and its first statement.
     pub fn ro(&mut self) -> Txn {
         let mut txn = self.shard.begin(Isolation::Serializable, Access::ReadOnly).unwrap();
         self.shard.begin_statement(&mut txn).unwrap();
@@ -126,7 +126,7 @@ impl World {
         Ok(found.then(|| String::from_utf8(row).unwrap()))
     }
 
-    /// All rows as `key=value`, in the cursor's order.
+    /// Returns all rows as `key=value`, in the cursor's order.
     pub fn rows(&self, txn: &Txn, space: SpaceId, range: KeyRange<'_>, direction: Direction) -> Vec<String> {
         let mut cursor = self.shard.scan(txn, space, range, direction).unwrap();
         let mut rows = Vec::new();
@@ -179,7 +179,7 @@ impl World {
         self.shard.durable(upto);
     }
 
-    /// Lets the applier do one piece of work. `false` when there is none.
+    /// Applies one queued record. Returns `false` if the queue is empty.
     pub fn apply_one(&mut self) -> bool {
         let Some((record, code, stamp)) = self.work.borrow_mut().pop_front() else { return false };
         record::apply(self.slow.as_ref(), code, &record, stamp).unwrap();
@@ -208,7 +208,7 @@ pub fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap()
 }
 
-/// Whether the error is a serialization failure (40001).
+/// Returns whether the result is a serialization failure (40001).
 pub fn is_serialization<T: std::fmt::Debug>(result: Result<T, TxnError>) -> bool {
     matches!(result, Err(TxnError::Serialization(_)))
 }

@@ -16,18 +16,18 @@ const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// comes directly from the OS, because an allocator that releases and reacquires pages ends up with small ones.
 #[derive(Debug, Default)]
 pub struct Buffer {
-    /// `None`: nothing was written yet.
+    /// `None` until the first write.
     memory: Option<MmapMut>,
-    /// Bytes of `memory` before the first page.
+    /// The offset of the first aligned page in `memory`.
     skip: usize,
     capacity: usize,
     len: usize,
-    /// All bytes from here on are zero.
+    /// All bytes from this offset on are zero.
     touched: usize,
 }
 
 impl Buffer {
-    /// Bytes that it can hold without growing.
+    /// Returns the number of bytes that it can hold without growing.
     pub fn capacity(&self) -> usize {
         self.capacity
     }
@@ -40,14 +40,14 @@ impl Buffer {
         self.len = len;
     }
 
-    /// Adds bytes at the end.
+    /// Appends bytes.
     pub fn extend_from_slice(&mut self, more: &[u8]) {
         let before = self.len;
         self.set_len(before + more.len());
         self[before..].copy_from_slice(more);
     }
 
-    /// Adds zeros at the end, up to a length of `len`.
+    /// Pads the buffer with zeros to a length of `len`.
     pub fn fill_up(&mut self, len: usize) {
         let (before, touched) = (self.len, self.touched.max(self.len));
         // Also zero the stale bytes after the end, so that the next call has less to do.
@@ -66,7 +66,7 @@ impl Buffer {
         let memory = MmapMut::map_anon(capacity + page).unwrap_or_else(|_| handle_alloc_error(layout));
         let skip = memory.as_ptr().align_offset(page);
         if page == HUGE_PAGE_BYTES {
-            // Only speed depends on it, and not every system has such pages.
+            // Ignore errors: huge pages are only an optimization, and not every system has them.
             let _ = memory.advise_range(Advice::HugePage, skip, capacity);
         }
         let mut grown = Self { memory: Some(memory), skip, capacity, len: self.len, touched: 0 };

@@ -10,9 +10,9 @@ use crate::options::DeviceKind;
 pub struct ChosenDevice {
     /// The device.
     pub device: Box<dyn LogDevice>,
-    /// What it is called.
+    /// The device's name.
     pub name: &'static str,
-    /// Why it was chosen.
+    /// The reason why it was chosen.
     pub reason: String,
 }
 

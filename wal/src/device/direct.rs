@@ -43,7 +43,7 @@ mod tests {
     use super::*;
     use crate::device::Buffer;
 
-    /// Does the file system of `path` take direct writes?
+    /// Returns whether the file system of `path` supports direct writes.
     fn is_offered(path: &Path) -> bool {
         use std::os::unix::fs::OpenOptionsExt;
         std::fs::OpenOptions::new().write(true).custom_flags(libc::O_DIRECT).open(path).is_ok()

@@ -1,4 +1,4 @@
-//! A descriptor that one side makes readable and the other side watches.
+//! An eventfd wrapper, through which a device signals completions to the core.
 
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
@@ -22,14 +22,14 @@ impl EventFd {
         self.0.as_raw_fd()
     }
 
-    /// Makes the descriptor readable. It cannot fail but for an overflow after 2^64 - 2 unread signals.
+    /// Makes the descriptor readable. This can fail only by overflow, after 2^64 - 2 unread signals.
     pub(super) fn signal(&self) {
         let one = 1u64;
         // SAFETY: the descriptor is open, and the eight bytes of `one` are readable for the length given.
         let _ = unsafe { libc::write(self.raw(), (&raw const one).cast(), size_of::<u64>()) };
     }
 
-    /// Makes the descriptor unreadable until the next signal. Nothing to take is no error.
+    /// Consumes all pending signals, if any. The descriptor is not readable until the next signal.
     pub(super) fn drain(&self) {
         let mut count = 0u64;
         // SAFETY: the descriptor is open, and the eight bytes of `count` are writable for the length given.

@@ -42,7 +42,7 @@ pub struct LogWrite {
     pub file: Arc<dyn DiskFile>,
     /// Position in the file of the first byte written.
     pub offset: u64,
-    /// The buffer. It comes back in [`LogWritten`], to be used again.
+    /// The buffer, which [`LogWritten`] returns for reuse.
     pub buffer: Buffer,
     /// The bytes of the buffer before this position are not written.
     pub skip: usize,
@@ -51,7 +51,7 @@ pub struct LogWrite {
 }
 
 impl LogWrite {
-    /// The bytes to write.
+    /// Returns the bytes to write.
     pub fn bytes(&self) -> &[u8] {
         &self.buffer[self.skip..]
     }
@@ -60,9 +60,10 @@ impl LogWrite {
 /// The completion of a [`LogWrite`].
 #[derive(Debug)]
 pub struct LogWritten {
-    /// All bytes written, and synced if that was asked for; or the first failure. A sync that failed was not repeated.
+    /// `Ok` if all bytes were written and, if requested, synced. Otherwise the first error. A failed sync is never
+    /// retried.
     pub result: io::Result<()>,
-    /// The buffer as it was given.
+    /// The request's buffer, unchanged.
     pub buffer: Buffer,
 }
 

@@ -1,4 +1,4 @@
-//! A thread that writes and syncs: works with every disk and kernel.
+//! The portable device: a writer thread, which works with every disk and kernel.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use super::eventfd::EventFd;
 use super::{Buffer, LogDevice, LogWrite, LogWritten};
 
-/// `pwrite` and `fdatasync` on a thread of their own. Costs two thread switches a group.
+/// Runs `pwrite` and `fdatasync` on a dedicated thread. Costs two context switches per group.
 #[derive(Debug)]
 pub struct PortableDevice {
     writes: Option<SyncSender<LogWrite>>,
@@ -45,7 +45,7 @@ impl PortableDevice {
     }
 }
 
-/// Does the whole of a write on the calling thread.
+/// Performs the write and its sync on the calling thread.
 pub(super) fn write_and_sync(write: &LogWrite) -> io::Result<()> {
     write.file.write_at(write.bytes(), write.offset)?;
     if write.sync { write.file.sync_data() } else { Ok(()) }

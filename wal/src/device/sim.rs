@@ -1,4 +1,4 @@
-//! A device on the calling thread, for simulated disks: at once, or when the test opens a gate.
+//! A device for simulated disks. It runs on the calling thread, and tests can delay its completions with a gate.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -15,7 +15,7 @@ pub struct SimDevice {
     under_way: Option<(io::Result<()>, LogWrite)>,
 }
 
-/// Holds the syncs of a [`SimDevice`] back. Clones are the same gate. Open at first.
+/// Delays the syncs of a [`SimDevice`]. Clones share the same gate, which is initially open.
 #[derive(Clone, Debug, Default)]
 pub struct SimGate {
     shut: Arc<AtomicBool>,
@@ -27,19 +27,19 @@ impl SimGate {
         self.shut.store(true, Relaxed);
     }
 
-    /// Writes end again.
+    /// Allows writes to complete again.
     pub fn open(&self) {
         self.shut.store(false, Relaxed);
     }
 }
 
 impl SimDevice {
-    /// A device whose writes end at the next poll.
+    /// Creates a device whose writes complete at the next poll.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The gate in front of this device's syncs.
+    /// Returns the gate that delays this device's syncs.
     pub fn gate(&self) -> SimGate {
         self.gate.clone()
     }

@@ -8,7 +8,7 @@ use cairn_base::seam::{Disk, DiskFile, OpenMode, RealDisk};
 use super::eventfd::is_readable;
 use super::*;
 
-/// Runs a test on every device: a fresh file, and another way to open it.
+/// Runs a test on every device. The test receives a new file and a function that reopens it.
 fn on_every_device(test: impl Fn(&mut dyn LogDevice, Arc<dyn DiskFile>, &dyn Fn(OpenMode) -> Arc<dyn DiskFile>)) {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let devices: [(&str, Option<Box<dyn LogDevice>>); 2] = [

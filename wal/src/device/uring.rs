@@ -16,11 +16,11 @@ use io_uring::{IoUring, Probe, opcode, types};
 use super::eventfd::EventFd;
 use super::{Buffer, LogDevice, LogWrite, LogWritten, direct};
 
-/// Entries of the submission queue: one write, with room to spare.
+/// The size of the submission queue: enough for one write, with spare entries.
 const QUEUE_ENTRIES: u32 = 4;
 /// Marks the completion of a linked sync.
 const SYNC: u64 = 1;
-/// Most bytes of one submission: the kernel writes at most 2^31 - 4096 at once anyway.
+/// Maximum bytes in one submission. The kernel writes at most 2^31 - 4096 at once anyway.
 pub(super) const SUBMISSION_BYTES_MAX: usize = 1 << 30;
 
 /// Writes through io_uring.
@@ -59,21 +59,21 @@ struct UnderWay {
 /// The state of the last submission.
 #[derive(Clone, Copy, Debug)]
 enum State {
-    /// The kernel has it, or may have it.
+    /// It was submitted to the kernel, or may have been.
     Submitted,
     /// The write completed with this result.
     Completed(i32),
-    /// The direct write was whole, and the sync behind it completed with this result.
+    /// The direct write completed in full, and its linked sync completed with this result.
     Synced(i32),
-    /// It never got to the kernel.
+    /// It was never submitted to the kernel.
     Unsubmitted,
 }
 
-/// What to do when a piece has completed.
+/// The next action after a submission has completed.
 #[derive(Debug)]
 enum Outcome {
     Ended(io::Result<()>),
-    /// Submit what is left.
+    /// Submit the remainder.
     Continue,
 }
 
@@ -104,7 +104,7 @@ impl UringDevice {
         let entry = opcode::Write::new(types::Fd(fd), left.as_ptr(), length as u32)
             .offset(write.offset + under_way.done_bytes as u64);
         let entries = if under_way.direct {
-            // One completion for both: the write's if it fails or is short, else the sync's.
+            // Both produce one completion: the write's if it fails or is short, and otherwise the sync's.
             let write = entry.build().flags(Flags::IO_LINK | Flags::SKIP_SUCCESS);
             let sync = opcode::Fsync::new(types::Fd(fd)).flags(types::FsyncFlags::DATASYNC).build();
             &[write, sync.user_data(SYNC)][..]
@@ -140,7 +140,7 @@ impl UringDevice {
         }
     }
 
-    /// Takes the completion if it has come.
+    /// Consumes the completion, if it has arrived.
     fn reap(&mut self) {
         if let (Some(under_way), Some(completion)) = (&mut self.under_way, self.ring.completion().next()) {
             if under_way.direct {
@@ -169,7 +169,7 @@ impl UringDevice {
     fn end(&mut self, result: io::Result<()>) -> Option<LogWritten> {
         let under_way = self.under_way.take()?;
         if let State::Submitted = under_way.state {
-            // The kernel may still read the buffer: it is never freed.
+            // Leak the buffer, because the kernel may still read it.
             std::mem::forget(under_way.write);
             return Some(LogWritten { result, buffer: Buffer::default() });
         }
@@ -193,7 +193,7 @@ impl UnderWay {
             }
             State::Completed(0) => return ended(io::ErrorKind::WriteZero.into()),
             State::Completed(n) if n > 0 => self.done_bytes += n as usize,
-            // Nothing was written, and so nothing synced: trying again is no retry of a sync.
+            // Nothing was written and so nothing was synced. This retry therefore does not repeat a sync.
             State::Completed(n) if n == -libc::EAGAIN => {}
             // Retry EINTR only without a sync, because it may have been the sync that was interrupted.
             State::Completed(n) if n == -libc::EINTR && !self.write.sync => {}
@@ -274,7 +274,7 @@ mod tests {
         LogWrite { file: simulated_file(), offset: 0, buffer: Buffer::from(&[0; 10][..]), skip: 0, sync }
     }
 
-    /// What follows from this result of a write of ten bytes, of which some were done before.
+    /// Returns the outcome of a ten-byte write that completes with `result` after `done_bytes` were already written.
     fn outcome(sync: bool, done_bytes: usize, result: i32) -> (Outcome, usize) {
         let write = ten_bytes(sync);
         let mut under_way = UnderWay { write, done_bytes, direct: false, state: State::Completed(result) };

@@ -14,9 +14,9 @@ use crate::{Durability, Record, WalError};
 struct Told {
     /// The last index that was acknowledged as durable or returned by recovery.
     durable: u64,
-    /// Last index appended; anything above must not come back.
+    /// The last index appended. Recovery must not return a higher one.
     appended: u64,
-    /// Records up to here were given up.
+    /// Records up to this index were released for truncation.
     truncated: u64,
 }
 
@@ -138,7 +138,7 @@ fn seeds(count: u64) -> std::ops::Range<u64> {
     }
 }
 
-/// Runs one life per seed and names the seed of one that fails.
+/// Runs the crash loop for each seed, and prints the seed of a failing run.
 fn run(count: u64) {
     for seed in seeds(count) {
         let mut life = Life::new(seed);

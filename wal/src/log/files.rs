@@ -1,4 +1,4 @@
-//! The segments of an open log: where the next batch goes, and which files can go away.
+//! The segments of an open log: batch placement, rotation and truncation.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,7 +18,7 @@ use crate::segment::{
     segment_name,
 };
 
-/// A segment with less than one part in this many in use is too quick to read to be worth rotating.
+/// A segment that is less than `1 / LITTLE` full is so fast to read that rotating it is not worthwhile.
 const LITTLE: u64 = 64;
 
 /// A segment and the index of its first record.
@@ -28,14 +28,14 @@ pub(crate) struct SegmentSpan {
     pub(crate) first: LogIndex,
 }
 
-/// The segment that is written to.
+/// The segment that receives new batches.
 #[derive(Debug)]
 pub(crate) struct ActiveSegment {
     pub(crate) number: SegmentNumber,
     pub(crate) file: Arc<dyn DiskFile>,
-    /// Where the next batch goes.
+    /// The offset of the next batch.
     pub(crate) end: u64,
-    /// Bytes that were prepared.
+    /// The preallocated size.
     capacity: u64,
     /// The bytes of the last partial page before `end`. They are rewritten with the next batch, so that writes cover
     /// whole pages, can be direct, and need no read-modify-write.
@@ -43,7 +43,7 @@ pub(crate) struct ActiveSegment {
 }
 
 impl ActiveSegment {
-    /// A segment that was written up to `end`.
+    /// Opens a segment that was written up to `end`.
     pub(crate) fn open(number: SegmentNumber, file: Arc<dyn DiskFile>, end: u64) -> io::Result<Self> {
         let in_page = end % PAGE_BYTES as u64;
         let mut last_page = vec![0; in_page as usize];
@@ -51,7 +51,7 @@ impl ActiveSegment {
         Ok(Self { number, end, capacity: file.len()?, file, last_page })
     }
 
-    /// A segment whose header is to be written with the first batch.
+    /// Starts a new segment, whose header is written with the first batch.
     fn begin(prepared: PreparedSegment, header: &SegmentHeader) -> Self {
         let PreparedSegment { number, file, capacity, .. } = prepared;
         Self { number, file, end: SEGMENT_HEADER_BYTES as u64, capacity, last_page: header.encode().to_vec() }
@@ -86,10 +86,10 @@ pub(super) struct Files {
     pub(super) unsynced: Vec<(SegmentNumber, Arc<dyn DiskFile>)>,
 }
 
-/// What placing a group did.
+/// The result of placing a group in a segment.
 pub(super) struct Placed {
     pub(super) write: LogWrite,
-    /// Those of the group, and of the segment's header if it is new.
+    /// The size of the group's frame, plus the segment header if the segment is new.
     pub(super) bytes: u64,
     pub(super) rotated: bool,
     pub(super) waited: bool,
@@ -114,7 +114,7 @@ impl Files {
         self.active.end > self.active.capacity / LITTLE && self.preparer.has_segment()
     }
 
-    /// Begins a segment that has nothing but its header so far; `last` and `durable` as in [`Self::place`].
+    /// Starts a new segment and builds a write of only its header. `last` and `durable` are as in [`Self::place`].
     pub(super) fn place_header(&mut self, last: LogIndex, durable: LogIndex, sync: bool) -> io::Result<LogWrite> {
         self.rotate(last.next(), last, durable, sync)?;
         let buffer = Buffer::from(&self.active.last_page[..]);
@@ -128,7 +128,7 @@ impl Files {
         if fits { Ok(()) } else { self.preparer.check_space(self.active.number.next()) }
     }
 
-    /// The segment that was prepared. If the disk was full then, it is tried once more: space may have been freed
+    /// Takes the prepared segment. If preparation found the disk full, retries once, because space may have been freed
     /// since.
     fn take_prepared(&mut self) -> io::Result<PreparedSegment> {
         match self.preparer.take() {
@@ -140,7 +140,7 @@ impl Files {
         }
     }
 
-    /// Makes the next segment the active one. Its header is written with what comes next.
+    /// Makes the next segment the active one. Its header is included in the next write.
     fn rotate(&mut self, first: LogIndex, last: LogIndex, durable: LogIndex, sync: bool) -> io::Result<()> {
         let prepared = self.take_prepared()?;
         let PreparedSegment { number, recycled, .. } = prepared;
@@ -171,13 +171,13 @@ impl Files {
         count
     }
 
-    /// What must be synced for all records up to `upto`, which were written, to survive.
+    /// Returns a job that syncs the files holding the written records up to `upto`.
     pub(super) fn sync_job(&self, upto: LogIndex) -> SyncJob {
         let active = (self.active.number, self.active.file.clone());
         SyncJob::new(upto, self.unsynced.iter().cloned().chain([active]).collect())
     }
 
-    /// Forgets the segments that were complete when the sync began.
+    /// Removes the segments that were complete when the sync began from the unsynced list.
     pub(super) fn forget_synced(&mut self, synced: &Synced) {
         self.unsynced.retain(|(number, _)| synced.last_segment.is_none_or(|last| *number >= last));
     }

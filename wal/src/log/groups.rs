@@ -1,4 +1,4 @@
-//! Records that wait for the device, gathered into groups.
+//! Group commit: records that wait for the device, collected into groups.
 
 use std::collections::VecDeque;
 
@@ -31,7 +31,7 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// `offset`: where the frame will probably go in the file.
+    /// Creates an empty group. `offset` is the expected file offset of its frame.
     fn new(mut buffer: Buffer, offset: u64, first: LogIndex) -> Self {
         let frame_at = PAGE_BYTES + offset as usize % PAGE_BYTES;
         buffer.set_len(frame_at + HEADERS_BYTES);
@@ -50,12 +50,12 @@ impl Group {
         self.count
     }
 
-    /// Bytes of the records' payloads.
+    /// Returns the total size of the records' payloads.
     pub(super) fn payload_bytes(&self) -> usize {
         self.records_bytes() - self.count as usize * RECORD_HEADER_BYTES
     }
 
-    /// Bytes of the whole frame.
+    /// Returns the size of the whole frame.
     pub(super) fn frame_bytes(&self) -> usize {
         self.buffer.len() - self.frame_at
     }
@@ -80,7 +80,7 @@ impl Group {
 // A group accepts a record only while it is below this limit, so its frame holds at most the limit plus one record.
 const GROUP_BYTES_LIMIT: usize = FRAME_PAYLOAD_BYTES_MAX - BATCH_HEADER_BYTES - RECORD_HEADER_BYTES - RECORD_BYTES_MAX;
 
-/// The open group, and closed ones before it when more has come than one group takes.
+/// The queue of groups: the open group, preceded by any that have reached the size limit.
 #[derive(Debug)]
 pub(super) struct Groups {
     waiting: VecDeque<Group>,
@@ -117,14 +117,14 @@ impl Groups {
         (self.waiting.len() + 1) * HEADERS_BYTES + self.waiting_bytes + RECORD_HEADER_BYTES + record.payload.len()
     }
 
-    /// The oldest group; what comes later goes to the next one.
+    /// Removes and returns the oldest group. Later records go to another group.
     pub(super) fn take(&mut self) -> Option<Group> {
         let group = if fault!(GroupsOutOfOrder) { self.waiting.pop_back()? } else { self.waiting.pop_front()? };
         self.waiting_bytes -= group.records_bytes();
         Some(group)
     }
 
-    /// Gives a written group's buffer back.
+    /// Retains a written group's buffer for reuse.
     pub(super) fn recycle(&mut self, buffer: Buffer) {
         if buffer.capacity() <= KEPT_BUFFER_BYTES_MAX && self.spare_buffers.len() < 2 {
             self.spare_buffers.push(buffer);
@@ -172,7 +172,7 @@ mod tests {
         assert_eq!(buffer.as_ptr(), address);
     }
 
-    /// In memory as in the file, the last page that was written begins where a page begins.
+    /// The rewritten partial page is page-aligned in memory, as it is in the file.
     #[test]
     fn what_comes_before_the_frame_is_put_there() {
         for bytes_before in [0, 1, 64, PAGE_BYTES - 1] {

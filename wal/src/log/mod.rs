@@ -45,11 +45,11 @@ pub use sync::{SyncFailed, SyncJob, Synced};
 /// let mut rng = SimRng::new(1);
 /// let opened = Wal::open(place, Options::default(), &mut rng, Resume::EVERYTHING, &mut replay, &mut |_| {})?;
 /// let mut wal = opened.wal;
-/// // One turn of the loop: whatever the sessions commit, then one submission for all of them.
+/// // One iteration of the loop: append the sessions' commits, then submit them together.
 /// let index = wal.next_index();
 /// wal.append(Record { kind: 1, group: 0, index, payload: b"a batch" })?;
 /// wal.submit()?;
-/// // Woken by `wake_fd`: acknowledge up to the durable index, and hand over what has gathered meanwhile.
+/// // When `wake_fd` is readable: acknowledge up to the durable index, and submit the records appended meanwhile.
 /// if let Some(durable) = wal.poll_completion()? {
 ///     assert_eq!(durable, index);
 ///     wal.submit()?;
@@ -59,7 +59,7 @@ pub use sync::{SyncFailed, SyncJob, Synced};
 #[derive(Debug)]
 pub struct Wal {
     durability: Durability,
-    /// `None` with [`Durability::None`]: there is nothing to write to.
+    /// `None` with [`Durability::None`], which writes nothing.
     writer: Option<Writer>,
     groups: Groups,
     next: LogIndex,
@@ -68,15 +68,15 @@ pub struct Wal {
     poison: Option<Arc<Failure>>,
 }
 
-/// What writes: the segments and their device.
+/// The write path: the segment files and their device.
 #[derive(Debug)]
 struct Writer {
     files: Files,
     chosen: ChosenDevice,
     in_flight: Option<InFlight>,
-    /// Last index handed to the device.
+    /// The last index submitted to the device.
     submitted: LogIndex,
-    /// Last index known to be synced, whatever counts as durable.
+    /// The last index known to be synced, regardless of the durability mode.
     synced: LogIndex,
 }
 
@@ -101,12 +101,12 @@ impl Wal {
         Self { durability, writer, groups, next: last.next(), durable: last, stats: Stats::default(), poison: None }
     }
 
-    /// The index that the next record must carry.
+    /// Returns the index that the next record must have.
     pub fn next_index(&self) -> LogIndex {
         self.next
     }
 
-    /// The highest index that is durable, in the sense of this log's [`Durability`]; so are all below.
+    /// Returns the index up to which all records are durable under this log's [`Durability`] mode.
     pub fn durable(&self) -> LogIndex {
         self.durable
     }
@@ -117,7 +117,7 @@ impl Wal {
         self.writer.as_ref().map_or(self.durable, |writer| writer.synced.min(self.durable))
     }
 
-    /// Records that were appended and not submitted yet.
+    /// Returns the number of records that are appended but not yet submitted.
     pub fn waiting_records(&self) -> usize {
         self.writer.as_ref().map_or(0, |writer| (self.next.0 - 1 - writer.submitted.0) as usize)
     }
@@ -134,18 +134,18 @@ impl Wal {
         self.writer.as_ref()?.chosen.device.wake_fd()
     }
 
-    /// The device's name and why it was chosen; `None` with [`Durability::None`].
+    /// Returns the device's name and the reason why it was chosen, or `None` with [`Durability::None`].
     pub fn device(&self) -> Option<(&'static str, &str)> {
         self.writer.as_ref().map(|writer| (writer.chosen.name, writer.chosen.reason.as_str()))
     }
 
-    /// What has been done since the log was opened.
+    /// Returns the counters since the log was opened.
     pub fn stats(&self) -> Stats {
         let retire_failures = self.writer.as_ref().map_or(0, |writer| writer.files.preparer.retire_failures);
         Stats { retire_failures, ..self.stats }
     }
 
-    /// Adds a record to the open group. Copies it; does no I/O. After an error the log is as before.
+    /// Copies a record into the open group, without I/O. After an error the log is unchanged.
     pub fn append(&mut self, record: Record<'_>) -> Result<(), WalError> {
         self.check_poison()?;
         if record.index != self.next {
@@ -278,7 +278,8 @@ impl Wal {
         Ok(self.writer.as_mut().map_or(0, |writer| writer.files.truncate_before(index, writer.synced)))
     }
 
-    /// Index of the oldest record that is still in the log, or of the next one if there is none; `None` without files.
+    /// Returns the index of the oldest record in the log, or of the next record if the log is empty. Returns `None` if
+    /// the log has no files.
     pub fn first_index(&self) -> Option<LogIndex> {
         self.writer.as_ref()?.files.spans.front().map(|span| span.first)
     }

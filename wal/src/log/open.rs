@@ -1,4 +1,4 @@
-//! Opening a log: recovery, followed by a writer at its end.
+//! Opening a log: runs recovery and positions the writer at the end.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -15,7 +15,7 @@ use crate::recovery::{self, Recovered};
 use crate::segment::Preparer;
 use crate::{Durability, OpenError, Record, ReplayError};
 
-/// Where a log lives.
+/// The location of a log.
 #[derive(Clone, Debug)]
 pub struct Place {
     /// The disk.
@@ -24,7 +24,7 @@ pub struct Place {
     pub dir: PathBuf,
 }
 
-/// Where replay starts and where numbering continues.
+/// The start of replay, and the lower bound for new indexes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Resume {
     /// The first record to replay: one above what all engines have persisted. Zero means the oldest record in the log.
@@ -39,40 +39,40 @@ impl Resume {
     pub const EVERYTHING: Self = Self { from: LogIndex(1), floor: LogIndex::ZERO };
 }
 
-/// How far recovery has come, about once per MiB.
+/// Recovery progress, reported about once per MiB.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Progress {
     /// Bytes of segments read.
     pub bytes_done: u64,
-    /// Bytes of segments to read, at most.
+    /// An upper bound of the segment bytes to read.
     pub bytes_total: u64,
     /// Last index read.
     pub index: LogIndex,
 }
 
-/// What recovery found.
+/// The result of recovery.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recovery {
-    /// The log is new.
+    /// Whether the log was newly created.
     pub created: bool,
-    /// Records handed to the caller.
+    /// The number of records passed to the replay callback.
     pub replayed: u64,
     /// Last index in the log.
     pub last: LogIndex,
-    /// The unfinished end that was cut off, if there was one.
+    /// The torn tail that was truncated, if any.
     pub torn: Option<TornTail>,
-    /// Indexes skipped because the log ended below [`Resume::floor`]: last one before and first one after the gap.
+    /// The indexes before and after the gap, if indexes were skipped because the log ended below [`Resume::floor`].
     pub skipped: Option<(LogIndex, LogIndex)>,
 }
 
-/// The end of a log that a crash left unfinished. None of its records had been acknowledged as synced.
+/// An incomplete write that a crash left at the end of the log. None of its records had been acknowledged as synced.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TornTail {
     /// The segment.
     pub file: PathBuf,
     /// The end of its valid batches.
     pub offset: u64,
-    /// What was found at that offset.
+    /// A description of the data at that offset.
     pub reason: String,
 }
 
@@ -85,12 +85,12 @@ impl fmt::Display for TornTail {
 /// The replay callback, which receives records in order.
 pub(crate) type Taker<'a> = dyn FnMut(Record<'_>) -> Result<(), ReplayError> + 'a;
 
-/// A log just opened.
+/// A newly opened log.
 #[derive(Debug)]
 pub struct Opened {
     /// The log.
     pub wal: Wal,
-    /// What was found.
+    /// The result of recovery.
     pub recovery: Recovery,
 }
 
@@ -98,8 +98,8 @@ impl Wal {
     /// Opens or creates the log at `place`. Passes every record from `resume.from` on to `replay`, in order. Then
     /// truncates an incomplete tail and makes the remaining records durable.
     ///
-    /// Damage that no crash explains is refused ([`OpenError::Corrupt`]) and nothing on disk is changed. With
-    /// [`Durability::None`] nothing on disk is ever changed.
+    /// Damage that a crash cannot explain fails with [`OpenError::Corrupt`] and leaves the files unchanged. With
+    /// [`Durability::None`] the files are never modified.
     pub fn open(
         place: Place,
         options: Options,
@@ -111,7 +111,7 @@ impl Wal {
         Self::open_on(place, options, None, rng, resume, replay, progress)
     }
 
-    /// [`Self::open`] with a device of the caller's: for tests that hold a write back.
+    /// Like [`Self::open`], with a device that the caller supplies. Tests use it to delay writes.
     pub fn open_on(
         place: Place,
         options: Options,
@@ -152,7 +152,7 @@ impl Wal {
         Ok(Opened { wal, recovery: report })
     }
 
-    /// With [`Durability::None`]: what is there is replayed, and nothing is repaired or written.
+    /// Opens the log for [`Durability::None`]: replays the existing records without repairing or writing anything.
     fn open_read_only(
         place: &Place,
         resume: Resume,

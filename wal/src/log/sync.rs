@@ -19,7 +19,7 @@ use crate::segment::SegmentNumber;
 #[must_use = "run the job and pass its result to `Wal::end_sync`"]
 pub struct SyncJob {
     upto: LogIndex,
-    /// The last one may still be written to.
+    /// The last file may still receive writes.
     files: Vec<(SegmentNumber, Arc<dyn DiskFile>)>,
 }
 
@@ -42,12 +42,12 @@ impl SyncJob {
         Self { upto, files }
     }
 
-    /// Everything up to `upto` is synced already, or there is nothing to sync.
+    /// Creates an empty job, for when everything up to `upto` is already synced or there is nothing to sync.
     pub(super) fn nothing(upto: LogIndex) -> Self {
         Self { upto, files: Vec::new() }
     }
 
-    /// Syncs, oldest segment first. Waits for the medium.
+    /// Syncs the files, oldest segment first. Blocks on the disk.
     pub fn run(self) -> Result<Synced, SyncFailed> {
         self.files.iter().try_for_each(|(_, file)| file.sync_data()).map_err(SyncFailed)?;
         Ok(Synced { upto: self.upto, last_segment: self.files.last().map(|(number, _)| *number) })

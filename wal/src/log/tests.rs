@@ -1,4 +1,4 @@
-//! The open log: groups, rotation, truncation, poison, and every kind of durability.
+//! Tests of the open log: groups, rotation, truncation, poisoning and every durability mode.
 
 use std::io;
 
@@ -325,7 +325,7 @@ fn a_sync_beside_the_writer_covers_what_was_written_when_it_began() {
         let mut log = world.open();
         log.commit(&[600; 9]);
         let job = log.wal.begin_sync().expect("begin");
-        // The segment that is written to now is complete before the sync ends, and is not forgotten.
+        // The active segment fills up before the sync ends, and must remain in the unsynced list.
         log.commit(&[600; 20]);
         assert_eq!(log.wal.end_sync(job.run()).expect("end"), LogIndex(9));
         let synced = if seed % 2 == 0 { log.wal.sync().expect("sync").0 } else { 9 };
@@ -435,7 +435,7 @@ fn options_out_of_bounds_are_refused() {
 #[test]
 fn real_files_on_every_device() {
     use crate::DeviceKind::{Auto, Portable, Uring};
-    // In segments of 64 KiB the large batches make the file longer, in those of 1 MiB they are written directly.
+    // Large batches extend segments of 64 KiB, and use direct writes in segments of 1 MiB.
     let runs = [Auto, Portable, Uring].into_iter().flat_map(|device| [64 << 10, 1 << 20].map(|bytes| (device, bytes)));
     for (device, segment_bytes) in runs {
         let temporary = tempfile::tempdir().expect("a temporary directory");
@@ -460,7 +460,7 @@ fn real_files_on_every_device() {
                 &mut |_| {},
             );
             let mut wal = match opened {
-                // A sandbox without io_uring can't run this part; the other devices are tested all the same.
+                // Skip this device in a sandbox without io_uring. The other devices are still tested.
                 Err(OpenError::Io { .. }) if device == Uring => break,
                 opened => opened.expect("open").wal,
             };
@@ -479,7 +479,7 @@ fn real_files_on_every_device() {
     }
 }
 
-/// Takes some seconds and gigabytes: run by hand.
+/// Takes several seconds and gigabytes, so it runs only on request.
 #[test]
 #[ignore = "writes 2 GiB"]
 fn the_largest_record_goes_through() {

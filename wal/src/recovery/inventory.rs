@@ -12,18 +12,18 @@ use crate::segment::{
     FORMAT_VERSION, HeaderError, LogId, SEGMENT_HEADER_BYTES, SegmentHeader, SegmentNumber, parse_segment_name,
 };
 
-/// A file that carries a segment's name.
+/// A file whose name is a segment name.
 #[derive(Debug)]
 pub(super) struct FoundSegment {
     pub(super) number: SegmentNumber,
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) file_bytes: u64,
-    /// `None`: prepared and not begun, or torn when it was begun, or damaged.
+    /// `None` if the segment is preallocated and unused, or its header is torn or damaged.
     pub(super) header: Option<SegmentHeader>,
 }
 
-/// All segments of a directory by rising number, and the log they belong to. `None` if there are none.
+/// Returns the segments of a directory in increasing order, with the id of their log. Returns `None` if there are none.
 pub(super) fn read(place: &Place) -> Result<Option<(Vec<FoundSegment>, LogId)>, OpenError> {
     let names = match place.disk.list(&place.dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -57,7 +57,7 @@ fn read_one(place: &Place, name: &str, number: SegmentNumber) -> Result<FoundSeg
     };
     let (file, file_bytes, header) = read().map_err(OpenError::io(format!("read {}", path.display())))?;
     let header = match header {
-        // A recycled file that was not begun still has the header of its former number.
+        // A recycled file that is still unused has the header of its former segment number.
         Ok(header) => Some(header).filter(|header| header.number == number),
         Err(HeaderError::Unreadable) => None,
         Err(HeaderError::Newer(found)) => {
@@ -73,7 +73,7 @@ fn read_header(file: &dyn DiskFile) -> io::Result<Result<SegmentHeader, HeaderEr
     Ok(SegmentHeader::decode(&bytes[..n]))
 }
 
-/// The log that all readable headers name; `None` without any.
+/// Returns the log id that all readable headers must share, or `None` if no header is readable.
 fn log_of(segments: &[FoundSegment]) -> Option<Result<LogId, OpenError>> {
     let mut named = segments.iter().filter_map(|segment| Some((segment, segment.header?.log)));
     let (_, log) = named.next()?;
@@ -83,7 +83,8 @@ fn log_of(segments: &[FoundSegment]) -> Option<Result<LogId, OpenError>> {
     })
 }
 
-/// The first segment of a log is given its name after its header was synced, so one header is always there.
+/// Builds the error for a log without a readable header. That is corruption, because the first segment is renamed into
+/// place only after its header is synced.
 fn no_header(first: &FoundSegment) -> OpenError {
     OpenError::Corrupt { file: first.path.clone(), offset: 0, what: "no log segment has a readable header".to_owned() }
 }

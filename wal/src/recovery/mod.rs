@@ -42,7 +42,7 @@ pub(crate) struct Recovered {
     pub(crate) report: Recovery,
 }
 
-/// Summarizes the walk for the caller. Fails if needed records are missing.
+/// Summarizes the log scan for the caller. Fails if needed records are missing.
 pub(crate) fn report(place: &Place, walked: &Walked, resume: Resume) -> Result<Recovery, OpenError> {
     let last = walked.last();
     let ends_early = last < resume.floor;
@@ -64,7 +64,7 @@ pub(crate) fn report(place: &Place, walked: &Walked, resume: Resume) -> Result<R
 fn looks_torn(spot: BadSpot, recycled: bool, remains: Remains) -> bool {
     match spot {
         BadSpot::Torn | BadSpot::Malformed | BadSpot::Gap(_) => true,
-        // A recycled file holds its old frames there.
+        // In a recycled file, unused space contains old frames.
         BadSpot::NoFrame => remains == Remains::Frames || !recycled,
         BadSpot::Empty | BadSpot::EndOfFile => remains == Remains::Frames,
     }

@@ -20,8 +20,8 @@ use crate::{OpenError, TornTail};
 /// Bytes read and written back at a time.
 const REWRITE_BYTES: u64 = 1 << 20;
 
-/// Cuts what is torn, removes what is not part of the log, and makes the rest durable. Creates the log if there is
-/// none.
+/// Truncates the torn tail, removes files that are not part of the log, and makes the rest durable. Creates the log if
+/// there is none.
 pub(crate) fn repair(
     place: &Place,
     options: Options,
@@ -38,7 +38,8 @@ pub(crate) fn repair(
     recovered.map_err(OpenError::io(context))
 }
 
-/// The first segment gets its name when its header is durable: a segment 1 without a header is damage, not a crash.
+/// Creates a new log. The first segment is renamed into place after its header is durable, so a crash cannot leave
+/// segment 1 without a header.
 fn create(
     place: &Place,
     options: Options,

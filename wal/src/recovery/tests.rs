@@ -1,4 +1,4 @@
-//! What recovery accepts, cuts and refuses.
+//! Tests of which damage recovery accepts, truncates or rejects.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use cairn_base::seam::sim::{SimDisk, SimRng};
 use crate::testing::{World, resume};
 use crate::{Durability, OpenError};
 
-/// A log of small batches over three segments, and after how many bytes of the last one each of its batches ends.
+/// Writes a log of small batches over three segments. Also returns the last segment number and the last index.
 fn small_log() -> (World, u64, u64) {
     let world = World::new();
     let mut log = world.open();
@@ -18,7 +18,7 @@ fn small_log() -> (World, u64, u64) {
     (world, 3, 7)
 }
 
-/// The same files on another disk.
+/// Copies the files to another disk.
 fn copy(world: &World) -> World {
     let disk = SimDisk::new();
     for name in world.names() {
@@ -42,7 +42,7 @@ fn the_last_segment_cut_at_any_byte_loses_only_its_end() {
         log.assert_replayed(1, found);
         assert!(found <= last);
         seen.insert(found);
-        // What was cut never comes back, and the log goes on.
+        // Truncated records never reappear, and the log accepts new ones.
         log.commit(&[90, 2000, 90]);
         drop(log);
         let log = cut_world.open();
@@ -99,7 +99,7 @@ fn every_flipped_byte_is_refused_or_cuts_the_unvouched_end() {
             }
         }
     }
-    // Two batches per segment, but for their unused ends and the last batch (16 + 20 + 7 + 80 bytes).
+    // Each byte is flipped with two masks. Only damage to the last batch (16 + 20 + 7 + 80 bytes) truncates the log.
     assert_eq!(cut, 2 * (16 + 20 + 7 + 80));
     let written: usize = 2 * (3 * 64 + 4 * (1950 + 43) + (60 + 43) + (70 + 43));
     assert_eq!(refused, written);
@@ -238,7 +238,7 @@ fn what_was_cut_never_joins_what_is_written_later() {
     let mut world = World::new();
     world.options.durability = Durability::Os;
     world.open().commit(&[100; 5]);
-    // The third of five equal batches is lost: the fourth and fifth are sound and go with it.
+    // The third of five equal batches is damaged. The fourth and fifth are intact but are truncated with it.
     world.disk.flip(&world.path(1), 64 + 2 * 143 + 50, 1).expect("flip");
     let mut log = world.open();
     log.assert_replayed(1, 2);

@@ -1,4 +1,4 @@
-//! Reading the log from the first record wanted to its end. Changes nothing.
+//! A read-only scan of the log, from the first needed record to the end.
 
 use cairn_base::{LogIndex, fault};
 
@@ -11,10 +11,10 @@ use crate::segment::{BadSpot, LogId, Remains, SEGMENT_HEADER_BYTES, SegmentHeade
 /// The number of bytes between two progress reports.
 const PROGRESS_BYTES: u64 = 1 << 20;
 
-/// What the walk found.
+/// The result of the scan.
 #[derive(Debug)]
 pub(crate) struct Walked {
-    /// `None`: there is no log.
+    /// `None` if there is no log.
     pub(super) found: Option<Found>,
     pub(super) replayed: u64,
 }
@@ -24,15 +24,15 @@ pub(crate) struct Walked {
 pub(super) struct Found {
     pub(super) log: LogId,
     pub(super) segments: Vec<FoundSegment>,
-    /// Position in `segments` where the walk began.
+    /// The position in `segments` at which the scan began.
     pub(super) start: usize,
-    /// Position in `segments` of the one where the log ends.
+    /// The position in `segments` of the log's last segment.
     pub(super) end: usize,
     /// The end of its valid batches.
     pub(super) end_offset: u64,
-    /// What was found at that offset.
+    /// The reason why there is no batch at that offset.
     pub(super) spot: BadSpot,
-    /// What the rest of the segment contains.
+    /// The contents of the rest of the segment.
     pub(super) remains: Remains,
     /// Index of the last record.
     pub(super) last: LogIndex,
@@ -41,7 +41,7 @@ pub(super) struct Found {
 }
 
 impl Walked {
-    /// Index of the last record in the log.
+    /// Returns the index of the last record in the log.
     pub(crate) fn last(&self) -> LogIndex {
         self.found.as_ref().map_or(LogIndex::ZERO, |found| found.last)
     }
@@ -61,20 +61,20 @@ impl Found {
     }
 }
 
-/// Stretches of segments that were read but are not known to have been synced.
+/// Byte ranges of segments that were read but are not known to have been synced.
 #[derive(Debug, Default)]
 pub(super) struct Unvouched {
     pub(super) stretches: Vec<Stretch>,
 }
 
-/// Bytes of one segment.
+/// A byte range of one segment.
 #[derive(Debug)]
 pub(super) struct Stretch {
     /// Position in the list of segments.
     pub(super) segment: usize,
     pub(super) offset: u64,
     pub(super) bytes: u64,
-    /// Synced once this index is.
+    /// The range is known to be synced once this index is.
     last: LogIndex,
 }
 
@@ -94,7 +94,7 @@ impl Unvouched {
     }
 }
 
-/// Reads the log in `place` and hands every record from `resume.from` on to `replay`.
+/// Scans the log in `place` and passes every record from `resume.from` on to `replay`.
 pub(crate) fn walk(
     place: &Place,
     resume: Resume,
@@ -126,7 +126,7 @@ pub(crate) fn walk(
     Ok(Walked { found: Some(found), replayed })
 }
 
-/// The last segment that begins at or before record `from`.
+/// Finds the last segment that starts at or before record `from`.
 fn starting_segment(place: &Place, segments: &[FoundSegment], from: LogIndex) -> Result<usize, OpenError> {
     let begins_before = |segment: &FoundSegment| segment.header.is_some_and(|header| header.follows < from);
     segments.iter().rposition(begins_before).ok_or_else(|| {
@@ -155,7 +155,7 @@ struct Walker<'a, 'b> {
     bytes_told: u64,
 }
 
-/// Where the log ends.
+/// The end of the log.
 struct End {
     segment: usize,
     offset: u64,

@@ -14,7 +14,7 @@ use super::{LogId, SegmentNumber};
 
 /// Bytes before a segment's first batch.
 pub(crate) const SEGMENT_HEADER_BYTES: usize = 64;
-/// The format written here, and the newest one read here.
+/// The format version that this build writes, and the newest one that it reads.
 pub(crate) const FORMAT_VERSION: u32 = 1;
 
 const MAGIC: &[u8; 8] = b"CAIRNLOG";
@@ -28,18 +28,18 @@ pub(crate) struct SegmentHeader {
     pub(crate) number: SegmentNumber,
     /// Index of the segment's first record.
     pub(crate) first: LogIndex,
-    /// Index of the last record before: one below `first`, or lower where numbers were skipped.
+    /// The index of the preceding record: `first - 1`, or lower if indexes were skipped.
     pub(crate) follows: LogIndex,
-    /// Highest index that was durable when the segment was begun.
+    /// The highest durable index when the segment was started.
     pub(crate) durable: LogIndex,
     /// Whether the file was recycled, so that old data follows the new batches.
     pub(crate) recycled: bool,
 }
 
-/// Why 64 bytes are not a header.
+/// A segment header decoding error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum HeaderError {
-    /// Never written, or torn, or damaged.
+    /// The header was never written, or is torn or damaged.
     Unreadable,
     /// The header is valid but has a newer format.
     Newer(u32),

@@ -10,7 +10,7 @@ pub(crate) use name::{parse_segment_name, segment_name};
 pub(crate) use prepare::{PreparedSegment, Preparer, TEMPORARY_NAME, is_full, remove_if_present};
 pub(crate) use reader::{BadSpot, Remains, SegmentReader};
 
-/// Which segment of a log, counted from 1. A number is used once.
+/// A segment's sequence number in its log, starting at 1. Numbers are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct SegmentNumber(pub(crate) u64);
 
@@ -23,6 +23,6 @@ impl SegmentNumber {
     }
 }
 
-/// Random identity of one log, to tell its frames from those of any other file.
+/// The random id of a log, which distinguishes its frames from those of any other file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LogId(pub(crate) u64);

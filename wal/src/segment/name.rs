@@ -1,4 +1,4 @@
-//! File names of segments: twelve decimal digits, so that names sort as numbers do.
+//! Segment file names. They have twelve decimal digits, so that they sort in numeric order.
 
 use super::SegmentNumber;
 
@@ -9,7 +9,7 @@ pub(crate) fn segment_name(number: SegmentNumber) -> String {
     format!("{:0DIGITS$}{SUFFIX}", number.0)
 }
 
-/// The number in a segment's name; `None` for any other file.
+/// Parses a segment's file name. Returns `None` for any other file.
 pub(crate) fn parse_segment_name(name: &str) -> Option<SegmentNumber> {
     let digits = name.strip_suffix(SUFFIX)?;
     let number = SegmentNumber(digits.parse().ok()?);

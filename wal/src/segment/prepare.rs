@@ -12,10 +12,10 @@ use cairn_base::seam::{Disk, DiskFile, OpenMode};
 use super::{SegmentNumber, segment_name};
 use crate::Failure;
 
-/// A segment being made; whatever lies there after a crash is thrown away.
+/// The file name of a segment during preallocation. Recovery deletes this file.
 pub(crate) const TEMPORARY_NAME: &str = "prepare.tmp";
 
-/// A file that is ready to become a segment: its space is written, its name durable, its header not yet there.
+/// A file that is ready to become a segment: its space is allocated and its name is durable, but it has no header yet.
 #[derive(Debug)]
 pub(crate) struct PreparedSegment {
     pub(crate) number: SegmentNumber,
@@ -43,7 +43,7 @@ enum Done {
 pub(crate) struct Preparer {
     place: Place,
     ready: Option<io::Result<PreparedSegment>>,
-    /// The last attempt found the disk full, and the next one has not ended.
+    /// Set if the last attempt found the disk full and the next one has not completed.
     full: Option<Arc<Failure>>,
     pub(crate) retire_failures: u64,
 }
@@ -55,7 +55,7 @@ enum Place {
 }
 
 impl Preparer {
-    /// A preparer for the log in `dir`, with its own thread if `background`.
+    /// Creates a preparer for the log in `dir`, with its own thread if `background` is set.
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         dir: PathBuf,
@@ -83,7 +83,7 @@ impl Preparer {
         Ok(Place::Thread { jobs: Some(jobs), done, handle: Some(handle) })
     }
 
-    /// Asks for segment `number`. One at a time, then [`Self::take`].
+    /// Requests segment `number`. Call [`Self::take`] before the next request.
     pub(crate) fn request(&mut self, number: SegmentNumber) {
         self.send(Job::Prepare(number));
     }
@@ -119,7 +119,7 @@ impl Preparer {
         self.full.clone().map_or(Ok(()), Err)
     }
 
-    /// The requested segment; waits for it.
+    /// Waits for the requested segment and returns it.
     pub(crate) fn take(&mut self) -> io::Result<PreparedSegment> {
         loop {
             if let Some(ready) = self.ready.take() {
@@ -139,7 +139,7 @@ impl Preparer {
     fn send(&mut self, job: Job) {
         let answer = match &mut self.place {
             Place::Here(workshop) => workshop.run(job),
-            // A thread that died is noticed by `take`.
+            // `take` detects a thread that has exited.
             Place::Thread { jobs, .. } => jobs.as_ref().and_then(|jobs| jobs.send(job).err()).and(None),
         };
         if let Some(answer) = answer {
@@ -207,7 +207,7 @@ impl Workshop {
             None => self.fresh_file().map_err(|error| io::Error::new(kind(&error), error.to_string()))?,
         };
         self.make(number, &source, spare.is_some()).map_err(|error| {
-            // What is left of an attempt must not fill the disk. The error that matters is the first one.
+            // Remove the partial file so that it does not fill the disk. Only the original error is reported.
             let _ = self.disk.remove(&source);
             let path = self.path(number);
             io::Error::new(kind(&error), format!("prepare segment {}: {error}", path.display()))

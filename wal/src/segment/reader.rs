@@ -9,22 +9,22 @@ use cairn_base::{LogIndex, fault};
 
 use crate::batch::{Batch, FRAME_KIND_BATCH};
 
-/// Bytes read from the file at a time: they fit into a processor's own cache.
+/// The read-ahead size, chosen to fit into a CPU core's private cache.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 /// Bytes searched for a frame header at a time. It is small because unused space is skipped in units of this size.
 const SCAN_BYTES: usize = 4 << 10;
-/// Where a frame's kind and its three zeros lie.
+/// The offset of a frame's kind byte, which three zero bytes follow.
 const KIND_AT: usize = 12;
 const KIND_PATTERN: [u8; 4] = [FRAME_KIND_BATCH, 0, 0, 0];
 
 /// Why there is no batch at an offset. The caller decides whether that is corruption or the end of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum BadSpot {
-    /// Zeros: nothing was ever written here.
+    /// Zeros: this space was never written.
     Empty,
-    /// The file ends here.
+    /// The end of the file.
     EndOfFile,
-    /// Bytes that are no frame of this segment.
+    /// The bytes are not a frame of this segment.
     NoFrame,
     /// A valid frame header with a truncated or damaged payload.
     Torn,
@@ -47,7 +47,7 @@ impl std::fmt::Display for BadSpot {
     }
 }
 
-/// What follows the last batch of a log.
+/// The contents of a segment after the log's last batch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Remains {
     /// Zeros.
@@ -58,7 +58,7 @@ pub(crate) enum Remains {
     Frames,
 }
 
-/// Reads one segment through a window that moves forward.
+/// Reads one segment through a sliding read-ahead buffer.
 #[derive(Debug)]
 pub(crate) struct SegmentReader {
     file: Arc<dyn DiskFile>,
@@ -74,7 +74,7 @@ impl SegmentReader {
         Ok(Self { file, file_bytes, seed, window: Vec::new(), window_at: 0 })
     }
 
-    /// The batch at `offset`, which must begin with index `expected`, and the bytes of its frame.
+    /// Reads the batch at `offset`, which must start with index `expected`. Also returns the size of its frame.
     pub(crate) fn batch(&mut self, offset: u64, expected: LogIndex) -> io::Result<Result<(Batch<'_>, usize), BadSpot>> {
         Ok(match self.any_batch(offset)? {
             Ok((batch, _)) if batch.header.first != expected => Err(BadSpot::Gap(batch.header.first)),
@@ -95,8 +95,8 @@ impl SegmentReader {
         self.batch(offset, expected)
     }
 
-    /// Searches from `offset` for a batch that shows that `lost` was durable, and returns its offset. Raises `remains`
-    /// to what it finds on the way.
+    /// Searches from `offset` for a batch that proves that `lost` was durable, and returns its offset. Updates
+    /// `remains` with the kind of data that it passes.
     pub(crate) fn find_witness(
         &mut self,
         offset: u64,
@@ -173,7 +173,7 @@ impl SegmentReader {
         }
     }
 
-    /// At most `n` bytes at `offset`; fewer only at the end of the file.
+    /// Returns `n` bytes at `offset`, or fewer at the end of the file.
     fn bytes(&mut self, offset: u64, n: usize) -> io::Result<&[u8]> {
         let n = n.min(self.file_bytes.saturating_sub(offset) as usize);
         let inside = offset.checked_sub(self.window_at).map(|start| start as usize);
@@ -198,7 +198,7 @@ impl SegmentReader {
     }
 }
 
-/// Has no early exit, so that it compiles to vector instructions.
+/// Returns whether all bytes are zero. It has no early exit, so that it compiles to vector instructions.
 fn is_zero(bytes: &[u8]) -> bool {
     bytes.iter().fold(0, |all, byte| all | byte) == 0
 }

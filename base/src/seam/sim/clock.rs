@@ -13,18 +13,18 @@ pub struct SimClock {
 }
 
 impl SimClock {
-    /// A clock that shows `wall_micros` since 1970.
+    /// Creates a clock set to `wall_micros` since 1970.
     pub fn at(wall_micros: u64) -> Self {
         Self { wall_micros: Arc::new(AtomicU64::new(wall_micros)), monotonic_nanos: Arc::default() }
     }
 
-    /// Lets time pass: monotonic time by `nanos`, wall time by the whole microseconds that this completes.
+    /// Advances monotonic time by `nanos`, and wall-clock time by the whole microseconds that this completes.
     pub fn advance_nanos(&self, nanos: u64) {
         let before = self.monotonic_nanos.fetch_add(nanos, Relaxed);
         self.wall_micros.fetch_add((before + nanos) / 1000 - before / 1000, Relaxed);
     }
 
-    /// Makes wall time jump, forwards or backwards, as an operator or NTP does.
+    /// Steps the wall clock forwards or backwards, as an operator or NTP would.
     pub fn set_wall_micros(&self, wall_micros: u64) {
         self.wall_micros.store(wall_micros, Relaxed);
     }

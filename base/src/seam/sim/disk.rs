@@ -11,27 +11,27 @@ use crate::seam::{Disk, DiskFile, DiskLock, OpenMode, Rng};
 
 type FileId = u64;
 
-/// How a sync goes wrong.
+/// The failure mode of an injected sync error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SyncFault {
-    /// It fails, and the data never becomes durable, even if later syncs succeed.
+    /// The sync fails, and the data never becomes durable, even if later syncs succeed.
     Lost,
-    /// It reports a failure, although the data became durable.
+    /// The sync reports a failure, although the data became durable.
     HappenedButReported,
 }
 
-/// A simulated disk. Clones are the same disk, so a test keeps one to crash it and to inject faults:
+/// A simulated disk. Clones share the same disk, so a test can hold one to crash it and to inject faults:
 ///
 /// ```text
 ///   live names ---> file: live bytes            what the program sees
 ///        |                 |
 ///     sync_dir         sync_data
 ///        v                 v
-///   durable names -> file: durable bytes        what is there after crash()
+///   durable names -> file: durable bytes        what survives crash()
 /// ```
-/// [`Self::crash`] decides for every unsynced change of a name and every unsynced write, independently, whether it
-/// survives; writes can also survive in part, sector by sector. Handles opened before a crash only answer errors.
-/// Directories exist as soon as they are named and survive: making them is not what the simulation is about.
+/// [`Self::crash`] decides independently for every unsynced directory change and every unsynced write whether it
+/// survives. Writes can also survive in part, sector by sector. Handles opened before a crash return only errors.
+/// Directory creation is not simulated: directories exist implicitly and always survive.
 #[derive(Clone, Debug, Default)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
@@ -60,7 +60,7 @@ struct Faults {
     sync_calls: u64,
 }
 
-/// A byte that is read wrong once.
+/// An injected read error: one byte is returned corrupted, once.
 #[derive(Debug)]
 struct Misread {
     file: FileId,
@@ -68,7 +68,7 @@ struct Misread {
     mask: u8,
 }
 
-/// A change in one directory, atomic on its own: several names for a rename.
+/// An atomic change to one directory. A rename changes several entries.
 #[derive(Debug)]
 struct NameChange {
     dir: PathBuf,
@@ -76,12 +76,12 @@ struct NameChange {
 }
 
 impl SimDisk {
-    /// An empty disk without limits or faults.
+    /// Creates an empty disk without a capacity limit or faults.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The machine crashes and comes back: see the type's documentation for what is left.
+    /// Simulates a machine crash and restart. See [`SimDisk`] for which data survives.
     pub fn crash(&self, rng: &mut dyn Rng) {
         self.locked().crash(rng);
     }
@@ -93,13 +93,13 @@ impl SimDisk {
         state.locks.clear();
     }
 
-    /// The write after `skip` more writes fails, having written its first `keep_bytes` bytes.
+    /// Injects a write error: after `skip` more writes, the next one fails once it has written `keep_bytes` bytes.
     pub fn fail_write(&self, skip: u64, keep_bytes: usize) {
         let faults = &mut self.locked().faults;
         faults.writes.insert(faults.write_calls + skip, keep_bytes);
     }
 
-    /// The sync (of data or of a directory) after `skip` more syncs fails.
+    /// Injects a sync error: after `skip` more file or directory syncs, the next one fails.
     pub fn fail_sync(&self, skip: u64, fault: SyncFault) {
         let faults = &mut self.locked().faults;
         faults.syncs.insert(faults.sync_calls + skip, fault);
@@ -126,7 +126,7 @@ impl SimDisk {
         faults.misreads.clear();
     }
 
-    /// Flips bits of one byte of a file on the medium.
+    /// Corrupts one stored byte of a file by flipping the bits of `mask`.
     pub fn flip(&self, path: &Path, offset: u64, mask: u8) -> io::Result<()> {
         let mut state = self.locked();
         let id = state.id_of(path)?;
@@ -134,13 +134,13 @@ impl SimDisk {
         Ok(())
     }
 
-    /// From now on all files together may hold this many bytes; growing beyond fails with
-    /// [`io::ErrorKind::StorageFull`]. `None`: no limit.
+    /// Limits the total size of all files. Growing beyond it fails with [`io::ErrorKind::StorageFull`]. `None` removes
+    /// the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.locked().capacity_bytes = bytes;
     }
 
-    /// Replaces (or creates) a file, durably: to prepare a test.
+    /// Durably creates or replaces a file, for test setup.
     pub fn put(&self, path: &Path, bytes: &[u8]) {
         let mut state = self.locked();
         let id = state.fresh_id();
@@ -149,12 +149,12 @@ impl SimDisk {
         state.durable_names.insert(path.to_owned(), id);
     }
 
-    /// Bytes that all files hold together, live.
+    /// Returns the total size of all files, including unsynced data.
     pub fn used_bytes(&self) -> u64 {
         self.locked().used_bytes()
     }
 
-    /// Successful syncs of file data so far.
+    /// Returns the number of successful file data syncs.
     pub fn data_syncs(&self) -> u64 {
         self.locked().syncs
     }
@@ -207,7 +207,7 @@ impl State {
         }
     }
 
-    /// Counts one sync; `Some` when it is to fail.
+    /// Counts one sync and returns the fault to inject into it, if any.
     fn sync_fault(&mut self) -> Option<SyncFault> {
         let call = self.faults.sync_calls;
         self.faults.sync_calls += 1;

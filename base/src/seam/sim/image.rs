@@ -1,8 +1,8 @@
-//! One simulated file: what a reader sees now, and what a crash would leave.
+//! A simulated file, with its current contents and its durable contents.
 
 use crate::seam::Rng;
 
-/// What the simulated medium writes whole or not at all.
+/// The simulated disk's unit of atomic writes.
 pub const SECTOR_BYTES: usize = 512;
 
 /// A change that is not durable yet.
@@ -12,7 +12,7 @@ enum Change {
     SetLen(usize),
 }
 
-/// A file's bytes: live, durable, and the changes between them in order.
+/// A file's current bytes, its durable bytes, and the unsynced changes in order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FileImage {
     live: Vec<u8>,
@@ -45,20 +45,20 @@ impl FileImage {
         self.unsynced.push(change);
     }
 
-    /// Everything written so far becomes durable. What a failed sync forgot stays forgotten.
+    /// Makes all unsynced changes durable. Changes that a failed sync dropped never become durable.
     pub(super) fn sync(&mut self) {
         for change in self.unsynced.drain(..) {
             apply(&mut self.durable, &change);
         }
     }
 
-    /// A failed sync: the kernel marks the pages clean though they never reached the medium. Readers still see them; no
-    /// later sync will write them.
+    /// Simulates a failed sync: the kernel marks the pages clean although they never reached the disk. Readers still
+    /// see them, but no later sync writes them.
     pub(super) fn forget_unsynced(&mut self) {
         self.unsynced.clear();
     }
 
-    /// Flips bits of one byte, on the medium and in memory.
+    /// Flips bits of one byte, both on disk and in memory.
     pub(super) fn flip(&mut self, offset: usize, mask: u8) {
         for image in [&mut self.live, &mut self.durable] {
             if let Some(byte) = image.get_mut(offset) {
@@ -67,7 +67,7 @@ impl FileImage {
         }
     }
 
-    /// What the machine finds after a crash: of every unsynced change all, nothing or some sectors.
+    /// Simulates a crash. Each unsynced change survives completely, not at all, or in some sectors.
     pub(super) fn crash(&mut self, rng: &mut dyn Rng) {
         for change in std::mem::take(&mut self.unsynced) {
             match rng.below(3) {
@@ -89,7 +89,7 @@ fn apply(image: &mut Vec<u8>, change: &Change) {
 
 fn apply_torn(image: &mut Vec<u8>, change: &Change, rng: &mut dyn Rng) {
     let Change::Write { offset, bytes } = change else {
-        // A length is one word of metadata: it does not tear.
+        // The file length is one word of metadata, so its update cannot be torn.
         return;
     };
     let mut done = 0;

@@ -10,12 +10,13 @@ pub struct SimRng {
 }
 
 impl SimRng {
-    /// A generator that begins at `seed`.
+    /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         Self { state: seed }
     }
 
-    /// A generator for another part of the simulation: what one part draws does not shift the other's numbers.
+    /// Derives an independent generator, so that one simulated component's use of random numbers does not affect
+    /// another's.
     pub fn split(&mut self) -> Self {
         Self::new(self.next_u64())
     }

@@ -6,7 +6,7 @@ use super::{Group, MESSAGE_BYTES_MAX};
 use crate::codec::entry_bytes;
 
 /// Splits appends that exceed [`MESSAGE_BYTES_MAX`]. With `batch_append`, raft-rs merges all appends to one member into
-/// a single message and ignores `max_size_per_msg`. An entry that is larger than the limit travels alone.
+/// a single message and ignores `max_size_per_msg`. An entry that exceeds the limit is sent in its own message.
 pub(super) fn split_appends(messages: Vec<Message>) -> Vec<Message> {
     let limit = MESSAGE_BYTES_MAX as usize;
     if messages.iter().all(|message| message.entries.iter().map(entry_bytes).sum::<usize>() <= limit) {
@@ -48,7 +48,7 @@ impl Group {
             term => raft.raft_log.find_conflict_by_term(message.reject_hint, term).0,
         };
         if hint < matched {
-            // Without a term, raft-rs takes the hint as it is.
+            // With a term of 0, raft-rs uses the hint unchanged.
             (message.reject_hint, message.log_term) = (matched, 0);
         }
         message.index > matched

@@ -143,7 +143,7 @@ impl Group {
 
     /// Starts a leadership transfer to `target`, or to the best follower. Returns `false` if there is no
     /// [successor](Self::successor). The lease ends for the rest of the term, because the successor may start its
-    /// election at any later time. If the transfer fails, [`Self::start_new_term`] is the way back.
+    /// election at any later time. If the transfer fails, call [`Self::start_new_term`] to regain a lease.
     pub fn transfer_leadership(&mut self, target: Option<u64>) -> bool {
         let Some(transferee) = self.successor(target) else { return false };
         self.transferee = transferee;
@@ -152,7 +152,7 @@ impl Group {
         true
     }
 
-    /// Makes this leader stand for election in the next term, without waiting for an election timeout.
+    /// Makes this leader start an election for the next term, without waiting for an election timeout.
     pub fn start_new_term(&mut self) {
         if !self.is_leader() {
             return;
@@ -168,14 +168,14 @@ impl Group {
         self.settle();
     }
 
-    /// The voters that have missed their last heartbeats.
+    /// Returns the voters that have not responded to the last heartbeats.
     pub(super) fn silent_voters(&self) -> Vec<u64> {
         let others = self.members.present().map(|member| member.id).filter(|id| *id != self.id());
         others.filter(|id| self.role(*id) == Role::Voter && self.silence(*id) > PAUSE).collect()
     }
 
-    /// The follower that a leadership transfer would go to: `target`, or the best one. It votes, stores rows and
-    /// responds. `None` if there is no such follower, or if this instance is not the leader.
+    /// Chooses the recipient of a leadership transfer: `target`, or the best follower. It must be a responsive voter
+    /// that stores rows. Returns `None` if there is no such follower, or if this instance is not the leader.
     pub fn successor(&self, target: Option<u64>) -> Option<u64> {
         let is_wanted = |id: u64| id != self.id() && target.is_none_or(|target| target == id);
         let others = self.voting_replicas().filter(|member| is_wanted(member.id));

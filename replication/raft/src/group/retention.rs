@@ -8,10 +8,10 @@
 use super::Group;
 use crate::codec::entry_bytes;
 
-/// Entries kept in memory for members that lag. The log is trimmed to half of this.
+/// Maximum bytes of entries retained in memory for lagging members. The log is trimmed to half of this.
 const KEPT_BYTES_MAX: usize = 256 << 20;
 
-/// Keeps the entries after a snapshot for its receiver.
+/// Retains the entries after a snapshot for its receiver.
 #[derive(Debug)]
 pub(super) struct Hold {
     member: u64,
@@ -19,7 +19,7 @@ pub(super) struct Hold {
     from: u64,
     /// Ticks until the hold expires.
     ticks: usize,
-    /// The hold ends when the log in memory exceeds this.
+    /// The hold ends when the in-memory log exceeds this size.
     bytes_max: usize,
 }
 

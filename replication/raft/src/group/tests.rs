@@ -58,7 +58,7 @@ impl Leader {
         messages
     }
 
-    /// Commits one entry of 1 MiB after another.
+    /// Commits `mib` entries of 1 MiB, one at a time.
     fn write(&mut self, mib: usize) {
         let batch = Bytes::from(vec![0; MIB]);
         for _ in 0..mib {
@@ -73,7 +73,7 @@ impl Leader {
         message
     }
 
-    /// The learner acknowledges the whole log. Returns its last index.
+    /// Makes the learner acknowledge the whole log, and returns the last index.
     fn acknowledge(&mut self) -> u64 {
         let last = self.group.status().last;
         assert!(self.group.step(self.response(last)));
