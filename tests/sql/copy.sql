@@ -93,6 +93,7 @@ select count(*) from kid;
 rollback;
 select count(*) from kid;
 copy types_missing from stdin;
+\.
 create table forms (a bytea, i interval, ts timestamptz, arr int[], j json, u uuid);
 copy forms from stdin;
 \\x0102	1 day 02:00	2024-01-01 10:00+02	{1,NULL,3}	{"a": [1, 2]}	a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11
