@@ -318,7 +318,7 @@ impl Txn {
         self.state().writes.created(space)
     }
 
-    /// Returns whether rows of `space` were [bulk-loaded](crate::Shard::draft_ahead), so that [`Self::written`] does
+    /// Returns whether rows of `space` were [bulk-loaded](crate::Shard::draft_bulk_load), so that [`Self::written`] does
     /// not return all of them.
     pub fn is_bulk_loaded(&self, space: SpaceId) -> bool {
         self.state().writes.is_bulk_loaded(space)

@@ -19,12 +19,12 @@ pub(crate) struct DroppedSpaces {
 
 impl DroppedSpaces {
     /// Queues a space that was removed from the directory.
-    pub(crate) fn bury(&mut self, space: Arc<Space>) {
+    pub(crate) fn push(&mut self, space: Arc<Space>) {
         self.dropped.push_back(space);
     }
 
     /// Frees up to about `steps` allocations. Returns whether more can be freed now.
-    pub(crate) fn dig(&mut self, steps: usize) -> bool {
+    pub(crate) fn free_some(&mut self, steps: usize) -> bool {
         if self.reclaimer.is_none() {
             self.reclaimer = self.next_free();
         }

@@ -139,7 +139,7 @@ fn damage_is_named_with_file_and_offset() {
         (2..=4).for_each(|number| world.disk.remove(&world.path(number)).expect("remove"));
         world.disk.flip(&world.path(1), 20, 1).expect("flip");
     });
-    assert!(alone.contains("no segment has a readable header"), "{alone}");
+    assert!(alone.contains("no log segment has a readable header"), "{alone}");
 }
 
 #[test]

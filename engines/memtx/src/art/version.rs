@@ -89,7 +89,7 @@ impl<'g> VersionRef<'g> {
     }
 
     /// Allocates an unpublished tombstone in the history area, unless its key is too long.
-    pub(super) fn bury(key: &[u8], at: Timestamp, history: &mut History) -> Option<Self> {
+    pub(super) fn tombstone(key: &[u8], at: Timestamp, history: &mut History) -> Option<Self> {
         let raw = history.place(size_of::<Version>() + key.len())?;
         // SAFETY: the allocation is exclusively owned, and large enough for the key without a row.
         Some(unsafe { Self::write(raw, key, None, at, IN_HISTORY) })

@@ -38,7 +38,7 @@ impl<'g> WriteHandle<'g> {
     /// Allocates an unpublished tombstone. While an old snapshot is open it goes to the history area, because it
     /// becomes garbage when that snapshot ends.
     pub(crate) fn tombstone(&mut self, key: &[u8], at: Timestamp) -> VersionRef<'g> {
-        match self.history.as_mut().and_then(|history| VersionRef::bury(key, at, history)) {
+        match self.history.as_mut().and_then(|history| VersionRef::tombstone(key, at, history)) {
             // The history area accounts for whole chunks, not for individual versions.
             Some(tombstone) => self.counted(tombstone, false),
             None => self.counted(VersionRef::allocate(key, None, at), true),

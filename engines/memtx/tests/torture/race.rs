@@ -31,7 +31,7 @@ const LONG_READS: u64 = 60;
 
 /// The access pattern of a reader.
 #[derive(Clone, Copy)]
-pub(crate) enum Temper {
+pub(crate) enum ReaderKind {
     /// Performs a few reads at each new snapshot.
     Brief,
     /// Performs many reads at one snapshot while it ages.
@@ -41,7 +41,7 @@ pub(crate) enum Temper {
 }
 
 /// The readers of every run.
-pub(crate) const READERS: [Temper; 3] = [Temper::Brief, Temper::Long, Temper::Slow];
+pub(crate) const READERS: [ReaderKind; 3] = [ReaderKind::Brief, ReaderKind::Long, ReaderKind::Slow];
 
 /// The state that all threads share.
 pub(crate) struct Race<'a> {
@@ -86,8 +86,8 @@ impl<'a> Race<'a> {
     /// Runs all threads until the history has been applied. Returns the number of reads.
     pub(crate) fn run(&self, seed: u64) -> u64 {
         std::thread::scope(|scope| {
-            let readers = READERS.iter().enumerate().map(|(number, temper)| {
-                scope.spawn(move || self.read(number, *temper, SimRng::new(seed + number as u64 * 1000)))
+            let readers = READERS.iter().enumerate().map(|(number, reader_kind)| {
+                scope.spawn(move || self.read(number, *reader_kind, SimRng::new(seed + number as u64 * 1000)))
             });
             let mut threads: Vec<_> = readers.collect();
             threads.push(scope.spawn(|| self.write_checkpoints()));
@@ -146,7 +146,7 @@ impl<'a> Race<'a> {
         }
     }
 
-    fn read(&self, number: usize, temper: Temper, mut rng: SimRng) {
+    fn read(&self, number: usize, reader_kind: ReaderKind, mut rng: SimRng) {
         let _over = OnDrop(&self.over);
         let pin = &self.pins[number];
         while !self.over.load(Ordering::Acquire) {
@@ -155,10 +155,10 @@ impl<'a> Race<'a> {
             pin.store(0, Ordering::SeqCst);
             let at = self.applied.load(Ordering::SeqCst);
             pin.store(at, Ordering::SeqCst);
-            match temper {
-                Temper::Brief => (0..1 + rng.below(5)).for_each(|_| self.read_once(at, &mut rng, || {})),
-                Temper::Long => (0..LONG_READS).for_each(|_| self.read_once(at, &mut rng, || {})),
-                Temper::Slow => {
+            match reader_kind {
+                ReaderKind::Brief => (0..1 + rng.below(5)).for_each(|_| self.read_once(at, &mut rng, || {})),
+                ReaderKind::Long => (0..LONG_READS).for_each(|_| self.read_once(at, &mut rng, || {})),
+                ReaderKind::Slow => {
                     let mut wait = SimRng::new(rng.below(u64::MAX));
                     self.read_once(at, &mut rng, || self.let_a_batch_pass(&mut wait));
                 }

@@ -110,9 +110,9 @@ impl Race {
                     })
                 })
                 .collect();
-            let whistle = Whistle(&self.over);
+            let stop_readers = StopOnDrop(&self.over);
             let written = self.write(engine);
-            drop(whistle);
+            drop(stop_readers);
             let read = readers
                 .into_iter()
                 .map(|reader| reader.join().unwrap_or_else(|_| Err(Failure::new("a reader panicked"))));
@@ -122,9 +122,9 @@ impl Race {
 }
 
 /// Stops the readers when dropped, even if the writer panics.
-struct Whistle<'a>(&'a AtomicBool);
+struct StopOnDrop<'a>(&'a AtomicBool);
 
-impl Drop for Whistle<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Release);
     }
