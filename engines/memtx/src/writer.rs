@@ -21,7 +21,7 @@ const SWEEP_KEYS_MAX: usize = 2048;
 /// however rarely `collect` is called. These keys were written recently and are still in the CPU cache.
 const SWEEP_KEYS_PER_OP: usize = 2;
 /// The maximum number of allocations of dropped spaces that one call of [`Writer::collect`] frees.
-const FREE_STEPS_MAX: usize = 8192;
+const DROP_STEPS_MAX: usize = 8192;
 /// Maximum number of retired allocations that one call of [`Writer::collect`] frees.
 const FREE_STEPS_MAX: usize = 8192;
 /// The number of retired allocations that each batch frees, plus two per operation, so that freeing keeps up without
@@ -123,7 +123,7 @@ impl Writer {
         drop(guard);
         let_epoch_pass();
         let freed = self.retire_list.free_some(FREE_STEPS_MAX);
-        let freed_spaces = self.dropped_spaces.free_some(FREE_STEPS_MAX);
+        let freed_spaces = self.dropped_spaces.free_some(DROP_STEPS_MAX);
         freed || freed_spaces || evacuated || self.dirty.first_ready(watermark).is_some()
     }
 
