@@ -1,7 +1,6 @@
 //! The simulator must detect every deliberate bug. `CAIRN_BUGS=SkipGuards,VoteAfterStart make negative` tries only the
 //! named ones.
 
-use std::fmt::Write;
 use std::sync::Mutex;
 
 use cairn_base::fault::{Fault, switch};
@@ -40,10 +39,10 @@ fn every_frequent_bug_turns_a_check_red() {
 }
 
 #[test]
-#[ignore = "run by `make negative`, which also rewrites docs/deliberate-bugs.md"]
+#[ignore = "run by `make negative`"]
 fn every_bug_turns_a_check_red() {
     let _alone = ONE_AT_A_TIME.lock();
-    // With a selection, the table in the documentation stays unchanged.
+    // The limit on the median applies only to the full set.
     let only = std::env::var("CAIRN_BUGS").ok();
     let caught =
         catch_all(|fault| only.as_ref().is_none_or(|only| only.split(',').any(|name| name == format!("{fault:?}"))));
@@ -54,7 +53,7 @@ fn every_bug_turns_a_check_red() {
     seeds.sort_unstable();
     let median = seeds[seeds.len() / 2];
     assert!(median <= MEDIAN_MAX, "the median bug needs {median} seeds");
-    write_table(&caught, median);
+    print_table(&caught, median);
 }
 
 #[test]
@@ -101,21 +100,11 @@ fn catch(fault: Fault, cluster: bool) -> Result<Caught, Fault> {
     Err(fault)
 }
 
-fn write_table(caught: &[Caught], median: u64) {
+fn print_table(caught: &[Caught], median: u64) {
     let worst = caught.iter().map(|one| one.seeds).max().unwrap_or_default();
-    let mut text = String::from(
-        "# Deliberate bugs\n\nWritten by `make negative` ([`tests/negative`](../tests/negative/tests/bugs.rs)). Each bug is one line of production code \
-         behind [`fault!`](../base/src/fault.rs), off in every build that serves users. The simulator \
-         runs seed after seed until a [check](simulator.md) turns red.\n\nTwo more were tried and are no bugs, as 5,000 seeds \
-         each confirmed: memtx applying a batch again writes the same versions at the same times, and an image that lacks \
-         versions collected while it was written lacks only what the log behind it writes again.\n\n",
-    );
-    writeln!(text, "{} bugs, all caught; the median needs {median} seeds, the worst {worst}.\n", caught.len())
-        .expect("memory");
-    text.push_str("| bug | what it does | caught by | seeds |\n|---|---|---|---|\n");
+    println!("{} bugs, all detected; the median needs {median} seeds, the worst {worst}.\n", caught.len());
+    println!("| bug | effect | detected by | seeds |\n|---|---|---|---|");
     for Caught { fault, check, seeds } in caught {
-        writeln!(text, "| `{fault:?}` | {} | `{check}` | {seeds} |", fault.what()).expect("memory takes it");
+        println!("| `{fault:?}` | {} | `{check}` | {seeds} |", fault.what());
     }
-    // Tests run in their package's directory.
-    std::fs::write("../../docs/deliberate-bugs.md", text).expect("write the table");
 }
