@@ -8,7 +8,7 @@ use crate::eventually;
 use crate::server::{self, Server, free_port};
 
 /// Timeout for an election, a join or any other membership change.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The instances of one cluster. Dropping it kills them all.
 #[derive(Default)]
@@ -21,7 +21,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Bootstraps a cluster with one instance and the given replication factor.
-    pub fn found(copies: usize) -> Self {
+    pub fn bootstrap(copies: usize) -> Self {
         let mut cluster = Self::default();
         cluster.add(copies, &[]);
         cluster
@@ -38,19 +38,19 @@ impl Cluster {
         for _ in 0..copies {
             cluster.add(copies, parameters);
         }
-        cluster.until_well(copies);
+        cluster.wait_until_healthy(copies);
         cluster
     }
 
     /// Starts a primary replica set of three instances and, for each tier, a separately bootstrapped replica set of
     /// `copies` instances.
     pub fn with_tiers(tiers: &[&str], copies: usize) -> (Self, Vec<Self>) {
-        let far: Vec<Self> = tiers.iter().map(|tier| Self::start_with(copies, &[("instance.tier", tier)])).collect();
+        let remote: Vec<Self> = tiers.iter().map(|tier| Self::start_with(copies, &[("instance.tier", tier)])).collect();
         let addresses = tiers
             .iter()
-            .zip(&far)
+            .zip(&remote)
             .flat_map(|(tier, cluster)| cluster.peers.iter().map(move |peer| format!("{tier}=127.0.0.1:{peer}")));
-        (Self::start_with(3, &[("cluster.tiers", &addresses.collect::<Vec<_>>().join(","))]), far)
+        (Self::start_with(3, &[("cluster.tiers", &addresses.collect::<Vec<_>>().join(","))]), remote)
     }
 
     /// Starts one instance that defines the tier `hot` with this replication factor. The tier has no instances yet.
@@ -60,7 +60,7 @@ impl Cluster {
 
     /// Restores a backup of such a cluster, with one instance for the primary replica set and one for each of the
     /// `sets` replica sets of the tier.
-    pub fn of_copy(backup: &Path, sets: u32) -> Self {
+    pub fn from_backup(backup: &Path, sets: u32) -> Self {
         let mut cluster = Self::default();
         for number in 0..=sets {
             let mut instance = cluster.another(1);
@@ -101,7 +101,7 @@ impl Cluster {
         instance.set_parameter("instance.iproto.listen", &format!("127.0.0.1:{peer}"));
         // Every second instance offloads socket I/O to another core.
         instance.set_parameter("instance.cores", "2");
-        instance.set_parameter("instance.pg.carriers", if self.peers.len().is_multiple_of(2) { "on" } else { "off" });
+        instance.set_parameter("instance.pg.io_offload", if self.peers.len().is_multiple_of(2) { "on" } else { "off" });
         match self.peers.first() {
             Some(first) => instance.set_parameter("instance.peer", &format!("127.0.0.1:{first}")),
             None => instance.set_parameter("cluster.default_replication_factor", &copies.to_string()),
@@ -146,13 +146,13 @@ impl Cluster {
     }
 
     /// Waits until `cairn status` reports a healthy cluster with this number of replicas.
-    pub fn until_well(&self, copies: usize) {
+    pub fn wait_until_healthy(&self, copies: usize) {
         self.until(&format!("All is well: {copies} cop"));
     }
 
     /// Waits until the output of `cairn status` contains `wanted`.
     pub fn until(&self, wanted: &str) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let status = self.status();
             if status.contains(wanted) {
@@ -170,7 +170,7 @@ impl Cluster {
 
     /// Waits until there is a leader, and returns the indexes of the leaders of all replica sets.
     pub fn leaders(&self) -> Vec<usize> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let status = self.status();
             let leads = |(nth, peer): (usize, &u16)| {
@@ -188,7 +188,7 @@ impl Cluster {
 
     /// Connects through the given instance, which need not be the leader. Retries until the timeout.
     pub fn connect(&self, instance: usize) -> Client {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match self.instances[instance].try_connect() {
                 Ok(client) => return client,

@@ -29,7 +29,7 @@
 //! | [`cluster`], [`tiers`] | start replicated and sharded clusters |
 //! | [`bank`], [`pairs`], [`lists`], [`traffic`] | workloads with checks of durability, atomicity and isolation |
 //! | [`faults`], [`full_disk`], [`files`], [`relay`] | disk faults, file corruption and network faults |
-//! | [`corpus`], [`nasty`] | the SQL corpus and a generator of malformed SQL |
+//! | [`corpus`], [`sql_mutations`] | the SQL corpus and a generator of malformed SQL |
 //! | [`tools`], [`vitals`] | external programs and the server's resource usage |
 
 #![allow(clippy::missing_panics_doc)]
@@ -43,10 +43,10 @@ pub mod files;
 pub mod frames;
 pub mod full_disk;
 pub mod lists;
-pub mod nasty;
 pub mod pairs;
 pub mod relay;
 pub mod server;
+pub mod sql_mutations;
 pub mod tiers;
 pub mod tools;
 pub mod traffic;

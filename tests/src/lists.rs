@@ -27,12 +27,12 @@ const UNKNOWN: [&str; 3] = ["lost", "40003", "57P01"];
 
 /// The statement mix of one client.
 #[derive(Clone, Copy, Debug)]
-pub enum Habit {
+pub enum ClientMix {
     /// Transactions and autocommit statements on all tables.
     Anything,
     /// Single-row autocommit statements on the table with this number, with this percentage of writes. The server
     /// offloads such sessions to reader cores.
-    Lone(usize, u32),
+    Autocommit(usize, u32),
 }
 
 /// The tables and the history that clients have observed.
@@ -43,12 +43,12 @@ pub struct Lists {
     clock: AtomicU64,
     stop: AtomicBool,
     answered: Mutex<Vec<Observed>>,
-    doubtful: Mutex<Vec<Observed>>,
+    in_doubt: Mutex<Vec<Observed>>,
     /// The count and the last message of each SQLSTATE.
     failures: Mutex<BTreeMap<String, (u64, String)>>,
 }
 
-enum Wish {
+enum Request {
     Append(u8, u64),
     /// Reads consecutive lists of one table, given the first list and their number.
     Read(u8, u8),
@@ -68,7 +68,7 @@ impl Lists {
             clock: AtomicU64::new(1),
             stop: AtomicBool::new(false),
             answered: Mutex::default(),
-            doubtful: Mutex::default(),
+            in_doubt: Mutex::default(),
             failures: Mutex::default(),
         }
     }
@@ -78,20 +78,20 @@ impl Lists {
         *self.ports.write().expect("the lock is not poisoned") = ports;
     }
 
-    /// Runs one client per entry of `habits` during `happens`, checks the history, and empties the lists.
-    pub fn check_during(&self, habits: &[Habit], seed: u64, happens: impl FnOnce()) {
+    /// Runs one client per entry of `mixes` during `happens`, checks the history, and empties the lists.
+    pub fn check_during(&self, mixes: &[ClientMix], seed: u64, happens: impl FnOnce()) {
         /// Stops the clients even if the test panics.
-        struct Stops<'a>(&'a AtomicBool);
-        impl Drop for Stops<'_> {
+        struct StopOnDrop<'a>(&'a AtomicBool);
+        impl Drop for StopOnDrop<'_> {
             fn drop(&mut self) {
                 self.0.store(true, Ordering::Relaxed);
             }
         }
         self.stop.store(false, Ordering::Relaxed);
         thread::scope(|scope| {
-            let _stops = Stops(&self.stop);
-            for (number, &habit) in (0..).zip(habits) {
-                scope.spawn(move || self.work(habit, StdRng::seed_from_u64(seed ^ (number << 48))));
+            let _stops = StopOnDrop(&self.stop);
+            for (number, &mix) in (0..).zip(mixes) {
+                scope.spawn(move || self.work(mix, StdRng::seed_from_u64(seed ^ (number << 48))));
             }
             self.until_all_tables_change();
             happens();
@@ -99,7 +99,7 @@ impl Lists {
         });
         self.check();
         for table in &self.tables {
-            self.insist(&format!("update {table} set v = '' where id < {LISTS}"));
+            self.retry_query(&format!("update {table} set v = '' where id < {LISTS}"));
         }
     }
 
@@ -135,10 +135,10 @@ impl Lists {
         self.clock.fetch_add(1, Ordering::SeqCst)
     }
 
-    fn work(&self, habit: Habit, mut rng: StdRng) {
+    fn work(&self, mix: ClientMix, mut rng: StdRng) {
         while !self.stop.load(Ordering::Relaxed) {
             if let Some(mut client) = self.connect(&mut rng) {
-                while !self.stop.load(Ordering::Relaxed) && self.step(&mut client, habit, &mut rng) {
+                while !self.stop.load(Ordering::Relaxed) && self.step(&mut client, mix, &mut rng) {
                     thread::sleep(Duration::from_micros(rng.random_range(0..2000)));
                 }
             }
@@ -147,12 +147,12 @@ impl Lists {
     }
 
     /// Runs one transaction. Returns whether the connection is still usable.
-    fn step(&self, client: &mut Client, habit: Habit, rng: &mut StdRng) -> bool {
-        let (begin, wishes) = self.plan(habit, rng);
+    fn step(&self, client: &mut Client, mix: ClientMix, rng: &mut StdRng) -> bool {
+        let (begin, requests) = self.plan(mix, rng);
         let (began, mut operations, mut commits) = (self.tick(), Vec::new(), begin.is_none());
         let mut attempt = || {
             begin.map(|begin| client.query(begin)).transpose()?;
-            wishes.iter().try_for_each(|wish| self.fulfil(client, wish, &mut operations))?;
+            requests.iter().try_for_each(|request| self.execute(client, request, &mut operations))?;
             commits = true;
             begin.map(|_| client.query("commit")).transpose()
         };
@@ -164,7 +164,7 @@ impl Lists {
             return true;
         };
         if commits && UNKNOWN.contains(&failure.code.as_str()) {
-            self.doubtful.lock().expect("the lock is not poisoned").push(observed(UNANSWERED));
+            self.in_doubt.lock().expect("the lock is not poisoned").push(observed(UNANSWERED));
         }
         let is_lost = failure.code == "lost";
         {
@@ -176,10 +176,10 @@ impl Lists {
     }
 
     /// Generates the next transaction: its BEGIN statement (`None` for autocommit) and its operations.
-    fn plan(&self, habit: Habit, rng: &mut StdRng) -> (Option<&'static str>, Vec<Wish>) {
-        let (begin, changes) = match habit {
-            Habit::Lone(_, changes) => (None, changes),
-            Habit::Anything => match rng.random_range(0..10) {
+    fn plan(&self, mix: ClientMix, rng: &mut StdRng) -> (Option<&'static str>, Vec<Request>) {
+        let (begin, changes) = match mix {
+            ClientMix::Autocommit(_, changes) => (None, changes),
+            ClientMix::Anything => match rng.random_range(0..10) {
                 0..3 => (None, 50),
                 3..8 => (Some("begin isolation level serializable"), 60),
                 8 => (Some("begin isolation level repeatable read"), 0),
@@ -187,33 +187,33 @@ impl Lists {
             },
         };
         let count = if begin.is_some() { rng.random_range(2..=4) } else { 1 };
-        let wish = |_| {
-            let (table, reads_all) = match habit {
-                Habit::Lone(table, _) => (table, false),
-                Habit::Anything => (rng.random_range(0..self.tables.len()), rng.random_ratio(1, 3)),
+        let request = |_| {
+            let (table, reads_all) = match mix {
+                ClientMix::Autocommit(table, _) => (table, false),
+                ClientMix::Anything => (rng.random_range(0..self.tables.len()), rng.random_ratio(1, 3)),
             };
             let first = table as u8 * LISTS;
             let list = first + rng.random_range(0..LISTS);
             match rng.random_ratio(changes, 100) {
-                true => Wish::Append(list, self.tick()),
-                false if reads_all => Wish::Read(first, LISTS),
-                false => Wish::Read(list, 1),
+                true => Request::Append(list, self.tick()),
+                false if reads_all => Request::Read(first, LISTS),
+                false => Request::Read(list, 1),
             }
         };
-        (begin, (0..count).map(wish).collect())
+        (begin, (0..count).map(request).collect())
     }
 
-    fn fulfil(&self, client: &mut Client, wish: &Wish, operations: &mut Vec<Operation>) -> Result<(), Failure> {
+    fn execute(&self, client: &mut Client, request: &Request, operations: &mut Vec<Operation>) -> Result<(), Failure> {
         let place = |list: u8| (&self.tables[usize::from(list / LISTS)], list % LISTS);
-        match *wish {
-            Wish::Append(list, new) => {
+        match *request {
+            Request::Append(list, new) => {
                 // Record the append first, because an autocommit statement can commit even if its response is lost.
                 operations.push(Operation::Append(list, new));
                 let (table, id) = place(list);
                 let answer = client.query(&format!("update {table} set v = v || '{new} ' where id = {id}"))?;
                 assert_eq!(answer.tag, "UPDATE 1", "list {id} of {table}");
             }
-            Wish::Read(list, count) => {
+            Request::Read(list, count) => {
                 let (table, id) = place(list);
                 let filter = if count == 1 { format!("id = {id}") } else { format!("id < {count} order by id") };
                 let answer = client.query(&format!("select v from {table} where {filter}"))?;
@@ -225,7 +225,7 @@ impl Lists {
     }
 
     /// Retries a query until it succeeds.
-    fn insist(&self, text: &str) -> Answer {
+    fn retry_query(&self, text: &str) -> Answer {
         let (mut rng, mut answer) = (StdRng::seed_from_u64(self.tick()), None);
         eventually(120, text, || {
             answer = self.connect(&mut rng).and_then(|mut client| client.query(text).ok());
@@ -237,15 +237,15 @@ impl Lists {
     fn check(&self) {
         let mut last = BTreeMap::new();
         for (number, table) in (0..).zip(&self.tables) {
-            let rows = self.insist(&format!("select count(*), count(distinct id) from {table}"));
+            let rows = self.retry_query(&format!("select count(*), count(distinct id) from {table}"));
             assert_eq!(rows.text(), format!("{ROWS},{ROWS}"), "rows of {table}");
-            let all = self.insist(&format!("select v from {table} where id < {LISTS} order by id"));
+            let all = self.retry_query(&format!("select v from {table} where id < {LISTS} order by id"));
             last.extend((number * LISTS..).map(Object::List).zip(lists(&all)));
         }
         let mut observed = std::mem::take(&mut *self.answered.lock().expect("the lock is not poisoned"));
-        let doubtful = std::mem::take(&mut *self.doubtful.lock().expect("the lock is not poisoned"));
-        println!("{} transactions were acknowledged, {} have an unknown outcome", observed.len(), doubtful.len());
-        for transaction in doubtful {
+        let in_doubt = std::mem::take(&mut *self.in_doubt.lock().expect("the lock is not poisoned"));
+        println!("{} transactions were acknowledged, {} have an unknown outcome", observed.len(), in_doubt.len());
+        for transaction in in_doubt {
             let is_there = |operation: &Operation| match operation {
                 Operation::Append(list, new) => Some(last[&Object::List(*list)].contains(new)),
                 _ => None,

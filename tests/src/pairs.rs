@@ -13,7 +13,7 @@ use crate::{Client, Cluster, ENGINES};
 
 /// The outcomes of the pairs that clients wrote.
 #[derive(Debug, Default)]
-pub struct Told {
+pub struct WriteOutcomes {
     /// Pairs whose commit was acknowledged.
     pub committed: BTreeSet<i64>,
     /// Pairs whose outcome is unknown, usually because the connection broke.
@@ -29,13 +29,13 @@ pub fn create(cluster: &Cluster) {
 }
 
 /// Writes pairs through random instances until `stop` is set, and counts them in `commits`.
-pub fn write(cluster: &Cluster, writer: usize, seed: u64, stop: &AtomicBool, commits: &AtomicUsize) -> Told {
+pub fn write(cluster: &Cluster, writer: usize, seed: u64, stop: &AtomicBool, commits: &AtomicUsize) -> WriteOutcomes {
     let mut rng = StdRng::seed_from_u64(seed ^ writer as u64);
-    let mut told = Told::default();
+    let mut outcomes = WriteOutcomes::default();
     let mut client: Option<Client> = None;
     for nth in 1.. {
         if stop.load(Ordering::Relaxed) {
-            return told;
+            return outcomes;
         }
         let id = (writer as i64 + 1) * 100_000 + nth;
         let connection = match client.as_mut() {
@@ -52,21 +52,21 @@ pub fn write(cluster: &Cluster, writer: usize, seed: u64, stop: &AtomicBool, com
         let pair = format!("begin; insert into {one}_t values ({id}); insert into {other}_t values ({id}); commit");
         match connection.run(&pair).1 {
             None => {
-                told.committed.insert(id);
+                outcomes.committed.insert(id);
                 commits.fetch_add(1, Ordering::Relaxed);
             }
             Some(failure) if failure.code == "40001" => {}
             Some(_) => {
-                told.unknown.insert(id);
+                outcomes.unknown.insert(id);
                 client = None;
             }
         }
         thread::sleep(Duration::from_micros(rng.random_range(0..4_000)));
     }
-    told
+    outcomes
 }
 
-impl Told {
+impl WriteOutcomes {
     /// Merges the outcomes of another writer.
     pub fn add(&mut self, other: Self) {
         self.committed.extend(other.committed);
@@ -75,7 +75,7 @@ impl Told {
 
     /// Asserts, through every instance, that all acknowledged pairs exist, that all rows were written by a client, and
     /// that no pair is incomplete.
-    pub fn are_all_there(&self, cluster: &Cluster) {
+    pub fn assert_durable(&self, cluster: &Cluster) {
         for instance in 0..cluster.instances.len() {
             let mut client = cluster.connect(instance);
             for engine in ENGINES {

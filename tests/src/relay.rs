@@ -8,17 +8,17 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// How often a blocked connection checks whether it has been unblocked.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Forwards every incoming connection to one instance. Its threads run until the process exits.
 pub struct Relay {
     /// The proxy's port.
     pub port: u16,
-    way: Arc<Way>,
+    way: Arc<Link>,
 }
 
 #[derive(Default)]
-struct Way {
+struct Link {
     /// Blocks traffic to the instance.
     in_cut: AtomicBool,
     /// Blocks traffic from the instance on these connections.
@@ -34,7 +34,7 @@ impl Relay {
     pub fn to(port: u16) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a free port");
         let own = listener.local_addr().expect("it is bound").port();
-        let way = Arc::new(Way::default());
+        let way = Arc::new(Link::default());
         let ways = way.clone();
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -71,13 +71,13 @@ impl Relay {
 }
 
 /// Copies one direction of a connection. While it is blocked, data is delayed and not lost, as with TCP.
-fn carry(mut from: TcpStream, mut to: TcpStream, way: &Way, cut: &AtomicBool) {
+fn carry(mut from: TcpStream, mut to: TcpStream, way: &Link, cut: &AtomicBool) {
     let mut buffer = vec![0; 1 << 16];
     while let Ok(read @ 1..) = from.read(&mut buffer) {
         let until = Instant::now() + Duration::from_millis(way.delay.load(Ordering::Relaxed));
         thread::sleep(until.saturating_duration_since(Instant::now()));
         while cut.load(Ordering::Relaxed) {
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
         way.bytes.fetch_add(read as u64, Ordering::Relaxed);
         if to.write_all(&buffer[..read]).is_err() {

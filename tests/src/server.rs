@@ -118,10 +118,10 @@ impl Server {
             panic!("the server started, but should have refused to");
         }
         let status = self.exit.take().expect("the process has ended");
-        let told = self.stderr().split_off(before);
-        assert_eq!(status.code(), Some(1), "{told}");
-        assert!(told.contains("cairn: ") && !told.contains("panicked"), "{told}");
-        told
+        let stderr = self.stderr().split_off(before);
+        assert_eq!(status.code(), Some(1), "{stderr}");
+        assert!(stderr.contains("cairn: ") && !stderr.contains("panicked"), "{stderr}");
+        stderr
     }
 
     /// Returns the exit code of the last failed start, unless the process had to be killed.
@@ -226,13 +226,13 @@ impl Server {
     }
 
     /// Returns whether the process is still running.
-    pub fn lives(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         self.process.as_mut().is_some_and(|process| process.try_wait().is_ok_and(|status| status.is_none()))
     }
 
     /// Returns the CPU time used by the threads of all cores except the primary one. They are idle unless clients are
     /// connected.
-    pub fn time_of_other_cores(&self) -> Duration {
+    pub fn secondary_core_cpu_time(&self) -> Duration {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", self.pid())).expect("it runs").flatten();
         let of = |path: PathBuf| {
             let name = std::fs::read_to_string(path.join("comm")).ok()?;
@@ -282,8 +282,8 @@ impl Drop for Server {
 /// start. Different processes start at distant offsets, and the threads of one process never probe the same port.
 const PORTS: Range<u32> = 10_000..32_000;
 
-/// Tests that cargo-nextest runs at the same time have different slot numbers, and each slot has its own part of [`PORTS`].
-/// So no other test takes the port of an instance that is restarting.
+/// Tests that cargo-nextest runs at the same time have different slot numbers, and each slot has its own part of
+/// [`PORTS`]. So no other test takes the port of an instance that is restarting.
 fn own_ports() -> Range<u32> {
     const SLOTS: u32 = 16;
     let slot = std::env::var("NEXTEST_TEST_GLOBAL_SLOT").ok().and_then(|slot| slot.parse::<u32>().ok());

@@ -7,16 +7,16 @@ use crate::cluster::Cluster;
 use crate::server::{Server, free_port};
 
 /// A commit notification that takes longer than this is being blocked by the test itself.
-const NEWS: Duration = Duration::from_secs(10);
+const COMMIT_NOTIFICATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A coordinator and the replica sets of its other tiers.
 pub struct Tiers {
     /// The coordinator, to which clients connect.
-    pub home: Server,
+    pub coordinator: Server,
     /// The remote replica sets: one for the tier `cold`, or several for the tier `hot`.
-    pub far: Vec<Cluster>,
+    pub remote: Vec<Cluster>,
     /// The port on which each replica set serves its local data.
-    inside: Vec<u16>,
+    direct_ports: Vec<u16>,
     /// The names and addresses of the replica sets, in the form of the `cluster.tiers` setting.
     pub known: Vec<String>,
 }
@@ -28,7 +28,7 @@ impl Tiers {
     }
 
     /// Starts a coordinator and two replica sets for the tier `hot`.
-    pub fn spread(parameters: &[&str]) -> Self {
+    pub fn sharded(parameters: &[&str]) -> Self {
         Self::over(2, parameters)
     }
 
@@ -45,42 +45,43 @@ impl Tiers {
 
     /// Like [`Self::start_with`], with the settings `theirs` on the replica sets.
     pub fn start_all(sets: &[impl AsRef<str> + Sync], parameters: &[&str], theirs: &[(&str, &str)]) -> Self {
-        let home = Server::prepare(parameters);
-        let mut tiers = Self { home, far: Vec::new(), inside: Vec::new(), known: Vec::new() };
+        let coordinator = Server::prepare(parameters);
+        let mut tiers = Self { coordinator, remote: Vec::new(), direct_ports: Vec::new(), known: Vec::new() };
         std::thread::scope(|scope| {
             let started: Vec<_> = sets.iter().map(|set| scope.spawn(|| start(set.as_ref(), theirs))).collect();
             started.into_iter().for_each(|one| tiers.add(one.join().expect("a cluster")));
         });
-        tiers.learn();
+        tiers.reconfigure();
         tiers
     }
 
-    /// Starts another replica set. The coordinator uses it only after [`Self::learn`].
-    pub fn start_cluster(&mut self, set: &str) {
+    /// Starts another replica set. The coordinator uses it only after [`Self::reconfigure`].
+    pub fn start_replica_set(&mut self, set: &str) {
         self.add(start(set, &[]));
     }
 
-    fn add(&mut self, (known, inside, cluster): (String, u16, Cluster)) {
+    fn add(&mut self, (known, direct_port, cluster): (String, u16, Cluster)) {
         self.known.push(known);
-        self.inside.push(inside);
-        self.far.push(cluster);
+        self.direct_ports.push(direct_port);
+        self.remote.push(cluster);
     }
 
     /// Restarts the coordinator with the current list of replica sets.
-    pub fn learn(&mut self) {
-        self.home.set_parameter("cluster.tiers", &self.known.join(","));
-        self.home.restart().unwrap_or_else(|error| panic!("the node did not start: {error}"));
+    pub fn reconfigure(&mut self) {
+        self.coordinator.set_parameter("cluster.tiers", &self.known.join(","));
+        self.coordinator.restart().unwrap_or_else(|error| panic!("the node did not start: {error}"));
     }
 
     /// Connects to the local data of one replica set. Its regular port forwards clients to the coordinator.
     ///
     /// A participant learns of a commit after the client does, so this waits for pending commit notifications.
-    pub fn inside(&self, nth: usize) -> Client {
-        self.far[nth].leader();
-        let mut client = Client::connect(self.inside[nth]).unwrap_or_else(|error| panic!("cannot connect: {error}"));
+    pub fn connect_directly(&self, nth: usize) -> Client {
+        self.remote[nth].leader();
+        let mut client =
+            Client::connect(self.direct_ports[nth]).unwrap_or_else(|error| panic!("cannot connect: {error}"));
         let mut undecided = || client.ok("select gid from pg_prepared_xacts where gid like 'cairn:%'").rows;
         let (awaited, since) = (undecided(), Instant::now());
-        while undecided().iter().any(|name| awaited.contains(name)) && since.elapsed() < NEWS {
+        while undecided().iter().any(|name| awaited.contains(name)) && since.elapsed() < COMMIT_NOTIFICATION_TIMEOUT {
             std::thread::sleep(Duration::from_millis(10));
         }
         client

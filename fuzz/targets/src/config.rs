@@ -12,7 +12,7 @@ use cairn_config::{Assignment, Config, ConfigError, parse_yaml};
 pub fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let Ok(assignments) = parse_yaml(text, "the file") else { return };
-    check_written_down(&assignments);
+    check_yaml_round_trip(&assignments);
     match configure(assignments.clone()) {
         Ok(config) => assert_eq!(config, configure(assignments).expect("it was accepted before")),
         Err(error) => check_error(&error, &assignments),
@@ -37,7 +37,7 @@ fn check_error(error: &ConfigError, assignments: &[Assignment]) {
 }
 
 /// Writes each assignment as one line with its full key path, and checks that it parses back unchanged.
-fn check_written_down(assignments: &[Assignment]) {
+fn check_yaml_round_trip(assignments: &[Assignment]) {
     let distinct: std::collections::BTreeSet<&str> = assignments.iter().map(|one| one.key.as_str()).collect();
     // The one-line form cannot express `a.b` as both a path and a name, or a key longer than YAML's limit of 1024
     // characters.

@@ -4,7 +4,7 @@ use arbitrary::{Result, Unstructured};
 
 /// One corruption. A position beyond the end of the file has no effect.
 #[derive(Clone, Copy, Debug)]
-enum Injury {
+enum Corruption {
     /// Bits of one byte are inverted.
     Flip { at: usize, mask: u8 },
     /// The file is truncated.
@@ -20,51 +20,53 @@ enum Injury {
 }
 
 /// Corrupts `file`, possibly with ranges of `other`, a file of the same kind. Returns whether any byte changed.
-pub(crate) fn injure(input: &mut Unstructured<'_>, file: &mut Vec<u8>, other: &[u8]) -> Result<bool> {
+pub(crate) fn corrupt(input: &mut Unstructured<'_>, file: &mut Vec<u8>, other: &[u8]) -> Result<bool> {
     let before = file.clone();
     for _ in 0..input.int_in_range(1..=3)? {
-        let injury = choose(input, file.len(), other.len())?;
-        apply(injury, file, other);
+        let corruption = choose(input, file.len(), other.len())?;
+        apply(corruption, file, other);
     }
     Ok(*file != before)
 }
 
-fn choose(input: &mut Unstructured<'_>, bytes: usize, other: usize) -> Result<Injury> {
+fn choose(input: &mut Unstructured<'_>, bytes: usize, other: usize) -> Result<Corruption> {
     let place = |input: &mut Unstructured<'_>, bytes: usize| input.int_in_range(0..=bytes.saturating_sub(1));
     // Real faults affect sectors and pages. Short ranges hit single fields.
     let length = |input: &mut Unstructured<'_>| Ok([1, 2, 4, 8, 16, 20, 64, 512, 4096, usize::MAX][place(input, 10)?]);
     Ok(match input.int_in_range(0..=7)? {
-        0..=2 => Injury::Flip { at: place(input, bytes)?, mask: 1 << input.int_in_range(0..=7)? },
-        3 => Injury::Cut { at: place(input, bytes)? },
-        4 => Injury::Grow { bytes: input.int_in_range(1..=600)?, with: input.arbitrary()? },
-        5 => Injury::Fill { at: place(input, bytes)?, bytes: length(input)?, with: *input.choose(&[0, 0xFF, b'U'])? },
-        6 => Injury::Move { from: place(input, bytes)?, to: place(input, bytes)?, bytes: length(input)? },
+        0..=2 => Corruption::Flip { at: place(input, bytes)?, mask: 1 << input.int_in_range(0..=7)? },
+        3 => Corruption::Cut { at: place(input, bytes)? },
+        4 => Corruption::Grow { bytes: input.int_in_range(1..=600)?, with: input.arbitrary()? },
+        5 => {
+            Corruption::Fill { at: place(input, bytes)?, bytes: length(input)?, with: *input.choose(&[0, 0xFF, b'U'])? }
+        }
+        6 => Corruption::Move { from: place(input, bytes)?, to: place(input, bytes)?, bytes: length(input)? },
         _ => {
             let to = place(input, bytes)?;
             let from = if input.arbitrary()? { to } else { place(input, other)? };
-            Injury::Splice { from, to, bytes: length(input)? }
+            Corruption::Splice { from, to, bytes: length(input)? }
         }
     })
 }
 
-fn apply(injury: Injury, file: &mut Vec<u8>, other: &[u8]) {
-    match injury {
-        Injury::Flip { at, mask } => {
+fn apply(corruption: Corruption, file: &mut Vec<u8>, other: &[u8]) {
+    match corruption {
+        Corruption::Flip { at, mask } => {
             if let Some(byte) = file.get_mut(at) {
                 *byte ^= mask;
             }
         }
-        Injury::Cut { at } => file.truncate(at),
-        Injury::Grow { bytes, with } => file.resize(file.len() + bytes, with),
-        Injury::Fill { at, bytes, with } => {
+        Corruption::Cut { at } => file.truncate(at),
+        Corruption::Grow { bytes, with } => file.resize(file.len() + bytes, with),
+        Corruption::Fill { at, bytes, with } => {
             let end = at.saturating_add(bytes).min(file.len());
             file.get_mut(at..end).into_iter().flatten().for_each(|byte| *byte = with);
         }
-        Injury::Move { from, to, bytes } => {
+        Corruption::Move { from, to, bytes } => {
             let piece = piece(file, from, bytes).to_vec();
             overwrite(file, to, &piece);
         }
-        Injury::Splice { from, to, bytes } => overwrite(file, to, piece(other, from, bytes)),
+        Corruption::Splice { from, to, bytes } => overwrite(file, to, piece(other, from, bytes)),
     }
 }
 

@@ -33,14 +33,14 @@ const RARE: [Fault; 7] = [
 ];
 
 #[test]
-fn every_frequent_bug_turns_a_check_red() {
+fn frequent_bugs_are_detected() {
     let _alone = ONE_AT_A_TIME.lock();
     catch_all(|fault| !RARE.contains(&fault));
 }
 
 #[test]
 #[ignore = "run by `make negative`"]
-fn every_bug_turns_a_check_red() {
+fn all_bugs_are_detected() {
     let _alone = ONE_AT_A_TIME.lock();
     // The limit on the median applies only to the full set.
     let only = std::env::var("CAIRN_BUGS").ok();
@@ -57,7 +57,7 @@ fn every_bug_turns_a_check_red() {
 }
 
 #[test]
-fn without_a_bug_nothing_turns_red() {
+fn no_check_fails_without_a_bug() {
     let _alone = ONE_AT_A_TIME.lock();
     switch(None);
     let report = campaign(&Campaign { seeds: 0..300, steps: STEPS, go_on: false, threads: 2, cluster: false }, &|_| {});

@@ -205,18 +205,18 @@ fn orders(history: &History) -> Found<BTreeMap<Object, Vec<u64>>> {
 /// Adds the real-time edges. To avoid one edge per pair, it builds a chain of time nodes, with edges from acknowledged
 /// transactions into the chain and from the chain to starting transactions.
 fn connect_times(observed: &[Observed], edges: &mut Edges) {
-    let mut moments: Vec<(u64, bool, usize)> = Vec::new();
+    let mut times: Vec<(u64, bool, usize)> = Vec::new();
     for (place, one) in observed.iter().enumerate() {
-        moments.push((one.began, false, place));
+        times.push((one.began, false, place));
         if one.answered != UNANSWERED {
-            moments.push((one.answered, true, place));
+            times.push((one.answered, true, place));
         }
     }
     // A start does not follow an acknowledgement with the same time.
-    moments.sort_unstable();
+    times.sort_unstable();
     edges.push(Vec::new());
     let mut now = edges.len() - 1;
-    for (_, ends, place) in moments {
+    for (_, ends, place) in times {
         if ends {
             edges.push(Vec::new());
             let next = edges.len() - 1;
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn circles_of_writes_and_of_information_have_their_names() {
+    fn write_and_information_cycles_are_g0_and_g1c() {
         let writes = history(
             &[&[Append(1, 10), Append(2, 20)], &[Append(1, 11), Append(2, 21)]],
             &[(1, &[10, 11]), (2, &[21, 20])],
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_in_the_past_of_an_answered_commit_is_not_strict() {
+    fn stale_read_violates_strict_serializability() {
         let mut stale = history(&[&[Append(1, 10)], &[Read(1, vec![])]], &[(1, &[10])], &[]);
         (stale.observed[1].began, stale.observed[1].answered) = (3, 4);
         assert_eq!(name(&stale), "strict-G-single");

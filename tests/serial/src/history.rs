@@ -67,9 +67,9 @@ impl History {
     }
 
     /// Records the time at which a transaction was acknowledged.
-    pub fn answer(&mut self, number: u64, moment: u64) {
+    pub fn answer(&mut self, number: u64, time: u64) {
         if let Some(observed) = self.observed.iter_mut().rev().find(|observed| observed.number == number) {
-            observed.answered = moment;
+            observed.answered = time;
         }
     }
 

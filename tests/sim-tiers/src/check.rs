@@ -4,25 +4,25 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::client::{Client, Trouble};
-use crate::talk::Talk;
+use crate::client::{Client, ClientError};
 use crate::time::{MILLI, SECOND};
+use crate::txn::TxnContext;
 use crate::workload::{PLACES, Workload, has};
-use crate::world::{HOME, World, words};
+use crate::world::{COORDINATOR, World, words};
 
 /// Waits until rebalancing has finished, then runs all final checks.
-pub async fn all(world: Rc<World>) -> Result<(), Trouble> {
+pub async fn all(world: Rc<World>) -> Result<(), ClientError> {
     let mut home = world.session().await?;
     // An instance may have been expelled just now, so wait for rebalancing to start.
     world.time.sleep(2 * world.swarm.moves + SECOND).await;
     let mut said = Vec::new();
     loop {
         let shares = home.ask("select buckets, buckets_wanted, cluster from cairn_share").await?;
-        if is_at_rest(&shares) {
+        if is_balanced(&shares) {
             break;
         }
         if shares != said {
-            world.say(format_args!("current and target buckets: {}", words(&shares)));
+            world.trace(format_args!("current and target buckets: {}", words(&shares)));
             said = shares;
         }
         world.time.sleep(100 * MILLI).await;
@@ -36,38 +36,38 @@ pub async fn all(world: Rc<World>) -> Result<(), Trouble> {
     }
     let mut client = Some(home);
     for (workload, weight) in &world.swarm.workloads {
-        let talk = Talk { world: &world, who: 0, client: &mut client, but: "" };
-        if *weight > 0 && workload.check(talk).await.is_none() {
-            world.accuse("live", format!("{workload:?} cannot be checked"));
+        let txn = TxnContext { world: &world, who: 0, client: &mut client, allowed: "" };
+        if *weight > 0 && workload.check(txn).await.is_none() {
+            world.violate("live", format!("{workload:?} cannot be checked"));
         }
     }
     Ok(())
 }
 
 /// Traces the active sessions of these replica sets and their blockers.
-pub async fn say_who_waits(world: Rc<World>, clusters: Vec<String>) {
+pub async fn trace_busy_sessions(world: Rc<World>, clusters: Vec<String>) {
     let busy = "select pid, state, pg_blocking_pids(pid), query from pg_stat_activity where state <> 'idle' and pid <> pg_backend_pid()";
     for cluster in clusters {
         let Ok(mut client) = Client::connect(&world.net, &cluster).await else { continue };
         for session in client.ask(busy).await.unwrap_or_default() {
-            world.say(format_args!("at {cluster}: {}", words(&vec![session])));
+            world.trace(format_args!("at {cluster}: {}", words(&vec![session])));
         }
     }
 }
 
 /// Returns whether every replica set has its target number of buckets.
-fn is_at_rest(shares: &[Vec<Option<String>>]) -> bool {
+fn is_balanced(shares: &[Vec<Option<String>>]) -> bool {
     // A replica set without buckets is about to be removed.
     shares.iter().all(|share| share[0] == share[1] && share[0].as_deref() != Some("0"))
 }
 
 /// Returns the names of all replica sets that store a table, and the primary one.
-async fn clusters(home: &mut Client) -> Result<Vec<String>, Trouble> {
+async fn clusters(home: &mut Client) -> Result<Vec<String>, ClientError> {
     let rows = home.ask("select distinct unnest(clusters) from cairn_table order by 1").await?;
-    Ok(rows.into_iter().flatten().flatten().chain([HOME.to_owned()]).collect())
+    Ok(rows.into_iter().flatten().flatten().chain([COORDINATOR.to_owned()]).collect())
 }
 
-async fn nothing_is_prepared(world: &World, cluster: &str) -> Result<(), Trouble> {
+async fn nothing_is_prepared(world: &World, cluster: &str) -> Result<(), ClientError> {
     let mut client = Client::connect(&world.net, cluster).await?;
     let mut left = Vec::new();
     for _ in 0..100 {
@@ -77,20 +77,20 @@ async fn nothing_is_prepared(world: &World, cluster: &str) -> Result<(), Trouble
         }
         world.time.sleep(100 * MILLI).await;
     }
-    world.accuse("quiet", format!("prepared at {cluster}: {}", words(&left)));
+    world.violate("quiet", format!("prepared at {cluster}: {}", words(&left)));
     Ok(())
 }
 
 /// Checks that every row of a table exists exactly once and can be found by its key.
-pub async fn is_found(talk: &mut Talk<'_>, table: &str) -> Option<()> {
+pub async fn is_found(txn: &mut TxnContext<'_>, table: &str) -> Option<()> {
     let mut all: BTreeMap<String, usize> = BTreeMap::new();
-    for id in talk.ask(&format!("select id from {table}")).await?.into_iter().flatten().flatten() {
+    for id in txn.ask(&format!("select id from {table}")).await?.into_iter().flatten().flatten() {
         *all.entry(id).or_default() += 1;
     }
     for (id, count) in all {
-        let found = talk.ask(&format!("select id from {table} where id = {id}")).await?.len();
+        let found = txn.ask(&format!("select id from {table} where id = {id}")).await?.len();
         if (count, found) != (1, 1) {
-            talk.world.accuse(
+            txn.world.violate(
                 "place",
                 format!("row {id} of {table} occurs {count} times in a scan and {found} times in a key lookup"),
             );
@@ -100,10 +100,10 @@ pub async fn is_found(talk: &mut Talk<'_>, table: &str) -> Option<()> {
 }
 
 /// Applies [`is_found`] to those tables of a workload whose rows may be on several replica sets.
-pub async fn are_found(talk: &mut Talk<'_>, tables: &str) -> Option<()> {
-    let travels = has(talk.world, Workload::Travel) || has(talk.world, Workload::Migrate);
+pub async fn are_found(txn: &mut TxnContext<'_>, tables: &str) -> Option<()> {
+    let travels = has(txn.world, Workload::Travel) || has(txn.world, Workload::Migrate);
     for (place, _) in PLACES.iter().filter(|(place, _)| travels || *place == "hot") {
-        is_found(talk, &format!("{tables}_{place}")).await?;
+        is_found(txn, &format!("{tables}_{place}")).await?;
     }
     Some(())
 }

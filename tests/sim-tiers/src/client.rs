@@ -15,7 +15,7 @@ pub type Rows = Vec<Vec<Option<String>>>;
 
 /// The reason why a command failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Trouble {
+pub enum ClientError {
     /// The connection was lost.
     Lost,
     /// The server returned an error.
@@ -27,7 +27,7 @@ pub enum Trouble {
     },
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lost => f.write_str("connection lost"),
@@ -36,7 +36,7 @@ impl fmt::Display for Trouble {
     }
 }
 
-impl Trouble {
+impl ClientError {
     /// Returns the SQLSTATE, or an empty string if the connection was lost.
     pub fn state(&self) -> &str {
         match self {
@@ -59,13 +59,13 @@ pub struct Client {
 
 impl Client {
     /// Connects to the default database of a replica set.
-    pub async fn connect(net: &Net, name: &str) -> Result<Self, Trouble> {
+    pub async fn connect(net: &Net, name: &str) -> Result<Self, ClientError> {
         Self::connect_to(net, name, OWNER).await
     }
 
     /// Connects to the given database of a replica set.
-    pub async fn connect_to(net: &Net, name: &str, database: &str) -> Result<Self, Trouble> {
-        let pipe = net.connect(name).await.map_err(|_| Trouble::Lost)?;
+    pub async fn connect_to(net: &Net, name: &str, database: &str) -> Result<Self, ClientError> {
+        let pipe = net.connect(name).await.map_err(|_| ClientError::Lost)?;
         let mut client = Self { pipe: BufReader::new(pipe), prepared: BTreeMap::new(), names: Count::default() };
         let mut packet = vec![0; 4];
         packet.extend_from_slice(&(3u32 << 16).to_be_bytes());
@@ -73,27 +73,27 @@ impl Client {
         packet.push(0);
         let length = packet.len() as u32;
         packet[..4].copy_from_slice(&length.to_be_bytes());
-        client.say(&packet).await?;
+        client.send(&packet).await?;
         client.answer().await?;
         Ok(client)
     }
 
     /// Runs one or more statements with the simple protocol.
-    pub async fn ask(&mut self, command: &str) -> Result<Rows, Trouble> {
+    pub async fn ask(&mut self, command: &str) -> Result<Rows, ClientError> {
         let mut packet = Vec::new();
         message(&mut packet, b'Q', |out| text(out, command));
-        self.say(&packet).await?;
+        self.send(&packet).await?;
         self.answer().await
     }
 
     /// Runs one statement with the extended protocol.
-    pub async fn ask_in_parts(&mut self, statement: &str) -> Result<Rows, Trouble> {
+    pub async fn ask_extended(&mut self, statement: &str) -> Result<Rows, ClientError> {
         self.execute("", Some(statement)).await
     }
 
     /// Runs a named prepared statement, as drivers do. It is prepared on first use, and again after its result type
     /// changes.
-    pub async fn ask_by_name(&mut self, statement: &str) -> Result<Rows, Trouble> {
+    pub async fn ask_prepared(&mut self, statement: &str) -> Result<Rows, ClientError> {
         let Some(name) = self.prepared.get(statement).cloned() else {
             let name = format!("s{}", self.names.next());
             let rows = self.execute(&name, Some(statement)).await?;
@@ -101,14 +101,14 @@ impl Client {
             return Ok(rows);
         };
         let answer = self.execute(&name, None).await;
-        if matches!(&answer, Err(Trouble::Refused { message, .. }) if message == OUTDATED) {
+        if matches!(&answer, Err(ClientError::Refused { message, .. }) if message == OUTDATED) {
             self.prepared.remove(statement);
         }
         answer
     }
 
     /// Runs the statement of this name, which is prepared first if its text is given.
-    async fn execute(&mut self, name: &str, statement: Option<&str>) -> Result<Rows, Trouble> {
+    async fn execute(&mut self, name: &str, statement: Option<&str>) -> Result<Rows, ClientError> {
         let mut packet = Vec::new();
         // No parameters, no formats and no limit.
         if let Some(statement) = statement {
@@ -119,22 +119,22 @@ impl Client {
         message(&mut packet, b'B', |out| out.extend([&[0], name.as_bytes(), &[0; 7]].concat()));
         message(&mut packet, b'E', |out| out.extend([0; 5]));
         message(&mut packet, b'S', |_| ());
-        self.say(&packet).await?;
+        self.send(&packet).await?;
         self.answer().await
     }
 
-    async fn say(&mut self, packet: &[u8]) -> Result<(), Trouble> {
-        self.pipe.write_all(packet).await.map_err(|_| Trouble::Lost)
+    async fn send(&mut self, packet: &[u8]) -> Result<(), ClientError> {
+        self.pipe.write_all(packet).await.map_err(|_| ClientError::Lost)
     }
 
     /// Reads messages up to ReadyForQuery.
-    async fn answer(&mut self) -> Result<Rows, Trouble> {
+    async fn answer(&mut self) -> Result<Rows, ClientError> {
         let (mut rows, mut refused) = (Rows::new(), None);
         loop {
-            let kind = self.pipe.read_u8().await.map_err(|_| Trouble::Lost)?;
-            let length = self.pipe.read_u32().await.map_err(|_| Trouble::Lost)?;
+            let kind = self.pipe.read_u8().await.map_err(|_| ClientError::Lost)?;
+            let length = self.pipe.read_u32().await.map_err(|_| ClientError::Lost)?;
             let mut body = vec![0; length as usize - 4];
-            self.pipe.read_exact(&mut body).await.map_err(|_| Trouble::Lost)?;
+            self.pipe.read_exact(&mut body).await.map_err(|_| ClientError::Lost)?;
             match kind {
                 b'D' => rows.push(row(&body)),
                 b'd' => rows.push(copied(&String::from_utf8_lossy(&body))),
@@ -164,11 +164,11 @@ fn copied(line: &str) -> Vec<Option<String>> {
     line.trim_end_matches('\n').split('\t').map(|value| Some(value.to_owned())).collect()
 }
 
-fn refusal(body: &[u8]) -> Trouble {
+fn refusal(body: &[u8]) -> ClientError {
     let field = |wanted: u8| {
         let mut fields = body.split(|byte| *byte == 0);
         let found = fields.find_map(|field| field.split_first().filter(|(code, _)| **code == wanted));
         found.map_or_else(String::new, |(_, value)| String::from_utf8_lossy(value).into_owned())
     };
-    Trouble::Refused { state: field(b'C'), message: field(b'M') }
+    ClientError::Refused { state: field(b'C'), message: field(b'M') }
 }

@@ -33,7 +33,7 @@ pub mod node;
 pub mod pipe;
 pub mod run;
 pub mod swarm;
-pub mod talk;
 pub mod time;
+pub mod txn;
 pub mod workload;
 pub mod world;

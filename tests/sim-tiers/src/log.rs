@@ -28,9 +28,9 @@ impl Disk {
     }
 
     /// Simulates a crash. Keeps a random prefix of the unwritten records, or none if the log was stalled.
-    fn cut(&self, stands: bool, rng: &mut SimRng) {
+    fn cut(&self, stalled: bool, rng: &mut SimRng) {
         let (mut records, written) = (self.records.borrow_mut(), self.written.get());
-        let left = if stands { written } else { rng.between(written as u64, records.len() as u64) as usize };
+        let left = if stalled { written } else { rng.between(written as u64, records.len() as u64) as usize };
         records.truncate(left);
         self.written.set(left);
     }
@@ -43,24 +43,24 @@ pub struct Log {
     kicked: Rc<Notify>,
     ended: Rc<Cell<bool>>,
     /// Nothing is written before this time. 0 if the log is not stalled.
-    stands_until: Rc<Cell<u64>>,
+    stalled_until: Rc<Cell<u64>>,
 }
 
 impl Log {
     /// Opens the log that the previous process left.
     pub fn open(disk: Rc<Disk>) -> Self {
-        Self { disk, kicked: Rc::default(), ended: Rc::default(), stands_until: Rc::default() }
+        Self { disk, kicked: Rc::default(), ended: Rc::default(), stalled_until: Rc::default() }
     }
 
     /// Accepts records but writes none until `time`, like a leader that has lost its quorum.
-    pub fn stand_until(&self, time: u64) {
-        self.stands_until.set(time);
+    pub fn stall_until(&self, time: u64) {
+        self.stalled_until.set(time);
     }
 
     /// Simulates a crash of the process.
     pub fn end(&self, rng: &mut SimRng) {
         self.ended.set(true);
-        self.disk.cut(self.stands_until.get() > 0, rng);
+        self.disk.cut(self.stalled_until.get() > 0, rng);
     }
 
     /// Writes the pending records in groups and reports them durable to the shard.
@@ -72,10 +72,10 @@ impl Log {
                 continue;
             }
             time.sleep(delay.draw(&mut rng)).await;
-            while time.now() < self.stands_until.get() {
-                time.until(self.stands_until.get()).await;
+            while time.now() < self.stalled_until.get() {
+                time.until(self.stalled_until.get()).await;
             }
-            self.stands_until.set(0);
+            self.stalled_until.set(0);
             self.disk.written.set(upto);
             core.with_shard(|shard| shard.durable(LogIndex(upto as u64)));
         }

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use crate::pipe::{Delay, HoldUp, Link, NextHoldUp, Pipe, pipe};
 use crate::time::Time;
-use crate::world::HOME;
+use crate::world::COORDINATOR;
 
 /// The incoming connections of a process.
 pub type Arrivals = mpsc::UnboundedReceiver<Pipe>;
@@ -21,7 +21,7 @@ pub struct Net {
     delay: Delay,
     rng: RefCell<SimRng>,
     /// The listeners, by replica set name.
-    doors: RefCell<BTreeMap<String, mpsc::UnboundedSender<Pipe>>>,
+    listeners: RefCell<BTreeMap<String, mpsc::UnboundedSender<Pipe>>>,
     links: RefCell<Vec<Weak<Link>>>,
     hold_up: NextHoldUp,
 }
@@ -29,14 +29,14 @@ pub struct Net {
 impl Net {
     /// Creates a network without listeners.
     pub fn new(time: Time, delay: Delay, rng: SimRng) -> Rc<Self> {
-        let (doors, links, hold_up) = Default::default();
-        Rc::new(Self { time, delay, rng: RefCell::new(rng), doors, links, hold_up })
+        let (listeners, links, hold_up) = Default::default();
+        Rc::new(Self { time, delay, rng: RefCell::new(rng), listeners, links, hold_up })
     }
 
     /// Registers a listener.
     pub fn listen(&self, name: &str) -> Arrivals {
-        let (door, arrivals) = mpsc::unbounded_channel();
-        self.doors.borrow_mut().insert(name.to_owned(), door);
+        let (listener, arrivals) = mpsc::unbounded_channel();
+        self.listeners.borrow_mut().insert(name.to_owned(), listener);
         arrivals
     }
 
@@ -45,11 +45,11 @@ impl Net {
         let delay = self.delay.draw(&mut self.rng.borrow_mut());
         self.time.sleep(delay).await;
         let rng = self.rng.borrow_mut().split();
-        let hold_up = if name == HOME { NextHoldUp::default() } else { self.hold_up.clone() };
+        let hold_up = if name == COORDINATOR { NextHoldUp::default() } else { self.hold_up.clone() };
         let (own, other) = pipe(&self.time, self.delay, rng, hold_up);
         let link = Rc::downgrade(own.link());
-        let door = self.doors.borrow().get(name).cloned();
-        match door.map(|door| door.send(other)) {
+        let listener = self.listeners.borrow().get(name).cloned();
+        match listener.map(|listener| listener.send(other)) {
             Some(Ok(())) => {
                 self.links.borrow_mut().push(link);
                 Ok(own)

@@ -24,7 +24,7 @@ use crate::log::{Disk, Log};
 use crate::net::{Arrivals, Net};
 use crate::pipe::Delay;
 use crate::time::{MILLI, Time};
-use crate::world::HOME;
+use crate::world::COORDINATOR;
 
 /// Interval of timeout checks and garbage collection.
 const TICK: u64 = 100 * MILLI;
@@ -51,7 +51,7 @@ pub struct Setting {
 }
 
 /// The environment that all processes share.
-pub struct Ground {
+pub struct Environment {
     /// Maximum clock skew, in nanoseconds.
     pub skew: u64,
     /// The simulated clock.
@@ -69,11 +69,11 @@ pub struct Node {
     /// Its name, which is also its address.
     pub name: String,
     disk: Rc<Disk>,
-    life: Option<Life>,
+    process: Option<Process>,
 }
 
 /// A running process.
-struct Life {
+struct Process {
     tasks: LocalSet,
     awake: Arc<Awake>,
     core: Rc<Core>,
@@ -112,12 +112,12 @@ impl Awake {
 impl Node {
     /// Creates a replica set with an empty log, without starting it.
     pub fn new(name: &str) -> Self {
-        Self { name: name.to_owned(), disk: Rc::default(), life: None }
+        Self { name: name.to_owned(), disk: Rc::default(), process: None }
     }
 
     /// Returns the process's core, or `None` while it is down.
     pub fn core(&self) -> Option<&Rc<Core>> {
-        self.life.as_ref().map(|life| &life.core)
+        self.process.as_ref().map(|process| &process.core)
     }
 
     /// Returns the number of records in its log.
@@ -127,41 +127,41 @@ impl Node {
 
     /// Returns whether it has runnable tasks.
     pub fn is_awake(&self) -> bool {
-        self.life.as_ref().is_some_and(|life| life.awake.is_on())
+        self.process.as_ref().is_some_and(|process| process.awake.is_on())
     }
 
     /// Polls its runnable tasks once.
     pub fn run(&self) {
-        if let Some(life) = &self.life {
-            life.awake.run(&life.tasks);
+        if let Some(process) = &self.process {
+            process.awake.run(&process.tasks);
         }
     }
 
     /// Spawns a task in the process, if that is running.
     pub fn spawn(&self, work: impl Future<Output = ()> + 'static) {
-        if let Some(life) = &self.life {
-            life.tasks.spawn_local(work);
+        if let Some(process) = &self.process {
+            process.tasks.spawn_local(work);
         }
     }
 
     /// Stalls its log until `time` or until the process crashes.
     pub fn stall_until(&self, time: u64) {
-        if let Some(life) = &self.life {
-            life.log.stand_until(time);
+        if let Some(process) = &self.process {
+            process.log.stall_until(time);
         }
     }
 
     /// Crashes the process.
     pub fn die(&mut self, rng: &mut SimRng) {
-        if let Some(life) = self.life.take() {
-            life.log.end(rng);
+        if let Some(process) = self.process.take() {
+            process.log.end(rng);
         }
     }
 
     /// Starts the process as the server does, recovering from the log. Returns the message of a startup error.
-    pub fn start(&mut self, ground: &Rc<Ground>, setting: &Setting, rng: &mut SimRng) -> Result<(), String> {
+    pub fn start(&mut self, environment: &Rc<Environment>, setting: &Setting, rng: &mut SimRng) -> Result<(), String> {
         // Each start may be on another machine, so the wall clock can also go back.
-        let clock = ground.time.clock(rng.choose(&[0, ground.skew / 2, ground.skew]));
+        let clock = environment.time.clock(rng.choose(&[0, environment.skew / 2, environment.skew]));
         let engine: Arc<dyn Engine> = Arc::new(
             Memtx::open(MemtxConfig { memory_bytes_max: None }, None, &|_, _| {}).map_err(|error| error.to_string())?,
         );
@@ -199,21 +199,26 @@ impl Node {
             started_at: to_postgres_micros(clock.wall_micros()),
         };
         let kicked = Rc::new(Notify::new());
-        let services = Rc::new(Port { ground: ground.clone(), kicked: kicked.clone() });
+        let services = Rc::new(SimServices { environment: environment.clone(), kicked: kicked.clone() });
         let tasks = LocalSet::new();
         let entered = tasks.enter();
-        let core = Core::open(config, shard, ground.analytics.clone(), clock, services, seed(rng))
+        let core = Core::open(config, shard, environment.analytics.clone(), clock, services, seed(rng))
             .map_err(|error| error.to_string())?;
-        tokio::task::spawn_local(log.clone().drive(core.clone(), ground.time.clone(), ground.writes, split(rng)));
-        tokio::task::spawn_local(keep(core.clone(), engine, ground.time.clone(), kicked));
-        let arrivals = ground.net.listen(&self.name);
+        tokio::task::spawn_local(log.clone().drive(
+            core.clone(),
+            environment.time.clone(),
+            environment.writes,
+            split(rng),
+        ));
+        tokio::task::spawn_local(keep(core.clone(), engine, environment.time.clone(), kicked));
+        let arrivals = environment.net.listen(&self.name);
         let cancels = Cancels::seeded(SESSIONS, seed(rng));
-        tokio::task::spawn_local(receive(core.clone(), arrivals, cancels, self.name != HOME));
+        tokio::task::spawn_local(receive(core.clone(), arrivals, cancels, self.name != COORDINATOR));
         if core.has_far_tiers() {
-            look_after(&core, &ground.time, setting);
+            spawn_maintenance(&core, &environment.time, setting);
         }
         drop(entered);
-        self.life = Some(Life { tasks, awake: Awake::new(), core, log });
+        self.process = Some(Process { tasks, awake: Awake::new(), core, log });
         Ok(())
     }
 }
@@ -266,7 +271,7 @@ async fn receive(core: Rc<Core>, mut arrivals: Arrivals, cancels: Cancels, keeps
 }
 
 /// Spawns the tasks that resolve in-doubt transactions and rebalance rows, as the server does.
-fn look_after(core: &Rc<Core>, time: &Time, setting: &Setting) {
+fn spawn_maintenance(core: &Rc<Core>, time: &Time, setting: &Setting) {
     let (settles, moves) = (setting.settles, setting.moves);
     let (own, own_time) = (core.clone(), time.clone());
     tokio::task::spawn_local(async move {
@@ -279,7 +284,7 @@ fn look_after(core: &Rc<Core>, time: &Time, setting: &Setting) {
     let (own, own_time) = (core.clone(), time.clone());
     tokio::task::spawn_local(async move {
         while !own.has_failed() {
-            // Failures are retried in the next round. `Core::notes_on_tiers` reports them.
+            // Failures are retried in the next round. `cairn status` reports them.
             let _ = own.balance_tiers().await;
             own_time.sleep(moves).await;
         }
@@ -287,12 +292,12 @@ fn look_after(core: &Rc<Core>, time: &Time, setting: &Setting) {
 }
 
 /// The simulated implementation of the services that sessions need.
-struct Port {
-    ground: Rc<Ground>,
+struct SimServices {
+    environment: Rc<Environment>,
     kicked: Rc<Notify>,
 }
 
-impl Services for Port {
+impl Services for SimServices {
     fn kick(&self) {
         self.kicked.notify_one();
     }
@@ -315,7 +320,7 @@ impl Services for Port {
     }
 
     fn reach(&self, cluster: &str, _: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>> {
-        let (net, cluster) = (self.ground.net.clone(), cluster.to_owned());
+        let (net, cluster) = (self.environment.net.clone(), cluster.to_owned());
         Box::pin(async move { Ok(Box::new(net.connect(&cluster).await?) as Box<dyn Line>) })
     }
 
@@ -324,7 +329,7 @@ impl Services for Port {
     }
 
     fn pause(&self, time: Duration) -> LocalFuture<()> {
-        Box::pin(self.ground.time.sleep(time.as_nanos() as u64))
+        Box::pin(self.environment.time.sleep(time.as_nanos() as u64))
     }
 }
 

@@ -52,7 +52,7 @@ pub type NextHoldUp = Rc<Cell<Option<HoldUp>>>;
 
 /// One direction of a connection.
 #[derive(Default)]
-struct Way {
+struct Direction {
     /// Data in flight, with arrival times.
     sent: VecDeque<(u64, Vec<u8>)>,
     /// The time at which the reader sees the end of the stream.
@@ -61,7 +61,7 @@ struct Way {
     reader: Option<Waker>,
 }
 
-impl Way {
+impl Direction {
     fn wake(&mut self) {
         if let Some(reader) = self.reader.take() {
             reader.wake();
@@ -74,7 +74,7 @@ pub struct Link {
     time: Time,
     delay: Delay,
     rng: RefCell<SimRng>,
-    ways: [RefCell<Way>; 2],
+    ways: [RefCell<Direction>; 2],
     broken: Cell<bool>,
 }
 
@@ -85,7 +85,7 @@ impl Link {
         self.ways.iter().for_each(|way| way.borrow_mut().wake());
     }
 
-    fn arrival(&self, way: &Way) -> u64 {
+    fn arrival(&self, way: &Direction) -> u64 {
         (self.time.now() + self.delay.draw(&mut self.rng.borrow_mut())).max(way.last)
     }
 }

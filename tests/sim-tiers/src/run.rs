@@ -17,30 +17,30 @@ use tokio::task::LocalSet;
 use crate::check;
 use crate::client::Client;
 use crate::net::Net;
-use crate::node::{Awake, Ground, Node, OWNER, Setting};
+use crate::node::{Awake, Environment, Node, OWNER, Setting};
 use crate::pipe::HoldUp;
-use crate::swarm::{Swarm, Trouble};
-use crate::talk::Talk;
+use crate::swarm::{FaultKind, Swarm};
 use crate::time::{MILLI, SECOND, Time};
+use crate::txn::TxnContext;
 use crate::workload;
-use crate::world::{HOME, World};
+use crate::world::{COORDINATOR, World};
 
 /// Clients stop after this many commits.
-const COMMITS: u64 = 60;
+const COMMITS_MAX: u64 = 60;
 /// Clients stop after this many faults. If faults come faster than responses, more of them show nothing new.
-const TROUBLES: u64 = 30;
+const FAULTS_MAX: u64 = 30;
 /// Clients stop after this simulated time.
-const TIME: u64 = 20 * SECOND;
+const RUN_TIME_MAX: u64 = 20 * SECOND;
 /// Time limit for the cluster to converge after the faults stop. Draining two replica sets one row at a time over a
 /// slow network takes 150 s.
-const REST: u64 = 600 * SECOND;
+const CONVERGENCE_TIMEOUT: u64 = 600 * SECOND;
 /// Maximum delay of a request.
-const HELD: u64 = 2 * SECOND;
+const REQUEST_DELAY_MAX: u64 = 2 * SECOND;
 /// Maximum duration of a log stall.
-const STALL: u64 = 3 * SECOND;
+const STALL_MAX: u64 = 3 * SECOND;
 /// Texts that select the request to delay. The empty one matches any request. The others select requests with durable
 /// effects, which are too rare to be hit by chance.
-const HELD_WORDS: [&str; 6] = ["", "TABLE", "PREPARE", "COMMIT", "COMMIT\0", SYNC];
+const DELAYED_REQUESTS: [&str; 6] = ["", "TABLE", "PREPARE", "COMMIT", "COMMIT\0", SYNC];
 /// The Sync message, which commits an autocommit statement.
 const SYNC: &str = "S\0\0\0\x04";
 
@@ -155,7 +155,7 @@ fn idle_runtime() -> Runtime {
 pub struct Run {
     /// The state shared with the clients.
     pub world: Rc<World>,
-    ground: Rc<Ground>,
+    environment: Rc<Environment>,
     nodes: Vec<Node>,
     /// The client tasks.
     tasks: LocalSet,
@@ -169,8 +169,13 @@ impl Run {
     fn new(swarm: Swarm, mut rng: SimRng, print: bool, analytics: Arc<Analytics>) -> Self {
         let time = Time::default();
         let net = Net::new(time.clone(), swarm.messages, rng.split());
-        let ground =
-            Rc::new(Ground { time: time.clone(), net: net.clone(), analytics, writes: swarm.writes, skew: swarm.skew });
+        let environment = Rc::new(Environment {
+            time: time.clone(),
+            net: net.clone(),
+            analytics,
+            writes: swarm.writes,
+            skew: swarm.skew,
+        });
         let tiers =
             vec![FarTier { clusters: vec![("cold".into(), 1)], ..FarTier::named("cold") }, FarTier::named("hot")];
         let setting = Setting {
@@ -182,12 +187,12 @@ impl Run {
             moves: swarm.moves,
         };
         let world = World::new(swarm, time, net, print);
-        let nodes = vec![Node::new(HOME), Node::new("cold")];
-        Self { world, ground, nodes, tasks: LocalSet::new(), awake: Awake::new(), setting, rng, instances: 0 }
+        let nodes = vec![Node::new(COORDINATOR), Node::new("cold")];
+        Self { world, environment, nodes, tasks: LocalSet::new(), awake: Awake::new(), setting, rng, instances: 0 }
     }
 
     fn play(&mut self) {
-        self.world.say(format_args!("{:?}", self.world.swarm));
+        self.world.trace(format_args!("{:?}", self.world.swarm));
         self.prepare();
         let clients = Rc::new(Cell::new(self.world.swarm.clients + 1));
         for who in 0..=self.world.swarm.clients {
@@ -197,9 +202,10 @@ impl Run {
                 clients.set(clients.get() - 1);
             });
         }
-        let end = self.world.time.now() + TIME;
-        let goes_on = |world: &World| world.commits.get() < COMMITS && world.time.now() < end && !world.is_over.get();
-        for number in 0..TROUBLES {
+        let end = self.world.time.now() + RUN_TIME_MAX;
+        let goes_on =
+            |world: &World| world.commits.get() < COMMITS_MAX && world.time.now() < end && !world.is_over.get();
+        for number in 0..FAULTS_MAX {
             if number > 0 && !goes_on(&self.world) {
                 break;
             }
@@ -210,19 +216,19 @@ impl Run {
             // The first event is always a join, so that every run rebalances rows.
             if number == 0 { self.join() } else { self.trouble() }
         }
-        self.world.say(format_args!("faults stop"));
+        self.world.trace(format_args!("faults stop"));
         self.world.is_over.set(true);
         self.world.net.hold_up(None);
-        let all_arrived = self.world.time.now() + HELD;
+        let all_arrived = self.world.time.now() + REQUEST_DELAY_MAX;
         for place in 0..self.nodes.len() {
             self.start(place);
         }
         if !self.run_until(|| clients.get() == 0) {
             let clusters = self.nodes.iter().map(|node| node.name.clone()).collect();
-            self.wait_for(check::say_who_waits(self.world.clone(), clusters));
-            return self.world.accuse("live", "the clients did not finish");
+            self.wait_for(check::trace_busy_sessions(self.world.clone(), clusters));
+            return self.world.violate("live", "the clients did not finish");
         }
-        if self.world.swarm.troubles.iter().any(|(trouble, weight)| *trouble == Trouble::HoldUp && *weight > 0) {
+        if self.world.swarm.faults.iter().any(|(trouble, weight)| *trouble == FaultKind::HoldUp && *weight > 0) {
             let world = self.world.clone();
             self.run_until(|| world.time.now() >= all_arrived);
         }
@@ -239,23 +245,23 @@ impl Run {
         for _ in 0..self.world.swarm.clusters {
             self.join();
             self.run_for(200 * MILLI);
-            self.tend();
+            self.sync_processes();
         }
         let world = self.world.clone();
         let ready = self.wait_for(async move {
             if world.swarm.database != OWNER {
                 let make = format!("create database {}", world.swarm.database);
-                Client::connect(&world.net, HOME).await.ok()?.ask(&make).await.ok()?;
+                Client::connect(&world.net, COORDINATOR).await.ok()?.ask(&make).await.ok()?;
             }
             let mut client = world.session().await.ok();
-            world.say(format_args!("connected: {}", client.is_some()));
+            world.trace(format_args!("connected: {}", client.is_some()));
             for (workload, _) in world.swarm.workloads.iter().filter(|(_, weight)| *weight > 0) {
-                workload.prepare(Talk { world: &world, who: 0, client: &mut client, but: "" }).await?;
+                workload.prepare(TxnContext { world: &world, who: 0, client: &mut client, allowed: "" }).await?;
             }
             Some(())
         });
         if ready.flatten().is_none() {
-            self.world.accuse("start", "could not create the tables");
+            self.world.violate("start", "could not create the tables");
         }
     }
 
@@ -263,8 +269,8 @@ impl Run {
     fn rest(&mut self) {
         match self.wait_for(check::all(self.world.clone())) {
             Some(Ok(())) => {}
-            Some(Err(trouble)) => self.world.accuse("live", format!("the final checks failed to run: {trouble}")),
-            None => self.world.accuse("live", "the cluster did not converge"),
+            Some(Err(trouble)) => self.world.violate("live", format!("the final checks failed to run: {trouble}")),
+            None => self.world.violate("live", "the cluster did not converge"),
         }
     }
 
@@ -286,13 +292,13 @@ impl Run {
     }
 
     /// Runs the simulation until the condition holds. Returns `false` on timeout.
-    fn run_until(&mut self, is_so: impl Fn() -> bool) -> bool {
-        let end = self.world.time.now() + REST;
-        while !is_so() && self.world.time.now() < end {
+    fn run_until(&mut self, condition: impl Fn() -> bool) -> bool {
+        let end = self.world.time.now() + CONVERGENCE_TIMEOUT;
+        while !condition() && self.world.time.now() < end {
             self.run_for(10 * MILLI);
-            self.tend();
+            self.sync_processes();
         }
-        is_so()
+        condition()
     }
 
     /// Runs the simulation for `nanos` of simulated time.
@@ -325,18 +331,18 @@ impl Run {
         if node.core().is_some() {
             return;
         }
-        self.world.say(format_args!("{} starts", node.name));
+        self.world.trace(format_args!("{} starts", node.name));
         let tier = node.name.split('/').next().unwrap_or_default().to_owned();
         let other = Setting { tier, ..Setting::default() };
         let setting = if place == 0 { &self.setting } else { &other };
-        if let Err(reason) = node.start(&self.ground, setting, &mut self.rng) {
-            self.world.accuse("start", format!("{} does not start: {reason}", node.name));
+        if let Err(reason) = node.start(&self.environment, setting, &mut self.rng) {
+            self.world.violate("start", format!("{} does not start: {reason}", node.name));
         }
     }
 
     fn die(&mut self, place: usize) {
         let node = &mut self.nodes[place];
-        self.world.say(format_args!("{} dies", node.name));
+        self.world.trace(format_args!("{} dies", node.name));
         node.die(&mut self.rng);
         let absence = self.world.swarm.absence.draw(&mut self.rng);
         self.run_for(absence);
@@ -346,7 +352,7 @@ impl Run {
     /// Stalls a random log and usually crashes its process afterwards. Other replica sets may by then have seen writes
     /// that the crash loses.
     fn stall_one(&mut self) {
-        let (place, time) = (self.rng.place(self.nodes.len()), self.rng.between(MILLI, STALL));
+        let (place, time) = (self.rng.place(self.nodes.len()), self.rng.between(MILLI, STALL_MAX));
         self.stall(&self.nodes[place].name, time);
         if self.rng.percent(70) {
             self.run_for(time - 1);
@@ -356,7 +362,7 @@ impl Run {
 
     /// Stalls a replica set's log for `time` nanoseconds.
     pub fn stall(&self, cluster: &str, time: u64) {
-        self.world.say(format_args!("the log of {cluster} stalls for {} ms", time / MILLI));
+        self.world.trace(format_args!("the log of {cluster} stalls for {} ms", time / MILLI));
         self.nodes[self.place_of(cluster)].stall_until(self.world.time.now() + time);
     }
 
@@ -371,24 +377,27 @@ impl Run {
 
     /// Injects a random fault or membership change.
     fn trouble(&mut self) {
-        self.tend();
-        let troubles = self.world.swarm.troubles.clone();
-        let Some(place) = self.rng.weighted(troubles.iter().map(|(_, weight)| *weight)) else { return };
-        match troubles[place].0 {
-            Trouble::HomeDies => self.die(0),
-            Trouble::OtherDies => {
+        self.sync_processes();
+        let faults = self.world.swarm.faults.clone();
+        let Some(place) = self.rng.weighted(faults.iter().map(|(_, weight)| *weight)) else { return };
+        match faults[place].0 {
+            FaultKind::CoordinatorCrash => self.die(0),
+            FaultKind::ParticipantCrash => {
                 let place = self.rng.between(1, self.nodes.len() as u64 - 1) as usize;
                 self.die(place);
             }
-            Trouble::Stall => self.stall_one(),
-            Trouble::Cut => self.world.net.cut_one(),
-            Trouble::HoldUp => {
-                let next = HoldUp { words: self.rng.choose(&HELD_WORDS), time: self.rng.between(MILLI, HELD) };
-                self.world.say(format_args!("{next:?}"));
+            FaultKind::Stall => self.stall_one(),
+            FaultKind::Cut => self.world.net.cut_one(),
+            FaultKind::HoldUp => {
+                let next = HoldUp {
+                    words: self.rng.choose(&DELAYED_REQUESTS),
+                    time: self.rng.between(MILLI, REQUEST_DELAY_MAX),
+                };
+                self.world.trace(format_args!("{next:?}"));
                 self.world.net.hold_up(Some(next));
             }
-            Trouble::Join => self.join(),
-            Trouble::Leave => self.leave(),
+            FaultKind::Join => self.join(),
+            FaultKind::Leave => self.leave(),
         }
     }
 
@@ -403,7 +412,7 @@ impl Run {
         self.nodes[0].spawn(async move {
             if let Ok(place) = core.place_instance("hot", 1, Applicant { address: &address, failure_domain: &[] }).await
             {
-                world.say(format_args!("{address} is {}", place.set));
+                world.trace(format_args!("{address} is {}", place.set));
             }
         });
     }
@@ -426,12 +435,12 @@ impl Run {
         let world = self.world.clone();
         self.nodes[0].spawn(async move {
             let released = core.release_instance(&name).await;
-            world.say(format_args!("{name} is expelled: {:?}", released.map_err(|error| error.to_string())));
+            world.trace(format_args!("{name} is expelled: {:?}", released.map_err(|error| error.to_string())));
         });
     }
 
     /// Starts processes for the replica sets that the coordinator has formed, and stops those that it has removed.
-    fn tend(&mut self) {
+    fn sync_processes(&mut self) {
         let Some(core) = self.nodes[0].core().cloned() else { return };
         let sets: Vec<String> = core.replica_sets().iter().map(|set| set.name()).collect();
         for name in &sets {
@@ -442,7 +451,7 @@ impl Run {
         }
         while let Some(place) = self.nodes.iter().skip(2).position(|node| !sets.contains(&node.name)) {
             let mut gone = self.nodes.remove(place + 2);
-            self.world.say(format_args!("{} ends", gone.name));
+            self.world.trace(format_args!("{} ends", gone.name));
             gone.die(&mut self.rng);
         }
     }

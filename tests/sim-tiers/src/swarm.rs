@@ -19,7 +19,7 @@ pub struct Swarm {
     /// The database that holds the tables.
     pub database: &'static str,
     /// The protocol that clients use.
-    pub speech: Speech,
+    pub protocol: QueryProtocol,
     /// Whether the account tables have a primary key.
     pub has_keys: bool,
     /// Whether the foreign key of `child` is deferred.
@@ -35,7 +35,7 @@ pub struct Swarm {
     /// The time between two faults.
     pub calm: Delay,
     /// The faults and their weights.
-    pub troubles: Vec<(Trouble, u64)>,
+    pub faults: Vec<(FaultKind, u64)>,
     /// The downtime of a crashed replica set.
     pub absence: Delay,
     /// Initial number of replica sets in the sharded tier.
@@ -52,7 +52,7 @@ pub struct Swarm {
 
 /// How clients send a statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Speech {
+pub enum QueryProtocol {
     /// As a simple query.
     Simple,
     /// With the extended protocol and the unnamed statement.
@@ -63,11 +63,11 @@ pub enum Speech {
 
 /// A fault or membership change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Trouble {
+pub enum FaultKind {
     /// The coordinator crashes and restarts.
-    HomeDies,
+    CoordinatorCrash,
     /// Another replica set crashes and restarts.
-    OtherDies,
+    ParticipantCrash,
     /// A replica set's log stalls, and its process may then crash.
     Stall,
     /// A connection breaks.
@@ -108,7 +108,13 @@ impl Swarm {
             clients: rng.between(1, 6),
             workloads,
             database: rng.choose(&[OWNER, OWNER, OWNER, "second"]),
-            speech: rng.choose(&[Speech::Simple, Speech::Simple, Speech::Simple, Speech::Unnamed, Speech::Named]),
+            protocol: rng.choose(&[
+                QueryProtocol::Simple,
+                QueryProtocol::Simple,
+                QueryProtocol::Simple,
+                QueryProtocol::Unnamed,
+                QueryProtocol::Named,
+            ]),
             has_keys: rng.percent(70),
             defers: rng.percent(30),
             pause: rng.choose(&[0, MILLI, 20 * MILLI]),
@@ -129,14 +135,14 @@ impl Swarm {
                 delay(10 * MILLI, 500 * MILLI),
                 delay(100 * MILLI, 2 * SECOND),
             ]),
-            troubles: vec![
-                (Trouble::HomeDies, rng.choose(&[0, 1, 3])),
-                (Trouble::OtherDies, rng.choose(&[0, 1, 5])),
-                (Trouble::Stall, rng.choose(&[0, 1, 3])),
-                (Trouble::Cut, rng.choose(&[0, 1, 5])),
-                (Trouble::HoldUp, rng.choose(&[0, 1, 3])),
-                (Trouble::Join, rng.choose(&[1, 3])),
-                (Trouble::Leave, rng.choose(&[1, 3])),
+            faults: vec![
+                (FaultKind::CoordinatorCrash, rng.choose(&[0, 1, 3])),
+                (FaultKind::ParticipantCrash, rng.choose(&[0, 1, 5])),
+                (FaultKind::Stall, rng.choose(&[0, 1, 3])),
+                (FaultKind::Cut, rng.choose(&[0, 1, 5])),
+                (FaultKind::HoldUp, rng.choose(&[0, 1, 3])),
+                (FaultKind::Join, rng.choose(&[1, 3])),
+                (FaultKind::Leave, rng.choose(&[1, 3])),
             ],
             absence: rng.choose(&[delay(0, MILLI), delay(MILLI, 100 * MILLI), delay(100 * MILLI, 3 * SECOND)]),
             clusters: rng.between(1, 3),

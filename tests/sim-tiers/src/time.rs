@@ -34,12 +34,12 @@ struct Inner {
 
 /// One machine's clock, whose wall time is offset.
 #[derive(Debug)]
-struct Ahead {
+struct SkewedClock {
     clock: SimClock,
     micros: u64,
 }
 
-impl Clock for Ahead {
+impl Clock for SkewedClock {
     fn wall_micros(&self) -> u64 {
         self.clock.wall_micros() + self.micros
     }
@@ -59,7 +59,7 @@ impl Default for Time {
 impl Time {
     /// Returns a clock for production code whose wall time is `ahead` nanoseconds fast.
     pub fn clock(&self, ahead: u64) -> Rc<dyn Clock> {
-        Rc::new(Ahead { clock: self.0.clock.clone(), micros: ahead / MICRO })
+        Rc::new(SkewedClock { clock: self.0.clock.clone(), micros: ahead / MICRO })
     }
 
     /// Nanoseconds since the beginning.

@@ -8,14 +8,14 @@ use cairn_base::seam::sim::SimRng;
 use cairn_sim::trace::Trace;
 use cairn_sim::world::Violation;
 
-use crate::client::{Client, OUTDATED, Rows, Trouble};
+use crate::client::{Client, ClientError, OUTDATED, Rows};
 use crate::net::Net;
-use crate::swarm::{Speech, Swarm};
+use crate::swarm::{QueryProtocol, Swarm};
 use crate::time::{MILLI, Time};
 use crate::workload::Ledger;
 
 /// Name of the primary replica set, which is the coordinator.
-pub const HOME: &str = "home";
+pub const COORDINATOR: &str = "home";
 
 /// The shared state of a run.
 pub struct World {
@@ -47,7 +47,7 @@ impl World {
     }
 
     /// Adds a line to the trace.
-    pub fn say(&self, text: fmt::Arguments<'_>) {
+    pub fn trace(&self, text: fmt::Arguments<'_>) {
         self.trace.borrow_mut().line(self.time.now(), text);
     }
 
@@ -57,9 +57,9 @@ impl World {
     }
 
     /// Reports a failed check and stops the clients. Only the first violation is kept.
-    pub fn accuse(&self, check: &'static str, what: impl Into<String>) {
+    pub fn violate(&self, check: &'static str, what: impl Into<String>) {
         let what = what.into();
-        self.say(format_args!("{check}: {what}"));
+        self.trace(format_args!("{check}: {what}"));
         self.violation.borrow_mut().get_or_insert(Violation { check, what });
         self.is_over.set(true);
     }
@@ -69,32 +69,32 @@ impl World {
         self.violation.borrow().clone()
     }
 
-    /// Runs a command and traces its result. An error is a violation unless it is in `EXPLAINED` or in `but`.
-    pub async fn ask(&self, who: u64, client: &mut Client, command: &str, but: &str) -> Result<Rows, Trouble> {
-        let answer = match self.swarm.speech {
+    /// Runs a command and traces its result. An error is a violation unless it is in `EXPLAINED` or in `allowed`.
+    pub async fn ask(&self, who: u64, client: &mut Client, command: &str, allowed: &str) -> Result<Rows, ClientError> {
+        let answer = match self.swarm.protocol {
             _ if command.contains(';') => client.ask(command).await,
-            Speech::Simple => client.ask(command).await,
-            Speech::Unnamed => client.ask_in_parts(command).await,
-            Speech::Named => client.ask_by_name(command).await,
+            QueryProtocol::Simple => client.ask(command).await,
+            QueryProtocol::Unnamed => client.ask_extended(command).await,
+            QueryProtocol::Named => client.ask_prepared(command).await,
         };
         match &answer {
-            Ok(rows) if rows.is_empty() => self.say(format_args!("{who}: {command}")),
-            Ok(rows) => self.say(format_args!("{who}: {command} -> {}", words(rows))),
-            Err(trouble) => self.say(format_args!("{who}: {command} -> {trouble}")),
+            Ok(rows) if rows.is_empty() => self.trace(format_args!("{who}: {command}")),
+            Ok(rows) => self.trace(format_args!("{who}: {command} -> {}", words(rows))),
+            Err(error) => self.trace(format_args!("{who}: {command} -> {error}")),
         }
-        if let Err(Trouble::Refused { state, message }) = &answer
+        if let Err(ClientError::Refused { state, message }) = &answer
             && !EXPLAINED.contains(&state.as_str())
-            && !but.contains(state.as_str())
-            && !(self.swarm.speech == Speech::Named && message == OUTDATED)
+            && !allowed.contains(state.as_str())
+            && !(self.swarm.protocol == QueryProtocol::Named && message == OUTDATED)
         {
-            self.accuse("errors", format!("{command}: {state} {message}"));
+            self.violate("errors", format!("{command}: {state} {message}"));
         }
         answer
     }
 
     /// Connects to the workloads' database on the coordinator.
-    pub async fn session(&self) -> Result<Client, Trouble> {
-        Client::connect_to(&self.net, HOME, self.swarm.database).await
+    pub async fn session(&self) -> Result<Client, ClientError> {
+        Client::connect_to(&self.net, COORDINATOR, self.swarm.database).await
     }
 
     /// Retries [`Self::session`] until it succeeds. Returns `None` if clients must stop.

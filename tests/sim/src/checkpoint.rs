@@ -3,12 +3,12 @@
 
 use cairn_storage::{Checkpoint, Log, Written};
 
-use crate::baton::Baton;
+use crate::stepped_thread::SteppedThread;
 use crate::world::World;
 
 /// A running checkpoint.
 #[derive(Debug)]
-pub struct RunningCheckpoint(Baton<Written>);
+pub struct RunningCheckpoint(SteppedThread<Written>);
 
 impl RunningCheckpoint {
     /// Starts a checkpoint.
@@ -20,7 +20,7 @@ impl RunningCheckpoint {
         };
         let checkpoint = world.with_shard(|shard| Checkpoint::begin(&log, shard, &engines));
         world.trace(format_args!("checkpoint begins"));
-        Self(Baton::new(move || checkpoint.write(&|_, _| {})))
+        Self(SteppedThread::new(move || checkpoint.write(&|_, _| {})))
     }
 
     /// Runs one step. Returns `None` once the checkpoint has finished.

@@ -14,11 +14,11 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 use cairn_base::seam::sim::SimDisk;
 use cairn_base::seam::{Disk, DiskFile, DiskLock, OpenMode};
 
-use crate::baton::pause;
+use crate::stepped_thread::pause;
 
 /// A disk handle that is valid until the node crashes.
 #[derive(Clone, Debug)]
-pub struct LifeDisk {
+pub struct BootDisk {
     medium: SimDisk,
     life: Arc<Life>,
 }
@@ -34,7 +34,7 @@ fn over() -> io::Error {
     io::Error::other("the simulated machine has stopped")
 }
 
-impl LifeDisk {
+impl BootDisk {
     /// Creates the handle for a new boot.
     pub fn new(medium: SimDisk) -> Self {
         let life = Life { over: AtomicBool::new(false), changes_left: AtomicI64::new(-1) };
@@ -76,14 +76,14 @@ impl LifeDisk {
     }
 }
 
-impl Disk for LifeDisk {
+impl Disk for BootDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         match mode {
             OpenMode::Read | OpenMode::Write => self.check()?,
             OpenMode::Create | OpenMode::CreateNew => self.change()?,
         }
         let file = self.medium.open(path, mode)?;
-        Ok(Arc::new(LifeFile { disk: self.clone(), path: path.to_owned(), file }))
+        Ok(Arc::new(BootFile { disk: self.clone(), path: path.to_owned(), file }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -117,19 +117,19 @@ impl Disk for LifeDisk {
     }
 }
 
-struct LifeFile {
-    disk: LifeDisk,
+struct BootFile {
+    disk: BootDisk,
     path: PathBuf,
     file: Arc<dyn DiskFile>,
 }
 
-impl fmt::Debug for LifeFile {
+impl fmt::Debug for BootFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LifeFile").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("BootFile").field("path", &self.path).finish_non_exhaustive()
     }
 }
 
-impl DiskFile for LifeFile {
+impl DiskFile for BootFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.disk.check()?;
         self.file.read_at(buffer, offset)
@@ -170,8 +170,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_life_ends_after_so_many_changes() {
-        let disk = LifeDisk::new(SimDisk::new());
+    fn disk_fails_after_the_scheduled_number_of_changes() {
+        let disk = BootDisk::new(SimDisk::new());
         let file = disk.open(Path::new("/a"), OpenMode::Create).expect("open");
         disk.end_after(1);
         file.write_at(b"x", 0).expect("one is left");

@@ -10,7 +10,7 @@
 //!        \   |   /                        |      |        |           |         |
 //!         session: every result checked   |      |        |           |         |
 //!            |                            |      |        |           |         |
-//!   oracle --+-> Shard -> Log -> Wal -> device -> LifeDisk -> SimDisk (live and durable bytes)
+//!   oracle --+-> Shard -> Log -> Wal -> device -> BootDisk -> SimDisk (live and durable bytes)
 //!                  |                                 |
 //!                  +-> memtx, slow engine -----------+
 //! ```
@@ -42,7 +42,6 @@ pub mod trim;
 pub mod two_phase;
 pub mod world;
 
-pub mod baton;
 pub mod checkpoint;
 pub mod device;
 pub mod disk;
@@ -50,6 +49,7 @@ pub mod faults;
 pub mod life;
 pub mod node;
 pub mod scheduler;
+pub mod stepped_thread;
 pub mod workload;
 
 pub use run::{Failure, Outcome, run};

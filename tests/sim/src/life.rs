@@ -9,19 +9,19 @@ use cairn_txn::{Access, Isolation, SpaceOptions};
 
 use crate::chance::Chance;
 use crate::check::data;
-use crate::disk::LifeDisk;
+use crate::disk::BootDisk;
 use crate::node::{BootError, Node};
 use crate::oracle::{Committed, Write};
 use crate::scheduler::Scheduler;
 use crate::two_phase;
 use crate::workload;
-use crate::world::{Heard, Violation, World};
+use crate::world::{ShardEvents, Violation, World};
 
 /// Tries to start the node. Returns `Ok(false)` if an injected fault prevented the start, and the caller then retries.
 pub fn try_boot(run: &mut Scheduler, after_machine: &mut bool) -> Result<bool, Violation> {
     let disk = run.new_disk();
     let decay = decay(run);
-    let trouble = if decay.is_some() { Trouble { decayed: true, ..Trouble::default() } } else { arm(run, &disk) };
+    let trouble = if decay.is_some() { BootFaults { decayed: true, ..BootFaults::default() } } else { arm(run, &disk) };
     let mut rng = run.rng.split();
     let world = run.world.clone();
     match Node::boot(disk.clone(), &world.swarm.node, &world.clock, &mut rng) {
@@ -33,7 +33,7 @@ pub fn try_boot(run: &mut Scheduler, after_machine: &mut bool) -> Result<bool, V
                 found.replayed,
                 found.torn.is_some()
             ));
-            settle_in(&world, node, !*after_machine);
+            finish_boot(&world, node, !*after_machine);
             Ok(true)
         }
         Err(error) => {
@@ -50,7 +50,7 @@ pub fn try_boot(run: &mut Scheduler, after_machine: &mut bool) -> Result<bool, V
 
 /// The faults injected into a start.
 #[derive(Clone, Copy, Default)]
-struct Trouble {
+struct BootFaults {
     /// A write or sync may fail.
     fails: bool,
     /// A read may return a corrupt byte.
@@ -60,7 +60,7 @@ struct Trouble {
 }
 
 /// Reports a violation unless an injected fault explains the failed start.
-fn judge(run: &Scheduler, disk: &LifeDisk, error: &BootError, trouble: Trouble) -> Result<(), Violation> {
+fn judge(run: &Scheduler, disk: &BootDisk, error: &BootError, trouble: BootFaults) -> Result<(), Violation> {
     let struck = trouble.misread && run.medium.pending_misreads() == 0;
     let io = trouble.fails || disk.is_over() || struck;
     let excused = (error.is_io() && io) || (error.is_corruption() && (struck || trouble.decayed));
@@ -70,7 +70,7 @@ fn judge(run: &Scheduler, disk: &LifeDisk, error: &BootError, trouble: Trouble) 
     run.world.violation().map_or(Ok(()), Err)
 }
 
-fn stop_again(run: &mut Scheduler, disk: &LifeDisk, after_machine: &mut bool) {
+fn stop_again(run: &mut Scheduler, disk: &BootDisk, after_machine: &mut bool) {
     let machine = disk.is_over() || run.rng.percent(50);
     disk.end();
     run.medium.clear_faults();
@@ -132,8 +132,8 @@ fn decay(run: &mut Scheduler) -> Option<Decay> {
 }
 
 /// Randomly schedules faults for the start.
-fn arm(run: &mut Scheduler, disk: &LifeDisk) -> Trouble {
-    let mut trouble = Trouble::default();
+fn arm(run: &mut Scheduler, disk: &BootDisk) -> BootFaults {
+    let mut trouble = BootFaults::default();
     if run.is_quiet() {
         return trouble;
     }
@@ -176,16 +176,16 @@ fn misread(run: &mut Scheduler) -> bool {
 }
 
 /// Verifies the recovered state and installs the node. Creates the workloads' data if the database is empty.
-fn settle_in(world: &World, node: Node, survived_the_machine: bool) {
+fn finish_boot(world: &World, node: Node, survived_the_machine: bool) {
     let lost = data::recovered(world, &node, survived_the_machine);
     let last = node.shard.durable_point().index;
     world.history.borrow_mut().recovered(last.0);
     if let Some(first) = lost.first() {
         world.trace(format_args!("{} commits did not happen, from {} on", lost.len(), first.index.0));
     }
-    *world.heard.borrow_mut() = Heard::from(last);
+    *world.events.borrow_mut() = ShardEvents::from(last);
     *world.node.borrow_mut() = Some(node);
-    two_phase::take_up(world, last);
+    two_phase::restore_prepared_transactions(world, last);
     if world.oracle.borrow().newest().0 == LogIndex::ZERO {
         genesis(world);
     }

@@ -57,7 +57,7 @@ fn one(plan: &Plan) -> ExitCode {
             println!("seed {}: {commits} commits, {lines} events, hash {hash:016x}", plan.seed);
             ExitCode::SUCCESS
         }
-        Err(failure) => tell(&failure),
+        Err(failure) => report_failure(&failure),
     }
 }
 
@@ -69,7 +69,7 @@ fn smallest(plan: &Plan) -> ExitCode {
         }
         Err(failure) => {
             let words = |failure: &Failure| format!("{} {}", failure.plan.steps, failure.plan.trim);
-            tell(&shrink(failure, &|smaller| println!("smaller: {} {}", smaller.plan.seed, words(smaller))))
+            report_failure(&shrink(failure, &|smaller| println!("smaller: {} {}", smaller.plan.seed, words(smaller))))
         }
     }
 }
@@ -97,10 +97,10 @@ fn many(count: &str, rest: &[&str]) -> Option<ExitCode> {
         }
         return Some(ExitCode::FAILURE);
     }
-    Some(tell(failure))
+    Some(report_failure(failure))
 }
 
-fn tell(failure: &Failure) -> ExitCode {
+fn report_failure(failure: &Failure) -> ExitCode {
     let commit = Command::new("git").args(["rev-parse", "--short", "HEAD"]).output();
     let commit = commit.map_or_else(|_| String::new(), |output| String::from_utf8_lossy(&output.stdout).into_owned());
     println!("{failure}");

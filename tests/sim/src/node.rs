@@ -21,7 +21,7 @@ use cairn_wal::device::ChosenDevice;
 use cairn_wal::{OpenError, Options, Place, Record, Recovery, Resume, Wal};
 
 use crate::device::DeviceSteps;
-use crate::disk::LifeDisk;
+use crate::disk::BootDisk;
 use crate::engine::{SLOW_CODE, SlowHabits, slow};
 
 /// The node settings that the simulator varies.
@@ -72,9 +72,9 @@ impl ApplierQueue {
 }
 
 /// The shard's handle to the queue.
-struct Hand(Rc<RefCell<ApplierQueue>>);
+struct ApplierHandle(Rc<RefCell<ApplierQueue>>);
 
-impl Applier for Hand {
+impl Applier for ApplierHandle {
     fn submit(&mut self, record: Arc<[u8]>, engine: EngineCode, stamp: Stamp) {
         self.0.borrow_mut().orders.push_back(Order::Apply { record, engine, stamp });
     }
@@ -144,7 +144,7 @@ pub struct Node {
     /// The queues of the slow engine's applier thread.
     pub applier: Rc<RefCell<ApplierQueue>>,
     /// The disk handle of this boot.
-    pub disk: LifeDisk,
+    pub disk: BootDisk,
     dir: DataDir,
 }
 
@@ -154,7 +154,7 @@ const HOME: &str = "/cairn";
 impl Node {
     /// Starts a node as the server does: directory, engines, shard, recovery.
     pub fn boot(
-        disk: LifeDisk,
+        disk: BootDisk,
         config: &NodeConfig,
         clock: &SimClock,
         rng: &mut SimRng,
@@ -169,7 +169,7 @@ impl Node {
     /// engines have just received a Raft snapshot. Returns `None` if the instance has never had data. An arbiter has no
     /// engines.
     pub fn boot_in_cluster(
-        disk: LifeDisk,
+        disk: BootDisk,
         config: &NodeConfig,
         clock: &SimClock,
         rng: &mut SimRng,
@@ -184,7 +184,7 @@ impl Node {
 
     /// Opens the data directory, engines and shard, but not the WAL.
     fn assemble(
-        disk: LifeDisk,
+        disk: BootDisk,
         config: &NodeConfig,
         clock: &SimClock,
         rng: &mut SimRng,
@@ -196,7 +196,7 @@ impl Node {
         let bell = kicked.clone();
         let log = Log::new(move || bell.set(true));
         let applier = Rc::new(RefCell::new(ApplierQueue::default()));
-        let hand = Box::new(Hand(applier.clone()));
+        let hand = Box::new(ApplierHandle(applier.clone()));
         let shard = open_shard(shard_config(config), &engines, &log, hand, Rc::new(clock.clone()));
         let delay = Rc::new(RefCell::new(CommitDelay::new(true)));
         Ok(Self { shard, log, delay, engines, device: DeviceSteps::default(), kicked, applier, disk, dir })
@@ -225,13 +225,13 @@ impl Node {
         clock: &SimClock,
         start: Persisted,
     ) {
-        let (engines, hand) = (self.shard.engines().clone(), Box::new(Hand(self.applier.clone())));
+        let (engines, hand) = (self.shard.engines().clone(), Box::new(ApplierHandle(self.applier.clone())));
         self.shard = Shard::new(shard_config(config), engines, log, hand, Rc::new(clock.clone()), start);
     }
 
     /// Creates an instance's WAL with one record.
     pub fn begin_log(
-        disk: LifeDisk,
+        disk: BootDisk,
         config: &NodeConfig,
         rng: &mut SimRng,
         kind: u8,
@@ -256,7 +256,7 @@ impl Node {
     }
 
     /// Runs the applier thread's next task. Returns the log index if the task applied a record.
-    pub fn work_aside(&self) -> Result<Option<LogIndex>, String> {
+    pub fn run_applier_step(&self) -> Result<Option<LogIndex>, String> {
         let mut applier = self.applier.borrow_mut();
         match applier.orders.pop_front().expect("the applier has a pending task") {
             Order::Apply { record, engine, stamp } => {

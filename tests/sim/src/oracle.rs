@@ -45,7 +45,7 @@ pub struct Oracle {
     /// The creation timestamp of each space.
     created: BTreeMap<SpaceId, Timestamp>,
     /// The last index reported durable.
-    promised: LogIndex,
+    acknowledged: LogIndex,
     /// The last index that must survive a power failure.
     synced: LogIndex,
     /// The last index that the WAL was allowed to truncate.
@@ -60,15 +60,15 @@ impl Oracle {
     }
 
     /// Records that all commits up to `index` were reported durable.
-    pub fn promise(&mut self, index: LogIndex, survives_the_machine: bool) {
-        self.promised = self.promised.max(index);
+    pub fn acknowledge(&mut self, index: LogIndex, survives_the_machine: bool) {
+        self.acknowledged = self.acknowledged.max(index);
         if survives_the_machine {
             self.synced = self.synced.max(index);
         }
     }
 
     /// Records that all commits up to `index` must survive a power failure.
-    pub fn promise_synced(&mut self, index: LogIndex) {
+    pub fn mark_synced(&mut self, index: LogIndex) {
         self.synced = self.synced.max(index);
     }
 
@@ -83,8 +83,8 @@ impl Oracle {
     }
 
     /// Returns the last index reported durable.
-    pub fn promised(&self) -> LogIndex {
-        self.promised
+    pub fn acknowledged(&self) -> LogIndex {
+        self.acknowledged
     }
 
     /// Returns the last index that must survive a power failure.
@@ -103,7 +103,7 @@ impl Oracle {
             commits.iter().for_each(|commit| self.apply(commit));
             self.commits = commits;
         }
-        (self.promised, self.synced) = (last, last);
+        (self.acknowledged, self.synced) = (last, last);
         lost
     }
 

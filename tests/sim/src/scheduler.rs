@@ -20,7 +20,7 @@ use crate::chance::Chance;
 use crate::check::{data, log, quiet};
 use crate::checkpoint::RunningCheckpoint;
 use crate::device::Pending;
-use crate::disk::LifeDisk;
+use crate::disk::BootDisk;
 use crate::faults;
 use crate::life;
 use crate::session::{Client, Stop};
@@ -121,7 +121,7 @@ impl Scheduler {
             self.world.steps.set(step + 1);
             self.step()?;
         }
-        self.calm_down()?;
+        self.run_liveness_phase()?;
         self.finish()
     }
 
@@ -161,8 +161,8 @@ impl Scheduler {
             _ => None,
         });
         let deadline = self.world.node.borrow().as_ref().and_then(|node| node.shard.next_deadline());
-        let moments = clients.chain(deadline).chain([self.device_ready]).filter(|moment| *moment > now);
-        let next = moments.min().unwrap_or(u64::MAX);
+        let instants = clients.chain(deadline).chain([self.device_ready]).filter(|instant| *instant > now);
+        let next = instants.min().unwrap_or(u64::MAX);
         self.world.clock.advance_nanos((next - now).min(TICK_NANOS));
         self.world.with_shard(|shard| shard.tick());
     }
@@ -194,7 +194,7 @@ impl Scheduler {
         add(self.checkpoint.is_some(), Action::Background, weights.background);
         // Spontaneous actions must not prevent the clock from advancing when no other action is enabled.
         let deadline_passed = node.shard.next_deadline().is_some_and(|deadline| deadline <= now);
-        add(deadline_passed || !choices_empty(&self.tasks, world), Action::Tick, weights.tick);
+        add(deadline_passed || !no_client_is_runnable(&self.tasks, world), Action::Tick, weights.tick);
         if self.choices.is_empty() {
             return;
         }
@@ -277,7 +277,7 @@ impl Scheduler {
     /// Runs one task of the slow engine's applier thread.
     fn apply(&mut self) {
         let node = self.world.node.borrow();
-        match node.as_ref().expect("a node runs between steps").work_aside() {
+        match node.as_ref().expect("a node runs between steps").run_applier_step() {
             Ok(Some(index)) => self.world.trace(format_args!("applied {}", index.0)),
             Ok(None) => {}
             Err(error) => self.world.violate("errors", format_args!("the slow engine's thread: {error}")),
@@ -303,7 +303,7 @@ impl Scheduler {
         });
         match synced {
             Ok(index) => {
-                self.world.oracle.borrow_mut().promise_synced(index);
+                self.world.oracle.borrow_mut().mark_synced(index);
                 self.world.trace(format_args!("synced to {}", index.0));
             }
             Err(error) => self.world.trace(format_args!("the log has failed: {error}")),
@@ -418,7 +418,7 @@ impl Scheduler {
     }
 
     /// Runs the liveness phase: faults stop, clients start no new transactions, and all must finish.
-    fn calm_down(&mut self) -> Result<(), Violation> {
+    fn run_liveness_phase(&mut self) -> Result<(), Violation> {
         self.world.trace(format_args!("faults stop"));
         self.quiet = true;
         self.medium.clear_faults();
@@ -457,13 +457,13 @@ impl Scheduler {
     /// Runs the final checks, then crashes the machine once more and verifies recovery.
     fn finish(&mut self) -> Result<(), Violation> {
         let client = Client { world: self.world.clone(), rng: self.rng.split(), id: usize::MAX };
-        self.tasks = vec![Task::new(last_words(client))];
+        self.tasks = vec![Task::new(final_checks(client))];
         self.drain("the last reader")?;
         {
             let world = &self.world;
             let node = world.node.borrow();
             let node = node.as_ref().expect("a node runs between steps");
-            quiet::nothing_is_left(world, node);
+            quiet::check_no_leaks(world, node);
             data::engines(world, node);
             if let Err(anomaly) = cairn_serial::check(&world.history.borrow()) {
                 world.violate("serial", anomaly);
@@ -478,8 +478,8 @@ impl Scheduler {
         self.quiet
     }
 
-    pub(crate) fn new_disk(&self) -> LifeDisk {
-        LifeDisk::new(self.medium.clone())
+    pub(crate) fn new_disk(&self) -> BootDisk {
+        BootDisk::new(self.medium.clone())
     }
 
     /// Checks the WAL after a crash and before recovery.
@@ -490,7 +490,7 @@ impl Scheduler {
 }
 
 /// Returns whether every client is finished or blocked.
-fn choices_empty(tasks: &[Task], world: &World) -> bool {
+fn no_client_is_runnable(tasks: &[Task], world: &World) -> bool {
     !tasks.iter().any(|task| !task.done && world.is_over(task.wait))
 }
 
@@ -508,11 +508,11 @@ pub(crate) async fn live(mut client: Client) {
     }
 }
 
-pub(crate) async fn last_words(mut client: Client) {
+pub(crate) async fn final_checks(mut client: Client) {
     let world = client.world.clone();
     // Retry, because a transaction may use two-phase commit and be rolled back.
     for _ in 0..100 {
-        if workload::last_words(&mut client).await.is_ok() {
+        if workload::final_checks(&mut client).await.is_ok() {
             return;
         }
     }

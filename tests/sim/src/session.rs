@@ -517,7 +517,7 @@ impl<'w> Tx<'w> {
     pub async fn commit(mut self) -> Result<(), Stop> {
         let world = self.world;
         world.turn().await;
-        if world.two_phase.borrow_mut().takes_two() {
+        if world.two_phase.borrow_mut().next_is_two_phase() {
             return self.commit_in_two_phases().await;
         }
         let mut txn = self.txn.take().expect("a transaction ends once");
@@ -547,7 +547,7 @@ impl<'w> Tx<'w> {
         let index = commit.wait.unwrap_or(LogIndex::ZERO);
         if !writes.is_empty() {
             reads::commit_follows(world, self.number, index, commit.at);
-            reads::still_hold(world, self.number, tracked, &self.seen);
+            reads::validate_reads(world, self.number, tracked, &self.seen);
             world.trace(format_args!("t{} commits as {} with {} writes", self.number, index.0, writes.len()));
             world.oracle.borrow_mut().commit(Committed { index, at: commit.at, number: self.number, writes });
         }

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_counts_in_its_place() {
+    fn hash_depends_on_line_order_and_boundaries() {
         let hash = |lines: &[&str]| {
             let mut trace = Trace::new(false);
             lines.iter().for_each(|line| trace.line(7, format_args!("{line}")));

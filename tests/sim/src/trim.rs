@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_come_back() {
+    fn arguments_round_trip() {
         let text = "-bank -io -crash-at-start clients=2";
         assert_eq!(text.parse::<Trim>().expect("known words").to_string(), text);
         assert!("-nonsense".parse::<Trim>().is_err());

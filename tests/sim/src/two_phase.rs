@@ -59,7 +59,7 @@ impl TwoPhase {
     }
 
     /// Draws whether the next commit uses two phases.
-    pub fn takes_two(&mut self) -> bool {
+    pub fn next_is_two_phase(&mut self) -> bool {
         self.percent > 0 && self.chance.percent(self.percent)
     }
 
@@ -95,7 +95,7 @@ fn stored(shard: &mut Shard) -> Result<Rows, TxnError> {
 }
 
 /// Restores the prepared transactions and their locks after a start, and checks that exactly the expected ones exist.
-pub fn take_up(world: &World, last: LogIndex) {
+pub fn restore_prepared_transactions(world: &World, last: LogIndex) {
     world.two_phase.borrow_mut().recovered(last);
     if !world.oracle.borrow().has_space(SPACE) {
         return;
@@ -228,7 +228,7 @@ fn record(world: &World, number: u64, decision: Decision, index: LogIndex, commi
     };
     own.keys.extend(prepared.stored.iter().map(|key| ((SPACE, key.clone()), None)));
     if decision == Decision::Commit {
-        reads::still_hold(world, number, prepared.tracked, &prepared.seen);
+        reads::validate_reads(world, number, prepared.tracked, &prepared.seen);
         if !prepared.operations.is_empty() {
             let (began, operations) = (prepared.began, prepared.operations.clone());
             let observed = Observed { number, record: index.0, began, answered: UNANSWERED, operations };

@@ -51,14 +51,14 @@ pub enum Wait {
 
 /// The events that the shard has reported since the node started.
 #[derive(Debug, Default)]
-pub struct Heard {
+pub struct ShardEvents {
     durable: LogIndex,
     applied: LogIndex,
     locks: BTreeMap<Ticket, bool>,
     poisoned: bool,
 }
 
-impl Heard {
+impl ShardEvents {
     /// Returns the state after a start, with everything up to `last` durable and applied.
     pub fn from(last: LogIndex) -> Self {
         Self { durable: last, applied: last, ..Self::default() }
@@ -84,7 +84,7 @@ pub struct World {
     /// The history that clients observed.
     pub history: RefCell<History>,
     /// The events reported by the shard.
-    pub heard: RefCell<Heard>,
+    pub events: RefCell<ShardEvents>,
     /// Snapshots of open transactions, by transaction number.
     pub snapshots: RefCell<BTreeMap<u64, Timestamp>>,
     /// Transactions that commit in two phases.
@@ -109,7 +109,7 @@ impl World {
             node: RefCell::default(),
             oracle: RefCell::default(),
             history: RefCell::default(),
-            heard: RefCell::default(),
+            events: RefCell::default(),
             snapshots: RefCell::default(),
             two_phase: RefCell::new(two_phase),
             steps: Cell::new(0),
@@ -158,48 +158,48 @@ impl World {
         let shard = &mut node.as_mut().expect("clients run only while the node does").shard;
         let result = work(shard);
         for event in shard.take_events() {
-            self.hear(event);
+            self.record_event(event);
         }
         result
     }
 
-    fn hear(&self, event: Event) {
-        let mut heard = self.heard.borrow_mut();
+    fn record_event(&self, event: Event) {
+        let mut events = self.events.borrow_mut();
         match event {
-            Event::Granted(ticket) => drop(heard.locks.insert(ticket, true)),
-            Event::Timeout(ticket) => drop(heard.locks.insert(ticket, false)),
+            Event::Granted(ticket) => drop(events.locks.insert(ticket, true)),
+            Event::Timeout(ticket) => drop(events.locks.insert(ticket, false)),
             Event::Durable(index) => {
-                if index <= heard.durable {
-                    self.violate("order", format_args!("{index:?} is reported durable after {:?}", heard.durable));
+                if index <= events.durable {
+                    self.violate("order", format_args!("{index:?} is reported durable after {:?}", events.durable));
                 }
-                heard.durable = index;
-                self.oracle.borrow_mut().promise(index, self.swarm.syncs_before_answering());
+                events.durable = index;
+                self.oracle.borrow_mut().acknowledge(index, self.swarm.syncs_before_answering());
             }
-            Event::Applied(index) => heard.applied = heard.applied.max(index),
-            Event::Poisoned => heard.poisoned = true,
+            Event::Applied(index) => events.applied = events.applied.max(index),
+            Event::Poisoned => events.poisoned = true,
         }
     }
 
     /// Returns whether the awaited event has occurred.
     pub fn is_over(&self, wait: Wait) -> bool {
-        let heard = self.heard.borrow();
+        let events = self.events.borrow();
         match wait {
             Wait::Turn => true,
-            Wait::Lock(ticket) => heard.locks.contains_key(&ticket),
-            Wait::Durable(index) => heard.durable >= index,
-            Wait::Applied(index) => heard.applied >= index,
+            Wait::Lock(ticket) => events.locks.contains_key(&ticket),
+            Wait::Durable(index) => events.durable >= index,
+            Wait::Applied(index) => events.applied >= index,
             Wait::Until(nanos) => self.clock.monotonic_nanos() >= nanos,
         }
     }
 
     /// Takes the result of a queued lock request: `true` if granted, `false` if timed out.
     pub fn take_lock_answer(&self, ticket: Ticket) -> bool {
-        self.heard.borrow_mut().locks.remove(&ticket).unwrap_or(false)
+        self.events.borrow_mut().locks.remove(&ticket).unwrap_or(false)
     }
 
     /// Returns whether the shard has stopped after a WAL failure.
     pub fn is_poisoned(&self) -> bool {
-        self.heard.borrow().poisoned
+        self.events.borrow().poisoned
     }
 
     /// Takes the event that the last client to run is waiting for.

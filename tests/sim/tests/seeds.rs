@@ -14,7 +14,7 @@ const SEEDS: u64 = 2_000;
 const CLUSTER_SEEDS: std::ops::Range<u64> = 0..100;
 
 #[test]
-fn seeds_find_nothing() {
+fn single_node_seeds_pass() {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let report = campaign(&Campaign { seeds: 0..SEEDS, steps: STEPS, go_on: false, threads, cluster: false }, &|_| {});
     if let Some(failure) = report.failures.values().next() {
@@ -26,7 +26,7 @@ fn seeds_find_nothing() {
 
 /// `make sim-cluster SEED=...` reproduces one seed.
 #[test]
-fn seeds_of_clusters_find_nothing() {
+fn cluster_seeds_pass() {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let plan = Campaign { seeds: CLUSTER_SEEDS, steps: CLUSTER_STEPS, go_on: false, threads, cluster: true };
     let report = campaign(&plan, &|_| {});
@@ -62,7 +62,7 @@ fn golden_traces_hold() {
 }
 
 #[test]
-fn another_seed_is_another_run() {
+fn different_seeds_produce_different_traces() {
     let hashes: std::collections::BTreeSet<u64> =
         (0..20).map(|seed| run(&Plan::of(seed)).unwrap_or_else(|failure| panic!("{failure}")).hash).collect();
     assert_eq!(hashes.len(), 20);

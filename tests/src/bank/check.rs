@@ -7,7 +7,7 @@ use super::{ACCOUNTS, Ledger, START, things};
 use crate::{Client, ENGINES};
 
 /// Upper bound for all ids.
-const FAR: i64 = 1 << 60;
+const ID_LIMIT: i64 = 1 << 60;
 
 /// Counts of the verified items, for the test's output.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,18 +24,18 @@ pub struct Checked {
 pub(super) fn check(client: &mut Client, ledger: &Ledger) -> Checked {
     accounts(client);
     let transfers = transfers(client);
-    ledger.transfers.hold("transfers", &transfers);
+    ledger.transfers.verify("transfers", &transfers);
     let copies = copies(client);
-    ledger.copies.hold("batches", &copies);
+    ledger.copies.verify("batches", &copies);
     let things = things::check(client);
-    ledger.hold_things(&things);
+    ledger.verify_objects(&things);
     Checked { transfers: transfers.len(), copies: copies.len(), things: things.len() }
 }
 
 fn accounts(client: &mut Client) {
     let mut sum = 0;
     for engine in ENGINES {
-        let rows = three_ways(client, &format!("{engine}_account"), "balance");
+        let rows = read_by_all_paths(client, &format!("{engine}_account"), "balance");
         assert_eq!(rows.len(), ACCOUNTS as usize, "accounts in {engine}");
         sum += rows.values().sum::<i64>();
     }
@@ -44,7 +44,7 @@ fn accounts(client: &mut Client) {
 
 fn transfers(client: &mut Client) -> BTreeSet<i64> {
     let [memtx, vinyl] = ENGINES.map(|engine| {
-        let rows = three_ways(client, &format!("{engine}_done"), "tag");
+        let rows = read_by_all_paths(client, &format!("{engine}_done"), "tag");
         assert!(rows.iter().all(|(id, tag)| id % 7 == *tag), "{engine}_done: {rows:?}");
         rows.into_keys().collect::<BTreeSet<_>>()
     });
@@ -56,7 +56,7 @@ fn transfers(client: &mut Client) -> BTreeSet<i64> {
 
 fn copies(client: &mut Client) -> BTreeSet<i64> {
     let [memtx, vinyl] = ENGINES.map(|engine| {
-        let rows = three_ways(client, &format!("{engine}_copied"), "tag");
+        let rows = read_by_all_paths(client, &format!("{engine}_copied"), "tag");
         let mut batches = BTreeMap::<i64, i64>::new();
         for (id, batch) in rows {
             assert_eq!(id / BATCH, batch, "{engine}_copied");
@@ -71,7 +71,7 @@ fn copies(client: &mut Client) -> BTreeSet<i64> {
 }
 
 /// Reads a table by primary key, by the index on `other` and by a full scan, and asserts that the results agree.
-fn three_ways(client: &mut Client, table: &str, other: &str) -> BTreeMap<i64, i64> {
+fn read_by_all_paths(client: &mut Client, table: &str, other: &str) -> BTreeMap<i64, i64> {
     let mut rows = |condition: &str| {
         let answer = client.ok(&format!("select id, {other} from {table} {condition}"));
         let number = |text: &Option<String>| text.as_deref().and_then(|text| text.parse().ok()).expect("a number");
@@ -80,8 +80,8 @@ fn three_ways(client: &mut Client, table: &str, other: &str) -> BTreeMap<i64, i6
         rows
     };
     let all = rows("");
-    assert_eq!(rows(&format!("where id between 0 and {FAR}")), all, "{table} by primary key");
-    assert_eq!(rows(&format!("where {other} between -{FAR} and {FAR}")), all, "{table} by index");
+    assert_eq!(rows(&format!("where id between 0 and {ID_LIMIT}")), all, "{table} by primary key");
+    assert_eq!(rows(&format!("where {other} between -{ID_LIMIT} and {ID_LIMIT}")), all, "{table} by index");
     let count = all.len();
     let rows: BTreeMap<_, _> = all.into_iter().collect();
     assert_eq!(rows.len(), count, "{table} has a key twice");

@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The operations of all clients.
 #[derive(Default)]
 pub struct Ledger {
-    pub(super) transfers: Promises,
-    pub(super) copies: Promises,
-    pub(super) things: BTreeMap<i64, Fate>,
+    pub(super) transfers: IdSet,
+    pub(super) copies: IdSet,
+    pub(super) things: BTreeMap<i64, ObjectState>,
 }
 
 /// The started and the acknowledged ids of one kind of operation.
 #[derive(Default)]
-pub(super) struct Promises {
+pub(super) struct IdSet {
     begun: BTreeSet<i64>,
     acknowledged: BTreeSet<i64>,
 }
 
 /// The state of a catalog object, as known to its client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Fate {
+pub(super) enum ObjectState {
     /// CREATE was sent.
     Creating,
     /// CREATE was acknowledged.
@@ -30,7 +30,7 @@ pub(super) enum Fate {
     Gone,
 }
 
-impl Promises {
+impl IdSet {
     pub(super) fn begin(&mut self, id: i64) {
         self.begun.insert(id);
     }
@@ -40,7 +40,7 @@ impl Promises {
     }
 
     /// Asserts that `found` contains every acknowledged id and only started ids.
-    pub(super) fn hold(&self, what: &str, found: &BTreeSet<i64>) {
+    pub(super) fn verify(&self, what: &str, found: &BTreeSet<i64>) {
         let lost: Vec<_> = self.acknowledged.difference(found).collect();
         assert!(lost.is_empty(), "these acknowledged {what} are lost: {lost:?}");
         let invented: Vec<_> = found.difference(&self.begun).collect();
@@ -51,27 +51,28 @@ impl Promises {
 impl Ledger {
     /// Returns a copy in which every operation is started and none is acknowledged.
     pub(super) fn of_begun(other: &Self) -> Self {
-        let begun = |promises: &Promises| Promises { begun: promises.begun.clone(), ..Promises::default() };
-        let things = other.things.keys().map(|id| (*id, Fate::Creating)).collect();
+        let begun = |ids: &IdSet| IdSet { begun: ids.begun.clone(), ..IdSet::default() };
+        let things = other.things.keys().map(|id| (*id, ObjectState::Creating)).collect();
         Self { transfers: begun(&other.transfers), copies: begun(&other.copies), things }
     }
 
-    pub(super) fn set(&mut self, id: i64, fate: Fate) {
-        self.things.insert(id, fate);
+    pub(super) fn set(&mut self, id: i64, state: ObjectState) {
+        self.things.insert(id, state);
     }
 
     pub(super) fn acknowledged(&self) -> usize {
-        let things = self.things.values().filter(|fate| matches!(fate, Fate::There | Fate::Gone)).count();
+        let things =
+            self.things.values().filter(|state| matches!(state, ObjectState::There | ObjectState::Gone)).count();
         self.transfers.acknowledged.len() + self.copies.acknowledged.len() + things
     }
 
     /// Asserts that `found` reflects every acknowledged CREATE and DROP, and contains no unknown object.
-    pub(super) fn hold_things(&self, found: &BTreeSet<i64>) {
-        for (id, fate) in &self.things {
-            match fate {
-                Fate::There => assert!(found.contains(id), "object {id} was acknowledged and is lost"),
-                Fate::Gone => assert!(!found.contains(id), "object {id} was dropped and has reappeared"),
-                Fate::Creating | Fate::Dropping => {}
+    pub(super) fn verify_objects(&self, found: &BTreeSet<i64>) {
+        for (id, state) in &self.things {
+            match state {
+                ObjectState::There => assert!(found.contains(id), "object {id} was acknowledged and is lost"),
+                ObjectState::Gone => assert!(!found.contains(id), "object {id} was dropped and has reappeared"),
+                ObjectState::Creating | ObjectState::Dropping => {}
             }
         }
         let invented: Vec<_> = found.iter().filter(|id| !self.things.contains_key(id)).collect();

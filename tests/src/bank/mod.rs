@@ -86,7 +86,7 @@ impl Bank {
 
     /// Like [`Self::load`], but starts no client and returns an error if the server is unreachable.
     pub fn try_load(&mut self, server: &Server, rng: &mut StdRng) -> std::io::Result<Load> {
-        let workers = [load::transfers, load::transfers, load::copies, load::checkpoints, things::come_and_go];
+        let workers = [load::transfers, load::transfers, load::copies, load::checkpoints, things::create_and_drop];
         let connections = workers.iter().map(|_| server.try_connect()).collect::<Result<Vec<_>, _>>()?;
         let stop = Arc::new(AtomicBool::new(false));
         let clients = workers.into_iter().zip(connections).map(|(work, client)| {
@@ -110,7 +110,7 @@ impl Bank {
 
     /// Verifies the tables after the tail of the WAL was lost. Acknowledged operations may be missing, but none may be
     /// partially applied.
-    pub fn check_what_is_left(&self, client: &mut Client) -> Checked {
+    pub fn check_after_wal_loss(&self, client: &mut Client) -> Checked {
         check::check(client, &Ledger::of_begun(&self.ledger()))
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use rand::Rng;
 
-use super::ledger::Fate;
+use super::ledger::ObjectState;
 use super::load::Worker;
 use super::{ACCOUNTS, START, WIDE_ROWS};
 use crate::{Client, ENGINES, Failure};
@@ -52,15 +52,15 @@ pub(super) fn create_wide(client: &mut Client, engine: &str) {
 }
 
 /// Creates and drops objects until the load stops or a non-retryable error occurs.
-pub(super) fn come_and_go(worker: &mut Worker, first: i64) -> Result<(), Failure> {
+pub(super) fn create_and_drop(worker: &mut Worker, first: i64) -> Result<(), Failure> {
     let mut kept = VecDeque::new();
     for id in first.. {
         if !worker.goes_on() {
             break;
         }
-        worker.set(id, Fate::Creating);
+        worker.set(id, ObjectState::Creating);
         if worker.transact(&[creation(id), format!("insert into things values ({id})")])? {
-            worker.set(id, Fate::There);
+            worker.set(id, ObjectState::There);
             kept.push_back(id);
         }
         if kept.len() >= KEPT_MAX || worker.rng.random_bool(0.3) {
@@ -72,10 +72,10 @@ pub(super) fn come_and_go(worker: &mut Worker, first: i64) -> Result<(), Failure
 
 fn go(worker: &mut Worker, kept: &mut VecDeque<i64>) -> Result<(), Failure> {
     let Some(id) = kept.pop_front() else { return Ok(()) };
-    worker.set(id, Fate::Dropping);
+    worker.set(id, ObjectState::Dropping);
     let gone = worker.transact(&[removal(id), format!("delete from things where id = {id}")])?;
-    let fate = if gone { Fate::Gone } else { Fate::There };
-    worker.set(id, fate);
+    let state = if gone { ObjectState::Gone } else { ObjectState::There };
+    worker.set(id, state);
     if !gone {
         kept.push_back(id);
     }
@@ -83,8 +83,8 @@ fn go(worker: &mut Worker, kept: &mut VecDeque<i64>) -> Result<(), Failure> {
 }
 
 impl Worker {
-    fn set(&self, id: i64, fate: Fate) {
-        self.note(|ledger| ledger.set(id, fate));
+    fn set(&self, id: i64, state: ObjectState) {
+        self.note(|ledger| ledger.set(id, state));
     }
 }
 

@@ -102,7 +102,7 @@ fn plain_instances_enforce_the_rule_whichever_leads() {
         }
         cluster.admit(instance);
     }
-    cluster.until_well(3);
+    cluster.wait_until_healthy(3);
     assert_password(&[ports(&cluster.instances), read_ports.clone()].concat(), "secret");
     psql(cluster.instances[1].port(), "postgres", "secret", "create role ann login password 'own'").expect("created");
 
@@ -114,7 +114,7 @@ fn plain_instances_enforce_the_rule_whichever_leads() {
     assert_no_files(&all, "secret", &cluster.instances[1]);
     for port in all {
         psql(port, "ann", "own", "select 1").expect("a role has its own password");
-        assert!(psql(port, "nobody", "secret", "select 1").expect_err("an unknown name").contains(DENIED));
+        assert!(psql(port, "unknown", "secret", "select 1").expect_err("an unknown name").contains(DENIED));
     }
 }
 
@@ -129,7 +129,7 @@ fn rolling_restarts_turn_on_change_and_turn_off_the_password() {
         }
         assert!(instance.terminate().success());
         instance.restart().expect("it starts");
-        cluster.until_well(3);
+        cluster.wait_until_healthy(3);
         ports(&cluster.instances)
     };
     let all = restart(&mut cluster, 1, Some("old"));
@@ -180,31 +180,31 @@ fn instances_of_tiers_enforce_the_rule_and_add_to_it() {
 }
 
 #[test]
-fn a_cluster_that_the_configuration_names_adds_its_own_restrictions() {
+fn configured_replica_set_adds_its_own_restrictions() {
     let read_port = free_port();
     let mut tiers = Tiers::start_all(&["cold"], &[], &[("instance.pg.files", "off")]);
-    tiers.home.connect().ok("create table t (id int primary key) in tier cold");
-    let far = &mut tiers.far[0].instances[0];
-    require_password(far, "theirs");
-    far.restart().expect("it starts");
-    assert_password(&[far.port()], "theirs");
-    assert_no_files(&[far.port()], "theirs", &tiers.home);
-    assert!(accepts(tiers.home.port(), "any"), "a remote replica set does not change the cluster's rule");
+    tiers.coordinator.connect().ok("create table t (id int primary key) in tier cold");
+    let remote = &mut tiers.remote[0].instances[0];
+    require_password(remote, "theirs");
+    remote.restart().expect("it starts");
+    assert_password(&[remote.port()], "theirs");
+    assert_no_files(&[remote.port()], "theirs", &tiers.coordinator);
+    assert!(accepts(tiers.coordinator.port(), "any"), "a remote replica set does not change the cluster's rule");
 
-    far.set_parameter("instance.pg.auth", "trust");
-    far.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{read_port}"));
-    far.restart().expect("it starts");
-    require_password(&mut tiers.home, "ours");
-    tiers.home.restart().expect("it starts");
+    remote.set_parameter("instance.pg.auth", "trust");
+    remote.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{read_port}"));
+    remote.restart().expect("it starts");
+    require_password(&mut tiers.coordinator, "ours");
+    tiers.coordinator.restart().expect("it starts");
     eventually(60, "the coordinator sends its rule", || !accepts(read_port, "wrong"));
-    assert_password(&[read_port, far.port()], "ours");
+    assert_password(&[read_port, remote.port()], "ours");
 }
 
 #[test]
 fn an_unknown_name_gets_a_warning_once_a_role_exists() {
-    let tiers = Tiers::spread(&[]);
-    let warnings = |user: &str| psql(tiers.home.port(), user, "", "select count(*) from t").expect("it logs in");
-    let mut admin = tiers.home.connect();
+    let tiers = Tiers::sharded(&[]);
+    let warnings = |user: &str| psql(tiers.coordinator.port(), user, "", "select count(*) from t").expect("it logs in");
+    let mut admin = tiers.coordinator.connect();
     admin.ok("create table t (id int primary key) distributed by (id) in tier hot");
     assert_eq!(warnings("ann"), "");
     admin.ok("create role ann login; create role bob; grant select on t to ann");
@@ -245,7 +245,7 @@ fn unknown_names_can_be_refused() {
 }
 
 #[test]
-fn an_open_server_says_so_in_its_log() {
+fn unprotected_server_logs_a_warning() {
     assert!(!Server::start(&[]).stderr().contains("SECURITY"));
     let log = Server::start(&["instance.pg.password=unused"]).stderr();
     assert!(

@@ -12,7 +12,7 @@ fn begin(client: &mut Client, text: &str) {
 }
 
 /// Reads a notification and returns its channel and payload.
-fn heard(client: &mut Client) -> String {
+fn next_notification(client: &mut Client) -> String {
     let message = client.read().expect("a message");
     assert_eq!(message.kind, b'A', "{message:?}");
     let words = message.body[4..].split(|byte| *byte == 0).take(2);
@@ -22,22 +22,22 @@ fn heard(client: &mut Client) -> String {
 #[test]
 fn notifications_come_at_commit_in_order_once_and_between_transactions() {
     let server = Server::start(&[]);
-    let (mut speaker, mut listener) = (server.connect(), server.connect());
+    let (mut sender, mut listener) = (server.connect(), server.connect());
     listener.ok("listen a");
-    speaker.ok("begin");
+    sender.ok("begin");
     for text in ["notify a, 'one'", "notify b, 'ignored'", "notify a, 'one'", "savepoint x", "notify a, 'never'"] {
-        speaker.ok(text);
+        sender.ok(text);
     }
-    speaker.ok("rollback to x");
-    speaker.ok("select pg_notify('a', n::text) from generate_series(2, 3) n");
-    listener.set_patience(Duration::from_millis(300));
+    sender.ok("rollback to x");
+    sender.ok("select pg_notify('a', n::text) from generate_series(2, 3) n");
+    listener.set_timeout(Duration::from_millis(300));
     assert!(listener.read().is_err(), "nothing before the commit");
-    listener.set_patience(Duration::from_secs(30));
-    speaker.ok("commit");
-    assert_eq!([(); 3].map(|()| heard(&mut listener)), ["a one", "a 2", "a 3"]);
+    listener.set_timeout(Duration::from_secs(30));
+    sender.ok("commit");
+    assert_eq!([(); 3].map(|()| next_notification(&mut listener)), ["a one", "a 2", "a 3"]);
     // A listener receives notifications only after its transaction ends.
     listener.ok("begin");
-    speaker.ok("notify a, 'later'");
+    sender.ok("notify a, 'later'");
     listener.ok("select 1");
     begin(&mut listener, "commit");
     let kinds: Vec<u8> = listener.read_to_ready().expect("an answer").iter().map(|message| message.kind).collect();
@@ -46,7 +46,7 @@ fn notifications_come_at_commit_in_order_once_and_between_transactions() {
     begin(&mut listener, "notify a, 'self'");
     assert_eq!(listener.read_to_ready().expect("an answer").len(), 3);
     listener.ok("unlisten *");
-    speaker.ok("notify a");
+    sender.ok("notify a");
     begin(&mut listener, "select 1");
     assert!(listener.read_to_ready().expect("an answer").iter().all(|message| message.kind != b'A'));
 }
@@ -84,7 +84,7 @@ fn advisory_locks_are_waited_for_with_timeout_and_deadlock() {
 }
 
 #[test]
-fn who_waited_for_an_advisory_lock_sees_what_was_done_under_it() {
+fn advisory_lock_waiter_sees_the_holders_commit() {
     let server = Server::start(&[]);
     let (mut one, mut two) = (server.connect(), server.connect());
     one.ok("create table version (n int primary key)");
@@ -101,7 +101,7 @@ fn who_waited_for_an_advisory_lock_sees_what_was_done_under_it() {
 }
 
 #[test]
-fn a_lock_timeout_set_in_a_transaction_counts_in_it() {
+fn lock_timeout_applies_within_the_transaction_that_sets_it() {
     let server = Server::start(&[]);
     let (mut one, mut two) = (server.connect(), server.connect());
     one.ok("create table t (id int primary key, n int)");
@@ -117,7 +117,7 @@ fn a_lock_timeout_set_in_a_transaction_counts_in_it() {
 }
 
 #[test]
-fn tables_that_foreign_keys_change_keep_their_shape_until_the_end() {
+fn referential_actions_lock_their_tables_against_ddl() {
     let server = Server::start(&[]);
     let (mut writer, mut other) = (server.connect(), server.connect());
     writer.ok("create table a (id int primary key, v int);
@@ -174,7 +174,7 @@ fn sessions_can_be_seen_cancelled_and_ended_by_others() {
 }
 
 #[test]
-fn a_role_stops_its_own_sessions_and_no_superuser_s() {
+fn role_can_cancel_its_own_sessions_but_not_a_superusers() {
     let server = Server::start(&[]);
     let mut admin = server.connect();
     admin.ok("create role ann login; create role bob login; create role cop login in role pg_signal_backend");
@@ -192,7 +192,7 @@ fn a_role_stops_its_own_sessions_and_no_superuser_s() {
 }
 
 /// Connects to the named database, or returns the error message.
-fn enter(server: &Server, database: &str) -> Result<Client, String> {
+fn connect_to(server: &Server, database: &str) -> Result<Client, String> {
     Client::connect_to(server.port(), database).map_err(|error| error.to_string())
 }
 
@@ -204,7 +204,7 @@ fn databases_are_separate_and_outlive_a_restart() {
     main.ok("insert into t values (1)");
     main.ok("create database other");
     main.ok("alter database other set search_path = s, public");
-    let mut other = enter(&server, "other").expect("it is there");
+    let mut other = connect_to(&server, "other").expect("it is there");
     assert_eq!(other.ok("select current_database()").value(), "other");
     assert_eq!(other.err("select * from t"), "42P01");
     for text in ["create schema s", "create table t (id serial primary key, b text)", "insert into t (b) values ('x')"]
@@ -216,7 +216,7 @@ fn databases_are_separate_and_outlive_a_restart() {
     assert_eq!(main.err("drop database postgres"), "55006");
     drop((main, other));
     server.restart().expect("the server restarts");
-    let (mut main, mut other) = (server.connect(), enter(&server, "other").expect("it is still there"));
+    let (mut main, mut other) = (server.connect(), connect_to(&server, "other").expect("it is still there"));
     assert_eq!(main.ok("select * from t").text(), "1");
     other.ok("insert into t (b) values ('y')");
     assert_eq!(other.ok("select b from t order by id").text(), "x;y");
@@ -224,18 +224,18 @@ fn databases_are_separate_and_outlive_a_restart() {
     assert_eq!(other.err("drop database other"), "55006");
     drop(other);
     main.ok("drop database other");
-    assert!(enter(&server, "other").err().expect("it is gone").starts_with("3D000"));
+    assert!(connect_to(&server, "other").err().expect("it is gone").starts_with("3D000"));
     main.ok("create database other");
-    assert_eq!(enter(&server, "other").expect("a new one").err("select * from s.t"), "42P01");
+    assert_eq!(connect_to(&server, "other").expect("a new one").err("select * from s.t"), "42P01");
     assert_eq!(main.ok("select * from t").text(), "1");
 }
 
 #[test]
-fn a_copy_of_a_database_has_its_rows_and_goes_its_own_way() {
+fn database_created_from_a_template_is_an_independent_copy() {
     let mut server = Server::start(&[]);
     let mut main = server.connect();
     main.ok("create database source");
-    let mut source = enter(&server, "source").expect("it is there");
+    let mut source = connect_to(&server, "source").expect("it is there");
     source.ok("create type mood as enum ('sad', 'glad')");
     for engine in cairn_tests::ENGINES {
         source.ok(&format!("create table {engine}_t (id serial primary key, m mood, v text unique) using {engine}"));
@@ -245,7 +245,8 @@ fn a_copy_of_a_database_has_its_rows_and_goes_its_own_way() {
     assert_eq!(main.err("create database copy template missing"), "3D000");
     drop(source);
     main.ok("create database copy template source");
-    let (mut source, mut copy) = (enter(&server, "source").expect("source"), enter(&server, "copy").expect("copy"));
+    let (mut source, mut copy) =
+        (connect_to(&server, "source").expect("source"), connect_to(&server, "copy").expect("copy"));
     assert_eq!(copy.ok("select n from v").value(), "2500");
     for engine in cairn_tests::ENGINES {
         let add = format!("insert into {engine}_t (m, v) values ('sad', 'new') returning id");
@@ -258,11 +259,11 @@ fn a_copy_of_a_database_has_its_rows_and_goes_its_own_way() {
     }
     // DDL in one database does not wait for users of the table with the same OID in the other.
     source.ok("begin; select * from memtx_t where id = 1");
-    copy.set_patience(Duration::from_secs(20));
+    copy.set_timeout(Duration::from_secs(20));
     copy.ok("alter table memtx_t add column more int");
     source.ok("commit");
     source.ok("drop table memtx_t cascade");
     drop((main, source, copy));
     server.restart().expect("the server restarts");
-    assert_eq!(enter(&server, "copy").expect("copy").ok("select count(*) from memtx_t").value(), "1501");
+    assert_eq!(connect_to(&server, "copy").expect("copy").ok("select count(*) from memtx_t").value(), "1501");
 }

@@ -84,7 +84,7 @@ fn an_unusable_key_stops_the_start_even_of_a_follower() {
     self_signed(directory, "ca", P521, "");
     signed(directory, "version1", P521, "");
     self_signed(directory, "ed448", "ed448", "");
-    let mut cluster = Cluster::found(2);
+    let mut cluster = Cluster::bootstrap(2);
     let mut follower = cluster.another(2);
     configure(&mut follower, "pg", directory, "ed448");
     assert!(follower.refused().contains("supported keys are"));

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use cairn_tests::faults::Faults;
 use cairn_tests::full_disk::{FillDisk, Preloaded};
-use cairn_tests::pairs::{self, Told};
+use cairn_tests::pairs::{self, WriteOutcomes};
 use cairn_tests::{Client, Cluster, ENGINES, Server, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -25,26 +25,26 @@ fn victims(cluster: &Cluster, rng: &mut StdRng) -> Vec<usize> {
 }
 
 #[test]
-fn instances_may_be_killed_and_nothing_answered_is_lost() {
+fn killing_instances_loses_no_acknowledged_commit() {
     let kills = number("CAIRN_CRASHES", 5);
     let seed = seed();
     let mut rng = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::start(3);
     pairs::create(&cluster);
-    let mut told = Told::default();
+    let mut reported = WriteOutcomes::default();
     let mut all_at_once = 0;
     for kill in 0..kills as usize {
         let (stop, commits) = (AtomicBool::new(false), AtomicUsize::new(0));
         let victims = if kill == 0 { vec![0, 1, 2] } else { victims(&cluster, &mut rng) };
         all_at_once += usize::from(victims.len() > 1);
-        let some_more = |than: usize| {
+        let wait_for_commits = |than: usize| {
             let deadline = Instant::now() + Duration::from_secs(60);
             while commits.load(Ordering::Relaxed) < than + 3 {
                 assert!(Instant::now() < deadline, "commits have stopped: {}", cluster.status());
                 thread::sleep(Duration::from_millis(10));
             }
         };
-        let heard: Vec<Told> = thread::scope(|scope| {
+        let outcomes: Vec<WriteOutcomes> = thread::scope(|scope| {
             let write = |writer| {
                 scope.spawn({
                     let (cluster, stop, commits) = (&cluster, &stop, &commits);
@@ -52,30 +52,30 @@ fn instances_may_be_killed_and_nothing_answered_is_lost() {
                 })
             };
             let writers: Vec<_> = (0..WRITERS).map(write).collect();
-            some_more(0);
+            wait_for_commits(0);
             thread::sleep(Duration::from_millis(rng.random_range(0..500)));
             victims.iter().for_each(|victim| cluster.instances[*victim].signal(libc::SIGKILL));
             if victims.len() == 1 {
                 // The other two must elect a leader and continue.
-                some_more(commits.load(Ordering::Relaxed));
+                wait_for_commits(commits.load(Ordering::Relaxed));
             }
             stop.store(true, Ordering::Relaxed);
             writers.into_iter().map(|writer| writer.join().expect("the thread does not panic")).collect()
         });
-        heard.into_iter().for_each(|heard| told.add(heard));
+        outcomes.into_iter().for_each(|outcomes| reported.add(outcomes));
         for victim in victims {
             cluster.instances[victim].restart().unwrap_or_else(|error| panic!("the instance did not restart: {error}"));
         }
-        cluster.until_well(3);
+        cluster.wait_until_healthy(3);
         if kill % 50 == 49 || kill + 1 == kills as usize {
-            told.are_all_there(&cluster);
-            println!("{} kills, {all_at_once} of all at once, {} rows", kill + 1, told.committed.len());
+            reported.assert_durable(&cluster);
+            println!("{} kills, {all_at_once} of all at once, {} rows", kill + 1, reported.committed.len());
         }
     }
 }
 
 #[test]
-fn a_single_node_becomes_a_cluster_and_an_emptied_instance_comes_back_as_a_new_one() {
+fn single_node_becomes_a_cluster_and_a_wiped_instance_rejoins() {
     let mut cluster = Cluster::default();
     let mut first = cluster.another(1);
     first.restart().expect("alone");
@@ -94,19 +94,19 @@ fn a_single_node_becomes_a_cluster_and_an_emptied_instance_comes_back_as_a_new_o
         another.restart().expect("joins");
         cluster.instances.push(another);
     }
-    cluster.until_well(3);
+    cluster.wait_until_healthy(3);
     // The last instance loses its disk.
     cluster.instances[2].kill();
     std::fs::remove_dir_all(cluster.instances[2].data()).expect("removed");
     cluster.instances[2].restart().expect("joins as a new instance");
-    cluster.until_well(3);
+    cluster.wait_until_healthy(3);
     assert!(cluster.status().contains("default_1_4"), "a number is never used again:\n{}", cluster.status());
     // Each clean shutdown transfers the leadership. Repeat until the newest instance leads.
     while cluster.leader() != 2 {
         let leader = cluster.leader();
         assert!(cluster.instances[leader].terminate().success());
         cluster.instances[leader].restart().expect("the instance restarts");
-        cluster.until_well(3);
+        cluster.wait_until_healthy(3);
     }
     let mut client = cluster.connect(2);
     for engine in ENGINES {
@@ -116,40 +116,40 @@ fn a_single_node_becomes_a_cluster_and_an_emptied_instance_comes_back_as_a_new_o
 }
 
 #[test]
-fn copies_come_and_go_while_writes_go_on() {
-    let mut cluster = Cluster::found(2);
+fn replication_factor_changes_under_load() {
+    let mut cluster = Cluster::bootstrap(2);
     for _ in 0..3 {
         let mut another = cluster.another(0);
         another.restart().expect("joins");
         cluster.instances.push(another);
     }
-    cluster.until_well(2);
+    cluster.wait_until_healthy(2);
     assert_eq!(cluster.status().matches("  spare ").count(), 2, "{}", cluster.status());
     let mut client = cluster.connect(0);
     for engine in ENGINES {
         client.ok(&format!("create table {engine}_t (id int primary key) using {engine}"));
     }
     let stop = AtomicBool::new(false);
-    let told = thread::scope(|scope| {
+    let reported = thread::scope(|scope| {
         let writer = scope.spawn(|| pairs::write(&cluster, 0, 1, &stop, &AtomicUsize::new(0)));
         for copies in [3, 1, 4] {
-            let said = cluster.command(&["replication-factor", &copies.to_string()]).expect("the command succeeds");
-            assert!(said.contains(&format!("replication factor is now {copies}.")), "{said}");
-            cluster.until_well(copies);
+            let output = cluster.command(&["replication-factor", &copies.to_string()]).expect("the command succeeds");
+            assert!(output.contains(&format!("replication factor is now {copies}.")), "{output}");
+            cluster.wait_until_healthy(copies);
         }
         stop.store(true, Ordering::Relaxed);
         writer.join().expect("the thread does not panic")
     });
     assert!(
-        told.unknown.is_empty() && told.committed.len() > 10,
+        reported.unknown.is_empty() && reported.committed.len() > 10,
         "{} commits, no answer to {:?}",
-        told.committed.len(),
-        told.unknown
+        reported.committed.len(),
+        reported.unknown
     );
-    assert_eq!(client.ok("select count(*) from memtx_t").value(), told.committed.len().to_string());
+    assert_eq!(client.ok("select count(*) from memtx_t").value(), reported.committed.len().to_string());
     // A spare instance takes over the vote of an instance that stays down.
     cluster.command(&["copies", "3"]).expect("the command succeeds");
-    cluster.until_well(3);
+    cluster.wait_until_healthy(3);
     let voter = (0..4).find(|nth| {
         let address = format!("127.0.0.1:{} ", cluster.peers[*nth]);
         cluster.status().lines().any(|line| line.contains("  follower ") && line.contains(&address))
@@ -158,7 +158,7 @@ fn copies_come_and_go_while_writes_go_on() {
     cluster.instances[voter].kill();
     cluster.until("  spare     offline");
     cluster.instances[voter].restart().expect("the instance restarts");
-    cluster.until_well(3);
+    cluster.wait_until_healthy(3);
     let refused = cluster.command(&["copies", "0"]).expect_err("none is too few");
     assert!(refused.contains("replication factor must be between 1 and 9"), "{refused}");
 }
@@ -182,7 +182,7 @@ fn ended(client: &mut Client, text: &str) -> String {
 }
 
 #[test]
-fn a_commit_on_its_way_hears_from_the_next_leader_what_became_of_it() {
+fn commit_in_flight_gets_its_outcome_after_a_leader_change() {
     let mut cluster = Cluster::start(3);
     cluster.connect(0).ok("create table t (id int primary key)");
     for forgotten in [false, true] {
@@ -192,13 +192,13 @@ fn a_commit_on_its_way_hears_from_the_next_leader_what_became_of_it() {
         let mut clients: Vec<Client> = (0..4).map(|_| cluster.instances[leader].connect()).collect();
         let mut idle = cluster.instances[leader].connect();
         // Instances can be slow to start on a busy machine.
-        clients.iter_mut().for_each(|client| client.set_patience(Duration::from_secs(300)));
+        clients.iter_mut().for_each(|client| client.set_timeout(Duration::from_secs(300)));
         idle.ok("begin");
         others.iter().for_each(|nth| cluster.instances[*nth].signal(libc::SIGSTOP));
         let insert = |(nth, client): (usize, &mut Client)| {
             (base + nth, ended(client, &format!("insert into t values ({})", base + nth)))
         };
-        let told: Vec<(usize, String)> = thread::scope(|scope| {
+        let reported: Vec<(usize, String)> = thread::scope(|scope| {
             let writers: Vec<_> = clients.iter_mut().enumerate().map(|one| scope.spawn(move || insert(one))).collect();
             thread::sleep(Duration::from_millis(500));
             if forgotten {
@@ -216,23 +216,23 @@ fn a_commit_on_its_way_hears_from_the_next_leader_what_became_of_it() {
             writers.into_iter().map(|writer| writer.join().expect("the thread does not panic")).collect()
         });
         assert_eq!(ended(&mut idle, "select 1"), "57P01", "an idle session receives the reason for its termination");
-        cluster.until_well(3);
+        cluster.wait_until_healthy(3);
         let mut client = cluster.connect(leader);
-        for (id, code) in &told {
+        for (id, code) in &reported {
             let found = client.ok(&format!("select count(*) from t where id = {id}")).text();
             let expected = if code.is_empty() { "1" } else { "0" };
             assert!(
                 ["", "40001", "57P01"].contains(&code.as_str()) && found == expected,
-                "{found} rows after {told:?}"
+                "{found} rows after {reported:?}"
             );
         }
-        let certain = told.iter().any(|(_, code)| code == if forgotten { "40001" } else { "" });
-        assert!(certain, "{told:?}");
+        let certain = reported.iter().any(|(_, code)| code == if forgotten { "40001" } else { "" });
+        assert!(certain, "{reported:?}");
     }
 }
 
 #[test]
-fn what_is_left_of_a_lost_quorum_goes_on_alone() {
+fn survivor_of_a_lost_quorum_can_be_recovered() {
     let mut cluster = Cluster::start(3);
     cluster.connect(0).ok("create table t as select n from generate_series(1, 1000) n");
     let recover = |server: &Server, more: &[&str]| {
@@ -244,16 +244,16 @@ fn what_is_left_of_a_lost_quorum_goes_on_alone() {
     let refused = recover(&cluster.instances[2], &["--force"]).expect_err("it runs");
     assert!(refused.contains("in use") || refused.contains("another"), "{refused}");
     cluster.instances.iter_mut().for_each(Server::kill);
-    let told = recover(&cluster.instances[2], &[]).expect("says what it would do");
-    assert!(told.contains("Nothing was changed") && told.contains("default_1_1, default_1_2"), "{told}");
-    let told = recover(&cluster.instances[2], &["--force"]).expect("done");
-    assert!(told.contains("only instance of a new cluster"), "{told}");
+    let reported = recover(&cluster.instances[2], &[]).expect("says what it would do");
+    assert!(reported.contains("Nothing was changed") && reported.contains("default_1_1, default_1_2"), "{reported}");
+    let reported = recover(&cluster.instances[2], &["--force"]).expect("done");
+    assert!(reported.contains("only instance of a new cluster"), "{reported}");
     cluster.instances[2].restart().expect("starts alone");
     assert_eq!(cluster.connect(2).ok("select count(*), sum(n) from t").text(), "1000,500500");
     // An old member is rejected until its data is removed, and then joins as a new one.
     let peer = format!("127.0.0.1:{}", cluster.peers[2]);
     cluster.instances[0].set_parameter("instance.peer", &peer);
-    says(&mut cluster.instances[0], "belongs to a different cluster");
+    wait_for_log(&mut cluster.instances[0], "belongs to a different cluster");
     std::fs::remove_dir_all(cluster.instances[0].data()).expect("removed");
     cluster.instances[0].restart().expect("joins");
     cluster.until("2 of 3 replicas");
@@ -261,18 +261,18 @@ fn what_is_left_of_a_lost_quorum_goes_on_alone() {
 }
 
 #[test]
-fn a_founder_that_has_lost_its_disk_founds_nothing() {
+fn wiped_first_instance_rejoins_instead_of_bootstrapping() {
     let mut cluster = Cluster::start(3);
     cluster.connect(0).ok("create table t as select generate_series(1, 100) id");
     cluster.instances[0].kill();
     std::fs::remove_dir_all(cluster.instances[0].data()).expect("removed");
     cluster.instances[0].restart().expect("joins as a new instance");
     assert_eq!(cluster.connect(0).ok("select count(*) from t").value(), "100");
-    cluster.until_well(3);
+    cluster.wait_until_healthy(3);
 }
 
 #[test]
-fn views_show_who_keeps_the_data() {
+fn views_show_the_replicas() {
     let cluster = Cluster::start(2);
     let alone = Server::start(&[]);
     let mut single = alone.connect();
@@ -310,13 +310,13 @@ fn views_show_who_keeps_the_data() {
 }
 
 #[test]
-fn strangers_and_mistakes_are_told_why() {
-    let mut cluster = Cluster::found(2);
+fn rejected_joins_explain_the_reason() {
+    let mut cluster = Cluster::bootstrap(2);
     let refuses = |cluster: &mut Cluster, key: &str, value: &str, reason: &str| {
         let mut instance = cluster.another(2);
         instance.set_parameter(key, value);
-        let told = instance.refused();
-        assert!(told.contains(reason), "{key}={value}: {told}");
+        let reported = instance.refused();
+        assert!(reported.contains(reason), "{key}={value}: {reported}");
     };
     refuses(&mut cluster, "cluster.name", "other", "the name of this cluster is demo, not other");
     refuses(&mut cluster, "instance.iproto.listen", "0.0.0.0:0", "a non-loopback address requires authentication");
@@ -340,11 +340,11 @@ fn strangers_and_mistakes_are_told_why() {
     assert!(alone.refused().contains("holds data of its own"));
     // The rejected instances have not affected the cluster.
     cluster.connect(0).ok("select 1");
-    assert!(cluster.instances[0].lives());
+    assert!(cluster.instances[0].is_running());
 }
 
 /// Starts an instance that cannot proceed, and waits until it has logged `reason`.
-fn says(instance: &mut Server, reason: &str) {
+fn wait_for_log(instance: &mut Server, reason: &str) {
     let mut process = instance.command(0).spawn().expect("the cairn binary can be run");
     let deadline = std::time::Instant::now() + Duration::from_secs(30);
     while !instance.stderr().contains(reason) {
@@ -357,18 +357,18 @@ fn says(instance: &mut Server, reason: &str) {
 }
 
 #[test]
-fn an_instance_with_something_wrong_is_put_aside_and_the_others_go_on() {
+fn misconfigured_instance_does_not_affect_the_cluster() {
     let mut cluster = Cluster::start(2);
     cluster.connect(0).ok("create table t (id int primary key)");
     // The peer address belongs to another service.
     let mut lost = cluster.another(0);
     lost.set_parameter("instance.peer", &format!("127.0.0.1:{}", cluster.instances[0].port()));
-    says(&mut lost, "timed out: it hangs, requires TLS, or is not a Cairn instance");
+    wait_for_log(&mut lost, "timed out: it hangs, requires TLS, or is not a Cairn instance");
     // Its clock is a year ahead.
     let mut early = cluster.another(0);
     Faults::new(&mut early);
     early.set_environment("CLOCK_AHEAD", "31536000");
-    says(&mut early, "minutes ahead of that of its peer");
+    wait_for_log(&mut early, "minutes ahead of that of its peer");
     // Its directory is in use.
     let ended = cluster.instances[1].command(0).status().expect("the cairn binary can be run");
     assert_eq!(ended.code(), Some(1));
@@ -377,7 +377,7 @@ fn an_instance_with_something_wrong_is_put_aside_and_the_others_go_on() {
 }
 
 #[test]
-fn an_instance_with_a_full_disk_ends_and_the_others_go_on() {
+fn instance_with_a_full_disk_exits_and_the_others_continue() {
     let mut cluster = Cluster::default();
     let mut disk = None;
     for nth in 0..3 {
@@ -391,7 +391,7 @@ fn an_instance_with_a_full_disk_ends_and_the_others_go_on() {
         cluster.instances.push(instance);
     }
     let disk = disk.expect("the first one's");
-    cluster.until_well(3);
+    cluster.wait_until_healthy(3);
     let mut client = cluster.connect(1);
     client.ok("create table t (id int primary key, v text)");
     disk.fill();
@@ -403,7 +403,7 @@ fn an_instance_with_a_full_disk_ends_and_the_others_go_on() {
         } else {
             client = cluster.connect(1);
         }
-        if !cluster.instances[0].lives() {
+        if !cluster.instances[0].is_running() {
             break;
         }
     }
@@ -412,11 +412,11 @@ fn an_instance_with_a_full_disk_ends_and_the_others_go_on() {
     assert_eq!(found.value(), committed.to_string());
     disk.free();
     cluster.instances[0].restart().expect("there is space again");
-    cluster.until_well(3);
+    cluster.wait_until_healthy(3);
 }
 
 #[test]
-fn the_founder_makes_the_secret() {
+fn bootstrap_generates_the_secret() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("secret");
     let mut cluster = Cluster::default();
@@ -435,9 +435,9 @@ fn the_founder_makes_the_secret() {
 }
 
 #[test]
-fn garbage_at_the_door_for_instances_harms_nobody() {
+fn garbage_on_the_peer_port_is_harmless() {
     use std::io::{Read, Write};
-    let mut cluster = Cluster::found(2);
+    let mut cluster = Cluster::bootstrap(2);
     let mut rng = StdRng::seed_from_u64(1);
     for length in [0, 1, 15, 16, 17, 100, 5_000] {
         let mut stream = std::net::TcpStream::connect(("127.0.0.1", cluster.peers[0])).expect("it listens");
@@ -448,31 +448,31 @@ fn garbage_at_the_door_for_instances_harms_nobody() {
         let _ = stream.read_to_end(&mut Vec::new());
     }
     cluster.connect(0).ok("select 1");
-    assert!(cluster.instances[0].lives());
-    let elsewhere = Server::start(&[]);
+    assert!(cluster.instances[0].is_running());
+    let standalone = Server::start(&[]);
     let output = cairn_tests::server::command(&cairn_tests::server::binary())
-        .args(["status", "--peer", &format!("127.0.0.1:{}", elsewhere.port())])
+        .args(["status", "--peer", &format!("127.0.0.1:{}", standalone.port())])
         .output()
         .expect("run");
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && told.contains("not a Cairn instance"), "{told}");
+    let reported = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!output.status.success() && reported.contains("not a Cairn instance"), "{reported}");
 }
 
 #[test]
-fn commands_say_what_to_do_where_no_instance_listens() {
+fn commands_give_a_hint_when_no_instance_listens() {
     let directory = tempfile::tempdir().expect("a directory");
     let copy = directory.path().join("copy");
     let copy = copy.to_str().expect("UTF-8");
-    let mut cluster = Cluster::found(1);
+    let mut cluster = Cluster::bootstrap(1);
     let address = format!("127.0.0.1:{}", cluster.peers[0]);
     for command in [&["status"][..], &["copies", "3"], &["backup", copy]] {
-        let told = cluster.ask(0, command).expect_err("it is a node that is alone");
-        assert!(told.contains(&format!("no instance listens at {address}")), "{command:?}: {told}");
-        assert!(told.contains("its own address as --peer"), "{command:?}: {told}");
+        let reported = cluster.ask(0, command).expect_err("it is a node that is alone");
+        assert!(reported.contains(&format!("no instance listens at {address}")), "{command:?}: {reported}");
+        assert!(reported.contains("its own address as --peer"), "{command:?}: {reported}");
     }
     let node = &mut cluster.instances[0];
     node.kill();
     node.set_parameter("instance.peer", &address);
     node.restart().expect("it becomes a cluster of one");
-    cluster.until_well(1);
+    cluster.wait_until_healthy(1);
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cairn_tests::pairs::{self, Told};
+use cairn_tests::pairs::{self, WriteOutcomes};
 use cairn_tests::{Cluster, Server, number, seed, server};
 
 const WELL: &str = "All is well: 2 copies and an arbiter.";
@@ -13,7 +13,7 @@ const WELL: &str = "All is well: 2 copies and an arbiter.";
 const ARBITER: usize = 2;
 
 fn start() -> Cluster {
-    let mut cluster = Cluster::found(2);
+    let mut cluster = Cluster::bootstrap(2);
     for tier in ["default", "arbiter"] {
         let mut instance = cluster.another(2);
         instance.set_parameter("instance.tier", tier);
@@ -38,15 +38,15 @@ enum Loss {
 const LOSSES: [Loss; 5] = [Loss::LeaderAlone, Loss::Follower, Loss::All, Loss::Leader, Loss::Arbiter];
 
 #[test]
-fn either_copy_may_be_killed_and_nothing_answered_is_lost() {
+fn killing_either_replica_loses_no_acknowledged_commit() {
     let kills = number("CAIRN_CRASHES", 3) as usize;
     let seed = seed();
     let mut cluster = start();
     pairs::create(&cluster);
-    let mut told = Told::default();
+    let mut reported = WriteOutcomes::default();
     for kill in 0..kills {
         let (stop, commits) = (AtomicBool::new(false), AtomicUsize::new(0));
-        let some_more = || {
+        let wait_for_commits = || {
             let (before, deadline) = (commits.load(Ordering::Relaxed), Instant::now() + Duration::from_secs(60));
             while commits.load(Ordering::Relaxed) < before + 5 {
                 assert!(Instant::now() < deadline, "commits have stopped: {}", cluster.status());
@@ -61,42 +61,42 @@ fn either_copy_may_be_killed_and_nothing_answered_is_lost() {
             Loss::Arbiter => vec![ARBITER],
             Loss::All => vec![0, 1, 2],
         };
-        let heard: Vec<Told> = thread::scope(|scope| {
+        let outcomes: Vec<WriteOutcomes> = thread::scope(|scope| {
             let writers: Vec<_> = (0..2)
                 .map(|writer| {
                     let (cluster, stop, commits) = (&cluster, &stop, &commits);
                     scope.spawn(move || pairs::write(cluster, writer + 2 * kill, seed, stop, commits))
                 })
                 .collect();
-            some_more();
+            wait_for_commits();
             if let Loss::LeaderAlone = loss {
                 cluster.instances[other].signal(libc::SIGSTOP);
                 // Wait twice, because entries sent before the stop may still reach the follower.
-                some_more();
-                some_more();
+                wait_for_commits();
+                wait_for_commits();
             }
             victims.iter().for_each(|victim| cluster.instances[*victim].signal(libc::SIGKILL));
             let died = Instant::now();
             cluster.instances[other].signal(libc::SIGCONT);
             if victims.len() == 1 {
-                some_more();
+                wait_for_commits();
             }
             println!("{loss:?}: clients go on after {:?}", died.elapsed());
             stop.store(true, Ordering::Relaxed);
             writers.into_iter().map(|writer| writer.join().expect("the thread does not panic")).collect()
         });
-        heard.into_iter().for_each(|heard| told.add(heard));
+        outcomes.into_iter().for_each(|outcomes| reported.add(outcomes));
         for victim in victims {
             cluster.instances[victim].restart().unwrap_or_else(|error| panic!("the instance did not restart: {error}"));
         }
         cluster.until(WELL);
     }
-    told.are_all_there(&cluster);
-    println!("{kills} kills, {} rows", told.committed.len());
+    reported.assert_durable(&cluster);
+    println!("{kills} kills, {} rows", reported.committed.len());
 }
 
 #[test]
-fn an_arbiter_shows_as_what_it_is() {
+fn arbiter_role_is_reported_and_enforced() {
     let mut cluster = start();
     let mut client = cluster.connect(ARBITER);
     client.ok("create table t as select n from generate_series(1, 1000) n");
@@ -128,14 +128,14 @@ fn an_arbiter_shows_as_what_it_is() {
 
     // One replica is lost permanently.
     let leader = cluster.leader();
-    let burnt = (0..4).find(|at| *at != leader && *at != ARBITER && !spare.contains(&cluster.peers[*at].to_string()));
-    let burnt = burnt.expect("two copies were left");
-    cluster.instances[burnt].kill();
+    let lost = (0..4).find(|at| *at != leader && *at != ARBITER && !spare.contains(&cluster.peers[*at].to_string()));
+    let lost = lost.expect("two copies were left");
+    cluster.instances[lost].kill();
     cluster.until("Not reached");
     let refused = cluster.command(&["expel", "arbiter_1_3"]).expect_err("one of two would be left");
     assert!(refused.contains("the remaining online voters would not be a majority"), "{refused}");
-    std::fs::remove_dir_all(cluster.instances[burnt].data()).expect("removed");
-    cluster.instances[burnt].restart().expect("joins as a new instance");
+    std::fs::remove_dir_all(cluster.instances[lost].data()).expect("removed");
+    cluster.instances[lost].restart().expect("joins as a new instance");
     cluster.until(WELL);
     assert_eq!(cluster.connect(ARBITER).ok("select count(*) from t").value(), "1000");
 
@@ -146,8 +146,8 @@ fn an_arbiter_shows_as_what_it_is() {
     refuses(arbiter, "instance.tier", "default", "the data directory belongs to an arbiter");
     arbiter.set_parameter("instance.tier", "arbiter");
     let recovered = server::command(&server::binary()).args(["recover", "--data-dir"]).arg(arbiter.data()).output();
-    let told = String::from_utf8_lossy(&recovered.expect("run").stderr).into_owned();
-    assert!(told.contains("is an arbiter and stores no rows"), "{told}");
+    let reported = String::from_utf8_lossy(&recovered.expect("run").stderr).into_owned();
+    assert!(reported.contains("is an arbiter and stores no rows"), "{reported}");
     arbiter.restart().expect("as before");
     cluster.until(WELL);
 
@@ -157,6 +157,6 @@ fn an_arbiter_shows_as_what_it_is() {
 
 fn refuses(instance: &mut Server, key: &str, value: &str, reason: &str) {
     instance.set_parameter(key, value);
-    let told = instance.refused();
-    assert!(told.contains(reason), "{key}={value}: {told}");
+    let reported = instance.refused();
+    assert!(reported.contains(reason), "{key}={value}: {reported}");
 }

@@ -34,10 +34,10 @@ fn restore(archive: &Path, into: &Path, until: Option<&str>) -> Result<String, S
 }
 
 /// Restores an archive and starts a node on the result.
-fn as_it_was(archive: &Path, until: Option<&str>) -> Server {
+fn restored_node(archive: &Path, until: Option<&str>) -> Server {
     let mut node = Server::prepare(&[]);
-    let told = restore(archive, &node.data(), until).expect("it can be restored");
-    assert!(told.contains("everything that was committed by"), "{told}");
+    let reported = restore(archive, &node.data(), until).expect("it can be restored");
+    assert!(reported.contains("everything that was committed by"), "{reported}");
     node.restart().expect("it opens");
     node
 }
@@ -63,7 +63,7 @@ fn now(client: &mut Client) -> String {
 /// end at any earlier point.
 fn until_archived(archive: &Path, id: u32) {
     eventually(60, "the archive has the newest row", || {
-        let mut node = as_it_was(archive, None);
+        let mut node = restored_node(archive, None);
         let found = node.connect().ok(&format!("select count(*) from vinyl_t where id = {id}")).value() == "1";
         node.kill();
         found
@@ -76,7 +76,7 @@ fn parts(archive: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn any_moment_comes_back() {
+fn restores_any_point_in_time() {
     let mut cluster = Cluster::start(3);
     let directory = tempfile::tempdir().expect("a temporary directory");
     let archive = directory.path().join("archive");
@@ -115,12 +115,12 @@ fn any_moment_comes_back() {
     drop(archiver);
     assert_eq!(parts(&archive).len(), 1, "nothing was missing, so no new part began");
 
-    let then = as_it_was(&archive, Some(&before));
+    let then = restored_node(&archive, Some(&before));
     let mut then = then.connect();
     assert_eq!(contents(&mut then), expected);
     assert_eq!(then.ok("select count(*), sum(length(v)) from large").text(), "5000,3200000");
     write(&mut then, 6);
-    let newest = as_it_was(&archive, None);
+    let newest = restored_node(&archive, None);
     assert_eq!(contents(&mut newest.connect()), contents(&mut client));
 
     let refused = |until: &str| restore(&archive, &directory.path().join("none"), Some(until)).expect_err("refused");
@@ -136,12 +136,12 @@ fn any_moment_comes_back() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&last, bytes).expect("it can be written");
-    let told = restore(&archive, &directory.path().join("rest"), None).expect("what is before it");
-    assert!(told.contains("is damaged at byte"), "{told}");
+    let reported = restore(&archive, &directory.path().join("rest"), None).expect("what is before it");
+    assert!(reported.contains("is damaged at byte"), "{reported}");
 }
 
 #[test]
-fn any_moment_of_several_clusters_comes_back() {
+fn restores_a_sharded_cluster_to_a_point_in_time() {
     let mut cluster = Cluster::with_hot_tier(1);
     cluster.add_hot();
     cluster.until("hot/1: 1 copy.");
@@ -158,10 +158,10 @@ fn any_moment_of_several_clusters_comes_back() {
     eventually(60, "the archive has a consistent point of both replica sets", || {
         tries += 1;
         let newest = restore(&archive, &directory.path().join(format!("newest-{tries}")), None);
-        newest.is_ok_and(|told| told.contains("on all replica sets (in tiers: hot/1, hot/2)"))
+        newest.is_ok_and(|reported| reported.contains("on all replica sets (in tiers: hot/1, hot/2)"))
     });
     traffic.goes_on();
-    let moment = now(&mut client);
+    let target_time = now(&mut client);
     let before: u32 = client.ok("select count(*) from sent").value().parse().expect("a number");
     traffic.goes_on();
     drop(traffic);
@@ -170,30 +170,30 @@ fn any_moment_of_several_clusters_comes_back() {
     let then = loop {
         tries += 1;
         let then = directory.path().join(format!("then-{tries}"));
-        match restore(&archive, &then, Some(&moment)) {
-            Ok(told) => {
-                assert!(told.contains("on all replica sets (in tiers: hot/1, hot/2)"), "{told}");
+        match restore(&archive, &then, Some(&target_time)) {
+            Ok(reported) => {
+                assert!(reported.contains("on all replica sets (in tiers: hot/1, hot/2)"), "{reported}");
                 break then;
             }
-            told => assert!(tries < 100, "{told:?}"),
+            reported => assert!(tries < 100, "{reported:?}"),
         }
         std::thread::sleep(std::time::Duration::from_millis(200));
     };
     drop(archiver);
-    let transfers = Traffic::check(&mut Cluster::of_copy(&then, 2).connect(0));
+    let transfers = Traffic::check(&mut Cluster::from_backup(&then, 2).connect(0));
     assert!((1..=before).contains(&transfers), "{transfers} of {before}");
 }
 
 /// `tests/fixtures/README.md` describes the contents of `fixtures/archive-1.tar.gz`.
 #[test]
-fn an_archive_of_an_earlier_version_comes_back() {
+fn restores_an_archive_of_an_earlier_version() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let unpacked = Command::new("tar").args(["-xzf", "fixtures/archive-1.tar.gz", "-C"]).arg(directory.path()).status();
     assert!(unpacked.expect("tar can be run").success());
-    let node = as_it_was(directory.path(), Some("2026-12-22 02:17:36.199558"));
+    let node = restored_node(directory.path(), Some("2026-12-22 02:17:36.199558"));
     let mut client = node.connect();
     assert_eq!(client.ok("select count(*), min(length(v)) from memtx_t").text(), "1000,2000");
     assert_eq!(client.ok("select count(*), count(*) filter (where v = 'b') from vinyl_t").text(), "1000,500");
-    let node = as_it_was(directory.path(), None);
+    let node = restored_node(directory.path(), None);
     assert_eq!(node.connect().err("select from memtx_t"), "42P01");
 }

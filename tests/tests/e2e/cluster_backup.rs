@@ -20,7 +20,7 @@ fn pairs(client: &mut Client) -> i64 {
 }
 
 #[test]
-fn a_backup_is_one_moment_and_opens_alone_or_as_a_cluster() {
+fn backup_is_consistent_and_opens_as_a_node_or_a_cluster() {
     let cluster = Cluster::start(2);
     let mut client = cluster.connect(0);
     for engine in ENGINES {
@@ -51,9 +51,12 @@ fn a_backup_is_one_moment_and_opens_alone_or_as_a_cluster() {
         }
         let before = written.load(Ordering::SeqCst);
         // The command also works through a follower.
-        let told = cluster.ask(1, &["backup", path]);
+        let reported = cluster.ask(1, &["backup", path]);
         stop.store(true, Ordering::Relaxed);
-        assert!(told.as_ref().is_ok_and(|told| told.contains("everything that was committed by")), "{told:?}");
+        assert!(
+            reported.as_ref().is_ok_and(|reported| reported.contains("everything that was committed by")),
+            "{reported:?}"
+        );
         before
     });
     let refused = cluster.ask(1, &["backup", path]).expect_err("there is one already");
@@ -82,12 +85,12 @@ fn a_backup_is_one_moment_and_opens_alone_or_as_a_cluster() {
         instance.restart().expect("starts");
         copies.instances.push(instance);
     }
-    copies.until_well(2);
+    copies.wait_until_healthy(2);
     assert_eq!(pairs(&mut copies.connect(1)), found);
 }
 
 #[test]
-fn a_backup_of_several_clusters_is_one_moment_of_all() {
+fn backup_of_a_sharded_cluster_is_consistent() {
     let mut cluster = Cluster::with_hot_tier(1);
     (0..2).for_each(|_| cluster.add_hot());
     cluster.until("hot/1: 1 copy; hot/2: 1 copy.");
@@ -96,12 +99,12 @@ fn a_backup_of_several_clusters_is_one_moment_of_all() {
     let backup = directory.path().join("monday");
     let path = backup.to_str().expect("UTF-8");
     // The command works through an instance of any replica set.
-    let told = cluster.ask(2, &["backup", path]).expect("a backup");
-    assert!(told.contains("on all replica sets (in tiers: hot/1, hot/2)"), "{told}");
+    let reported = cluster.ask(2, &["backup", path]).expect("a backup");
+    assert!(reported.contains("on all replica sets (in tiers: hot/1, hot/2)"), "{reported}");
     assert!(!directory.path().join("monday.half").exists());
     traffic.goes_on();
 
-    let mut copy = Cluster::of_copy(&backup, 2);
+    let mut copy = Cluster::from_backup(&backup, 2);
     let mut client = copy.connect(0);
     let transfers = Traffic::check(&mut client);
     assert!(transfers > 20, "{transfers}");
@@ -128,7 +131,7 @@ fn a_backup_of_several_clusters_is_one_moment_of_all() {
 }
 
 #[test]
-fn a_copy_leaves_the_clusters_of_the_first_database_alone() {
+fn restored_coordinator_does_not_use_the_original_replica_sets() {
     let founds = |key: &str, value: &str| {
         let mut cluster = Cluster::default();
         let mut instance = cluster.another(1);
@@ -144,13 +147,13 @@ fn a_copy_leaves_the_clusters_of_the_first_database_alone() {
     let mut cold = founds("instance.tier", "cold");
     start(&mut cold);
     let known = format!("cold=127.0.0.1:{}", cold.peers[0]);
-    let mut home = founds("cluster.tiers", &known);
-    start(&mut home);
-    let mut client = home.connect(0);
+    let mut primary = founds("cluster.tiers", &known);
+    start(&mut primary);
+    let mut client = primary.connect(0);
     client.ok("create table old (id int primary key) in tier cold; insert into old values (1), (2)");
     let directory = tempfile::tempdir().expect("a temporary directory");
     let backup = directory.path().join("monday");
-    home.ask(0, &["backup", backup.to_str().expect("UTF-8")]).expect("a backup");
+    primary.ask(0, &["backup", backup.to_str().expect("UTF-8")]).expect("a backup");
 
     // Start the backup with the original's configuration.
     let mut copy = founds("cluster.tiers", &known);

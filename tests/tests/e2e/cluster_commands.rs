@@ -193,13 +193,13 @@ fn leadership_of_the_primary_replica_set_is_transferred() {
     cluster.ask(0, &["transfer-leadership", "default_1_1"]).expect("it is online");
     join(&mut cluster, "default");
     join(&mut cluster, "arbiter");
-    cluster.until_well(3);
+    cluster.wait_until_healthy(3);
     cluster.instances[2].kill();
     cluster.until("Not reached: default_1_3.");
     for (arguments, reason) in [
         (&["default_1_3"][..], "it is offline"),
         (&["arbiter_1_5"], "it is an arbiter"),
-        (&["nobody"], "instance nobody does not exist"),
+        (&["unknown"], "instance unknown does not exist"),
         (&["--replicaset", "hot/1"], "replica set hot/1 does not exist"),
     ] {
         let refused = cluster.ask(0, &[&["transfer-leadership"], arguments].concat()).expect_err("it cannot lead");

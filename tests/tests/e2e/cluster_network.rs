@@ -13,23 +13,23 @@ use rand::{Rng, SeedableRng};
 
 /// A temporary fault of one instance.
 #[derive(Clone, Copy, Debug)]
-enum Trouble {
+enum Fault {
     /// Its process is paused.
-    Stands,
+    Paused,
     /// Its peers' requests do not reach it.
-    Deaf,
+    InboundBlocked,
     /// Its responses do not reach its peers.
-    Mute,
+    OutboundBlocked,
     /// Both directions are blocked, except on connections that it opens itself.
-    Alone,
+    Partitioned,
     /// Its traffic is delayed.
-    Late,
+    Delayed,
     /// It is repeatedly disconnected.
     Flaps,
 }
 
-const TROUBLES: [Trouble; 6] =
-    [Trouble::Stands, Trouble::Deaf, Trouble::Mute, Trouble::Alone, Trouble::Late, Trouble::Flaps];
+const FAULTS: [Fault; 6] =
+    [Fault::Paused, Fault::InboundBlocked, Fault::OutboundBlocked, Fault::Partitioned, Fault::Delayed, Fault::Flaps];
 /// By how many seconds the instances' clocks are ahead.
 const CLOCKS: [&str; 3] = ["0", "600", "-600"];
 
@@ -59,7 +59,7 @@ impl Shared {
             cluster.peers[nth] = relay.port;
             relays.push(relay);
         }
-        cluster.until_well(3);
+        cluster.wait_until_healthy(3);
         Self { cluster, relays, newest: AtomicI64::new(0), stop: AtomicBool::new(false) }
     }
 
@@ -77,7 +77,7 @@ impl Shared {
 
     /// Commits consecutive numbers and returns those that were acknowledged.
     fn write(&self, mut rng: StdRng) -> Vec<i64> {
-        let mut told = Vec::new();
+        let mut acknowledged = Vec::new();
         let mut client = None;
         for id in 1.. {
             while client.is_none() && self.goes_on() {
@@ -86,14 +86,14 @@ impl Shared {
             let Some(connection) = client.as_mut().filter(|_| self.goes_on()) else { break };
             match connection.run(&format!("insert into t values ({id})")).1 {
                 None => {
-                    told.push(id);
+                    acknowledged.push(id);
                     self.newest.store(id, Ordering::SeqCst);
                 }
                 Some(_) => client = None,
             }
             thread::sleep(Duration::from_micros(rng.random_range(0..2_000)));
         }
-        told
+        acknowledged
     }
 
     /// Repeatedly reads the highest number. It keeps each connection as long as possible, so that it may be reading
@@ -106,11 +106,14 @@ impl Shared {
                 client = self.connect(&mut rng);
                 continue;
             };
-            let told = self.newest.load(Ordering::SeqCst);
+            let acknowledged = self.newest.load(Ordering::SeqCst);
             match connection.query("select coalesce(max(id), 0) from t") {
                 Ok(found) => {
                     let found: i64 = found.value().parse().expect("a number");
-                    assert!(found >= told, "stale read: {told} was committed before the query, which returned {found}");
+                    assert!(
+                        found >= acknowledged,
+                        "stale read: {acknowledged} was committed before the query, which returned {found}"
+                    );
                     reads += 1;
                 }
                 Err(_) => client = None,
@@ -119,15 +122,15 @@ impl Shared {
         reads
     }
 
-    fn trouble(&self, trouble: Trouble, victim: usize, lasts: Duration) {
+    fn trouble(&self, trouble: Fault, victim: usize, lasts: Duration) {
         let (relay, instance) = (&self.relays[victim], &self.cluster.instances[victim]);
         match trouble {
-            Trouble::Stands => instance.signal(libc::SIGSTOP),
-            Trouble::Deaf => relay.cut(true, false),
-            Trouble::Mute => relay.cut(false, true),
-            Trouble::Alone => relay.cut(true, true),
-            Trouble::Late => relay.delay(Duration::from_millis(300)),
-            Trouble::Flaps => {
+            Fault::Paused => instance.signal(libc::SIGSTOP),
+            Fault::InboundBlocked => relay.cut(true, false),
+            Fault::OutboundBlocked => relay.cut(false, true),
+            Fault::Partitioned => relay.cut(true, true),
+            Fault::Delayed => relay.delay(Duration::from_millis(300)),
+            Fault::Flaps => {
                 let until = Instant::now() + lasts;
                 while Instant::now() < until {
                     relay.cut(true, true);
@@ -137,7 +140,7 @@ impl Shared {
                 }
             }
         }
-        if !matches!(trouble, Trouble::Flaps) {
+        if !matches!(trouble, Fault::Flaps) {
             thread::sleep(lasts);
         }
         instance.signal(libc::SIGCONT);
@@ -147,14 +150,14 @@ impl Shared {
 }
 
 #[test]
-fn no_answer_is_older_than_what_others_were_told() {
+fn network_faults_cause_no_stale_reads_or_lost_commits() {
     let troubles = number("CAIRN_TROUBLES", 6);
     let seed = seed();
     let mut rng = StdRng::seed_from_u64(seed);
     let shared = Shared::start();
     shared.cluster.connect(0).ok("create table t (id int primary key)");
     let own = |nth: u64| StdRng::seed_from_u64(seed.wrapping_add(nth));
-    let (told, reads) = thread::scope(|scope| {
+    let (acknowledged, reads) = thread::scope(|scope| {
         let writer = scope.spawn(|| shared.write(own(1)));
         let readers: Vec<_> = (2..5)
             .map(|nth| {
@@ -167,7 +170,7 @@ fn no_answer_is_older_than_what_others_were_told() {
         for nth in 0..troubles as usize {
             let before = shared.newest.load(Ordering::SeqCst);
             let victim = if rng.random_bool(0.7) { shared.cluster.leader() } else { rng.random_range(0..3) };
-            let trouble = TROUBLES[nth % TROUBLES.len()];
+            let trouble = FAULTS[nth % FAULTS.len()];
             let lasts = Duration::from_millis(rng.random_range(300..3_000));
             println!("{nth}: instance {} is {trouble:?} for {lasts:?}", victim + 1);
             shared.trouble(trouble, victim, lasts);
@@ -181,12 +184,12 @@ fn no_answer_is_older_than_what_others_were_told() {
         let reads: u64 = readers.into_iter().map(|reader| reader.join().expect("no stale read")).sum();
         (writer.join().expect("the thread does not panic"), reads)
     });
-    println!("{} numbers were written, and {reads} reads were current", told.len());
+    println!("{} numbers were written, and {reads} reads were current", acknowledged.len());
     assert!(reads > 10 * troubles, "hardly anything was read: {reads}");
-    shared.cluster.until_well(3);
+    shared.cluster.wait_until_healthy(3);
     let rows = shared.cluster.connect(1).ok("select id from t");
     let rows: Vec<i64> =
         rows.rows.iter().map(|row| row[0].as_ref().expect("a key").parse().expect("a number")).collect();
-    let lost: Vec<_> = told.iter().filter(|id| !rows.contains(id)).collect();
+    let lost: Vec<_> = acknowledged.iter().filter(|id| !rows.contains(id)).collect();
     assert!(lost.is_empty(), "acknowledged rows are lost: {lost:?}");
 }

@@ -21,7 +21,7 @@ fn until(client: &mut Client, query: &str, wanted: &str) {
 }
 
 #[test]
-fn an_instance_that_follows_answers_queries() {
+fn follower_serves_read_only_queries() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();
     let follower = (leader + 1) % 3;
@@ -29,7 +29,7 @@ fn an_instance_that_follows_answers_queries() {
     cluster.instances[follower].set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{port}"));
     cluster.instances[follower].kill();
     cluster.instances[follower].restart().expect("the instance restarts");
-    cluster.until_well(3);
+    cluster.wait_until_healthy(3);
 
     let mut writer = cluster.connect(leader);
     writer.ok(

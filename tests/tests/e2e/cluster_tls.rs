@@ -58,14 +58,14 @@ fn use_other_cores(instance: &Server, server: &Server, directory: &Path) {
     let make = "create table t (id int primary key, v text); insert into t values (1, 'one');";
     std::fs::write(&script, format!("{make}\n{reads}{large}\ndrop table t;")).expect("writable");
     let wanted = "one\n".repeat(READS) + &("x".repeat(999) + "\n").repeat(20_000);
-    let before = server.time_of_other_cores();
+    let before = server.secondary_core_cpu_time();
     // Sessions are assigned to cores in turn.
     for _ in 0..2 {
         let mut psql = instance.client_program("psql");
         let output = psql.env("PGSSLMODE", "require").arg("-XAtqf").arg(&script).output().expect("psql is there");
         assert!(output.stdout == wanted.as_bytes(), "{}", String::from_utf8_lossy(&output.stderr));
     }
-    assert!(server.time_of_other_cores() > before + Duration::from_millis(2), "all was done on one core");
+    assert!(server.secondary_core_cpu_time() > before + Duration::from_millis(2), "all was done on one core");
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn encrypted_sessions_read_on_other_cores() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let ours = Authority::new(&directory.path().join("ours"));
     ours.sign();
-    let mut server = Server::prepare(&["instance.cores=2", "instance.pg.carriers=off"]);
+    let mut server = Server::prepare(&["instance.cores=2", "instance.pg.io_offload=off"]);
     server.set_parameter("instance.pg.tls_certificate", &ours.file("instance.pem"));
     server.set_parameter("instance.pg.tls_key", &ours.file("instance.key"));
     server.restart().expect("starts");
@@ -81,7 +81,7 @@ fn encrypted_sessions_read_on_other_cores() {
 }
 
 #[test]
-fn instances_know_each_other_by_certificates() {
+fn instances_authenticate_with_certificates() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let [ours, others] = ["ours", "others"].map(|name| Authority::new(&directory.path().join(name)));
     ours.sign();

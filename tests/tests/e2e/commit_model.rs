@@ -13,13 +13,13 @@ const ALL: u8 = 0b110;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 enum Record {
-    Promise,
+    PrepareRecord,
     Commit,
     Abort,
     /// All participants know that the transaction has committed.
     Forgotten,
 }
-use Record::{Abort, Commit, Forgotten, Promise};
+use Record::{Abort, Commit, Forgotten, PrepareRecord};
 
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 struct Part {
@@ -42,7 +42,7 @@ impl Part {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 enum Message {
     Prepare(usize),
-    Promised(usize),
+    Prepared(usize),
     Commit(usize),
     Rollback(usize),
 }
@@ -53,21 +53,21 @@ enum Work {
     #[default]
     Begin,
     /// Collecting votes. The mask holds the participants that have prepared.
-    Waits(u8),
-    TakesBack,
-    Tells,
+    Voting(u8),
+    Aborting,
+    Notifying,
     /// Background resolution. The mask holds the participants that were queried or have the decision durably.
-    Settles(u8),
+    Resolving(u8),
 }
 
 /// A step taken too early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Mistake {
-    AnswersBeforeAll,
-    TellsBeforeTheNote,
-    RefusesBeforeTheLog,
-    BelievesTheUnwritten,
-    ForgetsTheUnwritten,
+    AcknowledgesBeforeAllVotes,
+    NotifiesBeforeCommitIsDurable,
+    AbortsBeforeAbortIsDurable,
+    TrustsUnflushedPrepare,
+    ForgetsUnflushedCommit,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
@@ -107,39 +107,39 @@ impl World {
         let own = &self.parts[0];
         match self.work {
             Work::Begin => can(&|world| {
-                world.parts[0].log.push(Promise);
+                world.parts[0].log.push(PrepareRecord);
                 world.messages.extend(OTHERS.map(Message::Prepare));
-                world.work = Work::Waits(0);
+                world.work = Work::Voting(0);
             }),
-            Work::Waits(promised) => {
-                let enough = promised == ALL || (errs(Mistake::AnswersBeforeAll) && promised != 0);
+            Work::Voting(prepared) => {
+                let enough = prepared == ALL || (errs(Mistake::AcknowledgesBeforeAllVotes) && prepared != 0);
                 if enough && own.written > 0 {
                     can(&|world| {
                         world.parts[0].log.push(Commit);
                         world.answer = Some(true);
-                        world.work = Work::Tells;
+                        world.work = Work::Notifying;
                     });
                 }
                 // An error, a cancel request, a lost connection.
                 can(&|world| {
                     world.parts[0].log.push(Abort);
-                    world.work = Work::TakesBack;
+                    world.work = Work::Aborting;
                 });
             }
-            Work::TakesBack if own.is_written() || errs(Mistake::RefusesBeforeTheLog) => can(&|world| {
+            Work::Aborting if own.is_written() || errs(Mistake::AbortsBeforeAbortIsDurable) => can(&|world| {
                 world.messages.extend(OTHERS.map(Message::Rollback));
                 world.answer = Some(false);
-                world.work = Work::Settles(0);
+                world.work = Work::Resolving(0);
             }),
-            Work::Tells if own.is_written() || errs(Mistake::TellsBeforeTheNote) => can(&|world| {
+            Work::Notifying if own.is_written() || errs(Mistake::NotifiesBeforeCommitIsDurable) => can(&|world| {
                 world.messages.extend(OTHERS.map(Message::Commit));
-                world.work = Work::Settles(0);
+                world.work = Work::Resolving(0);
             }),
-            Work::TakesBack | Work::Tells => {}
-            Work::Settles(done) => match own.last() {
-                Some(Promise) => {
+            Work::Aborting | Work::Notifying => {}
+            Work::Resolving(done) => match own.last() {
+                Some(PrepareRecord) => {
                     for at in OTHERS {
-                        can(&|world| world.ask(at, errs(Mistake::BelievesTheUnwritten)));
+                        can(&|world| world.ask(at, errs(Mistake::TrustsUnflushedPrepare)));
                     }
                     if done == ALL {
                         can(&|world| world.conclude(Commit));
@@ -147,7 +147,7 @@ impl World {
                 }
                 Some(Commit) if own.is_written() => {
                     for at in OTHERS {
-                        can(&|world| world.settle(at, Commit, errs(Mistake::ForgetsTheUnwritten)));
+                        can(&|world| world.resolve(at, Commit, errs(Mistake::ForgetsUnflushedCommit)));
                     }
                     if done == ALL {
                         can(&|world| world.conclude(Forgotten));
@@ -156,7 +156,7 @@ impl World {
                 Some(Commit) => {}
                 Some(Abort | Forgotten) | None => {
                     for at in OTHERS {
-                        can(&|world| world.settle(at, Abort, false));
+                        can(&|world| world.resolve(at, Abort, false));
                     }
                 }
             },
@@ -167,8 +167,8 @@ impl World {
     fn write(&mut self, at: usize) {
         let part = &mut self.parts[at];
         part.written = part.log.len();
-        if std::mem::take(&mut part.awaited) && part.last() == Some(Promise) {
-            self.messages.insert(Message::Promised(at));
+        if std::mem::take(&mut part.awaited) && part.last() == Some(PrepareRecord) {
+            self.messages.insert(Message::Prepared(at));
         }
     }
 
@@ -179,8 +179,8 @@ impl World {
         (part.written, part.awaited) = (kept, false);
         if at == 0 {
             // The coordinator's requests may still arrive, but the responses are lost.
-            self.messages.retain(|message| !matches!(message, Message::Promised(_)));
-            self.work = Work::Settles(0);
+            self.messages.retain(|message| !matches!(message, Message::Prepared(_)));
+            self.work = Work::Resolving(0);
         }
     }
 
@@ -188,12 +188,12 @@ impl World {
         self.messages.remove(&message);
         match message {
             Message::Prepare(at) => {
-                self.parts[at].log.push(Promise);
+                self.parts[at].log.push(PrepareRecord);
                 self.parts[at].awaited = true;
             }
-            Message::Promised(at) => {
-                if let Work::Waits(promised) = &mut self.work {
-                    *promised |= 1 << at;
+            Message::Prepared(at) => {
+                if let Work::Voting(prepared) = &mut self.work {
+                    *prepared |= 1 << at;
                 }
             }
             Message::Commit(at) => self.decide(at, Commit),
@@ -202,14 +202,14 @@ impl World {
     }
 
     fn decide(&mut self, at: usize, decision: Record) {
-        if self.parts[at].last() == Some(Promise) {
+        if self.parts[at].last() == Some(PrepareRecord) {
             self.parts[at].log.push(decision);
         }
     }
 
     /// Asks a participant whether it has prepared.
     fn ask(&mut self, at: usize, careless: bool) {
-        if self.parts[at].last() != Some(Promise) {
+        if self.parts[at].last() != Some(PrepareRecord) {
             return self.conclude(Abort);
         }
         if !careless {
@@ -219,7 +219,7 @@ impl World {
     }
 
     /// Sends the decision to a participant, which applies it if it has prepared.
-    fn settle(&mut self, at: usize, decision: Record, careless: bool) {
+    fn resolve(&mut self, at: usize, decision: Record, careless: bool) {
         self.decide(at, decision);
         if !careless {
             self.write(at);
@@ -228,21 +228,21 @@ impl World {
     }
 
     fn done(&mut self, at: usize) {
-        if let Work::Settles(done) = &mut self.work {
+        if let Work::Resolving(done) = &mut self.work {
             *done |= 1 << at;
         }
     }
 
     fn conclude(&mut self, record: Record) {
         self.parts[0].log.push(record);
-        self.work = Work::Settles(0);
+        self.work = Work::Resolving(0);
     }
 
     /// Returns whether atomicity is violated or the client received the wrong result.
     fn is_broken(&self) -> bool {
-        let somebody = |record| self.parts.iter().any(|part| part.log.contains(&record));
-        let (done, undone) = (somebody(Commit), somebody(Abort));
-        let lacks = self.parts.iter().any(|part| !part.log.contains(&Promise));
+        let any_log_has = |record| self.parts.iter().any(|part| part.log.contains(&record));
+        let (done, undone) = (any_log_has(Commit), any_log_has(Abort));
+        let lacks = self.parts.iter().any(|part| !part.log.contains(&PrepareRecord));
         (done && (undone || lacks)) || (self.answer == Some(true) && undone) || (self.answer == Some(false) && done)
     }
 }
@@ -266,7 +266,7 @@ fn explore(mistake: Option<Mistake>) -> (usize, Option<World>) {
 }
 
 #[test]
-fn a_transaction_over_clusters_happens_whole_or_not_at_all() {
+fn distributed_commit_is_atomic() {
     let (states, broken) = explore(None);
     assert!(broken.is_none(), "{broken:#?}");
     assert!(states > 5_000, "only {states} states");
@@ -275,11 +275,11 @@ fn a_transaction_over_clusters_happens_whole_or_not_at_all() {
 #[test]
 fn the_model_notices_mistakes() {
     for mistake in [
-        Mistake::AnswersBeforeAll,
-        Mistake::TellsBeforeTheNote,
-        Mistake::RefusesBeforeTheLog,
-        Mistake::BelievesTheUnwritten,
-        Mistake::ForgetsTheUnwritten,
+        Mistake::AcknowledgesBeforeAllVotes,
+        Mistake::NotifiesBeforeCommitIsDurable,
+        Mistake::AbortsBeforeAbortIsDurable,
+        Mistake::TrustsUnflushedPrepare,
+        Mistake::ForgetsUnflushedCommit,
     ] {
         assert!(explore(Some(mistake)).1.is_some(), "{mistake:?} goes unnoticed");
     }

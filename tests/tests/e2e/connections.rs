@@ -11,7 +11,7 @@ use cairn_tests::{Client, Server, eventually};
 const SESSIONS: usize = 5;
 
 #[test]
-fn the_session_after_the_last_one_is_told_that_there_is_no_room() {
+fn connection_limit_is_enforced() {
     let server = Server::start(&[&format!("instance.pg.connections_max={SESSIONS}")]);
     let mut clients: Vec<Client> = (0..SESSIONS).map(|_| server.connect()).collect();
     assert_eq!(clients[0].ok("show max_connections").value(), SESSIONS.to_string());
@@ -29,7 +29,7 @@ fn the_session_after_the_last_one_is_told_that_there_is_no_room() {
 }
 
 #[test]
-fn connections_that_never_speak_are_bounded_and_dropped() {
+fn silent_connections_are_limited_and_time_out() {
     let server =
         Server::start(&[&format!("instance.pg.connections_max={SESSIONS}"), "instance.pg.authentication_timeout=2"]);
     let mut client = server.connect();
@@ -52,7 +52,7 @@ fn connections_that_never_speak_are_bounded_and_dropped() {
 }
 
 #[test]
-fn the_core_looks_for_the_next_message_for_as_long_as_it_is_told() {
+fn core_busy_polls_for_the_configured_time() {
     let long = Duration::from_secs(1);
     let server = Server::start(&[&format!("instance.pg.busy_poll={}", long.as_micros())]);
     let vitals = Vitals::new(server.pid());
@@ -68,7 +68,7 @@ fn the_core_looks_for_the_next_message_for_as_long_as_it_is_told() {
 }
 
 #[test]
-fn the_core_sleeps_when_nobody_speaks() {
+fn idle_core_sleeps() {
     for configured in ["instance.pg.busy_poll=0", "instance.pg.busy_poll=50"] {
         let server = Server::start(&[configured]);
         let mut client = server.connect();
@@ -78,7 +78,7 @@ fn the_core_sleeps_when_nobody_speaks() {
 }
 
 #[test]
-fn a_password_must_come_in_time() {
+fn authentication_times_out() {
     let server = Server::start(&[
         "instance.pg.auth=scram-sha-256",
         "instance.pg.password=secret",
@@ -98,8 +98,11 @@ fn a_password_must_come_in_time() {
     let mut rest = Vec::new();
     half_open.read_to_end(&mut rest).expect("ended in time");
     let at = rest.windows(2).position(|bytes| bytes == b"SF").expect("an error");
-    let told = failure(&rest[at..]);
-    assert_eq!((told.code.as_str(), told.message.as_str()), ("57014", "canceling authentication due to timeout"));
+    let reported = failure(&rest[at..]);
+    assert_eq!(
+        (reported.code.as_str(), reported.message.as_str()),
+        ("57014", "canceling authentication due to timeout")
+    );
 }
 
 #[test]
@@ -122,14 +125,14 @@ fn a_wrong_configuration_is_refused_at_the_start() {
             .arg("-c")
             .arg(format!("instance.instance_dir={}", directory.path().join("data").display()));
         let output = command.stderr(std::process::Stdio::piped()).output().expect("the binary runs");
-        let told = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(1), "{parameter}: {told}");
-        assert!(told.contains("cairn: ") && told.contains(message), "{parameter}: {told}");
+        let reported = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(output.status.code(), Some(1), "{parameter}: {reported}");
+        assert!(reported.contains("cairn: ") && reported.contains(message), "{parameter}: {reported}");
     }
 }
 
 #[test]
-fn a_client_cannot_set_what_is_fixed() {
+fn startup_packet_cannot_set_read_only_parameters() {
     let server = Server::start(&[]);
     let mut stream = connect(&server);
     let mut packet = 196_608_i32.to_be_bytes().to_vec();

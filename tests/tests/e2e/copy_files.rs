@@ -17,7 +17,7 @@ fn names(directory: &Path) -> Vec<String> {
 }
 
 #[test]
-fn tables_go_to_files_and_come_back() {
+fn tables_round_trip_through_files() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     let place = TempDir::new().expect("a directory");
@@ -47,7 +47,7 @@ fn tables_go_to_files_and_come_back() {
 }
 
 #[test]
-fn a_file_has_its_name_when_it_is_whole() {
+fn failed_copy_to_leaves_the_target_unchanged() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     let place = TempDir::new().expect("a directory");
@@ -64,7 +64,7 @@ fn a_file_has_its_name_when_it_is_whole() {
 }
 
 #[test]
-fn files_can_be_closed_to_sql() {
+fn file_access_can_be_disabled() {
     let server = Server::start(&["instance.pg.files=off"]);
     let mut client = server.connect();
     client.ok("create table t (id int)");

@@ -36,26 +36,26 @@ fn read_often(client: &mut Client, text: &str) {
 }
 
 #[test]
-fn readers_elsewhere_see_what_was_answered_and_one_moment() {
+fn offloaded_reads_are_current_and_consistent() {
     read_beside_writers(&Server::start(&["instance.cores=3"]));
 }
 
 #[test]
-fn so_do_those_of_a_leader() {
-    let cluster = without_carriers(3);
+fn offloaded_reads_on_a_leader_are_current_and_consistent() {
+    let cluster = without_io_offload(3);
     read_beside_writers(&cluster.instances[cluster.leader()]);
 }
 
 /// Starts a cluster without I/O offload, so that the other cores only run reads.
-fn without_carriers(copies: usize) -> Cluster {
+fn without_io_offload(copies: usize) -> Cluster {
     let mut cluster = Cluster::default();
     for _ in 0..copies {
         let mut instance = cluster.another(copies);
-        instance.set_parameter("instance.pg.carriers", "off");
+        instance.set_parameter("instance.pg.io_offload", "off");
         instance.restart().expect("it starts");
         cluster.instances.push(instance);
     }
-    cluster.until_well(copies);
+    cluster.wait_until_healthy(copies);
     cluster
 }
 
@@ -67,7 +67,7 @@ fn read_beside_writers(server: &Server) {
     client.ok("insert into counter values (1, 0)");
     client.ok("insert into account values (1, 500), (2, 500)");
     client.ok("insert into shape values (1, 0)");
-    let (rounds, before) = (number("CAIRN_READS", ROUNDS), server.time_of_other_cores());
+    let (rounds, before) = (number("CAIRN_READS", ROUNDS), server.secondary_core_cpu_time());
     let (counted, shaped, done) = (AtomicU64::default(), AtomicU64::default(), AtomicBool::default());
     let (counted, shaped, done) = (&counted, &shaped, &done);
     let goes_on = || !done.load(Ordering::SeqCst);
@@ -125,25 +125,25 @@ fn read_beside_writers(server: &Server) {
         done.store(true, Ordering::SeqCst);
         assert!(ended.into_iter().all(|reader| reader.is_ok()), "a reader has failed");
     });
-    assert!(server.time_of_other_cores() > before + SOME_READS, "no session was offloaded");
+    assert!(server.secondary_core_cpu_time() > before + SOME_READS, "no session was offloaded");
 }
 
 /// Opens sessions, of which every second one is offloaded to the reader core.
 fn readers(server: &Server, count: usize, text: &str) -> Vec<Client> {
-    let before = server.time_of_other_cores();
+    let before = server.secondary_core_cpu_time();
     let mut readers: Vec<Client> = (0..count).map(|_| server.connect()).collect();
     for reader in &mut readers {
         read_often(reader, text);
         read_often(reader, text);
     }
-    assert!(server.time_of_other_cores() > before + SOME_READS, "no session was offloaded");
+    assert!(server.secondary_core_cpu_time() > before + SOME_READS, "no session was offloaded");
     readers
 }
 
 #[test]
-fn other_cores_of_a_leader_that_has_stood_still_answer_nothing_old() {
+fn reader_cores_of_a_deposed_leader_serve_no_stale_reads() {
     const VALUE: &str = "select v from t where id = 1";
-    let cluster = without_carriers(3);
+    let cluster = without_io_offload(3);
     let leader = cluster.leader();
     let old = &cluster.instances[leader];
     old.connect().ok("create table t (id int primary key, v text); insert into t values (1, 'old')");
@@ -154,23 +154,23 @@ fn other_cores_of_a_leader_that_has_stood_still_answer_nothing_old() {
     readers.iter_mut().for_each(|reader| reader.ask(VALUE));
     old.signal(libc::SIGCONT);
     for reader in &mut readers {
-        let said: Vec<u8> = std::iter::from_fn(|| reader.read().ok())
+        let output: Vec<u8> = std::iter::from_fn(|| reader.read().ok())
             .map(|message| message.kind)
             .take_while(|kind| *kind != b'Z')
             .collect();
-        assert!(!said.contains(&b'D'), "the deposed leader returned a row");
+        assert!(!output.contains(&b'D'), "the deposed leader returned a row");
     }
     drop(readers);
-    eventually(60, "a follower has no other cores", || old.time_of_other_cores().is_zero());
+    eventually(60, "a follower has no other cores", || old.secondary_core_cpu_time().is_zero());
 }
 
 #[test]
-fn readers_elsewhere_see_a_commit_over_clusters_once_it_is_answered() {
+fn offloaded_reads_see_acknowledged_distributed_commits() {
     const VALUE: &str = "select n from here where id = 1";
-    let tiers = Tiers::start(&["instance.cores=2", "instance.pg.carriers=off"]);
-    let mut writer = here_and_there(&tiers);
+    let tiers = Tiers::start(&["instance.cores=2", "instance.pg.io_offload=off"]);
+    let mut writer = create_local_and_remote(&tiers);
     for round in 1..=20 {
-        let mut readers = readers(&tiers.home, 2, VALUE);
+        let mut readers = readers(&tiers.coordinator, 2, VALUE);
         writer.ok("update here set n = n + 1; update there set n = n + 1");
         for reader in readers.iter_mut().rev() {
             assert_eq!(reader.ok(VALUE).value(), round.to_string());
@@ -179,32 +179,32 @@ fn readers_elsewhere_see_a_commit_over_clusters_once_it_is_answered() {
 }
 
 #[test]
-fn what_is_in_doubt_is_read_on_no_core() {
+fn no_core_reads_rows_of_an_in_doubt_transaction() {
     let mut tiers = Tiers::start(&["instance.cores=2"]);
-    let (mut writer, mut other) = (here_and_there(&tiers), tiers.home.connect());
+    let (mut writer, mut other) = (create_local_and_remote(&tiers), tiers.coordinator.connect());
     other.ok("create table certain (id int primary key)");
     writer.ok("begin; update here set n = 1; update there set n = 1");
-    tiers.far[0].instances[0].signal(libc::SIGSTOP);
+    tiers.remote[0].instances[0].signal(libc::SIGSTOP);
     writer.ask("commit");
     eventually(60, "the coordinator has prepared", || {
         other.ok("select count(*) from pg_prepared_xacts").value() == "1"
     });
     other.ok("insert into certain values (1)");
-    tiers.home.kill();
-    tiers.home.restart().expect("the server restarts");
+    tiers.coordinator.kill();
+    tiers.coordinator.restart().expect("the server restarts");
     for _ in 0..2 {
-        let mut reader = tiers.home.connect();
+        let mut reader = tiers.coordinator.connect();
         reader.ok("set default_transaction_isolation = 'read committed'");
         read_often(&mut reader, "select id from certain where id = 1");
         reader.ask("select n from here where id = 1");
-        reader.set_patience(Duration::from_secs(1));
+        reader.set_timeout(Duration::from_secs(1));
         assert!(reader.read().is_err(), "the read must wait for the in-doubt transaction");
     }
 }
 
 /// Creates one local and one remote table, each with a row.
-fn here_and_there(tiers: &Tiers) -> Client {
-    let mut client = tiers.home.connect();
+fn create_local_and_remote(tiers: &Tiers) -> Client {
+    let mut client = tiers.coordinator.connect();
     for (name, place) in [("here", ""), ("there", "in tier cold")] {
         client.ok(&format!("create table {name} (id int primary key, n int) {place}"));
         client.ok(&format!("insert into {name} values (1, 0)"));
@@ -213,7 +213,7 @@ fn here_and_there(tiers: &Tiers) -> Client {
 }
 
 #[test]
-fn a_session_takes_its_things_along_and_brings_them_back() {
+fn session_state_moves_between_cores() {
     let server = Server::start(&["instance.cores=2"]);
     let mut first = server.connect();
     first.ok("create table day (id int primary key, d date)");
@@ -223,12 +223,12 @@ fn a_session_takes_its_things_along_and_brings_them_back() {
     let mut client = server.connect();
     client.ok("set datestyle = 'German'");
     client.ok("prepare here as select d from day where d > $1");
-    let before = server.time_of_other_cores();
+    let before = server.secondary_core_cpu_time();
     read_often(&mut client, "select d from day where id = 1");
     for _ in 0..READS {
         assert_eq!(client.ok("select d from day where id = 1").value(), "01.02.2026");
     }
-    assert!(server.time_of_other_cores() > before + SOME_READS, "the session was not offloaded");
+    assert!(server.secondary_core_cpu_time() > before + SOME_READS, "the session was not offloaded");
     // A statement prepared on the reader core works on both cores.
     let mut messages = [
         parse_as("there", "select d from day where id = 1", &[]),
@@ -261,7 +261,7 @@ fn a_session_takes_its_things_along_and_brings_them_back() {
 }
 
 #[test]
-fn a_reader_elsewhere_can_be_ended_and_leaves_nothing_behind() {
+fn offloaded_session_can_be_terminated() {
     let server = Server::start(&["instance.cores=2"]);
     let mut first = server.connect();
     first.ok("create table t (id int primary key, v int)");
@@ -283,7 +283,7 @@ fn a_reader_elsewhere_can_be_ended_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn who_has_said_half_of_something_holds_nobody_up() {
+fn partial_message_blocks_no_other_session() {
     let server = Server::start(&["instance.cores=2"]);
     let mut client = server.connect();
     client.ok("create table t (id int primary key)");
@@ -301,16 +301,16 @@ fn who_has_said_half_of_something_holds_nobody_up() {
 }
 
 #[test]
-fn a_connection_that_another_core_carries_is_like_any() {
-    let server = Server::start(&["instance.cores=2", "instance.pg.carriers=on"]);
+fn connection_with_offloaded_io_behaves_normally() {
+    let server = Server::start(&["instance.cores=2", "instance.pg.io_offload=on"]);
     let mut client = server.connect();
     client.ok("create table t (id int primary key, v text)");
-    let before = server.time_of_other_cores();
+    let before = server.secondary_core_cpu_time();
     // Transfer much more than the buffers between the cores hold, in both directions.
     let rows: String = (1..=20_000).map(|id| format!("{id}\t{}\n", "x".repeat(100))).collect();
     assert_eq!(client.run_copy("copy t from stdin", Some(&rows)).1, None);
     assert!(client.ok("copy t to stdout").copied == rows, "COPY returned different rows");
-    assert!(server.time_of_other_cores() > before + SOME_READS, "socket I/O was not offloaded");
+    assert!(server.secondary_core_cpu_time() > before + SOME_READS, "socket I/O was not offloaded");
     // The connection returns to the primary core to be offloaded for reads, and its I/O is offloaded again afterwards.
     for round in 0..3 {
         read_often(&mut client, "select v from t where id = 1");

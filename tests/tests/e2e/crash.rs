@@ -23,7 +23,7 @@ const REPORT: u64 = 25;
 
 /// Counts of the situations that the kills hit.
 #[derive(Debug, Default)]
-struct Met {
+struct Coverage {
     kills: u64,
     recoveries_killed: u64,
     images_half_written: u64,
@@ -38,35 +38,35 @@ fn acknowledged_transactions_survive_sigkill() {
     let (began, cycles) = (Instant::now(), number("CAIRN_CRASHES", 3));
     let mut server = Server::start(&bank::SMALL);
     let mut bank = Bank::open(&server);
-    let mut met = Met::default();
+    let mut coverage = Coverage::default();
     let mut start_time = Duration::from_millis(100);
     for cycle in 0..cycles {
-        crash_under_load(&mut server, &mut bank, &mut rng, &mut met);
+        crash_under_load(&mut server, &mut bank, &mut rng, &mut coverage);
         while rng.random_bool(0.4) {
             server.start_and_kill(start_time.mul_f64(rng.random_range(0.0..1.0)));
-            met.recoveries_killed += 1;
+            coverage.recoveries_killed += 1;
         }
         let start = Instant::now();
         server.restart().unwrap_or_else(|error| panic!("no start after crash {cycle}: {error}"));
         start_time = start.elapsed();
         let mut client = server.connect();
         let found = bank.check(&mut client);
-        met.add(&bank, found);
+        coverage.add(&bank, found);
         bank.tidy(&mut client);
         if (cycle + 1) % REPORT == 0 || cycle + 1 == cycles {
-            println!("{} of {cycles} cycles in {:.0} s: {met:?}", cycle + 1, began.elapsed().as_secs_f64());
+            println!("{} of {cycles} cycles in {:.0} s: {coverage:?}", cycle + 1, began.elapsed().as_secs_f64());
             // Flush each line, even if the output is a file.
             let _ = std::io::stdout().flush();
         }
     }
-    let said = server.stderr();
-    let count = |words: &str| said.matches(words).count();
+    let log = server.stderr();
+    let count = |words: &str| log.matches(words).count();
     println!("{} checkpoints, {} torn tails cut", count("checkpoint written"), count("truncated an incomplete record"));
-    assert!(met.acknowledged > 0, "the load did nothing");
-    assert_eq!(count("panicked"), 0, "{said}");
+    assert!(coverage.acknowledged > 0, "the load did nothing");
+    assert_eq!(count("panicked"), 0, "{log}");
 }
 
-impl Met {
+impl Coverage {
     fn add(&mut self, bank: &Bank, found: bank::Checked) {
         self.acknowledged += bank.acknowledged();
         self.found.transfers += found.transfers;
@@ -78,13 +78,13 @@ impl Met {
 /// Truncating synced WAL may lose acknowledged commits. The server must then recover a consistent prefix or refuse to
 /// start.
 #[test]
-fn a_cut_log_gives_a_consistent_prefix_or_a_refusal() {
+fn truncated_wal_recovers_a_consistent_prefix_or_is_refused() {
     let mut rng = StdRng::seed_from_u64(seed());
     let (mut served, mut refused) = (0, 0);
     for _ in 0..number("CAIRN_CRASHES", 3).min(100) {
         let mut server = Server::start(&bank::SMALL);
         let mut bank = Bank::open(&server);
-        crash_under_load(&mut server, &mut bank, &mut rng, &mut Met::default());
+        crash_under_load(&mut server, &mut bank, &mut rng, &mut Coverage::default());
         let at = cut_last_segment(&server, &mut rng);
         match server.restart() {
             Ok(()) => {
@@ -102,7 +102,7 @@ fn a_cut_log_gives_a_consistent_prefix_or_a_refusal() {
     println!("cut logs: {served} served, {refused} refused");
 }
 
-fn crash_under_load(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, met: &mut Met) {
+fn crash_under_load(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, coverage: &mut Coverage) {
     server.set_parameter("instance.durability", ["sync", "sync", "os"][rng.random_range(0..3)]);
     server.set_parameter("instance.wal.device", ["auto", "portable"][rng.random_range(0..2)]);
     let load = bank.load(server, rng);
@@ -111,9 +111,9 @@ fn crash_under_load(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, met:
     let mut failures = load.end();
     failures.retain(|failure| failure.code != "lost");
     assert!(failures.is_empty(), "clients may see only conflicts and the lost connection: {failures:?}");
-    met.kills += 1;
-    met.images_half_written += files(&server.data().join("memtx"), "tmp").len() as u64;
-    met.segments_half_prepared += files(&server.data().join("log"), "tmp").len() as u64;
+    coverage.kills += 1;
+    coverage.images_half_written += files(&server.data().join("memtx"), "tmp").len() as u64;
+    coverage.segments_half_prepared += files(&server.data().join("log"), "tmp").len() as u64;
 }
 
 /// Like [`Bank::check`], for a WAL that may have lost acknowledged commits and even the bank's creation.
@@ -129,7 +129,7 @@ fn consistent_if_created(client: &mut Client, bank: &Bank) {
     };
     // The bank's setup fills these tables last.
     if ["account", "wide"].into_iter().all(loaded) {
-        bank.check_what_is_left(client);
+        bank.check_after_wal_loss(client);
     } else {
         println!("the cut came before the load");
     }

@@ -11,7 +11,7 @@ const PARENTS: u64 = 6;
 const TRANSACTIONS: u64 = 150;
 
 #[test]
-fn nothing_dangles() {
+fn deferred_constraints_hold_under_concurrency() {
     let server = Server::start(&["instance.memory=true"]);
     for engine in ENGINES {
         for level in LEVELS {

@@ -65,10 +65,10 @@ fn on_every_server(command: &dyn Fn() -> Command) {
         run(trusting.client_command(command()).env("DRIVER_ENGINE", engine));
     }
     drop(trusting);
-    let tiers = Tiers::spread(&[]);
+    let tiers = Tiers::sharded(&[]);
     let spread = "alter role all set default_table_access_method = 'memtx DISTRIBUTED BY PRIMARY KEY IN TIER hot'";
-    tiers.home.connect().ok(spread);
-    run(&mut tiers.home.client_command(command()));
+    tiers.coordinator.connect().ok(spread);
+    run(&mut tiers.coordinator.client_command(command()));
     drop(tiers);
     let certificates = tempfile::tempdir().expect("a temporary directory");
     let (certificate, key) = certificate(certificates.path());

@@ -13,10 +13,10 @@ use rand::{Rng, SeedableRng};
 mod generated;
 
 /// Dumps one server and restores into another, using a scratch directory.
-type Way = fn(&Server, &Server, &Path);
+type Method = fn(&Server, &Server, &Path);
 
 /// The dump and restore methods.
-const WAYS: [(&str, Way); 6] = [
+const METHODS: [(&str, Method); 6] = [
     ("plain", |from, to, at| {
         run(from.client_program("pg_dump").args(["-f", &file(at, "all")]));
         load(to, &file(at, "all"));
@@ -58,15 +58,15 @@ const WAYS: [(&str, Way); 6] = [
 ];
 
 #[test]
-fn everything_comes_back() {
+fn every_object_kind_round_trips() {
     let from = server();
     load(&from, "dumps/everything.sql");
     let before = dump(&from);
     for name in ["app.m1", "USING btree (lower(last) DESC", "vinyl DISTRIBUTED BY (region)", "distributed globally"] {
         assert!(before.to_lowercase().contains(&name.to_lowercase()), "{name} is not in the dump:\n{before}");
     }
-    for (name, way) in WAYS {
-        comes_back(&from, &before, name, way);
+    for (name, method) in METHODS {
+        assert_round_trip(&from, &before, name, method);
     }
 }
 
@@ -74,7 +74,7 @@ fn everything_comes_back() {
 fn a_check_is_restored_after_the_relation_that_it_names() {
     let from = server();
     from.connect().ok("create table z (id int); create table a (source oid check (source <> 'z'::regclass))");
-    comes_back(&from, &dump(&from), WAYS[0].0, WAYS[0].1);
+    assert_round_trip(&from, &dump(&from), METHODS[0].0, METHODS[0].1);
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn a_view_is_restored_after_the_relations_that_it_names() {
     let named = "select refobjid::regclass::text from pg_depend \
         where classid = 'pg_rewrite'::regclass and refobjid <> 'a'::regclass order by 1";
     assert_eq!(client.ok(named).text(), "x;z");
-    comes_back(&from, &dump(&from), WAYS[0].0, WAYS[0].1);
+    assert_round_trip(&from, &dump(&from), METHODS[0].0, METHODS[0].1);
 }
 
 /// With `CAIRN_COMPARE_PORT` set (see `scripts/with-postgres`), the dump is also restored in PostgreSQL.
@@ -112,7 +112,7 @@ fn names_are_qualified_for_an_empty_search_path() {
         assert!(before.contains(expected), "{expected} is not in the dump:\n{before}");
     }
     assert!(!before.contains(['\u{1a}']) && !before.contains("DISTRIBUTED"), "{before}");
-    comes_back(&from, &before, WAYS[0].0, WAYS[0].1);
+    assert_round_trip(&from, &before, METHODS[0].0, METHODS[0].1);
     if let Ok(port) = std::env::var("CAIRN_COMPARE_PORT") {
         let directory = tempfile::tempdir().expect("a temporary directory");
         std::fs::write(directory.path().join("all"), &before).expect("the dump can be written");
@@ -126,7 +126,7 @@ fn names_are_qualified_for_an_empty_search_path() {
 }
 
 #[test]
-fn generated_schemas_come_back() {
+fn generated_schemas_round_trip() {
     let mut rng = StdRng::seed_from_u64(seed());
     for round in 0..number("CAIRN_DUMPS", 6) {
         let text = generated::schema(&mut rng);
@@ -134,9 +134,9 @@ fn generated_schemas_come_back() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         std::fs::write(directory.path().join("made"), &text).expect("the schema can be written");
         load(&from, &file(directory.path(), "made"));
-        let (name, way) = WAYS[rng.random_range(0..WAYS.len())];
+        let (name, method) = METHODS[rng.random_range(0..METHODS.len())];
         println!("round {round}: {name}, {} bytes", text.len());
-        comes_back(&from, &dump(&from), name, way);
+        assert_round_trip(&from, &dump(&from), name, method);
     }
 }
 
@@ -164,10 +164,10 @@ fn server() -> Server {
     Server::start(&["instance.durability=none"])
 }
 
-fn comes_back(from: &Server, before: &str, name: &str, way: fn(&Server, &Server, &Path)) {
+fn assert_round_trip(from: &Server, before: &str, name: &str, method: fn(&Server, &Server, &Path)) {
     let to = server();
     let directory = tempfile::tempdir().expect("a temporary directory");
-    way(from, &to, directory.path());
+    method(from, &to, directory.path());
     let after = dump(&to);
     if let Some((at, (old, new))) = before.lines().zip(after.lines()).enumerate().find(|(_, (old, new))| old != new) {
         panic!("{name}: line {at} was\n{old}\nand is\n{new}\nin\n{before}");

@@ -20,7 +20,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 /// How long a load may run before it must have triggered the fault.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait for a fault's effects.
 const CONSEQUENCES: Duration = Duration::from_millis(150);
 
@@ -67,20 +67,20 @@ const CODES: [&str; 7] = ["53100", "58030", "40003", "08007", "57P01", "57P02", 
 
 /// Counts of the rounds' outcomes.
 #[derive(Debug, Default)]
-struct Ends {
+struct Outcomes {
     rounds: u64,
-    not_met: u64,
+    not_triggered: u64,
     start_refused: u64,
     server_stopped: u64,
-    clients_told: u64,
-    nobody_noticed: u64,
+    client_errors: u64,
+    unnoticed: u64,
 }
 
 #[test]
 fn every_io_error_ends_in_a_clear_error_and_a_consistent_reopen() {
     let seed = seed();
     let (began, rounds) = (Instant::now(), number("CAIRN_FAULTS", 20));
-    let mut ends = Ends::default();
+    let mut outcomes = Outcomes::default();
     for round in 0..rounds {
         // Each round has its own seed, so `CAIRN_SEED=seed+round CAIRN_FAULTS=1` repeats it.
         let seed = seed + round;
@@ -89,13 +89,13 @@ fn every_io_error_ends_in_a_clear_error_and_a_consistent_reopen() {
         let at_start = rng.random_bool(0.4);
         println!("CAIRN_SEED={seed}: {fault}{}", if at_start { ", at the start" } else { "" });
         let round_began = Instant::now();
-        play(&mut rng, &fault, at_start, &mut ends);
+        run_round(&mut rng, &fault, at_start, &mut outcomes);
         println!("  {:.1} s", round_began.elapsed().as_secs_f64());
         if (round + 1) % 20 == 0 || round + 1 == rounds {
-            println!("{} of {rounds} rounds in {:.0} s: {ends:?}", round + 1, began.elapsed().as_secs_f64());
+            println!("{} of {rounds} rounds in {:.0} s: {outcomes:?}", round + 1, began.elapsed().as_secs_f64());
         }
     }
-    assert!(rounds < 10 || ends.not_met < ends.rounds / 2, "too few faults were triggered: {ends:?}");
+    assert!(rounds < 10 || outcomes.not_triggered < outcomes.rounds / 2, "too few faults were triggered: {outcomes:?}");
 }
 
 fn draw(rng: &mut StdRng) -> Fault {
@@ -106,48 +106,48 @@ fn draw(rng: &mut StdRng) -> Fault {
     Fault { operation, answer, first, count: u64::from(rng.random_bool(0.5)), pattern }
 }
 
-fn play(rng: &mut StdRng, fault: &Fault, at_start: bool, ends: &mut Ends) {
+fn run_round(rng: &mut StdRng, fault: &Fault, at_start: bool, outcomes: &mut Outcomes) {
     let mut server = Server::prepare(&[&bank::SMALL[..], &["instance.wal.device=portable"]].concat());
     let faults = Faults::new(&mut server);
     server.restart().expect("nothing fails yet");
     let mut bank = Bank::open(&server);
-    settle_something(&mut server, &mut bank, rng);
-    ends.rounds += 1;
+    create_files(&mut server, &mut bank, rng);
+    outcomes.rounds += 1;
     if at_start {
         server.kill();
         faults.arm(fault);
-        if let Err(told) = server.restart() {
-            assert_eq!(server.exit_code(), Some(1), "{fault}\n{told}");
-            names_a_file(last_line(&told), &faults);
-            ends.start_refused += 1;
+        if let Err(reported) = server.restart() {
+            assert_eq!(server.exit_code(), Some(1), "{fault}\n{reported}");
+            names_a_file(last_line(&reported), &faults);
+            outcomes.start_refused += 1;
             faults.disarm();
             return reopen(&mut server, &bank);
         }
     } else {
         faults.arm(fault);
     }
-    let met = meet(&mut server, &mut bank, rng, &faults, fault.answer == "enospc");
-    ends.count(&met, faults.fired().is_empty());
+    let effect = run_until_fault(&mut server, &mut bank, rng, &faults, fault.answer == "enospc");
+    outcomes.count(&effect, faults.fired().is_empty());
     assert!(!server.stderr().contains("panicked"), "{}", server.stderr());
     server.kill();
     faults.disarm();
     reopen(&mut server, &bank);
 }
 
-impl Ends {
-    fn count(&mut self, met: &Met, silent: bool) {
-        let counter = match met {
-            _ if silent => &mut self.not_met,
-            Met::Stopped => &mut self.server_stopped,
-            Met::Told => &mut self.clients_told,
-            Met::Nothing => &mut self.nobody_noticed,
+impl Outcomes {
+    fn count(&mut self, effect: &Effect, silent: bool) {
+        let counter = match effect {
+            _ if silent => &mut self.not_triggered,
+            Effect::Stopped => &mut self.server_stopped,
+            Effect::ClientError => &mut self.client_errors,
+            Effect::Nothing => &mut self.unnoticed,
         };
         *counter += 1;
     }
 }
 
 /// Runs a load and a checkpoint, so that files of all kinds exist before the fault.
-fn settle_something(server: &mut Server, bank: &mut Bank, rng: &mut StdRng) {
+fn create_files(server: &mut Server, bank: &mut Bank, rng: &mut StdRng) {
     let load = bank.load(server, rng);
     std::thread::sleep(Duration::from_millis(100));
     no_failures(&load.end());
@@ -171,19 +171,19 @@ fn disarm_when_fired(faults: &Faults, deadline: Instant) {
 }
 
 /// The outcome of a load under a fault.
-enum Met {
+enum Effect {
     Nothing,
-    Told,
+    ClientError,
     Stopped,
 }
 
 /// Runs a load until the fault has fired and taken effect, or until the timeout. A full disk is temporary, because
 /// committed batches wait for space, and so do VACUUM and queries that must see them.
-fn meet(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, faults: &Faults, full: bool) -> Met {
-    let said = server.stderr().len();
-    let Ok(mut client) = server.try_connect() else { return stopped(server, said, faults) };
-    let Ok(load) = bank.try_load(server, rng) else { return stopped(server, said, faults) };
-    let deadline = Instant::now() + PATIENCE;
+fn run_until_fault(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, faults: &Faults, full: bool) -> Effect {
+    let log_offset = server.stderr().len();
+    let Ok(mut client) = server.try_connect() else { return stopped(server, log_offset, faults) };
+    let Ok(load) = bank.try_load(server, rng) else { return stopped(server, log_offset, faults) };
+    let deadline = Instant::now() + TIMEOUT;
     let mut failures = Vec::new();
     std::thread::scope(|scope| {
         if full {
@@ -207,31 +207,31 @@ fn meet(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, faults: &Faults,
         assert!(CODES.contains(&failure.code.as_str()), "{failure}, lives: {lives}\n{}", server.stderr());
     }
     if !lives {
-        return stopped(server, said, faults);
+        return stopped(server, log_offset, faults);
     }
-    if failures.is_empty() { Met::Nothing } else { Met::Told }
+    if failures.is_empty() { Effect::Nothing } else { Effect::ClientError }
 }
 
 /// Returns whether the server keeps running. A lost connection means that it is about to exit.
 fn lives(server: &mut Server, failures: &[Failure]) -> bool {
     let deadline = Instant::now() + Duration::from_secs(5);
-    while failures.iter().any(|failure| failure.code == "lost") && server.lives() && Instant::now() < deadline {
+    while failures.iter().any(|failure| failure.code == "lost") && server.is_running() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(20));
     }
-    server.lives()
+    server.is_running()
 }
 
 /// Waits for the server to exit and checks that it reports the reason.
-fn stopped(server: &mut Server, said: usize, faults: &Faults) -> Met {
+fn stopped(server: &mut Server, log_offset: usize, faults: &Faults) -> Effect {
     let status = server.wait_for_end();
-    let told = server.stderr().split_off(said);
-    assert_eq!(status.code(), Some(1), "{told}");
-    names_a_file(last_line(&told), faults);
-    Met::Stopped
+    let reported = server.stderr().split_off(log_offset);
+    assert_eq!(status.code(), Some(1), "{reported}");
+    names_a_file(last_line(&reported), faults);
+    Effect::Stopped
 }
 
-fn last_line(told: &str) -> &str {
-    told.trim_end().lines().last().unwrap_or_default()
+fn last_line(reported: &str) -> &str {
+    reported.trim_end().lines().last().unwrap_or_default()
 }
 
 /// Asserts that the line is a Cairn error that names a failed file or its directory.
@@ -250,12 +250,12 @@ fn names_a_file(line: &str, faults: &Faults) {
 
 /// Restarts the server without faults and verifies the data.
 fn reopen(server: &mut Server, bank: &Bank) {
-    server.restart().unwrap_or_else(|told| panic!("no start after the fault is gone: {told}"));
+    server.restart().unwrap_or_else(|reported| panic!("no start after the fault is gone: {reported}"));
     let mut client = server.connect();
     bank.check(&mut client);
     goes_on(&mut client, bank);
     server.kill();
-    server.restart().unwrap_or_else(|told| panic!("no second start: {told}"));
+    server.restart().unwrap_or_else(|reported| panic!("no second start: {reported}"));
     server.connect().ok("select count(*) from vinyl_account");
 }
 
@@ -277,18 +277,18 @@ fn the_kernel_refuses_the_logs_writes() {
         assert!(rounds <= 20, "the log was refused only {of_the_log} times");
         let mut server = Server::start(&bank::SMALL);
         let mut bank = Bank::open(&server);
-        settle_something(&mut server, &mut bank, &mut rng);
-        let said = server.stderr().len();
+        create_files(&mut server, &mut bank, &mut rng);
+        let log_offset = server.stderr().len();
         let load = bank.load(&server, &mut rng);
         // The limit also applies to the file of standard error, which is much smaller.
         limit_files(server.pid(), rng.random_range(20_000..60_000));
         let status = server.wait_for_end();
         let mut failures = load.end();
         failures.retain(|failure| failure.code != "lost");
-        let told = server.stderr().split_off(said);
-        assert!(failures.iter().all(|failure| CODES.contains(&failure.code.as_str())), "{failures:?}\n{told}");
-        assert_eq!(status.code(), Some(1), "{told}");
-        let line = last_line(&told);
+        let reported = server.stderr().split_off(log_offset);
+        assert!(failures.iter().all(|failure| CODES.contains(&failure.code.as_str())), "{failures:?}\n{reported}");
+        assert_eq!(status.code(), Some(1), "{reported}");
+        let line = last_line(&reported);
         assert!(line.starts_with("cairn: ") && line.contains("File too large"), "{line}");
         let is_the_log = line.starts_with("cairn: the log has failed: ");
         let place = if is_the_log { ".log" } else { "/data/" };

@@ -88,7 +88,7 @@ fn dump(client: &mut Client) -> String {
     let mut out = String::new();
     // Directories before format-5 have none of these.
     let has_types = client.ok("select to_regclass('typed') is not null").value() == "t";
-    let mut tell = |query: &str| {
+    let mut dump_query = |query: &str| {
         let answer = client.ok(query);
         writeln!(out, "> {query}").expect("writing to a String cannot fail");
         for row in answer.rows {
@@ -96,15 +96,15 @@ fn dump(client: &mut Client) -> String {
             writeln!(out, "{}", values.join(" | ")).expect("writing to a String cannot fail");
         }
     };
-    tell(
+    dump_query(
         "select n.nspname, c.relname, c.relkind, a.amname from pg_class c join pg_namespace n on n.oid = c.relnamespace left join pg_am a on a.oid = c.relam where n.nspname in ('public', 'other') order by 1, 2",
     );
-    tell(
+    dump_query(
         "select c.relname, a.attnum, a.attname, format_type(a.atttypid, a.atttypmod), a.attnotnull, a.attidentity, pg_get_expr(d.adbin, d.adrelid) from pg_class c join pg_namespace n on n.oid = c.relnamespace join pg_attribute a on a.attrelid = c.oid left join pg_attrdef d on d.adrelid = c.oid and d.adnum = a.attnum where n.nspname = 'public' and c.relkind = 'r' and a.attnum > 0 and not a.attisdropped order by 1, 2",
     );
-    tell("select conname, pg_get_constraintdef(oid) from pg_constraint order by 1");
-    tell("select indexname, indexdef from pg_indexes where schemaname = 'public' order by 1");
-    tell("select viewname, definition from pg_views where schemaname = 'public'");
+    dump_query("select conname, pg_get_constraintdef(oid) from pg_constraint order by 1");
+    dump_query("select indexname, indexdef from pg_indexes where schemaname = 'public' order by 1");
+    dump_query("select viewname, definition from pg_views where schemaname = 'public'");
     let tables = [
         ("memtx_types", "id"),
         ("vinyl_types", "id"),
@@ -117,23 +117,25 @@ fn dump(client: &mut Client) -> String {
         ("totals", "region"),
     ];
     for (table, order) in tables {
-        tell(&format!("select * from {table} order by {order}"));
+        dump_query(&format!("select * from {table} order by {order}"));
     }
     if has_types {
         for table in ["memtx_typed", "vinyl_typed", "typed"] {
-            tell(&format!("select *, pg_typeof(tag) from {table} order by tag"));
+            dump_query(&format!("select *, pg_typeof(tag) from {table} order by tag"));
         }
-        tell("select id from memtx_typed where vector = '7 1' or vector > '9 0' order by vector");
-        tell(
+        dump_query("select id from memtx_typed where vector = '7 1' or vector > '9 0' order by vector");
+        dump_query(
             "select id, (pair).b from vinyl_typed where name < 'Name 12' and pair > row(9::smallint, 'x'::varchar) order by name",
         );
     }
-    tell("select number, note from memtx_orders where note > 'n' order by note desc, number");
-    tell("select number, line from vinyl_lines where article = 'dear' order by article, price desc, number, line");
-    tell("select count(*) from vinyl_lines where region = 'region 1'");
-    tell("select id from memtx_late where day < '2024-01-05' order by day desc");
-    tell("select id from vinyl_late where at = '2030-01-01'");
-    tell(
+    dump_query("select number, note from memtx_orders where note > 'n' order by note desc, number");
+    dump_query(
+        "select number, line from vinyl_lines where article = 'dear' order by article, price desc, number, line",
+    );
+    dump_query("select count(*) from vinyl_lines where region = 'region 1'");
+    dump_query("select id from memtx_late where day < '2024-01-05' order by day desc");
+    dump_query("select id from vinyl_late where at = '2030-01-01'");
+    dump_query(
         "select schemaname, sequencename, data_type, start_value, min_value, max_value, increment_by, cycle, cache_size from pg_sequences order by 1, 2",
     );
     out
@@ -258,9 +260,9 @@ fn a_newer_format_is_refused_in_every_kind_of_file() {
     ];
     for kind in kinds {
         let before = overwrite(&kind.path, kind.offset, &kind.bytes);
-        let told = server.refused();
+        let reported = server.refused();
         let name = kind.path.file_name().expect("a name").to_string_lossy();
-        assert!(told.contains(kind.says) && told.contains(&*name), "{}: {told}", kind.path.display());
+        assert!(reported.contains(kind.says) && reported.contains(&*name), "{}: {reported}", kind.path.display());
         overwrite(&kind.path, kind.offset, &before);
     }
     server.restart().expect("all is as it was");

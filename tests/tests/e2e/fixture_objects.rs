@@ -1,7 +1,7 @@
 //! Fixtures of released versions with catalog objects (`objects-N`) and with sharded clusters (`tiers-N`).
 //!
-//! The expected answers follow from `fixtures/objects.sql` and `fixtures/tiers.sql`, not from what the writing release printed.
-//! `tests/fixtures/README.md` describes the contents.
+//! The expected answers follow from `fixtures/objects.sql` and `fixtures/tiers.sql`, not from what the writing release
+//! printed. `tests/fixtures/README.md` describes the contents.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -135,7 +135,8 @@ fn roles_functions_triggers_enums_and_large_records_of_released_versions_open() 
 const INSTANCES: [(&str, &str); 5] =
     [("first", "default"), ("second", "default"), ("arbiter", "arbiter"), ("hot-1", "hot"), ("hot-2", "hot")];
 
-/// Instances store each other's addresses, so a fixture cannot use free ports. It has loopback addresses of its own instead.
+/// Instances store each other's addresses, so a fixture cannot use free ports. It has loopback addresses of its own
+/// instead.
 fn address(instance: usize) -> String {
     format!("127.83.0.{}:9301", instance + 1)
 }
@@ -257,7 +258,7 @@ fn a_released_backup_of_a_sharded_cluster_opens() {
         unpack(&fixture, directory.path());
         let backup = directory.path().join("backup");
         assert!(backup.join("tiers/hot-1/PART").exists());
-        assert_sharded_data(&mut Cluster::of_copy(&backup, 2).connect(0));
+        assert_sharded_data(&mut Cluster::from_backup(&backup, 2).connect(0));
     }
 }
 
@@ -268,7 +269,7 @@ fn a_released_archive_of_a_sharded_cluster_is_restored() {
         unpack(&fixture, directory.path());
         let (archive, restored) = (directory.path().join("archive"), directory.path().join("restored"));
         cairn(&["restore", text(&archive), text(&restored)]).expect("the archive is restored");
-        assert_sharded_data(&mut Cluster::of_copy(&restored, 2).connect(0));
+        assert_sharded_data(&mut Cluster::from_backup(&restored, 2).connect(0));
     }
 }
 

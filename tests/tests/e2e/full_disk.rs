@@ -85,7 +85,9 @@ fn fill_and_free(server: &mut Server, disk: &dyn FillDisk) {
     server.kill();
     match server.restart() {
         Ok(()) => {}
-        Err(told) => assert!(told.contains("cairn: ") && told.contains("No space left on device"), "{told}"),
+        Err(reported) => {
+            assert!(reported.contains("cairn: ") && reported.contains("No space left on device"), "{reported}")
+        }
     }
     server.kill();
     disk.free();

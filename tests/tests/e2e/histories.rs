@@ -35,8 +35,8 @@ fn serializable_histories_have_no_cycles() {
 fn serializable_histories_over_tiers_have_no_cycles() {
     let tiers = Tiers::start(&["instance.durability=os"]);
     let transactions = number("CAIRN_TRANSACTIONS", 500);
-    let place = Place { odd: "vinyl in tier cold" };
-    let history = run_in(place, &tiers.home, "serializable", transactions, number("CAIRN_CLIENTS", 8), seed());
+    let place = Placement { odd: "vinyl in tier cold" };
+    let history = run_in(place, &tiers.coordinator, "serializable", transactions, number("CAIRN_CLIENTS", 8), seed());
     let committed = history.observed.len();
     assert!(committed as u64 * 20 > transactions, "only {committed} of {transactions} committed");
     check(&history).unwrap_or_else(|anomaly| panic!("{anomaly}"));
@@ -44,11 +44,11 @@ fn serializable_histories_over_tiers_have_no_cycles() {
 
 /// The odd lists are sharded over two replica sets.
 #[test]
-fn serializable_histories_over_clusters_have_no_cycles() {
-    let tiers = Tiers::spread(&["instance.durability=os"]);
-    let place = Place { odd: "vinyl distributed by (id) in tier hot" };
+fn serializable_histories_over_replica_sets_have_no_cycles() {
+    let tiers = Tiers::sharded(&["instance.durability=os"]);
+    let place = Placement { odd: "vinyl distributed by (id) in tier hot" };
     let transactions = number("CAIRN_TRANSACTIONS", 500) / 2;
-    let history = run_in(place, &tiers.home, "serializable", transactions, number("CAIRN_CLIENTS", 8), seed());
+    let history = run_in(place, &tiers.coordinator, "serializable", transactions, number("CAIRN_CLIENTS", 8), seed());
     check(&history).unwrap_or_else(|anomaly| panic!("{anomaly}"));
 }
 
@@ -56,7 +56,7 @@ fn serializable_histories_over_clusters_have_no_cycles() {
 #[test]
 fn serializable_histories_over_cores_have_no_cycles() {
     let server = Server::start(&["instance.memory=true", "instance.cores=2", "instance.shard_per_core=on"]);
-    let place = Place { odd: "vinyl distributed by (id) in tier cores" };
+    let place = Placement { odd: "vinyl distributed by (id) in tier cores" };
     let transactions = number("CAIRN_TRANSACTIONS", 500) / 2;
     let history = run_in(place, &server, "serializable", transactions, number("CAIRN_CLIENTS", 8), seed());
     check(&history).unwrap_or_else(|anomaly| panic!("{anomaly}"));
@@ -100,15 +100,15 @@ fn must_have_cycles(server: &Server, level: &str) {
 
 /// The engine and placement of the lists with odd keys.
 #[derive(Clone, Copy)]
-struct Place {
+struct Placement {
     odd: &'static str,
 }
 
 fn run(server: &Server, level: &str, transactions: u64, clients: u64, seed: u64) -> History {
-    run_in(Place { odd: "vinyl" }, server, level, transactions, clients, seed)
+    run_in(Placement { odd: "vinyl" }, server, level, transactions, clients, seed)
 }
 
-fn run_in(place: Place, server: &Server, level: &str, transactions: u64, clients: u64, seed: u64) -> History {
+fn run_in(place: Placement, server: &Server, level: &str, transactions: u64, clients: u64, seed: u64) -> History {
     let mut admin = server.connect();
     for (table, place) in [("memtx_list", "memtx"), ("vinyl_list", place.odd)] {
         admin.ok(&format!("drop table if exists {table}"));

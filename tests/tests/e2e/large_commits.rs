@@ -14,7 +14,7 @@ fn large(server: &Server) -> Vec<PathBuf> {
 /// Fills two tables in one transaction of about 15 MB.
 fn filled(server: &Server) -> Client {
     let mut client = server.connect();
-    client.set_patience(Duration::from_secs(120));
+    client.set_timeout(Duration::from_secs(120));
     client.ok("create table warm (id int primary key, s text not null)");
     client.ok("create table cold (id int primary key, s text not null) using vinyl");
     client.ok("begin");
@@ -36,7 +36,7 @@ fn checkpoint(server: &Server) {
 
 fn check(server: &Server, when: &str) {
     let mut client = server.connect();
-    client.set_patience(Duration::from_secs(120));
+    client.set_timeout(Duration::from_secs(120));
     for table in ["warm", "cold"] {
         let found = client.ok(&format!("select count(*), sum(length(s)) from {table}")).text();
         assert_eq!(found, format!("{ROWS},{}", ROWS * 60 - 59), "{table} {when}");
@@ -44,7 +44,7 @@ fn check(server: &Server, when: &str) {
 }
 
 #[test]
-fn a_large_commit_survives_and_its_file_goes_with_a_checkpoint() {
+fn large_commit_survives_a_crash_and_a_checkpoint_deletes_its_file() {
     let mut server = Server::start(&[]);
     let mut client = filled(&server);
     assert_eq!(large(&server).len(), 1);

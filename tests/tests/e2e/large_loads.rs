@@ -15,7 +15,7 @@ fn server() -> Server {
 
 fn connect(server: &Server) -> Client {
     let mut client = server.connect();
-    client.set_patience(Duration::from_secs(120));
+    client.set_timeout(Duration::from_secs(120));
     client
 }
 
@@ -103,7 +103,7 @@ fn tables_are_filled_indexed_and_moved() {
 }
 
 #[test]
-fn what_fails_leaves_nothing() {
+fn failed_load_leaves_no_rows() {
     let mut server = server();
     let mut client = connect(&server);
     for engine in ENGINES {
@@ -131,7 +131,7 @@ fn what_fails_leaves_nothing() {
 }
 
 #[test]
-fn a_table_with_rows_takes_as_much_as_a_transaction_may_hold() {
+fn load_into_a_nonempty_table_is_limited_by_transaction_memory() {
     let server = server();
     let mut client = connect(&server);
     client.ok("create table t (id int primary key, parent int, pad text); insert into t values (0)");
@@ -152,7 +152,7 @@ fn a_table_with_rows_takes_as_much_as_a_transaction_may_hold() {
 }
 
 #[test]
-fn whoever_uses_the_table_is_waited_for_and_sees_nothing_half() {
+fn bulk_load_waits_for_readers_and_is_atomic() {
     let server = server();
     let (mut client, mut other) = (connect(&server), connect(&server));
     client.ok("create table t (id int primary key, parent int, pad text); create table u (a int)");

@@ -29,7 +29,7 @@ fn pipeline(client: &mut Client, texts: &[&str]) -> String {
 }
 
 #[test]
-fn such_commands_commit_without_waiting_for_sync() {
+fn standalone_commands_commit_without_waiting_for_sync() {
     let server = Server::start(&[]);
     let (mut client, mut other) = (server.connect(), server.connect());
     client.ok("create table t (a int)");
@@ -53,7 +53,7 @@ fn such_commands_commit_without_waiting_for_sync() {
 }
 
 #[test]
-fn they_may_begin_a_pipeline_but_not_continue_one() {
+fn standalone_commands_may_begin_a_pipeline_but_not_continue_one() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.ok("create table t (a int)");

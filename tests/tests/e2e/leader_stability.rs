@@ -17,7 +17,7 @@ use cairn_tests::relay::Relay;
 use cairn_tests::vitals::Vitals;
 use cairn_tests::{Client, Cluster, Failure, Server, Tiers, eventually, number};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const TERM: &str = "select max(term) from cairn_raft";
 const LEADER_CHANGE: &str = "57P01: terminating connection due to a leader change";
 
@@ -26,7 +26,7 @@ fn term(client: &mut Client) -> u64 {
 }
 
 fn patient(mut client: Client) -> Client {
-    client.set_patience(PATIENCE);
+    client.set_timeout(TIMEOUT);
     client
 }
 
@@ -152,12 +152,12 @@ fn busy_cores_cause_no_election() {
 
 #[test]
 fn entries_are_sent_once_over_a_slow_network() {
-    let mut cluster = Cluster::found(2);
+    let mut cluster = Cluster::bootstrap(2);
     let mut follower = cluster.another(2);
     let relay = Relay::to(cluster.peers[1]);
     follower.set_parameter("instance.iproto.advertise", &format!("127.0.0.1:{}", relay.port));
     cluster.admit(follower);
-    cluster.until_well(2);
+    cluster.wait_until_healthy(2);
     let mut client = patient(cluster.connect(0));
     client.ok("create table t (id int primary key, body text)");
     // The relay delays each 64 KiB, so many heartbeats overtake these 10 MB.
@@ -221,7 +221,7 @@ fn sigterm_of_the_leader_does_not_wait_for_connecting_clients() {
         assert!(cluster.instances[leader].wait_for_end().success());
         assert!(cluster.instances[leader].stderr().contains("reason=shutting down"));
         cluster.instances[leader].restart().expect("restarts");
-        cluster.until_well(3);
+        cluster.wait_until_healthy(3);
     }
 }
 
@@ -236,7 +236,7 @@ fn a_leader_logs_why_it_stepped_down_and_tells_its_clients() {
     assert_eq!(termination(&mut idle).to_string(), LEADER_CHANGE);
     logs(leader, "reason=quorum lost: no response from default_1_");
     signal(&followers(leader), libc::SIGCONT);
-    cluster.until_well(3);
+    cluster.wait_until_healthy(3);
 
     let leader = cluster.leader();
     cluster.connect(leader).ok("select 1");
@@ -288,8 +288,8 @@ fn assert_locks_are_released(forwarder: &Server, direct: &mut Client) {
     direct.ok("set lock_timeout = '60s'");
     assert_eq!(direct.ok("update locked set n = n + 1 returning n").value(), "1");
     forwarder.signal(libc::SIGCONT);
-    let told = termination(&mut forwarded);
-    assert!(told.code == "57P01" && told.message.contains("stopped responding"), "{told}");
+    let reported = termination(&mut forwarded);
+    assert!(reported.code == "57P01" && reported.message.contains("stopped responding"), "{reported}");
 }
 
 #[test]
@@ -305,20 +305,20 @@ fn locks_of_clients_of_a_frozen_follower_are_released() {
 #[test]
 fn locks_of_clients_of_a_frozen_tier_instance_are_released() {
     let tiers = Tiers::start_with(&["cold", "warm"], &[]);
-    let mut direct = patient(tiers.home.connect());
+    let mut direct = patient(tiers.coordinator.connect());
     // A replica set forwards its clients once it stores a table of the database.
     direct.ok("create table c (id int primary key) in tier cold");
     direct.ok("create table w (id int primary key) in tier warm");
     // They learn of these commits asynchronously.
-    drop((tiers.inside(0), tiers.inside(1)));
-    let mut bystander = tiers.far[1].connect(0);
-    assert_locks_are_released(&tiers.far[0].instances[0], &mut direct);
+    drop((tiers.connect_directly(0), tiers.connect_directly(1)));
+    let mut bystander = tiers.remote[1].connect(0);
+    assert_locks_are_released(&tiers.remote[0].instances[0], &mut direct);
     assert_eq!(bystander.ok("select n from locked").value(), "1");
 }
 
 #[test]
 fn the_log_reports_what_recovery_replayed() {
-    let mut cluster = Cluster::found(2);
+    let mut cluster = Cluster::bootstrap(2);
     let mut client = cluster.connect(0);
     client.ok("create table t (id int primary key)");
     client.ok("checkpoint");

@@ -91,10 +91,10 @@ fn functions_follow_the_databases_ctype() {
 }
 
 #[test]
-fn indexes_checks_and_shards_follow_it_too() {
-    let tiers = Tiers::spread(&[]);
-    tiers.home.connect().ok("create database plain locale 'C' template template0");
-    let mut client = Client::connect_to(tiers.home.port(), "plain").expect("it exists");
+fn indexes_checks_and_shards_follow_the_databases_ctype() {
+    let tiers = Tiers::sharded(&[]);
+    tiers.coordinator.connect().ok("create database plain locale 'C' template template0");
+    let mut client = Client::connect_to(tiers.coordinator.port(), "plain").expect("it exists");
     for (table, placement) in [("near", ""), ("sharded", "distributed by (id) in tier hot")] {
         client.ok(&format!("create table {table} (id int primary key, v text check (v <> upper('éa'))) {placement}"));
         client.ok(&format!("create unique index on {table} (id, lower(v), lower('É'))"));

@@ -19,16 +19,16 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 /// The server is considered hung if it is silent for this long after the client has closed its side.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Mutations per connection. The first invalid length closes the connection, so more would be wasted.
 const PER_CONNECTION: u64 = 8;
 const MIB: u64 = 1 << 20;
 
 #[test]
-fn mutated_messages_hurt_nobody() {
+fn mutated_messages_are_harmless() {
     let mut server = Server::start(&["instance.durability=none", "instance.pg.files=off"]);
-    let mut witness = server.connect();
-    prepare(&mut witness);
+    let mut bystander = server.connect();
+    prepare(&mut bystander);
     let compared = std::env::var("CAIRN_COMPARE_PORT").ok().map(|port| port.parse().expect("a port"));
     if let Some(port) = compared {
         prepare(&mut Client::connect(port).expect("PostgreSQL"));
@@ -42,19 +42,19 @@ fn mutated_messages_hurt_nobody() {
     let mut sent = 0;
     while sent < mutations {
         let bytes = conversation(&mut rng);
-        let answer = talk(server.port(), &bytes);
+        let answer = exchange(server.port(), &bytes);
         let shape = shape(&answer, &bytes, &mut codes);
         assert!(!codes.contains_key("XX000"), "an internal error after {}", bytes.escape_ascii());
         if let Some(port) = compared {
-            let other = self::shape(&talk(port, &bytes), &bytes, &mut BTreeMap::new());
+            let other = self::shape(&exchange(port, &bytes), &bytes, &mut BTreeMap::new());
             if other != shape {
                 differences.entry(format!("{other} | {shape}")).or_insert((0, bytes)).0 += 1;
             }
         }
         let block = mutations.div_ceil(10).max(1000);
         if sent / block != (sent + PER_CONNECTION) / block {
-            assert!(server.lives(), "the server died before mutation {sent} of seed {seed}");
-            assert_eq!(witness.ok("select name from witness where id = 1").value(), "one");
+            assert!(server.is_running(), "the server died before mutation {sent} of seed {seed}");
+            assert_eq!(bystander.ok("select name from witness where id = 1").value(), "one");
             assert_eq!(server.connect().ok("select 1").value(), "1");
             vitals.check(128 * MIB);
         }
@@ -64,8 +64,8 @@ fn mutated_messages_hurt_nobody() {
     for (difference, (count, bytes)) in &differences {
         println!("{count} times PostgreSQL | Cairn: {difference}\n    {}", bytes.escape_ascii());
     }
-    assert!(server.lives(), "the server died");
-    assert_eq!(witness.ok("select name from witness where id = 1").value(), "one");
+    assert!(server.is_running(), "the server died");
+    assert_eq!(bystander.ok("select name from witness where id = 1").value(), "one");
     assert!(codes.len() > 5, "the mutations reach nothing: {codes:?}");
 }
 
@@ -96,7 +96,7 @@ fn conversation(rng: &mut StdRng) -> Vec<u8> {
         mutate(rng, &mut messages[at]);
         if rng.random_bool(0.6) {
             // Keep the frame valid, so that the server parses its body.
-            mend(&mut messages[at]);
+            fix_length(&mut messages[at]);
         }
         bytes.extend(messages.concat());
     }
@@ -190,17 +190,17 @@ fn mutate(rng: &mut StdRng, bytes: &mut Vec<u8>) {
 }
 
 /// Corrects a message's length field.
-fn mend(message: &mut Vec<u8>) {
+fn fix_length(message: &mut Vec<u8>) {
     message.resize(message.len().max(5), 0);
     let length = i32::try_from(message.len() - 1).expect("a short message");
     message[1..5].copy_from_slice(&length.to_be_bytes());
 }
 
 /// Sends the bytes, shuts down the write side, and reads until the server closes.
-fn talk(port: u16, bytes: &[u8]) -> Vec<u8> {
+fn exchange(port: u16, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the server accepts connections");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a positive duration");
-    stream.set_write_timeout(Some(PATIENCE)).expect("a positive duration");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a positive duration");
+    stream.set_write_timeout(Some(TIMEOUT)).expect("a positive duration");
     // The server may close the connection before it has read everything.
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(Shutdown::Write);

@@ -10,21 +10,21 @@ use std::time::{Duration, Instant};
 
 use cairn_tests::client::cancel;
 use cairn_tests::corpus::{Statement, files, statements};
-use cairn_tests::nasty::{generated, mutated};
+use cairn_tests::sql_mutations::{generated, mutated};
 use cairn_tests::vitals::Vitals;
 use cairn_tests::{Client, ENGINES, Failure, Server, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 /// After this long a statement is cancelled; it must then end within [`END`].
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const END: Duration = Duration::from_secs(20);
 /// Statements that take longer than this are printed.
 const SLOW: Duration = Duration::from_secs(2);
 const MIB: u64 = 1 << 20;
 
 #[test]
-fn mutated_texts_hurt_nobody() {
+fn mutated_sql_is_harmless() {
     let mut server = Server::start(&["instance.durability=none", "instance.pg.files=off"]);
     let seed = seed();
     let corpus: Vec<Vec<Statement>> = files().iter().map(|file| statements(file)).collect();
@@ -45,7 +45,7 @@ fn mutated_texts_hurt_nobody() {
                 }
                 run.original(statement);
             }
-            assert!(server.lives(), "the server died; seed {seed}, last text:\n{}", run.last);
+            assert!(server.is_running(), "the server died; seed {seed}, last text:\n{}", run.last);
         }
         vitals.check(2048 * MIB);
     }
@@ -119,7 +119,7 @@ impl Run {
                 client.ok(text);
             }
         }
-        self.client.set_patience(PATIENCE);
+        self.client.set_timeout(TIMEOUT);
     }
 
     /// Runs one mutated or generated text and rolls it back.
@@ -166,9 +166,9 @@ impl Run {
     /// Cancels a statement that timed out. If that does not end it, the server has crashed or hangs.
     fn recover(&mut self, text: &str, failure: &Failure) -> Failure {
         cancel(self.port, self.client.key).unwrap_or_else(|error| panic!("{failure}, then {error}, after\n{text}"));
-        self.client.set_patience(END);
+        self.client.set_timeout(END);
         let ended = self.client.read_to_ready().unwrap_or_else(|error| panic!("a hang ({error}) in\n{text}"));
-        self.client.set_patience(PATIENCE);
+        self.client.set_timeout(TIMEOUT);
         println!("slow, cancelled: {text}");
         let error = ended.iter().find(|message| message.kind == b'E');
         error.map(|message| cairn_tests::client::failure(&message.body)).unwrap_or_default()

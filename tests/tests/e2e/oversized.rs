@@ -153,7 +153,7 @@ fn statements_of_every_size_are_answered() {
         let mut client =
             Client::connect(port).unwrap_or_else(|error| panic!("no connection after {wrong}{name}: {error}"));
         client.ok("set statement_timeout = '40s'");
-        client.set_patience(SLOW);
+        client.set_timeout(SLOW);
         let began = Instant::now();
         let (_, failed) = client.run(&text);
         let code = failed.as_ref().map_or("00000", |failure| failure.code.as_str());
@@ -170,7 +170,7 @@ fn statements_of_every_size_are_answered() {
             wrong += &format!("{name} ({} bytes): {code} {:.200}\n", text.len(), message);
         }
         if let Some(server) = &mut server {
-            assert!(server.lives(), "the server died of {name} ({} bytes)\n{wrong}", text.len());
+            assert!(server.is_running(), "the server died of {name} ({} bytes)\n{wrong}", text.len());
         }
     }
     assert!(wrong.is_empty(), "{wrong}");
@@ -197,7 +197,7 @@ fn a_long_name_is_cut_with_a_notice() {
 }
 
 #[test]
-fn bytes_that_are_no_text_are_refused() {
+fn invalid_utf8_is_refused() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     for text in [&b"select '\xff'\0"[..], b"select '\xc3'\0", b"select '\xed\xa0\x80'\0", b"select 1 as \"\xf8\"\0"] {
@@ -228,7 +228,7 @@ fn bytes_that_are_no_text_are_refused() {
 
 /// The server must not allocate memory based on a message's declared length.
 #[test]
-fn announced_bytes_cost_nothing() {
+fn declared_message_length_allocates_no_memory() {
     let server = Server::start(&[]);
     let vitals = Vitals::new(server.pid());
     let before = vitals.memory_bytes();
@@ -272,7 +272,7 @@ fn messages_above_their_limits_end_the_connection() {
 }
 
 #[test]
-fn many_statements_portals_and_savepoints_are_kept_and_given_back() {
+fn many_statements_and_savepoints_leak_no_memory() {
     let server = Server::start(&[]);
     let mut vitals = Vitals::new(server.pid());
     for round in 0..3 {
@@ -334,7 +334,7 @@ fn startup_packets_of_every_size_are_refused_or_answered() {
 }
 
 #[test]
-fn requests_in_the_wrong_order_hurt_nobody() {
+fn out_of_order_requests_are_harmless() {
     use std::io::{Read, Write};
     const TLS: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
     const GSS: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 48];

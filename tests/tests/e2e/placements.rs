@@ -18,7 +18,7 @@ const GLOBAL: &str = "distributed globally";
 /// Runs a corpus file with one placement clause for its main table and one for the others. Returns each statement with
 /// its answer.
 fn run(tiers: &Tiers, file: &str, (main, others): (&str, &str)) -> Vec<String> {
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     client.ok("drop schema if exists corpus cascade; create schema corpus; set search_path = corpus");
     let (mut answers, mut global) = (Vec::new(), None);
     for statement in statements(Path::new(&format!("sql/{file}.sql"))) {
@@ -31,7 +31,7 @@ fn run(tiers: &Tiers, file: &str, (main, others): (&str, &str)) -> Vec<String> {
         let (results, failure) = client.run_copy(&format!("{} {clause}", statement.text), statement.data.as_deref());
         if let Some(table) = created.filter(|_| clause == GLOBAL) {
             let name = format!("corpus.{}", table.trim_start_matches("corpus."));
-            let has_replica = |nth| tiers.inside(nth).query(&format!("select from {name}")).is_ok();
+            let has_replica = |nth| tiers.connect_directly(nth).query(&format!("select from {name}")).is_ok();
             eventually(60, "the global table is replicated", || (0..2).all(has_replica));
             global = Some(name);
         }
@@ -45,14 +45,14 @@ fn run(tiers: &Tiers, file: &str, (main, others): (&str, &str)) -> Vec<String> {
     let query = global.map(|name| format!("select * from {name} order by id"));
     if let Some((query, Ok(rows))) = query.as_ref().map(|query| (query, client.query(query))) {
         for nth in 0..2 {
-            assert_eq!(tiers.inside(nth).ok(query).text(), rows.text(), "{file}: replica {nth} differs");
+            assert_eq!(tiers.connect_directly(nth).ok(query).text(), rows.text(), "{file}: replica {nth} differs");
         }
     }
     answers
 }
 
 fn compare_with_local_tables(placement: (&str, &str)) {
-    let tiers = Tiers::spread(&[]);
+    let tiers = Tiers::sharded(&[]);
     let mut differences = String::new();
     for file in FILES {
         let (expected, actual) = (run(&tiers, file, ("", "")), run(&tiers, file, placement));
@@ -107,9 +107,9 @@ fn check_locks_are_released(connect: impl Fn() -> Client, placement: &str) {
 
 #[test]
 fn a_caught_error_releases_locks_on_shards() {
-    let tiers = Tiers::spread(&[]);
+    let tiers = Tiers::sharded(&[]);
     for placement in [SHARDED, "in tier hot"] {
-        check_locks_are_released(|| tiers.home.connect(), placement);
+        check_locks_are_released(|| tiers.coordinator.connect(), placement);
     }
     let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on"]);
     check_locks_are_released(|| server.connect(), "distributed by (id) in tier cores");

@@ -8,7 +8,7 @@ use cairn_tests::{Client, Server, Tiers};
 /// More reads in a row than a session runs before it moves to a reader core.
 const READS: usize = 400;
 
-const CORES: [&str; 2] = ["instance.cores=3", "instance.pg.carriers=off"];
+const CORES: [&str; 2] = ["instance.cores=3", "instance.pg.io_offload=off"];
 
 fn prepare(client: &mut Client, name: &str, text: &str) {
     client.write(&[parse_as(name, text, &[]), sync()].concat()).expect("sent");
@@ -70,7 +70,7 @@ fn named_statements_follow_the_search_path_on_every_core() {
 
 #[test]
 fn named_statements_follow_the_search_path_on_shards() {
-    tenants_are_separate(&Tiers::spread(&[]).home, "distributed by (id) in tier hot");
+    tenants_are_separate(&Tiers::sharded(&[]).coordinator, "distributed by (id) in tier hot");
     let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
     tenants_are_separate(&server, "distributed by (id) in tier cores");
 }

@@ -69,7 +69,7 @@ fn statements_of_one_query_are_one_transaction() {
 }
 
 #[test]
-fn statements_of_one_query_are_a_block_for_what_needs_one() {
+fn multi_statement_query_is_an_implicit_transaction_block() {
     let (_server, mut client) = server_with_table();
     assert_eq!(client.err("set transaction read only; insert into t values (4)"), "25006");
     assert_eq!(
@@ -96,22 +96,25 @@ fn status_follows_the_transaction() {
 }
 
 #[test]
-fn a_client_hears_of_settings_that_functions_change() {
+fn settings_changed_by_functions_are_reported() {
     let (_server, mut client) = server_with_table();
     client.ok("create function named(name text) returns int language plpgsql as
                $$ begin perform set_config('application_name', name, false); return 1; end $$");
     client.ok("create function one() returns int language plpgsql as 'begin return 1; end'");
-    let mut last_heard = |text: &str| {
+    let mut last_reported = |text: &str| {
         client.ask(text);
         let messages = client.read_to_ready().expect("an answer");
         let values = messages.iter().filter(|message| message.kind == b'S');
         let mut values = values.filter_map(|message| message.body.strip_prefix(b"application_name\0"));
         values.next_back().map(|value| String::from_utf8_lossy(value).trim_end_matches('\0').to_owned())
     };
-    assert_eq!(last_heard("select named('inside')").as_deref(), Some("inside"));
-    assert_eq!(last_heard("select set_config('application_name', 'before', false), one()").as_deref(), Some("before"));
-    assert_eq!(last_heard("select named('lost'); select 1 / 0").as_deref(), Some("before"));
-    assert_eq!(last_heard("select named('first'); set application_name = 'second'").as_deref(), Some("second"));
+    assert_eq!(last_reported("select named('inside')").as_deref(), Some("inside"));
+    assert_eq!(
+        last_reported("select set_config('application_name', 'before', false), one()").as_deref(),
+        Some("before")
+    );
+    assert_eq!(last_reported("select named('lost'); select 1 / 0").as_deref(), Some("before"));
+    assert_eq!(last_reported("select named('first'); set application_name = 'second'").as_deref(), Some("second"));
 }
 
 #[test]
@@ -191,7 +194,7 @@ fn copy_out(client: &mut Client, statement: &str) -> String {
 }
 
 #[test]
-fn scram_lets_in_who_knows_the_password() {
+fn scram_accepts_only_the_right_password() {
     let server = Server::start(&["instance.pg.auth=scram-sha-256", "instance.pg.password=open sesame"]);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
@@ -211,7 +214,7 @@ fn scram_lets_in_who_knows_the_password() {
 }
 
 #[test]
-fn a_role_comes_in_with_its_own_password() {
+fn role_logs_in_with_its_own_password() {
     let server = Server::start(&["instance.pg.auth=scram-sha-256", "instance.pg.password=open sesame"]);
     require_program("psql");
     let ask = |user: &str, password: &str, text: &str| {

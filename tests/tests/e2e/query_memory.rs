@@ -6,7 +6,7 @@ use cairn_tests::{Server, eventually};
 const WHOLE: &str = "select ntile(2) over (order by id desc) as half, pad from wide";
 
 #[test]
-fn queries_share_one_budget_and_go_to_disk_without() {
+fn queries_share_one_budget_and_spill_when_it_is_exhausted() {
     let server = Server::start(&["instance.analytics.budget=300M"]);
     let mut client = server.connect();
     client.ok("create table wide as select id, repeat(md5(id::text), 10) as pad from generate_series(1, 200000) id");

@@ -101,7 +101,7 @@ fn the_same_table_is_found_however_it_was_saved() {
 }
 
 #[test]
-fn names_stay_and_types_fit_all_values() {
+fn header_names_are_kept_and_types_are_inferred() {
     let mut world = World::new();
     let text = "Full Name,n,n,,zip,at,zone,ok,x\n\"a\nb\",1,2,3,01067,2026-01-02 03:04,2026-01-02T03:04:05Z,true,1e3\n";
     assert_eq!(
@@ -112,7 +112,7 @@ fn names_stay_and_types_fit_all_values() {
 }
 
 #[test]
-fn what_is_wrong_is_named_and_not_guessed() {
+fn errors_name_the_file_and_line() {
     let mut world = World::new();
     let mut fail = |name: &str, text: &str, options: &str| {
         let path = world.file(name, text);
@@ -154,7 +154,7 @@ fn what_is_wrong_is_named_and_not_guessed() {
 }
 
 #[test]
-fn files_stand_wherever_tables_do() {
+fn files_can_be_used_like_tables() {
     let mut world = World::new();
     world.file("2026-01.csv", "id,n\n1,10\n2,20\n");
     world.file("2026-02.csv", "n,id,note\n2.5,3,new\n");

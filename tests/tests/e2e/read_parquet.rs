@@ -37,7 +37,7 @@ fn fixture(name: &str) -> String {
 }
 
 #[test]
-fn types_of_other_programs_are_postgresqls() {
+fn parquet_types_map_to_postgresql_types() {
     let mut world = World::new();
     let types = fixture("types");
     for (column, expected) in [
@@ -103,7 +103,7 @@ fn types_of_other_programs_are_postgresqls() {
 }
 
 #[test]
-fn all_that_writers_do_to_pages_is_undone() {
+fn page_encodings_and_compressions_are_decoded() {
     let mut world = World::new();
     let sums = "count(*), sum(n), count(text), count(distinct text), count(list), sum(cardinality(list)),
         sum(list[1]::int), count(*) filter (where flag), sum(part)";
@@ -144,7 +144,7 @@ fn several_files_are_one_table() {
 }
 
 #[test]
-fn every_type_comes_back() {
+fn every_type_round_trips() {
     let mut world = World::new();
     let path = world.path("types.parquet").display().to_string();
     world.client.ok("create type mood as enum ('sad', 'happy')");
@@ -280,7 +280,7 @@ fn copy_matches_columns_by_name() {
 }
 
 #[test]
-fn what_is_no_parquet_file_is_named() {
+fn invalid_files_are_rejected_by_name() {
     let mut world = World::new();
     let whole = std::fs::read(fixture("snappy")).expect("a file");
     let mut footer_of_a_gigabyte = whole.clone();

@@ -254,8 +254,8 @@ fn status_shows_a_move_that_is_due_its_blocker_and_its_progress() {
 /// `pgbench -i` loads its tables first and adds their primary keys last.
 #[test]
 fn a_table_that_gets_its_key_after_loading_is_sharded_at_once() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("set default_table_access_method = 'memtx DISTRIBUTED BY PRIMARY KEY IN TIER hot'");
     client.ok("create type mood as enum ('good', 'bad')");
     client.ok("create table item (id int, code text unique, mood mood, twice int generated always as (id * 2) stored)");
@@ -272,8 +272,9 @@ fn a_table_that_gets_its_key_after_loading_is_sharded_at_once() {
     client.ok("alter table item add primary key (id)");
     client.ok("alter table part add primary key (id)");
     assert_eq!(client.ok(shares).text(), "item,1500,1500;item,1500,1500;part,1500,1500;part,1500,1500");
-    let stored =
-        |set: usize| tiers.inside(set).ok("select count(*) from item").value().parse::<u32>().expect("a count");
+    let stored = |set: usize| {
+        tiers.connect_directly(set).ok("select count(*) from item").value().parse::<u32>().expect("a count")
+    };
     assert!(stored(0) > 1000 && stored(1) > 1000 && stored(0) + stored(1) == 3000);
     assert_eq!(client.ok("select count(*), sum(twice) from item join part using (id)").text(), "3000,9003000");
     assert_eq!(client.ok("select code, mood from item where id = 77").text(), "c77,good");
@@ -291,8 +292,8 @@ fn a_distribution_that_shards_nothing_sends_a_notice() {
     assert!(text.contains("--shard-per-core") && text.contains("--tier hot"), "{text}");
     assert_eq!(notice(&single, "create table plain (id int primary key)"), "");
 
-    let tiers = Tiers::spread(&[]);
-    let server = &tiers.home;
+    let tiers = Tiers::sharded(&[]);
+    let server = &tiers.coordinator;
     let remedy = "ALTER TABLE \"T\" SET TIER hot DISTRIBUTED BY (id)";
     for (statement, expected) in [
         ("create table \"T\" (id int primary key) distributed by (id)", remedy),
@@ -318,13 +319,13 @@ fn a_distribution_that_shards_nothing_sends_a_notice() {
 
 #[test]
 fn psql_describes_the_distribution_and_other_queries_see_the_engine() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     create_items(&mut client, 1);
     client.ok("create table unsharded (id int primary key) using vinyl in tier hot");
     client.ok("create table global (id int primary key) distributed globally");
     client.ok("create table local (id int primary key, other int) distributed by (other)");
-    let psql = |text: &str| output_of(&tiers.home, "psql", &["-X", "-c", text]).0;
+    let psql = |text: &str| output_of(&tiers.coordinator, "psql", &["-X", "-c", text]).0;
     for (table, method) in [
         ("item", "memtx DISTRIBUTED BY (id) IN TIER hot"),
         ("unsharded", "vinyl IN TIER hot"),
@@ -350,8 +351,8 @@ fn the_row_count_of_a_replica_set_leaves_out_global_unique_indexes() {
 
 #[test]
 fn a_wait_for_a_row_on_a_shard_is_visible() {
-    let tiers = Tiers::spread(&[]);
-    let [mut observer, mut holder, mut waiter] = [(); 3].map(|()| tiers.home.connect());
+    let tiers = Tiers::sharded(&[]);
+    let [mut observer, mut holder, mut waiter] = [(); 3].map(|()| tiers.coordinator.connect());
     create_items(&mut observer, 20);
     let (holding, waiting) = (process_of(&mut holder), process_of(&mut waiter));
     let activity = format!("select wait_event_type, wait_event from pg_stat_activity where pid = {waiting}");
@@ -380,10 +381,10 @@ fn a_wait_for_a_row_on_a_shard_is_visible() {
 
 #[test]
 fn an_error_names_the_replica_set() {
-    let mut tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+    let mut tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     create_items(&mut client, 20);
-    tiers.far[1].instances[0].kill();
-    let failure = tiers.home.connect().query("select count(*) from item").expect_err("hot/2 is down");
+    tiers.remote[1].instances[0].kill();
+    let failure = tiers.coordinator.connect().query("select count(*) from item").expect_err("hot/2 is down");
     assert!(failure.message.starts_with("replica set \"hot/2\" cannot be reached"), "{failure}");
 }

@@ -4,7 +4,7 @@
 use cairn_tests::{Client, Server, Tiers};
 
 #[test]
-fn an_index_gets_the_entries_of_its_rows() {
+fn reindex_rebuilds_stale_entries() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     for (table, engine, reindex) in [
@@ -42,7 +42,7 @@ fn only_the_open_database_can_be_named() {
 }
 
 #[test]
-fn checks_that_are_due_stay_so() {
+fn pending_constraint_checks_survive_reindex() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.ok("create table a (k int unique); create table b (k int references a (k) initially deferred)");
@@ -56,14 +56,14 @@ fn checks_that_are_due_stay_so() {
 }
 
 #[test]
-fn other_clusters_make_theirs_anew_and_keys_hold_over_all() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn reindex_rebuilds_sharded_and_global_unique_indexes() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("create table t (id int primary key, email text unique, v int) distributed by (id) in tier hot");
     client.ok("create index on t (v); insert into t select i, 'p' || i, i from generate_series(1, 200) i");
     for (round, reindex) in (1..).zip(["index t_email_key", "index t_v_idx", "table t", "database postgres"]) {
         // An older snapshot cannot read the rebuilt index.
-        let mut old = [0, 1].map(|nth| tiers.inside(nth));
+        let mut old = [0, 1].map(|nth| tiers.connect_directly(nth));
         old.iter_mut().for_each(|old| drop(old.ok("begin isolation level repeatable read read only; select 1")));
         client.ok(&format!("reindex {reindex}"));
         old.iter_mut().for_each(|old| assert_eq!(old.err("select id from t where v = 7"), "40001", "{reindex}"));

@@ -71,9 +71,9 @@ fn children_never_follow_the_wrong_primary_key() {
 #[test]
 fn a_table_of_another_database_does_not_shadow_ours() {
     let tiers = Tiers::start(&[]);
-    let mut neighbour = tiers.home.connect();
-    neighbour.ok("create schema early; create table early.item (id int primary key, n int) in tier cold");
-    neighbour.ok("insert into early.item values (1, -1)");
+    let mut bystander = tiers.coordinator.connect();
+    bystander.ok("create schema early; create table early.item (id int primary key, n int) in tier cold");
+    bystander.ok("insert into early.item values (1, -1)");
 
     let server = Server::start(&[&format!("cluster.tiers={}", tiers.known.join(","))]);
     let mut client = server.connect();
@@ -86,7 +86,7 @@ fn a_table_of_another_database_does_not_shadow_ours() {
     assert_eq!(client.ok("copy item to stdout").copied, "1\t2\n2\t2\n");
     client.ok("delete from item where id = 1");
     assert_eq!(client.ok("select sum(id) from public.item").value(), "2");
-    assert_eq!(neighbour.ok("select string_agg(id || ':' || n, ' ') from early.item").value(), "1:-1");
+    assert_eq!(bystander.ok("select string_agg(id || ':' || n, ' ') from early.item").value(), "1:-1");
 
     let plan = client.ok("explain select n from public.item").text();
     assert!(plan.contains("On cold"), "a qualified name is still pushed down: {plan}");

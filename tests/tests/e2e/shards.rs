@@ -27,21 +27,21 @@ fn value(client: &mut Client, text: &str) -> u64 {
 
 /// Returns a session that runs on a core other than the primary one. It retries, because some sessions are assigned to
 /// the primary core.
-fn guest(server: &Server, watcher: &mut Client) -> Client {
+fn offloaded_session(server: &Server, watcher: &mut Client) -> Client {
     let mut found = None;
     eventually(60, "a session goes to another core", || {
         let mut client = server.connect();
         for _ in 0..IN_A_ROW {
             client.ok("select n from account where id = 1");
         }
-        found = is_away(&mut client, watcher).then_some(client);
+        found = is_offloaded(&mut client, watcher).then_some(client);
         found.is_some()
     });
     found.expect("the wait has succeeded")
 }
 
 /// Returns whether the session is offloaded. The primary core counts its commits only after it returns.
-fn is_away(client: &mut Client, watcher: &mut Client) -> bool {
+fn is_offloaded(client: &mut Client, watcher: &mut Client) -> bool {
     const COMMITS: &str = "select sum(xact_commit) from pg_stat_database";
     let before = value(watcher, COMMITS);
     for _ in 0..20 {
@@ -95,13 +95,13 @@ fn a_start_that_could_lose_rows_is_refused() {
     server.kill();
     let refusal = |server: &mut Server, key: &str, [wrong, right]: [&str; 2]| {
         server.set_parameter(key, wrong);
-        let said = server.refused();
+        let error = server.refused();
         server.set_parameter(key, right);
-        said
+        error
     };
     assert!(refusal(&mut server, "instance.durability", ["os", "sync"]).contains("instance.durability must be sync"));
-    let said = refusal(&mut server, "cluster.default_replication_factor", ["2", "1"]);
-    assert!(said.contains("which a cluster member cannot have"), "{said}");
+    let error = refusal(&mut server, "cluster.default_replication_factor", ["2", "1"]);
+    assert!(error.contains("which a cluster member cannot have"), "{error}");
     let (second, aside) = (server.data().join("cores/2"), server.data().join("aside"));
     std::fs::rename(&second, &aside).expect("moved");
     assert!(server.refused().contains("cores/2 is missing"));
@@ -111,10 +111,10 @@ fn a_start_that_could_lose_rows_is_refused() {
 }
 
 #[test]
-fn errands_answer_as_home_does() {
+fn single_shard_fast_path_matches_the_general_path() {
     let server = start(2);
     let mut watcher = server.connect();
-    let mut client = guest(&server, &mut watcher);
+    let mut client = offloaded_session(&server, &mut watcher);
     for id in 101..=110 {
         assert_eq!(client.ok(&format!("insert into account values ({id}, 1)")).tag, "INSERT 0 1");
         assert!(client.err(&format!("insert into account values ({id}, 1)")).starts_with("23505"));
@@ -125,7 +125,7 @@ fn errands_answer_as_home_does() {
         assert_eq!(value(&mut client, &format!("update account set n = n + 1 where id = {id} returning n")), 6);
     }
     assert_eq!(client.ok("delete from account where id = 110").tag, "DELETE 1");
-    assert!(is_away(&mut client, &mut watcher), "the session stayed offloaded");
+    assert!(is_offloaded(&mut client, &mut watcher), "the session stayed offloaded");
     for id in 101..110 {
         assert_eq!(
             value(&mut watcher, &format!("select n from account where id = {id}")),
@@ -136,21 +136,21 @@ fn errands_answer_as_home_does() {
     // This query needs the primary core, and so does one with very many rows.
     assert_eq!(value(&mut client, "select count(*) from account"), ACCOUNTS + 9);
     let many = "select g from account, generate_series(1, 2500) g where id = 1";
-    assert_eq!(guest(&server, &mut watcher).ok(many).rows.len(), 2_500);
+    assert_eq!(offloaded_session(&server, &mut watcher).ok(many).rows.len(), 2_500);
 }
 
 #[test]
-fn an_errand_waits_for_locks_as_any_statement() {
+fn single_shard_fast_path_waits_for_locks() {
     const CHANGE: &str = "update account set n = n + 1 where id = 1";
     let server = start(2);
     let (mut watcher, mut holder) = (server.connect(), server.connect());
     for (round, lock) in (0..).zip(["lock table account", "select from account where id = 1 for update"]) {
-        let mut client = guest(&server, &mut watcher);
+        let mut client = offloaded_session(&server, &mut watcher);
         holder.ok(&format!("begin isolation level read committed; {lock}"));
         client.ask(CHANGE);
-        client.set_patience(Duration::from_millis(300));
+        client.set_timeout(Duration::from_millis(300));
         assert!(client.read().is_err(), "it has not waited for {lock}");
-        client.set_patience(Duration::from_secs(60));
+        client.set_timeout(Duration::from_secs(60));
         assert_eq!(value(&mut holder, "select n from account where id = 1"), round);
         holder.ok("commit");
         client.read_to_ready().expect("an answer");
@@ -159,11 +159,11 @@ fn an_errand_waits_for_locks_as_any_statement() {
 }
 
 #[test]
-fn an_errand_can_be_cancelled() {
+fn single_shard_fast_path_can_be_cancelled() {
     let server = start(2);
-    let mut client = guest(&server, &mut server.connect());
+    let mut client = offloaded_session(&server, &mut server.connect());
     client.ask("select count(*) from account, generate_series(1, 100000) a, generate_series(1, 10000000) b where id = 1 and a + b = n");
-    client.set_patience(Duration::from_millis(200));
+    client.set_timeout(Duration::from_millis(200));
     let mut first = None;
     eventually(60, "it ends", || {
         cancel(server.port(), client.key).expect("sent");
@@ -175,7 +175,7 @@ fn an_errand_can_be_cancelled() {
 
 /// Cancel requests arrive continuously, so some hit a commit in progress.
 #[test]
-fn a_change_that_is_cancelled_has_not_happened() {
+fn cancelled_write_has_no_effect() {
     const CHANGES: [&str; 3] = [
         "update account set n = n + 1 where id = 1",
         "update account set n = n + 1 where id = 1 returning n",
@@ -209,7 +209,7 @@ fn a_change_that_is_cancelled_has_not_happened() {
 }
 
 #[test]
-fn any_number_of_rows_comes_and_is_counted() {
+fn results_of_any_size_have_the_right_row_count() {
     let server = start(2);
     let mut client = server.connect();
     client.ok("create table entry (id int, line int, primary key (id, line)) distributed by (id) in tier cores");
@@ -293,20 +293,20 @@ fn count_up(mut client: Client, id: u64, count: &AtomicU64, all: &AtomicU64, don
 }
 
 #[test]
-fn a_guest_sees_a_commit_over_shards_once_it_is_answered() {
+fn offloaded_session_sees_acknowledged_cross_shard_commits() {
     let server = start(2);
     let mut writer = server.connect();
     // Update by key, because a statement on all shards would itself block the fast path.
     let changes: String = (1..=ACCOUNTS).map(|id| format!("update account set n = n + 1 where id = {id};")).collect();
     for round in 1..=10 {
-        let mut reader = guest(&server, &mut writer);
+        let mut reader = offloaded_session(&server, &mut writer);
         writer.ok(&format!("begin isolation level read committed; {changes} commit"));
         assert_eq!(value(&mut reader, &format!("select n from account where id = {round}")), round);
     }
 }
 
 #[test]
-fn transfers_stay_whole_when_the_server_is_killed() {
+fn cross_shard_updates_are_atomic_across_crashes() {
     let mut server = start(2);
     let mut answered = 0;
     for _ in 0..number("CAIRN_CRASHES", 3) {
@@ -340,7 +340,7 @@ fn the_single_shard_fast_path_follows_schema_privileges() {
         for _ in 0..IN_A_ROW {
             assert_eq!(client.ok("select n from account where id = 1").value(), "0");
         }
-        found = is_away(&mut client, &mut admin).then_some(client);
+        found = is_offloaded(&mut client, &mut admin).then_some(client);
         found.is_some()
     });
     let mut client = found.expect("the wait has succeeded");

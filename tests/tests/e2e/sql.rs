@@ -35,9 +35,9 @@ fn answers_are_the_same_on_three_instances() {
 /// Every table is remote, and sharded by its primary key if it has one. Without ORDER BY, rows may therefore come in
 /// any order.
 #[test]
-fn answers_are_the_same_where_tables_are_spread() {
-    let tiers = Tiers::spread(&[]);
-    compare(|| tiers.home.connect(), &[SPREAD]);
+fn answers_are_the_same_on_sharded_tables() {
+    let tiers = Tiers::sharded(&[]);
+    compare(|| tiers.coordinator.connect(), &[SHARDED]);
 }
 
 #[test]
@@ -47,15 +47,15 @@ fn answers_are_the_same_where_each_core_has_a_shard() {
 }
 
 /// The names of the sharded modes, which are also their tiers.
-const SPREAD: &str = "hot";
+const SHARDED: &str = "hot";
 const CORES: &str = "cores";
 
-fn is_spread(way: &str) -> bool {
-    [SPREAD, CORES].contains(&way)
+fn is_sharded(mode: &str) -> bool {
+    [SHARDED, CORES].contains(&mode)
 }
 
 /// Runs all files on both engines in each mode.
-fn compare(connect: impl Fn() -> Client, ways: &[&str]) {
+fn compare(connect: impl Fn() -> Client, modes: &[&str]) {
     let (mut wrong, mut compared, mut failures) = (String::new(), 0, 0);
     for file in files() {
         let name = file.file_stem().expect("a file").to_string_lossy().into_owned();
@@ -63,14 +63,14 @@ fn compare(connect: impl Fn() -> Client, ways: &[&str]) {
         let statements = statements(&file);
         assert_eq!(statements.len(), expected.len(), "{name}: run `make record` again");
         for engine in ENGINES {
-            for way in ways.iter().filter(|way| !is_spread(way) || engine == ENGINES[0]) {
-                let mut run = Run::new(connect(), engine, way);
+            for mode in modes.iter().filter(|mode| !is_sharded(mode) || engine == ENGINES[0]) {
+                let mut run = Run::new(connect(), engine, mode);
                 for (statement, expected) in statements.iter().zip(&expected) {
                     let answer = run.answer(statement);
                     compared += 1;
-                    if let Some(problem) = problem(statement, &answer, expected, way) {
+                    if let Some(problem) = problem(statement, &answer, expected, mode) {
                         failures += 1;
-                        wrong += &format!("--- {name} {engine} {way}: {problem}\n{}\n", statement.text);
+                        wrong += &format!("--- {name} {engine} {mode}: {problem}\n{}\n", statement.text);
                         wrong += &format!("PostgreSQL:\n{expected}Cairn:\n{answer}\n");
                     }
                 }
@@ -82,7 +82,7 @@ fn compare(connect: impl Fn() -> Client, ways: &[&str]) {
 }
 
 /// Describes how a result differs from the expected one, if it does.
-fn problem(statement: &Statement, answer: &str, expected: &str, way: &str) -> Option<&'static str> {
+fn problem(statement: &Statement, answer: &str, expected: &str, mode: &str) -> Option<&'static str> {
     let sorted = |text: &str| {
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
         lines.sort();
@@ -90,7 +90,7 @@ fn problem(statement: &Statement, answer: &str, expected: &str, way: &str) -> Op
     };
     let is_same_but_for_order =
         || !statement.text.to_ascii_lowercase().contains("order by") && sorted(answer) == sorted(expected);
-    if is_spread(way) && (statement.in_one_place || is_same_but_for_order()) {
+    if is_sharded(mode) && (statement.in_one_place || is_same_but_for_order()) {
         return None;
     }
     let refused = answer.starts_with("ERROR 0A000");
@@ -105,27 +105,28 @@ fn problem(statement: &Statement, answer: &str, expected: &str, way: &str) -> Op
 /// One pass over a file on one engine, with automatic executor choice, a forced executor or the extended protocol.
 struct Run<'a> {
     client: Client,
-    way: &'a str,
+    mode: &'a str,
 }
 
 impl<'a> Run<'a> {
-    fn new(mut client: Client, engine: &str, way: &'a str) -> Self {
-        let place = if is_spread(way) { format!(" DISTRIBUTED BY PRIMARY KEY IN TIER {way}") } else { String::new() };
+    fn new(mut client: Client, engine: &str, mode: &'a str) -> Self {
+        let place =
+            if is_sharded(mode) { format!(" DISTRIBUTED BY PRIMARY KEY IN TIER {mode}") } else { String::new() };
         client.ok(&format!("set default_table_access_method = '{engine}{place}'"));
         prepare(&mut client);
-        Self { client, way }
+        Self { client, mode }
     }
 
     /// Returns the result as text. The executor is forced only outside transaction blocks, and a statement that it
     /// rejects is run again unforced, so that later statements see the same data in every mode.
     fn answer(&mut self, statement: &Statement) -> String {
-        if self.way == "extended" {
+        if self.mode == "extended" {
             return answer(&mut self.client, statement, !has_parameter(statement));
         }
-        if ["auto", SPREAD, CORES].contains(&self.way) || self.client.status != b'I' || is_begin(statement) {
+        if ["auto", SHARDED, CORES].contains(&self.mode) || self.client.status != b'I' || is_begin(statement) {
             return answer(&mut self.client, statement, false);
         }
-        self.force(self.way);
+        self.force(self.mode);
         let forced = answer(&mut self.client, statement, false);
         self.force("auto");
         if forced.starts_with("ERROR 0A000") { answer(&mut self.client, statement, false) } else { forced }

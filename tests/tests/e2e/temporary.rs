@@ -5,11 +5,11 @@ use std::time::Duration;
 use cairn_tests::{ENGINES, Server};
 
 #[test]
-fn they_belong_to_one_session_and_hold_nobody_up() {
+fn temporary_tables_are_private_and_block_no_other_session() {
     let server = Server::start(&[]);
     for engine in ENGINES {
         let (mut one, mut two) = (server.connect(), server.connect());
-        two.set_patience(Duration::from_secs(20));
+        two.set_timeout(Duration::from_secs(20));
         one.ok(&format!("begin; create temp table t (id serial primary key, v text unique) using {engine}"));
         one.ok("insert into t (v) values ('mine')");
         // The transaction that created the temporary table is still open.
@@ -29,7 +29,7 @@ fn they_belong_to_one_session_and_hold_nobody_up() {
 }
 
 #[test]
-fn a_crash_leaves_nothing_of_them() {
+fn crash_removes_temporary_tables() {
     let mut server = Server::start(&[]);
     let mut client = server.connect();
     for engine in ENGINES {

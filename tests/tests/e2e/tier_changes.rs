@@ -23,7 +23,7 @@ fn alone() -> Cluster {
     first.set_parameter("instance.peer", &format!("127.0.0.1:{}", cluster.peers[0]));
     first.restart().unwrap_or_else(|error| panic!("the first instance did not start: {error}"));
     cluster.instances.push(first);
-    cluster.until_well(1);
+    cluster.wait_until_healthy(1);
     cluster
 }
 
@@ -78,8 +78,8 @@ fn a_tier_is_made_and_changed_without_a_restart() {
         (&["weight", "warm/3", "1"], "replica set \"warm/3\" does not exist"),
         (&["weight", "warm/1", "5000"], "between 0 and 1000"),
     ] {
-        let said = cluster.command(command).expect_err("the command is invalid");
-        assert!(said.contains(reason), "{command:?}: {said}");
+        let error = cluster.command(command).expect_err("the command is invalid");
+        assert!(error.contains(reason), "{command:?}: {error}");
     }
 
     cluster.instances[2].kill();
@@ -110,7 +110,7 @@ fn instances_without_rows_take_clients_or_vote() {
 }
 
 #[test]
-fn copies_are_not_put_where_they_fail_together() {
+fn replicas_are_placed_in_different_failure_domains() {
     let mut cluster = Cluster::with_hot_tier(2);
     for rack in ["rack=1", "rack=1", "rack=2"] {
         join(&mut cluster, &[("instance.tier", "hot"), ("instance.failure_domain", rack)]);
@@ -121,7 +121,7 @@ fn copies_are_not_put_where_they_fail_together() {
 }
 
 #[test]
-fn promises_of_all_clusters_are_shown() {
+fn view_lists_prepared_transactions_with_their_replica_set() {
     let cluster = Cluster::with_hot_tier(1);
     let mut client = cluster.connect(0);
     client.ok("create table item (id int)");
@@ -168,7 +168,7 @@ fn a_table_changes_its_tier_and_its_engine_while_it_is_written() {
 }
 
 #[test]
-fn a_row_can_be_referred_to_as_soon_as_it_is_answered() {
+fn row_can_be_referenced_as_soon_as_it_is_acknowledged() {
     let mut cluster = Cluster::with_hot_tier(1);
     (0..2).for_each(|_| cluster.add_hot());
     cluster.until("hot/1: 1 copy; hot/2: 1 copy.");
@@ -186,11 +186,12 @@ fn a_row_can_be_referred_to_as_soon_as_it_is_answered() {
 }
 
 #[test]
-fn every_database_can_have_spread_tables() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
-    let connect = |name| Client::connect_to(tiers.home.port(), name).expect("it is there");
-    let there = |nth| tiers.inside(nth).ok("select count(*) from pg_database where datname like 'cairn%'").text();
+fn every_database_can_have_sharded_tables() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
+    let connect = |name| Client::connect_to(tiers.coordinator.port(), name).expect("it is there");
+    let there =
+        |nth| tiers.connect_directly(nth).ok("select count(*) from pg_database where datname like 'cairn%'").text();
     let create = "create table item (id int primary key) distributed by (id) in tier hot";
     client.ok("create database shop");
     connect("shop").ok(&format!("{create}; insert into item select generate_series(1, 100)"));
@@ -211,65 +212,65 @@ fn every_database_can_have_spread_tables() {
 }
 
 #[test]
-fn a_copy_that_has_missed_changes_is_made_anew() {
+fn stale_global_table_replica_is_rebuilt() {
     const JOINED: &str = "select v from far join small using (id)";
     let mut tiers = Tiers::start(&[]);
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     client.ok(
         "create table small (id int primary key, v text) distributed globally; insert into small values (1, 'old')",
     );
-    let has_copy = |tiers: &Tiers| tiers.inside(0).query("select v from small").is_ok();
+    let has_copy = |tiers: &Tiers| tiers.connect_directly(0).query("select v from small").is_ok();
     eventually(60, "the replica set has a replica of the table", || has_copy(&tiers));
     // Wait for the catalog lock. The replica is registered once that is released.
     client.ok("create table later (id int)");
-    tiers.home.set_parameter("cluster.tiers", "");
-    tiers.home.kill();
-    tiers.home.restart().expect("it starts without the cluster");
-    let mut client = tiers.home.connect();
+    tiers.coordinator.set_parameter("cluster.tiers", "");
+    tiers.coordinator.kill();
+    tiers.coordinator.restart().expect("it starts without the cluster");
+    let mut client = tiers.coordinator.connect();
     eventually(60, "the table can be changed", || client.query("update small set v = 'new'").is_ok());
-    tiers.home.kill();
-    tiers.learn();
-    let mut client = tiers.home.connect();
+    tiers.coordinator.kill();
+    tiers.reconfigure();
+    let mut client = tiers.coordinator.connect();
     client.ok("create table far (id int primary key) in tier cold");
     client.ok("insert into far values (1)");
     eventually(60, "the copy is new", || {
         assert_eq!(client.ok(JOINED).value(), "new");
-        tiers.inside(0).query("select v from small").is_ok_and(|copy| copy.text() == "new")
+        tiers.connect_directly(0).query("select v from small").is_ok_and(|copy| copy.text() == "new")
     });
 }
 
 #[test]
-fn what_was_left_on_a_cluster_gives_way_to_a_new_name() {
+fn leftover_remote_table_does_not_block_a_rename() {
     let mut tiers = Tiers::start(&[]);
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     client.ok("create schema next; create table one (id int primary key) distributed globally; \
                create table next.one (id int primary key) distributed globally");
     eventually(60, "the replica set has replicas of the tables", || {
-        tiers.inside(0).query("select from one, next.one").is_ok()
+        tiers.connect_directly(0).query("select from one, next.one").is_ok()
     });
-    tiers.home.set_parameter("cluster.tiers", "");
-    tiers.home.restart().expect("it starts without the cluster");
-    let mut client = tiers.home.connect();
+    tiers.coordinator.set_parameter("cluster.tiers", "");
+    tiers.coordinator.restart().expect("it starts without the cluster");
+    let mut client = tiers.coordinator.connect();
     eventually(60, "the tables are dropped only on the coordinator", || {
         client.query("drop table one, next.one").is_ok()
     });
-    tiers.learn();
+    tiers.reconfigure();
 
-    let mut client = tiers.home.connect();
-    tiers.inside(0).ok("create table theirs as select 7 as id");
+    let mut client = tiers.coordinator.connect();
+    tiers.connect_directly(0).ok("create table theirs as select 7 as id");
     client.ok("create table new (id int primary key) in tier cold; insert into new values (1)");
     assert_eq!(client.err("alter table new rename to theirs"), "42P07");
     client.ok("alter table new rename to one; alter table one set schema next");
     assert_eq!(client.ok("select id from next.one").value(), "1");
-    assert_eq!(tiers.inside(0).ok("select id from theirs").value(), "7");
+    assert_eq!(tiers.connect_directly(0).ok("select id from theirs").value(), "7");
 }
 
 /// A transaction with NOTIFY cannot be prepared on the coordinator, which therefore commits after the participants have
 /// prepared.
 #[test]
-fn changes_beside_a_notification_happen_whole_or_not_at_all() {
+fn distributed_transaction_with_notify_is_atomic() {
     let tiers = Tiers::start(&[]);
-    let [mut client, mut other] = [(); 2].map(|()| tiers.home.connect());
+    let [mut client, mut other] = [(); 2].map(|()| tiers.coordinator.connect());
     client.ok("create table here (n int); create table there (n int) in tier cold; insert into there values (1)");
     client.ok("begin; table here; drop table there; notify chan");
     other.ok("insert into here values (1)");

@@ -27,8 +27,8 @@ fn stop_leader_of_writers(old: &Server) -> Vec<Client> {
 /// This statement waits for all eight transactions and fails if any has committed.
 const SAME_ROWS: &str = "insert into t select generate_series(0, 7)";
 
-fn until_another_leads(home: &Cluster, old: usize) -> Client {
-    let other = || home.connect((old + 1) % 3);
+fn until_another_leads(primary: &Cluster, old: usize) -> Client {
+    let other = || primary.connect((old + 1) % 3);
     eventually(60, "another instance becomes the leader", || {
         other().query("create table if not exists here ()").is_ok()
     });
@@ -36,53 +36,53 @@ fn until_another_leads(home: &Cluster, old: usize) -> Client {
 }
 
 #[test]
-fn a_leader_that_stands_still_keeps_no_locks_elsewhere() {
-    let (home, _far) = Cluster::with_tiers(&["cold"], 2);
-    let leader = home.leader();
-    let _writers = stop_leader_of_writers(&home.instances[leader]);
-    until_another_leads(&home, leader).ok(SAME_ROWS);
+fn frozen_coordinator_keeps_no_remote_locks() {
+    let (primary, _far) = Cluster::with_tiers(&["cold"], 2);
+    let leader = primary.leader();
+    let _writers = stop_leader_of_writers(&primary.instances[leader]);
+    until_another_leads(&primary, leader).ok(SAME_ROWS);
 }
 
 #[test]
-fn a_leader_that_has_stood_still_commits_nothing_elsewhere() {
-    let (home, far) = Cluster::with_tiers(&["cold"], 2);
-    let (leader, old) = (home.leader(), &home.instances[home.leader()]);
+fn deposed_coordinator_cannot_commit_on_participants() {
+    let (primary, remote) = Cluster::with_tiers(&["cold"], 2);
+    let (leader, old) = (primary.leader(), &primary.instances[primary.leader()]);
     let mut writers = stop_leader_of_writers(old);
     // Freeze the participant, so that the new leader cannot terminate the old remote sessions first.
-    signal_all(&far[0], libc::SIGSTOP);
-    let mut other = until_another_leads(&home, leader);
+    signal_all(&remote[0], libc::SIGSTOP);
+    let mut other = until_another_leads(&primary, leader);
     writers.iter_mut().for_each(|writer| writer.ask("commit"));
     old.signal(libc::SIGCONT);
     writers.iter_mut().for_each(|writer| drop(writer.read()));
-    signal_all(&far[0], libc::SIGCONT);
+    signal_all(&remote[0], libc::SIGCONT);
     eventually(60, "the tier answers", || other.query("table t").is_ok());
     other.ok(SAME_ROWS);
 }
 
 #[test]
-fn a_leader_of_a_tier_that_stands_still_is_not_waited_for() {
-    let (home, far) = Cluster::with_tiers(&["cold"], 3);
-    let cold = &far[0];
-    let mut client = home.connect(0);
+fn frozen_participant_leader_is_not_waited_for() {
+    let (primary, remote) = Cluster::with_tiers(&["cold"], 3);
+    let cold = &remote[0];
+    let mut client = primary.connect(0);
     client.ok("create table t (id int primary key) in tier cold");
     client.ok("begin; insert into t values (1)");
     cold.instances[cold.leader()].signal(libc::SIGSTOP);
     assert_eq!(client.err("insert into t values (2)"), "40001");
     client.ok("rollback");
     // Such a transaction waits up to a second for each replica set's snapshot.
-    home.connect(0).ok("begin isolation level repeatable read; insert into t values (1); commit");
+    primary.connect(0).ok("begin isolation level repeatable read; insert into t values (1); commit");
 }
 
 #[test]
 fn statements_wait_for_the_next_leader_of_a_tier() {
-    let (home, mut far) = Cluster::with_tiers(&["cold"], 3);
-    let (cold, mut client) = (&mut far[0], home.connect(0));
+    let (primary, mut remote) = Cluster::with_tiers(&["cold"], 3);
+    let (cold, mut client) = (&mut remote[0], primary.connect(0));
     client.ok("create table t (id int primary key) in tier cold");
     let leader = cold.leader();
     cold.instances[leader].kill();
-    home.connect(0).ok("insert into t values (1)");
+    primary.connect(0).ok("insert into t values (1)");
     cold.instances[leader].restart().expect("the instance restarts");
-    cold.until_well(3);
+    cold.wait_until_healthy(3);
 
     // This time the session has a connection to the old leader, but has not begun its transaction on it.
     client.ok("table t");
@@ -91,48 +91,48 @@ fn statements_wait_for_the_next_leader_of_a_tier() {
     client.ok("rollback; insert into t values (2)");
 
     cold.instances.iter_mut().for_each(Server::kill);
-    assert_eq!(home.connect(0).err("table t"), "08000");
+    assert_eq!(primary.connect(0).err("table t"), "08000");
 }
 
 #[test]
-fn who_came_through_a_tier_to_a_leader_that_stands_still_is_let_go() {
-    let (home, far) = Cluster::with_tiers(&["cold"], 2);
-    let leader = home.leader();
-    home.connect(leader).ok("create table t (id int primary key) in tier cold");
-    let mut before = far[0].connect(0);
+fn client_forwarded_by_a_tier_to_a_frozen_leader_is_disconnected() {
+    let (primary, remote) = Cluster::with_tiers(&["cold"], 2);
+    let leader = primary.leader();
+    primary.connect(leader).ok("create table t (id int primary key) in tier cold");
+    let mut before = remote[0].connect(0);
     before.ok("table t");
-    home.instances[leader].signal(libc::SIGSTOP);
-    before.set_patience(Duration::from_secs(120));
+    primary.instances[leader].signal(libc::SIGSTOP);
+    before.set_timeout(Duration::from_secs(120));
     before.ask("select 1");
-    until_another_leads(&home, leader);
-    let mut after = far[0].connect(0);
+    until_another_leads(&primary, leader);
+    let mut after = remote[0].connect(0);
     let ended = before.read().err().map(|error| error.kind());
     assert!(matches!(ended, Some(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)), "{ended:?}");
     after.ok("table t");
 }
 
 #[test]
-fn a_reader_of_a_copy_takes_no_promise_back() {
-    let (mut home, far) = Cluster::with_tiers(&["cold", "slow"], 2);
-    let (leader, port) = (home.leader(), free_port());
-    let follower = &mut home.instances[(leader + 1) % 3];
+fn follower_read_does_not_abort_a_prepared_transaction() {
+    let (mut primary, remote) = Cluster::with_tiers(&["cold", "slow"], 2);
+    let (leader, port) = (primary.leader(), free_port());
+    let follower = &mut primary.instances[(leader + 1) % 3];
     follower.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{port}"));
     follower.kill();
     follower.restart().expect("the instance restarts");
-    home.until_well(3);
-    let mut writer = home.connect(leader);
+    primary.wait_until_healthy(3);
+    let mut writer = primary.connect(leader);
     writer.ok("create table t (id int primary key) in tier cold; create table u (id int primary key) in tier slow");
     writer.ok("create table last ()");
     let mut reader = Client::connect(port).expect("it takes readers");
     eventually(60, "the follower has the tables", || reader.query("table last").is_ok());
 
     writer.ok("begin; insert into t values (1); insert into u values (1)");
-    signal_all(&far[1], libc::SIGSTOP);
+    signal_all(&remote[1], libc::SIGSTOP);
     writer.ask("commit");
-    let mut cold = far[0].connect(0);
+    let mut cold = remote[0].connect(0);
     eventually(60, "one participant has prepared", || cold.ok("select count(*) from pg_prepared_xacts").value() == "1");
     assert_eq!(reader.ok("select count(*) from t").value(), "0");
-    signal_all(&far[1], libc::SIGCONT);
+    signal_all(&remote[1], libc::SIGCONT);
     assert_eq!(writer.outcome(), "ok");
     assert_eq!(writer.ok("select (select count(*) from t) + (select count(*) from u)").value(), "2");
 }

@@ -16,7 +16,7 @@ fn start() -> Cluster {
 }
 
 /// Adds a replica to the primary replica set, with `peer` as its only known address.
-fn add_copy(cluster: &mut Cluster, peer: usize) {
+fn add_replica(cluster: &mut Cluster, peer: usize) {
     let mut copy = cluster.another(0);
     copy.set_parameter(HOT.0, HOT.1);
     copy.set_parameter("instance.peer", &format!("127.0.0.1:{}", cluster.peers[peer]));
@@ -24,27 +24,27 @@ fn add_copy(cluster: &mut Cluster, peer: usize) {
 }
 
 #[test]
-fn a_copy_of_the_database_joins_by_way_of_a_tier() {
+fn primary_replica_joins_through_an_instance_of_a_tier() {
     let mut cluster = start();
     cluster.command(&["copies", "2"]).expect("it leads");
-    add_copy(&mut cluster, 2);
+    add_replica(&mut cluster, 2);
     cluster.until("All is well: 2 copies; hot/1: 2 copies.");
 
     // The new replica restarts while the other is down, so it can reach only an instance of another replica set.
     cluster.instances[0].kill();
     cluster.instances[3].restart().expect("the instance restarts");
     thread::sleep(Duration::from_secs(8));
-    assert!(cluster.instances[3].lives());
+    assert!(cluster.instances[3].is_running());
     cluster.instances[0].restart().expect("the instance restarts");
     cluster.until("All is well: 2 copies; hot/1: 2 copies.");
 }
 
 #[test]
-fn a_tier_finds_the_database_when_its_founder_has_gone() {
+fn tier_finds_the_primary_replica_set_without_its_first_instance() {
     let mut cluster = start();
     cluster.command(&["copies", "3"]).expect("it leads");
-    (0..2).for_each(|_| add_copy(&mut cluster, 0));
-    cluster.until_well(3);
+    (0..2).for_each(|_| add_replica(&mut cluster, 0));
+    cluster.wait_until_healthy(3);
     assert!(cluster.instances[0].terminate().success());
     for instance in [1, 2] {
         eventually(60, "the tier's instances find the new leader", || {
@@ -54,7 +54,7 @@ fn a_tier_finds_the_database_when_its_founder_has_gone() {
 }
 
 #[test]
-fn an_instance_that_never_came_to_its_place_can_be_sent_away() {
+fn instance_that_never_finished_joining_can_be_expelled() {
     let mut cluster = Cluster::with_hot_tier(3);
     (0..2).for_each(|_| cluster.add_hot());
     cluster.until("hot/1: 2 of 3 replicas");
@@ -119,8 +119,8 @@ fn the_only_instance_of_a_set_with_rows_needs_its_directory() {
     let (data, aside) = (hot.data(), hot.data().with_file_name("aside"));
     hot.kill();
     std::fs::rename(&data, &aside).expect("it is there");
-    let told = hot.refused();
-    assert!(told.contains("hot/1 has rows"), "{told}");
+    let reported = hot.refused();
+    assert!(reported.contains("hot/1 has rows"), "{reported}");
     std::fs::remove_dir_all(&data).expect("it was made anew");
     std::fs::rename(&aside, &data).expect("it is there");
     hot.restart().expect("it has its rows");
@@ -137,41 +137,41 @@ fn the_only_instance_of_a_set_with_rows_needs_its_directory() {
 }
 
 #[test]
-fn a_cluster_of_the_configuration_does_not_answer_without_its_rows() {
-    let mut tiers = Tiers::spread(&[]);
+fn configured_replica_set_without_its_data_is_rejected() {
+    let mut tiers = Tiers::sharded(&[]);
     let create = |name: &str| format!("create table {name} (id int primary key) distributed by (id) in tier hot");
-    tiers.home.connect().ok(&format!("{}; insert into t select generate_series(1, 100)", create("t")));
-    let hot = &mut tiers.far[1].instances[0];
+    tiers.coordinator.connect().ok(&format!("{}; insert into t select generate_series(1, 100)", create("t")));
+    let hot = &mut tiers.remote[1].instances[0];
     let (data, aside) = (hot.data(), hot.data().with_file_name("aside"));
     hot.kill();
     std::fs::rename(&data, &aside).expect("it is there");
     hot.restart().expect("the instance starts with an empty directory");
     for _ in ["while the database runs", "after its start"] {
         for statement in [create("lost").as_str(), "select count(*) from t"] {
-            let error = tiers.home.connect().query(statement).expect_err("the rows would not stay");
+            let error = tiers.coordinator.connect().query(statement).expect_err("the rows would not stay");
             assert!(error.code == "08000" && error.message.contains("none of the database's tables"), "{error:?}");
         }
-        tiers.learn();
+        tiers.reconfigure();
     }
 
-    let hot = &mut tiers.far[1].instances[0];
+    let hot = &mut tiers.remote[1].instances[0];
     hot.kill();
     std::fs::remove_dir_all(&data).expect("it was made anew");
     std::fs::rename(&aside, &data).expect("it is there");
     hot.restart().expect("it has its rows");
-    assert_eq!(tiers.home.connect().ok("select count(*) from t").value(), "100");
+    assert_eq!(tiers.coordinator.connect().ok("select count(*) from t").value(), "100");
 
-    let hot = &mut tiers.far[1].instances[0];
+    let hot = &mut tiers.remote[1].instances[0];
     hot.kill();
     std::fs::remove_dir_all(&data).expect("it is there");
     hot.restart().expect("the instance starts with an empty directory");
-    tiers.home.set_parameter("cluster.weights", "hot/2=0");
-    tiers.learn();
-    tiers.home.connect().ok("drop table t");
-    tiers.home.set_parameter("cluster.weights", "hot/2=1");
-    tiers.learn();
-    tiers.home.connect().ok(&format!("{}; insert into t select generate_series(1, 100)", create("t")));
-    assert_eq!(tiers.home.connect().ok("select count(*) from t").value(), "100");
+    tiers.coordinator.set_parameter("cluster.weights", "hot/2=0");
+    tiers.reconfigure();
+    tiers.coordinator.connect().ok("drop table t");
+    tiers.coordinator.set_parameter("cluster.weights", "hot/2=1");
+    tiers.reconfigure();
+    tiers.coordinator.connect().ok(&format!("{}; insert into t select generate_series(1, 100)", create("t")));
+    assert_eq!(tiers.coordinator.connect().ok("select count(*) from t").value(), "100");
 }
 
 fn with_two_sets() -> Cluster {
@@ -182,17 +182,17 @@ fn with_two_sets() -> Cluster {
 }
 
 /// Expels `hot_2_1` and leaves its process running.
-fn send_second_away(cluster: &Cluster) {
+fn expel_second_set(cluster: &Cluster) {
     cluster.command(&["expel", "hot_2_1"]).expect("hot/1 takes its rows");
     eventually(60, "it has left", || !cluster.status().contains("hot_2_1"));
 }
 
 #[test]
-fn a_session_does_not_take_a_set_that_has_left_for_the_next_one_of_its_name() {
+fn session_distinguishes_a_removed_replica_set_from_a_new_one_of_the_same_name() {
     let mut cluster = with_two_sets();
     let mut client = cluster.connect(0);
     client.ok("create table old (id int primary key) distributed by (id) in tier hot; drop table old");
-    send_second_away(&cluster);
+    expel_second_set(&cluster);
     cluster.add_hot();
     cluster.until("All is well: 1 copy; hot/1: 1 copy; hot/2: 1 copy.");
     client.ok("create table t (id int primary key) distributed by (id) in tier hot");
@@ -202,13 +202,13 @@ fn a_session_does_not_take_a_set_that_has_left_for_the_next_one_of_its_name() {
 
 /// With a global unique index, every replica set in the transaction's snapshot takes part in its commit.
 #[test]
-fn a_set_that_has_left_takes_no_part_in_a_commit() {
+fn removed_replica_set_takes_no_part_in_a_commit() {
     let cluster = with_two_sets();
     let mut client = cluster.connect(0);
     client.ok("create table t (id int primary key, n int unique) distributed by (id) in tier hot");
     client.ok("create table near (id int)");
     client.ok("begin isolation level repeatable read; insert into near values (1)");
-    send_second_away(&cluster);
+    expel_second_set(&cluster);
     assert_eq!(client.err("commit"), "40001");
     client.ok("begin isolation level repeatable read; insert into near values (2); commit");
     assert_eq!(client.ok("select id from near").value(), "2");

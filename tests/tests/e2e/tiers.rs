@@ -21,9 +21,9 @@ fn tables(client: &mut Client) {
 }
 
 #[test]
-fn tables_of_another_tier_are_like_others() {
+fn remote_tables_behave_like_local_ones() {
     let tiers = Tiers::start(&[]);
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     client.ok("create table person (id int primary key, name text)");
     client.ok("insert into person values (1, 'Ann'), (2, 'Bo')");
     client.ok(
@@ -119,9 +119,9 @@ fn tables_of_another_tier_are_like_others() {
 }
 
 #[test]
-fn definitions_change_in_transactions() {
+fn remote_ddl_is_transactional() {
     let tiers = Tiers::start(&[]);
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     // These statements resemble the restore of a dump in one transaction.
     let made = "begin; create table a (id int not null, v text) in tier cold; create table b (id int, a int) in tier cold; \
                 create table near (like a); insert into near values (1, 'x'); \
@@ -130,7 +130,7 @@ fn definitions_change_in_transactions() {
                 alter table b add foreign key (a) references a";
     client.ok(&format!("{made}; rollback"));
     assert_eq!(client.err("select from a"), "42P01");
-    assert_eq!(tiers.inside(0).err("select from a"), "42P01");
+    assert_eq!(tiers.connect_directly(0).err("select from a"), "42P01");
     client.ok(&format!("{made}; commit"));
     assert_eq!(client.ok("select count(*) from a join b on a = a.id").value(), "2");
     assert_eq!(client.err("insert into b values (3, 3)"), "23503");
@@ -139,7 +139,7 @@ fn definitions_change_in_transactions() {
     client.ok("begin; savepoint s; alter table a drop column w; rollback to s; alter table a drop column u; commit");
     assert_eq!(client.ok("select * from a where id = 2").text(), "2,5");
     client.ok("begin; drop table b; drop table a; commit");
-    assert_eq!(tiers.inside(0).err("select from a"), "42P01");
+    assert_eq!(tiers.connect_directly(0).err("select from a"), "42P01");
 
     // Definitions that only the coordinator's catalog has also work for remote tables.
     client.ok("create table like_near (like near including all) in tier cold");
@@ -148,9 +148,9 @@ fn definitions_change_in_transactions() {
 }
 
 #[test]
-fn what_a_session_has_set_counts_everywhere() {
+fn session_settings_apply_on_participants() {
     let tiers = Tiers::start(&[]);
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     for (table, tier) in [("here", ""), ("there", "in tier cold")] {
         client.ok(&format!("create table {table} (id int primary key, at timestamptz, b bytea, f float8) {tier}"));
         client.ok(&format!("insert into {table} values (1, '2026-01-01 00:00+00', '\\x01', 0.30000000000000004)"));
@@ -179,9 +179,9 @@ fn what_a_session_has_set_counts_everywhere() {
 }
 
 #[test]
-fn what_others_have_made_on_a_cluster_stays() {
+fn tables_created_directly_on_a_participant_are_preserved() {
     let tiers = Tiers::start(&[]);
-    let (mut client, mut there) = (tiers.home.connect(), tiers.inside(0));
+    let (mut client, mut there) = (tiers.coordinator.connect(), tiers.connect_directly(0));
     there.ok("create table precious (id int primary key, note text)");
     there.ok("create index precious_note on precious (note)");
     there.ok("insert into precious values (1, 'kept')");
@@ -219,28 +219,28 @@ fn what_others_have_made_on_a_cluster_stays() {
 }
 
 #[test]
-fn a_cluster_that_was_away_is_not_missed() {
+fn session_survives_a_participant_restart() {
     let mut tiers = Tiers::start(&[]);
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     tables(&mut client);
     assert_eq!(client.ok("select balance from there where id = 1").value(), "100");
-    tiers.far[0].instances[0].kill();
-    tiers.far[0].instances[0].restart().expect("the server restarts");
-    tiers.far[0].leader();
+    tiers.remote[0].instances[0].kill();
+    tiers.remote[0].instances[0].restart().expect("the server restarts");
+    tiers.remote[0].leader();
     assert_eq!(client.ok("update there set balance = 7 where id = 1 returning balance").value(), "7");
 
     client.ok("begin; update here set balance = 1; update there set balance = 1");
-    tiers.far[0].instances[0].kill();
+    tiers.remote[0].instances[0].kill();
     assert_eq!(client.err("commit"), "40001");
-    tiers.far[0].instances[0].restart().expect("the server restarts");
-    tiers.far[0].leader();
+    tiers.remote[0].instances[0].restart().expect("the server restarts");
+    tiers.remote[0].leader();
     assert_eq!(client.ok("select (select sum(balance) from here) + (select sum(balance) from there)").value(), "1507");
 }
 
 #[test]
-fn rows_elsewhere_are_never_taken_for_none() {
+fn remote_tables_never_appear_empty() {
     let mut tiers = Tiers::start(&["instance.cores=2"]);
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     tables(&mut client);
     // A read-only session moves to a reader core, which has only the local rows.
     for _ in 0..600 {
@@ -248,60 +248,60 @@ fn rows_elsewhere_are_never_taken_for_none() {
     }
     drop(client);
 
-    tiers.home.set_parameter("cluster.tiers", "");
-    let refused = tiers.home.restart().expect_err("the tables of tier cold are nowhere");
+    tiers.coordinator.set_parameter("cluster.tiers", "");
+    let refused = tiers.coordinator.restart().expect_err("the tables of tier cold are nowhere");
     assert!(refused.to_string().contains("table \"there\" is stored on replica set \"cold\""), "{refused}");
-    tiers.home.set_parameter("cluster.tiers", &format!("cold=127.0.0.1:{}", tiers.far[0].peers[0]));
-    tiers.home.restart().expect("everything is known again");
-    assert_eq!(tiers.home.connect().ok("select count(*) from there").value(), ACCOUNTS.to_string());
+    tiers.coordinator.set_parameter("cluster.tiers", &format!("cold=127.0.0.1:{}", tiers.remote[0].peers[0]));
+    tiers.coordinator.restart().expect("everything is known again");
+    assert_eq!(tiers.coordinator.connect().ok("select count(*) from there").value(), ACCOUNTS.to_string());
 }
 
 #[test]
 fn any_instance_serves_the_whole_database() {
     let mut tiers = Tiers::start(&[]);
-    tables(&mut tiers.home.connect());
+    tables(&mut tiers.coordinator.connect());
     let all = "select count(*) from here join there using (id)";
     // Open many forwarded connections and use them in turn.
-    let many: Vec<Client> = (0..20).map(|_| tiers.far[0].connect(0)).collect();
+    let many: Vec<Client> = (0..20).map(|_| tiers.remote[0].connect(0)).collect();
     for mut client in many {
         assert_eq!(client.ok(all).value(), ACCOUNTS.to_string());
     }
-    assert_eq!(tiers.inside(0).err("select from here"), "42P01");
+    assert_eq!(tiers.connect_directly(0).err("select from here"), "42P01");
     // Either side reconnects after a restart.
-    tiers.far[0].instances[0].kill();
-    tiers.far[0].instances[0].restart().expect("the server restarts");
-    assert_eq!(tiers.far[0].connect(0).ok(all).value(), ACCOUNTS.to_string());
-    tiers.home.kill();
+    tiers.remote[0].instances[0].kill();
+    tiers.remote[0].instances[0].restart().expect("the server restarts");
+    assert_eq!(tiers.remote[0].connect(0).ok(all).value(), ACCOUNTS.to_string());
+    tiers.coordinator.kill();
     thread::scope(|scope| {
         // While the coordinator is down, a client waits instead of being served by the participant.
-        let waits = scope.spawn(|| tiers.far[0].instances[0].connect().ok(all).value().to_owned());
+        let waits = scope.spawn(|| tiers.remote[0].instances[0].connect().ok(all).value().to_owned());
         thread::sleep(Duration::from_millis(500));
-        tiers.home.restart().expect("the server restarts");
+        tiers.coordinator.restart().expect("the server restarts");
         assert_eq!(waits.join().expect("it is served"), ACCOUNTS.to_string());
     });
 }
 
 #[test]
 fn clients_find_the_database_when_its_leader_changes() {
-    let (mut home, far) = Cluster::with_tiers(&["cold"], 2);
-    let cold = &far[0];
-    tables(&mut home.connect(0));
+    let (mut primary, remote) = Cluster::with_tiers(&["cold"], 2);
+    let cold = &remote[0];
+    tables(&mut primary.connect(0));
     for _ in 0..2 {
         for instance in 0..2 {
             let joined = "select sum(here.balance + there.balance) from here join there using (id)";
             assert_eq!(cold.connect(instance).ok(joined).value(), (200 * ACCOUNTS).to_string());
         }
-        let leader = home.leader();
-        home.instances[leader].kill();
-        home.instances[leader].restart().expect("the server restarts");
-        home.until_well(3);
+        let leader = primary.leader();
+        primary.instances[leader].kill();
+        primary.instances[leader].restart().expect("the server restarts");
+        primary.wait_until_healthy(3);
     }
 }
 
 #[test]
-fn what_was_answered_is_seen_by_all() {
-    let tiers = Tiers::spread(&[]);
-    let (mut one, mut other) = (tiers.home.connect(), tiers.home.connect());
+fn acknowledged_commits_are_visible_to_all_sessions() {
+    let tiers = Tiers::sharded(&[]);
+    let (mut one, mut other) = (tiers.coordinator.connect(), tiers.coordinator.connect());
     one.ok("create table note (id int primary key, v int) distributed by (id) in tier hot");
     one.ok("create table list (id int primary key, v int) distributed by (id) in tier hot");
     for i in 0..150 {
@@ -323,30 +323,30 @@ fn what_was_answered_is_seen_by_all() {
 /// number of crashes.
 #[test]
 fn transactions_outlive_changes_of_leaders() {
-    let (mut home, mut far) = Cluster::with_tiers(&["cold"], 3);
-    let cold = &mut far[0];
-    let mut client = home.connect(0);
+    let (mut primary, mut remote) = Cluster::with_tiers(&["cold"], 3);
+    let cold = &mut remote[0];
+    let mut client = primary.connect(0);
     tables(&mut client);
     client.ok("create table done (id bigint primary key) in tier cold");
     let mut rng = StdRng::seed_from_u64(seed());
     for crash in 0..number("CAIRN_CRASHES", 3) {
-        let (leader, far_leader) = (home.leader(), cold.leader());
-        let transfers = Transfers::begin(home.instances[(leader + 1) % 3].port(), crash, &mut rng, between_tiers);
+        let (leader, remote_leader) = (primary.leader(), cold.leader());
+        let transfers = Transfers::begin(primary.instances[(leader + 1) % 3].port(), crash, &mut rng, between_tiers);
         thread::sleep(Duration::from_millis(rng.random_range(500..1_500)));
-        let (cluster, victim) = if rng.random() { (&mut home, leader) } else { (&mut *cold, far_leader) };
+        let (cluster, victim) = if rng.random() { (&mut primary, leader) } else { (&mut *cold, remote_leader) };
         cluster.instances[victim].kill();
         // Let another instance take over.
         thread::sleep(Duration::from_millis(rng.random_range(1_000..4_000)));
         let answered = transfers.end(|| cluster.instances[victim].restart().expect("the server restarts"));
-        cluster.until_well(3);
-        check(&mut home.connect(leader), BOTH_SIDES, &answered);
+        cluster.wait_until_healthy(3);
+        check(&mut primary.connect(leader), BOTH_SIDES, &answered);
     }
 }
 
 #[test]
-fn rows_are_spread_over_clusters() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn rows_are_sharded_over_replica_sets() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok(
         "create table item (owner int, id serial, note text, primary key (owner, id)) distributed by (owner) in tier hot",
     );
@@ -354,7 +354,7 @@ fn rows_are_spread_over_clusters() {
         "insert into item (owner, note) select o, 'n' || n from generate_series(1, 200) o, generate_series(1, 5) n",
     );
     assert_eq!(client.ok("select count(*), count(distinct owner) from item").text(), "1000,200");
-    let share = |nth| tiers.inside(nth).ok("select count(*) from item").value().parse().expect("a number");
+    let share = |nth| tiers.connect_directly(nth).ok("select count(*) from item").value().parse().expect("a number");
     let shares: Vec<u32> = (0..2).map(share).collect();
     assert!(shares.iter().sum::<u32>() == 1_000 && shares.iter().all(|share| *share > 300), "{shares:?}");
 
@@ -414,8 +414,8 @@ fn rows_are_spread_over_clusters() {
 
 #[test]
 fn tables_move_to_other_tiers_and_back() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("create table \"Order\" (customer int, id serial, note text default 'none' check (note <> ''), \
                price numeric(10, 2), double numeric generated always as (price * 2) stored, gone int, \
                tags text[], at timestamptz default now(), primary key (customer, id))");
@@ -447,13 +447,13 @@ fn tables_move_to_other_tiers_and_back() {
     }
     // The old replica sets have dropped the table.
     for nth in 0..2 {
-        assert_eq!(tiers.inside(nth).err("select from \"Order\""), "42P01");
+        assert_eq!(tiers.connect_directly(nth).err("select from \"Order\""), "42P01");
     }
     // A table created directly on the participant keeps its name and its rows.
-    tiers.inside(0).ok("create table plain as select 1 as theirs");
+    tiers.connect_directly(0).ok("create table plain as select 1 as theirs");
     client.ok("create table plain as select 2 as ours");
     assert_eq!(client.err("alter table plain set tier hot"), "42P07");
-    assert_eq!(tiers.inside(0).ok("select theirs from plain").value(), "1");
+    assert_eq!(tiers.connect_directly(0).ok("select theirs from plain").value(), "1");
     assert_eq!(client.ok("select ours from plain").value(), "2");
     client.ok("create table line (customer int, id int, foreign key (customer, id) references \"Order\")");
     for (statement, state) in [
@@ -468,9 +468,9 @@ fn tables_move_to_other_tiers_and_back() {
 }
 
 #[test]
-fn circles_of_waits_over_tiers_end() {
+fn distributed_deadlock_is_detected() {
     let tiers = Tiers::start(&[]);
-    let (mut one, mut other) = (tiers.home.connect(), tiers.home.connect());
+    let (mut one, mut other) = (tiers.coordinator.connect(), tiers.coordinator.connect());
     tables(&mut one);
     one.ok("begin; update here set balance = 1 where id = 1");
     other.ok("begin; update there set balance = 1 where id = 1");
@@ -489,10 +489,10 @@ fn circles_of_waits_over_tiers_end() {
 }
 
 #[test]
-fn a_table_has_copies_as_long_as_it_has_a_primary_key() {
+fn global_table_is_replicated_while_it_has_a_primary_key() {
     let tiers = Tiers::start(&[]);
-    let mut client = tiers.home.connect();
-    let has_copy = || tiers.inside(0).ok("select to_regclass('country') is not null").text() == "t";
+    let mut client = tiers.coordinator.connect();
+    let has_copy = || tiers.connect_directly(0).ok("select to_regclass('country') is not null").text() == "t";
     client.ok("create table country (id int primary key, code text unique) distributed globally");
     client.ok("insert into country values (1, 'a'), (2, 'b')");
     eventually(30, "the table is replicated", has_copy);
@@ -512,21 +512,22 @@ fn a_table_has_copies_as_long_as_it_has_a_primary_key() {
 }
 
 #[test]
-fn small_tables_are_everywhere() {
-    let mut tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn global_tables_are_replicated_to_all_replica_sets() {
+    let mut tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("create table country (id int primary key, name text not null unique) distributed globally");
     client.ok("insert into country select i, 'c' || i from generate_series(1, 5) i");
     client.ok(
         "create table city (id int primary key, country int references country on delete cascade) distributed globally",
     );
     client.ok("insert into city select i, 1 + i % 5 from generate_series(1, 10) i");
-    let copies =
-        |client: &mut Client, nth: usize, query: &str| (tiers.inside(nth).ok(query).text(), client.ok(query).text());
+    let copies = |client: &mut Client, nth: usize, query: &str| {
+        (tiers.connect_directly(nth).ok(query).text(), client.ok(query).text())
+    };
     let all = "select id, name from country order by id";
     for nth in 0..2 {
         eventually(30, "the table is replicated", || {
-            tiers.inside(nth).run("select count(*) from city").0.iter().any(|answer| answer.text() == "10")
+            tiers.connect_directly(nth).run("select count(*) from city").0.iter().any(|answer| answer.text() == "10")
         });
     }
 
@@ -534,14 +535,14 @@ fn small_tables_are_everywhere() {
     let columns: Vec<String> = (0..200).map(|number| format!("c{number} int")).collect();
     client.ok(&format!("create table wide (id int primary key, {}) distributed globally", columns.join(", ")));
     eventually(30, "the table is replicated", || {
-        tiers.inside(1).run("select count(*) from wide").0.iter().any(|answer| answer.text() == "0")
+        tiers.connect_directly(1).run("select count(*) from wide").0.iter().any(|answer| answer.text() == "0")
     });
     client.ok("insert into wide (id) select generate_series(1, 500)");
 
     // Rows change their keys, swap unique values, and reuse the values of deleted rows.
     client.ok("create table coin (id int primary key, code text unique) distributed globally");
     eventually(30, "the table is replicated", || {
-        tiers.inside(1).run("select count(*) from coin").0.iter().any(|answer| answer.text() == "0")
+        tiers.connect_directly(1).run("select count(*) from coin").0.iter().any(|answer| answer.text() == "0")
     });
     for (change, left) in [
         ("insert into coin values (1, 'a'), (2, 'b'), (3, 'c')", "1,a;2,b;3,c"),
@@ -601,37 +602,37 @@ fn small_tables_are_everywhere() {
     client.ok("create index on country (size)");
     client.ok("insert into country (id, name) values (8, 'new')");
     drop(client);
-    tiers.start_cluster("hot/3");
-    tiers.learn();
-    let mut client = tiers.home.connect();
+    tiers.start_replica_set("hot/3");
+    tiers.reconfigure();
+    let mut client = tiers.coordinator.connect();
     eventually(30, "the new replica set has a replica", || {
-        tiers.inside(2).run("select sum(size) from country").0.iter().any(|answer| answer.text() == "42")
+        tiers.connect_directly(2).run("select sum(size) from country").0.iter().any(|answer| answer.text() == "42")
     });
     client.ok("drop table city");
-    assert_eq!(tiers.inside(2).err("select from city"), "42P01");
+    assert_eq!(tiers.connect_directly(2).err("select from city"), "42P01");
 }
 
 /// Transfers between a local and a remote table while either server crashes. `CAIRN_CRASHES` (6) sets the number of
 /// crashes.
 #[test]
-fn transactions_over_tiers_happen_whole() {
+fn distributed_transactions_are_atomic_across_crashes() {
     let mut tiers = Tiers::start(&[]);
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     tables(&mut client);
     client.ok("create table done (id bigint primary key) in tier cold");
     let mut rng = StdRng::seed_from_u64(seed());
     for crash in 0..number("CAIRN_CRASHES", 6) {
-        let transfers = Transfers::begin(tiers.home.port(), crash, &mut rng, between_tiers);
+        let transfers = Transfers::begin(tiers.coordinator.port(), crash, &mut rng, between_tiers);
         thread::sleep(Duration::from_millis(rng.random_range(200..1_200)));
-        let victim = if crash % 2 == 0 { &mut tiers.home } else { &mut tiers.far[0].instances[0] };
+        let victim = if crash % 2 == 0 { &mut tiers.coordinator } else { &mut tiers.remote[0].instances[0] };
         victim.kill();
         thread::sleep(Duration::from_millis(rng.random_range(0..300)));
         let answered = transfers.end(|| victim.restart().expect("the server restarts"));
-        let mut client = tiers.home.connect();
+        let mut client = tiers.coordinator.connect();
         check(&mut client, BOTH_SIDES, &answered);
         // A participant that was down during a commit learns the outcome.
         eventually(60, "nothing is left undecided", || {
-            tiers.inside(0).ok("select count(*) from pg_prepared_xacts").value() == "0"
+            tiers.connect_directly(0).ok("select count(*) from pg_prepared_xacts").value() == "0"
         });
     }
 }
@@ -639,9 +640,9 @@ fn transactions_over_tiers_happen_whole() {
 /// Replica sets join and leave during transfers, and any server may crash. `CAIRN_CRASHES` (4) sets the number of
 /// crashes.
 #[test]
-fn rows_find_their_places_by_themselves() {
-    let mut tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn rebalancing_survives_crashes() {
+    let mut tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("create table purse (id int primary key, balance int not null) distributed by (id) in tier hot");
     client.ok(&format!(
         "insert into purse select i, case when i <= {ACCOUNTS} then 200 else 0 end \
@@ -660,27 +661,27 @@ fn rows_find_their_places_by_themselves() {
     let shares = "select string_agg(cluster || ' ' || buckets, ', ' order by cluster) from cairn_share \
                   where buckets = buckets_wanted group by tablename order by tablename";
 
-    tiers.start_cluster("hot/3");
-    tiers.learn();
+    tiers.start_replica_set("hot/3");
+    tiers.reconfigure();
     let mut rng = StdRng::seed_from_u64(seed());
     for crash in 0..number("CAIRN_CRASHES", 4) {
-        let transfers = Transfers::begin(tiers.home.port(), crash, &mut rng, |rng| {
+        let transfers = Transfers::begin(tiers.coordinator.port(), crash, &mut rng, |rng| {
             [(); 2].map(|()| ("purse", rng.random_range(1..=3_000)))
         });
         thread::sleep(Duration::from_millis(rng.random_range(100..900)));
         let victim = match rng.random_range(0..4) {
-            3 => &mut tiers.home,
-            far => &mut tiers.far[far].instances[0],
+            3 => &mut tiers.coordinator,
+            remote => &mut tiers.remote[remote].instances[0],
         };
         victim.kill();
         let answered = transfers.end(|| victim.restart().expect("the server restarts"));
-        check(&mut tiers.home.connect(), "select sum(balance) from purse", &answered);
+        check(&mut tiers.coordinator.connect(), "select sum(balance) from purse", &answered);
     }
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     let third = "hot/1 1000, hot/2 1000, hot/3 1000";
     eventually(60, "rebalancing has finished", || client.ok(shares).text() == [third; 3].join(";"));
     assert_eq!(client.ok(rows).text(), before);
-    assert!(number_of(&mut tiers.inside(2), "select count(*) from item") > 500);
+    assert!(number_of(&mut tiers.connect_directly(2), "select count(*) from item") > 500);
     assert_eq!(client.err("insert into part values ('o1', 77, 1)"), "23503");
     assert_eq!(client.ok("delete from item where owner = 'o7' returning price").text(), "2;4;6");
     assert_eq!(client.ok("select count(*) from part where owner = 'o7'").value(), "0");
@@ -689,20 +690,20 @@ fn rows_find_their_places_by_themselves() {
     assert_eq!(client.ok(shares).text(), [third; 4].join(";"));
 
     // A replica set is drained without losing rows.
-    tiers.home.set_parameter("cluster.weights", "hot/1=0");
-    tiers.learn();
-    let mut client = tiers.home.connect();
+    tiers.coordinator.set_parameter("cluster.weights", "hot/1=0");
+    tiers.reconfigure();
+    let mut client = tiers.coordinator.connect();
     eventually(60, "the first has nothing left", || {
         client.ok("select count(*) from cairn_table where 'hot/1' = any(clusters)").value() == "0"
     });
     assert_eq!(client.ok("select sum(balance) from purse").value(), (ACCOUNTS * 200).to_string());
     for table in ["purse", "done", "item"] {
         let is_gone = format!("select to_regclass('{table}') is null");
-        eventually(30, "it has dropped its tables", || tiers.inside(0).ok(&is_gone).value() == "t");
+        eventually(30, "it has dropped its tables", || tiers.connect_directly(0).ok(&is_gone).value() == "t");
     }
     tiers.known.remove(0);
-    tiers.learn();
-    assert_eq!(tiers.home.connect().ok("select count(*) from part").value(), "2097");
+    tiers.reconfigure();
+    assert_eq!(tiers.coordinator.connect().ok("select count(*) from part").value(), "2097");
 }
 
 fn number_of(client: &mut Client, query: &str) -> u32 {
@@ -726,7 +727,7 @@ struct Transfers {
 impl Transfers {
     /// Starts the clients. `choose` returns two rows, each as a table name and an id.
     fn begin(
-        home: u16,
+        primary: u16,
         round: u64,
         rng: &mut StdRng,
         choose: impl Fn(&mut StdRng) -> [(&'static str, u32); 2] + Copy + Send + 'static,
@@ -738,7 +739,7 @@ impl Transfers {
                 let mut answered = Vec::new();
                 let mut next = (round * 4 + worker) * 100_000;
                 while !stop.load(Ordering::Relaxed) {
-                    if let Ok(mut client) = Client::connect(home) {
+                    if let Ok(mut client) = Client::connect(primary) {
                         while !stop.load(Ordering::Relaxed) {
                             next += 1;
                             match transfer(&mut client, choose(&mut rng), worker + 1, next) {

@@ -16,13 +16,13 @@ use tokio_postgres::{Client, IsolationLevel, NoTls, SimpleQueryMessage};
 
 /// The server and engine on which a check runs.
 #[derive(Clone, Copy)]
-struct Place {
+struct Target {
     port: u16,
     /// The `using ...` clause, or an empty string.
     using: &'static str,
 }
 
-impl Place {
+impl Target {
     async fn connect(self) -> Client {
         let address = format!("host=127.0.0.1 port={} user=postgres dbname=postgres", self.port);
         let (client, connection) = tokio_postgres::connect(&address, NoTls).await.expect("a connection");
@@ -38,16 +38,16 @@ impl Place {
 }
 
 /// Runs a check on each engine.
-fn on_each_engine(check: impl AsyncFn(Place)) {
+fn on_each_engine(check: impl AsyncFn(Target)) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     if let Ok(port) = std::env::var("CAIRN_DRIVER_PORT") {
         let port = port.parse().expect("CAIRN_DRIVER_PORT is a port");
-        return runtime.block_on(check(Place { port, using: "" }));
+        return runtime.block_on(check(Target { port, using: "" }));
     }
     let server = Server::start(&[]);
     for engine in ENGINES {
         let using = if engine == "memtx" { "using memtx" } else { "using vinyl" };
-        runtime.block_on(check(Place { port: server.port(), using }));
+        runtime.block_on(check(Target { port: server.port(), using }));
     }
 }
 
@@ -121,8 +121,8 @@ fn bytes(hexadecimal: &str) -> Wire {
 
 #[test]
 fn every_type_has_postgresqls_bytes() {
-    on_each_engine(async |place| {
-        let client = place.connect().await;
+    on_each_engine(async |target| {
+        let client = target.connect().await;
         client.batch_execute("set timezone = 'UTC'").await.expect("set");
         for (ty, text, image) in IMAGES {
             let expected = bytes(image);
@@ -147,8 +147,8 @@ fn every_type_has_postgresqls_bytes() {
 
 #[test]
 fn wrong_binary_values_are_refused() {
-    on_each_engine(async |place| {
-        let client = place.connect().await;
+    on_each_engine(async |target| {
+        let client = target.connect().await;
         for (ty, image, state) in [
             ("bool", "0101", "22P03"),
             ("int4", "000001", "08P01"),
@@ -170,7 +170,7 @@ fn wrong_binary_values_are_refused() {
             let error = client.query(&statement, &[&bytes(image)]).await.expect_err(ty);
             let found = error.code().map(SqlState::code);
             // PostgreSQL reports an unknown jsonb version as an internal error. Cairn deliberately differs.
-            let expected = if place.using.is_empty() || state != "XX000" { state } else { "22P03" };
+            let expected = if target.using.is_empty() || state != "XX000" { state } else { "22P03" };
             assert_eq!(found, Some(expected), "{ty} from {image}: {error:?}");
         }
         assert_eq!(client.query_one("select 1", &[]).await.expect("alive").get::<_, i32>(0), 1);
@@ -179,11 +179,11 @@ fn wrong_binary_values_are_refused() {
 
 #[test]
 fn rust_values_are_stored_and_read() {
-    on_each_engine(async |place| {
-        let client = place.connect().await;
+    on_each_engine(async |target| {
+        let client = target.connect().await;
         let columns = "id int8 primary key, b bool, s int2, i int4, f float4, d float8, t text, v varchar(9), y bytea, \
                        at timestamptz, l text[], n int4[]";
-        place.table(&client, "r_values", columns).await;
+        target.table(&client, "r_values", columns).await;
         let insert = client.prepare("insert into r_values values ($1,$2,$3,$4,$5,$6,$7,$8,$9,$10,$11,$12)").await;
         let insert = insert.expect("prepared");
         let at = UNIX_EPOCH + Duration::from_micros(1_700_000_000_123_456);
@@ -217,9 +217,9 @@ fn rust_values_are_stored_and_read() {
 
 #[test]
 fn batches_are_pipelined() {
-    on_each_engine(async |place| {
-        let client = Arc::new(place.connect().await);
-        place.table(&client, "r_batch", "id int primary key, name text").await;
+    on_each_engine(async |target| {
+        let client = Arc::new(target.connect().await);
+        target.table(&client, "r_batch", "id int primary key, name text").await;
         let insert = client.prepare("insert into r_batch values ($1, $2)").await.expect("prepared");
         let rows: Vec<(i32, String)> = (0..1000).map(|id| (id, format!("name {id}"))).collect();
         let inserts = rows.iter().map(|(id, name)| {
@@ -237,9 +237,9 @@ fn batches_are_pipelined() {
 
 #[test]
 fn transactions_roll_back_and_savepoints_nest() {
-    on_each_engine(async |place| {
-        let mut client = place.connect().await;
-        place.table(&client, "r_nested", "id int primary key").await;
+    on_each_engine(async |target| {
+        let mut client = target.connect().await;
+        target.table(&client, "r_nested", "id int primary key").await;
         let transaction = client.transaction().await.expect("begun");
         transaction.execute("insert into r_nested values (1)", &[]).await.expect("inserted");
         transaction.rollback().await.expect("rolled back");
@@ -269,9 +269,9 @@ fn transactions_roll_back_and_savepoints_nest() {
 
 #[test]
 fn a_serialization_failure_is_retried() {
-    on_each_engine(async |place| {
-        let (mut one, mut two) = (place.connect().await, place.connect().await);
-        place.table(&one, "r_skew", "id int primary key, value int not null").await;
+    on_each_engine(async |target| {
+        let (mut one, mut two) = (target.connect().await, target.connect().await);
+        target.table(&one, "r_skew", "id int primary key, value int not null").await;
         one.batch_execute("insert into r_skew values (1, 10), (2, 20)").await.expect("inserted");
         let first = copying(&mut one, 1, 2).await.expect("there is no conflict");
         let second = copying(&mut two, 2, 1).await.expect("there is no conflict");
@@ -300,8 +300,8 @@ async fn copying(
 
 #[test]
 fn portals_give_rows_in_portions() {
-    on_each_engine(async |place| {
-        let mut client = place.connect().await;
+    on_each_engine(async |target| {
+        let mut client = target.connect().await;
         let transaction = client.transaction().await.expect("begun");
         let query = "select g from generate_series(1, $1::int) g order by g";
         let portal = transaction.bind(query, &[&10]).await.expect("bound");
@@ -319,9 +319,9 @@ fn portals_give_rows_in_portions() {
 
 #[test]
 fn copy_goes_in_and_out() {
-    on_each_engine(async |place| {
-        let client = place.connect().await;
-        place.table(&client, "r_copy", "id int primary key, name text").await;
+    on_each_engine(async |target| {
+        let client = target.connect().await;
+        target.table(&client, "r_copy", "id int primary key, name text").await;
         let sink = client.copy_in::<_, &[u8]>("copy r_copy from stdin (format csv)").await.expect("begun");
         futures::pin_mut!(sink);
         for part in [&b"1,o"[..], b"ne\n2,\n3,\"a,\"\"b\"", b"\n"] {
@@ -341,8 +341,8 @@ fn copy_goes_in_and_out() {
 
 #[test]
 fn a_long_query_is_cancelled() {
-    on_each_engine(async |place| {
-        let client = place.connect().await;
+    on_each_engine(async |target| {
+        let client = target.connect().await;
         for query in
             ["select pg_sleep(60)", "select count(*) from generate_series(1,1000000) a, generate_series(1,1000000) b"]
         {
@@ -362,9 +362,9 @@ fn a_long_query_is_cancelled() {
 
 #[test]
 fn several_statements_in_one_query() {
-    on_each_engine(async |place| {
-        let client = place.connect().await;
-        place.table(&client, "r_several", "id int primary key").await;
+    on_each_engine(async |target| {
+        let client = target.connect().await;
+        target.table(&client, "r_several", "id int primary key").await;
         let messages = client
             .simple_query("insert into r_several values (1), (2); select id from r_several order by id; select 'x'");
         let messages = messages.await.expect("answered");

@@ -6,37 +6,37 @@ use std::thread;
 use std::time::Duration;
 
 use cairn_tests::faults::Faults;
-use cairn_tests::lists::{Habit, Lists};
+use cairn_tests::lists::{ClientMix, Lists};
 use cairn_tests::{Cluster, ENGINES, Server, number, seed};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 /// Instances per replica set, including the primary one.
-const COPIES: usize = 3;
+const REPLICAS: usize = 3;
 const SETS: usize = 2;
 /// Number of faults between two checks.
-const TROUBLES: usize = 3;
+const FAULTS_PER_ROUND: usize = 3;
 
-const HABITS: [Habit; 8] = [
-    Habit::Anything,
-    Habit::Anything,
-    Habit::Anything,
-    Habit::Anything,
-    Habit::Lone(0, 0),
-    Habit::Lone(0, 0),
-    Habit::Lone(1, 30),
-    Habit::Lone(1, 30),
+const CLIENT_MIXES: [ClientMix; 8] = [
+    ClientMix::Anything,
+    ClientMix::Anything,
+    ClientMix::Anything,
+    ClientMix::Anything,
+    ClientMix::Autocommit(0, 0),
+    ClientMix::Autocommit(0, 0),
+    ClientMix::Autocommit(1, 30),
+    ClientMix::Autocommit(1, 30),
 ];
 
 /// A fault that hits several instances at once.
 #[derive(Clone, Copy, Debug)]
-enum Trouble {
-    Die,
+enum Fault {
+    Kill,
     /// A pause that may be shorter or longer than an election.
-    StandStill,
+    Freeze,
     /// A clean shutdown.
-    Leave,
+    Terminate,
 }
 
 fn pause(rng: &mut StdRng, most_millis: u64) {
@@ -47,7 +47,7 @@ fn pause(rng: &mut StdRng, most_millis: u64) {
 /// by up to ten seconds.
 fn prepare(instance: &mut Server, number: usize, rng: &mut StdRng) {
     match number {
-        ..COPIES => instance.set_parameter("cluster.tier.hot.replication_factor", &COPIES.to_string()),
+        ..REPLICAS => instance.set_parameter("cluster.tier.hot.replication_factor", &REPLICAS.to_string()),
         _ => instance.set_parameter("instance.tier", "hot"),
     }
     Faults::new(instance);
@@ -56,16 +56,16 @@ fn prepare(instance: &mut Server, number: usize, rng: &mut StdRng) {
 
 fn start_clusters(rng: &mut StdRng) -> Cluster {
     let mut cluster = Cluster::default();
-    for number in 0..COPIES * (1 + SETS) {
-        let mut instance = cluster.another(COPIES);
+    for number in 0..REPLICAS * (1 + SETS) {
+        let mut instance = cluster.another(REPLICAS);
         prepare(&mut instance, number, rng);
         cluster.admit(instance);
     }
-    until_well(&cluster);
+    wait_until_healthy(&cluster);
     cluster
 }
 
-fn until_well(cluster: &Cluster) {
+fn wait_until_healthy(cluster: &Cluster) {
     cluster.until("All is well: 3 copies; hot/1: 3 copies; hot/2: 3 copies.");
 }
 
@@ -81,22 +81,22 @@ fn victims(cluster: &Cluster, rng: &mut StdRng) -> Vec<usize> {
     among.choose_multiple(rng, count).copied().collect()
 }
 
-fn befall(instances: &mut [Server], victims: &[usize], rng: &mut StdRng) {
-    let trouble = *[Trouble::Die, Trouble::StandStill, Trouble::Leave].choose(rng).expect("the list is not empty");
-    println!("{victims:?}: {trouble:?}");
-    let signal = match trouble {
-        Trouble::Die => libc::SIGKILL,
-        Trouble::StandStill => libc::SIGSTOP,
-        Trouble::Leave => libc::SIGTERM,
+fn inject_fault(instances: &mut [Server], victims: &[usize], rng: &mut StdRng) {
+    let fault = *[Fault::Kill, Fault::Freeze, Fault::Terminate].choose(rng).expect("the list is not empty");
+    println!("{victims:?}: {fault:?}");
+    let signal = match fault {
+        Fault::Kill => libc::SIGKILL,
+        Fault::Freeze => libc::SIGSTOP,
+        Fault::Terminate => libc::SIGTERM,
     };
     victims.iter().for_each(|&victim| instances[victim].signal(signal));
     pause(rng, 4000);
     thread::scope(|scope| {
         // Restart them in parallel, because an instance may need the others to become ready.
         for (_, instance) in instances.iter_mut().enumerate().filter(|(number, _)| victims.contains(number)) {
-            scope.spawn(move || match trouble {
-                Trouble::StandStill => instance.signal(libc::SIGCONT),
-                Trouble::Die | Trouble::Leave => instance.restart().expect("the instance restarts"),
+            scope.spawn(move || match fault {
+                Fault::Freeze => instance.signal(libc::SIGCONT),
+                Fault::Kill | Fault::Terminate => instance.restart().expect("the instance restarts"),
             });
         }
     });
@@ -120,20 +120,20 @@ fn move_tables(lists: &Lists, places: &[&str], mut rng: StdRng, stop: &AtomicBoo
 }
 
 /// Runs rounds of faults and checks the history of each.
-fn check_rounds(lists: &Lists, places: &[&str], rng: &mut StdRng, mut trouble: impl FnMut(&mut StdRng) + Send) {
+fn check_rounds(lists: &Lists, places: &[&str], rng: &mut StdRng, mut fault: impl FnMut(&mut StdRng) + Send) {
     for _ in 0..number("CAIRN_ROUNDS", 1) {
         let (stop, mover) = (AtomicBool::new(false), StdRng::from_rng(rng));
-        lists.check_during(&HABITS, rng.random(), || {
+        lists.check_during(&CLIENT_MIXES, rng.random(), || {
             thread::scope(|scope| {
                 scope.spawn(|| move_tables(lists, places, mover, &stop));
-                let troubles = scope.spawn(|| {
-                    for _ in 0..TROUBLES {
+                let faults = scope.spawn(|| {
+                    for _ in 0..FAULTS_PER_ROUND {
                         pause(rng, 2000);
-                        trouble(rng);
+                        fault(rng);
                         lists.until_all_tables_change();
                     }
                 });
-                let done = troubles.join();
+                let done = faults.join();
                 stop.store(true, Ordering::Relaxed);
                 done.expect("the thread does not panic");
             });
@@ -162,10 +162,10 @@ fn histories_are_serial_while_leaders_are_replaced() {
             println!("{}: replaced", victims[0]);
             cluster.replace(victims[0], |new| prepare(new, victims[0], rng));
         } else {
-            befall(&mut cluster.instances, &victims, rng);
+            inject_fault(&mut cluster.instances, &victims, rng);
         }
         lists.serve_at(cluster.instances.iter().map(Server::port).collect());
-        until_well(&cluster);
+        wait_until_healthy(&cluster);
     });
     // 08000 occurs while a replica set has lost its majority.
     lists.assert_no_errors_but(&["40001", "40P01", "08000"]);
@@ -182,7 +182,7 @@ fn histories_are_serial_while_the_cores_of_a_node_change() {
     check_rounds(&lists, &["default", "cores", "cores distributed by (id)"], &mut rng, |rng| {
         node[0].set_parameter("instance.cores", &rng.random_range(2..=3).to_string());
         pause(rng, 2500);
-        befall(&mut node, &[0], rng);
+        inject_fault(&mut node, &[0], rng);
         lists.serve_at(vec![node[0].port()]);
     });
     lists.assert_no_errors_but(&["40001", "40P01"]);
@@ -197,6 +197,6 @@ fn without_validation_histories_are_not_serial() {
     let lists = Lists::create(&mut node.connect(), &["", ""]);
     lists.serve_at(vec![node.port()]);
     for round in 0..100 {
-        lists.check_during(&HABITS, seed.wrapping_add(round), || thread::sleep(Duration::from_millis(500)));
+        lists.check_during(&CLIENT_MIXES, seed.wrapping_add(round), || thread::sleep(Duration::from_millis(500)));
     }
 }

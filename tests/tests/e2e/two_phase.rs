@@ -6,7 +6,7 @@ use std::time::Duration;
 use cairn_tests::{Client, ENGINES, Server, eventually};
 
 /// Long enough for a statement to reach the row that it waits for.
-const A_MOMENT: Duration = Duration::from_millis(300);
+const BLOCK_DELAY: Duration = Duration::from_millis(300);
 
 fn prepare(server: &Server, gid: &str, statements: &str) {
     let mut client = server.connect();
@@ -20,7 +20,7 @@ fn prepared(client: &mut Client) -> String {
 }
 
 #[test]
-fn what_is_prepared_outlives_the_server_in_the_log_and_in_a_checkpoint() {
+fn prepared_transactions_survive_crashes_and_checkpoints() {
     let mut server = Server::start(&[]);
     let mut client = server.connect();
     for engine in ENGINES {
@@ -76,7 +76,7 @@ fn what_is_prepared_outlives_the_server_in_the_log_and_in_a_checkpoint() {
 }
 
 #[test]
-fn others_wait_for_the_decision_where_they_would_disturb_it() {
+fn conflicting_writers_wait_for_the_decision() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.ok("create table t (id int primary key, v int); insert into t values (1, 1), (2, 2)");
@@ -86,7 +86,7 @@ fn others_wait_for_the_decision_where_they_would_disturb_it() {
     // Updating a row that the prepared transaction has read would invalidate its sum.
     let mut writer = server.connect();
     let waiting = thread::spawn(move || writer.ok("update t set v = 5 where id = 2"));
-    thread::sleep(A_MOMENT);
+    thread::sleep(BLOCK_DELAY);
     assert!(!waiting.is_finished(), "it did not wait");
     assert_eq!(client.ok("select sum(v) from t").text(), "3");
     client.ok("commit prepared 'x'");
@@ -103,7 +103,7 @@ fn others_wait_for_the_decision_where_they_would_disturb_it() {
 }
 
 #[test]
-fn there_are_no_more_than_the_server_allows() {
+fn max_prepared_transactions_is_enforced() {
     let server = Server::start(&["settings.max_prepared_transactions=1"]);
     let mut client = server.connect();
     prepare(&server, "one", "select 1");
@@ -118,7 +118,7 @@ fn there_are_no_more_than_the_server_allows() {
 const PART: &str = "cairn:0123456789abcdef0123456789abcdef:1";
 
 #[test]
-fn who_has_read_what_a_part_replaces_does_not_commit_ahead_of_it() {
+fn reader_of_overwritten_rows_waits_for_a_distributed_decision() {
     let server = Server::start(&[]);
     let (mut client, mut other) = (server.connect(), server.connect());
     client.ok("create table t (id int primary key, v int); insert into t values (1, 0), (2, 0)");
@@ -131,7 +131,7 @@ fn who_has_read_what_a_part_replaces_does_not_commit_ahead_of_it() {
             // Only a delay can show that a commit blocks. On a slow machine the test may miss a bug, but never fails
             // spuriously.
             match gid {
-                PART => thread::sleep(A_MOMENT),
+                PART => thread::sleep(BLOCK_DELAY),
                 _ => eventually(60, "the commit does not wait for an ordinary prepared transaction", || {
                     commit.is_finished()
                 }),
@@ -157,15 +157,15 @@ fn a_schema_in_doubt_is_waited_for() {
         ),
     ];
     let mut server = Server::start(&[]);
-    for (promised, next, holds) in cases {
-        prepare(&server, PART, promised);
+    for (prepared_ddl, next, holds) in cases {
+        prepare(&server, PART, prepared_ddl);
         server.kill();
         server.restart().expect("the server restarts");
         let (mut early, mut other) = (server.connect(), server.connect());
         thread::scope(|scope| {
             scope.spawn(|| early.ok(next));
             // Give a statement that does not wait time to fail. A statement that starts after the decision also passes.
-            thread::sleep(A_MOMENT);
+            thread::sleep(BLOCK_DELAY);
             other.ok(&format!("commit prepared '{PART}'"));
         });
         assert_eq!(other.ok(holds).value(), "t", "{next}");
@@ -174,7 +174,7 @@ fn a_schema_in_doubt_is_waited_for() {
 
 /// A prepared transaction must be resolved in its own database.
 #[test]
-fn the_view_names_the_database_of_each() {
+fn pg_prepared_xacts_shows_the_database() {
     let server = Server::start(&[]);
     server.connect().ok("create database other");
     prepare(&server, "first", "select 1");
@@ -187,7 +187,7 @@ fn the_view_names_the_database_of_each() {
 }
 
 #[test]
-fn nobody_but_a_superuser_decides_for_another() {
+fn only_the_owner_or_a_superuser_resolves_a_prepared_transaction() {
     let server = Server::start(&[]);
     let mut admin = server.connect();
     admin.ok("create role ada login; create role grace login");

@@ -7,7 +7,7 @@ use cairn_tests::tools::require_program;
 use cairn_tests::{ENGINES, Server};
 
 #[test]
-fn what_was_acknowledged_is_there_after_sigkill() {
+fn acknowledged_commits_survive_sigkill() {
     let mut server = Server::start(&[]);
     let mut client = server.connect();
     for engine in ENGINES {
@@ -41,7 +41,7 @@ fn what_was_acknowledged_is_there_after_sigkill() {
 }
 
 #[test]
-fn psql_walks() {
+fn psql_works() {
     require_program("psql");
     let server = Server::start(&[]);
     let mut script = String::new();
@@ -89,7 +89,7 @@ fn a_node_in_memory_serves() {
 }
 
 #[test]
-fn tokio_postgres_walks() {
+fn tokio_postgres_works() {
     let server = Server::start(&[]);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {

@@ -18,7 +18,7 @@ use cairn_engine_api::{
 };
 use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 
-use crate::damage::injure;
+use crate::damage::corrupt;
 
 const DIR: &str = "/memtx";
 /// Spaces that may exist.
@@ -49,7 +49,7 @@ fn damaged(input: &mut Unstructured<'_>) -> Result<()> {
         let mut files = files(&disk);
         let (path, bytes) = &mut files[input.choose_index(before.len())?];
         let theirs = others.iter().find(|(name, _)| name == path).unwrap_or(&others[0]);
-        if injure(input, bytes, &theirs.1)? {
+        if corrupt(input, bytes, &theirs.1)? {
             disk.put(path, bytes);
         }
     }

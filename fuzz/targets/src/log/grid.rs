@@ -10,7 +10,7 @@ pub(super) const SEGMENT_HEADER_BYTES: usize = 64;
 
 /// Returns whether the header of a used segment is intact. Without one the log's identity is unknown, and a header
 /// spliced in from another log turns it into that log.
-pub(super) fn knows_itself(before: &[(PathBuf, Vec<u8>)], damaged: &[(PathBuf, Vec<u8>)]) -> bool {
+pub(super) fn has_intact_header(before: &[(PathBuf, Vec<u8>)], damaged: &[(PathBuf, Vec<u8>)]) -> bool {
     before.iter().filter(|(_, bytes)| header(bytes).is_some()).any(|(path, bytes)| {
         let now = damaged.iter().find(|(other, _)| other == path);
         now.is_some_and(|(_, now)| now.starts_with(&bytes[..SEGMENT_HEADER_BYTES]))
@@ -18,7 +18,7 @@ pub(super) fn knows_itself(before: &[(PathBuf, Vec<u8>)], damaged: &[(PathBuf, V
 }
 
 /// Returns the durable index recorded in each header and batch that is unchanged.
-pub(super) fn witnesses<'a>(
+pub(super) fn durable_marks<'a>(
     before: &'a [(PathBuf, Vec<u8>)],
     damaged: &'a [(PathBuf, Vec<u8>)],
 ) -> impl Iterator<Item = u64> + 'a {

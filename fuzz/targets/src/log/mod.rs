@@ -17,7 +17,7 @@ use cairn_base::seam::sim::{SimDisk, SimRng};
 use cairn_base::seam::{Disk, Rng};
 use cairn_wal::{OpenError, Opened, Options, Place, Record, Resume, SEGMENT_BYTES_MIN, Wal};
 
-use crate::damage::injure;
+use crate::damage::corrupt;
 
 const DIR: &str = "/wal";
 /// The file that stores the first index still needed, as an engine would. It is never corrupted.
@@ -139,7 +139,7 @@ fn damage_one(input: &mut Unstructured<'_>, disk: &SimDisk, others: &[(PathBuf, 
         return Ok(());
     }
     let other = &others[input.choose_index(others.len())?].1;
-    if injure(input, bytes, other)? {
+    if corrupt(input, bytes, other)? {
         disk.put(path, bytes);
     }
     Ok(())
@@ -154,9 +154,9 @@ struct Written {
 impl Written {
     /// Returns whether `entries` are consecutive written records starting at `from`. They may come from the other log
     /// only if none of this log's headers is intact.
-    fn has(&self, entries: &[Entry], from: usize, knows_itself: bool) -> bool {
+    fn has(&self, entries: &[Entry], from: usize, has_intact_header: bool) -> bool {
         let wrote = |log: &[Entry]| log.get(from - 1..).is_some_and(|wanted| wanted.starts_with(entries));
-        wrote(&self.own) || !knows_itself && wrote(&self.twin)
+        wrote(&self.own) || !has_intact_header && wrote(&self.twin)
     }
 }
 
@@ -165,7 +165,7 @@ fn check(disk: &SimDisk, before: &[(PathBuf, Vec<u8>)], written: &Written) {
     match open(disk, &mut SimRng::new(3)) {
         Ok(found) => {
             check_found(&found, before, &damaged, written, wanted_from(disk) as usize);
-            check_goes_on(disk, found);
+            check_append_after_recovery(disk, found);
         }
         Err(error) => {
             assert!(before != damaged, "rejected although not corrupted: {error}");
@@ -183,9 +183,9 @@ fn check_found(
     written: &Written,
     from: usize,
 ) {
-    let knows_itself = grid::knows_itself(before, damaged);
-    assert!(written.has(&found.entries, from, knows_itself), "recovery returned records that were not written");
-    let vouched = grid::witnesses(before, damaged).filter(|_| knows_itself).max().unwrap_or(0);
+    let has_intact_header = grid::has_intact_header(before, damaged);
+    assert!(written.has(&found.entries, from, has_intact_header), "recovery returned records that were not written");
+    let vouched = grid::durable_marks(before, damaged).filter(|_| has_intact_header).max().unwrap_or(0);
     let last = found.last;
     assert!(
         last >= vouched,
@@ -209,7 +209,7 @@ fn check_refusal(error: &OpenError, damaged: &[(PathBuf, Vec<u8>)]) {
 }
 
 /// Checks that the recovered log accepts a record and that truncated records do not reappear.
-fn check_goes_on(disk: &SimDisk, found: Found) {
+fn check_append_after_recovery(disk: &SimDisk, found: Found) {
     let Found { mut wal, mut entries, .. } = found;
     let more = Entry { kind: 9, group: 9, index: wal.next_index().0, payload: b"more".to_vec() };
     wal.append(more.as_record()).expect("a repaired log takes records");

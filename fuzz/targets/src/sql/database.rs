@@ -25,7 +25,7 @@ pub(super) enum Outcome {
     /// It failed.
     Error(SqlError),
     /// It needs the analytical executor or the session layer.
-    Elsewhere,
+    NotExecuted,
 }
 
 /// Tables with rows, and the transaction that is open.
@@ -102,14 +102,14 @@ impl Database {
     /// Plans and runs a statement in the open transaction.
     pub(super) fn run(&mut self, bound: &Bound, params: &[Datum]) -> Outcome {
         match &bound.statement {
-            Statement::Ddl(_) | Statement::Utility(_) => return Outcome::Elsewhere,
+            Statement::Ddl(_) | Statement::Utility(_) => return Outcome::NotExecuted,
             // Build the key query that the analytical executor would run for a complex write.
             Statement::Update(update) => drop(update.key_query()),
             Statement::Delete(delete) => drop(delete.key_query()),
             _ => {}
         }
         let Ok(plan) = plan(&bound.statement, &self.world.catalog, self.world.options) else {
-            return Outcome::Elsewhere;
+            return Outcome::NotExecuted;
         };
         assert!(!plan.explain().is_empty());
         let mut txn = self.txn.take().expect("a transaction is open");
@@ -125,7 +125,7 @@ impl Database {
             match self.attempt(txn, plan, params) {
                 Ok(rows) => return Outcome::Rows(rows),
                 Err(Stop::Error(error)) => return Outcome::Error(error),
-                Err(Stop::Escalate) => return Outcome::Elsewhere,
+                Err(Stop::Escalate) => return Outcome::NotExecuted,
                 Err(Stop::Restart) => self.world.shard.restart_statement(txn).expect("a statement starts again"),
                 Err(stop) => panic!("a statement waits without contention: {stop:?}"),
             }

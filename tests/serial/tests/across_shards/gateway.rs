@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use cairn_serial::Operation;
 
 use crate::shard::Txn;
-use crate::world::{Message, To, home};
+use crate::world::{Message, To, shard_of};
 
 /// The result that the client received.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Told {
+pub(crate) enum ClientResult {
     Committed(u64),
     Aborted,
     /// The gateway crashed or timed out, so the outcome is unknown.
@@ -27,7 +27,7 @@ pub(crate) struct Gateway {
     pub(crate) operations: Vec<Operation>,
     votes: BTreeMap<usize, u64>,
     pub(crate) began: u64,
-    pub(crate) ended: Option<(u64, Told)>,
+    pub(crate) ended: Option<(u64, ClientResult)>,
 }
 
 impl Gateway {
@@ -42,11 +42,11 @@ impl Gateway {
     }
 
     fn participants(&self) -> BTreeSet<usize> {
-        self.script.iter().map(|(key, _)| home(*key)).collect()
+        self.script.iter().map(|(key, _)| shard_of(*key)).collect()
     }
 
     /// Returns the messages to send or resend.
-    pub(crate) fn speak(&self) -> Vec<(To, Message)> {
+    pub(crate) fn next_messages(&self) -> Vec<(To, Message)> {
         let (txn, step) = (self.txn, self.operations.len());
         if self.ended.is_some() {
             return Vec::new();
@@ -63,17 +63,17 @@ impl Gateway {
         };
         let message = match self.snapshot {
             Some(at) => Message::Look { txn, step, at, key },
-            None => Message::Run { txn, step, term: self.terms[home(key)], key, number },
+            None => Message::Run { txn, step, term: self.terms[shard_of(key)], key, number },
         };
-        vec![(To::Shard(home(key)), message)]
+        vec![(To::Shard(shard_of(key)), message)]
     }
 
-    fn end(&mut self, now: u64, told: Told) -> Vec<(To, Message)> {
-        self.ended = Some((now, told));
-        let at = match told {
-            Told::Committed(at) => Some(at),
-            Told::Aborted => None,
-            Told::Nothing => return Vec::new(),
+    fn end(&mut self, now: u64, result: ClientResult) -> Vec<(To, Message)> {
+        self.ended = Some((now, result));
+        let at = match result {
+            ClientResult::Committed(at) => Some(at),
+            ClientResult::Aborted => None,
+            ClientResult::Nothing => return Vec::new(),
         };
         let decide = |shard: usize| (To::Shard(shard), Message::Decide { txn: self.txn, at });
         if self.snapshot.is_some() { Vec::new() } else { self.participants().into_iter().map(decide).collect() }
@@ -82,7 +82,7 @@ impl Gateway {
     /// Abandons the transaction. Once votes have been requested, the outcome is unknown.
     pub(crate) fn give_up(&mut self, now: u64) -> Vec<(To, Message)> {
         let has_asked = self.operations.len() == self.script.len();
-        self.end(now, if has_asked { Told::Nothing } else { Told::Aborted })
+        self.end(now, if has_asked { ClientResult::Nothing } else { ClientResult::Aborted })
     }
 
     pub(crate) fn take(&mut self, message: &Message, now: u64) -> Vec<(To, Message)> {
@@ -91,23 +91,23 @@ impl Gateway {
         }
         match message {
             Message::Ran { step, seen, .. } if *step == self.operations.len() => {
-                let Some(seen) = seen else { return self.end(now, Told::Aborted) };
+                let Some(seen) = seen else { return self.end(now, ClientResult::Aborted) };
                 let (key, number) = self.script[*step];
                 self.operations.push(match number {
                     Some(number) => Operation::Append(key, number),
                     None => Operation::Read(key, seen.clone()),
                 });
                 if self.snapshot.is_some() && self.operations.len() == self.script.len() {
-                    return self.end(now, Told::Committed(0));
+                    return self.end(now, ClientResult::Committed(0));
                 }
-                self.speak()
+                self.next_messages()
             }
-            Message::Vote { at: None, .. } => self.end(now, Told::Aborted),
+            Message::Vote { at: None, .. } => self.end(now, ClientResult::Aborted),
             Message::Vote { from, at: Some(at), .. } => {
                 self.votes.insert(*from, *at);
                 let all = self.votes.len() == self.participants().len();
                 let at = self.votes.values().max().copied().unwrap_or(0);
-                if all { self.end(now, Told::Committed(at)) } else { Vec::new() }
+                if all { self.end(now, ClientResult::Committed(at)) } else { Vec::new() }
             }
             _ => Vec::new(),
         }

@@ -32,14 +32,14 @@ enum Flaw {
     /// A shard votes yes before a quorum has the record.
     VotesEarly,
     /// A shard that reports a transaction as unknown may still prepare it later.
-    NeverIsNoPromise,
+    UnknownIsNotFenced,
     /// A delayed message reopens a transaction on a new leader.
     OpensAtAnyLeader,
     /// A shard forgets an outcome before the other participants know it.
     ForgetsEarly,
     /// A shard reports an outcome before a quorum has the record. The others then forget it, although the shard's next
     /// leader may need to ask.
-    TellsTooEarly,
+    ReportsOutcomeEarly,
     /// Snapshot readers do not wait for prepared transactions that might commit within the snapshot.
     SnapshotsDoNotWait,
     /// A new leader assigns timestamps below those of snapshots already read.
@@ -50,10 +50,10 @@ const FLAWS: [Flaw; 9] = [
     Flaw::OwnTimes,
     Flaw::ReadsAreFree,
     Flaw::VotesEarly,
-    Flaw::NeverIsNoPromise,
+    Flaw::UnknownIsNotFenced,
     Flaw::OpensAtAnyLeader,
     Flaw::ForgetsEarly,
-    Flaw::TellsTooEarly,
+    Flaw::ReportsOutcomeEarly,
     Flaw::SnapshotsDoNotWait,
     Flaw::CeilingIsForgotten,
 ];
@@ -69,7 +69,7 @@ fn seeds(default: u64) -> std::ops::Range<u64> {
 }
 
 #[test]
-fn shards_agree_and_a_serial_order_explains_all() {
+fn commit_is_atomic_and_serializable() {
     let mut committed = 0;
     for seed in seeds(3_000) {
         committed += run(seed, None).unwrap_or_else(|violation| panic!("CAIRN_SEED={seed}: {violation}"));

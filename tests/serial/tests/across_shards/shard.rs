@@ -59,7 +59,7 @@ struct Decided {
 }
 
 #[derive(Default)]
-struct Branch {
+struct OpenTransaction {
     /// The newest number that was seen in each list.
     reads: BTreeMap<u8, u64>,
     writes: Vec<(u8, u64)>,
@@ -79,7 +79,7 @@ pub(crate) struct Shard {
     pub(crate) clock: u64,
     /// Each list's entries, as commit timestamp and number.
     lists: BTreeMap<u8, Vec<(u64, u64)>>,
-    open: BTreeMap<Txn, Branch>,
+    open: BTreeMap<Txn, OpenTransaction>,
     killed: BTreeSet<Txn>,
     undecided: BTreeMap<Txn, Part>,
     decided: BTreeMap<Txn, Decided>,
@@ -141,7 +141,7 @@ impl Shard {
         if another_leader || self.killed.contains(&txn) || self.is_known(txn) {
             return self.die(txn, step);
         }
-        if let Some(seen) = self.open.get(&txn).and_then(|branch| branch.answers.get(&step)) {
+        if let Some(seen) = self.open.get(&txn).and_then(|open_txn| open_txn.answers.get(&step)) {
             return ran(txn, step, Some(seen.clone()));
         }
         // A prepared transaction never waits, so this cannot deadlock.
@@ -149,24 +149,24 @@ impl Shard {
             return Taken::Wait;
         }
         let holder =
-            self.open.iter().find(|(other, branch)| **other != txn && branch.writes.iter().any(|it| it.0 == key));
+            self.open.iter().find(|(other, open_txn)| **other != txn && open_txn.writes.iter().any(|it| it.0 == key));
         if let Some((holder, _)) = holder.filter(|_| number.is_some()) {
             // Wait-die: the older transaction waits and the younger one aborts, which prevents deadlocks.
             return if txn < *holder { Taken::Wait } else { self.die(txn, step) };
         }
         let list = self.list(key, u64::MAX);
-        let branch = self.open.entry(txn).or_default();
+        let open_txn = self.open.entry(txn).or_default();
         let seen = match number {
             Some(number) => {
-                branch.writes.push((key, number));
+                open_txn.writes.push((key, number));
                 Vec::new()
             }
             None => {
-                branch.reads.insert(key, list.last().copied().unwrap_or(0));
+                open_txn.reads.insert(key, list.last().copied().unwrap_or(0));
                 list
             }
         };
-        branch.answers.insert(step, seen.clone());
+        open_txn.answers.insert(step, seen.clone());
         ran(txn, step, Some(seen))
     }
 
@@ -219,26 +219,26 @@ impl Shard {
             Taken::Done(vec![(To::Gateway(txn), Message::Vote { from: shard.id, at: None })])
         };
         let another_leader = term != self.term && !self.has(Flaw::OpensAtAnyLeader);
-        let Some(branch) = self.open.get(&txn).filter(|_| !another_leader) else { return no(self) };
-        let writes = |key: u8| branch.writes.iter().any(|(written, _)| *written == key);
+        let Some(open_txn) = self.open.get(&txn).filter(|_| !another_leader) else { return no(self) };
+        let writes = |key: u8| open_txn.writes.iter().any(|(written, _)| *written == key);
         let overlaps = |part: &&Part| {
             let reads = |key: &u8| writes(*key) && !self.has(Flaw::ReadsAreFree);
-            part.writes.iter().any(|(key, _)| writes(*key) || branch.reads.contains_key(key))
+            part.writes.iter().any(|(key, _)| writes(*key) || open_txn.reads.contains_key(key))
                 || part.reads.iter().any(reads)
         };
         if let Some(other) = self.undecided.values().find(overlaps) {
             return if txn < other.txn { Taken::Wait } else { no(self) };
         }
-        if branch.reads.iter().any(|(key, seen)| self.list(*key, u64::MAX).last().unwrap_or(&0) != seen) {
+        if open_txn.reads.iter().any(|(key, seen)| self.list(*key, u64::MAX).last().unwrap_or(&0) != seen) {
             return no(self);
         }
-        let branch = self.open.remove(&txn).expect("it was there");
+        let open_txn = self.open.remove(&txn).expect("it was there");
         self.append(Record::Prepared(Part {
             txn,
             participants: participants.clone(),
             at: self.clock + 1,
-            reads: branch.reads.into_keys().collect(),
-            writes: branch.writes,
+            reads: open_txn.reads.into_keys().collect(),
+            writes: open_txn.writes,
             place: self.log.len(),
         }));
         let early = self.has(Flaw::VotesEarly);
@@ -276,7 +276,7 @@ impl Shard {
             Some(part) if part.place < self.quorum => State::Prepared(part.at),
             Some(_) => State::Wait,
             None => {
-                if !self.has(Flaw::NeverIsNoPromise) {
+                if !self.has(Flaw::UnknownIsNotFenced) {
                     self.kill(txn);
                 }
                 State::Never
@@ -318,7 +318,7 @@ impl Shard {
     }
 
     fn is_safe(&self, decided: &Decided) -> bool {
-        decided.place < self.quorum || self.has(Flaw::TellsTooEarly)
+        decided.place < self.quorum || self.has(Flaw::ReportsOutcomeEarly)
     }
 
     /// Queries the other participants about a transaction whose gateway has finished, to resolve or forget it.

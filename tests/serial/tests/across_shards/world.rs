@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::Flaw;
-use crate::gateway::{Gateway, Told};
+use crate::gateway::{ClientResult, Gateway};
 use crate::shard::{Shard, State, Taken, Txn};
 
 const SHARDS: usize = 3;
@@ -79,7 +79,7 @@ pub(crate) enum Message {
 }
 
 /// Returns the shard that stores a list.
-pub(crate) fn home(key: u8) -> usize {
+pub(crate) fn shard_of(key: u8) -> usize {
     usize::from(key) % SHARDS
 }
 
@@ -143,7 +143,9 @@ impl World {
             }
             80..86 => self.begin(),
             // Gateways retransmit, sometimes unnecessarily.
-            86..92 => self.gateways.values().filter(|_| self.now.is_multiple_of(7)).flat_map(Gateway::speak).collect(),
+            86..92 => {
+                self.gateways.values().filter(|_| self.now.is_multiple_of(7)).flat_map(Gateway::next_messages).collect()
+            }
             92..96 => self.shards[shard].ask(is_over),
             96..98 => {
                 self.shards[shard].tidy(is_over);
@@ -170,9 +172,9 @@ impl World {
             return Ok(Vec::new());
         }
         let at = self.rng.random_range(0..self.net.len());
-        let fate = if faults { self.rng.random_range(0..100) } else { 100 };
-        let (to, message) = if fate < 6 { self.net[at].clone() } else { self.net.swap_remove(at) };
-        if (6..9).contains(&fate) {
+        let roll = if faults { self.rng.random_range(0..100) } else { 100 };
+        let (to, message) = if roll < 6 { self.net[at].clone() } else { self.net.swap_remove(at) };
+        if (6..9).contains(&roll) {
             return Ok(Vec::new());
         }
         match to {
@@ -183,7 +185,7 @@ impl World {
             }
             To::Shard(shard) => match self.shards[shard].take(&message) {
                 Taken::Done(sent) => Ok(sent),
-                Taken::Wait if fate < 6 => Ok(Vec::new()),
+                Taken::Wait if roll < 6 => Ok(Vec::new()),
                 Taken::Wait => Ok(vec![(to, message)]),
             },
         }
@@ -207,7 +209,7 @@ impl World {
         let terms = self.shards.iter().map(|shard| shard.term).collect();
         let snapshot = reads_only.then(|| self.shards.iter().map(|shard| shard.clock).max().unwrap_or(0));
         let gateway = Gateway::new(txn, script, terms, snapshot, self.now);
-        let sent = gateway.speak();
+        let sent = gateway.next_messages();
         self.gateways.insert(txn, gateway);
         sent
     }
@@ -217,7 +219,7 @@ impl World {
         let Some(reader) = self.gateways.get(&txn).filter(|gateway| gateway.snapshot.is_some()) else { return Ok(()) };
         let Some(Operation::Read(key, seen)) = reader.operations.last() else { return Ok(()) };
         for writer in self.gateways.values().filter(|it| it.snapshot.is_none()) {
-            let before = matches!(writer.ended, Some((at, Told::Committed(_))) if at < reader.began);
+            let before = matches!(writer.ended, Some((at, ClientResult::Committed(_))) if at < reader.began);
             let missed = |operation: &&Operation| matches!(operation, Operation::Append(to, number) if to == key && !seen.contains(number));
             if let Some(missed) = writer.operations.iter().find(missed).filter(|_| before) {
                 return Err(Violation(format!("{txn} began after {} was answered, and misses {missed:?}", writer.txn)));
@@ -236,17 +238,15 @@ impl World {
     }
 
     /// Checks that no later commit has changed a snapshot that was read.
-    fn moments_stay(&self) -> Result<(), Violation> {
+    fn check_snapshots_are_stable(&self) -> Result<(), Violation> {
         for gateway in self.gateways.values() {
-            let Some(moment) = gateway.snapshot else { continue };
+            let Some(time) = gateway.snapshot else { continue };
             for operation in &gateway.operations {
                 let Operation::Read(key, seen) = operation else { continue };
-                let list = self.shards[home(*key)].list(*key, moment);
+                let list = self.shards[shard_of(*key)].list(*key, time);
                 if list != *seen {
                     let txn = gateway.txn;
-                    return Err(Violation(format!(
-                        "{txn} saw {seen:?} in list {key} at {moment}, which holds {list:?}"
-                    )));
+                    return Err(Violation(format!("{txn} saw {seen:?} in list {key} at {time}, which holds {list:?}")));
                 }
             }
         }
@@ -257,30 +257,30 @@ impl World {
         let mut history = History::default();
         let mut readers = Vec::new();
         for gateway in self.gateways.values() {
-            let (ended, told) = gateway.ended.expect("all have ended");
-            let fates: Vec<Option<u64>> = ends.iter().filter_map(|ends| ends.get(&gateway.txn)).copied().collect();
-            if fates.windows(2).any(|pair| pair[0] != pair[1]) {
-                return Err(Violation(format!("shards disagree about {}: {fates:?}", gateway.txn)));
+            let (ended, result) = gateway.ended.expect("all have ended");
+            let outcomes: Vec<Option<u64>> = ends.iter().filter_map(|ends| ends.get(&gateway.txn)).copied().collect();
+            if outcomes.windows(2).any(|pair| pair[0] != pair[1]) {
+                return Err(Violation(format!("shards disagree about {}: {outcomes:?}", gateway.txn)));
             }
-            let fate = fates.first().copied().flatten();
-            let told_so = match told {
-                Told::Committed(_) if gateway.snapshot.is_some() => true,
-                Told::Committed(at) => fate == Some(at),
-                Told::Aborted => fate.is_none(),
-                Told::Nothing => true,
+            let outcome = outcomes.first().copied().flatten();
+            let consistent = match result {
+                ClientResult::Committed(_) if gateway.snapshot.is_some() => true,
+                ClientResult::Committed(at) => outcome == Some(at),
+                ClientResult::Aborted => outcome.is_none(),
+                ClientResult::Nothing => true,
             };
-            if !told_so {
+            if !consistent {
                 return Err(Violation(format!(
-                    "the client of {} received {told:?}, but the outcome is {fate:?}",
+                    "the client of {} received {result:?}, but the outcome is {outcome:?}",
                     gateway.txn
                 )));
             }
-            let answered = if told == Told::Nothing { UNANSWERED } else { ended };
+            let answered = if result == ClientResult::Nothing { UNANSWERED } else { ended };
             let operations = gateway.operations.clone();
             let observed = Observed { number: gateway.txn, record: 0, began: gateway.began, answered, operations };
             match gateway.snapshot {
-                None if fate.is_some() => history.commit(observed),
-                Some(_) if matches!(told, Told::Committed(_)) => readers.push(observed),
+                None if outcome.is_some() => history.commit(observed),
+                Some(_) if matches!(result, ClientResult::Committed(_)) => readers.push(observed),
                 _ => {}
             }
         }
@@ -292,7 +292,7 @@ impl World {
                 history.last.insert(Object::List(*key), list.iter().map(|(_, number)| *number).collect());
             }
         }
-        self.moments_stay()?;
+        self.check_snapshots_are_stable()?;
         let committed = history.observed.len();
         // Writers must be strictly serializable. With snapshot readers included, the history must be serializable.
         check(&history).map_err(|anomaly| Violation(anomaly.to_string()))?;

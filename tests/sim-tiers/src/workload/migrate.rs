@@ -5,22 +5,22 @@ use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 
-use super::{PLACES, burden, tables, think};
-use crate::client::{Client, Rows, Trouble};
-use crate::talk::Talk;
+use super::{PLACES, add_unpreparable_work, tables, think};
+use crate::client::{Client, ClientError, Rows};
 use crate::time::SECOND;
-use crate::world::{HOME, World, words};
+use crate::txn::TxnContext;
+use crate::world::{COORDINATOR, World, words};
 
 /// Expected errors: the tier has no instances left, or a deferred constraint check is pending.
 const REFUSALS: &str = "55000 55006";
 /// Global tables reject this change.
 const SERIAL: &str = "add column if not exists more serial";
 
-pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
+pub(super) async fn step(mut txn: TxnContext<'_>, rng: &mut SimRng) -> Option<()> {
     if rng.percent(75) {
         return None;
     }
-    let tables = tables(talk.world);
+    let tables = tables(txn.world);
     let mut statements = Vec::new();
     for _ in 0..rng.between(1, 3) {
         let (table, column) = &tables[rng.place(tables.len())];
@@ -32,20 +32,20 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
             false => statements.extend(change),
         }
     }
-    talk.but = if statements.iter().any(|text| text.ends_with(SERIAL)) { "55000 55006 0A000" } else { REFUSALS };
+    txn.allowed = if statements.iter().any(|text| text.ends_with(SERIAL)) { "55000 55006 0A000" } else { REFUSALS };
     if let [only] = statements.as_slice() {
-        return talk.commit(only).await.map(drop);
+        return txn.commit(only).await.map(drop);
     }
     // At REPEATABLE READ, a copy would miss changes made before its table was locked, as in PostgreSQL.
     let copies = statements.iter().any(|text| text.starts_with("lock table"));
     let levels = ["serializable", "read committed", if copies { "serializable" } else { "repeatable read" }];
-    talk.ask(&format!("begin isolation level {}", rng.choose(&levels))).await?;
-    burden(&mut talk, rng).await?;
+    txn.ask(&format!("begin isolation level {}", rng.choose(&levels))).await?;
+    add_unpreparable_work(&mut txn, rng).await?;
     for statement in &statements {
-        talk.ask(statement).await?;
+        txn.ask(statement).await?;
     }
-    think(talk.world, rng).await;
-    if rng.percent(15) { talk.ask("rollback").await.map(drop) } else { talk.commit("commit").await.map(drop) }
+    think(txn.world, rng).await;
+    if rng.percent(15) { txn.ask("rollback").await.map(drop) } else { txn.commit("commit").await.map(drop) }
 }
 
 fn change(table: &str, column: &str, rng: &mut SimRng) -> Vec<String> {
@@ -96,29 +96,29 @@ fn replace(table: &str, column: &str, ty: &str, place: &str) -> Vec<String> {
 }
 
 /// Checks that every replica set has the columns and indexes in the coordinator's catalog.
-pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
-    for (table, _) in tables(talk.world) {
+pub(super) async fn check(mut txn: TxnContext<'_>) -> Option<()> {
+    for (table, _) in tables(txn.world) {
         let definition = format!(
             "select attname || ' ' || format_type(atttypid, atttypmod) from pg_attribute \
              where attrelid = to_regclass('{table}') and attnum > 0 and not attisdropped \
              union all select indexname from pg_indexes where tablename = '{table}' order by 1"
         );
-        let known = talk.ask(&definition).await?;
+        let known = txn.ask(&definition).await?;
         let clusters = format!("select unnest(clusters) from cairn_table where tablename = '{table}'");
-        for cluster in talk.ask(&clusters).await?.into_iter().flatten().flatten().filter(|name| name != HOME) {
+        for cluster in txn.ask(&clusters).await?.into_iter().flatten().flatten().filter(|name| name != COORDINATOR) {
             for is_last in [false, true] {
-                let there = ask_at(talk.world, &cluster, &definition).await;
+                let there = ask_at(txn.world, &cluster, &definition).await;
                 // An expelled replica set may have been removed in the meantime.
-                if there.as_ref() == Ok(&known) || !talk.ask(&clusters).await?.contains(&vec![Some(cluster.clone())]) {
+                if there.as_ref() == Ok(&known) || !txn.ask(&clusters).await?.contains(&vec![Some(cluster.clone())]) {
                     break;
                 }
                 if is_last {
                     let there = there.map(|rows| words(&rows));
-                    talk.world.accuse("schema", format!("{table} is {}, but at {cluster} {there:?}", words(&known)));
+                    txn.world.violate("schema", format!("{table} is {}, but at {cluster} {there:?}", words(&known)));
                 }
                 // A replica set that has just received the table learns of the commit slightly later. The coordinator's
                 // clients wait for that.
-                talk.world.time.sleep(SECOND).await;
+                txn.world.time.sleep(SECOND).await;
             }
         }
     }
@@ -126,7 +126,7 @@ pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
 }
 
 /// Queries the newest database of a replica set, because a second database has a generated name on participants.
-async fn ask_at(world: &World, cluster: &str, query: &str) -> Result<Rows, Trouble> {
+async fn ask_at(world: &World, cluster: &str, query: &str) -> Result<Rows, ClientError> {
     let newest = "select datname from pg_database where datname like 'cairn%' order by 1 desc limit 1";
     let database = words(&Client::connect(&world.net, cluster).await?.ask(newest).await?);
     Client::connect_to(&world.net, cluster, &database).await?.ask(query).await

@@ -19,8 +19,8 @@ use cairn_sim::chance::Chance;
 
 use crate::client::Rows;
 use crate::node::Count;
-use crate::talk::Talk;
 use crate::time::MILLI;
+use crate::txn::TxnContext;
 use crate::world::World;
 
 /// A kind of transaction.
@@ -54,7 +54,7 @@ pub struct Ledger {
     /// Committed list transactions.
     pub observed: RefCell<Vec<Observed>>,
     /// List transactions with an unknown outcome.
-    pub doubtful: RefCell<Vec<Observed>>,
+    pub in_doubt: RefCell<Vec<Observed>>,
     /// Numbers of tickets whose transactions have committed.
     pub sold: RefCell<Vec<i64>>,
 }
@@ -73,46 +73,46 @@ impl Workload {
         [Self::Bank, Self::Append, Self::People, Self::Family, Self::Order, Self::Tickets, Self::Hearsay];
 
     /// Creates the workload's tables.
-    pub async fn prepare(self, talk: Talk<'_>) -> Option<()> {
+    pub async fn prepare(self, txn: TxnContext<'_>) -> Option<()> {
         match self {
-            Self::Bank => bank::prepare(talk).await,
-            Self::Append => append::prepare(talk).await,
-            Self::People => people::prepare(talk).await,
-            Self::Family => family::prepare(talk).await,
-            Self::Order => order::prepare(talk).await,
-            Self::Tickets => tickets::prepare(talk).await,
-            Self::Hearsay => hearsay::prepare(talk).await,
+            Self::Bank => bank::prepare(txn).await,
+            Self::Append => append::prepare(txn).await,
+            Self::People => people::prepare(txn).await,
+            Self::Family => family::prepare(txn).await,
+            Self::Order => order::prepare(txn).await,
+            Self::Tickets => tickets::prepare(txn).await,
+            Self::Hearsay => hearsay::prepare(txn).await,
             Self::Travel | Self::Migrate => Some(()),
         }
     }
 
     /// Runs one transaction. Returns `None` if it failed or was skipped.
-    async fn step(self, talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
+    async fn step(self, txn: TxnContext<'_>, rng: &mut SimRng) -> Option<()> {
         match self {
-            Self::Bank => bank::step(talk, rng).await,
-            Self::Append => append::step(talk, rng).await,
-            Self::People => people::step(talk, rng).await,
-            Self::Family => family::step(talk, rng).await,
-            Self::Order => order::step(talk, rng).await,
-            Self::Tickets => tickets::step(talk, rng).await,
-            Self::Hearsay => hearsay::step(talk, rng).await,
-            Self::Travel => travel::step(talk, rng).await,
-            Self::Migrate => migrate::step(talk, rng).await,
+            Self::Bank => bank::step(txn, rng).await,
+            Self::Append => append::step(txn, rng).await,
+            Self::People => people::step(txn, rng).await,
+            Self::Family => family::step(txn, rng).await,
+            Self::Order => order::step(txn, rng).await,
+            Self::Tickets => tickets::step(txn, rng).await,
+            Self::Hearsay => hearsay::step(txn, rng).await,
+            Self::Travel => travel::step(txn, rng).await,
+            Self::Migrate => migrate::step(txn, rng).await,
         }
     }
 
     /// Checks the workload's invariant at the end of a run.
-    pub async fn check(self, talk: Talk<'_>) -> Option<()> {
+    pub async fn check(self, txn: TxnContext<'_>) -> Option<()> {
         match self {
-            Self::Bank => bank::check(talk).await,
-            Self::Append => append::check(talk).await,
-            Self::People => people::check(talk).await,
-            Self::Family => family::check(talk).await,
-            Self::Order => order::check(talk).await,
-            Self::Tickets => tickets::check(talk).await,
-            Self::Hearsay => hearsay::check(talk).await,
+            Self::Bank => bank::check(txn).await,
+            Self::Append => append::check(txn).await,
+            Self::People => people::check(txn).await,
+            Self::Family => family::check(txn).await,
+            Self::Order => order::check(txn).await,
+            Self::Tickets => tickets::check(txn).await,
+            Self::Hearsay => hearsay::check(txn).await,
             Self::Travel => Some(()),
-            Self::Migrate => migrate::check(talk).await,
+            Self::Migrate => migrate::check(txn).await,
         }
     }
 
@@ -143,10 +143,10 @@ pub async fn live(world: Rc<World>, who: u64, mut rng: SimRng) {
         }
         let weights = world.swarm.workloads.iter().map(|(_, weight)| *weight);
         let place = rng.weighted(weights).unwrap_or(0);
-        let talk = Talk { world: &world, who, client: &mut client, but: "" };
+        let txn = TxnContext { world: &world, who, client: &mut client, allowed: "" };
         let done = match who {
-            0 => bank::look_late(talk, &mut rng).await,
-            _ => world.swarm.workloads[place].0.step(talk, &mut rng).await,
+            0 => bank::audit_slowly(txn, &mut rng).await,
+            _ => world.swarm.workloads[place].0.step(txn, &mut rng).await,
         };
         // Back off after a failure. With zero network latency, immediate retries would never let time advance.
         let least = if done.is_some() { 0 } else { rng.between(1, 5) * MILLI };
@@ -184,7 +184,7 @@ fn begin_to_read(rng: &mut SimRng) -> String {
 }
 
 /// Returns the query unchanged, or wrapped in COPY or a cursor.
-fn somehow(select: &str, rng: &mut SimRng) -> String {
+fn wrap_query(select: &str, rng: &mut SimRng) -> String {
     match rng.between(1, 10) {
         1 => format!("copy ({select}) to stdout"),
         2 => format!("declare c cursor for {select}; fetch all from c; close c"),
@@ -193,9 +193,9 @@ fn somehow(select: &str, rng: &mut SimRng) -> String {
 }
 
 /// Sometimes runs a statement that cannot be prepared, which forces the transaction onto another commit path.
-async fn burden(talk: &mut Talk<'_>, rng: &mut SimRng) -> Option<()> {
+async fn add_unpreparable_work(txn: &mut TxnContext<'_>, rng: &mut SimRng) -> Option<()> {
     if rng.percent(10) {
-        talk.ask(rng.choose(&["notify chan", "create temp table burden () on commit drop"])).await?;
+        txn.ask(rng.choose(&["notify chan", "create temp table burden () on commit drop"])).await?;
     }
     Some(())
 }

@@ -7,27 +7,27 @@ use cairn_sim::chance::Chance;
 
 use super::{begin, begin_to_read, numbers};
 use crate::client::Rows;
-use crate::talk::{Fate, Talk};
+use crate::txn::{CommitStatus, TxnContext};
 use crate::world::World;
 
 const BOTH: &str = "select n from step order by id";
 
-pub(super) async fn prepare(mut talk: Talk<'_>) -> Option<()> {
-    talk.ask("create table step (id int primary key, n bigint) in tier cold").await?;
-    talk.ask("create table step_home (id int primary key, n bigint)").await?;
-    talk.ask("insert into step values (1, 0), (2, 0)").await?;
-    talk.ask("insert into step_home values (1, 0), (2, 0)").await.map(drop)
+pub(super) async fn prepare(mut txn: TxnContext<'_>) -> Option<()> {
+    txn.ask("create table step (id int primary key, n bigint) in tier cold").await?;
+    txn.ask("create table step_home (id int primary key, n bigint)").await?;
+    txn.ask("insert into step values (1, 0), (2, 0)").await?;
+    txn.ask("insert into step_home values (1, 0), (2, 0)").await.map(drop)
 }
 
-pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
+pub(super) async fn step(mut txn: TxnContext<'_>, rng: &mut SimRng) -> Option<()> {
     if rng.percent(60) {
-        return look(talk, rng).await;
+        return look(txn, rng).await;
     }
-    let number = talk.world.ledger.numbers.next();
+    let number = txn.world.ledger.numbers.next();
     let raise = |table: &str, id: u8| format!("update {table} set n = greatest(n, {number}) where id = {id}");
     let in_both =
         |id: u8, rng: &mut SimRng| format!("{}; {}; {}; commit", begin(rng), raise("step_home", id), raise("step", id));
-    if commit(&mut talk, &in_both(1, rng)).await? != Fate::Committed {
+    if commit(&mut txn, &in_both(1, rng)).await? != CommitStatus::Committed {
         return None;
     }
     let second = match rng.below(3) {
@@ -35,28 +35,28 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
         1 => format!("{}; {}; commit", begin(rng), raise("step", 2)),
         _ => in_both(2, rng),
     };
-    commit(&mut talk, &second).await.map(drop)
+    commit(&mut txn, &second).await.map(drop)
 }
 
 /// Sends a whole transaction as one query, and rolls back the open block if it does not commit.
-async fn commit(talk: &mut Talk<'_>, text: &str) -> Option<Fate> {
-    let fate = talk.commit(text).await.map(|(fate, _)| fate);
-    if fate != Some(Fate::Committed) {
-        talk.ask("rollback").await?;
+async fn commit(txn: &mut TxnContext<'_>, text: &str) -> Option<CommitStatus> {
+    let outcome = txn.commit(text).await.map(|(outcome, _)| outcome);
+    if outcome != Some(CommitStatus::Committed) {
+        txn.ask("rollback").await?;
     }
-    fate
+    outcome
 }
 
-async fn look(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
-    let (fate, rows) = if rng.percent(50) {
-        talk.commit(BOTH).await?
+async fn look(mut txn: TxnContext<'_>, rng: &mut SimRng) -> Option<()> {
+    let (outcome, rows) = if rng.percent(50) {
+        txn.commit(BOTH).await?
     } else {
-        talk.ask(&begin_to_read(rng)).await?;
-        let rows = talk.ask(BOTH).await?;
-        (talk.commit("commit").await?.0, rows)
+        txn.ask(&begin_to_read(rng)).await?;
+        let rows = txn.ask(BOTH).await?;
+        (txn.commit("commit").await?.0, rows)
     };
-    if fate == Fate::Committed {
-        compare(talk.world, &rows);
+    if outcome == CommitStatus::Committed {
+        compare(txn.world, &rows);
     }
     Some(())
 }
@@ -64,12 +64,12 @@ async fn look(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
 fn compare(world: &World, rows: &Rows) {
     let steps = numbers(rows, 0);
     if !matches!(steps[..], [first, second] if first >= second) {
-        world.accuse("order", format!("the second step is ahead of the first: {steps:?}"));
+        world.violate("order", format!("the second step is ahead of the first: {steps:?}"));
     }
 }
 
-pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
-    let rows = talk.ask(BOTH).await?;
-    compare(talk.world, &rows);
+pub(super) async fn check(mut txn: TxnContext<'_>) -> Option<()> {
+    let rows = txn.ask(BOTH).await?;
+    compare(txn.world, &rows);
     Some(())
 }

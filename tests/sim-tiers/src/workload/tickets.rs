@@ -8,13 +8,13 @@ use cairn_sim::chance::Chance;
 
 use super::{begin, begin_to_read, numbers, think};
 use crate::check::is_found;
-use crate::talk::{Fate, Talk};
+use crate::txn::{CommitStatus, TxnContext};
 
 /// `ticket` has the trigger. An insert into `token` commits on one participant, without the coordinator that owns the
 /// sequence.
 const TABLES: [&str; 2] = ["ticket", "token"];
 
-pub(super) async fn prepare(mut talk: Talk<'_>) -> Option<()> {
+pub(super) async fn prepare(mut txn: TxnContext<'_>) -> Option<()> {
     for statement in [
         "create sequence number",
         "create table ticket (id int primary key default nextval('number'), holder int) distributed by (id) in tier hot",
@@ -24,60 +24,60 @@ pub(super) async fn prepare(mut talk: Talk<'_>) -> Option<()> {
          $$ begin insert into stub (id) values (new.id); return new; end $$",
         "create trigger tear after insert on ticket for each row execute function tear()",
     ] {
-        talk.ask(statement).await?;
+        txn.ask(statement).await?;
     }
     Some(())
 }
 
-pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
+pub(super) async fn step(mut txn: TxnContext<'_>, rng: &mut SimRng) -> Option<()> {
     if rng.percent(20) {
-        talk.ask(&begin_to_read(rng)).await?;
-        let (tickets, stubs) = (ids(&mut talk, "ticket").await?, ids(&mut talk, "stub").await?);
-        if talk.commit("commit").await?.0 == Fate::Committed {
-            compare(&talk, &tickets, &stubs);
+        txn.ask(&begin_to_read(rng)).await?;
+        let (tickets, stubs) = (ids(&mut txn, "ticket").await?, ids(&mut txn, "stub").await?);
+        if txn.commit("commit").await?.0 == CommitStatus::Committed {
+            compare(&txn, &tickets, &stubs);
         }
         return Some(());
     }
     // A sequence writes a log record only once per 33 values.
     if rng.percent(30) {
-        talk.commit("select nextval('number') from generate_series(1, 31)").await?;
+        txn.commit("select nextval('number') from generate_series(1, 31)").await?;
     }
-    let insert = format!("insert into {} (holder) values ({}) returning id", rng.choose(&TABLES), talk.who);
-    let (fate, sold) = if rng.percent(60) {
-        talk.commit(&insert).await?
+    let insert = format!("insert into {} (holder) values ({}) returning id", rng.choose(&TABLES), txn.who);
+    let (outcome, sold) = if rng.percent(60) {
+        txn.commit(&insert).await?
     } else {
-        talk.ask(&begin(rng)).await?;
-        let sold = talk.ask(&insert).await?;
-        think(talk.world, rng).await;
-        (talk.commit("commit").await?.0, sold)
+        txn.ask(&begin(rng)).await?;
+        let sold = txn.ask(&insert).await?;
+        think(txn.world, rng).await;
+        (txn.commit("commit").await?.0, sold)
     };
-    if fate == Fate::Committed {
-        talk.world.ledger.sold.borrow_mut().extend(numbers(&sold, 0));
+    if outcome == CommitStatus::Committed {
+        txn.world.ledger.sold.borrow_mut().extend(numbers(&sold, 0));
     }
     Some(())
 }
 
-async fn ids(talk: &mut Talk<'_>, table: &str) -> Option<BTreeSet<i64>> {
-    Some(numbers(&talk.ask(&format!("select id from {table}")).await?, 0).into_iter().collect())
+async fn ids(txn: &mut TxnContext<'_>, table: &str) -> Option<BTreeSet<i64>> {
+    Some(numbers(&txn.ask(&format!("select id from {table}")).await?, 0).into_iter().collect())
 }
 
-fn compare(talk: &Talk<'_>, tickets: &BTreeSet<i64>, stubs: &BTreeSet<i64>) {
+fn compare(txn: &TxnContext<'_>, tickets: &BTreeSet<i64>, stubs: &BTreeSet<i64>) {
     if let Some(number) = tickets.symmetric_difference(stubs).next() {
-        talk.world.accuse("tickets", format!("{number} has a ticket or a stub, and not both"));
+        txn.world.violate("tickets", format!("{number} has a ticket or a stub, and not both"));
     }
 }
 
-pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
-    let (tickets, tokens) = (ids(&mut talk, "ticket").await?, ids(&mut talk, "token").await?);
-    let stubs = ids(&mut talk, "stub").await?;
-    compare(&talk, &tickets, &stubs);
+pub(super) async fn check(mut txn: TxnContext<'_>) -> Option<()> {
+    let (tickets, tokens) = (ids(&mut txn, "ticket").await?, ids(&mut txn, "token").await?);
+    let stubs = ids(&mut txn, "stub").await?;
+    compare(&txn, &tickets, &stubs);
     let all = &tickets | &tokens;
-    let next = numbers(&talk.ask("select nextval('number')").await?, 0)[0];
+    let next = numbers(&txn.ask("select nextval('number')").await?, 0)[0];
     if let Some(number) = tickets.intersection(&tokens).chain(all.range(next..)).next() {
-        talk.world.accuse("tickets", format!("{number} is handed out twice"));
+        txn.world.violate("tickets", format!("{number} is handed out twice"));
     }
-    if let Some(number) = talk.world.ledger.sold.take().iter().find(|number| !all.contains(number)) {
-        talk.world.accuse("tickets", format!("committed ticket {number} is missing"));
+    if let Some(number) = txn.world.ledger.sold.take().iter().find(|number| !all.contains(number)) {
+        txn.world.violate("tickets", format!("committed ticket {number} is missing"));
     }
-    is_found(&mut talk, "ticket").await
+    is_found(&mut txn, "ticket").await
 }

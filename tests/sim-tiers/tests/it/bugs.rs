@@ -7,7 +7,7 @@ const FREQUENT: [&str; 3] = ["CountBeforeAllPromise", "ForgetTooEarly", "ReadOld
 
 /// Runs the program, because a bug is switched on for a whole process.
 #[test]
-fn frequent_bugs_turn_a_check_red() {
+fn frequent_bugs_are_detected() {
     let output = Command::new(env!("CARGO_BIN_EXE_sim-tiers")).arg("bugs").args(FREQUENT).output().expect("sim-tiers");
     let report = String::from_utf8_lossy(&output.stdout);
     println!("{report}");

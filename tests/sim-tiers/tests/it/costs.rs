@@ -8,7 +8,7 @@ use cairn_sim_tiers::client::Client;
 use cairn_sim_tiers::run::Run;
 use cairn_sim_tiers::swarm::Swarm;
 use cairn_sim_tiers::time::{MILLI, SECOND};
-use cairn_sim_tiers::world::{HOME, World};
+use cairn_sim_tiers::world::{COORDINATOR, World};
 
 const WRITE: u64 = 10 * MILLI;
 /// The server's interval for resolving in-doubt transactions.
@@ -17,7 +17,7 @@ const TRANSFERS: usize = 100;
 
 /// Creates accounts. Returns a session and one account id on each of the two replica sets.
 async fn accounts(world: Rc<World>) -> (Client, [u32; 2]) {
-    let mut client = Client::connect(&world.net, HOME).await.expect("the replica set is running");
+    let mut client = Client::connect(&world.net, COORDINATOR).await.expect("the replica set is running");
     let create = "create table account (id int primary key, balance int) distributed by (id) in tier hot";
     client.ask(create).await.expect("a table");
     client.ask("insert into account select generate_series(1, 20), 0").await.expect("rows");
@@ -56,7 +56,7 @@ fn two_clusters(message: u64) -> Swarm {
 }
 
 #[test]
-fn a_query_of_one_cluster_goes_there_and_back_once() {
+fn single_shard_query_takes_one_round_trip() {
     const MESSAGE: u64 = MILLI;
     scripted(two_clusters(MESSAGE), |run| {
         let (mut client, [id, _]) = run.wait_for(accounts(run.world.clone())).expect("the script finishes");
@@ -72,10 +72,10 @@ fn a_query_of_one_cluster_goes_there_and_back_once() {
 }
 
 #[test]
-fn a_transfer_waits_for_one_write_and_leaves_two_records_on_each_cluster() {
+fn transfer_waits_for_one_write_and_logs_two_records_per_replica_set() {
     scripted(two_clusters(0), |run| {
         let records = |run: &Run| {
-            [HOME, "hot/1", "hot/2"].map(|cluster| run.records(cluster).expect("the replica set is running"))
+            [COORDINATOR, "hot/1", "hot/2"].map(|cluster| run.records(cluster).expect("the replica set is running"))
         };
         let (client, ids) = run.wait_for(accounts(run.world.clone())).expect("the script finishes");
         let (before, began) = (records(run), run.world.time.now());

@@ -6,7 +6,7 @@ use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::client::Client;
 use cairn_sim_tiers::swarm::Swarm;
 use cairn_sim_tiers::time::{MILLI, SECOND};
-use cairn_sim_tiers::world::{HOME, words};
+use cairn_sim_tiers::world::{COORDINATOR, words};
 
 const WRITE: u64 = 10 * MILLI;
 
@@ -17,7 +17,7 @@ fn error_after(delay: u64, table: &'static str, statement: &'static str) -> Opti
     scripted(swarm, move |run| {
         let world = run.world.clone();
         let prepare = async move {
-            let mut client = Client::connect(&world.net, HOME).await.expect("the replica set is running");
+            let mut client = Client::connect(&world.net, COORDINATOR).await.expect("the replica set is running");
             client.ask("create table old (id int primary key)").await.expect("a table");
             client
         };
@@ -32,12 +32,12 @@ fn error_after(delay: u64, table: &'static str, statement: &'static str) -> Opti
                 refused => refused,
             }
         };
-        run.wait_for(race).expect("the script finishes").err().map(|trouble| trouble.state().to_owned())
+        run.wait_for(race).expect("the script finishes").err().map(|error| error.state().to_owned())
     })
 }
 
 #[test]
-fn the_cluster_stays_for_the_table_or_the_statement_is_refused() {
+fn new_table_keeps_its_replica_set_or_is_rejected() {
     for (table, statement) in [
         ("new", "create table new (id int primary key) in tier hot"),
         ("new", "create table new in tier hot as select 1 as id"),
@@ -52,13 +52,13 @@ fn the_cluster_stays_for_the_table_or_the_statement_is_refused() {
 /// A transaction holds a snapshot on a replica set whose tables it does not use, so that replica set can be removed.
 /// The coordinator then crashes during the commit.
 #[test]
-fn no_promise_waits_for_a_cluster_that_has_gone() {
+fn prepared_transaction_does_not_wait_for_a_removed_replica_set() {
     const TABLES: &str = "create table spread (id int primary key, n int unique) distributed by (id) in tier hot; \
                           create table far (id int primary key) in tier cold";
     let seen = scripted(Swarm { moves: MILLI, settles: WRITE, ..Swarm::fixed(2, 0, MILLI) }, |run| {
         let world = run.world.clone();
         let begin = async move {
-            let mut client = Client::connect(&world.net, HOME).await?;
+            let mut client = Client::connect(&world.net, COORDINATOR).await?;
             client.ask(TABLES).await?;
             world.time.sleep(SECOND).await;
             client.ask("begin isolation level repeatable read; insert into far values (1)").await.map(|_| client)
@@ -69,11 +69,11 @@ fn no_promise_waits_for_a_cluster_that_has_gone() {
         run.release("hot_2_1".to_owned());
         let time = run.world.time.clone();
         run.wait_for(async move { time.sleep(2 * SECOND).await });
-        run.restart(HOME);
+        run.restart(COORDINATOR);
         let world = run.world.clone();
         let look = async move {
             world.time.sleep(3 * SECOND).await;
-            let mut client = Client::connect(&world.net, HOME).await?;
+            let mut client = Client::connect(&world.net, COORDINATOR).await?;
             client.ask("insert into far values (2)").await?;
             client.ask("select clusters from cairn_table where tablename = 'spread'").await
         };

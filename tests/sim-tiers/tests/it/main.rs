@@ -2,9 +2,9 @@
 
 mod bugs;
 mod costs;
-mod held_up;
+mod delayed_requests;
+mod late_commit_notification;
 mod leaving;
-mod overtaken;
 mod replaced;
 mod seeds;
 mod stalled;

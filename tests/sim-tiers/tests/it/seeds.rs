@@ -8,7 +8,7 @@ fn number(variable: &str, default: u64) -> u64 {
 }
 
 #[test]
-fn nothing_goes_wrong() {
+fn seeds_pass() {
     let (first, count) = (number("CAIRN_SEED", 1), number("CAIRN_SEEDS", 24));
     let report = campaign(first..first + count, 2, false, &|_| {});
     if let Some(failure) = report.failures.values().next() {
@@ -18,7 +18,7 @@ fn nothing_goes_wrong() {
 }
 
 #[test]
-fn a_seed_repeats_itself() {
+fn runs_are_deterministic() {
     let run = || alone(Plan { seed: 1, print: false }).unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!(run(), run());
 }

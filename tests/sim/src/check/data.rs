@@ -16,12 +16,12 @@ use crate::world::World;
 pub fn recovered(world: &World, node: &Node, survived_the_machine: bool) -> Vec<Committed> {
     let mut oracle = world.oracle.borrow_mut();
     let point = node.shard.durable_point();
-    let promised = if survived_the_machine { oracle.promised() } else { oracle.synced() };
+    let acknowledged = if survived_the_machine { oracle.acknowledged() } else { oracle.synced() };
     let (last, _) = oracle.newest();
-    if point.index < promised {
+    if point.index < acknowledged {
         world.violate(
             "durable",
-            format_args!("{promised:?} was reported durable, and the log ends at {:?}", point.index),
+            format_args!("{acknowledged:?} was reported durable, and the log ends at {:?}", point.index),
         );
     }
     if point.index > last {
@@ -96,7 +96,7 @@ fn read_all(engine: &dyn Engine, space: SpaceId, at: Timestamp) -> Result<Rows, 
 }
 
 /// Checks that no engine has persisted a commit that is not yet synced in the WAL.
-pub fn images_are_durable(world: &World, node: &Node, synced: LogIndex) {
+pub fn checkpoints_are_durable(world: &World, node: &Node, synced: LogIndex) {
     for registered in &node.engines {
         let kept = registered.engine.persisted().index;
         if kept > synced {

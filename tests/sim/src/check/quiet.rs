@@ -10,7 +10,7 @@ const COLLECT_CALLS_MAX: u32 = 200;
 
 /// Checks that no lock, waiter, snapshot or overlay version remains, and that garbage collection leaves only live
 /// versions.
-pub fn nothing_is_left(world: &World, node: &Node) {
+pub fn check_no_leaks(world: &World, node: &Node) {
     let stats = node.shard.stats();
     let left = [
         ("locks", stats.locks),

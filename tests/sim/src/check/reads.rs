@@ -109,7 +109,7 @@ pub fn snapshot_is_fresh(world: &World, number: u64, mode: Mode, at: Timestamp) 
     let newest = oracle.newest().1;
     let least = match mode.access {
         Access::ReadWrite => newest,
-        Access::ReadOnly => oracle.time_of(oracle.promised()),
+        Access::ReadOnly => oracle.time_of(oracle.acknowledged()),
     };
     if at < least || at > newest {
         world.violate("fresh", format_args!("t{number} reads at {}, not between {} and {}", at.0, least.0, newest.0));
@@ -126,7 +126,7 @@ pub fn commit_follows(world: &World, number: u64, index: LogIndex, at: Timestamp
 }
 
 /// Checks that a committing transaction's reads are still current.
-pub fn still_hold(world: &World, number: u64, tracked: bool, seen: &[Seen]) {
+pub fn validate_reads(world: &World, number: u64, tracked: bool, seen: &[Seen]) {
     let oracle = world.oracle.borrow();
     let now = oracle.newest().1;
     for seen in seen {

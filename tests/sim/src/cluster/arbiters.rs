@@ -110,7 +110,7 @@ fn settle(run: &mut Cluster) {
         None if instance.wants_image => 0,
         None => u64::MAX,
     };
-    let everybody_ends = run.instances.iter().map(end).max().unwrap_or(0);
+    let highest_end = run.instances.iter().map(end).max().unwrap_or(0);
     let applied = run.instances[at].life.as_ref().map_or(0, |life| life.committed.applied());
     let knows = |id: &u64| {
         let life = run.instances[*id as usize - 1].life.as_ref();
@@ -120,7 +120,7 @@ fn settle(run: &mut Cluster) {
     let is_written = |node: &mut Node| node.log.with(|wal| wal.synced().next() == wal.next_index());
     let Some(arbiters) = &mut run.arbiters else { return };
     match arbiters.settled {
-        None => arbiters.settled = Some(everybody_ends).filter(|end| are_enough && *end < u64::MAX),
+        None => arbiters.settled = Some(highest_end).filter(|end| are_enough && *end < u64::MAX),
         Some(settled) if applied <= settled => {}
         Some(_) if !are_enough => arbiters.settled = None,
         Some(_) => {

@@ -15,7 +15,7 @@ use cairn_replica::Stage;
 
 use super::Cluster;
 use super::instance::Instance;
-use crate::disk::LifeDisk;
+use crate::disk::BootDisk;
 use crate::node::{Node, engine_dirs};
 
 /// Number of ticks for which the leader retains the entries that follow a snapshot.
@@ -106,7 +106,7 @@ fn keep(run: &mut Cluster, to: usize, copied: &Copied, at: Persisted) -> Result<
         // The directory may not exist yet.
         let _ = medium.sync_dir(Path::new(directory));
     }
-    let disk: Arc<dyn Disk> = Arc::new(LifeDisk::new(medium));
+    let disk: Arc<dyn Disk> = Arc::new(BootDisk::new(medium));
     let engines = Node::empty_engines(disk, &run.world.swarm.node, &mut run.rng)?;
     let mut nth = 0;
     for registered in &engines {

@@ -12,9 +12,9 @@ use cairn_raft::{Base, Group, Member, RecordKind, Settings};
 use cairn_replica::{Committed, GroupJournal, Large, Leadership, Proposals, Stage};
 use cairn_txn::Shard;
 
+use super::guarantees::RaftGuarantees;
 use super::image::Image;
-use super::promises::Promises;
-use crate::disk::LifeDisk;
+use crate::disk::BootDisk;
 use crate::node::{BootError, Node, NodeConfig};
 
 /// Minimum election timeout, in ticks.
@@ -43,7 +43,7 @@ pub(super) struct Instance {
     /// The requested snapshot, while in transit.
     pub(super) image: Option<Image>,
     /// The vote and the entries that must survive a crash.
-    pub(super) promises: Promises,
+    pub(super) guarantees: RaftGuarantees,
     /// The running process, or `None` while the instance is down.
     pub(super) life: Option<Life>,
 }
@@ -91,7 +91,7 @@ impl Instance {
             asleep_until: 0,
             wants_image: true,
             image: None,
-            promises: Promises::default(),
+            guarantees: RaftGuarantees::default(),
             life: None,
         }
     }
@@ -105,7 +105,7 @@ impl Instance {
         rng: &mut SimRng,
         image: Option<&Base>,
     ) -> Result<bool, BootError> {
-        let disk = LifeDisk::new(self.medium.clone());
+        let disk = BootDisk::new(self.medium.clone());
         let booted = Node::boot_in_cluster(disk, config, &self.clock, rng, image, self.arbiter)?;
         let Some((mut node, restored)) = booted else { return Ok(false) };
         let settings = Settings {
@@ -194,7 +194,7 @@ pub(super) fn found(config: &NodeConfig, medium: &SimDisk, rng: &mut SimRng) -> 
     // Only runs with arbiters use this replication factor. The others count voters themselves.
     base.members.want(2);
     base.put(&mut payload);
-    Node::begin_log(LifeDisk::new(medium.clone()), config, rng, RecordKind::Base as u8, &payload)
+    Node::begin_log(BootDisk::new(medium.clone()), config, rng, RecordKind::Base as u8, &payload)
 }
 
 /// Returns the Raft group's interface to the WAL.

@@ -16,11 +16,11 @@
 //! respond to clients, one entry per log index, and identical rows on all replicas at the end.
 
 mod arbiters;
+mod guarantees;
 mod image;
 mod instance;
 mod lull;
 mod net;
-mod promises;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -44,13 +44,13 @@ use crate::chance::{Chance, Rng};
 use crate::check::{data, quiet};
 use crate::device::Pending;
 use crate::life;
-use crate::scheduler::{BEGINNING_MICROS, DRAIN_STEPS_PER_CLIENT, Task, last_words, live};
+use crate::scheduler::{BEGINNING_MICROS, DRAIN_STEPS_PER_CLIENT, Task, final_checks, live};
 use crate::session::Client;
 use crate::swarm::Swarm;
 use crate::trace::Trace;
 use crate::trim::Trim;
 use crate::two_phase::{self, TwoPhase};
-use crate::world::{Heard, Violation, World};
+use crate::world::{ShardEvents, Violation, World};
 
 /// Voting instances.
 const VOTERS: usize = 3;
@@ -60,9 +60,9 @@ const INSTANCES_MAX: u64 = 7;
 const SLEEP_TICKS_MAX: u64 = 40;
 /// Percentage of votes after which the voter crashes and the candidate is isolated. If the vote was not persisted, a
 /// second leader can then be elected in the same term.
-const VOTERS_THAT_DIE: u64 = 5;
+const CRASH_AFTER_VOTE_PERCENT: u64 = 5;
 /// Percentage of crashed instances that restart immediately.
-const AT_ONCE: u64 = 50;
+const IMMEDIATE_RESTART_PERCENT: u64 = 50;
 
 /// A step that the scheduler can choose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -265,7 +265,7 @@ impl Cluster {
                 let machine = self.rng.percent(70);
                 self.stop(at, machine);
                 // Some instances restart before their peers notice the crash.
-                if self.rng.percent(AT_ONCE) && !self.instances[at].wants_image {
+                if self.rng.percent(IMMEDIATE_RESTART_PERCENT) && !self.instances[at].wants_image {
                     self.start(at);
                 }
             }
@@ -399,11 +399,11 @@ impl Cluster {
         let granted =
             |message: &&Message| message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject;
         let voted_for = turn.messages.iter().find(granted).map(|message| message.to);
-        let Instance { life, promises, .. } = &mut self.instances[at];
+        let Instance { life, guarantees, .. } = &mut self.instances[at];
         let life = life.as_mut().expect("the instance is still running");
-        promises.look(&group.borrow());
+        guarantees.look(&group.borrow());
         for message in turn.messages {
-            promises.note(&group.borrow(), &message);
+            guarantees.note(&group.borrow(), &message);
             let mut bytes = Vec::new();
             put_message(&mut bytes, &message);
             let heeded = life.heeded.get(&message.to).copied().unwrap_or(0);
@@ -414,7 +414,7 @@ impl Cluster {
         }
         if let Some(candidate) = voted_for
             && !self.quiet
-            && self.rng.percent(VOTERS_THAT_DIE)
+            && self.rng.percent(CRASH_AFTER_VOTE_PERCENT)
         {
             self.net.strand(candidate, self.instances.len() as u64);
             self.stop(at, true);
@@ -526,9 +526,9 @@ impl Cluster {
         let point = node.shard.durable_point();
         let world = self.world.clone();
         world.trace(format_args!("instance {} serves from {}", at + 1, point.index.0));
-        let promised = world.oracle.borrow().promised();
+        let acknowledged = world.oracle.borrow().acknowledged();
         let kept = world.oracle.borrow().index_at(point.at);
-        let needed = world.oracle.borrow().commits().iter().rfind(|one| one.index <= promised).map(|one| one.index);
+        let needed = world.oracle.borrow().commits().iter().rfind(|one| one.index <= acknowledged).map(|one| one.index);
         if needed.is_some_and(|needed| needed > kept) {
             world.violate("durable", format_args!("{needed:?} was acknowledged, but the new leader ends at {kept:?}"));
         }
@@ -537,10 +537,10 @@ impl Cluster {
             world.violate("half", format_args!("the new leader has a commit at {:?} that no client made", point.at));
         }
         world.history.borrow_mut().recovered(kept.0);
-        *world.heard.borrow_mut() = Heard::serving(point.index, node.shard.is_applied(point.index));
+        *world.events.borrow_mut() = ShardEvents::serving(point.index, node.shard.is_applied(point.index));
         *world.node.borrow_mut() = Some(node);
         self.serving = Some(at);
-        two_phase::take_up(&world, kept);
+        two_phase::restore_prepared_transactions(&world, kept);
         if world.oracle.borrow().newest().0 == LogIndex::ZERO {
             life::genesis(&world);
         }
@@ -549,7 +549,7 @@ impl Cluster {
         if self.ends {
             // The previous leader did not complete the final verification.
             let reader = self.client(usize::MAX);
-            self.tasks.push(Task::new(last_words(reader)));
+            self.tasks.push(Task::new(final_checks(reader)));
         }
         let left = world.two_phase.borrow().undecided();
         if !left.is_empty() {
@@ -592,7 +592,7 @@ impl Cluster {
                 self.world.trace(format_args!("instance {} starts: {started}", at + 1));
                 self.instances[at].wants_image = !started;
                 if started {
-                    self.check_promises(at);
+                    self.check_raft_guarantees(at);
                     self.turn(at);
                 }
             }
@@ -600,17 +600,17 @@ impl Cluster {
         }
     }
 
-    fn check_promises(&self, at: usize) {
-        let Instance { promises, life, .. } = &self.instances[at];
+    fn check_raft_guarantees(&self, at: usize) {
+        let Instance { guarantees, life, .. } = &self.instances[at];
         let status = life.as_ref().expect("it has started").group.borrow().status();
-        if let Some(forgotten) = promises.broken(&status) {
-            self.world.violate("promise", format_args!("instance {} has forgotten {forgotten}", at + 1));
+        if let Some(forgotten) = guarantees.broken(&status) {
+            self.world.violate("persistence", format_args!("instance {} has forgotten {forgotten}", at + 1));
         }
     }
 
     /// Runs one task of the slow engine's applier thread.
     fn apply(&mut self, at: usize) {
-        if let Err(error) = self.with_node(at, |node| node.work_aside()) {
+        if let Err(error) = self.with_node(at, |node| node.run_applier_step()) {
             self.world.violate("errors", format_args!("the slow engine's thread: {error}"));
         }
     }
@@ -715,13 +715,13 @@ impl Cluster {
         self.drain("the clients", |run| run.serving.is_some() && run.tasks.iter().all(|task| task.done))?;
         let client = self.client(usize::MAX);
         self.ends = true;
-        self.tasks = vec![Task::new(last_words(client))];
+        self.tasks = vec![Task::new(final_checks(client))];
         self.drain("the last reader", |run| run.serving.is_some() && run.tasks.iter().all(|task| task.done))?;
         // A leader elected in the meantime starts its own verification client.
         self.drain("the instances", |run| run.tasks.iter().all(|task| task.done) && run.are_equal())?;
         let world = self.world.clone();
         if let Some(node) = world.node.borrow().as_ref() {
-            quiet::nothing_is_left(&world, node);
+            quiet::check_no_leaks(&world, node);
         }
         for instance in &self.instances {
             if let Some(node) = instance.life.as_ref().and_then(|life| life.node.as_ref())

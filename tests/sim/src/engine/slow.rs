@@ -34,35 +34,38 @@ pub struct SlowHabits {
 }
 
 /// The slow engine.
-pub type Slow = OnDisk<Moody>;
+pub type Slow = OnDisk<RandomBehavior>;
 
 /// Opens the engine in `directory`.
 pub fn open(disk: Arc<dyn Disk>, directory: &Path, habits: SlowHabits, seed: u64) -> Result<Slow, EngineError> {
-    let mood = Mood { rng: SimRng::new(seed), warm: BTreeMap::new() };
-    Ok(OnDisk { data: ModelEngine::open_on(disk, directory)?, habits: Moody { habits, mood: Mutex::new(mood) } })
+    let mood = RandomState { rng: SimRng::new(seed), warm: BTreeMap::new() };
+    Ok(OnDisk {
+        data: ModelEngine::open_on(disk, directory)?,
+        habits: RandomBehavior { habits, mood: Mutex::new(mood) },
+    })
 }
 
 /// Draws cache misses and throttling at the configured rates.
 #[derive(Debug)]
-pub struct Moody {
+pub struct RandomBehavior {
     habits: SlowHabits,
-    mood: Mutex<Mood>,
+    mood: Mutex<RandomState>,
 }
 
 #[derive(Debug)]
-struct Mood {
+struct RandomState {
     rng: SimRng,
     /// Remaining guaranteed cache hits per space.
     warm: BTreeMap<SpaceId, u32>,
 }
 
-impl Moody {
-    fn mood(&self) -> MutexGuard<'_, Mood> {
+impl RandomBehavior {
+    fn mood(&self) -> MutexGuard<'_, RandomState> {
         self.mood.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Habits for Moody {
+impl Habits for RandomBehavior {
     fn fetch(&self, space: SpaceId, touched: Touched<'_>) {
         if !matches!(touched, Touched::Row(_)) {
             self.mood().warm.insert(space, WARM_READS);
@@ -74,7 +77,7 @@ impl Habits for Moody {
             return true;
         }
         let mut mood = self.mood();
-        let Mood { rng, warm } = &mut *mood;
+        let RandomState { rng, warm } = &mut *mood;
         let left = warm.entry(space).or_default();
         if *left > 0 {
             *left -= 1;

@@ -98,7 +98,7 @@ fn parse(row: Option<&[u8]>) -> Vec<u64> {
 }
 
 /// Records the final contents of all objects.
-pub(super) async fn last_words(client: &mut Client) -> Result<(), Stop> {
+pub(super) async fn final_checks(client: &mut Client) -> Result<(), Stop> {
     let mut tx = client.begin(Mode::SERIALIZABLE).await?;
     for list in 0..LISTS {
         let (space, key) = place(list, "list");

@@ -1,4 +1,5 @@
-//! Transfers between accounts in both engines. The sum of all balances never changes, and no balance is ever below zero.
+//! Transfers between accounts in both engines. The sum of all balances never changes, and no balance is ever below
+//! zero.
 
 use cairn_base::SpaceId;
 use cairn_txn::{Direction, LockMode, Wait};

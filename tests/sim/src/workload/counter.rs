@@ -67,7 +67,7 @@ async fn audit(client: &mut Client, counter: u64) -> Result<(), Stop> {
 }
 
 /// Audits all counters.
-pub(super) async fn last_words(client: &mut Client) -> Result<(), Stop> {
+pub(super) async fn final_checks(client: &mut Client) -> Result<(), Stop> {
     for counter in 0..COUNTERS {
         audit(client, counter).await?;
     }

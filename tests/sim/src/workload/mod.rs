@@ -71,11 +71,11 @@ pub fn genesis() -> Vec<Write> {
 }
 
 /// Checks the invariants of all workloads at the end of a run.
-pub async fn last_words(client: &mut Client) -> Result<(), Stop> {
-    append::last_words(client).await?;
-    counter::last_words(client).await?;
+pub async fn final_checks(client: &mut Client) -> Result<(), Stop> {
+    append::final_checks(client).await?;
+    counter::final_checks(client).await?;
     unique::audit(client).await?;
-    phantom::last_words(client).await?;
+    phantom::final_checks(client).await?;
     bank::audit(client, Mode::READ_ONLY).await
 }
 

@@ -12,7 +12,7 @@ use crate::oracle::Range;
 use crate::session::{Client, Mode, Stop};
 
 const ROOMS: u64 = 3;
-const GUESTS_MAX: usize = 3;
+const OCCUPANTS_MAX: usize = 3;
 const SPACES: [SpaceId; 2] = both(5);
 
 fn place(room: u64) -> (SpaceId, Range) {
@@ -27,19 +27,21 @@ pub(super) async fn run(client: &mut Client) -> Result<(), Stop> {
     if client.rng.percent(10) {
         return audit(client, room).await;
     }
-    let guest = format!("room{room}/{:02}", client.rng.below(40)).into_bytes();
+    let occupant = format!("room{room}/{:02}", client.rng.below(40)).into_bytes();
     let direction = client.rng.choose(&[Direction::Forward, Direction::Backward]);
     // A limit stops the scan early. The read set must still cover the counted range.
-    let limit = client.rng.choose(&[GUESTS_MAX, usize::MAX]);
+    let limit = client.rng.choose(&[OCCUPANTS_MAX, usize::MAX]);
     let mut tx = client.begin(Mode::SERIALIZABLE).await?;
     let done = tx
         .statement(async |tx| {
-            let guests = tx.scan(space, &range, direction, limit).await?;
-            if let Some((leaving, _)) = guests.iter().find(|(key, _)| *key == guest || guests.len() >= GUESTS_MAX) {
+            let occupants = tx.scan(space, &range, direction, limit).await?;
+            if let Some((leaving, _)) =
+                occupants.iter().find(|(key, _)| *key == occupant || occupants.len() >= OCCUPANTS_MAX)
+            {
                 tx.lock(space, leaving, LockMode::Update, Wait::Wait).await?;
                 return tx.delete(space, leaving).await;
             }
-            tx.lock_and_put(space, &guest, b"").await
+            tx.lock_and_put(space, &occupant, b"").await
         })
         .await;
     end(tx, done.map(|()| true)).await
@@ -51,10 +53,10 @@ async fn audit(client: &mut Client, room: u64) -> Result<(), Stop> {
     let mut tx = client.begin(mode).await?;
     let done = tx
         .statement(async |tx| {
-            let guests = tx.scan(space, &range, Direction::Forward, usize::MAX).await?.len();
-            if guests > GUESTS_MAX {
+            let occupants = tx.scan(space, &range, Direction::Forward, usize::MAX).await?.len();
+            if occupants > OCCUPANTS_MAX {
                 tx.world()
-                    .violate("phantom", format_args!("t{} counts {guests} occupants in room {room}", tx.number()));
+                    .violate("phantom", format_args!("t{} counts {occupants} occupants in room {room}", tx.number()));
             }
             Ok(true)
         })
@@ -63,7 +65,7 @@ async fn audit(client: &mut Client, room: u64) -> Result<(), Stop> {
 }
 
 /// Audits all rooms.
-pub(super) async fn last_words(client: &mut Client) -> Result<(), Stop> {
+pub(super) async fn final_checks(client: &mut Client) -> Result<(), Stop> {
     for room in 0..ROOMS {
         audit(client, room).await?;
     }

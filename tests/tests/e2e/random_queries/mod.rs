@@ -25,15 +25,15 @@ const DIFFERENCES_MAX: usize = 20;
 type Way = (&'static str, &'static str);
 
 #[test]
-fn random_queries_have_one_answer() {
+fn random_queries_agree_across_engines_and_executors() {
     let ways = [(ENGINES[0], "auto"), (ENGINES[0], "short"), (ENGINES[1], "analytics")];
     compare_many(&Server::start(&[]), &ways, number("CAIRN_QUERIES", 1500));
 }
 
 #[test]
-fn it_is_the_same_where_tables_are_spread() {
+fn random_queries_agree_on_sharded_tables() {
     let ways = [(ENGINES[0], "auto"), ("memtx DISTRIBUTED BY PRIMARY KEY IN TIER hot", "auto")];
-    compare_many(&Tiers::spread(&[]).home, &ways, number("CAIRN_SPREAD_QUERIES", 500));
+    compare_many(&Tiers::sharded(&[]).coordinator, &ways, number("CAIRN_SPREAD_QUERIES", 500));
 }
 
 fn compare_many(server: &Server, ways: &[Way], count: u64) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use cairn_tests::{Client, ENGINES, LEVELS, Server};
 
 /// Long enough for a statement to reach the row that it waits for.
-const A_MOMENT: Duration = Duration::from_millis(300);
+const BLOCK_DELAY: Duration = Duration::from_millis(300);
 
 /// The window function forces the analytical executor.
 const UPDATE: &str = "update target set v = target.v + s.total \
@@ -29,7 +29,7 @@ fn rows_are_found_again_after_a_wait() {
                 let updated = second.query(UPDATE);
                 (second, updated)
             });
-            thread::sleep(A_MOMENT);
+            thread::sleep(BLOCK_DELAY);
             assert!(!waiting.is_finished(), "{engine}, {level}: it did not wait");
             first.ok("commit");
             let (mut second, updated) = waiting.join().expect("the thread does not panic");
@@ -74,7 +74,7 @@ fn copy_and_cursors_see_the_catalog_that_they_waited_for() {
             declaring.ok(&declare);
             declaring.ok("fetch all from c").text()
         });
-        thread::sleep(A_MOMENT);
+        thread::sleep(BLOCK_DELAY);
         assert!(!copying.is_finished() && !declaring.is_finished(), "{engine}: they did not wait");
         ddl.ok("commit");
         assert_eq!(copying.join().expect("the thread does not panic"), None, "{engine}");

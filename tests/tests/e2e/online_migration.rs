@@ -53,7 +53,7 @@ fn write(client: &mut Client, rng: &mut StdRng) {
 
 /// Starts a migration and lets it run until it waits for an open transaction. Returns the migrating session and the
 /// blocking one.
-fn held_up(server: &Server, change: &str) -> (Client, Client) {
+fn start_blocked_move(server: &Server, change: &str) -> (Client, Client) {
     let (mut mover, mut open, mut watcher) = (server.connect(), server.connect(), server.connect());
     open.ok("begin isolation level read committed; select * from item where id = 0");
     mover.ask(&format!("alter table item {change}"));
@@ -68,7 +68,7 @@ fn move_while_written(server: &Server, change: &str, rng: &mut StdRng) {
     let mut own = StdRng::seed_from_u64(rng.random());
     thread::scope(|scope| {
         let moves = scope.spawn(|| {
-            let (mut mover, mut open) = held_up(server, change);
+            let (mut mover, mut open) = start_blocked_move(server, change);
             // This read would hang if the migration's lock request stayed queued.
             server.connect().ok("select * from item where id = 1");
             open.ok("insert into item values (-1, -2, 'last') on conflict (id) do update set pad = item.pad || '!'");
@@ -105,20 +105,20 @@ fn a_table_changes_its_engine_while_it_is_written() {
 }
 
 #[test]
-fn a_table_leaves_for_other_clusters_and_changes_its_engine_there() {
+fn table_moves_to_a_remote_tier_and_changes_its_engine() {
     let mut rng = StdRng::seed_from_u64(seed());
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     fill(&mut client, "");
     client.ok("create unique index on item (code); create unique index on model (code)");
-    move_while_written(&tiers.home, "set tier hot", &mut rng);
+    move_while_written(&tiers.coordinator, "set tier hot", &mut rng);
     assert_eq!(client.ok(PLACE).text(), "memtx,{hot/1}");
     client.ok("alter table item set tier default");
-    move_while_written(&tiers.home, "set tier hot distributed by (id)", &mut rng);
-    move_while_written(&tiers.home, "set using vinyl", &mut rng);
+    move_while_written(&tiers.coordinator, "set tier hot distributed by (id)", &mut rng);
+    move_while_written(&tiers.coordinator, "set using vinyl", &mut rng);
     assert_eq!(client.ok(PLACE).text(), "vinyl,{hot/1,hot/2}");
     for nth in 0..2 {
-        assert_eq!(tiers.inside(nth).ok(PLACE).text(), "vinyl,{}");
+        assert_eq!(tiers.connect_directly(nth).ok(PLACE).text(), "vinyl,{}");
     }
 }
 
@@ -129,40 +129,42 @@ fn narrow_tiers() -> Tiers {
 }
 
 #[test]
-fn a_table_goes_between_other_clusters_and_comes_back() {
+fn table_moves_between_remote_tiers_and_back() {
     let mut rng = StdRng::seed_from_u64(seed());
     let mut tiers = narrow_tiers();
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     fill(&mut client, "in tier cold");
     for (tier, clusters) in
         [("hot", "{hot/1}"), ("default", "{}"), ("hot distributed by (id)", "{hot/1,hot/2}"), ("default", "{}")]
     {
-        move_while_written(&tiers.home, &format!("set tier {tier}"), &mut rng);
+        move_while_written(&tiers.coordinator, &format!("set tier {tier}"), &mut rng);
         assert_eq!(client.ok(PLACE).text(), format!("memtx,{clusters}"));
     }
     for nth in 0..3 {
-        eventually(60, "the old replica sets drop the table", || tiers.inside(nth).ok(PLACE).text().is_empty());
+        eventually(60, "the old replica sets drop the table", || {
+            tiers.connect_directly(nth).ok(PLACE).text().is_empty()
+        });
     }
-    tiers.home.kill();
-    tiers.home.restart().expect("the server restarts");
-    check(&mut tiers.home.connect());
+    tiers.coordinator.kill();
+    tiers.coordinator.restart().expect("the server restarts");
+    check(&mut tiers.coordinator.connect());
 }
 
 #[test]
-fn unique_values_go_from_cluster_to_cluster_while_their_table_comes_back() {
+fn unique_values_change_shards_while_the_table_is_unsharded() {
     let mut rng = StdRng::seed_from_u64(seed());
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     fill(&mut client, "distributed by (id) in tier hot");
     client.ok("create unique index on item (code); create unique index on model (code)");
-    move_while_written(&tiers.home, "set tier default", &mut rng);
+    move_while_written(&tiers.coordinator, "set tier default", &mut rng);
     assert_eq!(client.err("insert into item values (-5, -2)"), "23505");
 }
 
 #[test]
-fn unique_keys_hold_over_clusters_in_another_engine() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn global_unique_keys_survive_an_engine_change() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("create table item (id int primary key, code int unique) distributed by (id) in tier hot");
     client.ok("insert into item values (0, 0)");
     for engine in ["vinyl", "memtx"] {
@@ -175,7 +177,7 @@ fn unique_keys_hold_over_clusters_in_another_engine() {
 #[test]
 fn rows_without_a_key_move_while_they_are_written() {
     let tiers = narrow_tiers();
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     client.ok("create table item (id int, pad text); create table model (id int, pad text)");
     let both = |client: &mut Client, change: &str| {
         drop(client.ok(&format!("{}; {}", change.replace('@', "item"), change.replace('@', "model"))))
@@ -185,7 +187,7 @@ fn rows_without_a_key_move_while_they_are_written() {
         both(&mut client, "insert into @ select i, repeat(md5(i::text), 4) from generate_series(0, 1999) i");
     }
     for (round, tier) in (1..).zip(["cold", "hot", "default", "hot distributed by (id)", "default"]) {
-        let (mut mover, mut open) = held_up(&tiers.home, &format!("set tier {tier}"));
+        let (mut mover, mut open) = start_blocked_move(&tiers.coordinator, &format!("set tier {tier}"));
         both(
             &mut client,
             &format!("delete from @ where id = {round}; insert into @ values (100, 'new'), (100, 'new')"),
@@ -200,15 +202,15 @@ fn rows_without_a_key_move_while_they_are_written() {
 }
 
 #[test]
-fn foreign_keys_hold_while_a_table_comes_back() {
+fn foreign_keys_hold_during_a_migration() {
     let tiers = Tiers::start(&[]);
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     client.ok("create table kind (id int primary key); insert into kind values (0), (1), (2)");
     client.ok("create table item (id int primary key, kind int references kind on delete cascade, n int) in tier cold");
     client.ok("create table part (id int primary key, item int references item on delete cascade)");
     client
         .ok("insert into item values (0, 0, 0), (1, 1, 0), (2, 2, 0); insert into part values (0, 0), (1, 1), (2, 2)");
-    let (mut mover, mut open) = held_up(&tiers.home, "set tier default");
+    let (mut mover, mut open) = start_blocked_move(&tiers.coordinator, "set tier default");
     client.ok("delete from kind where id = 1; update item set n = 1");
     open.ok("commit");
     assert_eq!(mover.outcome(), "ok");
@@ -219,36 +221,36 @@ fn foreign_keys_hold_while_a_table_comes_back() {
 }
 
 #[test]
-fn a_move_between_clusters_that_is_cut_off_leaves_the_table_as_it_was() {
+fn interrupted_tier_change_leaves_the_table_unchanged() {
     let mut tiers = narrow_tiers();
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     fill(&mut client, "in tier cold");
     for tier in ["hot", "default"] {
-        let (mut mover, _open) = held_up(&tiers.home, &format!("set tier {tier}"));
+        let (mut mover, _open) = start_blocked_move(&tiers.coordinator, &format!("set tier {tier}"));
         client.ok(&format!("select pg_cancel_backend({})", mover.key.0));
         assert_eq!(mover.outcome(), "57014");
         check(&mut mover);
     }
-    let _both = held_up(&tiers.home, "set tier default");
-    tiers.home.kill();
-    tiers.home.restart().expect("the server restarts");
-    let mut client = tiers.home.connect();
+    let _both = start_blocked_move(&tiers.coordinator, "set tier default");
+    tiers.coordinator.kill();
+    tiers.coordinator.restart().expect("the server restarts");
+    let mut client = tiers.coordinator.connect();
     assert_eq!(client.ok(PLACE).text(), "memtx,{cold}");
-    assert_eq!(tiers.inside(1).ok(PLACE).text(), "");
+    assert_eq!(tiers.connect_directly(1).ok(PLACE).text(), "");
     client.ok("alter table item set tier default");
     check(&mut client);
 }
 
 #[test]
-fn a_table_that_is_not_spread_leaves_a_cluster_without_weight_while_it_is_used() {
-    let mut tiers = Tiers::spread(&[]);
-    fill(&mut tiers.home.connect(), "in tier hot");
+fn unsharded_table_leaves_a_replica_set_of_weight_zero_online() {
+    let mut tiers = Tiers::sharded(&[]);
+    fill(&mut tiers.coordinator.connect(), "in tier hot");
     // Block the creation of the table on the target until another session is using the table.
-    let mut there = tiers.inside(1);
+    let mut there = tiers.connect_directly(1);
     there.ok("begin; create table obstacle ()");
-    tiers.home.set_parameter("cluster.weights", "hot/1=0");
-    tiers.learn();
-    let (mut client, mut open) = (tiers.home.connect(), tiers.home.connect());
+    tiers.coordinator.set_parameter("cluster.weights", "hot/1=0");
+    tiers.reconfigure();
+    let (mut client, mut open) = (tiers.coordinator.connect(), tiers.coordinator.connect());
     open.ok("begin; select * from item where id = 0");
     there.ok("rollback");
     let waits = "select count(*) from pg_stat_activity where application_name = 'cairn moves rows' and wait_event_type = 'Lock'";
@@ -259,9 +261,9 @@ fn a_table_that_is_not_spread_leaves_a_cluster_without_weight_while_it_is_used()
 }
 
 #[test]
-fn a_cursor_has_the_keys_of_the_changes_that_its_transaction_has_seen() {
+fn change_cursor_returns_the_keys_of_visible_changes() {
     let tiers = Tiers::start(&[]);
-    let (mut client, mut other) = (tiers.home.connect(), tiers.home.connect());
+    let (mut client, mut other) = (tiers.coordinator.connect(), tiers.coordinator.connect());
     client.ok("create table item (a text, b int, n int, primary key (b, a)); create table far (id int) in tier cold");
     client.ok("insert into item values ('before', 0, 0); create role stranger");
     client.ok("begin isolation level read committed; declare c cursor for changes of item");
@@ -282,13 +284,14 @@ fn a_cursor_has_the_keys_of_the_changes_that_its_transaction_has_seen() {
 }
 
 #[test]
-fn a_cluster_lets_others_work_while_it_changes_an_engine() {
+fn remote_engine_change_is_online() {
     let tiers = Tiers::start(&[]);
-    let (mut client, mut mover, mut there) = (tiers.home.connect(), tiers.home.connect(), tiers.inside(0));
+    let (mut client, mut mover, mut there) =
+        (tiers.coordinator.connect(), tiers.coordinator.connect(), tiers.connect_directly(0));
     fill(&mut client, "in tier cold");
     there.ok("begin; select * from item where id = 0");
     mover.ask("alter table item set using vinyl");
-    let mut watcher = tiers.inside(0);
+    let mut watcher = tiers.connect_directly(0);
     watcher.until_one_waits(60);
     client.ok("delete from item where id < 5; delete from model where id < 5");
     there.ok("commit");
@@ -306,24 +309,24 @@ fn a_cluster_lets_others_work_while_it_changes_an_engine() {
 }
 
 #[test]
-fn a_move_that_is_cut_off_leaves_the_table_as_it_was() {
+fn interrupted_engine_change_leaves_the_table_unchanged() {
     let mut server = Server::start(&["instance.transaction.memory=1M"]);
     let mut client = server.connect();
     fill(&mut client, "");
 
-    let (mut mover, _open) = held_up(&server, "set using vinyl");
+    let (mut mover, _open) = start_blocked_move(&server, "set using vinyl");
     client.ok(&format!("select pg_cancel_backend({})", mover.key.0));
     assert_eq!(mover.outcome(), "57014");
     mover.ok("set lock_timeout = '50ms'");
     assert_eq!(mover.err("alter table item set using vinyl"), "55P03");
 
     // Deadlock: the migration holds the catalog lock, and waits for a session that needs it.
-    let (mut mover, mut open) = held_up(&server, "set using vinyl");
+    let (mut mover, mut open) = start_blocked_move(&server, "set using vinyl");
     open.ok("create table more (id int)");
     assert_eq!(mover.outcome(), "40P01");
     open.ok("commit");
 
-    let _both = held_up(&server, "set using vinyl");
+    let _both = start_blocked_move(&server, "set using vinyl");
     server.kill();
     server.restart().expect("the server restarts");
     let mut client = server.connect();
@@ -332,11 +335,11 @@ fn a_move_that_is_cut_off_leaves_the_table_as_it_was() {
 }
 
 #[test]
-fn rows_without_a_key_go_on_counting() {
+fn row_ids_continue_after_a_migration() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     client.ok("create table item (id int); insert into item values (0), (1)");
-    let (mut mover, mut open) = held_up(&server, "set using vinyl");
+    let (mut mover, mut open) = start_blocked_move(&server, "set using vinyl");
     open.ok("insert into item values (2); commit");
     assert_eq!(mover.outcome(), "ok");
     client.ok("insert into item values (3)");
@@ -344,9 +347,9 @@ fn rows_without_a_key_go_on_counting() {
 }
 
 #[test]
-fn rows_may_refer_to_those_that_move_later() {
+fn self_referencing_table_can_move() {
     let tiers = Tiers::start(&[]);
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     client.ok("create table tree (id int primary key, up int references tree on delete cascade)");
     client.ok("insert into tree select i, nullif(i + 1, 5001) from generate_series(1, 5000) i");
     for tier in ["cold", "default"] {
@@ -357,30 +360,30 @@ fn rows_may_refer_to_those_that_move_later() {
 }
 
 /// Starts three replica sets, of which `hot/2` has weight 0, and creates a table in the tier `cold`.
-fn with_an_idle_cluster() -> Tiers {
+fn with_an_idle_replica_set() -> Tiers {
     let tiers = Tiers::start_with(&["cold", "hot/1", "hot/2"], &["cluster.weights=hot/2=0"]);
-    fill(&mut tiers.home.connect(), "in tier cold");
+    fill(&mut tiers.coordinator.connect(), "in tier cold");
     tiers
 }
 
 #[test]
-fn a_table_that_somebody_holds_keeps_no_other_one_from_moving() {
-    let mut tiers = with_an_idle_cluster();
-    tiers.home.connect().ok("create table held (id bigint primary key) distributed by (id) in tier hot");
-    tiers.home.connect().ok("create database other");
-    let other = |tiers: &Tiers, text: &str| tiers.home.psql(&["-d", "other", "-Atc", text]).stdout;
+fn locked_table_does_not_block_the_rebalancing_of_others() {
+    let mut tiers = with_an_idle_replica_set();
+    tiers.coordinator.connect().ok("create table held (id bigint primary key) distributed by (id) in tier hot");
+    tiers.coordinator.connect().ok("create database other");
+    let other = |tiers: &Tiers, text: &str| tiers.coordinator.psql(&["-d", "other", "-Atc", text]).stdout;
     other(&tiers, "create table t (id int primary key) distributed by (id) in tier hot");
     // Keep rebalancing from starting until the table is locked.
-    tiers.far[2].instances[0].signal(libc::SIGSTOP);
-    tiers.home.set_parameter("cluster.weights", "hot/2=1");
-    tiers.learn();
-    let (mut client, mut open) = (tiers.home.connect(), tiers.home.connect());
+    tiers.remote[2].instances[0].signal(libc::SIGSTOP);
+    tiers.coordinator.set_parameter("cluster.weights", "hot/2=1");
+    tiers.reconfigure();
+    let (mut client, mut open) = (tiers.coordinator.connect(), tiers.coordinator.connect());
     open.ok("begin isolation level read committed; lock table held in access share mode");
-    tiers.far[2].instances[0].signal(libc::SIGCONT);
+    tiers.remote[2].instances[0].signal(libc::SIGCONT);
     client.ok("alter table item set tier hot distributed by (id)");
     assert_eq!(client.ok(PLACE).text(), "memtx,{hot/1,hot/2}");
-    let elsewhere = "select clusters from cairn_table where tablename = 't'";
-    eventually(60, "those of other databases move", || other(&tiers, elsewhere) == b"{hot/1,hot/2}\n");
+    let other_placement = "select clusters from cairn_table where tablename = 't'";
+    eventually(60, "those of other databases move", || other(&tiers, other_placement) == b"{hot/1,hot/2}\n");
     let held = "select clusters from cairn_table where tablename = 'held'";
     assert_eq!(client.ok(held).text(), "{hot/1}");
     open.ok("commit");
@@ -390,24 +393,24 @@ fn a_table_that_somebody_holds_keeps_no_other_one_from_moving() {
 
 #[test]
 fn tables_move_in_whatever_order_their_users_lock_them() {
-    let mut tiers = with_an_idle_cluster();
+    let mut tiers = with_an_idle_replica_set();
     // Tables whose keys have the same type move together.
     let families = [("int", ["a1", "a2", "a3"]), ("smallint", ["b3", "b2", "b1"])];
     for (ty, tables) in families {
         for table in BTreeSet::from(tables) {
             tiers
-                .home
+                .coordinator
                 .connect()
                 .ok(&format!("create table {table} (id {ty} primary key) distributed by (id) in tier hot"));
         }
     }
     // Keep rebalancing from starting until the tables are in use.
-    tiers.far[2].instances[0].signal(libc::SIGSTOP);
-    tiers.home.set_parameter("cluster.weights", "hot/2=1");
-    tiers.learn();
+    tiers.remote[2].instances[0].signal(libc::SIGSTOP);
+    tiers.coordinator.set_parameter("cluster.weights", "hot/2=1");
+    tiers.reconfigure();
     let stop = Arc::new(AtomicBool::new(false));
     let user = |number: usize| {
-        let (mut client, stop) = (tiers.home.connect(), stop.clone());
+        let (mut client, stop) = (tiers.coordinator.connect(), stop.clone());
         let locks =
             families[number % 2].1.map(|table| format!("lock {table} in access share mode; select pg_sleep(0.01);"));
         thread::spawn(move || {
@@ -418,8 +421,8 @@ fn tables_move_in_whatever_order_their_users_lock_them() {
         })
     };
     let users: Vec<_> = (0..12).map(user).collect();
-    tiers.far[2].instances[0].signal(libc::SIGCONT);
-    let (mut client, moved) = (tiers.home.connect(), "select count(*) from cairn_share where buckets = 1500");
+    tiers.remote[2].instances[0].signal(libc::SIGCONT);
+    let (mut client, moved) = (tiers.coordinator.connect(), "select count(*) from cairn_share where buckets = 1500");
     eventually(90, "both clusters have half of each", || client.ok(moved).value() == "12");
     stop.store(true, Ordering::Relaxed);
     users.into_iter().for_each(|user| user.join().expect("a user comes to an end"));
@@ -427,14 +430,18 @@ fn tables_move_in_whatever_order_their_users_lock_them() {
 
 #[test]
 fn lock_timeout_ends_the_wait_for_rows_that_do_not_move() {
-    let tiers = with_an_idle_cluster();
-    let mut client = tiers.home.connect();
-    tiers.far[1].instances[0].signal(libc::SIGSTOP);
-    let said =
-        tiers.home.psql(&["-c", "set lock_timeout = '1s'", "-c", "alter table item set tier hot distributed by (id)"]);
-    let warning = String::from_utf8_lossy(&said.stderr);
+    let tiers = with_an_idle_replica_set();
+    let mut client = tiers.coordinator.connect();
+    tiers.remote[1].instances[0].signal(libc::SIGSTOP);
+    let output = tiers.coordinator.psql(&[
+        "-c",
+        "set lock_timeout = '1s'",
+        "-c",
+        "alter table item set tier hot distributed by (id)",
+    ]);
+    let warning = String::from_utf8_lossy(&output.stderr);
     assert!(warning.contains("is still being moved") && warning.contains("within lock_timeout"), "{warning}");
-    tiers.far[1].instances[0].signal(libc::SIGCONT);
+    tiers.remote[1].instances[0].signal(libc::SIGCONT);
     eventually(60, "it has arrived", || client.ok(PLACE).text() == "memtx,{hot/1}");
     check(&mut client);
 }

@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 #[test]
-fn a_leader_dies_while_it_sends_its_rows() {
+fn leader_crashes_while_sending_a_snapshot() {
     let mut rng = StdRng::seed_from_u64(seed());
     let mut cluster = Cluster::start(3);
     let mut client = cluster.connect(0);
@@ -36,7 +36,7 @@ fn a_leader_dies_while_it_sends_its_rows() {
         joins.join().expect("the thread does not panic").expect("the next leader sends them all");
     });
     cluster.instances[leader].restart().expect("the instance restarts");
-    cluster.until_well(3);
+    cluster.wait_until_healthy(3);
     for engine in ENGINES {
         let sum = format!("select count(*), sum(id) from {engine}_t where v = repeat(md5(id::text), 10)");
         let has_all = |client: &mut Client| client.query(&sum).is_ok_and(|found| found.text() == "10000,50005000");
@@ -45,19 +45,19 @@ fn a_leader_dies_while_it_sends_its_rows() {
 }
 
 #[test]
-fn who_was_led_to_a_leader_that_stands_still_is_let_go() {
+fn client_forwarded_to_a_frozen_leader_is_disconnected() {
     let cluster = Cluster::start(3);
     let leader = cluster.leader();
     let mut client = cluster.connect((leader + 1) % 3);
     cluster.instances[leader].signal(libc::SIGSTOP);
-    client.set_patience(Duration::from_secs(120));
+    client.set_timeout(Duration::from_secs(120));
     client.ask("select 1");
     let ended = client.read().err().map(|error| error.kind());
     assert!(matches!(ended, Some(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)), "{ended:?}");
 }
 
 #[test]
-fn who_held_a_lock_hears_that_another_may_have_it() {
+fn lock_holder_on_a_deposed_leader_is_terminated() {
     let cluster = Cluster::start(3);
     let leader = cluster.leader();
     let mut before = cluster.instances[leader].connect();
@@ -66,8 +66,9 @@ fn who_held_a_lock_hears_that_another_may_have_it() {
     let mut after = cluster.connect((leader + 1) % 3);
     after.ok("select pg_advisory_lock(1)");
     cluster.instances[leader].signal(libc::SIGCONT);
-    let told = before.query("select count(*) from pg_locks where locktype = 'advisory'").expect_err("its lock is gone");
-    assert!(["57P01", "lost"].contains(&told.code.as_str()), "{told}");
+    let commits =
+        before.query("select count(*) from pg_locks where locktype = 'advisory'").expect_err("its lock is gone");
+    assert!(["57P01", "lost"].contains(&commits.code.as_str()), "{commits}");
     assert_eq!(after.ok("select pg_advisory_unlock(1)").value(), "t");
 }
 
@@ -77,7 +78,7 @@ fn insert(
     through: usize,
     table: &str,
     next: &AtomicI64,
-    told: &AtomicUsize,
+    commits: &AtomicUsize,
     stop: &AtomicBool,
 ) -> Vec<i64> {
     let mut answered = Vec::new();
@@ -92,7 +93,7 @@ fn insert(
         match connection.query(&format!("insert into {table} (id) values ({id})")) {
             Ok(_) => {
                 answered.push(id);
-                told.fetch_add(1, Ordering::Relaxed);
+                commits.fetch_add(1, Ordering::Relaxed);
             }
             // The table does not exist yet, or the insert conflicted.
             Err(failure) if ["42P01", "40001"].contains(&failure.code.as_str()) => {}
@@ -103,39 +104,39 @@ fn insert(
 }
 
 #[test]
-fn rows_race_with_changes_of_their_table() {
+fn inserts_race_with_ddl() {
     let mut cluster = Cluster::start(3);
     for (round, engine) in ENGINES.into_iter().enumerate() {
-        let (next, told, stop) = (AtomicI64::new(0), AtomicUsize::new(0), AtomicBool::new(false));
+        let (next, commits, stop) = (AtomicI64::new(0), AtomicUsize::new(0), AtomicBool::new(false));
         let table = format!("race_{round}");
-        let some_more = || {
-            let before = told.load(Ordering::Relaxed);
-            eventually(60, "rows are written", || told.load(Ordering::Relaxed) > before + 10);
+        let wait_for_commits = || {
+            let before = commits.load(Ordering::Relaxed);
+            eventually(60, "rows are written", || commits.load(Ordering::Relaxed) > before + 10);
         };
         let leader = cluster.leader();
         let answered: BTreeSet<i64> = thread::scope(|scope| {
             let writers: Vec<_> = (0..3)
                 .map(|through| {
-                    let (cluster, table, next, told, stop) = (&cluster, &table, &next, &told, &stop);
-                    scope.spawn(move || insert(cluster, through, table, next, told, stop))
+                    let (cluster, table, next, commits, stop) = (&cluster, &table, &next, &commits, &stop);
+                    scope.spawn(move || insert(cluster, through, table, next, commits, stop))
                 })
                 .collect();
             let change = |text: &str| cluster.connect(round % 3).ok(text);
             change(&format!("create table {table} (id int primary key, old text default 'x') using {engine}"));
-            some_more();
+            wait_for_commits();
             change(&format!("alter table {table} add column v int not null default 7"));
-            some_more();
+            wait_for_commits();
             change(&format!("alter table {table} drop column old; create unique index on {table} (id, v)"));
             if round == 1 {
                 cluster.instances[leader].signal(libc::SIGTERM);
             }
-            some_more();
+            wait_for_commits();
             stop.store(true, Ordering::Relaxed);
             writers.into_iter().flat_map(|writer| writer.join().expect("the thread does not panic")).collect()
         });
         if round == 1 {
             cluster.instances[leader].restart().expect("the instance restarts");
-            cluster.until_well(3);
+            cluster.wait_until_healthy(3);
         }
         let rows = cluster.connect(0).ok(&format!("select id from {table} where v = 7"));
         let rows: BTreeSet<i64> =

@@ -25,7 +25,7 @@ fn jobs(client: &mut Client, engine: &str) {
 }
 
 #[test]
-fn nobody_gets_a_row_that_somebody_has() {
+fn skip_locked_never_returns_a_locked_row() {
     let server = Server::start(&[]);
     let (mut holder, mut client) = (server.connect(), server.connect());
     for engine in ENGINES {
@@ -52,7 +52,7 @@ fn nobody_gets_a_row_that_somebody_has() {
 }
 
 #[test]
-fn a_stage_that_waited_sees_the_newest_rows_and_keeps_what_came_before() {
+fn blocked_cte_sees_the_latest_rows_and_keeps_earlier_writes() {
     let server = Server::start(&[]);
     let (mut holder, mut client) = (server.connect(), server.connect());
     for level in ["read committed", "serializable"] {

@@ -17,9 +17,9 @@ fn people(client: &mut Client) {
 }
 
 #[test]
-fn unique_keys_hold_over_clusters() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn unique_keys_hold_across_replica_sets() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     people(&mut client);
     let twice = client.query("insert into person values (1000, 'p7@x', 1, 'n')").expect_err("it is taken");
     assert_eq!(twice.code, "23505");
@@ -74,14 +74,14 @@ fn unique_keys_hold_over_clusters() {
     assert_eq!(client.ok("select count(*) from pg_class where relnamespace = 'pg_cairn'::regnamespace").value(), "0");
     eventually(10, "the global unique indexes are dropped", || {
         let left = "select count(*) from pg_class where relnamespace = 'pg_cairn'::regnamespace and relkind = 'r'";
-        tiers.inside(0).ok(left).value() == "0"
+        tiers.connect_directly(0).ok(left).value() == "0"
     });
 }
 
 #[test]
-fn rows_that_do_nothing_are_checked_first() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn on_conflict_do_nothing_checks_other_constraints_first() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok(
         "create table t (id int primary key, u int unique, v int not null, w int generated always as (v * 2) stored,
         check (w < 10)) distributed by (id) in tier hot",
@@ -94,9 +94,9 @@ fn rows_that_do_nothing_are_checked_first() {
 }
 
 #[test]
-fn upserts_find_rows_on_other_clusters() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn upserts_find_rows_on_other_replica_sets() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     people(&mut client);
     let all: Vec<String> = (1..=40).map(|i| format!("({}, 'p{i}@x', 99, 'up')", 5_000 + i)).collect();
     let rows = all.join(", ");
@@ -129,11 +129,11 @@ fn upserts_find_rows_on_other_clusters() {
 
 /// Several clients race to insert the same names. Exactly one insert of each name succeeds.
 #[test]
-fn a_name_has_one_owner_whoever_is_first() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn concurrent_inserts_of_a_unique_key_have_one_winner() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("create table account (id serial primary key, name text unique) distributed by (id) in tier hot");
-    let port = tiers.home.port();
+    let port = tiers.coordinator.port();
     let workers: Vec<_> = (0..4)
         .map(|worker| {
             thread::spawn(move || {
@@ -163,9 +163,9 @@ fn a_name_has_one_owner_whoever_is_first() {
 }
 
 #[test]
-fn references_hold_over_clusters() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn foreign_keys_hold_across_replica_sets() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     people(&mut client);
     client.ok("create table post (id serial primary key, author int not null references person on delete cascade on update cascade, \
                editor int references person (id) on delete set null on update cascade, by_mail text references person (email)) \
@@ -242,15 +242,15 @@ fn references_hold_over_clusters() {
 
 /// Concurrent deletes of parents and inserts of children leave no orphan at any isolation level.
 #[test]
-fn no_orphan_comes_about() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn concurrent_changes_leave_no_orphans() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("create table parent (id int primary key) distributed by (id) in tier hot");
     client
         .ok("create table child (id serial primary key, parent int references parent) distributed by (id) in tier hot");
     client.ok("create table near (id serial primary key, parent int references parent on delete cascade)");
     client.ok("insert into parent select generate_series(0, 9)");
-    let port = tiers.home.port();
+    let port = tiers.coordinator.port();
     let workers: Vec<_> = (0..4)
         .map(|worker: usize| {
             thread::spawn(move || {
@@ -282,8 +282,8 @@ fn no_orphan_comes_about() {
 
 #[test]
 fn rows_follow_their_distribution_key() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("create table item (owner int, id int, note text, double int generated always as (id * 2) stored, \
                primary key (owner, id), unique (note)) distributed by (owner) in tier hot");
     client.ok("insert into item select i, i, 'n' || i from generate_series(1, 100) i");
@@ -306,17 +306,17 @@ fn rows_follow_their_distribution_key() {
 
 /// Constraints hold while a new replica set receives its rows.
 #[test]
-fn keys_hold_while_rows_move() {
-    let mut tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn constraints_hold_during_rebalancing() {
+    let mut tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     people(&mut client);
     client.ok("create table post (id serial primary key, author int references person on delete cascade) distributed by (id) in tier hot");
     client.ok("insert into person select i, 'p' || i || '@x', 0, 'n' from generate_series(201, 3000) i");
     client.ok("insert into post (author) select i from generate_series(1, 3000) i");
     drop(client);
-    tiers.start_cluster("hot/3");
-    tiers.learn();
-    let mut client = tiers.home.connect();
+    tiers.start_replica_set("hot/3");
+    tiers.reconfigure();
+    let mut client = tiers.coordinator.connect();
     let all_moved = "select count(*) from cairn_share where buckets <> 1000";
     let mut id = 10_000;
     eventually(90, "rebalancing has finished", || {
@@ -341,16 +341,16 @@ fn keys_hold_while_rows_move() {
 /// Transactions with DDL and DML are atomic when the coordinator or a participant crashes. `CAIRN_CRASHES` (4) sets the
 /// number of crashes.
 #[test]
-fn migrations_happen_whole() {
-    let mut tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn distributed_ddl_is_atomic_across_crashes() {
+    let mut tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("create table thing (id int primary key) distributed by (id) in tier hot");
     client.ok("create table migration (id int primary key) distributed by (id) in tier hot");
     client.ok("insert into thing select generate_series(1, 20)");
     let mut rng = StdRng::seed_from_u64(seed());
     let mut next = 0;
     for crash in 0..number("CAIRN_CRASHES", 4) {
-        let (port, begin) = (tiers.home.port(), next);
+        let (port, begin) = (tiers.coordinator.port(), next);
         let migrates = thread::spawn(move || {
             let (mut client, mut answered) = (Client::connect(port).expect("a connection"), Vec::new());
             for number in begin.. {
@@ -369,13 +369,16 @@ fn migrations_happen_whole() {
             unreachable!("the loop ends when a server crashes")
         });
         thread::sleep(Duration::from_millis(rng.random_range(300..2_500)));
-        let victim =
-            if crash % 2 == 0 { &mut tiers.home } else { &mut tiers.far[(crash / 2 % 2) as usize].instances[0] };
+        let victim = if crash % 2 == 0 {
+            &mut tiers.coordinator
+        } else {
+            &mut tiers.remote[(crash / 2 % 2) as usize].instances[0]
+        };
         victim.kill();
         let (last, answered) = migrates.join().expect("it ends");
         victim.restart().expect("the server restarts");
         next = last;
-        let mut client = tiers.home.connect();
+        let mut client = tiers.coordinator.connect();
         let done = "select string_agg(id::text, ',' order by id) from migration";
         // A participant may restart with the last migration in doubt. A statement that waits for `thing` then gets
         // 40001.
@@ -398,9 +401,9 @@ fn migrations_happen_whole() {
 }
 
 #[test]
-fn others_than_the_owner_work_with_spread_tables_and_dumps_bring_them_back() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn sharded_tables_work_for_other_roles_and_survive_a_dump() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     people(&mut client);
     client.ok("create table post (id serial primary key, author int references person on delete cascade) distributed by (id) in tier hot");
     client.ok("create role app login; grant select, insert, update, delete on person, post to app; grant usage on sequence post_id_seq to app; \
@@ -417,17 +420,17 @@ fn others_than_the_owner_work_with_spread_tables_and_dumps_bring_them_back() {
     assert_eq!(client.ok("select count(*) from post").value(), "0");
     client.ok("insert into post (author) select i from generate_series(1, 50) i");
 
-    let dump = tiers.home.client_program("pg_dump").output().expect("pg_dump");
+    let dump = tiers.coordinator.client_program("pg_dump").output().expect("pg_dump");
     let text = String::from_utf8_lossy(&dump.stdout).into_owned();
     assert!(dump.status.success() && !text.contains("pg_cairn"), "{}", String::from_utf8_lossy(&dump.stderr));
     client.ok("drop table person, post; drop owned by app; drop role app");
-    let mut restore = tiers.home.client_program("psql");
+    let mut restore = tiers.coordinator.client_program("psql");
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("dump.sql");
     std::fs::write(&file, text.replace("GRANT", "-- GRANT")).expect("a file");
     let restored = restore.args(["-v", "ON_ERROR_STOP=1", "-f"]).arg(&file).output().expect("psql");
     assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     assert_eq!(client.ok("select count(*) from person join post on author = person.id").value(), "50");
     assert_eq!(client.err("insert into person values (1000, 'p7@x', 1, 'n')"), "23505");
     assert_eq!(client.err("insert into post (author) values (1000)"), "23503");
@@ -435,14 +438,14 @@ fn others_than_the_owner_work_with_spread_tables_and_dumps_bring_them_back() {
 
 /// Runs the Django and SQLAlchemy scripts of `drivers/` with every table sharded by `id`.
 #[test]
-fn web_applications_spread_all_their_tables() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn web_frameworks_work_with_sharded_tables() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("alter database postgres set default_table_access_method = 'memtx DISTRIBUTED BY (id) IN TIER hot'");
     for script in ["django_driver.py", "sqlalchemy_driver.py"] {
         let mut command = Command::new(python());
         command.arg("-B").arg(format!("drivers/{script}"));
-        let output = tiers.home.client_command(command).output().expect("Python");
+        let output = tiers.coordinator.client_command(command).output().expect("Python");
         let report = String::from_utf8_lossy(&output.stdout);
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{script}: {report}\n{errors}");
@@ -451,9 +454,9 @@ fn web_applications_spread_all_their_tables() {
 
 /// The transaction reads a child, and first accesses the parent's replica set after both rows were deleted.
 #[test]
-fn a_reference_is_not_called_broken_for_rows_of_two_moments() {
+fn mixed_snapshots_cause_no_false_foreign_key_violation() {
     let tiers = Tiers::start_with(&["hot", "cold"], &["instance.durability=os"]);
-    let (mut late, mut other) = (tiers.home.connect(), tiers.home.connect());
+    let (mut late, mut other) = (tiers.coordinator.connect(), tiers.coordinator.connect());
     other.ok("create role app");
     for place in ["in tier cold", ""] {
         for when in ["", "initially deferred"] {

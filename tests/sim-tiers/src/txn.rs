@@ -1,11 +1,11 @@
 //! A client's view of one transaction, with the handling of errors and lost connections.
 
-use crate::client::{Client, Rows, Trouble};
+use crate::client::{Client, ClientError, Rows};
 use crate::world::World;
 
 /// The outcome of a commit that did not certainly fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum CommitStatus {
     /// The commit was acknowledged.
     Committed,
     /// The transaction may or may not have committed.
@@ -13,7 +13,7 @@ pub enum Fate {
 }
 
 /// A client's connection and the errors that it expects.
-pub struct Talk<'a> {
+pub struct TxnContext<'a> {
     /// The shared simulation state.
     pub world: &'a World,
     /// The client's number.
@@ -21,17 +21,17 @@ pub struct Talk<'a> {
     /// `None`: the connection is lost.
     pub client: &'a mut Option<Client>,
     /// SQLSTATEs that the workload expects, separated by spaces.
-    pub but: &'static str,
+    pub allowed: &'static str,
 }
 
-impl Talk<'_> {
+impl TxnContext<'_> {
     /// Runs a statement inside a transaction. Returns `None` if it failed and the transaction was rolled back.
     pub async fn ask(&mut self, statement: &str) -> Option<Rows> {
         let client = self.client.as_mut()?;
-        match self.world.ask(self.who, client, statement, self.but).await {
+        match self.world.ask(self.who, client, statement, self.allowed).await {
             Ok(rows) => return Some(rows),
-            Err(Trouble::Lost) => *self.client = None,
-            Err(Trouble::Refused { .. }) => {
+            Err(ClientError::Lost) => *self.client = None,
+            Err(ClientError::Refused { .. }) => {
                 if self.world.ask(self.who, client, "rollback", "").await.is_err() {
                     *self.client = None;
                 }
@@ -41,18 +41,18 @@ impl Talk<'_> {
     }
 
     /// Runs a statement that commits a transaction. Returns `None` if the transaction certainly aborted.
-    pub async fn commit(&mut self, statement: &str) -> Option<(Fate, Rows)> {
+    pub async fn commit(&mut self, statement: &str) -> Option<(CommitStatus, Rows)> {
         let client = self.client.as_mut()?;
-        match self.world.ask(self.who, client, statement, self.but).await {
+        match self.world.ask(self.who, client, statement, self.allowed).await {
             Ok(rows) => {
                 self.world.commits.set(self.world.commits.get() + 1);
-                Some((Fate::Committed, rows))
+                Some((CommitStatus::Committed, rows))
             }
-            Err(Trouble::Lost) => {
+            Err(ClientError::Lost) => {
                 *self.client = None;
-                Some((Fate::Unknown, Rows::new()))
+                Some((CommitStatus::Unknown, Rows::new()))
             }
-            Err(trouble) if ["40003", "57P01"].contains(&trouble.state()) => Some((Fate::Unknown, Rows::new())),
+            Err(error) if ["40003", "57P01"].contains(&error.state()) => Some((CommitStatus::Unknown, Rows::new())),
             Err(_) => None,
         }
     }

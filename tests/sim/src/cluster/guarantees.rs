@@ -4,14 +4,14 @@ use cairn_raft::{Group, GroupStatus, HistoryEnd, Message, MessageType};
 
 /// The latest vote and acknowledgement that one instance has sent.
 #[derive(Debug, Default)]
-pub(super) struct Promises {
+pub(super) struct RaftGuarantees {
     /// The term, and the candidate that received the vote.
     vote: (u64, u64),
     /// The term and index of the last acknowledged entry. A log only advances in this order.
     end: HistoryEnd,
 }
 
-impl Promises {
+impl RaftGuarantees {
     /// Drops the acknowledgement if a later leader has overwritten the entries. They were never committed, so the
     /// instance may lose them before it has persisted their replacements.
     pub(super) fn look(&mut self, group: &Group) {

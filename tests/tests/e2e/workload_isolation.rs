@@ -11,7 +11,7 @@ use cairn_tests::{Client, Server};
 fn prepared() -> (Server, Client) {
     let server = Server::start(&[]);
     let mut client = server.connect();
-    client.set_patience(Duration::from_secs(120));
+    client.set_timeout(Duration::from_secs(120));
     client.ok("create table small (id int primary key, v int not null)");
     client.ok("insert into small select i, 0 from generate_series(1, 1000) i");
     client.ok("create table big (id int primary key, s text not null)");
@@ -38,12 +38,12 @@ fn served_beside(server: &Server, busy: &JoinHandle<()>) -> (usize, usize) {
 /// Runs `work` on its own connection and thread.
 fn beside(server: &Server, work: impl FnOnce(&mut Client) + Send + 'static) -> JoinHandle<()> {
     let mut client = server.connect();
-    client.set_patience(Duration::from_secs(300));
+    client.set_timeout(Duration::from_secs(300));
     thread::spawn(move || work(&mut client))
 }
 
 #[test]
-fn clients_that_do_not_read_hold_nobody_up() {
+fn clients_that_do_not_read_block_no_others() {
     let (server, mut client) = prepared();
     let mut lazy: Vec<Client> = (0..8).map(|_| server.connect()).collect();
     for reader in &mut lazy {
@@ -58,7 +58,7 @@ fn clients_that_do_not_read_hold_nobody_up() {
 
 /// Locks and sequences need the primary core, but the worker pool finds the rows if that would take long.
 #[test]
-fn what_only_the_core_can_do_holds_nobody_up() {
+fn long_queries_with_locks_or_sequences_do_not_block_the_core() {
     let (server, mut client) = prepared();
     client.ok("create sequence s");
     client.ok("create table copy (n bigint, s text)");
@@ -91,7 +91,7 @@ fn what_only_the_core_can_do_holds_nobody_up() {
 const JOIN: &str = "select count(*) from big a, big b where a.s || b.s like '%k77%z%'";
 
 #[test]
-fn queries_without_end_share_the_processors_with_others() {
+fn endless_queries_share_the_processors() {
     let (server, mut client) = prepared();
     let mut joins: Vec<Client> = (0..8).map(|_| server.connect()).collect();
     for join in &mut joins {
@@ -143,7 +143,7 @@ fn long_statements() -> Vec<(&'static str, String)> {
 }
 
 #[test]
-fn a_long_statement_leaves_the_core_to_others() {
+fn long_statement_yields_the_core() {
     let (server, mut client) = prepared();
     client.ok("create table wide (id int primary key, s text)");
     client.ok("insert into wide values (1, 'x')");
@@ -172,7 +172,7 @@ fn a_long_statement_leaves_the_core_to_others() {
 }
 
 #[test]
-fn a_long_statement_hears_its_cancel_request() {
+fn long_statement_can_be_cancelled() {
     let (server, mut client) = prepared();
     for statement in ["select length(regexp_replace(repeat('ab ', 30000000), 'b', 'c', 'g'))", JOIN] {
         client.ask(statement);
@@ -229,7 +229,7 @@ fn cursors_see_one_snapshot() {
 
 /// A cursor's reads belong to the read set of a serializable transaction, even if it is still open.
 #[test]
-fn a_cursor_s_reads_are_validated() {
+fn cursor_reads_are_validated() {
     let (server, mut client) = prepared();
     let mut other = server.connect();
     client.ok("begin isolation level serializable");

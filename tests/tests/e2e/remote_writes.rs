@@ -14,9 +14,9 @@ fn tables(client: &mut Client) {
 
 /// A row on one replica set violates the change, and the rows on the other do not.
 #[test]
-fn definitions_change_on_all_clusters_or_none() {
-    let mut tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn ddl_applies_to_all_replica_sets_or_none() {
+    let mut tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("create table far (id int primary key, v int, u int) distributed by (id) in tier hot");
     client.ok("insert into far select i, 1, i from generate_series(1, 20) i");
     for change in [
@@ -37,11 +37,11 @@ fn definitions_change_on_all_clusters_or_none() {
     }
     let all = "select count(*) from far";
     let count = client.ok(all).value().to_owned();
-    tiers.far[1].instances[0].kill();
+    tiers.remote[1].instances[0].kill();
     for change in ["truncate far", "delete from far", "alter table far add column gone int"] {
         client.err(change);
     }
-    tiers.far[1].instances[0].restart().expect("the server restarts");
+    tiers.remote[1].instances[0].restart().expect("the server restarts");
     eventually(30, "all rows are there", || client.query(all).is_ok_and(|answer| answer.value() == count));
     assert_eq!(client.ok("truncate far").tag, "TRUNCATE TABLE");
     assert_eq!(client.ok(all).value(), "0");
@@ -49,9 +49,9 @@ fn definitions_change_on_all_clusters_or_none() {
 
 /// UPDATE and DELETE of remote rows can join tables on other replica sets.
 #[test]
-fn changes_elsewhere_depend_on_any_rows() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn remote_updates_and_deletes_can_join_other_tables() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     client.ok("create table far (id int primary key, v int, u text unique) distributed by (id) in tier hot");
     client.ok("create table near (id int primary key, v int)");
     let changes = [
@@ -90,7 +90,7 @@ fn changes_elsewhere_depend_on_any_rows() {
 
     // Concurrent updates are not lost.
     client.ok("truncate far, near; insert into near values (1, 1); insert into far values (1, 0)");
-    let port = tiers.home.port();
+    let port = tiers.coordinator.port();
     let add = move || {
         let mut client = Client::connect(port).expect("a connection");
         client.ok("set default_transaction_isolation = 'read committed'");
@@ -103,30 +103,32 @@ fn changes_elsewhere_depend_on_any_rows() {
 
 /// Statements sent between an error and ROLLBACK TO do not affect the work before the savepoint.
 #[test]
-fn what_was_done_before_a_savepoint_stays() {
+fn work_before_a_savepoint_survives_errors() {
     let tiers = Tiers::start(&[]);
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     tables(&mut client);
-    for said in ["", "select 1", "select 1/0", "delete from there", "nonsense", "savepoint s", "rollback to nowhere"] {
+    for statement in
+        ["", "select 1", "select 1/0", "delete from there", "nonsense", "savepoint s", "rollback to nowhere"]
+    {
         let half = "set balance = balance - 1";
         client.ok(&format!("begin; update here {half}; update there {half}; savepoint s"));
         assert_eq!(client.err("select 1/0"), "22012");
-        if !said.is_empty() {
-            client.query(said).expect_err(said);
+        if !statement.is_empty() {
+            client.query(statement).expect_err(statement);
         }
         client.ok("rollback to s; commit");
         assert_eq!(
             client.ok("select sum(here.balance - there.balance) from here join there using (id)").value(),
             "0",
-            "{said}"
+            "{statement}"
         );
     }
 }
 
 #[test]
-fn who_only_reads_changes_nothing_elsewhere() {
+fn read_only_transactions_cannot_write_remote_tables() {
     let tiers = Tiers::start(&[]);
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     client.ok("create table far (id int primary key, v int) in tier cold");
     client.ok("insert into far values (1, 1), (2, 2)");
     let writes = [

@@ -14,33 +14,33 @@ use std::thread::JoinHandle;
 
 thread_local! {
     /// This thread's channels to the scheduler, or `None` on an ordinary thread.
-    static MINE: RefCell<Option<Mine>> = const { RefCell::new(None) };
+    static CHANNELS: RefCell<Option<ThreadChannels>> = const { RefCell::new(None) };
 }
 
-struct Mine {
+struct ThreadChannels {
     go: Receiver<()>,
     parked: SyncSender<()>,
 }
 
 /// A scheduled thread that computes a `T`.
 #[derive(Debug)]
-pub struct Baton<T> {
+pub struct SteppedThread<T> {
     go: SyncSender<()>,
     parked: Receiver<()>,
     thread: Option<JoinHandle<T>>,
 }
 
-impl<T: Send + 'static> Baton<T> {
+impl<T: Send + 'static> SteppedThread<T> {
     /// Spawns a thread that waits for the first `resume` before it starts `work`.
     pub fn new(work: impl FnOnce() -> T + Send + 'static) -> Self {
         let (go, inbox) = sync_channel(1);
         let (outbox, parked) = sync_channel(1);
         let thread = std::thread::spawn(move || {
             inbox.recv().expect("the scheduler resumes every thread that it starts");
-            MINE.with(|mine| *mine.borrow_mut() = Some(Mine { go: inbox, parked: outbox }));
+            CHANNELS.with(|mine| *mine.borrow_mut() = Some(ThreadChannels { go: inbox, parked: outbox }));
             let result = work();
             // Dropping the channels signals completion to the scheduler.
-            MINE.with(|mine| mine.borrow_mut().take());
+            CHANNELS.with(|mine| mine.borrow_mut().take());
             result
         });
         Self { go, parked, thread: Some(thread) }
@@ -69,8 +69,8 @@ impl<T: Send + 'static> Baton<T> {
 
 /// Parks this thread until it is resumed. Does nothing on an ordinary thread.
 pub fn pause() {
-    MINE.with(|mine| {
-        if let Some(Mine { go, parked }) = &*mine.borrow() {
+    CHANNELS.with(|mine| {
+        if let Some(ThreadChannels { go, parked }) = &*mine.borrow() {
             parked.send(()).expect("the scheduler waits");
             go.recv().expect("the scheduler resumes what it parked");
         }
@@ -88,7 +88,7 @@ mod tests {
     fn steps_end_at_pauses() {
         let count = Arc::new(AtomicU32::new(0));
         let theirs = count.clone();
-        let mut baton = Baton::new(move || {
+        let mut stepped_thread = SteppedThread::new(move || {
             for _ in 0..3 {
                 theirs.fetch_add(1, Relaxed);
                 pause();
@@ -96,19 +96,19 @@ mod tests {
             "done"
         });
         for step in 1..=3 {
-            assert_eq!(baton.resume(), None);
+            assert_eq!(stepped_thread.resume(), None);
             assert_eq!(count.load(Relaxed), step);
         }
-        assert_eq!(baton.resume(), Some("done"));
+        assert_eq!(stepped_thread.resume(), Some("done"));
         pause();
     }
 
     #[test]
     fn a_thread_can_be_run_to_its_end() {
-        let baton = Baton::new(|| {
+        let stepped_thread = SteppedThread::new(|| {
             (0..100).for_each(|_| pause());
             7
         });
-        assert_eq!(baton.finish(), 7);
+        assert_eq!(stepped_thread.finish(), 7);
     }
 }

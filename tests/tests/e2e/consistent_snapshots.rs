@@ -76,10 +76,10 @@ fn dumped(server: &Server, options: &[&str]) -> u32 {
 }
 
 #[test]
-fn every_answer_is_one_moment_of_all_clusters() {
-    let tiers = Tiers::spread(&[]);
-    tables(&mut tiers.home.connect());
-    let (port, seed, stop) = (tiers.home.port(), seed(), AtomicBool::new(false));
+fn reads_are_consistent_across_replica_sets() {
+    let tiers = Tiers::sharded(&[]);
+    tables(&mut tiers.coordinator.connect());
+    let (port, seed, stop) = (tiers.coordinator.port(), seed(), AtomicBool::new(false));
     let all = format!("{}", (PURSES + 4) * 100);
     let sum = "select (select sum(amount) from purse) + (select sum(amount) from box)";
     let joined = "select sum(amount) from (select amount from purse union all select amount from box) as everything";
@@ -140,7 +140,7 @@ fn every_answer_is_one_moment_of_all_clusters() {
             println!("{mode}: {answers} consistent rounds");
         }
         for options in [&["-Fp"][..], &["-Fd", "-j2"]] {
-            let sum = dumped(&tiers.home, options);
+            let sum = dumped(&tiers.coordinator, options);
             assert_eq!(sum.to_string(), all, "pg_dump {options:?}");
         }
         drop(stopped);
@@ -151,9 +151,9 @@ fn every_answer_is_one_moment_of_all_clusters() {
 
 /// A table migrates during a transaction that has not yet accessed it or its new placement.
 #[test]
-fn a_moment_stays_when_tables_move() {
-    let tiers = Tiers::spread(&[]);
-    let [mut client, mut admin, mut user, mut observer] = [(); 4].map(|()| tiers.home.connect());
+fn snapshot_stays_consistent_when_tables_move() {
+    let tiers = Tiers::sharded(&[]);
+    let [mut client, mut admin, mut user, mut observer] = [(); 4].map(|()| tiers.coordinator.connect());
     tables(&mut client);
     // REPEATABLE READ validates its reads if a constraint spans two replica sets.
     client.ok("create table label (purse int references purse)");
@@ -203,11 +203,11 @@ fn a_moment_stays_when_tables_move() {
 
 /// Rolling back to a savepoint affects neither the snapshot nor the read set.
 #[test]
-fn savepoints_take_no_moment_away() {
-    let tiers = Tiers::spread(&[]);
-    let mut client = tiers.home.connect();
+fn rollback_to_savepoint_keeps_the_snapshot() {
+    let tiers = Tiers::sharded(&[]);
+    let mut client = tiers.coordinator.connect();
     tables(&mut client);
-    let mut other = tiers.home.connect();
+    let mut other = tiers.coordinator.connect();
     let sum = "select sum(amount) from purse";
     let levels = ["read committed", "repeatable read", "serializable read only", "serializable"];
     for (level, before) in levels.into_iter().zip(4000..) {
@@ -234,9 +234,9 @@ fn savepoints_take_no_moment_away() {
 
 /// The first statement reads local rows or none. Money then moves from a local table to a remote one.
 #[test]
-fn the_first_statement_decides_the_moment_whatever_it_is() {
-    let tiers = Tiers::spread(&[]);
-    let [mut client, mut other] = [(); 2].map(|()| tiers.home.connect());
+fn any_first_statement_takes_the_snapshot() {
+    let tiers = Tiers::sharded(&[]);
+    let [mut client, mut other] = [(); 2].map(|()| tiers.coordinator.connect());
     tables(&mut client);
     client.ok("create function total() returns bigint stable language plpgsql as $$ \
         declare here bigint := (select sum(amount) from box); \
@@ -274,8 +274,8 @@ fn the_first_statement_decides_the_moment_whatever_it_is() {
 /// Cursors and COPY fail instead of reading a placement that is newer than their snapshot.
 #[test]
 fn rows_that_have_moved_are_not_missed() {
-    let tiers = Tiers::spread(&[]);
-    let [mut client, mut other] = [(); 2].map(|()| tiers.home.connect());
+    let tiers = Tiers::sharded(&[]);
+    let [mut client, mut other] = [(); 2].map(|()| tiers.coordinator.connect());
     tables(&mut client);
     for (number, look) in
         ["copy t0 to stdout", "declare c cursor for table t1; fetch all from c"].into_iter().enumerate()
@@ -290,9 +290,9 @@ fn rows_that_have_moved_are_not_missed() {
 
 /// Write skew: each transaction empties one account after reading the other.
 #[test]
-fn what_a_cursor_has_read_here_counts_for_a_commit_elsewhere() {
-    let tiers = Tiers::spread(&[]);
-    let [mut client, mut other] = [(); 2].map(|()| tiers.home.connect());
+fn local_cursor_reads_are_validated_for_a_remote_commit() {
+    let tiers = Tiers::sharded(&[]);
+    let [mut client, mut other] = [(); 2].map(|()| tiers.coordinator.connect());
     tables(&mut client);
     client.ok("begin; declare c cursor for select amount from box where id = 1");
     assert_eq!(client.ok("fetch all from c").value(), "100");

@@ -26,7 +26,7 @@ fn assert_counts(client: &mut Client, cases: &[(&str, u64)]) {
 }
 
 #[test]
-fn members_are_looked_up() {
+fn membership_tests_use_lookups() {
     let server = Server::start(&[]);
     let even: Vec<String> = (1..=ROWS / 2).map(|half| (2 * half).to_string()).collect();
     let (list, half) = (even.join(","), ROWS / 2);
@@ -50,7 +50,7 @@ fn members_are_looked_up() {
 }
 
 #[test]
-fn joins_go_by_hash() {
+fn joins_use_hashing() {
     let server = Server::start(&[]);
     assert_counts(
         &mut table(&server, ", primary key (id))"),
@@ -67,7 +67,7 @@ fn joins_go_by_hash() {
 }
 
 #[test]
-fn frames_and_sets_cost_each_row_once() {
+fn window_frames_and_set_functions_take_linear_time() {
     let server = Server::start(&[]);
     assert_counts(
         &mut table(&server, ", primary key (id))"),

@@ -38,7 +38,7 @@ fn behind<T: Send>(migrator: &mut Client, migration: &str, work: impl FnOnce() -
 }
 
 #[test]
-fn lock_table_takes_the_table_that_has_the_name_in_the_end() {
+fn lock_table_resolves_the_name_again_after_waiting() {
     with_sessions("locks", |[one, two]| {
         let replace = "drop table t; create table t (n int)";
         one.ok("create table t (n int)");
@@ -52,7 +52,7 @@ fn lock_table_takes_the_table_that_has_the_name_in_the_end() {
 }
 
 #[test]
-fn a_cursor_for_changes_follows_the_table_that_has_the_name_in_the_end() {
+fn change_cursor_resolves_the_name_again_after_waiting() {
     let server = Server::start(&[]);
     let (mut one, mut two) = (server.connect(), server.connect());
     one.ok("create table t (id int primary key)");
@@ -77,7 +77,7 @@ fn locks_come_before_the_snapshot() {
 }
 
 #[test]
-fn a_statement_gives_the_columns_that_its_table_has_in_the_end() {
+fn blocked_statement_returns_the_new_columns() {
     with_sessions("columns", |[one, two]| {
         let into = "do $$ declare r record; begin select * into r from t; assert r.more = 7; end $$";
         for text in ["select * from t", "select 1; table t", "update t set id = 1 returning *", into] {
@@ -91,7 +91,7 @@ fn a_statement_gives_the_columns_that_its_table_has_in_the_end() {
 }
 
 #[test]
-fn so_does_one_that_is_parsed_meanwhile() {
+fn blocked_parse_returns_the_new_columns() {
     with_sessions("parsed", |[one, two]| {
         for (begin, text) in [
             ("begin", "select * from t"),
@@ -110,7 +110,7 @@ fn so_does_one_that_is_parsed_meanwhile() {
 }
 
 #[test]
-fn also_behind_a_migration_that_still_waits_itself() {
+fn statement_queued_behind_waiting_ddl_returns_the_new_columns() {
     with_sessions("queued", |[user, migrator, late]| {
         user.ok("create table t (id int); insert into t values (1)");
         user.ok("begin; table t");
@@ -128,7 +128,7 @@ fn also_behind_a_migration_that_still_waits_itself() {
 }
 
 #[test]
-fn one_that_was_prepared_before_fails() {
+fn earlier_prepared_statement_fails_if_its_result_type_changes() {
     with_sessions("prepared", |[one, two]| {
         one.ok("create table t (id int)");
         two.ok("prepare p as select * from t");
@@ -138,7 +138,7 @@ fn one_that_was_prepared_before_fails() {
 }
 
 #[test]
-fn literals_get_the_types_that_their_columns_have_in_the_end() {
+fn literals_get_the_new_column_types() {
     with_sessions("literals", |[one, two]| {
         for (was, is, literal, stored) in [
             ("text", "int", "020", Ok("20")),
@@ -156,9 +156,9 @@ fn literals_get_the_types_that_their_columns_have_in_the_end() {
 }
 
 #[test]
-fn other_clusters_hear_what_a_change_means_in_the_end() {
+fn blocked_remote_ddl_uses_the_new_definition() {
     let tiers = Tiers::start(&[]);
-    let [one, two] = &mut [(); 2].map(|()| tiers.home.connect());
+    let [one, two] = &mut [(); 2].map(|()| tiers.coordinator.connect());
     let create = "create table if not exists t (id int primary key) in tier cold";
     behind(one, &format!("{create}; insert into t values (1)"), || two.ok(create));
     assert_eq!(two.ok("table t").text(), "1");

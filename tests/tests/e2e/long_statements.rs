@@ -11,7 +11,7 @@ const ROWS: u32 = 300_000;
 
 /// Creates a table without indexes, so that DDL must scan all of it.
 fn heap(client: &mut Client, engine: &str, rows: u32) {
-    client.set_patience(Duration::from_secs(120));
+    client.set_timeout(Duration::from_secs(120));
     client.ok(&format!("create table heap (id int not null, text text not null) using {engine}"));
     let step = 100_000;
     for first in (0..rows).step_by(step as usize) {
@@ -85,10 +85,10 @@ fn writes_of_many_rows_are_cancelled_and_time_out() {
 
 /// A long UPDATE yields to concurrent writers. It may restart or fail, but must never lose or repeat an update.
 #[test]
-fn turns_see_one_snapshot() {
+fn yielding_update_uses_one_snapshot() {
     let server = Server::start(&[]);
     let mut client = server.connect();
-    client.set_patience(Duration::from_secs(120));
+    client.set_timeout(Duration::from_secs(120));
     for level in ["read committed", "repeatable read", "serializable"] {
         client.ok("drop table if exists counter");
         client.ok("create table counter (id int primary key, v int not null)");
@@ -98,7 +98,7 @@ fn turns_see_one_snapshot() {
             let mut client = server.connect();
             let level = level.to_owned();
             move || {
-                client.set_patience(Duration::from_secs(120));
+                client.set_timeout(Duration::from_secs(120));
                 client.ok(&format!("set default_transaction_isolation = '{level}'"));
                 let mut done = 0;
                 for _ in 0..5 {
@@ -128,7 +128,7 @@ fn turns_see_one_snapshot() {
 }
 
 #[test]
-fn others_go_on_while_ddl_walks_over_many_rows() {
+fn other_sessions_run_during_long_ddl() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     heap(&mut client, "memtx", ROWS);
@@ -155,14 +155,14 @@ fn others_go_on_while_ddl_walks_over_many_rows() {
 }
 
 #[test]
-fn a_table_larger_than_its_cache_is_no_obstacle() {
+fn ddl_and_dml_work_on_a_table_larger_than_the_cache() {
     let mut server = Server::start(&["instance.vinyl.cache=1M", "instance.vinyl.write_buffer=1M"]);
     heap(&mut server.connect(), "vinyl", 100_000);
     server.connect().ok("checkpoint");
     server.kill();
     server.restart().expect("started");
     let mut client = server.connect();
-    client.set_patience(Duration::from_secs(120));
+    client.set_timeout(Duration::from_secs(120));
     SCANS.iter().for_each(|statement| drop(client.ok(statement)));
     assert_eq!(client.ok("update heap set stamp = stamp / 2").tag, "UPDATE 100000");
     assert_eq!(client.ok("select id from heap where text = md5('77')").value(), "77");
@@ -171,7 +171,7 @@ fn a_table_larger_than_its_cache_is_no_obstacle() {
 
 /// The statement restarts after each function call, and none of the calls blocks.
 #[test]
-fn a_statement_with_very_many_calls_hears_a_cancel_request_and_its_timeout() {
+fn statement_with_many_function_calls_is_cancelled_and_times_out() {
     let server = Server::start(&[]);
     let mut client = server.connect();
     heap(&mut client, "memtx", 100_000);
@@ -182,10 +182,10 @@ fn a_statement_with_very_many_calls_hears_a_cancel_request_and_its_timeout() {
 
 /// A function's writes cannot be rolled back separately, so the statement fails instead of restarting.
 #[test]
-fn a_write_with_calls_that_waits_for_a_row_does_nothing_twice() {
+fn blocked_write_does_not_repeat_function_side_effects() {
     let server = Server::start(&[]);
     let (mut writer, mut holder) = (server.connect(), server.connect());
-    writer.set_patience(Duration::from_secs(120));
+    writer.set_timeout(Duration::from_secs(120));
     writer.ok("create table counter (id int primary key, v int not null); create table log (id int)");
     writer.ok("insert into counter select i, 0 from generate_series(1, 1100) i");
     writer.ok(

@@ -55,12 +55,12 @@ fn no_newer_row_is_missed() {
 }
 
 #[test]
-fn no_newer_row_is_missed_on_other_clusters() {
-    check_all(&Tiers::spread(&["instance.durability=os"]).home, "distributed by (id) in tier hot");
+fn no_newer_row_is_missed_in_sharded_tables() {
+    check_all(&Tiers::sharded(&["instance.durability=os"]).coordinator, "distributed by (id) in tier hot");
 }
 
 #[test]
-fn what_needs_no_rows_or_has_read_none_goes_on() {
+fn ddl_succeeds_if_it_needs_no_rows_or_the_table_was_not_read() {
     let server = Server::start(&["instance.memory=true"]);
     let (mut migrator, mut writer) = (server.connect(), server.connect());
     for (level, change) in [("repeatable read", "add column more int"), ("serializable", "alter id type bigint")] {
@@ -73,9 +73,9 @@ fn what_needs_no_rows_or_has_read_none_goes_on() {
 }
 
 #[test]
-fn a_new_foreign_key_misses_no_parent_that_has_gone() {
-    let tiers = Tiers::spread(&["instance.durability=os"]);
-    let (mut migrator, mut writer) = (tiers.home.connect(), tiers.home.connect());
+fn new_foreign_key_detects_concurrently_deleted_parents() {
+    let tiers = Tiers::sharded(&["instance.durability=os"]);
+    let (mut migrator, mut writer) = (tiers.coordinator.connect(), tiers.coordinator.connect());
     for (level, place) in LEVELS.into_iter().flat_map(|level| [(level, ""), (level, "distributed by (id) in tier hot")])
     {
         make_tables(&mut writer, place);

@@ -5,7 +5,7 @@ use cairn_sim_tiers::client::Client;
 use cairn_sim_tiers::pipe::HoldUp;
 use cairn_sim_tiers::swarm::Swarm;
 use cairn_sim_tiers::time::{MILLI, SECOND};
-use cairn_sim_tiers::world::HOME;
+use cairn_sim_tiers::world::COORDINATOR;
 
 const HELD: u64 = SECOND;
 
@@ -13,7 +13,7 @@ const HELD: u64 = SECOND;
 #[derive(Clone, Copy)]
 enum Step {
     /// A statement that succeeds.
-    Say(&'static str),
+    Succeed(&'static str),
     /// Delays the next request that contains this text.
     Hold(&'static str),
     /// Waits until the delayed request has arrived.
@@ -22,18 +22,18 @@ enum Step {
     Fail(&'static str, &'static str),
 }
 
-use Step::{Fail, Hold, Say, Wait};
+use Step::{Fail, Hold, Succeed, Wait};
 
-fn tell(story: &[Step]) {
-    let story = story.to_vec();
+fn run_scenario(steps: &[Step]) {
+    let steps = steps.to_vec();
     let swarm = Swarm::fixed(2, 0, MILLI);
     let wrong = scripted(swarm, move |run| {
         let world = run.world.clone();
-        let told = async move {
-            let mut client = Client::connect(&world.net, HOME).await.expect("the replica set is running");
-            for step in story {
+        let scenario = async move {
+            let mut client = Client::connect(&world.net, COORDINATOR).await.expect("the replica set is running");
+            for step in steps {
                 let (statement, expected) = match step {
-                    Say(statement) => (statement, None),
+                    Succeed(statement) => (statement, None),
                     Fail(statement, state) => (statement, Some(state)),
                     Hold(words) => {
                         world.net.hold_up(Some(HoldUp { words, time: HELD }));
@@ -44,14 +44,14 @@ fn tell(story: &[Step]) {
                         continue;
                     }
                 };
-                let trouble = client.ask(statement).await.err();
-                if trouble.as_ref().map(|trouble| trouble.state()) != expected {
-                    return Some(format!("{statement}: {trouble:?}"));
+                let error = client.ask(statement).await.err();
+                if error.as_ref().map(|error| error.state()) != expected {
+                    return Some(format!("{statement}: {error:?}"));
                 }
             }
             None
         };
-        run.wait_for(told).expect("the script finishes")
+        run.wait_for(scenario).expect("the script finishes")
     });
     assert_eq!(wrong, None);
 }
@@ -60,16 +60,23 @@ fn tell(story: &[Step]) {
 fn a_new_table_keeps_its_rows() {
     const CREATE: &str = "create table t (id int primary key) in tier hot";
     const INSERT: &str = "insert into t values (1)";
-    tell(&[Hold("CREATE TABLE"), Fail(CREATE, "40001"), Say(CREATE), Say(INSERT), Wait, Fail(INSERT, "23505")]);
+    run_scenario(&[
+        Hold("CREATE TABLE"),
+        Fail(CREATE, "40001"),
+        Succeed(CREATE),
+        Succeed(INSERT),
+        Wait,
+        Fail(INSERT, "23505"),
+    ]);
 }
 
 #[test]
 fn a_unique_index_stays_unique() {
-    tell(&[
-        Say("create table t (id int primary key, n int) in tier hot"),
+    run_scenario(&[
+        Succeed("create table t (id int primary key, n int) in tier hot"),
         Hold("CREATE INDEX"),
         Fail("create index i on t (n)", "40001"),
-        Say("create unique index i on t (n)"),
+        Succeed("create unique index i on t (n)"),
         Wait,
         Fail("insert into t values (1, 0), (2, 0)", "23505"),
     ]);
@@ -78,12 +85,12 @@ fn a_unique_index_stays_unique() {
 #[test]
 fn rows_of_a_late_commit_move_with_their_table() {
     for to in ["alter table t set tier default", "alter table t set tier hot distributed by (id)"] {
-        tell(&[
-            Say("create table t (id int primary key) distributed by (id) in tier cold"),
-            Say("create table stays (id int primary key) in tier cold"),
+        run_scenario(&[
+            Succeed("create table t (id int primary key) distributed by (id) in tier cold"),
+            Succeed("create table stays (id int primary key) in tier cold"),
             Hold("COMMIT\0"),
             Fail("begin; insert into t values (1); insert into stays values (1); commit", "40003"),
-            Say(to),
+            Succeed(to),
             Wait,
             Fail("insert into stays values (1)", "23505"),
             Fail("insert into t values (1)", "23505"),
@@ -92,41 +99,41 @@ fn rows_of_a_late_commit_move_with_their_table() {
 }
 
 #[test]
-fn who_has_locked_a_table_sees_the_rows_of_a_late_commit() {
+fn table_lock_holder_sees_rows_of_a_late_commit() {
     for level in ["begin isolation level read committed", "begin isolation level repeatable read", "begin"] {
-        tell(&[
-            Say("create table t (id int primary key) in tier cold"),
+        run_scenario(&[
+            Succeed("create table t (id int primary key) in tier cold"),
             Hold("COMMIT\0"),
             Fail("begin; insert into t values (1); commit", "40003"),
-            Say("set lock_timeout = 10"),
+            Succeed("set lock_timeout = 10"),
             Fail("begin; lock table t", "55P03"),
-            Say("rollback; reset lock_timeout"),
-            Say(level),
-            Say("lock table t"),
+            Succeed("rollback; reset lock_timeout"),
+            Succeed(level),
+            Succeed("lock table t"),
             Fail("select 1 / (id - 1) from t", "22012"),
         ]);
     }
 }
 
 #[test]
-fn rows_of_a_late_commit_are_spread_anew() {
-    tell(&[
-        Say("create table t (id int, n int) distributed by (id) in tier hot"),
+fn rows_of_a_late_commit_are_resharded() {
+    run_scenario(&[
+        Succeed("create table t (id int, n int) distributed by (id) in tier hot"),
         Hold("COMMIT\0"),
         Fail("begin; insert into t values (1, 1), (1, 2), (1, 3), (1, 4), (1, 5), (1, 6); commit", "40003"),
-        Say("alter table t set tier hot distributed by (n)"),
+        Succeed("alter table t set tier hot distributed by (n)"),
         Wait,
-        Say("do $$ begin for i in 1..6 loop assert exists (select from t where n = i); end loop; end $$"),
+        Succeed("do $$ begin for i in 1..6 loop assert exists (select from t where n = i); end loop; end $$"),
     ]);
 }
 
 #[test]
-fn rows_of_a_late_commit_stay_unique_when_their_table_is_spread() {
-    tell(&[
-        Say("create table t (id int, n int unique) in tier cold"),
+fn rows_of_a_late_commit_stay_unique_when_their_table_is_sharded() {
+    run_scenario(&[
+        Succeed("create table t (id int, n int unique) in tier cold"),
         Hold("COMMIT\0"),
         Fail("begin; insert into t values (1, 7); commit", "40003"),
-        Say("alter table t set tier hot distributed by (id)"),
+        Succeed("alter table t set tier hot distributed by (id)"),
         Wait,
         Fail("insert into t values (2, 7)", "23505"),
         Fail("insert into t values (3, 7)", "23505"),
@@ -135,18 +142,18 @@ fn rows_of_a_late_commit_stay_unique_when_their_table_is_spread() {
 }
 
 #[test]
-fn a_new_foreign_key_looks_at_rows_of_a_late_commit() {
+fn new_foreign_key_validates_rows_of_a_late_commit() {
     const ADD: &str = "alter table child add foreign key (parent) references parent";
-    tell(&[
-        Say("create table parent (id int primary key)"),
-        Say("create table child (parent int) in tier cold"),
+    run_scenario(&[
+        Succeed("create table parent (id int primary key)"),
+        Succeed("create table child (parent int) in tier cold"),
         Hold("COMMIT\0"),
         Fail("begin; insert into child values (1); commit", "40003"),
         Fail(ADD, "23503"),
     ]);
-    tell(&[
-        Say("create table parent (id int primary key) in tier cold; insert into parent values (1)"),
-        Say("create table child as select 1 as parent"),
+    run_scenario(&[
+        Succeed("create table parent (id int primary key) in tier cold; insert into parent values (1)"),
+        Succeed("create table child as select 1 as parent"),
         Hold("COMMIT\0"),
         Fail("begin; delete from parent; commit", "40003"),
         Fail(ADD, "23503"),
@@ -154,36 +161,42 @@ fn a_new_foreign_key_looks_at_rows_of_a_late_commit() {
 }
 
 #[test]
-fn a_late_commit_does_not_outlive_its_locks_at_home() {
+fn late_commit_does_not_outlive_its_coordinator_locks() {
     for lock in ["", "select from parent for update;", "lock table parent;", "select pg_advisory_xact_lock(1);"] {
         let reference = if lock.is_empty() { "references parent" } else { "" };
         let create = format!("create table child (parent int {reference}) in tier cold");
         let insert = format!("begin isolation level read committed; {lock} insert into child values (1); commit");
-        tell(&[
-            Say("create table parent (id int primary key); insert into parent values (1)"),
-            Say(create.leak()),
+        run_scenario(&[
+            Succeed("create table parent (id int primary key); insert into parent values (1)"),
+            Succeed(create.leak()),
             Hold("COMMIT\0"),
             // The participant prepares first, so the outcome does not depend on a request that may be delayed.
-            Say(insert.leak()),
+            Succeed(insert.leak()),
             Fail("select 1 / (parent - 1) from child", "22012"),
         ]);
     }
 }
 
 #[test]
-fn the_first_table_of_a_cluster_is_made_at_every_level() {
-    tell(&[Say("set default_transaction_isolation = 'repeatable read'"), Say("create table t (id int) in tier hot")]);
-    tell(&[Say("set default_transaction_isolation = 'serializable'"), Say("create table t (id int) in tier hot")]);
+fn first_remote_table_can_be_created_at_every_isolation_level() {
+    run_scenario(&[
+        Succeed("set default_transaction_isolation = 'repeatable read'"),
+        Succeed("create table t (id int) in tier hot"),
+    ]);
+    run_scenario(&[
+        Succeed("set default_transaction_isolation = 'serializable'"),
+        Succeed("create table t (id int) in tier hot"),
+    ]);
 }
 
 #[test]
-fn a_table_leaves_nothing_on_a_cluster_that_stays() {
-    tell(&[
-        Say("create table t (id int primary key) distributed by (id) in tier cold"),
+fn migrated_table_leaves_nothing_on_its_old_replica_set() {
+    run_scenario(&[
+        Succeed("create table t (id int primary key) distributed by (id) in tier cold"),
         Hold("t CASCADE\0"),
-        Say("alter table t set tier hot distributed by (id)"),
+        Succeed("alter table t set tier hot distributed by (id)"),
         Wait,
-        Say("drop table t"),
-        Say("create table u (id int constraint t_pkey primary key) in tier cold"),
+        Succeed("drop table t"),
+        Succeed("create table u (id int constraint t_pkey primary key) in tier cold"),
     ]);
 }

@@ -4,9 +4,9 @@ use cairn_tests::{Client, Tiers};
 
 /// One session runs `held` on the remote table and then waits for a local row. The holder of that row runs `waiting`,
 /// which blocks on the remote table and must fail with 40P01.
-fn circle(held: &str, before: &str, waiting: &str, copied: Option<&str>) {
+fn assert_deadlock(held: &str, before: &str, waiting: &str, copied: Option<&str>) {
     let tiers = Tiers::start(&[]);
-    let [mut one, mut other, mut observer]: [Client; 3] = std::array::from_fn(|_| tiers.home.connect());
+    let [mut one, mut other, mut observer]: [Client; 3] = std::array::from_fn(|_| tiers.coordinator.connect());
     one.ok("create table here (id int primary key, balance int)");
     one.ok("create table there (id int primary key, balance int) in tier cold");
     one.ok("create table child (id int primary key, parent int references there initially deferred) in tier cold");
@@ -32,35 +32,35 @@ const NOTHING: &str = "select";
 const REFERS: &str = "insert into child values (1, 1)";
 
 #[test]
-fn an_update() {
-    circle(LOCKED, NOTHING, "update there set balance = 1", None);
+fn closed_by_update() {
+    assert_deadlock(LOCKED, NOTHING, "update there set balance = 1", None);
 }
 
 #[test]
-fn a_copy_into_a_table() {
-    circle("insert into there values (2, 0)", NOTHING, "copy there from stdin", Some("2\t1\n"));
+fn closed_by_copy_from() {
+    assert_deadlock("insert into there values (2, 0)", NOTHING, "copy there from stdin", Some("2\t1\n"));
 }
 
 #[test]
-fn a_copy_of_a_query_that_locks() {
-    circle(LOCKED, NOTHING, "copy (select id from there for update) to stdout", None);
+fn closed_by_copy_of_a_locking_query() {
+    assert_deadlock(LOCKED, NOTHING, "copy (select id from there for update) to stdout", None);
 }
 
 #[test]
-fn constraints_that_are_checked_now() {
-    circle(LOCKED, REFERS, "set constraints all immediate", None);
+fn closed_by_set_constraints() {
+    assert_deadlock(LOCKED, REFERS, "set constraints all immediate", None);
 }
 
 #[test]
-fn constraints_that_are_checked_at_the_commit() {
-    circle(LOCKED, REFERS, "commit", None);
+fn closed_by_deferred_check_at_commit() {
+    assert_deadlock(LOCKED, REFERS, "commit", None);
 }
 
 #[test]
-fn a_client_of_the_other_cluster_in_between() {
+fn cycle_through_a_direct_client_of_the_participant() {
     let tiers = Tiers::start(&[]);
-    let [mut one, mut other, mut observer]: [Client; 3] = std::array::from_fn(|_| tiers.home.connect());
-    let [mut stranger, mut observer_there]: [Client; 2] = std::array::from_fn(|_| tiers.inside(0));
+    let [mut one, mut other, mut observer]: [Client; 3] = std::array::from_fn(|_| tiers.coordinator.connect());
+    let [mut direct, mut observer_there]: [Client; 2] = std::array::from_fn(|_| tiers.connect_directly(0));
     one.ok("create table here (id int primary key); insert into here values (1)");
     one.ok("create table there (id int primary key) in tier cold; insert into there values (1), (2)");
 
@@ -68,8 +68,8 @@ fn a_client_of_the_other_cluster_in_between() {
     other.ok("begin isolation level read committed; select from there where id = 1 for update");
     other.ask("select from here for update");
     observer.until_one_waits(30);
-    stranger.ok("begin; select from there where id = 2 for update");
-    stranger.ask("select from there where id = 1 for update");
+    direct.ok("begin; select from there where id = 2 for update");
+    direct.ask("select from there where id = 1 for update");
     observer_there.until_one_waits(30);
 
     assert_eq!(one.err("select from there where id = 2 for update"), "40P01");

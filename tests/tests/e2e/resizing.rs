@@ -60,7 +60,7 @@ fn new_instances_take_their_share_and_give_it_back() {
 }
 
 #[test]
-fn a_set_gets_rows_once_it_has_all_its_copies() {
+fn replica_set_receives_rows_once_it_is_complete() {
     let mut cluster = Cluster::with_hot_tier(2);
     let mut client = cluster.connect(0);
     cluster.add_hot();
@@ -88,7 +88,7 @@ fn a_set_gets_rows_once_it_has_all_its_copies() {
 }
 
 /// One writer's results. For each row, the number of acknowledged updates and of updates with an unknown outcome.
-struct Told {
+struct WriterResult {
     changes: Vec<(u32, u32)>,
     /// The longest time between two acknowledged updates.
     longest: Duration,
@@ -98,9 +98,9 @@ const WRITERS: usize = 4;
 const ROWS_EACH: usize = 500;
 
 /// Updates this writer's own rows, one at a time.
-fn write(port: u16, writer: usize, seed: u64, stop: &AtomicBool) -> Told {
+fn write(port: u16, writer: usize, seed: u64, stop: &AtomicBool) -> WriterResult {
     let mut rng = StdRng::seed_from_u64(seed ^ writer as u64);
-    let mut told = Told { changes: vec![(0, 0); ROWS_EACH], longest: Duration::ZERO };
+    let mut result = WriterResult { changes: vec![(0, 0); ROWS_EACH], longest: Duration::ZERO };
     let mut client: Option<Client> = None;
     let mut last = Instant::now();
     while !stop.load(Ordering::Relaxed) {
@@ -113,27 +113,27 @@ fn write(port: u16, writer: usize, seed: u64, stop: &AtomicBool) -> Told {
         match done {
             Ok(answer) => {
                 assert_eq!(answer.tag, "UPDATE 1");
-                told.changes[row].0 += 1;
-                told.longest = told.longest.max(last.elapsed());
+                result.changes[row].0 += 1;
+                result.longest = result.longest.max(last.elapsed());
                 last = Instant::now();
             }
             Err(failure) if failure.code == "40001" => {}
             Err(failure)
                 if failure.code.is_empty() || failure.code.starts_with("08") || failure.code.starts_with("57") =>
             {
-                told.changes[row].1 += 1;
+                result.changes[row].1 += 1;
                 client = None;
             }
             Err(failure) => panic!("{}: {}", failure.code, failure.message),
         }
     }
-    told
+    result
 }
 
 /// Grows a tier from one instance to `instances` and back, waiting for rebalancing after each step.
-fn come_and_go(cluster: &mut Cluster, instances: usize) {
+fn grow_and_shrink(cluster: &mut Cluster, instances: usize) {
     let mut client = cluster.connect(0);
-    let mut at_rest = |clusters: usize| {
+    let mut wait_until_balanced = |clusters: usize| {
         let shares = format!(
             "select bool_and(n = {clusters} and rests) from \
              (select count(*) n, bool_and(buckets = buckets_wanted) rests from cairn_share group by tablename) each"
@@ -142,18 +142,18 @@ fn come_and_go(cluster: &mut Cluster, instances: usize) {
     };
     for number in 2..=instances {
         cluster.add_hot();
-        at_rest(number);
+        wait_until_balanced(number);
     }
     for number in (2..=instances).rev() {
         cluster.command(&["expel", &format!("hot_{number}_1")]).expect("its rows can go");
-        at_rest(number - 1);
+        wait_until_balanced(number - 1);
         eventually(60, "the instance is no longer listed", || !cluster.status().contains(&format!("hot_{number}_1")));
         cluster.instances[number].kill();
     }
 }
 
 #[test]
-fn nothing_is_lost_while_instances_come_and_go() {
+fn resizing_a_tier_loses_no_update() {
     let instances = number("CAIRN_INSTANCES", 3) as usize;
     let seed = seed();
     let mut cluster = Cluster::with_hot_tier(1);
@@ -163,7 +163,7 @@ fn nothing_is_lost_while_instances_come_and_go() {
     client.ok("create table item (id int primary key, v int not null) distributed by (id) in tier hot");
     client.ok(&format!("insert into item select i, 0 from generate_series(0, {}) i", WRITERS * ROWS_EACH - 1));
     let (stop, port) = (AtomicBool::new(false), cluster.instances[0].port());
-    let told: Vec<Told> = thread::scope(|scope| {
+    let result: Vec<WriterResult> = thread::scope(|scope| {
         let write = |writer| {
             scope.spawn({
                 let stop = &stop;
@@ -171,15 +171,15 @@ fn nothing_is_lost_while_instances_come_and_go() {
             })
         };
         let writers: Vec<_> = (0..WRITERS).map(write).collect();
-        come_and_go(&mut cluster, instances);
+        grow_and_shrink(&mut cluster, instances);
         stop.store(true, Ordering::Relaxed);
         writers.into_iter().map(|writer| writer.join().expect("the thread does not panic")).collect()
     });
     let mut changes = 0;
-    for (writer, told) in told.iter().enumerate() {
+    for (writer, result) in result.iter().enumerate() {
         let rows = client.ok(&format!("select v from item where id / {ROWS_EACH} = {writer} order by id"));
         assert_eq!(rows.rows.len(), ROWS_EACH);
-        for (row, (answered, unknown)) in rows.text().split(';').zip(&told.changes) {
+        for (row, (answered, unknown)) in rows.text().split(';').zip(&result.changes) {
             let found: u32 = row.parse().expect("a number");
             assert!(
                 (*answered..=answered + unknown).contains(&found),
@@ -188,12 +188,12 @@ fn nothing_is_lost_while_instances_come_and_go() {
             changes += answered;
         }
     }
-    let longest = told.iter().map(|told| told.longest).max().unwrap_or_default();
+    let longest = result.iter().map(|result| result.longest).max().unwrap_or_default();
     println!("1 to {instances} instances and back: {changes} changes, none for {} ms at most", longest.as_millis());
 }
 
 #[test]
-fn pgbench_goes_on_while_instances_come_and_go() {
+fn pgbench_continues_while_a_tier_is_resized() {
     require_program("pgbench");
     let instances = number("CAIRN_INSTANCES", 2) as usize;
     let mut cluster = Cluster::with_hot_tier(1);
@@ -211,7 +211,7 @@ fn pgbench_goes_on_while_instances_come_and_go() {
     let mut pgbench = cluster.instances[0].client_program("pgbench");
     pgbench.args(["-n", "-c", "4", "-T", "2", "--max-tries", "0", "-l"]).current_dir(logs.path());
     thread::scope(|scope| {
-        let changes = scope.spawn(|| come_and_go(&mut cluster, instances));
+        let changes = scope.spawn(|| grow_and_shrink(&mut cluster, instances));
         while !changes.is_finished() {
             output(&mut pgbench);
         }
@@ -232,7 +232,7 @@ fn pgbench_goes_on_while_instances_come_and_go() {
 
 /// Freezes a replica set while it is receiving its part of the table `used`, and checks that writes to that table
 /// continue.
-fn a_silent_newcomer_holds_nobody_up(place: &str) {
+fn assert_frozen_target_blocks_no_writer(place: &str) {
     let mut cluster = Cluster::with_hot_tier(1);
     for set in ["hot/1: 1 copy", "hot/2: 1 copy"] {
         cluster.add_hot();
@@ -263,11 +263,11 @@ fn a_silent_newcomer_holds_nobody_up(place: &str) {
 }
 
 #[test]
-fn a_cluster_that_is_slow_to_take_its_share_holds_nobody_up() {
-    a_silent_newcomer_holds_nobody_up("distributed by (id) in tier hot");
+fn slow_rebalancing_target_blocks_no_writer() {
+    assert_frozen_target_blocks_no_writer("distributed by (id) in tier hot");
 }
 
 #[test]
-fn a_cluster_that_is_slow_to_take_its_copy_holds_nobody_up() {
-    a_silent_newcomer_holds_nobody_up("distributed globally");
+fn slow_global_table_copy_blocks_no_writer() {
+    assert_frozen_target_blocks_no_writer("distributed globally");
 }

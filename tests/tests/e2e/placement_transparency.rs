@@ -15,17 +15,17 @@ const SCRIPTS_BETWEEN: u64 = 10;
 const EXPECTED: [&str; 3] = ["0A000", "40001", "55006"];
 
 fn make_tables(clients: &mut [Client; 2]) {
-    for (client, is_elsewhere) in clients.iter_mut().zip([false, true]) {
+    for (client, is_remote) in clients.iter_mut().zip([false, true]) {
         client.run("rollback");
         client.run("drop table if exists child, a, b, c, d cascade");
         for (table, place) in TABLES {
-            let place = if is_elsewhere { place } else { "" };
+            let place = if is_remote { place } else { "" };
             client.ok(&format!(
                 "create table {table} (id int primary key, v int check (v < 1000), u int unique) {place}"
             ));
             client.ok(&format!("insert into {table} select i, i % 3, i from generate_series(1, 9) i"));
         }
-        let place = if is_elsewhere { "in tier cold" } else { "" };
+        let place = if is_remote { "in tier cold" } else { "" };
         client.ok(&format!(
             "create table child (p int references a on delete cascade, q int references b deferrable initially deferred) {place}"
         ));
@@ -72,7 +72,7 @@ fn statement(rng: &mut StdRng) -> String {
 fn script(rng: &mut StdRng) -> Vec<String> {
     let (mut script, mut in_block) = (Vec::new(), false);
     for _ in 0..rng.random_range(4..16) {
-        let says = match rng.random_range(0..100) {
+        let next = match rng.random_range(0..100) {
             0..20 if !in_block => {
                 in_block = true;
                 let levels = ["", " isolation level read committed", " isolation level repeatable read", " read only"];
@@ -86,7 +86,7 @@ fn script(rng: &mut StdRng) -> Vec<String> {
             }
             _ => statement(rng),
         };
-        script.push(says);
+        script.push(next);
     }
     script.push("commit".to_owned());
     script
@@ -95,36 +95,37 @@ fn script(rng: &mut StdRng) -> Vec<String> {
 type Rows = Vec<Vec<Option<String>>>;
 
 /// Returns the command tag and the sorted rows.
-fn said(answer: Result<Answer, Failure>) -> Result<(String, Rows), Failure> {
+fn normalized(answer: Result<Answer, Failure>) -> Result<(String, Rows), Failure> {
     let mut answer = answer?;
     answer.rows.sort();
     Ok((answer.tag, answer.rows))
 }
 
 #[test]
-fn tables_elsewhere_answer_as_those_here() {
+fn distributed_tables_return_the_same_results_as_local_ones() {
     let near = Server::start(&[]);
-    let far = Tiers::start_with(&["cold", "hot/1", "hot/2"], &[]);
-    let mut clients = [near.connect(), far.home.connect()];
+    let sharded = Tiers::start_with(&["cold", "hot/1", "hot/2"], &[]);
+    let mut clients = [near.connect(), sharded.coordinator.connect()];
     let seed = seed();
-    let mut said_before = Vec::new();
+    let mut executed = Vec::new();
     for number in 0..number("CAIRN_SCRIPTS", 80) {
         if number % SCRIPTS_BETWEEN == 0 {
             make_tables(&mut clients);
-            said_before.clear();
+            executed.clear();
         }
         let script = script(&mut StdRng::seed_from_u64(seed.wrapping_add(number)));
         for statement in &script {
-            said_before.push(statement.clone());
-            let [here, there] = clients.each_mut().map(|client| said(client.query(statement)));
-            let codes = [&here, &there].map(|said| said.as_ref().err().map(|failure| failure.code.as_str()));
-            if here == there || codes[0].is_some() && codes[0] == codes[1] {
+            executed.push(statement.clone());
+            let [local, remote] = clients.each_mut().map(|client| normalized(client.query(statement)));
+            let codes =
+                [&local, &remote].map(|normalized| normalized.as_ref().err().map(|failure| failure.code.as_str()));
+            if local == remote || codes[0].is_some() && codes[0] == codes[1] {
                 continue;
             }
             let is_expected = codes.iter().flatten().any(|code| EXPECTED.contains(code));
-            assert!(is_expected, "{};\n\nlocal: {here:?}\ndistributed: {there:?}", said_before.join(";\n"));
+            assert!(is_expected, "{};\n\nlocal: {local:?}\ndistributed: {remote:?}", executed.join(";\n"));
             make_tables(&mut clients);
-            said_before.clear();
+            executed.clear();
             break;
         }
     }

@@ -7,14 +7,14 @@ use cairn_sim_tiers::client::Client;
 use cairn_sim_tiers::pipe::HoldUp;
 use cairn_sim_tiers::swarm::Swarm;
 use cairn_sim_tiers::time::{MILLI, SECOND};
-use cairn_sim_tiers::world::{HOME, World, words};
+use cairn_sim_tiers::world::{COORDINATOR, World, words};
 
 const MESSAGE: u64 = MILLI;
 /// Readers start up to this long before or after the first commit.
 const AROUND: u64 = 10 * MESSAGE;
 
 async fn session(world: &World, commands: &[&str]) -> Client {
-    let mut client = Client::connect(&world.net, HOME).await.expect("the replica set is running");
+    let mut client = Client::connect(&world.net, COORDINATOR).await.expect("the replica set is running");
     for command in commands {
         client.ask(command).await.expect(command);
     }
@@ -48,7 +48,7 @@ async fn race(world: Rc<World>, wait: u64) -> String {
 }
 
 #[test]
-fn nobody_sees_only_the_later_commit() {
+fn reader_never_sees_only_the_later_commit() {
     let sees = |wait| {
         let swarm = Swarm { settles: 100 * MILLI, ..Swarm::fixed(1, MESSAGE, MESSAGE / 10) };
         scripted(swarm, move |run| run.wait_for(race(run.world.clone(), wait)).expect("the script finishes"))

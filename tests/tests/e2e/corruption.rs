@@ -36,7 +36,7 @@ fn insert(client: &mut cairn_tests::Client, engine: &str, ids: std::ops::Range<u
 }
 
 /// Starts the server and verifies every row through both indexes.
-fn is_whole(server: &mut Server) {
+fn assert_intact(server: &mut Server) {
     server.restart().unwrap_or_else(|error| panic!("no start after the repair: {error}"));
     let mut client = server.connect();
     for engine in ENGINES {
@@ -54,8 +54,11 @@ fn newer_formats_are_refused() {
     let mut server = killed();
     let data = server.data();
     std::fs::write(data.join("FORMAT"), "cairn 3\n").expect("written");
-    let told = server.refused();
-    assert!(told.contains("holds \"cairn 3\": this version of cairn reads \"cairn 1\" and \"cairn 2\""), "{told}");
+    let reported = server.refused();
+    assert!(
+        reported.contains("holds \"cairn 3\": this version of cairn reads \"cairn 1\" and \"cairn 2\""),
+        "{reported}"
+    );
     std::fs::write(data.join("FORMAT"), "cairn 1\n").expect("written");
 
     let (segment, _) = last_segment(&data);
@@ -64,9 +67,9 @@ fn newer_formats_are_refused() {
     let sum = crc32c::crc32c(&header[..60]);
     header[60..].copy_from_slice(&sum.to_le_bytes());
     let before = overwrite(&segment, 0, &header);
-    let told = server.refused();
+    let reported = server.refused();
     let name = segment.file_name().expect("a name").to_string_lossy().into_owned();
-    assert!(told.contains(&format!("{name} has log format 2, this version reads up to 1")), "{told}");
+    assert!(reported.contains(&format!("{name} has log format 2, this version reads up to 1")), "{reported}");
     overwrite(&segment, 0, &before);
 
     let image = last_image(&data);
@@ -75,15 +78,15 @@ fn newer_formats_are_refused() {
     let sum = crc32c::crc32c(&preamble[..12]);
     preamble[12..].copy_from_slice(&sum.to_le_bytes());
     let before = overwrite(&image, 0, &preamble);
-    let told = server.refused();
-    assert!(told.contains(".image") && told.contains("format"), "{told}");
+    let reported = server.refused();
+    assert!(reported.contains(".image") && reported.contains("format"), "{reported}");
     overwrite(&image, 0, &before);
-    is_whole(&mut server);
+    assert_intact(&mut server);
 }
 
 /// Any flipped bit in a checkpoint file is detected before a row is served.
 #[test]
-fn a_corrupt_image_is_refused_with_file_and_offset() {
+fn corrupt_checkpoint_is_refused_with_file_and_offset() {
     let mut rng = StdRng::seed_from_u64(seed());
     let mut server = killed();
     let image = last_image(&server.data());
@@ -91,12 +94,15 @@ fn a_corrupt_image_is_refused_with_file_and_offset() {
     for _ in 0..number("CAIRN_FLIPS", 12) {
         let (at, mask) = (rng.random_range(0..bytes), 1 << rng.random_range(0..8));
         flip(&image, at, mask);
-        let told = server.refused();
+        let reported = server.refused();
         let name = image.file_name().expect("a name").to_string_lossy().into_owned();
-        assert!(told.contains("corrupt") && told.contains(&name) && told.contains("offset"), "byte {at}: {told}");
+        assert!(
+            reported.contains("corrupt") && reported.contains(&name) && reported.contains("offset"),
+            "byte {at}: {reported}"
+        );
         flip(&image, at, mask);
     }
-    is_whole(&mut server);
+    assert_intact(&mut server);
 }
 
 #[test]
@@ -110,13 +116,13 @@ fn a_log_corrupt_in_its_middle_is_refused_with_file_and_offset() {
         let (at, mask) = (rng.random_range(single..single + 500), 1 << rng.random_range(0..8));
         assert!(at + 2000 < written, "the log is long enough");
         flip(&segment, at, mask);
-        let told = server.refused();
+        let reported = server.refused();
         let name = segment.file_name().expect("a name").to_string_lossy().into_owned();
-        assert!(told.contains("the log is corrupt: ") && told.contains(&name), "byte {at}: {told}");
-        assert!(told.contains(" at offset "), "byte {at}: {told}");
+        assert!(reported.contains("the log is corrupt: ") && reported.contains(&name), "byte {at}: {reported}");
+        assert!(reported.contains(" at offset "), "byte {at}: {reported}");
         flip(&segment, at, mask);
     }
-    is_whole(&mut server);
+    assert_intact(&mut server);
 }
 
 /// Returns the WAL offset of the first row after the checkpoint, whose text is unique.
@@ -165,8 +171,8 @@ fn a_corrupt_vinyl_table_never_answers_wrongly() {
         let (at, mask) = (rng.random_range(0..bytes), 1 << rng.random_range(0..8));
         flip(table, at, mask);
         match server.restart() {
-            Err(told) => {
-                assert!(told.contains("cairn: ") && !told.contains("panicked"), "byte {at}: {told}");
+            Err(reported) => {
+                assert!(reported.contains("cairn: ") && !reported.contains("panicked"), "byte {at}: {reported}");
                 refused += 1;
             }
             Ok(()) => {
@@ -185,7 +191,7 @@ fn a_corrupt_vinyl_table_never_answers_wrongly() {
         flip(table, at, mask);
     }
     println!("{refused} starts refused, {failed} queries failed");
-    is_whole(&mut server);
+    assert_intact(&mut server);
 }
 
 #[test]
@@ -202,8 +208,11 @@ fn a_directory_that_cannot_be_written_is_refused() {
     unsafe { command.pre_exec(obey_permissions) };
     let output = command.output().expect("the binary runs");
     assert_eq!(output.status.code(), Some(1));
-    let told = server.stderr();
-    assert!(told.contains("cairn: cannot lock the data directory") && told.contains("Permission denied"), "{told}");
+    let reported = server.stderr();
+    assert!(
+        reported.contains("cairn: cannot lock the data directory") && reported.contains("Permission denied"),
+        "{reported}"
+    );
 
     // The data directory's path is a file.
     std::fs::remove_dir(&closed).expect("removed");
@@ -231,7 +240,7 @@ fn obey_permissions() -> std::io::Result<()> {
 
 /// The directory lock excludes a second server, even while the first keeps writing.
 #[test]
-fn a_second_server_is_refused_while_the_first_lives() {
+fn second_server_is_refused_while_the_first_runs() {
     let mut server = Server::start(&[]);
     server.connect().ok("create table t (id int primary key)");
     for _ in 0..3 {

@@ -10,10 +10,10 @@ const ROWS: u64 = 150_000;
 const ROUNDS: u64 = 12;
 
 /// A small deterministic random generator.
-struct Dice(u64);
+struct Lcg(u64);
 
-impl Dice {
-    fn roll(&mut self, below: u64) -> u64 {
+impl Lcg {
+    fn next_below(&mut self, below: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % below
     }
@@ -41,12 +41,12 @@ fn digest(client: &mut Client, engine: &str, condition: &str) -> String {
 }
 
 fn write_often(client: &mut Client, engine: &str, seed: u64, done: &AtomicBool) {
-    let mut dice = Dice(seed);
+    let mut rng = Lcg(seed);
     let mut next = ROWS + 1 + seed % 1000 * 1_000_000;
     while !done.load(Ordering::Relaxed) {
-        let id = dice.roll(ROWS) + 1;
+        let id = rng.next_below(ROWS) + 1;
         // The two writers sometimes conflict.
-        let _ = match dice.roll(10) {
+        let _ = match rng.next_below(10) {
             0 => client.query(&format!("delete from {engine}_t where id = {id}")),
             1 => client.query(&format!(
                 "update {engine}_t set price = price + 1, kind = 'new' where id between {id} and {id} + 40"
@@ -63,7 +63,7 @@ fn write_often(client: &mut Client, engine: &str, seed: u64, done: &AtomicBool) 
 }
 
 #[test]
-fn copies_agree_with_the_rows() {
+fn column_cache_agrees_with_the_row_store() {
     let server = Server::start(&[]);
     let (seed, rounds) = (seed(), number("CAIRN_ROUNDS", ROUNDS));
     for engine in ENGINES {
@@ -101,7 +101,7 @@ fn copies_agree_with_the_rows() {
 }
 
 #[test]
-fn long_queries_show_how_far_they_are() {
+fn long_queries_report_progress() {
     let server = Server::start(&[]);
     let (mut worker, mut watcher) = (server.connect(), server.connect());
     worker.ok("create table t as select i from generate_series(1, 30000) i");

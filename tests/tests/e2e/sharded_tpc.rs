@@ -26,9 +26,9 @@ fn copy(client: &mut Client, table: &str, rows: &str) {
 }
 
 /// Creates and loads TPC-C's tables.
-fn wholesaler(tiers: &Tiers) -> Client {
-    let mut client = tiers.home.connect();
-    client.ok(&spread_schema(tpcc::SCHEMA, &tpcc::BY_WAREHOUSE, tiers.far.len()));
+fn load_tpcc(tiers: &Tiers) -> Client {
+    let mut client = tiers.coordinator.connect();
+    client.ok(&spread_schema(tpcc::SCHEMA, &tpcc::BY_WAREHOUSE, tiers.remote.len()));
     let files = tempfile::tempdir().expect("a temporary directory");
     tpcc::write(files.path(), SIZE, 42).expect("files can be written");
     for table in tpcc::TABLES {
@@ -56,10 +56,10 @@ fn check(client: &mut Client) {
 
 /// Runs a few transactions of each terminal serially and returns the contents of TPC-C's tables.
 fn orders(tiers: &Tiers) -> Vec<Vec<Vec<Option<String>>>> {
-    let mut client = wholesaler(tiers);
+    let mut client = load_tpcc(tiers);
     let mut tally = Tally::default();
     for warehouse in 0..4 {
-        let mut terminal = Terminal::connect(tiers.home.port(), "", SIZE, warehouse, 7).expect("a connection");
+        let mut terminal = Terminal::connect(tiers.coordinator.port(), "", SIZE, warehouse, 7).expect("a connection");
         (0..8).for_each(|_| terminal.transact(&mut tally).unwrap_or_else(|failure| panic!("{failure:?}")));
     }
     check(&mut client);
@@ -71,27 +71,27 @@ fn orders(tiers: &Tiers) -> Vec<Vec<Vec<Option<String>>>> {
 }
 
 /// Returns the results of TPC-H's queries.
-fn reports(tiers: &Tiers) -> Vec<Vec<Vec<Option<String>>>> {
+fn tpch_results(tiers: &Tiers) -> Vec<Vec<Vec<Option<String>>>> {
     let mut client = warehouse(tiers);
     let answer = |(number, text): (u8, String)| {
         let (answers, failure) = client.run(&text);
-        assert_eq!(failure, None, "query {number} over {} replica sets", tiers.far.len());
+        assert_eq!(failure, None, "query {number} over {} replica sets", tiers.remote.len());
         answers.into_iter().flat_map(|answer| answer.rows).collect()
     };
     tpch::benchmark().queries.into_iter().map(answer).collect()
 }
 
 #[test]
-fn answers_are_the_same_over_any_number_of_clusters() {
+fn results_are_the_same_on_any_number_of_replica_sets() {
     let mut alone = None;
     for clusters in [0, 1, 2, 6] {
         let tiers = Tiers::over(clusters, &[]);
-        let found = (orders(&tiers), reports(&tiers));
-        let (orders, reports) = alone.get_or_insert_with(|| found.clone());
+        let found = (orders(&tiers), tpch_results(&tiers));
+        let (orders, tpch_results) = alone.get_or_insert_with(|| found.clone());
         for ((table, alone), spread) in tpcc::TABLES.iter().zip(orders).zip(&found.0) {
             assert!(alone == spread, "{table} over {clusters} replica sets");
         }
-        for ((query, alone), spread) in (1..).zip(reports).zip(&found.1) {
+        for ((query, alone), spread) in (1..).zip(tpch_results).zip(&found.1) {
             assert_eq!(alone, spread, "query {query} over {clusters} replica sets");
         }
     }
@@ -99,12 +99,12 @@ fn answers_are_the_same_over_any_number_of_clusters() {
 
 /// Runs TPC-C while servers crash. `CAIRN_CRASHES` (2) sets the number of crashes.
 #[test]
-fn orders_stay_whole_whoever_dies() {
-    let mut tiers = Tiers::spread(&[]);
-    wholesaler(&tiers);
+fn tpcc_stays_consistent_across_crashes() {
+    let mut tiers = Tiers::sharded(&[]);
+    load_tpcc(&tiers);
     let mut rng = StdRng::seed_from_u64(seed());
     for crash in 0..number("CAIRN_CRASHES", 2) {
-        let (port, until) = (tiers.home.port(), Instant::now() + Duration::from_secs(3));
+        let (port, until) = (tiers.coordinator.port(), Instant::now() + Duration::from_secs(3));
         let terminals: Vec<_> = (0..4)
             .map(|terminal| {
                 let seed = rng.random();
@@ -113,13 +113,13 @@ fn orders_stay_whole_whoever_dies() {
             .collect();
         let watcher = thread::spawn(move || watch(port, until));
         thread::sleep(Duration::from_millis(rng.random_range(1_000..2_500)));
-        let victim = if crash % 2 == 0 { &mut tiers.far[1].instances[0] } else { &mut tiers.home };
+        let victim = if crash % 2 == 0 { &mut tiers.remote[1].instances[0] } else { &mut tiers.coordinator };
         victim.kill();
         victim.restart().expect("the server restarts");
         let done: u64 = terminals.into_iter().map(|terminal| terminal.join().expect("a terminal")).sum();
         let seen = watcher.join().expect("a watcher");
         println!("crash {crash}: {done} transactions, {seen} conditions held meanwhile");
-        check(&mut tiers.home.connect());
+        check(&mut tiers.coordinator.connect());
     }
 }
 
@@ -180,9 +180,9 @@ fn warehouse(tiers: &Tiers) -> Client {
     }
     let scale = number("CAIRN_TPCH_PERMILLE", 2) as f64 / 1e3;
     let benchmark = tpch::benchmark();
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     client.ok("create schema reports; set search_path = reports");
-    client.ok(&spread_schema(&benchmark.schema, benchmark.spread_by, tiers.far.len()));
+    client.ok(&spread_schema(&benchmark.schema, benchmark.spread_by, tiers.remote.len()));
     copy(&mut client, "region", &rows(RegionGenerator::new(scale, 1, 1).iter()));
     copy(&mut client, "nation", &rows(NationGenerator::new(scale, 1, 1).iter()));
     copy(&mut client, "supplier", &rows(SupplierGenerator::new(scale, 1, 1).iter()));
@@ -246,7 +246,7 @@ const QUERIES: &[&str] = &[
 
 /// Creates the tables `a`, `b` and `c`, locally in the schema `near` and sharded in the schema `far`.
 fn three_tables(tiers: &Tiers) -> Client {
-    let mut client = tiers.home.connect();
+    let mut client = tiers.coordinator.connect();
     for (schema, place) in [("near", ""), ("far", "distributed by (k) in tier hot")] {
         client.ok(&format!("create schema {schema}; set search_path = {schema}"));
         for (number, table) in ["a", "b", "c"].iter().enumerate() {
@@ -261,8 +261,8 @@ fn three_tables(tiers: &Tiers) -> Client {
 }
 
 #[test]
-fn queries_find_rows_wherever_they_are() {
-    let tiers = Tiers::spread(&[]);
+fn sharded_queries_match_local_ones() {
+    let tiers = Tiers::sharded(&[]);
     let mut client = three_tables(&tiers);
     for query in QUERIES {
         let [mut near, mut far] = ["near", "far"].map(|schema| {
@@ -287,7 +287,7 @@ fn queries_find_rows_wherever_they_are() {
 
     // Concurrent DDL on other tables does not affect a query.
     thread::scope(|scope| {
-        let mut other = tiers.home.connect();
+        let mut other = tiers.coordinator.connect();
         let until = Instant::now() + Duration::from_secs(1);
         scope.spawn(move || {
             while Instant::now() < until {
@@ -304,7 +304,7 @@ fn queries_find_rows_wherever_they_are() {
 
 #[test]
 fn transactions_see_what_was_committed_before_them() {
-    let tiers = Tiers::spread(&[]);
+    let tiers = Tiers::sharded(&[]);
     let mut client = three_tables(&tiers);
     for level in cairn_tests::LEVELS {
         for round in 0..50 {
