@@ -130,7 +130,7 @@ impl TxnError {
     /// Returns the outcome of the commit. It is unknown only after a log failure.
     pub fn outcome(&self) -> CommitOutcome {
         match self {
-            Self::Poisoned { fate, .. } => *fate,
+            Self::Poisoned { fate: outcome, .. } => *outcome,
             _ => CommitOutcome::DidNotHappen,
         }
     }

@@ -104,9 +104,9 @@ fn write_customers(
 fn write_orders(files: &mut Files, random: &mut Random, size: Size, warehouse: i32, district: i32) -> io::Result<()> {
     for (order, customer) in (1..).zip(random.permutation(size.customers)) {
         let delivered = order < size.first_undelivered();
-        let carrier = if delivered { random.between(1, 10).to_string() } else { String::new() };
+        let carrier_id = if delivered { random.between(1, 10).to_string() } else { String::new() };
         let lines = random.between(5, 15);
-        writeln!(files.of("orders"), "{warehouse}|{district}|{order}|{customer}|{LOAD_TIME}|{carrier}|{lines}|1")?;
+        writeln!(files.of("orders"), "{warehouse}|{district}|{order}|{customer}|{LOAD_TIME}|{carrier_id}|{lines}|1")?;
         if !delivered {
             writeln!(files.of("new_order"), "{warehouse}|{district}|{order}")?;
         }

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use cairn_base::Fate;
+use cairn_base::CommitOutcome;
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 use cairn_sql_session::Core;
@@ -85,7 +85,10 @@ impl Log {
 impl CommitLog for Log {
     fn submit(&mut self, record: &[u8]) -> Result<LogIndex, CommitLogError> {
         if self.ended.get() {
-            return Err(CommitLogError::Failed { reason: "the process has ended".to_owned(), fate: Fate::Unknown });
+            return Err(CommitLogError::Failed {
+                reason: "the process has ended".to_owned(),
+                fate: CommitOutcome::Unknown,
+            });
         }
         let mut records = self.disk.records.borrow_mut();
         records.push(record.into());

@@ -13,9 +13,10 @@ use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 use cairn_sim::chance::Chance;
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{
-    ClusterNow, Core, CoreConfig, EngineEntry, FarTier, Line, LocalFuture, Services, to_postgres_micros,
+    Core, CoreConfig, EngineEntry, LocalFuture, PeerConnection, RemoteTier, ReplicaSetOverview, Services,
+    to_postgres_micros,
 };
-use cairn_sql_wire::{Auth, Cancels, Reception, Stream, serve};
+use cairn_sql_wire::{Auth, CancelRegistry, ListenerContext, Stream, serve};
 use cairn_txn::{Encoded, Engine, EngineError, Engines, NoApplier, Persisted, ReadTask, Shard, ShardConfig};
 use tokio::sync::Notify;
 use tokio::task::LocalSet;
@@ -39,7 +40,7 @@ pub struct Setting {
     /// The tier of its local tables.
     pub tier: String,
     /// The remote tiers and their configured replica sets.
-    pub tiers: Vec<FarTier>,
+    pub tiers: Vec<RemoteTier>,
     /// Rebalancing weights of replica sets that were formed automatically.
     pub weights: Vec<(String, u32)>,
     /// Number of rows per rebalancing batch.
@@ -212,9 +213,9 @@ impl Node {
         ));
         tokio::task::spawn_local(keep(core.clone(), engine, environment.time.clone(), kicked));
         let arrivals = environment.net.listen(&self.name);
-        let cancels = Cancels::seeded(SESSIONS, seed(rng));
+        let cancels = CancelRegistry::seeded(SESSIONS, seed(rng));
         tokio::task::spawn_local(receive(core.clone(), arrivals, cancels, self.name != COORDINATOR));
-        if core.has_far_tiers() {
+        if core.has_remote_tiers() {
             spawn_maintenance(&core, &environment.time, setting);
         }
         drop(entered);
@@ -247,8 +248,8 @@ async fn keep(core: Rc<Core>, engine: Arc<dyn Engine>, time: Time, kicked: Rc<No
 }
 
 /// Accepts and serves connections.
-async fn receive(core: Rc<Core>, mut arrivals: Arrivals, cancels: Cancels, keeps_readers: bool) {
-    let reception = Rc::new(Reception {
+async fn receive(core: Rc<Core>, mut arrivals: Arrivals, cancels: CancelRegistry, keeps_readers: bool) {
+    let reception = Rc::new(ListenerContext {
         core,
         tls: None,
         auth: Auth::Trust,
@@ -277,7 +278,7 @@ fn spawn_maintenance(core: &Rc<Core>, time: &Time, setting: &Setting) {
     tokio::task::spawn_local(async move {
         while !own.has_failed() {
             // Unreachable participants are retried in the next round.
-            let _ = own.settle_tiers().await;
+            let _ = own.resolve_in_doubt().await;
             own_time.sleep(settles).await;
         }
     });
@@ -285,7 +286,7 @@ fn spawn_maintenance(core: &Rc<Core>, time: &Time, setting: &Setting) {
     tokio::task::spawn_local(async move {
         while !own.has_failed() {
             // Failures are retried in the next round. `cairn status` reports them.
-            let _ = own.balance_tiers().await;
+            let _ = own.rebalance_tiers().await;
             own_time.sleep(moves).await;
         }
     });
@@ -319,13 +320,13 @@ impl Services for SimServices {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn reach(&self, cluster: &str, _: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>> {
+    fn reach(&self, cluster: &str, _: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
         let (net, cluster) = (self.environment.net.clone(), cluster.to_owned());
-        Box::pin(async move { Ok(Box::new(net.connect(&cluster).await?) as Box<dyn Line>) })
+        Box::pin(async move { Ok(Box::new(net.connect(&cluster).await?) as Box<dyn PeerConnection>) })
     }
 
-    fn cluster(&self) -> ClusterNow {
-        ClusterNow::default()
+    fn cluster(&self) -> ReplicaSetOverview {
+        ReplicaSetOverview::default()
     }
 
     fn pause(&self, time: Duration) -> LocalFuture<()> {

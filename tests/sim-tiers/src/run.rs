@@ -9,8 +9,8 @@ use std::sync::{Arc, Once};
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 use cairn_sim::world::Violation;
-use cairn_sql_analytics::{Analytics, AnalyticsConfig, CopyLimits, Threads};
-use cairn_sql_session::{Applicant, FarTier};
+use cairn_sql_analytics::{Analytics, AnalyticsConfig, ColumnCacheLimits, Threads};
+use cairn_sql_session::{JoiningInstance, RemoteTier};
 use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 
@@ -103,7 +103,7 @@ fn note_panics() {
 pub fn analytics() -> Arc<Analytics> {
     let config = AnalyticsConfig {
         query_memory_bytes_max: 64 << 20,
-        copies: CopyLimits::of_memory(0),
+        copies: ColumnCacheLimits::of_memory(0),
         threads: Threads::of_machine(),
         queries_max: 1,
         spill_dir: None,
@@ -176,8 +176,10 @@ impl Run {
             writes: swarm.writes,
             skew: swarm.skew,
         });
-        let tiers =
-            vec![FarTier { clusters: vec![("cold".into(), 1)], ..FarTier::named("cold") }, FarTier::named("hot")];
+        let tiers = vec![
+            RemoteTier { clusters: vec![("cold".into(), 1)], ..RemoteTier::named("cold") },
+            RemoteTier::named("hot"),
+        ];
         let setting = Setting {
             tier: "default".to_owned(),
             tiers,
@@ -410,7 +412,8 @@ impl Run {
         self.instances += 1;
         let (world, address) = (self.world.clone(), format!("instance {}", self.instances));
         self.nodes[0].spawn(async move {
-            if let Ok(place) = core.place_instance("hot", 1, Applicant { address: &address, failure_domain: &[] }).await
+            if let Ok(place) =
+                core.place_instance("hot", 1, JoiningInstance { address: &address, failure_domain: &[] }).await
             {
                 world.trace(format_args!("{address} is {}", place.set));
             }

@@ -529,7 +529,7 @@ impl<'w> Tx<'w> {
                 let mut encoded = draft.encode();
                 let log = world.node.borrow().as_ref().expect("clients run only while the node does").log.clone();
                 // If writing the separate file fails, the record goes into the WAL itself.
-                let _ = log.large().map(|large| large.lay_by(&mut encoded, 0));
+                let _ = log.large().map(|large| large.write_file(&mut encoded, 0));
                 // Let other clients run between encoding and commit.
                 world.turn().await;
                 world.with_shard(|shard| shard.commit_encoded(txn, encoded))

@@ -143,7 +143,7 @@ pub async fn after_decisions(world: &World, mut result: Result<Commit, TxnError>
             world.with_shard(|shard| shard.abort(unfinished.into_txn()));
             return Err(TxnError::LockTimeout);
         }
-        result = world.with_shard(|shard| shard.go_on(unfinished));
+        result = world.with_shard(|shard| shard.resume_commit(unfinished));
     }
     result
 }

@@ -13,13 +13,13 @@ const ALL: u8 = 0b110;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 enum Record {
-    PrepareRecord,
+    Prepared,
     Commit,
     Abort,
     /// All participants know that the transaction has committed.
     Forgotten,
 }
-use Record::{Abort, Commit, Forgotten, PrepareRecord};
+use Record::{Abort, Commit, Forgotten, Prepared};
 
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 struct Part {
@@ -107,7 +107,7 @@ impl World {
         let own = &self.parts[0];
         match self.work {
             Work::Begin => can(&|world| {
-                world.parts[0].log.push(PrepareRecord);
+                world.parts[0].log.push(Prepared);
                 world.messages.extend(OTHERS.map(Message::Prepare));
                 world.work = Work::Voting(0);
             }),
@@ -137,7 +137,7 @@ impl World {
             }),
             Work::Aborting | Work::Notifying => {}
             Work::Resolving(done) => match own.last() {
-                Some(PrepareRecord) => {
+                Some(Prepared) => {
                     for at in OTHERS {
                         can(&|world| world.ask(at, errs(Mistake::TrustsUnflushedPrepare)));
                     }
@@ -167,7 +167,7 @@ impl World {
     fn write(&mut self, at: usize) {
         let part = &mut self.parts[at];
         part.written = part.log.len();
-        if std::mem::take(&mut part.awaited) && part.last() == Some(PrepareRecord) {
+        if std::mem::take(&mut part.awaited) && part.last() == Some(Prepared) {
             self.messages.insert(Message::Prepared(at));
         }
     }
@@ -188,7 +188,7 @@ impl World {
         self.messages.remove(&message);
         match message {
             Message::Prepare(at) => {
-                self.parts[at].log.push(PrepareRecord);
+                self.parts[at].log.push(Prepared);
                 self.parts[at].awaited = true;
             }
             Message::Prepared(at) => {
@@ -202,14 +202,14 @@ impl World {
     }
 
     fn decide(&mut self, at: usize, decision: Record) {
-        if self.parts[at].last() == Some(PrepareRecord) {
+        if self.parts[at].last() == Some(Prepared) {
             self.parts[at].log.push(decision);
         }
     }
 
     /// Asks a participant whether it has prepared.
     fn ask(&mut self, at: usize, careless: bool) {
-        if self.parts[at].last() != Some(PrepareRecord) {
+        if self.parts[at].last() != Some(Prepared) {
             return self.conclude(Abort);
         }
         if !careless {
@@ -242,7 +242,7 @@ impl World {
     fn is_broken(&self) -> bool {
         let any_log_has = |record| self.parts.iter().any(|part| part.log.contains(&record));
         let (done, undone) = (any_log_has(Commit), any_log_has(Abort));
-        let lacks = self.parts.iter().any(|part| !part.log.contains(&PrepareRecord));
+        let lacks = self.parts.iter().any(|part| !part.log.contains(&Prepared));
         (done && (undone || lacks)) || (self.answer == Some(true) && undone) || (self.answer == Some(false) && done)
     }
 }

@@ -80,8 +80,8 @@ const ALLOWED: &[(&str, &str)] = &[
     // Fuzzers avoid DataFusion and RocksDB, whose instrumented builds take too long.
     (
         "cairn-fuzz-targets",
-        "base config engine-api engine-testkit memtx sql-binder sql-catalog sql-protocol sql-short \
-         sql-testkit sql-types txn wal",
+        "base config engine-api engine-testkit memtx sql-binder sql-catalog sql-parser sql-protocol \
+         sql-short sql-testkit sql-types txn wal",
     ),
     // End-to-end tests see the server only as a client does.
     ("cairn-tests", "serial"),

@@ -6,7 +6,7 @@ use std::fmt::{Display, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cairn_bench_suite::server::spread_schema;
+use cairn_bench_suite::server::sharded_schema;
 use cairn_bench_suite::tpcc::{self, CONDITIONS, Failure, Size, Tally, Terminal};
 use cairn_bench_suite::{BenchError, tpch};
 use cairn_tests::{Client, Tiers, eventually, number, seed};
@@ -28,7 +28,7 @@ fn copy(client: &mut Client, table: &str, rows: &str) {
 /// Creates and loads TPC-C's tables.
 fn load_tpcc(tiers: &Tiers) -> Client {
     let mut client = tiers.coordinator.connect();
-    client.ok(&spread_schema(tpcc::SCHEMA, &tpcc::BY_WAREHOUSE, tiers.remote.len()));
+    client.ok(&sharded_schema(tpcc::SCHEMA, &tpcc::BY_WAREHOUSE, tiers.remote.len()));
     let files = tempfile::tempdir().expect("a temporary directory");
     tpcc::write(files.path(), SIZE, 42).expect("files can be written");
     for table in tpcc::TABLES {
@@ -182,7 +182,7 @@ fn warehouse(tiers: &Tiers) -> Client {
     let benchmark = tpch::benchmark();
     let mut client = tiers.coordinator.connect();
     client.ok("create schema reports; set search_path = reports");
-    client.ok(&spread_schema(&benchmark.schema, benchmark.spread_by, tiers.remote.len()));
+    client.ok(&sharded_schema(&benchmark.schema, benchmark.spread_by, tiers.remote.len()));
     copy(&mut client, "region", &rows(RegionGenerator::new(scale, 1, 1).iter()));
     copy(&mut client, "nation", &rows(NationGenerator::new(scale, 1, 1).iter()));
     copy(&mut client, "supplier", &rows(SupplierGenerator::new(scale, 1, 1).iter()));

@@ -123,8 +123,36 @@ fn links(text: &str) -> Vec<String> {
 const RETIRED_WORDS: &str = "anybody everybody nobody somebody whoever carrier clearance elsewhere errand essay fate guest \
     lately luggage moment news outlook overtaken postcard promise promised relief seat sieve tenure tide trail upkeep wish";
 
-/// Stored, transmitted and released names that contain a retired word and cannot change.
-const FIXED_NAMES: &[&str] = &[];
+/// Stored, transmitted, released and third-party names that contain a retired word and cannot change.
+const FIXED_NAMES: &[&str] = &[
+    // Settings, serialized names and fixture contents.
+    "cairn.moment",
+    "pg.carriers",
+    "PG_CARRIERS",
+    "\"carriers\"",
+    "\"wish\"",
+    "`wish`",
+    "\"Elsewhere\"",
+    "shop.trail",
+    // Public fields and variants.
+    "pg_carriers",
+    "fate:",
+    "promised:",
+    ".promised",
+    "tide:",
+    ".tide",
+    "Stream::Elsewhere",
+    "    Elsewhere,",
+    "CountBeforeAllPromise",
+    "OvertakeNews",
+    "ReadOldNews",
+    "TwoMoments",
+    // TPC-C's schema, Tarantool's default user and a Unix account.
+    "carrier_id",
+    "`guest`",
+    "'guest'",
+    "account(\"nobody\")",
+];
 
 /// Returns the first retired word in a line of prose or code. Identifiers count as the words that they consist of.
 fn retired_word(line: &str) -> Option<&'static str> {

@@ -110,9 +110,9 @@ impl Shard {
         Err(match error {
             CommitLogError::Full(reason) => TxnError::LogFull { reason },
             CommitLogError::Refused(reason) => TxnError::LogRefused { reason },
-            CommitLogError::Failed { reason, fate } => {
+            CommitLogError::Failed { reason, fate: outcome } => {
                 self.poison(reason.clone());
-                TxnError::Poisoned { reason, fate }
+                TxnError::Poisoned { reason, fate: outcome }
             }
         })
     }

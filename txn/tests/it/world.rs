@@ -38,11 +38,11 @@ struct SharedLog(Rc<RefCell<MemLog>>);
 impl CommitLog for SharedLog {
     fn submit(&mut self, record: &[u8]) -> Result<LogIndex, CommitLogError> {
         let mut log = self.0.borrow_mut();
-        if let Some(fate) = log.refuse {
+        if let Some(outcome) = log.refuse {
             let reason = "told to refuse".to_owned();
-            return Err(match fate {
+            return Err(match outcome {
                 CommitOutcome::DidNotHappen => CommitLogError::Refused(reason),
-                _ => CommitLogError::Failed { reason, fate },
+                _ => CommitLogError::Failed { reason, fate: outcome },
             });
         }
         // Leave gaps between indexes, as if other records shared the log.

@@ -20,12 +20,12 @@ const BILL: &str = "update customer set c_balance = c_balance + $4::bigint * 0.0
 #[derive(Debug)]
 pub(crate) struct Delivery {
     warehouse: i32,
-    carrier: i32,
+    carrier_id: i32,
 }
 
 impl Delivery {
     pub(super) fn draw(random: &mut Random, warehouse: i32) -> Self {
-        Self { warehouse, carrier: random.between(1, 10) }
+        Self { warehouse, carrier_id: random.between(1, 10) }
     }
 
     pub(super) fn run(&self, session: &mut Session) -> Result<(), Failure> {
@@ -41,7 +41,7 @@ impl Delivery {
     fn deliver(&self, session: &mut Session, district: i32, order: i32) -> Result<(), Failure> {
         let warehouse = &self.warehouse;
         session.execute(TAKE, &[warehouse, &district, &order])?;
-        let customer: i32 = value(&session.get(CARRY, &[warehouse, &district, &order, &self.carrier])?, 0)?;
+        let customer: i32 = value(&session.get(CARRY, &[warehouse, &district, &order, &self.carrier_id])?, 0)?;
         session.execute(STAMP, &[warehouse, &district, &order])?;
         let cents: i64 = value(&session.get(SUM, &[warehouse, &district, &order])?, 0)?;
         session.execute(BILL, &[warehouse, &district, &customer, &cents])

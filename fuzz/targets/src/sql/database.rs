@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use cairn_memtx::{Memtx, MemtxConfig};
 use cairn_sql_binder::tree::Statement;
-use cairn_sql_binder::{BindSettings, Binder, Bound, Lifted, Parameter, ParsedStatement};
+use cairn_sql_binder::{BindSettings, Binder, Bound};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::{self, Facts};
 use cairn_sql_catalog::schema::{ForeignAction, Oid};
+use cairn_sql_parser::{Parameter, Parameterized, ParsedStatement};
 use cairn_sql_short::{ExecContext, Limits, ShortPlan, Stop, plan};
 use cairn_sql_testkit::{Collect, NewKey, NewTable, World};
 use cairn_sql_types::kernel::{EvalContext, Function, Host};
@@ -93,7 +94,7 @@ impl Database {
     }
 
     /// Converts parameterized literals to values of their bound types.
-    pub(super) fn literals(&self, lifted: &Lifted, bound: &Bound) -> Result<Vec<Datum>, SqlError> {
+    pub(super) fn literals(&self, lifted: &Parameterized, bound: &Bound) -> Result<Vec<Datum>, SqlError> {
         let host = CatalogHost { catalog: &self.world.catalog, facts: &self.facts };
         let context = EvalContext { settings: &self.world.settings, host: &host };
         lifted.literals.iter().zip(&bound.params).map(|(literal, ty)| literal.to_datum(&context, *ty)).collect()
@@ -114,7 +115,7 @@ impl Database {
         assert!(!plan.explain().is_empty());
         let mut txn = self.txn.take().expect("a transaction is open");
         self.world.shard.begin_statement(&mut txn).unwrap_or_else(|error| panic!("a new statement: {error}"));
-        self.world.scratch.begin_again();
+        self.world.scratch.discard_progress();
         let outcome = self.attempts(&mut txn, &plan, params);
         self.txn = Some(txn);
         outcome

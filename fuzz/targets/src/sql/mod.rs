@@ -8,7 +8,7 @@ mod database;
 
 use std::cell::RefCell;
 
-use cairn_sql_binder::{Parameter, lift, parse};
+use cairn_sql_parser::{Parameter, parameterize, parse};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use database::{Database, Outcome};
 
@@ -64,7 +64,7 @@ fn run_plain(database: &mut Database, text: &str) -> Option<Outcome> {
 }
 
 fn run_lifted(database: &mut Database, text: &str) -> Option<Outcome> {
-    let lifted = lift(text)?;
+    let lifted = parameterize(text)?;
     assert_eq!(lifted.kinds().len(), lifted.literals.len());
     let parameters: Vec<Parameter> = lifted.parameters();
     // If this fails, the session retries with the original text and reports that error.

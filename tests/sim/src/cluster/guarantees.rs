@@ -15,7 +15,7 @@ impl RaftGuarantees {
     /// Drops the acknowledgement if a later leader has overwritten the entries. They were never committed, so the
     /// instance may lose them before it has persisted their replacements.
     pub(super) fn look(&mut self, group: &Group) {
-        if group.status().applied < self.end.index && group.history_behind(self.end, 0).is_none() {
+        if group.status().applied < self.end.index && group.history_after(self.end, 0).is_none() {
             self.end = HistoryEnd::default();
         }
     }

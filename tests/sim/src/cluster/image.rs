@@ -51,7 +51,7 @@ pub(super) fn fetch(run: &mut Cluster, to: usize) {
         run.instances[to].image = base.map(|base| Image { base, rows: Copied::new(), at: Persisted::default() });
         return;
     }
-    let Some(base) = group.borrow_mut().base_for_image(id, at.index.0, HELD_TICKS) else { return };
+    let Some(base) = group.borrow_mut().base_for_snapshot(id, at.index.0, HELD_TICKS) else { return };
     match run.with_node(from, |node| rows(node, at.at)) {
         Ok(rows) => run.instances[to].image = Some(Image { base, rows, at }),
         Err(error) => run.world.violate("errors", format_args!("Raft snapshot failed: {error}")),
@@ -63,7 +63,7 @@ pub(super) fn install(run: &mut Cluster, to: usize) {
     let Image { mut base, rows, at } =
         run.instances[to].image.take().expect("this action is enabled only when work is pending");
     let here = run.instances[to].life.as_ref().map(|life| life.group.clone());
-    if here.is_some_and(|group| !group.borrow_mut().welcomes(&mut base)) {
+    if here.is_some_and(|group| !group.borrow_mut().accepts_snapshot(&mut base)) {
         // The instance caught up during the transfer.
         run.instances[to].wants_image = false;
         return;

@@ -190,9 +190,9 @@ impl Life {
 /// Writes the initial WAL of the instance that bootstraps the cluster.
 pub(super) fn found(config: &NodeConfig, medium: &SimDisk, rng: &mut SimRng) -> Result<(), BootError> {
     let mut payload = Vec::new();
-    let mut base = Base::found(1 << 20, member(1, false));
+    let mut base = Base::bootstrap(1 << 20, member(1, false));
     // Only runs with arbiters use this replication factor. The others count voters themselves.
-    base.members.want(2);
+    base.members.set_replication_factor(2);
     base.put(&mut payload);
     Node::begin_log(BootDisk::new(medium.clone()), config, rng, RecordKind::Base as u8, &payload)
 }

@@ -473,7 +473,7 @@ impl Cluster {
         let record = life.reading.take().expect("this action is enabled only when work is pending").read();
         let (group, mut committed) = (life.group.clone(), std::mem::take(&mut life.committed));
         let done: Result<(), ApplyError<WalError>> =
-            self.with_shard(at, |shard| committed.go_on(&mut group.borrow_mut(), shard, record));
+            self.with_shard(at, |shard| committed.apply_parsed(&mut group.borrow_mut(), shard, record));
         if let Some(life) = &mut self.instances[at].life {
             life.committed = committed;
         }
@@ -688,7 +688,7 @@ impl Cluster {
             let voters = present.iter().filter(|member| group.role(member.id) == Vote::Voter).count();
             let next = group.members().next_id();
             // If this leader has been deposed, its successor makes the change.
-            if let Some(ripe) = group.ripe().cloned().filter(|_| voters < VOTERS) {
+            if let Some(ripe) = group.promotable_learner().cloned().filter(|_| voters < VOTERS) {
                 let _ = group.promote(&ripe);
             } else if present.len() < VOTERS && next <= INSTANCES_MAX {
                 let _ = group.add(&member(next, false));
