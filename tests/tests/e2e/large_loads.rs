@@ -138,7 +138,7 @@ fn load_into_a_nonempty_table_is_limited_by_transaction_memory() {
     let path = data(&server, "");
     let refused = client.query(&format!("copy t from '{}'", path.display())).expect_err("too much");
     assert_eq!(refused.code, "54000");
-    assert!(refused.hint.contains("empty table"), "the hint names the remedy: {}", refused.hint);
+    assert!(refused.hint.contains("a table that is empty"), "the hint names the remedy: {}", refused.hint);
     assert_eq!(client.ok("select count(*) from t").value(), "1");
     // A large load below the limit does not lock out other sessions.
     client.ok("begin; insert into t select i, 0, repeat('x', 250) from generate_series(1, 1000) i");

@@ -39,7 +39,8 @@ fn beside(line: &str, everything: &BTreeSet<String>) -> String {
 
 fn tree(arguments: &[&str]) -> BTreeSet<String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let common = ["tree", "--offline", "--prefix", "none", "--format", CRATE_AND_FEATURES];
+    // Without a target, Cargo merges a build dependency with a normal one that has the same features.
+    let common = ["tree", "--offline", "--target", "host-tuple", "--prefix", "none", "--format", CRATE_AND_FEATURES];
     let output = Command::new(cargo).args(common).args(arguments).output().expect("run cargo tree");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).expect("UTF-8");
