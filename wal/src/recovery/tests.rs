@@ -134,7 +134,8 @@ fn damage_is_named_with_file_and_offset() {
         bytes[2057..4096].fill(0);
         world.disk.put(&world.path(2), &bytes);
     });
-    assert!(zeroed.starts_with("the log is corrupt: /wal/000000000002.log at offset 2057: zeros where"), "{zeroed}");
+    let expected = "the log is corrupt: /wal/000000000002.log at offset 2057: found zeros instead of a batch";
+    assert!(zeroed.starts_with(expected), "{zeroed}");
     let alone = message(&|world| {
         (2..=4).for_each(|number| world.disk.remove(&world.path(number)).expect("remove"));
         world.disk.flip(&world.path(1), 20, 1).expect("flip");

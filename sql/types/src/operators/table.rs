@@ -1,4 +1,5 @@
-//! The contents of `pg_operator`, one operator per line: operand types, name, function, commutator and negator.
+//! The contents of `pg_operator`: operand types, name, function, commutator and negator. The file is long because each
+//! operator has one line.
 
 use super::Row;
 use crate::ty::TypeId;
