@@ -1,7 +1,7 @@
 //! Roles, their attributes and memberships. All databases share them.
 //!
 //! The bootstrap superuser, [`OWNER`], has no catalog row and always exists. A client whose user name is not a role can
-//! be admitted as this role. PostgreSQL's [`PREDEFINED`] roles cannot log in.
+//! be admitted as this role. PostgreSQL's predefined roles cannot log in.
 
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@
 //!   nothing, and no session is committing it           aborted
 //! ```
 //!
-//! The decision record is a catalog row ([`decided`]) that the coordinator's part of the transaction writes.
+//! The decision record is a catalog row ([`decision_log`]) that the coordinator's part of the transaction writes.
 //! Participants are notified of a commit only after that record is durable. If the coordinator is merely prepared, no
 //! participant has therefore committed yet. The record is deleted once the commit is durable on all participants.
 
