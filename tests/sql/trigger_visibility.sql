@@ -1,0 +1,14 @@
+create role trigger_reader;
+create table hidden_rows (id int primary key, v int);
+create function keep_row() returns trigger language plpgsql as $$ begin return new; end $$;
+create trigger on_v before update of v on hidden_rows for each row execute function keep_row();
+set role trigger_reader;
+select count(*) from information_schema.triggered_update_columns where trigger_name = 'on_v';
+reset role;
+grant update on hidden_rows to trigger_reader;
+set role trigger_reader;
+select count(*) from information_schema.triggered_update_columns where trigger_name = 'on_v';
+reset role;
+drop table hidden_rows;
+drop function keep_row();
+drop role trigger_reader;
