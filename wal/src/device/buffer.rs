@@ -12,7 +12,7 @@ pub(crate) const PAGE_BYTES: usize = 4096;
 /// A huge page is one contiguous segment for DMA. A write of 65 separate small pages takes two to three times as long.
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 
-/// A growable, page-aligned byte buffer. One that is large enough for a [direct] write uses huge pages. The memory
+/// A growable, page-aligned byte buffer. One that is large enough for a direct write uses huge pages. The memory
 /// comes directly from the OS, because an allocator that releases and reacquires pages ends up with small ones.
 #[derive(Debug, Default)]
 pub struct Buffer {
