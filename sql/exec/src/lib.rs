@@ -19,7 +19,7 @@
 //! - A statement that must wait is undone and restarted, and none of its output has left the server. The
 //!   [`Client`](client::Client) buffers output so that it can be rewound.
 //! - A commit is acknowledged only after the log has reported it durable.
-//! - A statement that uses no remote table makes no asynchronous call to [`Remote`](remote::Remote).
+//! - This crate reaches tables on other replica sets only through [`Remote`](remote::Remote).
 //!
 //! **Reading order:** `backend`, `core`, `plan::prepare`, `transaction::locks`, `execute::statements`, `execute::step`,
 //! `execute::select`, `execute::modify`, `transaction::control`. Then `layers`, `dispatcher` and `remote` for the calls

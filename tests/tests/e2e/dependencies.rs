@@ -53,7 +53,7 @@ const ALLOWED: &[(&str, &str)] = &[
         "base sql-analytics sql-binder sql-catalog sql-commands sql-distributed sql-exec sql-parser \
          sql-plpgsql sql-short sql-types txn",
     ),
-    // Everything above the session uses only the session.
+    // The crates above the session reach exec, commands, plpgsql and distributed only through it.
     ("cairn-sql-wire", "sql-binder sql-protocol sql-session sql-types"),
     ("cairn-config", ""),
     ("cairn-cluster", "base config engine-api raft replica sql-session sql-types sql-wire storage txn wal"),
