@@ -23,7 +23,7 @@
 //! # Reading order
 //!
 //! `code` (the compiled form), `compile`, `frame` (the inputs of an evaluation), `run` (evaluation), `hashed` (hashed
-//! IN lists).
+//! IN lists), [`window`] (window functions over a sorted partition).
 
 mod code;
 mod compile;
@@ -32,6 +32,7 @@ mod hashed;
 mod run;
 #[cfg(test)]
 mod tests;
+pub mod window;
 
 pub use code::{Callee, Code, Subscript};
 pub use compile::{Scope, SubqueryKind, Unsupported, compile};

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::tree::{
-    Expr as Tree, ExprSort, FrameBound, FrameExclusion, FrameUnits, WindowCall, WindowFunction,
-};
-use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
+use cairn_sql_binder::tree::{Expr as Tree, ExprSort, FrameBound, WindowCall};
+use cairn_sql_eval::window::{Function, Window, WindowFrame};
+use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::cast;
 
@@ -16,7 +15,7 @@ use super::{Domain, Lowerer};
 use crate::run::MemoryMode;
 use crate::transform::Role;
 use crate::value::{arrow_type, is_canonical};
-use crate::window::{Bound, Call, Distance, Exclude, Function, Offset, Order, Units, Windows};
+use crate::window::{Call, Order, Windows};
 
 /// Returns an SQL type with this Arrow representation, for columns that are only passed through.
 pub(super) fn raw_type(ty: &DataType) -> TypeId {
@@ -40,15 +39,11 @@ pub(super) fn operands(call: &WindowCall) -> impl Iterator<Item = &Tree> {
 
 /// A call whose arguments are columns.
 struct Prepared {
-    function: Function,
+    window: Window,
     args: Vec<Slot>,
     filter: Option<Slot>,
     partition: Vec<Slot>,
     order: Vec<(Slot, bool, bool)>,
-    units: Units,
-    start: Bound,
-    end: Bound,
-    exclude: Exclude,
     ty: Type,
 }
 
@@ -97,16 +92,13 @@ impl Lowerer {
         rank: bool,
     ) -> Result<Slot, SqlError> {
         partition.extend(self.bytewise_domain(plan, domain)?);
+        let function = if rank { Function::Rank } else { Function::RowNumber };
         let call = Prepared {
-            function: if rank { Function::Rank } else { Function::RowNumber },
+            window: Window { function, types: Vec::new(), frame: WindowFrame::DEFAULT },
             args: Vec::new(),
             filter: None,
             partition,
             order,
-            units: Units::Range,
-            start: Bound::Unbounded,
-            end: Bound::Current,
-            exclude: Exclude::Nothing,
             ty: NUMBER,
         };
         let slots = self.window_columns(plan, vec![call])?;
@@ -132,16 +124,11 @@ impl Lowerer {
                     Ok(Order { place: place(slot)?, ty: slot.ty.id, descending: false, nulls_first: false })
                 });
                 Ok(Call {
-                    function: call.function,
+                    window: call.window,
                     args: call.args.iter().map(place).collect::<Result<_, SqlError>>()?,
-                    types: call.args.iter().map(|slot| slot.ty.id).collect(),
                     filter: call.filter.as_ref().map(place).transpose()?,
                     partition: partition.collect::<Result<_, SqlError>>()?,
                     order: order.collect::<Result<_, SqlError>>()?,
-                    units: call.units,
-                    start: call.start,
-                    end: call.end,
-                    exclude: call.exclude,
                 })
             };
             let calls = calls.into_iter().map(call).collect::<Result<_, SqlError>>()?;
@@ -150,11 +137,6 @@ impl Lowerer {
     }
 
     fn prepare_window(&mut self, plan: &mut Plan, call: &WindowCall, outer: &[Slot]) -> Result<Prepared, SqlError> {
-        let function = match call.function {
-            WindowFunction::Aggregate(aggregate) => Function::Aggregate(aggregate),
-            WindowFunction::Pure(function) => Function::named(function.name)
-                .ok_or_else(|| SqlError::unsupported(format_args!("window function {}", function.name)))?,
-        };
         let args = call.args.iter().map(|arg| self.set_argument(plan, arg)).collect::<Result<Vec<_>, _>>()?;
         let filter = call.filter.as_ref().map(|filter| self.set_argument(plan, filter)).transpose()?;
         let mut partition = outer.to_vec();
@@ -165,62 +147,21 @@ impl Lowerer {
             Ok((this.set_argument(plan, &sort.expr)?, sort.descending, sort.nulls_first))
         };
         let order = call.order_by.iter().map(|key| sort(self, key)).collect::<Result<Vec<_>, SqlError>>()?;
-        let units = match call.frame.units {
-            FrameUnits::Rows => Units::Rows,
-            FrameUnits::Range => Units::Range,
-            FrameUnits::Groups => Units::Groups,
+        let (start, end) = (self.frame_offset(&call.frame.start)?, self.frame_offset(&call.frame.end)?);
+        let frame = match self.run.view {
+            // When only planning, parameters have no values.
+            None => WindowFrame::DEFAULT,
+            Some(_) => WindowFrame::new(call, start.as_ref(), end.as_ref())?,
         };
-        let start = self.bound(&call.frame.start, units, &order, "starting")?;
-        let end = self.bound(&call.frame.end, units, &order, "ending")?;
-        let exclude = match call.frame.exclude {
-            FrameExclusion::Nothing => Exclude::Nothing,
-            FrameExclusion::CurrentRow => Exclude::CurrentRow,
-            FrameExclusion::Group => Exclude::Group,
-            FrameExclusion::Ties => Exclude::Ties,
-        };
-        Ok(Prepared { function, args, filter, partition, order, units, start, end, exclude, ty: call.ty })
+        Ok(Prepared { window: Window::new(call, frame)?, args, filter, partition, order, ty: call.ty })
     }
 
-    fn bound(
-        &mut self,
-        bound: &FrameBound,
-        units: Units,
-        order: &[(Slot, bool, bool)],
-        which: &str,
-    ) -> Result<Bound, SqlError> {
-        let (expr, following) = match bound {
-            FrameBound::UnboundedPreceding | FrameBound::UnboundedFollowing => return Ok(Bound::Unbounded),
-            FrameBound::CurrentRow => return Ok(Bound::Current),
-            FrameBound::Preceding(expr) => (expr, false),
-            FrameBound::Following(expr) => (expr, true),
-        };
+    /// Evaluates the offset of a frame bound, unless the query is only being planned.
+    fn frame_offset(&self, bound: &FrameBound) -> Result<Option<Datum>, SqlError> {
+        let (FrameBound::Preceding(expr) | FrameBound::Following(expr)) = bound else { return Ok(None) };
         if super::build::has_subquery(expr) || !expr.columns().is_empty() {
             return Err(SqlError::unsupported("a non-constant frame offset"));
         }
-        if self.run.view.is_none() {
-            // When only planning, parameters have no values.
-            return Ok(Bound::Current);
-        }
-        let value = self.run.value_of(expr, &[])?;
-        let negative = || SqlError::new(SqlState::of(b"22013"), format!("frame {which} offset must not be negative"));
-        let offset = match (units, value) {
-            (_, Datum::Null) => {
-                let message = format!("frame {which} offset must not be null");
-                return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
-            }
-            (Units::Rows | Units::Groups, Datum::Int8(count)) if count < 0 => return Err(negative()),
-            (Units::Rows | Units::Groups, Datum::Int8(count)) => {
-                Offset::Count(usize::try_from(count).unwrap_or(usize::MAX))
-            }
-            (Units::Range, value) => {
-                let [(slot, descending, _)] = order else {
-                    return Err(SqlError::unsupported("RANGE with an offset and several sort keys"));
-                };
-                let distance = Distance::new(slot.ty.id, value, following == *descending);
-                Offset::Value(distance.ok_or_else(|| SqlError::unsupported("RANGE with an offset over this type"))?)
-            }
-            (_, other) => return Err(SqlError::internal(format!("unexpected frame offset {other:?}"))),
-        };
-        Ok(if following { Bound::Following(offset) } else { Bound::Preceding(offset) })
+        self.run.view.as_ref().map(|_| self.run.value_of(expr, &[])).transpose()
     }
 }

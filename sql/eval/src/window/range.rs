@@ -11,7 +11,7 @@ use cairn_sql_types::{Datum, Interval, Numeric, SqlError, SqlState, TypeId, cast
 
 /// A distance in the sort key's own unit.
 #[derive(Clone, Debug)]
-pub(crate) struct Distance {
+pub(super) struct Distance {
     /// Whether the distance is subtracted: PRECEDING, or FOLLOWING in a descending window.
     subtract: bool,
     by: By,
@@ -36,7 +36,7 @@ enum By {
 
 impl Distance {
     /// Creates the distance for a sort key of type `key`, or returns `None` if the types are not supported.
-    pub(crate) fn new(key: TypeId, amount: Datum, subtract: bool) -> Option<Self> {
+    pub(super) fn new(key: TypeId, amount: Datum, subtract: bool) -> Option<Self> {
         let by = match amount {
             Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) => match integer(&amount)? {
                 amount if amount < 0 => By::Invalid,
