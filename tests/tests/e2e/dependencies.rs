@@ -56,6 +56,8 @@ const ALLOWED: &[(&str, &str)] = &[
     // The crates above the session reach exec, commands, plpgsql and distributed only through it.
     ("cairn-sql-wire", "sql-binder sql-protocol sql-session sql-types"),
     ("cairn-config", ""),
+    // The client sees a database only through the protocol.
+    ("cairn-client", ""),
     ("cairn-cluster", "base config engine-api raft replica sql-session sql-types sql-wire storage txn wal"),
     ("cairn-backup", "base cluster config engine-api raft sql-session sql-types storage txn"),
     // The only crate that knows the built-in engines.
@@ -64,7 +66,7 @@ const ALLOWED: &[(&str, &str)] = &[
         "base cluster config engine-api memtx sql-analytics sql-session sql-types sql-wire storage txn vinyl \
          wal",
     ),
-    ("cairn", "backup cluster config congee node redb sql-session"),
+    ("cairn", "backup client cluster config congee node redb sql-session"),
     // Released package names.
     ("cairn-core", "replica"),
     ("cairn-replication", "raft"),

@@ -1,0 +1,55 @@
+//! # cairn-client: a blocking client for the PostgreSQL protocol
+//!
+//! The embedded library, the shell and the HTTP listener all reach a database through this crate, so logins,
+//! privileges and forwarding to a leader are implemented once, in the server. It depends on no other Cairn crate, and
+//! also works with PostgreSQL.
+//!
+//! ```no_run
+//! use cairn_client::{Config, Connection};
+//!
+//! let mut connection = Connection::connect(&Config::from_url("postgres://alice:secret@localhost:4327/shop")?)?;
+//! connection.execute("CREATE TABLE t (id int PRIMARY KEY, name text)")?;
+//! connection.execute_with("INSERT INTO t VALUES ($1, $2)", &[&1, &"Ada"])?;
+//! let name: String = connection.query("SELECT * FROM t", &[])?[0].get("name");
+//! # Ok::<(), cairn_client::Error>(())
+//! ```
+//!
+//! Each request returns a [`Response`], a stream of [`Event`]s. Methods such as [`Connection::query`] collect it.
+//!
+//! ## Invariants
+//!
+//! - At most one request is in progress. Dropping its response reads the rest, so the connection stays usable and its
+//!   transaction status is current.
+//! - A blocked write reads what the server has sent, so a long pipeline or COPY cannot deadlock.
+//! - Parameters are bound, never interpolated into SQL.
+//! - Every [`Error`] has a SQLSTATE. After a transport or protocol error the connection is closed.
+//! - A forked child never reads or writes a connection of its parent.
+//!
+//! ## Reading order
+//!
+//! `connection` and `response` (requests), `statement` (parameters), `row`, `error`, `config`, `login`, `transport`,
+//! `tls`, `cancel`, `sql_text` (placeholders and quoting).
+
+mod cancel;
+mod config;
+mod connection;
+mod error;
+mod login;
+mod response;
+mod row;
+mod sql_text;
+mod statement;
+mod tls;
+mod transport;
+
+pub use cancel::CancelHandle;
+pub use config::{Config, Connector, Host, Policy, SslMode};
+pub use connection::{Connection, Notification, TransactionStatus};
+pub use error::{Diagnostic, Error, Result};
+pub use postgres_types as types;
+pub use postgres_types::{FromSql, ToSql, Type};
+pub use response::{CommandTag, Event, QueryResult, Response, Rows};
+pub use row::{Column, ColumnIndex, Row};
+pub use sql_text::{quote_identifier, quote_literal};
+pub use statement::{Params, Statement};
+pub use transport::{connect_unix, with_short_path};

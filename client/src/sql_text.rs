@@ -1,0 +1,155 @@
+//! The little that the client does with SQL text: `?` placeholders, statement boundaries and quoting. The scanner
+//! assumes `standard_conforming_strings = on`.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+/// Quotes a name for use in SQL.
+pub fn quote_identifier(name: &str) -> String {
+    postgres_protocol::escape::escape_identifier(name)
+}
+
+/// Quotes a string constant for use in SQL, where a parameter is not allowed.
+pub fn quote_literal(text: &str) -> String {
+    postgres_protocol::escape::escape_literal(text)
+}
+
+/// Replaces each `?` with `$n` and each `??` with `?`, unless the statement already uses `$n`.
+pub(crate) fn number_placeholders(sql: &str) -> Cow<'_, str> {
+    if !sql.contains('?') || tokens(sql).any(|(token, _)| token == Token::Numbered) {
+        return sql.into();
+    }
+    let (mut rewritten, mut count) = (String::with_capacity(sql.len() + 16), 0);
+    for (token, range) in tokens(sql) {
+        match token {
+            Token::Placeholder => {
+                count += 1;
+                // A space keeps the parameter apart from an adjacent word, as in `LIMIT?`.
+                let space = |byte: Option<u8>| if byte.is_some_and(is_word_byte) { " " } else { "" };
+                let (before, after) = (space(rewritten.bytes().next_back()), space(sql[range.end..].bytes().next()));
+                rewritten.push_str(&format!("{before}${count}{after}"));
+            }
+            Token::EscapedOperator => rewritten.push('?'),
+            _ => rewritten.push_str(&sql[range]),
+        }
+    }
+    rewritten.into()
+}
+
+/// Splits `sql` at semicolons. Each statement comes without the comments and the white space around it.
+pub(crate) fn statements(sql: &str) -> Vec<&str> {
+    let (mut statements, mut current) = (Vec::new(), None::<Range<usize>>);
+    for (token, range) in tokens(sql) {
+        match token {
+            Token::Blank => {}
+            Token::Semicolon => statements.extend(current.take().map(|range| &sql[range])),
+            _ => current = Some(current.map_or(range.start, |current| current.start)..range.end),
+        }
+    }
+    statements.extend(current.map(|range| &sql[range]));
+    statements
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Token {
+    /// `?`
+    Placeholder,
+    /// `??`
+    EscapedOperator,
+    /// `$1`
+    Numbered,
+    Semicolon,
+    /// White space or a comment.
+    Blank,
+    Other,
+}
+
+fn tokens(sql: &str) -> impl Iterator<Item = (Token, Range<usize>)> {
+    let mut end = 0;
+    std::iter::from_fn(move || {
+        let start = end;
+        let (token, length) = first_token(&sql[start..])?;
+        end += length;
+        Some((token, start..end))
+    })
+}
+
+/// Returns the kind and the length of the first token. An unterminated one extends to the end.
+fn first_token(sql: &str) -> Option<(Token, usize)> {
+    let bytes = sql.as_bytes();
+    Some(match bytes {
+        [] => return None,
+        [b'?', b'?', ..] => (Token::EscapedOperator, 2),
+        [b'?', ..] => (Token::Placeholder, 1),
+        [b';', ..] => (Token::Semicolon, 1),
+        [b'-', b'-', ..] => (Token::Blank, sql.find(['\n', '\r']).unwrap_or(sql.len())),
+        [b'/', b'*', ..] => (Token::Blank, comment_length(bytes)),
+        [b'\'' | b'"', ..] => (Token::Other, quoted_length(bytes, false)),
+        [b'e' | b'E', b'\'', ..] => (Token::Other, 1 + quoted_length(&bytes[1..], true)),
+        [b'$', b'0'..=b'9', ..] => (Token::Numbered, 2),
+        [b'$', ..] => (Token::Other, dollar_quoted_length(sql)),
+        [first, ..] if first.is_ascii_whitespace() => (Token::Blank, 1),
+        _ => (Token::Other, bytes.iter().take_while(|byte| is_word_byte(**byte)).count().max(1)),
+    })
+}
+
+fn is_word_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..)
+}
+
+fn quoted_length(bytes: &[u8], has_escapes: bool) -> usize {
+    let (quote, mut at) = (bytes[0], 1);
+    while let Some(&byte) = bytes.get(at) {
+        let is_doubled = byte == quote && bytes.get(at + 1) == Some(&quote);
+        if byte == quote && !is_doubled {
+            return at + 1;
+        }
+        at += if is_doubled || (has_escapes && byte == b'\\') { 2 } else { 1 };
+    }
+    bytes.len()
+}
+
+fn comment_length(bytes: &[u8]) -> usize {
+    let (mut depth, mut at) = (1_usize, 2);
+    while depth > 0 && at < bytes.len() {
+        (depth, at) = match bytes[at..] {
+            [b'/', b'*', ..] => (depth + 1, at + 2),
+            [b'*', b'/', ..] => (depth - 1, at + 2),
+            _ => (depth, at + 1),
+        };
+    }
+    at
+}
+
+fn dollar_quoted_length(sql: &str) -> usize {
+    let name = sql.bytes().skip(1).take_while(|byte| *byte != b'$' && is_word_byte(*byte)).count();
+    if sql.as_bytes().get(name + 1) != Some(&b'$') {
+        return 1;
+    }
+    let (tag, body) = sql.split_at(name + 2);
+    body.find(tag).map_or(sql.len(), |length| length + 2 * tag.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn placeholders_are_numbered_outside_strings_and_comments() {
+        for (sql, expected) in [
+            ("SELECT ?, '?''?', \"?\", ? -- ?", "SELECT $1, '?''?', \"?\", $2 -- ?"),
+            ("SELECT E'\\'?', $a$ ? $1 $a$, /* /* ? */ ? */ ?", "SELECT E'\\'?', $a$ ? $1 $a$, /* /* ? */ ? */ $1"),
+            ("SELECT doc ?? ? FROM é$1 LIMIT?OFFSET 1", "SELECT doc ? $1 FROM é$1 LIMIT $2 OFFSET 1"),
+            ("SELECT doc ? $1", "SELECT doc ? $1"),
+            ("SELECT ?, E'\\", "SELECT $1, E'\\"),
+        ] {
+            assert_eq!(number_placeholders(sql), expected);
+        }
+    }
+
+    #[test]
+    fn statements_are_split_at_semicolons() {
+        let sql = "/* a; */ SELECT ';' ;; -- b\n DO $$ BEGIN END; $$";
+        assert_eq!(statements(sql), ["SELECT ';'", "DO $$ BEGIN END; $$"]);
+    }
+}
