@@ -57,7 +57,11 @@ impl Context {
         let (config, services) = (self.core_config(), self.services(view, lease));
         let (analytics, clock) = (self.analytics.clone(), Rc::new(self.storage.clock));
         let core = Core::open(config.clone(), shard, analytics, clock, services.clone(), rand::random());
-        Ok(Primary { core: core.map_err(Error::OpenDatabase)?, services, config })
+        let core = core.map_err(Error::OpenDatabase)?;
+        for (database, command) in core.unbuilt_indexes() {
+            tracing::warn!(%database, %command, "queries cannot use an index until it is rebuilt");
+        }
+        Ok(Primary { core, services, config })
     }
 
     /// Starts the threads of all cores but the calling one.

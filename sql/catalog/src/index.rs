@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cairn_base::{SpaceId, Timestamp};
 use cairn_sql_types::Type;
 use cairn_sql_types::info::TypeInfo;
+use cairn_sql_types::inverted::Class;
 
 use crate::check_text;
 use crate::operator_class::{self, OperatorClass};
@@ -18,9 +19,9 @@ pub enum Method {
     Btree,
     /// An equality index, stored like `btree`.
     Hash,
-    /// An inverted index. Only the definition is stored.
+    /// An inverted index.
     Gin,
-    /// A generalized search tree. Only the definition is stored.
+    /// A generalized search tree. It is an inverted index on trigrams and `hstore`, and otherwise only a definition.
     Gist,
     /// A space-partitioned search tree. Only the definition is stored.
     Spgist,
@@ -71,7 +72,7 @@ impl Method {
         (self == Method::Bloom).then_some("bloom")
     }
 
-    /// Returns whether indexes of this method store entries and can find rows.
+    /// Returns whether indexes of this method store one ordered entry per row. See also [`Index::has_entries`].
     pub fn has_entries(self) -> bool {
         matches!(self, Method::Btree | Method::Hash)
     }
@@ -177,7 +178,26 @@ impl Index {
 
     /// Returns whether the index stores entries, instead of being only a definition.
     pub fn has_entries(&self) -> bool {
-        self.method.has_entries() || self.is_exclusion()
+        self.method.has_entries() || self.is_exclusion() || self.inverted
+    }
+
+    /// Returns the class that computes the tokens of each key, if the key can have any in an inverted index.
+    pub fn inverted_classes<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = Option<Class>> + 'a {
+        let class =
+            |column: &IndexColumn| Class::named(column.operator_class(table, self.method)?.name, column.ty(table).id);
+        self.columns.iter().map(class)
+    }
+
+    /// Returns whether CREATE INDEX and REINDEX build this index as an inverted index.
+    pub fn can_be_inverted(&self, table: &Table) -> bool {
+        let mut classes = self.inverted_classes(table).flatten();
+        match self.method {
+            Method::Gin => classes.next().is_some(),
+            Method::Gist if !self.is_exclusion() => {
+                classes.any(|class| matches!(class, Class::Trigram | Class::Hstore))
+            }
+            _ => false,
+        }
     }
 
     /// Returns whether the index implements an EXCLUDE constraint. Its entries then serve only that constraint.
@@ -264,6 +284,7 @@ impl Default for Index {
             primary: false,
             exclusion: Vec::new(),
             deferral: Deferral::default(),
+            inverted: false,
             created_at: Timestamp::ZERO,
         }
     }

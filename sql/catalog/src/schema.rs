@@ -262,8 +262,8 @@ pub enum Identity {
 /// otherwise:         col1 col2 pk-bytes   -> (empty)
 /// ```
 ///
-/// A partial index has no entries for rows outside its predicate. If the method has no entries
-/// ([`Method::has_entries`]), the space stays empty.
+/// A partial index has no entries for rows outside its predicate. An [inverted](Index::inverted) index has one
+/// entry per token. An index that is only a definition ([`Index::has_entries`]) does not use its space.
 ///
 /// The index of an EXCLUDE constraint has entries of the second form, whatever its method. They contain the columns
 /// that are compared with `=`, followed by the range that is compared with `&&` if that is the only other column.
@@ -297,6 +297,8 @@ pub struct Index {
     pub exclusion: Vec<Arc<str>>,
     /// When the constraint is checked.
     pub deferral: Deferral,
+    /// Whether the space holds the entries of an inverted index. CREATE INDEX and REINDEX set this when they fill it.
+    pub inverted: bool,
     /// See [`Table::rewritten_at`]: snapshots older than this must not use the index.
     pub created_at: Timestamp,
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cairn_base::{SpaceId, Timestamp};
-use cairn_sql_types::{Type, TypeId};
+use cairn_sql_types::{Type, TypeId, inverted};
 use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
@@ -49,6 +49,9 @@ pub(crate) struct StoredIndex {
     /// `immediate` or `deferred`; absent: not deferrable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deferrable: Option<String>,
+    /// The format of an inverted index's entries. Absent: the index has no such entries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    inverted_format: Option<u32>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -110,6 +113,7 @@ impl From<&Index> for StoredIndex {
             primary: index.primary,
             exclusion: index.exclusion.iter().map(ToString::to_string).collect(),
             deferrable: deferral_word(index.deferral),
+            inverted_format: index.inverted.then_some(inverted::FORMAT),
         }
     }
 }
@@ -123,6 +127,9 @@ impl TryFrom<StoredIndex> for Index {
             None => Method::Btree,
             Some(name) => Method::named(name).ok_or_else(|| corrupt("an unknown method"))?,
         };
+        if stored.inverted_format.is_some_and(|format| format != inverted::FORMAT) {
+            return Err(corrupt("an unknown inverted index format"));
+        }
         let column = |(column, descending, nulls_first)| IndexColumn {
             key: IndexKey::Column(column),
             descending,
@@ -160,6 +167,7 @@ impl TryFrom<StoredIndex> for Index {
             primary: stored.primary,
             exclusion: stored.exclusion.into_iter().map(Arc::from).collect(),
             deferral: deferral_from(stored.deferrable.as_deref())?,
+            inverted: stored.inverted_format.is_some(),
             created_at: Timestamp::ZERO,
         })
     }

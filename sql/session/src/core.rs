@@ -13,6 +13,7 @@ use cairn_sql_catalog::replica_sets::ReplicaSet;
 use cairn_sql_catalog::replica_sets::{JoiningInstance, Release, SetAssignment};
 use cairn_sql_catalog::system::cluster::Rebalancing;
 use cairn_sql_catalog::system::cluster::ReplicaSetContents;
+use cairn_sql_catalog::system::unbuilt_indexes::reindex_commands;
 use cairn_sql_distributed::participant::replica_sets;
 use cairn_sql_distributed::remote::Distributed;
 use cairn_sql_distributed::schema::{progress, rebalancer};
@@ -104,6 +105,19 @@ impl Core {
     #[inline]
     pub fn check_trusted_user(&self, user: &str, first_role_names: &[String]) -> Result<Option<SqlError>, SqlError> {
         self.inner.check_trusted_user(user, first_role_names)
+    }
+
+    /// Returns the REINDEX command of each index in `cairn_unbuilt_index`, with the name of its database.
+    pub fn unbuilt_indexes(&self) -> Vec<(String, String)> {
+        let shared = self.inner.shared.borrow();
+        let mut all = Vec::new();
+        for database in self.inner.databases.borrow().values() {
+            let entry = shared.databases.iter().find(|entry| entry.oid() == database.oid);
+            let name =
+                entry.map(|entry| &*entry.name).or(shared.name_of_first()).unwrap_or(&self.inner.config.database);
+            all.extend(reindex_commands(&database.catalog()).into_iter().map(|command| (name.to_owned(), command)));
+        }
+        all
     }
 
     /// Returns this replica set's row count and prepared transactions.

@@ -22,6 +22,7 @@ use cairn_txn::{Direction, KeyRange, Shard, Txn};
 use crate::api::Stop;
 use crate::constant;
 use crate::eval::{Code, Compiler, Frame, Source};
+use crate::inverted::InvertedIndex;
 use crate::plan::{NotShort, ParentKey, PlanOptions, Planner, is_volatile};
 use crate::row_ids::{self, RowIds};
 use crate::scratch::Scratch;
@@ -205,12 +206,39 @@ fn fill_index(
     index: &Arc<Index>,
     place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
+    if !index.has_entries() {
+        return Ok(Step::Done);
+    }
+    if index.inverted {
+        let index = InvertedIndex::new(table, index, data.catalog);
+        return data.each_row(table.space, place, &mut |data, key, row| {
+            let row = Source::Row { layout: &table.layout, key, row };
+            index.replace((data.shard, data.txn), data.eval, None, Some((key, &row)))
+        });
+    }
     let shape = IndexShape::new(table, index, data.catalog, &mut Vec::new());
     let mut entry = Vec::new();
     data.each_row(table.space, place, &mut |data, key, row| {
         let row = Source::Row { layout: &table.layout, key, row };
         put_entry(data, table, &shape, &row, key, &mut entry)
     })
+}
+
+/// Inserts a row's entries into all indexes of a rewritten table.
+fn put_entries(
+    data: &mut DataContext<'_>,
+    shape: &TableShape,
+    row: &Source<'_>,
+    key: &[u8],
+    entry: &mut Vec<u8>,
+) -> Result<(), Stop> {
+    for index in &shape.indexes {
+        put_entry(data, &shape.table, index, row, key, entry)?;
+    }
+    for index in &shape.inverted {
+        index.replace((data.shard, data.txn), data.eval, None, Some((key, row)))?;
+    }
+    Ok(())
 }
 
 fn put_entry(
@@ -298,10 +326,7 @@ fn move_rows(
             }
         }
         data.shard.put_covered(data.txn, new.space, &new_key, row)?;
-        for index in &shape.indexes {
-            put_entry(data, new, index, &source, &new_key, &mut entry)?;
-        }
-        Ok(())
+        put_entries(data, &shape, &source, &new_key, &mut entry)
     })
 }
 

@@ -63,6 +63,7 @@ mod exclusion;
 mod exec;
 mod explain;
 mod index_expr;
+mod inverted;
 mod plan;
 mod row_ids;
 mod scratch;

@@ -16,6 +16,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use crate::eval::Source;
 use crate::exclusion::Exclusion;
 use crate::index_expr::{IndexExpr, IndexExprs};
+use crate::inverted::InvertedIndex;
 
 /// One column of a key and its encoding. Indexed expressions are numbered after the table's columns, see
 /// [`TableShape::expressions`].
@@ -37,8 +38,10 @@ pub(crate) struct TableShape {
     pub(crate) layout: Arc<RowLayout>,
     /// The primary key's columns; empty for tables with a hidden row id.
     pub(crate) key: Vec<KeyPart>,
-    /// The indexes that store entries.
+    /// The indexes that store at most one entry per row.
     pub(crate) indexes: Vec<IndexShape>,
+    /// The indexes that store one entry per token.
+    pub(crate) inverted: Vec<InvertedIndex>,
     /// The indexed expressions. In key parts, expression `n` is column `table.columns.len() + n`.
     pub(crate) expressions: Vec<Arc<IndexExpr>>,
 }
@@ -80,9 +83,11 @@ impl TableShape {
             TableKey::Primary { columns, .. } => columns.iter().map(|column| primary_part(table, *column)).collect(),
         };
         let mut expressions = Vec::new();
-        let kept = table.indexes.iter().filter(|index| index.has_entries());
+        let kept = table.indexes.iter().filter(|index| index.has_entries() && !index.inverted);
         let indexes = kept.map(|index| IndexShape::new(table, index, catalog, &mut expressions)).collect();
-        Self { table: table.clone(), layout: table.layout.clone(), key, indexes, expressions }
+        let inverted = table.indexes.iter().filter(|index| index.inverted);
+        let inverted = inverted.map(|index| InvertedIndex::new(table, index, catalog)).collect();
+        Self { table: table.clone(), layout: table.layout.clone(), key, indexes, inverted, expressions }
     }
 
     /// Returns whether the table is keyed by the hidden row id.
@@ -288,7 +293,8 @@ fn encode(parts: &[KeyPart], row: &Source<'_>, out: &mut Vec<u8>) -> Result<bool
     Ok(has_null)
 }
 
-fn check_length(length: usize, index: &str) -> Result<(), SqlError> {
+/// Raises 54000 if a key of this length cannot be stored.
+pub(crate) fn check_length(length: usize, index: &str) -> Result<(), SqlError> {
     if length <= KEY_BYTES_MAX {
         return Ok(());
     }

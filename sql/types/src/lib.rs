@@ -48,6 +48,7 @@
 //! | [`io`], [`mod@format`], [`encoding`] | text and binary formats; `to_char` and its relatives; client encodings |
 //! | [`compare`], [`key`], [`row`] | ordering and hashing; index keys; rows (`docs/formats/row.md`) |
 //! | [`comparison`], [`members`] | indexable comparisons; hashed `IN` sets |
+//! | [`inverted`] | tokens and queries of inverted indexes |
 //! | [`numeric`], [`datetime`], [`zone`] | arbitrary-precision decimals; dates, times and intervals; time zones |
 //! | [`packed`], [`range`] | network, bit string, money and geometric types; ranges and multiranges |
 //! | [`user`], [`extension`] | enums, domains and composite types; objects that belong to extensions |
@@ -73,6 +74,7 @@ pub mod extension;
 pub mod format;
 pub mod functions;
 pub mod info;
+pub mod inverted;
 pub mod io;
 pub mod kernel;
 pub mod key;

@@ -29,6 +29,7 @@ mod statistics;
 pub(crate) mod storage;
 mod triggers;
 mod types;
+pub mod unbuilt_indexes;
 mod usage;
 mod user_types;
 mod visibility;
@@ -88,7 +89,7 @@ const fn with_rows(definition: c::Definition, rows: SystemRows) -> SystemRelatio
 /// Returns every relation of pg_catalog and information_schema.
 pub fn relations() -> impl Iterator<Item = &'static SystemRelation> {
     let more = [activity::RELATIONS, cluster::RELATIONS, databases::RELATIONS, statistics::RELATIONS, empty::RELATIONS];
-    [RELATIONS, OTHER_RELATIONS].into_iter().chain(more).flatten()
+    [RELATIONS, OTHER_RELATIONS, unbuilt_indexes::RELATIONS].into_iter().chain(more).flatten()
 }
 
 /// The commonly used relations.

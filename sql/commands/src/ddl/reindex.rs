@@ -45,8 +45,9 @@ impl DdlContext<'_> {
         let mut changed = (*table).clone();
         for index in changed.indexes.iter_mut().filter(|index| indexes.has(index)) {
             self.edit.drop_space(index.space).map_err(stop_from_catalog_error)?;
-            Arc::make_mut(index).space =
-                self.edit.new_space(table.space.engine(), &options).map_err(stop_from_catalog_error)?;
+            let index = Arc::make_mut(index);
+            index.space = self.edit.new_space(table.space.engine(), &options).map_err(stop_from_catalog_error)?;
+            index.inverted = index.can_be_inverted(&table);
         }
         self.edit.mark_rewritten(&mut changed);
         let table = self.edit.put_table(changed).map_err(stop_from_catalog_error)?;

@@ -7,7 +7,7 @@ use cairn_sql_binder::tree::{Expr, RelId};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::{Datum, SqlError};
 
-use super::{DataContext, ScanPosition, Step, contains_null, not_unique, put_entry, unsupported};
+use super::{DataContext, ScanPosition, Step, contains_null, not_unique, put_entries, unsupported};
 use crate::api::Stop;
 use crate::eval::{Code, Compiler, Frame, Source};
 use crate::plan::{PlanOptions, Planner};
@@ -80,10 +80,7 @@ pub(super) fn retype_rows(
         row.clear();
         shape.layout.encode(&values, &mut row).map_err(SqlError::from)?;
         data.shard.put_covered(data.txn, new.space, &key, &row)?;
-        for index in &shape.indexes {
-            put_entry(data, new, index, &changed, &key, &mut entry)?;
-        }
-        Ok(())
+        put_entries(data, &shape, &changed, &key, &mut entry)
     })
 }
 

@@ -178,6 +178,9 @@ impl<'a> Writer<'a> {
                 self.queue_deferrable_key(table, at, &row, &buffers.key)?;
             }
         }
+        for index in &shape.inverted {
+            index.replace((self.shard, self.txn), self.context, None, Some((&buffers.key[..], &row)))?;
+        }
         self.queue_parent_checks(table, &row, None)?;
         Ok(())
     }
@@ -256,6 +259,16 @@ impl<'a> Writer<'a> {
                 self.queue_deferrable_key(table, at, &after, new_key)?;
             }
         }
+        for index in &shape.inverted {
+            if moved || changes.iter().any(|(column, _)| index.depends_on(*column)) {
+                index.replace(
+                    (self.shard, self.txn),
+                    self.context,
+                    Some((&key[..], &before)),
+                    Some((new_key, &after)),
+                )?;
+            }
+        }
         self.queue_parent_checks(table, &after, Some(&before))?;
         self.queue_child_actions(table, &before, Some(&after))?;
         if moved {
@@ -274,6 +287,9 @@ impl<'a> Writer<'a> {
             let was = index.entry(&row, key, self.context, entry)?;
             self.lock_group(table, at, &row)?;
             self.remove_entry(index.index.space, entry, was)?;
+        }
+        for index in &shape.inverted {
+            index.replace((self.shard, self.txn), self.context, Some((&key[..], &row)), None)?;
         }
         self.shard.delete(self.txn, shape.table.space, key)?;
         self.queue_child_actions(table, &row, None)

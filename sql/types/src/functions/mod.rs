@@ -56,7 +56,7 @@ pub use json::record as json_record;
 pub(crate) use packed::bits;
 pub use parameters::{Missing, Parameters, parameters};
 pub use registry::{all, by_name, by_oid, is_unsupported};
-pub(crate) use text::{lower, lower_by_ctype, translate, upper_by_ctype};
+pub(crate) use text::{lower, lower_by_ctype, translate, trigram, upper_by_ctype};
 pub use text::{quote_ident, quote_literal};
 pub use variadic::variadic_form;
 

@@ -13,6 +13,7 @@ use super::column_options::column_collation_override;
 use super::constraints::{bind_check_constraint, check_btree_indexable, first_subquery_pos};
 use super::generated::bind_over_columns;
 use super::identity::identity_sequence;
+use super::index::check_retyped_key;
 use super::sequence::apply_sequence_options;
 use crate::bind::defaults::{bind_default, unaliased_table_scope};
 use crate::bind::expr::bind_expr;
@@ -100,6 +101,11 @@ pub(super) fn finish_type_changes(
         let plain = kept.flat_map(|index| &index.columns).filter_map(|column| column.column());
         if keys.chain(plain).any(|column| column == new.column) {
             check_btree_indexable(new.ty.id)?;
+        }
+        for index in table.indexes.iter().filter(|index| !index.method.has_entries() && !index.is_exclusion()) {
+            for key in index.columns.iter().filter(|key| key.column() == Some(new.column)) {
+                check_retyped_key(index.method, key, new.ty.id)?;
+            }
         }
         if let Some(user) = dependent_generated_column(altered, &definition.name) {
             let message = "cannot alter type of a column used by a generated column";

@@ -66,9 +66,9 @@ pub(super) fn create_index(binder: &mut Binder<'_>, syntax: &CreateIndexSyntax) 
             (choose_relation_name(binder, table.schema, (&table.name, &label), "idx", &mut UsedNames::default()), false)
         }
     };
-    if !exists && !method.has_entries() {
+    if !exists && !method.has_entries() && !index.can_be_inverted(&table) {
         binder.notice(format!(
-            "index \"{name}\" is stored only as a definition: queries do not use access method \"{}\"",
+            "index \"{name}\" is stored only as a definition: queries do not use access method \"{}\" for its keys",
             method.name()
         ));
     }
@@ -338,11 +338,23 @@ fn resolve_operator_class(method: Method, name: &ObjectName, ty: TypeId) -> Resu
     {
         return Err(missing());
     }
+    check_class_takes(class, &name.display(), ty).map(|()| class)
+}
+
+fn check_class_takes(class: &OperatorClass, name: &str, ty: TypeId) -> Result<(), SqlError> {
     if class.takes(ty) {
-        return Ok(class);
+        return Ok(());
     }
-    let message = format!("operator class \"{}\" does not accept data type {}", name.display(), type_name(ty));
+    let message = format!("operator class \"{name}\" does not accept data type {}", type_name(ty));
     Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
+}
+
+/// Checks that an index key still has an operator class after ALTER COLUMN TYPE has changed it to type `ty`.
+pub(super) fn check_retyped_key(method: Method, key: &IndexColumn, ty: TypeId) -> Result<(), SqlError> {
+    if let Some(class) = key.class.filter(|class| !class.default) {
+        return check_class_takes(class, class.name, ty);
+    }
+    check_indexable(method, ty, None)
 }
 
 /// Raises 42704 for a type without an operator class for the method, and 0A000 for one without a key encoding.

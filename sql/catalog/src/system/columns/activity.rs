@@ -63,6 +63,9 @@ definitions! {
         ("schemaname", NAME), ("tablename", NAME), ("engine", NAME), ("tier", TEXT), ("clusters", TEXT_ARRAY),
         ("distributed_by", TEXT_ARRAY), ("replicasets", TEXT_ARRAY),
     ];
+    CAIRN_UNBUILT_INDEX = 16020, PG_CATALOG, "cairn_unbuilt_index", true => [
+        ("schemaname", NAME), ("tablename", NAME), ("indexname", NAME), ("command", TEXT),
+    ];
     CAIRN_SHARE = 16005, PG_CATALOG, "cairn_share", true => [
         ("schemaname", NAME), ("tablename", NAME), ("cluster", TEXT), ("buckets", INT4), ("buckets_wanted", INT4),
         ("state", TEXT), ("rows_scanned", INT8), ("rows_expected", INT8), ("percent", INT4),

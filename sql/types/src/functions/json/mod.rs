@@ -22,7 +22,7 @@ mod update;
 mod value;
 
 pub use assign::SET_PART;
-pub(crate) use tree::write_string;
+pub(crate) use tree::{Reader, Value, write_string};
 
 /// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[

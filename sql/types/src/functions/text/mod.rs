@@ -9,7 +9,7 @@ mod normal;
 mod pad;
 mod quote;
 mod slice;
-mod trigram;
+pub(crate) mod trigram;
 mod unaccent;
 
 pub(crate) use basic::{lower, lower_by_ctype, translate, upper_by_ctype};

@@ -8,16 +8,21 @@ use crate::error::{SqlError, SqlState};
 use crate::functions::array::texts;
 use crate::functions::declare::{f, functions};
 use crate::functions::{by_name, lower};
+use crate::inverted::Similarity;
 use crate::io::float::float4;
 use crate::kernel::EvalContext;
 
-type Trigram = [char; 3];
+pub(crate) type Trigram = [char; 3];
+
+/// Returns whether a character belongs to words under the database's `LC_CTYPE`.
+pub(crate) fn is_in_word(context: &EvalContext<'_>, c: char) -> bool {
+    c.is_alphanumeric() && (c.is_ascii() || !context.settings.ascii_ctype)
+}
 
 /// Returns a text's trigrams in order, each with flags for whether it starts and ends a word.
 fn ordered_trigrams(context: &EvalContext<'_>, text: &str) -> Vec<(Trigram, bool, bool)> {
     let mut all = Vec::new();
-    let is_in_word = |c: char| c.is_alphanumeric() && (c.is_ascii() || !context.settings.ascii_ctype);
-    for word in text.split(|c| !is_in_word(c)).filter(|word| !word.is_empty()) {
+    for word in text.split(|c| !is_in_word(context, c)).filter(|word| !word.is_empty()) {
         let word = lower(word);
         let padded: Vec<char> = "  ".chars().chain(word.chars()).chain([' ']).collect();
         let last = padded.len() - 3;
@@ -26,7 +31,8 @@ fn ordered_trigrams(context: &EvalContext<'_>, text: &str) -> Vec<(Trigram, bool
     all
 }
 
-fn set(context: &EvalContext<'_>, text: &str) -> BTreeSet<Trigram> {
+/// Returns a text's distinct trigrams. Inverted indexes store them.
+pub(crate) fn set(context: &EvalContext<'_>, text: &str) -> BTreeSet<Trigram> {
     ordered_trigrams(context, text).into_iter().map(|(trigram, _, _)| trigram).collect()
 }
 
@@ -97,7 +103,12 @@ fn word_similarity(context: &EvalContext<'_>, wanted: &str, text: &str, strict: 
 }
 
 /// Reads one of the extension's similarity threshold settings.
-fn threshold(context: &EvalContext<'_>, name: &str, default: f32) -> Result<f32, SqlError> {
+pub(crate) fn threshold_of(context: &EvalContext<'_>, measure: Similarity) -> Result<f32, SqlError> {
+    let (name, default) = match measure {
+        Similarity::Whole => ("similarity_threshold", 0.3),
+        Similarity::Word => ("word_similarity_threshold", 0.6),
+        Similarity::StrictWord => ("strict_word_similarity_threshold", 0.5),
+    };
     let name = Datum::text(format!("pg_trgm.{name}"));
     let setting = by_name("current_setting").iter().find(|function| function.args.len() == 2);
     let setting = setting.ok_or_else(|| SqlError::internal("cache lookup failed for function current_setting"))?;
@@ -108,15 +119,15 @@ fn threshold(context: &EvalContext<'_>, name: &str, default: f32) -> Result<f32,
 }
 
 fn is_similar(context: &EvalContext<'_>, a: &str, b: &str) -> Result<bool, SqlError> {
-    Ok(similarity(context, a, b) >= threshold(context, "similarity_threshold", 0.3)?)
+    Ok(similarity(context, a, b) >= threshold_of(context, Similarity::Whole)?)
 }
 
 fn has_word(context: &EvalContext<'_>, wanted: &str, text: &str) -> Result<bool, SqlError> {
-    Ok(word_similarity(context, wanted, text, false) >= threshold(context, "word_similarity_threshold", 0.6)?)
+    Ok(word_similarity(context, wanted, text, false) >= threshold_of(context, Similarity::Word)?)
 }
 
 fn has_strict(context: &EvalContext<'_>, wanted: &str, text: &str) -> Result<bool, SqlError> {
-    Ok(word_similarity(context, wanted, text, true) >= threshold(context, "strict_word_similarity_threshold", 0.5)?)
+    Ok(word_similarity(context, wanted, text, true) >= threshold_of(context, Similarity::StrictWord)?)
 }
 
 fn set_limit(context: &EvalContext<'_>, limit: f32) -> Result<f32, SqlError> {
@@ -140,7 +151,7 @@ fn show_trigrams(context: &EvalContext<'_>, text: &str) -> Array {
 
 functions! {
     9230001 set_limit(FLOAT4) -> FLOAT4 [volatile] = f!(context, |limit: f32| set_limit(context, limit));
-    9230002 show_limit() -> FLOAT4 [stable] = f!(context, || threshold(context, "similarity_threshold", 0.3));
+    9230002 show_limit() -> FLOAT4 [stable] = f!(context, || threshold_of(context, Similarity::Whole));
     9230003 show_trgm(TEXT) -> TEXT_ARRAY = f!(context, |text: &str| show_trigrams(context, text));
     9230004 similarity(TEXT, TEXT) -> FLOAT4 = f!(context, |a: &str, b: &str| similarity(context, a, b));
     9230005 similarity_op(TEXT, TEXT) -> BOOL [stable] = f!(context, |a: &str, b: &str| is_similar(context, a, b));
