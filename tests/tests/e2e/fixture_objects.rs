@@ -1,7 +1,8 @@
-//! Fixtures of released versions with catalog objects (`objects-N`) and with sharded clusters (`tiers-N`).
+//! Fixtures of released versions with catalog objects (`objects-N`), inverted indexes (`inverted-N`) and sharded
+//! clusters (`tiers-N`).
 //!
-//! The expected answers follow from `fixtures/objects.sql` and `fixtures/tiers.sql`, not from what the writing release
-//! printed. `tests/fixtures/README.md` describes the contents.
+//! The expected answers follow from the scripts in `fixtures`, not from what the writing release printed.
+//! `tests/fixtures/README.md` describes the contents.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -128,6 +129,64 @@ fn roles_functions_triggers_enums_and_large_records_of_released_versions_open() 
             ],
         );
         assert_errors(&mut app, &[("select from shop.secret", "42501"), ("select shop.triangle(1)", "42501")]);
+    }
+}
+
+/// A condition for each kind of token in `inverted.sql`, with the rows that it selects.
+const SEARCHES: [(&str, &str); 12] = [
+    ("owner = 7", "7;207"),
+    ("tags @> '{t8}'", "8"),
+    ("tags = '{}'", "9"),
+    ("doc ? 'k8'", "8"),
+    ("doc @> '{\"k8\": null}'", "8"),
+    ("doc @> '{\"a\": [8.5, true]}'", "8"),
+    ("path @> '{\"a\": [\"s8\"]}'", "8"),
+    ("pairs ? 'k8'", "8"),
+    ("pairs @> 'k8=>v8'", "8"),
+    ("title ilike 'GRÖßE 8x'", "8"),
+    ("note like '%208y'", "208"),
+    ("tags && '{t106,t107}'", "106"),
+];
+
+fn assert_searches(client: &mut Client, indexed: bool) {
+    for table in ["memtx_item", "vinyl_item"] {
+        for (condition, rows) in SEARCHES {
+            let query = format!("select id from {table} where {condition} order by id + 0");
+            assert_eq!(client.ok(&query).text(), rows, "{query}");
+            let plan = client.ok(&format!("explain {query}")).text();
+            assert_eq!(plan.contains("_idx"), indexed, "{query}: {plan}");
+        }
+    }
+}
+
+#[test]
+fn inverted_indexes_without_entries_are_unused_until_reindex() {
+    let mut server = Server::prepare(&SMALL_FILES);
+    unpack(Path::new("fixtures/inverted-1.tar.gz"), &server.data());
+    server.restart().expect("the fixture opens");
+    assert!(server.stderr().contains("REINDEX INDEX public.vinyl_item_doc_idx"), "{}", server.stderr());
+    let mut client = server.connect();
+    // Neither writes nor changes of the definition may make an index count as built.
+    client.ok("update memtx_item set doc = doc || '{\"b\": 1}'; alter index memtx_item_doc_idx rename to renamed_idx");
+    client.ok("begin; reindex table vinyl_item; rollback");
+    assert_searches(&mut client, false);
+    let commands = client.ok("select command from cairn_unbuilt_index").text();
+    assert_eq!(commands.split(';').count(), 12, "{commands}");
+    client.ok(&commands);
+    server.kill();
+    server.restart().expect("the directory opens again");
+    let mut client = server.connect();
+    assert_answers(&mut client, &[("select count(*) from cairn_unbuilt_index", "0")]);
+    assert_searches(&mut client, true);
+}
+
+#[test]
+fn stored_tokens_of_released_versions_are_found() {
+    for fixture in fixtures("inverted-").iter().filter(|fixture| !fixture.ends_with("inverted-1.tar.gz")) {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(fixture, &server.data());
+        server.restart().expect("the fixture opens");
+        assert_searches(&mut server.connect(), true);
     }
 }
 
@@ -282,7 +341,8 @@ fn write_a_fixture() {
 
 fn write_objects(name: &str) {
     let mut server = Server::start(&SMALL_FILES);
-    run_script(&mut server.connect(), "objects.sql");
+    let script = if name.starts_with("inverted-") { "inverted.sql" } else { "objects.sql" };
+    run_script(&mut server.connect(), script);
     server.kill();
     pack(&server.data(), name);
 }

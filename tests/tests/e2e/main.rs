@@ -38,6 +38,7 @@ mod fixture_objects;
 mod full_disk;
 mod full_memory;
 mod histories;
+mod inverted_indexes;
 mod isolation;
 mod known_failure_modes;
 mod large_commits;
