@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use cairn_cluster::{Endpoint, Replica};
-use cairn_sql_wire::{Stream, TcpTransport};
+use cairn_sql_wire::{Admission, Auth, Stream, TcpTransport, Verifier};
 use tokio::net::{TcpStream, UnixStream};
 
 /// Serves the connections that the caller of [`run`](crate::run) accepts. It exists only on the primary core, and each
@@ -24,6 +24,18 @@ pub struct MemberName {
     pub instance: String,
     /// The name of its cluster.
     pub cluster: String,
+}
+
+/// A password of the bootstrap superuser that applies to one listener.
+#[derive(Clone, Debug)]
+pub struct PasswordLogin(Admission);
+
+impl PasswordLogin {
+    /// Derives the verifier, which takes milliseconds.
+    pub fn new(user: String, password: &str) -> Self {
+        let auth = Auth::Scram([(user, Verifier::new(password, rand::random()))].into());
+        Self(Admission { auth, first_role_names: Vec::new(), files: true })
+    }
 }
 
 impl Clients {
@@ -61,6 +73,37 @@ impl Clients {
             Route::Local(endpoint) => endpoint.serve(stream),
             Route::Replicated(replica, _) => replica.serve_read_only(stream),
         }
+    }
+
+    /// Serves a client without a password, in a reserved session if necessary. A follower forwards it to the leader.
+    pub fn serve_admin(&self, stream: UnixStream) {
+        match &self.0 {
+            Route::Local(endpoint) => endpoint.serve_admin(Stream::Unix(stream)),
+            Route::Replicated(replica, _) => replica.serve_admin(Stream::Unix(stream)),
+        }
+    }
+
+    /// Serves a TCP client that needs `login` or the password of a role, whatever `instance.pg.auth` is. A cluster
+    /// member closes the connection, because only the cluster's access rule admits its clients.
+    pub fn serve_with_password(&self, stream: TcpStream, login: &PasswordLogin) {
+        if let Route::Local(endpoint) = &self.0 {
+            endpoint.serve_with(Stream::Tcp(TcpTransport::Open(stream)), login.0.clone());
+        }
+    }
+
+    /// Returns whether a client can be served now, by this node or by its leader.
+    pub fn is_ready(&self) -> bool {
+        match &self.0 {
+            Route::Local(_) => true,
+            Route::Replicated(replica, _) => replica.reaches_leader(),
+        }
+    }
+
+    /// Logs a failed accept and pauses. The usual cause is a lack of file descriptors, which closing connections
+    /// resolve.
+    pub async fn pause_after_failed_accept(error: &std::io::Error) {
+        tracing::warn!(%error, "cannot accept a connection");
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
 
     fn serve(&self, stream: Stream) {

@@ -86,13 +86,16 @@ pub enum Error {
     /// A background task panicked.
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
+    /// The node has not completed recovery yet.
+    #[error("the server is starting up")]
+    Starting,
     /// The node is shutting down or has stopped.
     #[error("the server is shutting down")]
     Stopped,
     /// The function given to [`run`](crate::run) failed.
     #[error(transparent)]
     Frontend(BoxError),
-    /// A thread still uses the engines after the shutdown. The data directory stays locked until the process exits.
+    /// A thread still runs after the shutdown. The data directory stays locked until the process exits.
     #[error("cannot close the engines: a background thread still uses them")]
     StillInUse,
 }

@@ -1,75 +1,102 @@
-//! A node on a background thread.
+//! Access to a running node from other threads. A [`Handle`] sends tasks, and the [`Inbox`] starts them on the primary
+//! core.
 
 use std::os::unix::net::UnixStream;
-use std::thread::JoinHandle;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio::sync::mpsc;
+use cairn_sql_session::LocalFuture;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 
-use crate::lifecycle::{Stop, run};
-use crate::{Clients, Error, Options};
+use crate::{Clients, Error};
 
-/// An open database. Dropping it shuts the node down and discards the result.
-#[derive(Debug)]
-pub struct Node {
-    /// Carries the node's end of each new connection. Closing it requests the shutdown.
-    connections: Option<mpsc::UnboundedSender<UnixStream>>,
-    thread: Option<JoinHandle<Result<Stop, Error>>>,
+type Job = Box<dyn FnOnce(Clients) -> LocalFuture<()> + Send>;
+
+/// Reaches a node from any thread. It does not keep the node running.
+#[derive(Clone, Debug)]
+pub struct Handle {
+    jobs: mpsc::UnboundedSender<Job>,
+    has_started: Arc<AtomicBool>,
 }
 
-impl Node {
-    /// Locks the data directory, recovers, and returns when the node accepts connections.
-    ///
-    /// A new cluster member blocks until the cluster has admitted it and sent a snapshot.
-    pub fn open(options: Options) -> Result<Self, Error> {
-        let (connections, mut incoming) = mpsc::unbounded_channel::<UnixStream>();
-        let (ready, is_ready) = std::sync::mpsc::channel();
-        let frontend = move |clients: Clients| async move {
-            // `open` holds the receiver until this message arrives.
-            let _ = ready.send(());
-            while let Some(stream) = incoming.recv().await {
-                match tokio::net::UnixStream::from_std(stream) {
-                    Ok(stream) => clients.serve_unix(stream),
-                    Err(error) => tracing::warn!(%error, "cannot accept a connection"),
-                }
-            }
-            Ok(())
-        };
-        let thread = std::thread::Builder::new().name("core-1".to_owned()).spawn(move || run(options, frontend));
-        let thread = thread.map_err(|error| Error::io("cannot start the primary core", error))?;
-        let node = Self { connections: Some(connections), thread: Some(thread) };
-        match is_ready.recv() {
-            Ok(()) => Ok(node),
-            Err(_) => Err(node.shutdown().err().unwrap_or(Error::Stopped)),
-        }
+/// The node's end of a [`Handle`].
+#[derive(Debug)]
+pub struct Inbox {
+    jobs: mpsc::UnboundedReceiver<Job>,
+    has_started: Arc<AtomicBool>,
+}
+
+impl Handle {
+    /// Creates a handle for a node that has yet to start. The front end given to [`run`](crate::run) serves the inbox.
+    pub fn channel() -> (Self, Inbox) {
+        let ((sender, receiver), has_started) = (mpsc::unbounded_channel(), Arc::<AtomicBool>::default());
+        (Self { jobs: sender, has_started: has_started.clone() }, Inbox { jobs: receiver, has_started })
+    }
+
+    /// Returns whether recovery has completed.
+    pub fn has_started(&self) -> bool {
+        self.has_started.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the node is running and can serve a client, itself or through its leader.
+    pub async fn is_ready(&self) -> bool {
+        let (sender, receiver) = oneshot::channel();
+        // The caller may have stopped waiting.
+        let asked = self.spawn(move |clients| async move { sender.send(clients.is_ready()).unwrap_or_default() });
+        asked.is_ok() && receiver.await.unwrap_or(false)
     }
 
     /// Returns a new connection that speaks the PostgreSQL protocol, starting with the startup packet. Authentication
     /// and connection limits apply as for any client.
-    ///
-    /// Fails with [`Error::Stopped`] if the node has stopped by itself; [`Self::shutdown`] then returns the reason.
     pub fn connect(&self) -> Result<UnixStream, Error> {
+        self.connect_with(Clients::serve_unix)
+    }
+
+    /// Like [`Self::connect`], but the connection needs no password, as on the admin socket.
+    pub fn connect_admin(&self) -> Result<UnixStream, Error> {
+        self.connect_with(Clients::serve_admin)
+    }
+
+    fn connect_with(&self, serve: fn(&Clients, tokio::net::UnixStream)) -> Result<UnixStream, Error> {
         let failed = |error| Error::io("cannot create a connection", error);
         let (client, server) = UnixStream::pair().map_err(failed)?;
         server.set_nonblocking(true).map_err(failed)?;
-        self.connections.as_ref().ok_or(Error::Stopped)?.send(server).map_err(|_| Error::Stopped)?;
+        self.spawn(move |clients| async move {
+            match tokio::net::UnixStream::from_std(server) {
+                Ok(stream) => serve(&clients, stream),
+                Err(error) => tracing::warn!(%error, "cannot accept a connection"),
+            }
+        })?;
         Ok(client)
     }
 
-    /// Terminates the sessions, writes a checkpoint, closes the engines and unlocks the data directory. If the node has
-    /// already stopped by itself, returns the reason.
-    pub fn shutdown(mut self) -> Result<Stop, Error> {
-        self.stop()
-    }
-
-    fn stop(&mut self) -> Result<Stop, Error> {
-        self.connections = None;
-        self.thread.take().ok_or(Error::Stopped)?.join().map_err(|_| Error::ThreadExited("primary core"))?
+    /// Starts a task on the primary core. It must not block, and is dropped when the node stops serving.
+    ///
+    /// Fails with [`Error::Starting`] during recovery, and with [`Error::Stopped`] once a shutdown has begun.
+    pub fn spawn<F>(&self, task: impl FnOnce(Clients) -> F + Send + 'static) -> Result<(), Error>
+    where
+        F: Future<Output = ()> + 'static,
+    {
+        if !self.has_started() {
+            return Err(Error::Starting);
+        }
+        self.jobs.send(Box::new(move |clients| Box::pin(task(clients)))).map_err(|_| Error::Stopped)
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        // The next start recovers from a failed shutdown.
-        let _ = self.stop();
+impl Inbox {
+    /// Marks the node as started, and runs the handles' tasks until `front_end` completes.
+    pub async fn serve_until<T>(mut self, clients: Clients, front_end: impl Future<Output = T>) -> T {
+        self.has_started.store(true, Ordering::Release);
+        let (mut tasks, mut front_end) = (JoinSet::new(), std::pin::pin!(front_end));
+        loop {
+            tokio::select! {
+                biased;
+                result = &mut front_end => return result,
+                Some(_) = tasks.join_next() => {}
+                Some(job) = self.jobs.recv() => drop(tasks.spawn_local(job(clients.clone()))),
+            }
+        }
     }
 }

@@ -34,17 +34,20 @@
 //!   recovers.
 //! - A shutdown terminates the sessions, waits up to ten seconds for them, and writes a checkpoint.
 //! - The node installs no signal handler, allocator or tracing subscriber, reads no `CAIRN_` environment variable,
-//!   listens for no clients, and never exits the process. It returns a [`Stop`] reason or an [`Error`].
+//!   listens for clients only on its admin socket, and never exits the process. It returns a [`Stop`] reason or an
+//!   [`Error`].
 //!
 //! ## Reading order
 //!
-//! 1. The API: `handle`, `options`, `clients`, `error`.
+//! 1. The API: `background`, `handle`, `options`, `clients`, `admin_socket`, `error`.
 //! 2. Startup and shutdown: `lifecycle`, `location`, `instance`, `recovery`, `context`, `resources`.
 //! 3. Background work: `log_driver`, `applier`, `maintenance`, `checkpoint`, `readers`, `services`.
 //! 4. More cores: `cores`, `reader_cores`, `io_offload`, `busy_poll`, `shards`, `shard`.
 //! 5. Configuration of the layers: `engines`, `settings`, `reception`, `tiers`, `machine`.
 
+mod admin_socket;
 mod applier;
+mod background;
 mod busy_poll;
 mod checkpoint;
 mod clients;
@@ -75,15 +78,17 @@ mod ticker;
 mod tiers;
 mod validation;
 
+pub use background::Node;
 pub use cairn_cluster::BoxError;
 pub use cairn_config::Config;
 pub use cairn_storage::DataDirError;
-pub use clients::{Clients, MemberName};
+pub use clients::{Clients, MemberName, PasswordLogin};
 pub use engines::{EngineLocation, Engines, Registration};
 pub use error::Error;
-pub use handle::Node;
+pub use handle::{Handle, Inbox};
 pub use lifecycle::{Stop, run};
 pub use options::{Options, Progress};
+pub use reception::tls_acceptor;
 
 #[cfg(test)]
 #[path = "../tests/library.rs"]

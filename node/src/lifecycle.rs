@@ -1,17 +1,19 @@
 //! The startup and shutdown sequence, which is the same for a local and a replicated log.
 //!
-//! 1. Lock the data directory.
+//! 1. Lock the data directory and bind the admin socket.
 //! 2. Open the database: join the cluster if there is one, open the engines and replay the WAL.
 //! 3. Start the other cores, the log driver and maintenance.
 //! 4. Serve until the front end returns, a snapshot requires a restart, or a component fails.
 //! 5. Only in the first case, terminate the sessions and write a checkpoint.
-//! 6. Drop all tasks, close the engines and unlock the directory.
+//! 6. Drop all tasks, join the threads, close the engines and unlock the directory.
 
+use std::os::unix::net::UnixListener;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::Poll;
 
 use cairn_cluster::{BoxError, RestartNeeded};
+use cairn_sql_analytics::ThreadGroup;
 use tokio::task::{JoinHandle, JoinSet, LocalSet};
 
 use crate::cores::CORE_STACK_BYTES;
@@ -20,7 +22,7 @@ use crate::instance::Instance;
 use crate::location::Location;
 use crate::resources::Resources;
 use crate::shards::Planned;
-use crate::{Clients, Error, Options, reception};
+use crate::{Clients, Error, Options, admin_socket, reception};
 
 /// Why a node stopped, if not because of an [`Error`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,14 +42,20 @@ pub fn run<F>(options: Options, frontend: impl FnOnce(Clients) -> F + 'static) -
 where
     F: Future<Output = Result<(), BoxError>> + 'static,
 {
-    reception::check(&options.config)?;
+    // A follower would otherwise find a bad certificate only when it is elected.
+    reception::tls_acceptor(&options.config)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::io("cannot start the runtime", error))?;
     let mut location = Location::open(&options.config)?;
-    let resources = Resources::default();
-    let stopped = stacker::grow(CORE_STACK_BYTES, || {
+    if options.is_standalone && location.is_replicated(&options.config) {
+        return Err(Error::Config("a cluster member cannot be embedded: start it with `cairn run`".to_owned()));
+    }
+    let (admin, socket_file) = admin_socket::bind(&options.config)?.unzip();
+    let (resources, threads) = (Resources::default(), ThreadGroup::default());
+    let primary_core = || {
         let (tasks, mut instance) = (LocalSet::new(), None);
-        let stopped = tasks.block_on(&runtime, serve(&options, &mut location, &resources, &mut instance, frontend));
+        let stopped =
+            tasks.block_on(&runtime, serve(&options, &mut location, &resources, &mut instance, admin, frontend));
         // No task runs after this point, so a failed node acknowledges nothing while it is closed.
         if options.leak_on_stop {
             std::mem::forget((instance, tasks, runtime));
@@ -62,9 +70,14 @@ where
             drop(runtime);
         }
         stopped
+    };
+    let stopped = stacker::grow(CORE_STACK_BYTES, || match options.leak_on_stop {
+        true => primary_core(),
+        false => threads.enter(primary_core),
     });
+    drop(socket_file);
     resources.hold_location(location);
-    let closed = resources.release(options.leak_on_stop);
+    let closed = resources.release(&threads, options.leak_on_stop);
     stopped.and_then(|stop| closed.map(|()| stop))
 }
 
@@ -74,6 +87,7 @@ async fn serve<F>(
     location: &mut Location,
     resources: &Resources,
     opened: &mut Option<Rc<Instance>>,
+    admin: Option<UnixListener>,
     frontend: impl FnOnce(Clients) -> F + 'static,
 ) -> Result<Stop, Error>
 where
@@ -97,11 +111,13 @@ where
                 None => std::future::pending().await,
             }
         };
+        let admin = admin_socket::accept(admin, clients.clone());
         tokio::select! {
             biased;
             error = failure => Err(error),
             error = shard_failure => Err(error),
             served = frontend(clients) => served.map(|()| Stop::Requested).map_err(Error::Frontend),
+            failed = admin => failed.map(|never| match never {}),
             needed = restart => needed.map(|RestartNeeded| Stop::Restart).map_err(Error::from),
         }
     });

@@ -14,7 +14,7 @@ pub type Progress = fn(&'static str) -> Box<dyn Fn(u64, u64) + Send + Sync>;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
-    /// The configuration. The node binds none of its client addresses.
+    /// The configuration. Of its client addresses, the node binds only the admin socket.
     pub config: Config,
     /// Engines in addition to memtx and vinyl.
     pub engines: Vec<Registration>,
@@ -25,12 +25,14 @@ pub struct Options {
     /// Whether the process exits or re-executes as soon as the node has stopped. The node then skips freeing its
     /// memory, which is slow for a large database. Its threads and the directory lock remain until the process ends.
     pub leak_on_stop: bool,
+    /// Whether the node refuses to be a cluster member, by its configuration or by its data directory.
+    pub is_standalone: bool,
 }
 
 impl Options {
     /// Returns options with the built-in engines, no client address and no progress reports.
     pub fn new(config: Config) -> Self {
         let progress: Progress = |_| Box::new(|_, _| {});
-        Self { config, engines: Vec::new(), client_address: None, progress, leak_on_stop: false }
+        Self { config, engines: Vec::new(), client_address: None, progress, leak_on_stop: false, is_standalone: false }
     }
 }

@@ -13,9 +13,9 @@ use tokio_rustls::rustls::sign::SingleCertAndKey;
 
 use crate::{Error, machine};
 
-/// Checks the TLS files at startup. A follower would otherwise find a bad certificate only when it is elected.
-pub(crate) fn check(config: &Config) -> Result<(), Error> {
-    config.pg_tls.as_ref().map(tls).transpose().map(drop)
+/// Reads the certificate for clients. Returns `None` if TLS is off.
+pub fn tls_acceptor(config: &Config) -> Result<Option<TlsAcceptor>, Error> {
+    config.pg_tls.as_ref().map(tls).transpose()
 }
 
 /// Returns the protocol settings for sessions on `core`. Responses are sent only while `standing` holds.
@@ -28,7 +28,7 @@ pub(crate) fn new(
     let attention = Rc::new(ResponseSignal::counting(core.response_counter()));
     Ok(ListenerContext {
         core,
-        tls: config.pg_tls.as_ref().map(tls).transpose()?,
+        tls: tls_acceptor(config)?,
         auth: auth(config),
         binding: config.pg_tls.as_ref().and_then(binding),
         secret: rand::random(),

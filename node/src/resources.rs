@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cairn_engine_api::Engine;
+use cairn_sql_analytics::ThreadGroup;
 use cairn_storage::Registered;
 
 use crate::Error;
@@ -33,10 +34,11 @@ impl Resources {
         self.held().locations.push(location);
     }
 
-    /// Waits until no other thread uses the engines, closes them, and unlocks the directories. With `leak`, only
-    /// removes scratch directories, and leaves the rest to the end of the process.
-    pub(crate) fn release(self, leak: bool) -> Result<(), Error> {
-        if !leak && self.wait_until_unused() {
+    /// Joins `threads`, waits until no other thread uses the engines, closes them, and unlocks the directories. With
+    /// `leak`, only removes scratch directories, and leaves the rest to the end of the process.
+    pub(crate) fn release(self, threads: &ThreadGroup, leak: bool) -> Result<(), Error> {
+        let deadline = Instant::now() + RELEASE_TIMEOUT;
+        if !leak && threads.join(deadline) && self.wait_until_unused(deadline) {
             let mut held = self.held();
             held.engines.clear();
             held.locations.clear();
@@ -47,8 +49,7 @@ impl Resources {
         if leak { Ok(()) } else { Err(Error::StillInUse) }
     }
 
-    fn wait_until_unused(&self) -> bool {
-        let deadline = Instant::now() + RELEASE_TIMEOUT;
+    fn wait_until_unused(&self, deadline: Instant) -> bool {
         while Arc::strong_count(&self.0) > 1 || self.held().engines.iter().any(|engine| Arc::strong_count(engine) > 1) {
             if Instant::now() >= deadline {
                 return false;

@@ -3,32 +3,38 @@
 
 use std::io;
 use std::sync::Arc;
-use std::thread::{Builder, sleep};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::Builder;
 use std::time::Duration;
 
+use cairn_sql_analytics::start_detached;
 use tokio::sync::Notify;
 
-/// A source of ticks. Its thread exits within one interval after this is dropped.
-pub(crate) struct Ticker(Arc<Notify>);
+/// A source of ticks. Its thread exits when this is dropped.
+pub(crate) struct Ticker {
+    tick: Arc<Notify>,
+    _stop: mpsc::Sender<()>,
+}
 
 impl Ticker {
     /// Starts the thread. It runs `work` before each tick.
     pub(crate) fn start(interval: Duration, work: impl Fn() + Send + 'static) -> io::Result<Self> {
-        let tick = Arc::new(Notify::new());
-        let receiver = Arc::downgrade(&tick);
-        Builder::new().name("ticker".to_owned()).spawn(move || {
-            while let Some(tick) = receiver.upgrade() {
+        let (tick, (stop, stopped)) = (Arc::new(Notify::new()), mpsc::channel());
+        let ticker = Self { tick: tick.clone(), _stop: stop };
+        start_detached(Builder::new().name("ticker".to_owned()), move || {
+            loop {
                 work();
                 tick.notify_one();
-                drop(tick);
-                sleep(interval);
+                if stopped.recv_timeout(interval) != Err(RecvTimeoutError::Timeout) {
+                    return;
+                }
             }
         })?;
-        Ok(Self(tick))
+        Ok(ticker)
     }
 
     /// Waits for the next tick. Missed ticks are merged into one.
     pub(crate) async fn next(&self) {
-        self.0.notified().await;
+        self.tick.notified().await;
     }
 }

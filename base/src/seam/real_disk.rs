@@ -75,7 +75,7 @@ impl Disk for RealDisk {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
         match file.try_lock() {
-            Ok(()) => Ok(Box::new(RealLock { _file: file })),
+            Ok(()) => Ok(Box::new(RealLock { file, process: std::process::id() })),
             Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
             Err(TryLockError::Error(error)) => Err(error),
         }
@@ -132,10 +132,22 @@ impl DiskFile for RealFile {
     }
 }
 
-/// An operating system file lock. Closing the file releases it.
+/// An operating system file lock.
 #[derive(Debug)]
 struct RealLock {
-    _file: File,
+    file: File,
+    /// The process that took the lock.
+    process: u32,
+}
+
+impl Drop for RealLock {
+    /// Closing the file would not release the lock while a forked child has a copy of the descriptor.
+    fn drop(&mut self) {
+        if self.process == std::process::id() {
+            // If this fails, the lock ends with the last descriptor.
+            let _ = self.file.unlock();
+        }
+    }
 }
 
 impl DiskLock for RealLock {}

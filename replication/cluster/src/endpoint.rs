@@ -4,12 +4,16 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use cairn_sql_session::{AccessPolicy, CancelFlag, Core};
+use cairn_sql_types::SqlError;
 use cairn_sql_wire::{
-    ConnectionError, ListenerContext, Stream, reject_over_limit, reject_with_error, serve_and_report,
+    Admission, Auth, ConnectionError, ListenerContext, Stream, reject_over_limit, reject_with_error, serve_with_reserve,
 };
 
 use crate::access::{self, AccessControl};
 use crate::forwarded::ForwardedClient;
+
+/// The number of sessions by which clients of the admin socket may exceed the session limit.
+const ADMIN_RESERVE: usize = 3;
 
 /// Serves the PostgreSQL protocol on the connections that it is given.
 pub struct Endpoint {
@@ -50,15 +54,45 @@ impl Endpoint {
         policies: &[AccessPolicy],
     ) {
         let policies = self.access().map(|access| access.policies(self.core(), policies)).transpose();
-        let slot = Slot::acquire(self);
+        let admission = policies.map(|policies| policies.as_deref().map(access::admission));
+        self.spawn(stream, forwarded, admission, 0);
+    }
+
+    /// Serves a client on the given conditions instead of those of the access rule.
+    pub fn serve_with(self: &Rc<Self>, stream: Stream, admission: Admission) {
+        self.spawn(stream, None, Ok(Some(admission)), 0);
+    }
+
+    /// Serves a client of the admin socket. It needs no password, and may use the reserved sessions.
+    pub fn serve_admin(self: &Rc<Self>, stream: Stream) {
+        self.serve_forwarded_admin(stream, None);
+    }
+
+    pub(crate) fn serve_forwarded_admin(self: &Rc<Self>, stream: Stream, forwarded: Option<Rc<ForwardedClient>>) {
+        let policies = self.access().map(|access| access.policies(self.core(), &[])).transpose();
+        let admission = policies.map(|policies| {
+            let files = access::admission(&policies.unwrap_or_default()).files;
+            Some(Admission { auth: Auth::Trust, first_role_names: Vec::new(), files })
+        });
+        self.spawn(stream, forwarded, admission, ADMIN_RESERVE);
+    }
+
+    fn spawn(
+        self: &Rc<Self>,
+        stream: Stream,
+        forwarded: Option<Rc<ForwardedClient>>,
+        admission: Result<Option<Admission>, SqlError>,
+        reserve: usize,
+    ) {
+        let slot = Slot::acquire(self, reserve);
         tokio::task::spawn_local(async move {
             let Some(Slot(endpoint)) = &slot else { return reject_over_limit(stream).await };
-            let admission = match policies {
-                Ok(policies) => policies.as_deref().map(access::admission),
+            let admission = match admission {
+                Ok(admission) => admission,
                 Err(error) => return reject_with_error(stream, error).await,
             };
             let report = |flag: &CancelFlag| forwarded.iter().for_each(|client| client.set_session(flag));
-            match serve_and_report(stream, &endpoint.reception, admission.as_ref(), &report).await {
+            match serve_with_reserve(stream, &endpoint.reception, admission.as_ref(), &report, reserve).await {
                 Ok(()) => {}
                 Err(ConnectionError::Io(error)) => tracing::debug!(%error, "connection lost"),
                 Err(error) => tracing::warn!(%error, "connection ended"),
@@ -72,8 +106,8 @@ struct Slot(Rc<Endpoint>);
 
 impl Slot {
     /// Returns `None` if the limit is reached.
-    fn acquire(endpoint: &Rc<Endpoint>) -> Option<Self> {
-        if endpoint.open.get() >= endpoint.open_max {
+    fn acquire(endpoint: &Rc<Endpoint>, reserve: usize) -> Option<Self> {
+        if endpoint.open.get() >= endpoint.open_max.saturating_add(reserve) {
             return None;
         }
         endpoint.open.set(endpoint.open.get() + 1);

@@ -81,6 +81,8 @@ pub enum Request {
     Messages(String),
     /// A PostgreSQL client that a follower forwards to its leader.
     Client,
+    /// A client of a follower's admin socket, which needs no password.
+    AdminClient,
     /// A session that a coordinator opens for a client that it has already authenticated.
     #[serde(rename = "Branch")]
     RemoteSession,
@@ -335,7 +337,7 @@ pub(crate) async fn dial(
         cluster,
         from,
         address: credentials.address.clone(),
-        access: matches!(request, Request::Messages(_) | Request::Client | Request::Gateway(_))
+        access: matches!(request, Request::Messages(_) | Request::Client | Request::AdminClient | Request::Gateway(_))
             .then(|| credentials.access.clone()),
         request,
         clock,

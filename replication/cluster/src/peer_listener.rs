@@ -110,19 +110,20 @@ impl PeerListener {
                     tracing::debug!(member = from, %error, "incoming Raft connection closed");
                 }
             }
-            Request::Client if self.replica.router.endpoint().is_some() => {
+            Request::Client | Request::AdminClient if self.replica.router.endpoint().is_some() => {
                 incoming.answer(Answer::Welcome).await;
                 self.replica.router.serve_from_member(
                     &self.replica,
                     from,
                     incoming.hello.access,
                     Stream::Tcp(incoming.stream),
+                    matches!(request, Request::AdminClient),
                 );
             }
             Request::Gateway(database) if self.replica.router.endpoint().is_some() => {
                 self.replica.router.gateways.add(database, incoming);
             }
-            Request::Client | Request::Gateway(_) => incoming.answer(self.redirect()).await,
+            Request::Client | Request::AdminClient | Request::Gateway(_) => incoming.answer(self.redirect()).await,
             Request::AccessRule(database, rule) => {
                 incoming.answer(access_sync::inherit(&self.replica, database, rule).await).await
             }

@@ -208,7 +208,17 @@ impl Replica {
 
     /// Serves a PostgreSQL client, or forwards it to the instance that does.
     pub fn serve_client(&self, stream: Stream) {
-        self.router.serve(stream);
+        self.router.serve(stream, false);
+    }
+
+    /// Like [`Self::serve_client`], for a client of the admin socket.
+    pub fn serve_admin(&self, stream: Stream) {
+        self.router.serve(stream, true);
+    }
+
+    /// Returns whether this instance serves as leader, or follows one.
+    pub fn reaches_leader(&self) -> bool {
+        self.router.endpoint().is_some() || self.router.leader().is_some()
     }
 
     /// Serves a read-only client from this instance's own data.

@@ -96,10 +96,10 @@ impl Router {
         self.leader.borrow().clone()
     }
 
-    /// Serves a client on this instance, or relays it.
-    pub(crate) fn serve(self: &Rc<Self>, stream: Stream) {
+    /// Serves a client on this instance, or relays it. `is_admin` marks a client of the admin socket.
+    pub(crate) fn serve(self: &Rc<Self>, stream: Stream, is_admin: bool) {
         let router = self.clone();
-        tokio::task::spawn_local(async move { router.route(stream, None, None).await });
+        tokio::task::spawn_local(async move { router.route(stream, None, None, is_admin).await });
     }
 
     /// Serves a client that `member` has forwarded, for as long as that member responds to heartbeats.
@@ -109,6 +109,7 @@ impl Router {
         member: u64,
         policy: Option<AccessPolicy>,
         stream: Stream,
+        is_admin: bool,
     ) {
         let (router, replica) = (self.clone(), replica.clone());
         let name = replica.name_of(member);
@@ -118,7 +119,7 @@ impl Router {
         });
         tokio::task::spawn_local(async move {
             tokio::select! {
-                () = router.route(stream, Some(client.clone()), policy) => {}
+                () = router.route(stream, Some(client.clone()), policy, is_admin) => {}
                 () = client.forwarder_lost() => {}
             }
         });
@@ -155,14 +156,24 @@ impl Router {
     }
 
     /// Serves or relays a client, waiting for a leader if necessary. `policy` is that of the member that forwarded it.
-    async fn route(&self, mut stream: Stream, forwarded: Option<Rc<ForwardedClient>>, policy: Option<AccessPolicy>) {
+    /// An admin client that is relayed to another replica set logs in like any other.
+    async fn route(
+        &self,
+        mut stream: Stream,
+        forwarded: Option<Rc<ForwardedClient>>,
+        policy: Option<AccessPolicy>,
+        is_admin: bool,
+    ) {
         let deadline = Instant::now() + LEADER_WAIT;
         let mut is_for_coordinator = false;
         while Instant::now() < deadline {
             if let Some(endpoint) = self.endpoint() {
                 let database = self.gateways.owner(endpoint.core()).filter(|_| self.is_tier || self.is_placed);
                 if database.is_none() && !self.is_placed {
-                    return endpoint.serve_forwarded(stream, forwarded, policy.as_slice());
+                    return match is_admin {
+                        true => endpoint.serve_forwarded_admin(stream, forwarded),
+                        false => endpoint.serve_forwarded(stream, forwarded, policy.as_slice()),
+                    };
                 }
                 if let Some(database) = database
                     && let Ok(policies) = self.access.policies(endpoint.core(), policy.as_slice())
@@ -179,9 +190,9 @@ impl Router {
                 let identity = (Some(self.cluster.as_str()), self.id);
                 let access = policy.clone().unwrap_or_else(|| self.credentials.access.clone());
                 let credentials = Credentials { access, ..self.credentials.clone() };
+                let request = if is_admin { Request::AdminClient } else { Request::Client };
                 // Nothing has been read from the client yet, so a failed attempt can be repeated.
-                if let Ok((mut onward, Answer::Welcome)) = dial(&leader, &credentials, identity, Request::Client).await
-                {
+                if let Ok((mut onward, Answer::Welcome)) = dial(&leader, &credentials, identity, request).await {
                     // Either side may close the connection at any time.
                     tokio::select! {
                         _ = tokio::io::copy_bidirectional(&mut stream, &mut onward) => return,

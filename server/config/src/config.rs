@@ -41,6 +41,12 @@ pub struct Config {
     pub cores: usize,
     /// Whether each core owns a shard. `None` means only if the data directory already has such shards.
     pub shard_per_core: Option<bool>,
+    /// The path of the admin socket, if it is not the default; see [`Config::admin_socket_path`].
+    pub admin_socket: Option<PathBuf>,
+    /// Address for HTTP clients. `None` disables HTTP.
+    pub http_listen: Option<SocketAddr>,
+    /// The host names under which HTTP clients reach this instance, besides `localhost` and IP addresses.
+    pub http_hosts: Vec<String>,
     /// Address for PostgreSQL clients.
     pub pg_listen: SocketAddr,
     /// Directories for Unix sockets.
@@ -271,6 +277,9 @@ impl Config {
             memory: false,
             cores: 1,
             shard_per_core: None,
+            admin_socket: None,
+            http_listen: None,
+            http_hosts: Vec::new(),
             pg_listen: SocketAddr::from(([127, 0, 0, 1], 0)),
             pg_socket_dirs: Vec::new(),
             pg_auth: AuthMethod::Trust,
@@ -321,6 +330,11 @@ impl Config {
         let is_loopback = |address: SocketAddr| address.ip().is_loopback();
         let addresses = [Some(self.pg_listen), self.pg_read_listen];
         self.pg_files.unwrap_or(self.pg_auth != AuthMethod::Trust || addresses.into_iter().flatten().all(is_loopback))
+    }
+
+    /// Returns the path of the admin socket. An in-memory database has one only if it is configured.
+    pub fn admin_socket_path(&self) -> Option<PathBuf> {
+        self.admin_socket.clone().or_else(|| (!self.memory).then(|| self.data_dir.join("admin.sock")))
     }
 
     /// Builds a configuration from the file, the environment and the command line, in that order. `check` validates the
@@ -439,6 +453,13 @@ impl Config {
         if self.pg_auth == AuthMethod::Scram && self.pg_password.is_none() {
             return Err(ConfigError::Conflict(
                 "instance.pg.auth is scram-sha-256, but instance.pg.password is not set".to_owned(),
+            ));
+        }
+        if self.pg_auth == AuthMethod::Trust && self.http_listen.is_some_and(|address| !address.ip().is_loopback()) {
+            return Err(ConfigError::Conflict(
+                "instance.http_listen must be a loopback address while instance.pg.auth is trust: set \
+                 instance.pg.auth to scram-sha-256"
+                    .to_owned(),
             ));
         }
         if self.validation != Validation::Full && !self.memory {

@@ -54,6 +54,12 @@ impl Key {
     }
 }
 
+/// Parses a listening address. Empty text means none.
+fn optional_address(text: &str) -> Result<Option<std::net::SocketAddr>, String> {
+    let address = text.replace("localhost", "127.0.0.1");
+    (!address.is_empty()).then(|| address.parse()).transpose().map_err(|_| "must be address:port".to_owned())
+}
+
 pub(crate) fn number<T: std::str::FromStr + PartialOrd + std::fmt::Display>(
     text: &str,
     min: T,
@@ -101,10 +107,6 @@ pub fn name(text: &str) -> Result<String, String> {
 fn bytes(text: &str, min: u64) -> Result<u64, String> {
     let bytes = parse_bytes(text)?;
     if bytes < min { Err(format!("must be at least {min} bytes")) } else { Ok(bytes) }
-}
-
-fn unsupported_unless(text: &str, only: &[&str], what: &str) -> Result<(), String> {
-    if only.contains(&text.trim()) { Ok(()) } else { Err(format!("{what} is not supported yet")) }
 }
 
 /// Validates `host:port`.
@@ -299,8 +301,33 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.http_listen",
         "CAIRN_HTTP_LISTEN",
         "",
-        "Address of the web console. Not supported yet.",
-        |_, text| unsupported_unless(text, &[""], "the web console"),
+        "Address for SQL over HTTP and for health checks. Empty: none.",
+        |config, text| optional_address(text).map(|address| config.http_listen = address),
+    ),
+    key(
+        "instance.http_hosts",
+        "CAIRN_HTTP_HOSTS",
+        "",
+        "Host names that HTTP clients may use besides localhost and IP addresses, separated by commas.",
+        |config, text| {
+            let names: Vec<&str> = text.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
+            if !names.iter().all(|name| name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))) {
+                return Err("must be host names without a scheme, port or wildcard".to_owned());
+            }
+            config.http_hosts = names.into_iter().map(str::to_owned).collect();
+            Ok(())
+        },
+    ),
+    key(
+        "instance.admin_socket",
+        "CAIRN_ADMIN_SOCK",
+        "",
+        "Unix socket on which the server's own user logs in without a password. Empty: admin.sock in the data \
+         directory.",
+        |config, text| {
+            config.admin_socket = (!text.is_empty()).then(|| text.into());
+            Ok(())
+        },
     ),
     key(
         "instance.pg.listen",
@@ -328,12 +355,7 @@ pub(crate) const KEYS: &[Key] = &[
         "CAIRN_PG_READ_LISTEN",
         "",
         "Address for read-only sessions, which a follower serves from its own replica.",
-        |config, text| {
-            let address = text.replace("localhost", "127.0.0.1");
-            let parsed = (!address.is_empty()).then(|| address.parse()).transpose();
-            config.pg_read_listen = parsed.map_err(|_| "must be address:port".to_owned())?;
-            Ok(())
-        },
+        |config, text| optional_address(text).map(|address| config.pg_read_listen = address),
     ),
     key(
         "instance.pg.read_age_max",

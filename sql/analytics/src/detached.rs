@@ -9,8 +9,14 @@ use std::io;
 use std::sync::mpsc;
 use std::thread::{Builder, JoinHandle};
 
-/// Starts a detached thread that may safely exit at any time. Fails if the system cannot create a thread.
+use crate::ThreadGroup;
+
+/// Starts a thread that may safely exit at any time. It is detached unless the caller is in a [`ThreadGroup`]. Fails if
+/// the system cannot create a thread.
 pub fn start_detached(thread: Builder, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    if let Some(group) = ThreadGroup::current() {
+        return group.start(thread, work);
+    }
     let (hand, own) = mpsc::sync_channel::<JoinHandle<()>>(1);
     let handle = thread.spawn(move || {
         drop(own.recv());

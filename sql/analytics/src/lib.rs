@@ -76,6 +76,7 @@ mod slices;
 mod sort_fallback;
 mod sortable;
 mod spool;
+mod thread_group;
 mod throttle;
 mod transform;
 mod value;
@@ -110,6 +111,7 @@ pub use progress::Progress;
 use progress::Running;
 use run::{MemoryMode, Message, Resources, StopOnDrop};
 pub use spool::Spool;
+pub use thread_group::ThreadGroup;
 use throttle::Throttle;
 
 /// The configuration of the analytics pool.

@@ -60,9 +60,14 @@ impl CancelRegistry {
 
     /// Registers a session. Returns `None` if the limit is reached.
     pub fn register(&self) -> Option<Registration> {
+        self.register_with_reserve(0)
+    }
+
+    /// Like [`Self::register`], with a limit that is higher by `reserve`.
+    pub(crate) fn register_with_reserve(&self, reserve: usize) -> Option<Registration> {
         let mut entries = self.lock();
         let Entries { by_process, rng, terminating } = &mut *entries;
-        if by_process.len() >= self.sessions_max {
+        if by_process.len() >= self.sessions_max.saturating_add(reserve) {
             return None;
         }
         let process = loop {

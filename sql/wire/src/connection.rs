@@ -82,8 +82,19 @@ pub async fn serve_and_report(
     admission: Option<&Admission>,
     report: &dyn Fn(&CancelFlag),
 ) -> Result<(), ConnectionError> {
+    serve_with_reserve(stream, listener, admission, report, 0).await
+}
+
+/// Like [`serve_and_report`], but admits the client until the session limit is exceeded by `reserve`.
+pub async fn serve_with_reserve(
+    stream: Stream,
+    listener: &ListenerContext,
+    admission: Option<&Admission>,
+    report: &dyn Fn(&CancelFlag),
+    reserve: usize,
+) -> Result<(), ConnectionError> {
     let auth = admission.map_or(&listener.auth, |admission| &admission.auth);
-    let Outcome::Session { buffered, client, registration } = handshake(stream, listener, auth).await? else {
+    let Outcome::Session { buffered, client, registration } = handshake(stream, listener, auth, reserve).await? else {
         return Ok(());
     };
     report(&registration.flag);

@@ -45,11 +45,16 @@ enum FirstPacket {
 
 /// Runs the handshake within the authentication timeout, and sends any rejection to the client. As in PostgreSQL, a
 /// client that sends no startup packet in time is dropped without a message.
-pub(crate) async fn handshake(stream: Stream, listener: &ListenerContext, auth: &Auth) -> io::Result<Outcome> {
+pub(crate) async fn handshake(
+    stream: Stream,
+    listener: &ListenerContext,
+    auth: &Auth,
+    reserve: usize,
+) -> io::Result<Outcome> {
     let deadline = Instant::now() + listener.authentication_timeout;
     match timeout_at(deadline, read_startup(stream, listener)).await {
         Ok(Ok(FirstPacket::Session { buffered, version, parameters })) => {
-            begin(*buffered, version, parameters, listener, auth, deadline).await
+            begin(*buffered, version, parameters, listener, auth, reserve, deadline).await
         }
         Ok(Ok(FirstPacket::Over)) => Ok(Outcome::Over),
         Ok(Err(error)) => Err(error),
@@ -126,6 +131,7 @@ async fn begin(
     parameters: Vec<(String, String)>,
     listener: &ListenerContext,
     auth: &Auth,
+    reserve: usize,
     deadline: Instant,
 ) -> io::Result<Outcome> {
     if version >> 16 != 3 {
@@ -142,7 +148,9 @@ async fn begin(
         Err(error) => return refuse(buffered, error).await,
     };
     // Register first, so that unauthenticated connections count towards the limit.
-    let Some(registration) = listener.cancels.register() else { return refuse(buffered, too_many()).await };
+    let Some(registration) = listener.cancels.register_with_reserve(reserve) else {
+        return refuse(buffered, too_many()).await;
+    };
     if let Auth::Scram(users) = auth {
         let binding = listener.binding.as_ref().filter(|_| buffered.stream().is_tls());
         // A role's own password takes precedence. Configured users apply only to names that are not roles.

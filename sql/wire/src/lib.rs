@@ -48,7 +48,7 @@ pub use auth::{Admission, Auth, Binding, Verifier};
 pub use buffer::LeaderLease;
 pub use cancel::{CancelRegistry, Registration};
 pub use compat::*;
-pub use connection::{ConnectionError, ListenerContext, serve, serve_and_report};
+pub use connection::{ConnectionError, ListenerContext, serve, serve_and_report, serve_with_reserve};
 pub use handshake::{reject_over_limit, reject_with_error};
 pub use reader_core::{OffloadTask, ReaderCores, serve_reader_core};
 pub use response_signal::ResponseSignal;
