@@ -324,7 +324,7 @@ impl Connection {
         self.check_process()?;
         let Some(policy) = &self.config.policy else { return Ok(()) };
         let refused = |reason: String| Error::new("42501", format!("the policy refused the statement: {reason}"));
-        sql_text::statements(sql).into_iter().try_for_each(|statement| policy(statement).map_err(refused))
+        sql_text::split_statements(sql).try_for_each(|statement| policy(statement).map_err(refused))
     }
 
     fn check_owns(&self, statement: &Statement) -> Result<()> {

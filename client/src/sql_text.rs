@@ -15,7 +15,7 @@ pub fn quote_literal(text: &str) -> String {
 }
 
 /// Replaces each `?` with `$n` and each `??` with `?`, unless the statement already uses `$n`.
-pub(crate) fn number_placeholders(sql: &str) -> Cow<'_, str> {
+pub fn number_placeholders(sql: &str) -> Cow<'_, str> {
     if !sql.contains('?') || tokens(sql).any(|(token, _)| token == Token::Numbered) {
         return sql.into();
     }
@@ -36,18 +36,15 @@ pub(crate) fn number_placeholders(sql: &str) -> Cow<'_, str> {
     rewritten.into()
 }
 
-/// Splits `sql` at semicolons. Each statement comes without the comments and the white space around it.
-pub(crate) fn statements(sql: &str) -> Vec<&str> {
-    let (mut statements, mut current) = (Vec::new(), None::<Range<usize>>);
-    for (token, range) in tokens(sql) {
-        match token {
-            Token::Blank => {}
-            Token::Semicolon => statements.extend(current.take().map(|range| &sql[range])),
-            _ => current = Some(current.map_or(range.start, |current| current.start)..range.end),
-        }
-    }
-    statements.extend(current.map(|range| &sql[range]));
-    statements
+/// Splits `sql` at every semicolon outside strings and comments. Each statement comes without the comments and the
+/// white space around it.
+pub fn split_statements(sql: &str) -> impl Iterator<Item = &str> {
+    let mut tokens = tokens(sql).filter(|(token, _)| *token != Token::Blank);
+    std::iter::from_fn(move || {
+        let (_, first) = tokens.find(|(token, _)| *token != Token::Semicolon)?;
+        let last = tokens.by_ref().take_while(|(token, _)| *token != Token::Semicolon).last();
+        Some(&sql[first.start..last.map_or(first.end, |(_, range)| range.end)])
+    })
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -150,6 +147,6 @@ mod tests {
     #[test]
     fn statements_are_split_at_semicolons() {
         let sql = "/* a; */ SELECT ';' ;; -- b\n DO $$ BEGIN END; $$";
-        assert_eq!(statements(sql), ["SELECT ';'", "DO $$ BEGIN END; $$"]);
+        assert_eq!(split_statements(sql).collect::<Vec<_>>(), ["SELECT ';'", "DO $$ BEGIN END; $$"]);
     }
 }

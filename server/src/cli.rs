@@ -248,9 +248,12 @@ struct Run {
     /// Address at which clients reach this instance, if it differs from --pg-listen.
     #[arg(long, value_name = "ADDRESS")]
     pg_advertise: Option<String>,
-    /// Address of the web console. Not supported yet.
+    /// Address for SQL over HTTP and for health checks.
     #[arg(long, value_name = "ADDRESS")]
     http_listen: Option<String>,
+    /// Unix socket for logins without a password (default: admin.sock in the data directory).
+    #[arg(long, value_name = "PATH")]
+    admin_sock: Option<String>,
     /// Address of an instance of the cluster to join. May be repeated.
     #[arg(long, value_name = "ADDRESS")]
     peer: Vec<String>,
@@ -287,7 +290,7 @@ impl Run {
     /// Converts the options to assignments of configuration keys.
     fn assignments(&self) -> Vec<Assignment> {
         let listed = |list: &[String]| (!list.is_empty()).then(|| list.join(","));
-        let options: [(&str, &str, Option<String>); 18] = [
+        let options: [(&str, &str, Option<String>); 19] = [
             ("--data-dir", "instance.instance_dir", self.data_dir.clone()),
             ("--memory", "instance.memory", self.memory.then(|| "true".to_owned())),
             ("--pg-listen", "instance.pg.listen", self.pg_listen.clone()),
@@ -296,6 +299,7 @@ impl Run {
             ("--iproto-advertise", "instance.iproto.advertise", self.iproto_advertise.clone()),
             ("--pg-advertise", "instance.pg.advertise", self.pg_advertise.clone()),
             ("--http-listen", "instance.http_listen", self.http_listen.clone()),
+            ("--admin-sock", "instance.admin_socket", self.admin_sock.clone()),
             ("--peer", "instance.peer", listed(&self.peer)),
             ("--failure-domain", "instance.failure_domain", listed(&self.failure_domain)),
             ("--init-replication-factor", "cluster.default_replication_factor", self.init_replication_factor.clone()),

@@ -23,13 +23,19 @@
 
 mod cli;
 mod compat;
+mod embedded;
 mod engines;
+mod http;
 mod listener;
 mod process;
 mod run;
 mod signals;
 mod trace;
 
+pub use cairn_client as client;
+pub use cairn_client::{Connection, Error, FromSql, Result, Row, Statement, ToSql};
+pub use cairn_config::Durability;
 pub use cairn_node::{EngineLocation, Registration};
 pub use cli::main;
 pub use compat::*;
+pub use embedded::{Database, EmbeddedDatabase, Options, Server};

@@ -19,10 +19,14 @@ impl Listeners {
     /// Accepts clients on `main`, on the Unix sockets, and on the read-only address of a cluster member.
     pub(crate) fn start(config: &Config, main: std::net::TcpListener, clients: &Clients) -> Result<Self, BoxError> {
         let (mut tasks, mut sockets, port) = (JoinSet::new(), Vec::new(), main.local_addr()?.port());
-        tasks.spawn_local(accept_tcp(TcpListener::from_std(main)?, clients.clone(), Clients::serve_tcp));
+        let accept = |listener, serve: fn(&Clients, TcpStream)| {
+            let clients = clients.clone();
+            accept_tcp(listener, move |stream| serve(&clients, stream))
+        };
+        tasks.spawn_local(accept(TcpListener::from_std(main)?, Clients::serve_tcp));
         if let Some(address) = config.pg_read_listen.filter(|_| clients.member().is_some()) {
             let listener = TcpListener::from_std(bind_tcp(address)?)?;
-            tasks.spawn_local(accept_tcp(listener, clients.clone(), Clients::serve_locally));
+            tasks.spawn_local(accept(listener, Clients::serve_locally));
         }
         for dir in &config.pg_socket_dirs {
             match bind_unix(dir, port) {
@@ -68,7 +72,7 @@ pub(crate) fn warn_if_open(config: &Config) {
 }
 
 /// Accepts TCP clients until the task is aborted.
-async fn accept_tcp(listener: TcpListener, clients: Clients, serve: fn(&Clients, TcpStream)) {
+pub(crate) async fn accept_tcp(listener: TcpListener, serve: impl Fn(TcpStream)) {
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
@@ -79,9 +83,9 @@ async fn accept_tcp(listener: TcpListener, clients: Clients, serve: fn(&Clients,
                 if let Err(error) = socket2::SockRef::from(&stream).set_keepalive(true) {
                     tracing::debug!(%peer, %error, "cannot set SO_KEEPALIVE");
                 }
-                serve(&clients, stream);
+                serve(stream);
             }
-            Err(error) => back_off(&error).await,
+            Err(error) => Clients::pause_after_failed_accept(&error).await,
         }
     }
 }
@@ -91,15 +95,9 @@ async fn accept_unix(listener: UnixListener, clients: Clients) {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => clients.serve_unix(stream),
-            Err(error) => back_off(&error).await,
+            Err(error) => Clients::pause_after_failed_accept(&error).await,
         }
     }
-}
-
-/// Pauses after a failed accept. The usual cause is a lack of file descriptors, which closing connections resolve.
-async fn back_off(error: &std::io::Error) {
-    tracing::warn!(%error, "cannot accept a connection");
-    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
 }
 
 /// The file of a Unix socket. Dropping this removes it.

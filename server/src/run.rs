@@ -3,11 +3,12 @@
 use std::net::TcpListener;
 
 use cairn_config::Config;
-use cairn_node::{BoxError, Clients, MemberName, Options, Registration, Stop};
+use cairn_node::{BoxError, Clients, Handle, MemberName, Options, Registration, Stop};
+use cairn_sql_session::settings::Settings;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::listener::{self, Listeners};
-use crate::{engines, process, signals, trace};
+use crate::{engines, http, process, signals, trace};
 
 /// Returns the options of a node in this process. `more` are the engines that the caller of `main` has added.
 pub(crate) fn options(config: Config, more: &[Registration]) -> Options {
@@ -16,6 +17,12 @@ pub(crate) fn options(config: Config, more: &[Registration]) -> Options {
     options.progress = progress_bar;
     options.leak_on_stop = true;
     options
+}
+
+/// Checks that `name` is a SQL setting and that `value` is a valid default for it.
+pub(crate) fn check_setting(name: &str, value: &str) -> Result<(), String> {
+    let setting = (name.to_owned(), value.to_owned());
+    Settings::new(&[setting]).map(drop).map_err(|error| error.fields().message.clone())
 }
 
 /// Runs the server. The caller must exit the process afterwards.
@@ -28,7 +35,10 @@ pub(crate) fn run(mut options: Options) -> Result<(), BoxError> {
     process::check_limits(config.vinyl_cache.saturating_add(config.vinyl_write_buffer))?;
     let tcp = listener::bind_tcp(config.pg_listen)?;
     options.client_address = Some(tcp.local_addr()?);
-    match cairn_node::run(options, move |clients| serve(config, tcp, clients))? {
+    let (node, inbox) = Handle::channel();
+    let _http = http::start(&config, node)?;
+    let frontend = move |clients: Clients| inbox.serve_until(clients.clone(), serve(config, tcp, clients));
+    match cairn_node::run(options, frontend)? {
         Stop::Restart => Err(format!("cannot restart to install a snapshot: {}", process::restart()).into()),
         _ => Ok(()),
     }

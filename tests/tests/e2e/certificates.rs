@@ -7,7 +7,7 @@ use cairn_tests::tools::{program, require};
 use cairn_tests::{Cluster, Server};
 
 const RSA: &str = "rsa:2048";
-const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
+pub(crate) const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 const P521: &str = "ec -pkeyopt ec_paramgen_curve:P-521";
 const PSS: &str = "-sigopt rsa_padding_mode:pss";
 
@@ -16,13 +16,13 @@ fn openssl(directory: &Path, arguments: &str) {
 }
 
 /// Creates `NAME.key` and a self-signed `NAME.pem`.
-fn self_signed(directory: &Path, name: &str, key: &str, options: &str) {
+pub(crate) fn self_signed(directory: &Path, name: &str, key: &str, options: &str) {
     let files = format!("-keyout {name}.key -out {name}.pem");
     openssl(directory, &format!("req -x509 -nodes -days 2 -subj /CN={name} -newkey {key} {options} {files}"));
 }
 
 /// Creates `NAME.key` and `NAME.pem`, signed by `ca`. Without extensions OpenSSL 3.0 writes X.509 version 1.
-fn signed(directory: &Path, name: &str, key: &str, extensions: &str) {
+pub(crate) fn signed(directory: &Path, name: &str, key: &str, extensions: &str) {
     openssl(directory, &format!("req -new -nodes -subj /CN={name} -newkey {key} -keyout {name}.key -out request"));
     std::fs::write(directory.join("extensions"), extensions).expect("write a file");
     let extensions = if extensions.is_empty() { "" } else { "-extfile extensions" };
@@ -31,7 +31,7 @@ fn signed(directory: &Path, name: &str, key: &str, extensions: &str) {
 }
 
 /// Sets the certificate and key of `instance.pg` or `instance.iproto`.
-fn configure(server: &mut Server, section: &str, directory: &Path, name: &str) {
+pub(crate) fn configure(server: &mut Server, section: &str, directory: &Path, name: &str) {
     let file = |name: String| directory.join(name).display().to_string();
     server.set_parameter(&format!("instance.{section}.tls_certificate"), &file(format!("{name}.pem")));
     server.set_parameter(&format!("instance.{section}.tls_key"), &file(format!("{name}.key")));

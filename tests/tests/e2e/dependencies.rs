@@ -58,15 +58,16 @@ const ALLOWED: &[(&str, &str)] = &[
     ("cairn-config", ""),
     // The client sees a database only through the protocol.
     ("cairn-client", ""),
+    ("cairn-http", "client"),
     ("cairn-cluster", "base config engine-api raft replica sql-session sql-types sql-wire storage txn wal"),
     ("cairn-backup", "base cluster config engine-api raft sql-session sql-types storage txn"),
     // The only crate that knows the built-in engines.
     (
         "cairn-node",
-        "base cluster config engine-api memtx sql-analytics sql-session sql-types sql-wire storage txn vinyl \
-         wal",
+        "base client cluster config engine-api memtx sql-analytics sql-session sql-types sql-wire storage txn \
+         vinyl wal",
     ),
-    ("cairn", "backup client cluster config congee node redb sql-session"),
+    ("cairn", "backup client cluster config congee http node redb sql-session"),
     // Released package names.
     ("cairn-core", "replica"),
     ("cairn-replication", "raft"),
@@ -98,6 +99,7 @@ const OWNERS: &[(&str, &str)] = &[
     ("congee", "cairn-congee"),
     ("io-uring", "cairn-wal"),
     ("raft", "cairn-raft"),
+    ("hyper", "cairn-http"),
     ("pgwire", "cairn-sql-wire"),
     ("clap", "cairn"),
 ];

@@ -5,6 +5,7 @@
 mod access_rule;
 mod between_sessions;
 mod blocked_by_ddl;
+mod blocking_client;
 mod certificates;
 mod change_engine;
 mod clients;
@@ -38,6 +39,7 @@ mod fixture_objects;
 mod full_disk;
 mod full_memory;
 mod histories;
+mod http;
 mod inverted_indexes;
 mod isolation;
 mod known_failure_modes;

@@ -1,0 +1,206 @@
+//! The listener's thread: connections, TLS, timeouts and the limits on request bodies.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use cairn_client::Error;
+use hyper::body::HttpBody;
+use hyper::header::{CACHE_CONTROL, CONNECTION, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+use hyper::server::conn::Http;
+use hyper::service::service_fn;
+use hyper::{Body, StatusCode};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+
+use crate::{Request, Response, Router, error_response, origin};
+
+/// Further clients wait in the socket's backlog.
+const CONNECTIONS_MAX: usize = 1024;
+const HEAD_BYTES_MAX: usize = 64 << 10;
+const BODY_BYTES_MAX: u32 = 16 << 20;
+/// The total size of the request bodies in progress. Further requests with a body wait.
+const BODIES_BYTES_MAX: usize = 256 << 20;
+/// The time for a TLS handshake, for the head of the next request, and for a body.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The time for reading a response grows with its size at this rate.
+const RESPONSE_BYTES_PER_SECOND: usize = 64 << 10;
+/// How long the unread input of a refused request is discarded. Closing the socket at once would reset the connection
+/// before the client has read the response.
+const LINGER: Duration = Duration::from_secs(2);
+
+/// The settings of a listener.
+#[derive(Clone, Default)]
+pub struct Settings {
+    /// The host names that clients may use besides `localhost` and IP addresses.
+    pub hosts: Vec<String>,
+    /// If set, the listener speaks only HTTPS.
+    pub tls: Option<TlsAcceptor>,
+}
+
+/// A running listener. Dropping it closes its connections and ends its thread.
+#[derive(Debug)]
+pub struct Listener {
+    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+}
+
+struct Shared {
+    settings: Settings,
+    router: Router,
+    /// One permit for each byte of [`BODIES_BYTES_MAX`].
+    body_bytes: Semaphore,
+}
+
+impl Listener {
+    /// Starts a thread that serves `socket`.
+    pub fn start(socket: std::net::TcpListener, settings: Settings, router: Router) -> io::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().thread_name("http-query").build()?;
+        socket.set_nonblocking(true)?;
+        let socket = {
+            let _entered = runtime.enter();
+            TcpListener::from_std(socket)?
+        };
+        let shared = Arc::new(Shared { settings, router, body_bytes: Semaphore::new(BODIES_BYTES_MAX) });
+        let (stop, stopped) = oneshot::channel::<()>();
+        let thread = std::thread::Builder::new().name("http".to_owned()).spawn(move || {
+            runtime.spawn(accept(socket, shared));
+            let _ = runtime.block_on(stopped);
+            runtime.shutdown_background();
+        })?;
+        Ok(Self { running: Some((stop, thread)) })
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.running.take() {
+            drop(stop);
+            // A panic has already been printed.
+            let _ = thread.join();
+        }
+    }
+}
+
+async fn accept(socket: TcpListener, shared: Arc<Shared>) {
+    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    while let Ok(slot) = slots.clone().acquire_owned().await {
+        match socket.accept().await {
+            Ok((stream, peer)) => {
+                let shared = shared.clone();
+                tokio::spawn(async move {
+                    if let Err(error) = negotiate(stream, shared).await {
+                        tracing::debug!(%peer, %error, "HTTP connection lost");
+                    }
+                    drop(slot);
+                });
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept an HTTP connection");
+                sleep(Duration::from_millis(100)).await;
+            }
+        }
+    }
+}
+
+async fn negotiate(stream: TcpStream, shared: Arc<Shared>) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    match shared.settings.tls.clone() {
+        Some(tls) => serve(timeout(TIMEOUT, tls.accept(stream)).await??, shared).await,
+        None => serve(stream, shared).await,
+    }
+}
+
+/// Serves one connection until the client closes it or is silent for too long.
+async fn serve<S>(stream: S, shared: Arc<Shared>) -> io::Result<()>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    // The time that the client has from now on. `None` while a request is being handled.
+    let (allowance, allowances) = watch::channel(Some(TIMEOUT));
+    let service = service_fn(move |request: hyper::Request<Body>| {
+        let (shared, allowance) = (shared.clone(), allowance.clone());
+        let response: crate::BoxFuture<Result<hyper::Response<Body>, Infallible>> = Box::pin(async move {
+            allowance.send_replace(None);
+            let mut response = respond(&shared, request).await;
+            response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+            response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+            let seconds = (response.body().len() / RESPONSE_BYTES_PER_SECOND) as u64;
+            allowance.send_replace(Some(TIMEOUT + Duration::from_secs(seconds)));
+            Ok(response.map(Body::from))
+        });
+        response
+    });
+    let mut connection = Http::new().max_buf_size(HEAD_BYTES_MAX).serve_connection(stream, service);
+    let served = std::future::poll_fn(|context| connection.poll_without_shutdown(context));
+    tokio::select! {
+        served = served => served.map_err(io::Error::other)?,
+        () = until_expired(allowances) => return Err(io::ErrorKind::TimedOut.into()),
+    }
+    let mut stream = connection.into_parts().io;
+    let close = async move {
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
+    };
+    timeout(LINGER, close).await?
+}
+
+async fn until_expired(mut allowances: watch::Receiver<Option<Duration>>) {
+    loop {
+        let allowance = *allowances.borrow_and_update();
+        let changed = match allowance {
+            Some(time) => timeout(time, allowances.changed()).await.is_ok_and(|changed| changed.is_ok()),
+            None => allowances.changed().await.is_ok(),
+        };
+        if !changed {
+            return;
+        }
+    }
+}
+
+async fn respond(shared: &Shared, request: hyper::Request<Body>) -> Response {
+    if let Err(error) = origin::check(request.headers(), &shared.settings.hosts) {
+        return refuse(StatusCode::FORBIDDEN, &error);
+    }
+    let (head, body) = request.into_parts();
+    let length = body.size_hint().exact().unwrap_or(BODY_BYTES_MAX.into());
+    let Some(length) = u32::try_from(length).ok().filter(|length| *length <= BODY_BYTES_MAX) else {
+        return too_large();
+    };
+    // The semaphore is never closed. A request without a body, such as a health check, never waits for it.
+    let _memory = if length > 0 { shared.body_bytes.acquire_many(length).await.ok() } else { None };
+    match timeout(TIMEOUT, read_body(body)).await {
+        Ok(Ok(Some(body))) => shared.router.dispatch(Request::from_parts(head, body)).await,
+        Ok(Ok(None)) => too_large(),
+        Ok(Err(error)) => refuse(StatusCode::BAD_REQUEST, &Error::new("08P01", error.to_string())),
+        Err(_) => refuse(StatusCode::REQUEST_TIMEOUT, &Error::new("08P01", "the request body did not arrive in time")),
+    }
+}
+
+/// Returns `None` if the body exceeds the limit.
+async fn read_body(mut body: Body) -> hyper::Result<Option<Vec<u8>>> {
+    let mut bytes = Vec::new();
+    while let Some(chunk) = body.data().await.transpose()? {
+        if bytes.len() + chunk.len() > BODY_BYTES_MAX as usize {
+            return Ok(None);
+        }
+        bytes.extend_from_slice(&chunk);
+    }
+    Ok(Some(bytes))
+}
+
+fn too_large() -> Response {
+    let message = format!("the request body exceeds {} MiB", BODY_BYTES_MAX >> 20);
+    refuse(StatusCode::PAYLOAD_TOO_LARGE, &Error::new("54000", message))
+}
+
+/// Returns an error that also ends the connection, because the body has not been read.
+fn refuse(status: StatusCode, error: &Error) -> Response {
+    let mut response = error_response(status, error);
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
+}

@@ -1,0 +1,142 @@
+//! The JSON body of `POST /v1/query`, and the conversion of its parameters to PostgreSQL's text.
+
+use cairn_client::{Error, Result, Type, split_statements};
+use serde::Deserialize;
+use serde_json::Value;
+
+/// A parsed value takes about 100 bytes however short its text is, so their number has a limit of its own.
+const VALUES_MAX: usize = 1_000_000;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with \"sql\" or \"statements\"")]
+struct Body {
+    sql: Option<String>,
+    params: Option<Vec<Value>>,
+    statements: Option<Vec<Statement>>,
+    database: Option<String>,
+    isolation: Option<String>,
+    as_of: Option<Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with \"sql\"")]
+pub(crate) struct Statement {
+    pub(crate) sql: String,
+    #[serde(default)]
+    pub(crate) params: Vec<Value>,
+}
+
+/// A checked request.
+pub(crate) struct Query {
+    pub(crate) statements: Vec<Statement>,
+    /// Whether the request has `statements` instead of `sql`.
+    pub(crate) is_batch: bool,
+    pub(crate) database: Option<String>,
+    /// The statement that starts the request's transaction block, if it needs one.
+    pub(crate) begin: Option<&'static str>,
+}
+
+impl Query {
+    pub(crate) fn parse(json: &[u8]) -> Result<Self> {
+        if count_values(json) > VALUES_MAX {
+            return Err(Error::new("54000", format!("the request has more than {VALUES_MAX} JSON values")));
+        }
+        let body: Body = serde_json::from_slice(json).map_err(|error| invalid(&error.to_string()))?;
+        if body.as_of.is_some() {
+            return Err(Error::new("0A000", "as_of is not supported"));
+        }
+        let (statements, is_batch) = match (body.sql, body.params, body.statements) {
+            (Some(sql), params, None) => (vec![Statement { sql, params: params.unwrap_or_default() }], false),
+            (None, None, Some(statements)) => (statements, true),
+            _ => return Err(invalid("it needs either \"sql\" with optional \"params\", or \"statements\"")),
+        };
+        let mut needs_block = is_batch;
+        for statement in &statements {
+            needs_block |= check(&statement.sql)?;
+        }
+        let begin = match body.isolation.map(|level| level.to_ascii_lowercase().replace('_', " ")).as_deref() {
+            None => needs_block.then_some("BEGIN"),
+            Some("read committed") => Some("BEGIN ISOLATION LEVEL READ COMMITTED"),
+            Some("repeatable read") => Some("BEGIN ISOLATION LEVEL REPEATABLE READ"),
+            Some("serializable") => Some("BEGIN ISOLATION LEVEL SERIALIZABLE"),
+            Some(_) => return Err(invalid("\"isolation\" must be read committed, repeatable read or serializable")),
+        };
+        Ok(Self { statements, is_batch, database: body.database, begin })
+    }
+}
+
+fn invalid(problem: &str) -> Error {
+    Error::new("22023", format!("invalid request body: {problem}"))
+}
+
+/// Refuses transaction control. Returns whether the statement may both write and return rows: it then runs in a
+/// transaction block, so that a result beyond the limit rolls it back.
+fn check(sql: &str) -> Result<bool> {
+    let text = split_statements(sql).next().unwrap_or_default();
+    let keyword = text.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
+    match keyword.to_ascii_lowercase().as_str() {
+        "begin" | "start" | "commit" | "end" | "rollback" | "abort" | "prepare" => {
+            let remedy = "a request is one transaction; send its statements in \"statements\"";
+            Err(Error::new("25000", format!("{} is not allowed: {remedy}", keyword.to_ascii_uppercase())))
+        }
+        "insert" | "update" | "delete" | "merge" | "with" => {
+            Ok(text.as_bytes().windows(9).any(|word| word.eq_ignore_ascii_case(b"returning")))
+        }
+        _ => Ok(false),
+    }
+}
+
+/// Counts the separators and brackets outside strings, which bounds the number of values.
+fn count_values(json: &[u8]) -> usize {
+    let (mut count, mut in_string, mut bytes) = (0, false, json.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => in_string = !in_string,
+            b'\\' => _ = bytes.next(),
+            b',' | b'[' | b'{' if !in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
+
+/// Returns a parameter as text. `None` is NULL. A JSON array becomes a SQL array if the parameter's type is one.
+pub(crate) fn parameter_text(value: &Value, is_array: bool, data_type: &Type) -> Option<String> {
+    match value {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        Value::Array(elements) if is_array => {
+            let mut text = String::new();
+            write_array(elements, [Type::JSON_ARRAY, Type::JSONB_ARRAY].contains(data_type), &mut text);
+            Some(text)
+        }
+        _ => Some(value.to_string()),
+    }
+}
+
+fn write_array(elements: &[Value], holds_json: bool, text: &mut String) {
+    text.push('{');
+    for (position, element) in elements.iter().enumerate() {
+        if position > 0 {
+            text.push(',');
+        }
+        match element {
+            Value::Null => text.push_str("NULL"),
+            Value::Array(inner) if !holds_json => write_array(inner, false, text),
+            Value::String(string) if !holds_json => write_quoted(string, text),
+            _ => write_quoted(&element.to_string(), text),
+        }
+    }
+    text.push('}');
+}
+
+fn write_quoted(element: &str, text: &mut String) {
+    text.push('"');
+    for character in element.chars() {
+        if matches!(character, '"' | '\\') {
+            text.push('\\');
+        }
+        text.push(character);
+    }
+    text.push('"');
+}

@@ -1,0 +1,153 @@
+//! The embedded database: a node on background threads, reached through the PostgreSQL protocol over socket pairs.
+//!
+//! [`Database`] pools connections. `source` opens their streams, either to its own node or to the admin socket of the
+//! process that holds the data directory. `at_exit` closes the nodes that are still open when the process exits.
+
+mod at_exit;
+mod options;
+mod server;
+mod source;
+
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use cairn_client::{Connection, Error, Params, Result, Row, TransactionStatus};
+
+pub use self::options::Options;
+pub use self::server::Server;
+use self::source::Source;
+pub(crate) use self::source::node_error;
+
+/// The number of unused connections that a database keeps open.
+const IDLE_CONNECTIONS_MAX: usize = 16;
+
+/// A database in this process. Clones share it, and any number of threads may use it at once.
+///
+/// Each call borrows a pooled connection. Use [`Self::connect`] for session state, such as settings, temporary tables
+/// and `LISTEN`. The database closes when its last clone and connection are dropped, or when the process exits.
+#[derive(Clone)]
+pub struct Database(Arc<Shared>);
+
+/// Another name of [`Database`].
+pub type EmbeddedDatabase = Database;
+
+struct Shared {
+    idle: Mutex<Vec<Connection>>,
+    client: cairn_client::Config,
+    source: Arc<Source>,
+}
+
+impl Database {
+    /// Opens or creates the database in a directory. If another process has it open, attaches to that process.
+    pub fn open(directory: impl AsRef<Path>) -> Result<Self> {
+        Options::new().open(directory)
+    }
+
+    /// Creates an empty database whose data is lost when it closes.
+    pub fn open_memory() -> Result<Self> {
+        Options::new().open_memory()
+    }
+
+    /// Another name of [`Self::open_memory`].
+    pub fn new_in_memory() -> Result<Self> {
+        Self::open_memory()
+    }
+
+    fn start(source: Arc<Source>, client: cairn_client::Config) -> Result<Self> {
+        let database = Self(Arc::new(Shared { idle: Mutex::default(), client, source }));
+        database.with_connection(|_| Ok(()))?;
+        Ok(database)
+    }
+
+    /// Runs one or more statements, and returns the number of rows returned or affected.
+    pub fn execute(&self, sql: &str) -> Result<u64> {
+        self.with_connection(|connection| connection.execute(sql))
+    }
+
+    /// Runs one statement with parameters, and returns the number of rows returned or affected.
+    pub fn execute_with(&self, sql: &str, params: Params<'_>) -> Result<u64> {
+        self.with_connection(|connection| connection.execute_with(sql, params))
+    }
+
+    /// Runs one statement with parameters, and returns its rows.
+    pub fn query(&self, sql: &str, params: Params<'_>) -> Result<Vec<Row>> {
+        self.with_connection(|connection| connection.query(sql, params))
+    }
+
+    /// Runs `work` in a transaction and commits it. An error rolls the transaction back. After a serialization failure
+    /// or a deadlock `work` is called again, so it should have no effects outside the database.
+    pub fn transaction<T>(&self, work: impl FnMut(&mut Connection) -> Result<T>) -> Result<T> {
+        self.with_connection(|connection| connection.transaction(work))
+    }
+
+    /// Opens a dedicated connection as the superuser.
+    pub fn connect(&self) -> Result<Connection> {
+        self.0.source.connect(&self.0.client)
+    }
+
+    /// Returns the settings of [`Self::connect`]. With another `user` or `database`, [`Connection::connect`] opens a
+    /// session as that role or in that database, without a password.
+    pub fn client_config(&self) -> cairn_client::Config {
+        self.0.client.clone()
+    }
+
+    /// Returns whether another process held the data directory when the last connection was opened.
+    pub fn is_attached(&self) -> bool {
+        self.0.source.is_attached()
+    }
+
+    /// Accepts PostgreSQL clients on a free loopback port until the result is dropped. [`Server::url`] contains the
+    /// port and a generated password.
+    pub fn serve(&self) -> Result<Server> {
+        self.serve_on("127.0.0.1:0")
+    }
+
+    /// Like [`Self::serve`], on the given address.
+    pub fn serve_on(&self, address: impl std::net::ToSocketAddrs) -> Result<Server> {
+        // A connection takes over the directory if its owner has exited.
+        self.with_connection(|_| Ok(()))?;
+        Server::start(self.0.source.clone(), address)
+    }
+
+    /// Closes the database for all clones and connections. Running statements fail with 57P01. When this returns, the
+    /// checkpoint is written, the threads have ended and the directory is unlocked.
+    ///
+    /// An attached process only stops opening connections; its dedicated ones last until they are dropped.
+    pub fn close(&self) -> Result<()> {
+        self.0.source.check_process()?;
+        self.idle().clear();
+        self.0.source.close()
+    }
+
+    fn with_connection<T>(&self, call: impl FnOnce(&mut Connection) -> Result<T>) -> Result<T> {
+        self.0.source.check_process()?;
+        let mut connection = loop {
+            let pooled = self.idle().pop();
+            let Some(mut connection) = pooled else { break self.connect()? };
+            if connection.is_alive() {
+                break connection;
+            }
+        };
+        let mut result = call(&mut connection);
+        if connection.transaction_status() != TransactionStatus::Idle {
+            connection.rollback();
+            let message = "the call left a transaction open, so it was rolled back; use transaction() or connect()";
+            result = result.and(Err(Error::new("25001", message)));
+        }
+        let mut idle = self.idle();
+        if !connection.is_closed() && !self.0.source.is_closed() && idle.len() < IDLE_CONNECTIONS_MAX {
+            idle.push(connection);
+        }
+        result
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
+        self.0.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl std::fmt::Debug for Database {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Database").field("is_attached", &self.is_attached()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,179 @@
+//! The source of an embedded database's connections.
+//!
+//! The process that holds the lock of the data directory runs the node, and all others use its admin socket. Each new
+//! connection of an attached process tries the lock first, so one of them takes over when the owner exits.
+
+use std::io;
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use cairn_client::{Connection, Connector, Error, Result, connect_unix};
+use cairn_config::Config;
+use cairn_node::{DataDirError, Handle, Node};
+
+use super::at_exit;
+
+/// How long a connection waits for another process that is recovering or closing the database.
+pub(super) const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The SQLSTATE of a connection whose node is stopping or gone.
+const ADMIN_SHUTDOWN: &str = "57P01";
+
+pub(super) struct Source {
+    options: cairn_node::Options,
+    /// The process that opened the database.
+    process: u32,
+    /// This process's node, while it owns the directory. The mutex is held while a node opens or closes.
+    node: Mutex<Option<Node>>,
+    is_attached: AtomicBool,
+    is_closed: AtomicBool,
+}
+
+impl Source {
+    /// Creates a source. Its first connection opens the database.
+    pub(super) fn new(options: cairn_node::Options) -> Arc<Self> {
+        let (is_attached, is_closed) = Default::default();
+        let process = std::process::id();
+        let source = Arc::new(Self { options, process, node: Mutex::default(), is_attached, is_closed });
+        at_exit::add(&source);
+        source
+    }
+
+    pub(super) fn config(&self) -> &Config {
+        &self.options.config
+    }
+
+    pub(super) fn is_attached(&self) -> bool {
+        self.is_attached.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
+    /// Fails in a forked child, which has none of the node's threads. It must precede any use of a mutex, because
+    /// another thread may have held that mutex during the fork.
+    pub(super) fn check_process(&self) -> Result<()> {
+        match self.process == std::process::id() {
+            true => Ok(()),
+            false => Err(Error::new("08003", "a database cannot be used after fork; open it again in the child")),
+        }
+    }
+
+    /// Logs in, and tries again if the owner stops meanwhile.
+    pub(super) fn connect(&self, client: &cairn_client::Config) -> Result<Connection> {
+        let deadline = Instant::now() + ATTACH_TIMEOUT;
+        loop {
+            match Connection::connect(client) {
+                Err(error) if error.code() == ADMIN_SHUTDOWN && Instant::now() < deadline => {
+                    std::thread::sleep(RETRY_INTERVAL);
+                }
+                connected => return connected,
+            }
+        }
+    }
+
+    /// Returns the handle of this process's node, or `None` if the process is attached.
+    pub(super) fn handle(&self) -> Option<Handle> {
+        self.node().as_ref().map(|node| node.handle().clone())
+    }
+
+    pub(super) fn close(&self) -> Result<()> {
+        self.check_process()?;
+        self.is_closed.store(true, Ordering::Release);
+        let mut node = self.node();
+        node.take().map_or(Ok(()), |node| node.shutdown().map(drop).map_err(node_error))
+    }
+
+    fn node(&self) -> MutexGuard<'_, Option<Node>> {
+        self.node.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Connects to this process's node, which it starts if the directory is free. Returns `None` if it is not.
+    fn open_own(&self) -> Result<Option<UnixStream>> {
+        let mut own = self.node();
+        if self.is_closed() {
+            return Err(Error::new("08003", "the database is closed"));
+        }
+        if own.is_none() {
+            *own = match Node::open(self.options.clone()) {
+                Err(cairn_node::Error::DataDir(DataDirError::InUse(_))) => return Ok(None),
+                opened => Some(opened.map_err(node_error)?),
+            };
+            at_exit::node_started();
+            self.is_attached.store(false, Ordering::Relaxed);
+        }
+        match own.as_ref().map(|node| node.handle().connect_admin()).transpose() {
+            // The node has failed. The next connection recovers a directory, but an in-memory database is lost.
+            Err(cairn_node::Error::Stopped) => {
+                self.is_closed.fetch_or(self.config().memory, Ordering::Release);
+                let reason = own.take().and_then(|node| node.shutdown().err());
+                Err(node_error(reason.unwrap_or(cairn_node::Error::Stopped)))
+            }
+            connected => connected.map_err(node_error),
+        }
+    }
+
+    fn attach(&self) -> io::Result<UnixStream> {
+        let path = self.config().admin_socket_path().filter(|_| !self.config().memory);
+        let stream = connect_unix(&path.ok_or(io::ErrorKind::NotFound)?)?;
+        self.is_attached.store(true, Ordering::Relaxed);
+        Ok(stream)
+    }
+}
+
+impl Connector for Source {
+    fn open(&self) -> Result<UnixStream> {
+        self.check_process()?;
+        if at_exit::is_forked_from_node() && !self.is_closed() {
+            let message = "a process that was forked after opening a database can only attach to a running one";
+            return self.attach().map_err(|error| Error::new("55000", message).with_cause(error));
+        }
+        let deadline = Instant::now() + ATTACH_TIMEOUT;
+        loop {
+            if let Some(stream) = self.open_own()? {
+                return Ok(stream);
+            }
+            let error = match self.attach() {
+                Ok(stream) => return Ok(stream),
+                Err(error) => error,
+            };
+            // The owner has no socket for a short time after locking the directory, and while it closes it.
+            let may_pass = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused);
+            if !may_pass || Instant::now() >= deadline {
+                let directory = self.config().data_dir.display();
+                let message = format!("{directory} is in use by a process whose admin socket is unreachable: {error}");
+                return Err(Error::new("55006", message).with_cause(error));
+            }
+            std::thread::sleep(RETRY_INTERVAL);
+        }
+    }
+
+    fn connection_lost(&self, cause: io::Error) -> Error {
+        let message = "the database stopped during the call; a commit in progress may or may not have taken effect";
+        Error::new(ADMIN_SHUTDOWN, message).with_cause(cause)
+    }
+}
+
+impl Drop for Source {
+    fn drop(&mut self) {
+        if self.check_process().is_err() {
+            // The threads to join exist only in the parent.
+            std::mem::forget(self.node.get_mut().unwrap_or_else(PoisonError::into_inner).take());
+        }
+    }
+}
+
+/// Gives an error of the node a SQLSTATE. It remains available as the source.
+pub(crate) fn node_error(error: cairn_node::Error) -> Error {
+    let code = match &error {
+        cairn_node::Error::Config(_) | cairn_node::Error::Tls(_) => "F0000",
+        cairn_node::Error::Starting => "57P03",
+        cairn_node::Error::Stopped => ADMIN_SHUTDOWN,
+        _ => "58000",
+    };
+    Error::new(code, error.to_string()).with_cause(error)
+}

@@ -1,0 +1,54 @@
+//! The routes of `--http-listen`, and their connection to the node.
+
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use cairn_client::{Connector, Host};
+use cairn_config::Config;
+use cairn_http::{BoxFuture, Health, Listener, Router, Settings};
+use cairn_node::{BoxError, Handle};
+
+use crate::embedded::node_error;
+use crate::listener::bind_tcp;
+
+/// Starts the HTTP listener, if one is configured. It answers health checks while the node is still recovering.
+pub(crate) fn start(config: &Config, node: Handle) -> Result<Option<Listener>, BoxError> {
+    let Some(address) = config.http_listen else { return Ok(None) };
+    let (socket, node) = (bind_tcp(address)?, Arc::new(LocalNode(node)));
+    let settings = Settings { hosts: config.http_hosts.clone(), tls: cairn_node::tls_acceptor(config)? };
+    if settings.tls.is_none() && !address.ip().is_loopback() {
+        tracing::warn!(
+            "SECURITY: listening for HTTP on {address} without TLS: passwords are sent unencrypted. \
+             Set instance.pg.tls_certificate and instance.pg.tls_key"
+        );
+    }
+    let mut anonymous = cairn_client::Config::new(Host::Connector(node.clone()));
+    anonymous.user.clone_from(&config.pg_user);
+    anonymous.set("application_name", "http")?;
+
+    let mut router = Router::default();
+    cairn_http::add_health_routes(&mut router, &(node as Arc<dyn Health>));
+    cairn_http::add_query_routes(&mut router, anonymous);
+    tracing::info!(address = %socket.local_addr()?, tls = settings.tls.is_some(), "listening for HTTP");
+    let listener = Listener::start(socket, settings, router);
+    Ok(Some(listener.map_err(|error| format!("cannot start the HTTP listener: {error}"))?))
+}
+
+struct LocalNode(Handle);
+
+impl Connector for LocalNode {
+    fn open(&self) -> cairn_client::Result<UnixStream> {
+        self.0.connect().map_err(node_error)
+    }
+}
+
+impl Health for LocalNode {
+    fn has_started(&self) -> bool {
+        self.0.has_started()
+    }
+
+    fn is_ready(&self) -> BoxFuture<bool> {
+        let node = self.0.clone();
+        Box::pin(async move { node.is_ready().await })
+    }
+}
