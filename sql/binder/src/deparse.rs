@@ -2,7 +2,9 @@
 //! constants. The output binds to the same expression again.
 
 use cairn_sql_catalog::functions::stored_text::extension_tag;
-use cairn_sql_types::functions::quote_ident;
+use cairn_sql_catalog::routine::{Parameter, stored_name};
+use cairn_sql_catalog::schema::Oid;
+use cairn_sql_types::functions::{procedure, quote_ident};
 use cairn_sql_types::kernel::{Function, Operator};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, casts, operators};
 
@@ -133,12 +135,22 @@ impl Deparser<'_, '_> {
                 Ok(format!("{}::{}", self.operand(value)?, TypeId(*domain).sql_name()))
             }
             ("record_field", [row, Expr::Const(Datum::Int4(at), _)]) => {
-                let row_type = self.binder.catalog.user_type(row.ty().id);
-                let attribute = row_type.as_ref().and_then(|ty| ty.attributes()?.get(*at as usize));
+                let fields = crate::bind::row_fields(self.binder, row.ty())?.unwrap_or_default();
+                let attribute = fields.get(*at as usize);
                 let attribute =
                     attribute.ok_or_else(|| SqlError::unsupported("this expression in a stored definition"))?;
                 Ok(format!("({}).{}", self.expr(row)?, quote_ident(&attribute.name)))
             }
+            (name, [Expr::Const(Datum::Oid(oid), _), args @ ..]) if procedure::is_call(name) => {
+                let routine = self.binder.catalog.routine(Oid(*oid));
+                let routine = routine.ok_or_else(|| SqlError::internal("cannot deparse a call of a missing function"))?;
+                let one = |(arg, parameter): (&Expr, &Parameter)| {
+                    Ok(format!("{}{}", if parameter.variadic { "VARIADIC " } else { "" }, self.expr(arg)?))
+                };
+                let args = args.iter().zip(routine.inputs()).map(one).collect::<Result<Vec<_>, SqlError>>()?;
+                Ok(format!("{}({})", stored_name(routine), args.join(", ")))
+            }
+            ("routine_row", [row, _]) => self.expr(row),
             ("now", []) => Ok("now()".to_owned()),
             // Print the SQL-standard syntax, in which these functions are nearly always written.
             ("timezone", [zone, value]) => Ok(format!("({} AT TIME ZONE {})", self.expr(value)?, self.expr(zone)?)),

@@ -62,7 +62,7 @@ mod walk;
 mod writes;
 
 pub use bind::access::relation_kind;
-pub use bind::{Binder, rules_of};
+pub use bind::{Binder, collects_values, missing_result_error, routine_statement_text, rules_of};
 pub use compat::*;
 pub use core_calls::SplitCalls;
 pub use dependencies::{relations_named, view_text};

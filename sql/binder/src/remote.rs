@@ -278,8 +278,8 @@ impl<'a> Joined<'a> {
 /// Collects the conjuncts that evaluate identically on any instance: those with only immutable calls and no subquery.
 fn immutable_conjuncts<'a>(condition: &'a Expr, found: &mut Vec<&'a Expr>) {
     let is_coordinator_only = |expr: &Expr| match expr {
-        Expr::Call { function, .. } => function.volatility != Volatility::Immutable,
-        expr => expr.is_subquery(),
+        Expr::Call { function, .. } if function.volatility != Volatility::Immutable => true,
+        expr => expr.needs_query(),
     };
     match condition {
         Expr::And(all) => all.iter().for_each(|part| immutable_conjuncts(part, found)),

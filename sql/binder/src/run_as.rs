@@ -20,7 +20,7 @@ const VARIANT: u32 = u32::MAX;
 
 /// The variants, by the name and OID of the original function.
 static VARIANTS: LazyLock<HashMap<(&'static str, u32), Function>> = LazyLock::new(|| {
-    let originals = functions::all().chain([&procedure::CALL]);
+    let originals = functions::all().chain([&procedure::CALL, &procedure::CALL_STABLE, &procedure::CALL_IMMUTABLE]);
     let originals = originals.filter(|original| matches!(original.body, Body::Host) && depends_on_user(original.name));
     let variant = |original: &'static Function| {
         ((original.name, original.oid), Function { oid: VARIANT, body: Body::Host, ..*original })

@@ -14,11 +14,26 @@ pub use cairn_sql_parser::utility::{
     IsolationLevel, RoleCommand, RoleOptions, TableLock, TransactionModes,
 };
 
+/// A bound CALL.
+#[derive(Clone, Debug)]
+pub struct ProcedureCall {
+    /// The procedure, with its polymorphic types resolved.
+    pub routine: Arc<cairn_sql_catalog::routine::Routine>,
+    /// One value per input parameter.
+    pub args: Vec<crate::tree::Expr>,
+    /// One column per output parameter.
+    pub columns: Vec<crate::tree::OutputColumn>,
+    /// For each output parameter, the position of its argument in the statement. `None` if its default applies.
+    pub outputs: Vec<Option<usize>>,
+}
+
 /// One utility statement.
 #[derive(Clone, Debug)]
 pub enum Utility {
     /// DO
     Do(Arc<Block>),
+    /// CALL
+    Call(Box<ProcedureCall>),
     /// BEGIN, START TRANSACTION
     Begin {
         /// The transaction modes.

@@ -76,7 +76,8 @@ fn authorize_utility(backend: &Backend, utility: &Utility) -> Checked {
         // Each inner statement is authorized when it executes.
         Utility::Do(_) | Utility::Execute { .. } | Utility::Explain { .. } => Ok(()),
         // The binder has checked these.
-        Utility::Copy(_)
+        Utility::Call(_)
+        | Utility::Copy(_)
         | Utility::Vacuum { .. }
         | Utility::LockTable { .. }
         | Utility::Declare { hold: false, .. }

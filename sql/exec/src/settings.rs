@@ -308,6 +308,15 @@ impl Settings {
         self.unwind(mark, |_| true)
     }
 
+    /// Undoes the SET LOCAL commands of one parameter since `mark`. A plain SET since then remains in effect.
+    fn undo_local(&mut self, mark: SettingsMark, name: &str) {
+        let is_named = |undo: &Undo| undo.name.eq_ignore_ascii_case(name);
+        while let Some(at) = self.undo.iter().rposition(is_named).filter(|at| *at >= mark.0 && self.undo[*at].local) {
+            let undo = self.undo.remove(at);
+            self.store(&undo.name, undo.before).expect("a value that was in force is valid");
+        }
+    }
+
     fn unwind(&mut self, mark: SettingsMark, should_undo: impl Fn(&Undo) -> bool) -> Vec<(&'static str, String)> {
         let mut reports = Vec::new();
         // Names with a SET that persists, which overrides any earlier SET LOCAL.

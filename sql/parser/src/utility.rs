@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use cairn_sql_types::encoding::Encoding;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::{SqlError, SqlState};
 
 use crate::plpgsql::Block;
 
@@ -382,4 +384,19 @@ pub enum TableLock {
     OneAtATime,
     /// SHARE and all stronger modes.
     Exclusive,
+}
+
+/// Joins the values of SET into one string.
+pub fn join_set_values(name: &str, words: &[String]) -> Result<String, SqlError> {
+    const LISTS: &[&str] = &["search_path", "datestyle", "temp_tablespaces", "wal_consistency_checking"];
+    let is_list = || LISTS.contains(&name.to_lowercase().as_str()) || name.ends_with("preload_libraries");
+    if words.len() > 1 && !is_list() {
+        let message = format!("SET {name} takes only one argument");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    Ok(match name {
+        // Quote the schema names, so that the list can be parsed again.
+        "search_path" => words.iter().map(|word| quote_ident(word)).collect::<Vec<_>>().join(", "),
+        _ => words.join(", "),
+    })
 }

@@ -3,22 +3,29 @@
 use cairn_sql_exec::layers::{RoutineSlot, Slot};
 use rustc_hash::FxHashMap;
 
-use crate::call::CachedFunction;
+use crate::call::CallState;
+use crate::function::CachedFunction;
 
 type Functions = FxHashMap<u32, CachedFunction>;
 
 /// Creates the empty cache of a new backend.
 pub fn new_cache() -> Slot<RoutineSlot> {
-    Slot::new(Functions::default())
+    Slot::new((Functions::default(), CallState::default()))
 }
 
 /// Typed access to the slot of a backend.
 pub(crate) trait RoutineCacheExt {
     fn get_mut(&mut self) -> &mut Functions;
+
+    fn calls(&mut self) -> &mut CallState;
 }
 
 impl RoutineCacheExt for Slot<RoutineSlot> {
     fn get_mut(&mut self) -> &mut Functions {
-        self.downcast_mut()
+        &mut self.downcast_mut::<(Functions, CallState)>().0
+    }
+
+    fn calls(&mut self) -> &mut CallState {
+        &mut self.downcast_mut::<(Functions, CallState)>().1
     }
 }

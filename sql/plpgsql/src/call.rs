@@ -1,37 +1,53 @@
-//! Calls of PL/pgSQL functions. The calling statement is suspended, and runs again with the result: see
-//! `NestedCallLog`.
+//! Calls of user-defined routines in any language: lookup, STRICT, the depth limit, SECURITY DEFINER and SET clauses,
+//! and the CALL statement.
+//!
+//! A call restores the current user and the parameters of its SET clauses on every exit, including an error or a
+//! cancellation.
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
+use cairn_sql_binder::tree::{Body, OutputColumn, Query, Statement};
+use cairn_sql_binder::utility::{ProcedureCall, Utility};
 use cairn_sql_catalog::Oid;
-use cairn_sql_catalog::routine::Routine;
+use cairn_sql_catalog::comment::class;
+use cairn_sql_catalog::routine::{Language, Routine};
+use cairn_sql_exec::auth::role_switch::RoleSwitch;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Client, NullClient};
+use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions};
+use cairn_sql_exec::execute::{sinks, stages};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::functions::side_effects;
-use cairn_sql_exec::transaction::control;
-use cairn_sql_parser::plpgsql::{Block, parse_block};
-use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::plan::revalidate;
+use cairn_sql_exec::settings::assign;
+use cairn_sql_parser::stack::StackGuard;
+use cairn_sql_types::functions::procedure::decode_types;
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use rustc_hash::FxHashMap;
 
+use crate::aggregate::run_aggregate;
 use crate::cache::RoutineCacheExt;
-use crate::frame::{self, Frame, ResolvedText};
-use crate::scope::{Value, Variable};
-use crate::{interpreter, sql};
+use crate::function::run_plpgsql;
+use crate::sql_body::{Collector, SqlBody, run_sql_body};
 
-/// The maximum nesting depth of function calls.
-const DEPTH_MAX: usize = 100;
+/// The maximum nesting depth of calls, if the stack does not run out first. A task that yields is resumed through all
+/// of its callers, so the cost of a recursion is quadratic in its depth.
+const DEPTH_MAX: usize = 2000;
 
-/// A parsed function, cached by the session.
-#[derive(Clone)]
-pub(crate) struct CachedFunction {
-    routine: Arc<Routine>,
-    block: Rc<Block>,
-    texts: FxHashMap<String, Rc<ResolvedText>>,
+/// A session's state for calls.
+#[derive(Default)]
+pub(crate) struct CallState {
+    depth: usize,
+    /// For each polymorphic routine and list of input types, the declared and the resolved routine.
+    instances: FxHashMap<(u32, Vec<TypeId>), (Arc<Routine>, Arc<Routine>)>,
+    /// The parsed bodies of SQL routines, by OID.
+    pub(crate) sql_bodies: FxHashMap<u32, Rc<SqlBody>>,
 }
 
-/// Calls the function whose OID is the first argument.
+/// Executes a `procedure::CALL` node. The first argument is the routine's OID.
 pub async fn call_procedure(
     backend: &mut Backend,
     args: &[Datum],
@@ -40,69 +56,138 @@ pub async fn call_procedure(
     let [Datum::Oid(oid), args @ ..] = args else {
         return Err(SqlError::internal("function call has no function OID").into());
     };
-    let routine = backend.catalog().routine(Oid(*oid)).cloned().ok_or_else(|| {
-        SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist"))
-    })?;
+    let declared = find_routine(backend, *oid)?;
+    let (routine, args) = match args {
+        [args @ .., types] if declared.is_polymorphic() => (instantiate(backend, declared, decode_types(types))?, args),
+        _ => (declared, args),
+    };
+    match args {
+        [inputs] if routine.aggregate().is_some() => Box::pin(run_aggregate(backend, &routine, inputs, deadline)).await,
+        _ => call_routine(backend, &routine, args, false, deadline).await,
+    }
+}
+
+pub(crate) fn find_routine(backend: &Backend, oid: u32) -> Result<Arc<Routine>, SqlError> {
+    let found = backend.catalog().routine(Oid(oid)).cloned();
+    found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist")))
+}
+
+/// Resolves a routine's polymorphic types. Calls with the same types share the result, and so its compiled body.
+pub(crate) fn instantiate(backend: &mut Backend, declared: Arc<Routine>, types: Vec<TypeId>) -> Result<Arc<Routine>, SqlError> {
+    if !declared.is_polymorphic() {
+        return Ok(declared);
+    }
+    let (instances, key) = (&mut backend.routine_cache.calls().instances, (declared.oid, types));
+    if let Some((_, resolved)) = instances.get(&key).filter(|(known, _)| Arc::ptr_eq(known, &declared)) {
+        return Ok(resolved.clone());
+    }
+    let resolved = Arc::new(declared.with_input_types(&key.1)?);
+    instances.insert(key, (declared, resolved.clone()));
+    Ok(resolved)
+}
+
+/// Calls a function or procedure whose polymorphic types are resolved. `may_commit` allows a procedure to end the
+/// transaction, unless it is SECURITY DEFINER or has a SET clause.
+pub(crate) async fn call_routine(
+    backend: &mut Backend,
+    routine: &Arc<Routine>,
+    args: &[Datum],
+    may_commit: bool,
+    deadline: Option<Instant>,
+) -> Result<Datum, Failure> {
     if routine.strict && args.iter().any(Datum::is_null) {
         return Ok(Datum::Null);
     }
-    if backend.call_depth() >= DEPTH_MAX {
+    if backend.routine_cache.calls().depth >= DEPTH_MAX || StackGuard::new().check().is_err() {
         let hint = "Check the functions for infinite recursion.";
-        return Err(SqlError::new(SqlState::of(b"54001"), "stack depth limit exceeded").hint(hint).into());
+        return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(hint).into());
     }
-    let known = backend.routine_cache.get_mut().remove(oid).filter(|known| Arc::ptr_eq(&known.routine, &routine));
-    let CachedFunction { block, texts, .. } = match known {
-        Some(known) => known,
-        None => {
-            let block = Rc::new(parse_block(&routine.body)?);
-            CachedFunction { routine: routine.clone(), block, texts: FxHashMap::default() }
-        }
+    // Apply the caller's pending side effects first, so that an EXCEPTION block in the routine cannot undo them.
+    let mut output = Collector::default();
+    let applied = side_effects::apply_side_effects(backend, deadline, &mut output).await;
+    output.defer_messages(backend);
+    applied?;
+    let owner = routine.definer.then(|| backend.catalog().owner(class::FUNCTION, routine.oid()));
+    let _definer = owner.map(|owner| RoleSwitch::definer(backend, owner));
+    let mark = backend.settings.mark();
+    let may_commit = may_commit && !routine.definer && routine.config.is_empty();
+    backend.routine_cache.calls().depth += 1;
+    let result = match (apply_config(backend, routine), routine.language) {
+        (Err(error), _) => Err(error.into()),
+        (Ok(()), Language::Sql) => Box::pin(run_sql_body(backend, routine, args)).await,
+        (Ok(()), Language::Plpgsql) => Box::pin(run_plpgsql(backend, routine, args, may_commit, deadline)).await,
     };
-    let result = TypeId(routine.result);
-    let mut frame = Frame { returns: result != TypeId::VOID, texts, ..Frame::default() };
-    for (at, (parameter, value)) in routine.inputs().zip(args).enumerate() {
-        for name in [format!("${}", at + 1), parameter.name.clone()] {
-            if !name.is_empty() {
-                frame.scope.declare(Variable::plain(&name, TypeId(parameter.ty), value.clone()));
-            }
-        }
+    backend.routine_cache.calls().depth -= 1;
+    if !routine.config.is_empty() {
+        assign::restore_routine_settings(backend, mark, &routine.config);
     }
-    // Apply the caller's pending side effects first, so that an EXCEPTION block in the function cannot undo them.
-    side_effects::apply_side_effects(backend, deadline, &mut frame).await?;
-    let implicit = control::enter_implicit_block(backend);
-    backend.enter_function();
-    let done = Box::pin(run_function_body(backend, &routine, &block, deadline, &mut frame)).await;
-    backend.leave_function();
-    control::leave_implicit_block(backend, implicit);
-    frame::defer_frame_messages(backend, &mut frame);
-    backend.routine_cache.get_mut().insert(*oid, CachedFunction { routine, block, texts: frame.texts });
-    done
+    result
 }
 
-async fn run_function_body(
+fn apply_config(backend: &mut Backend, routine: &Routine) -> Result<(), SqlError> {
+    routine.config.iter().try_for_each(|(name, value)| match name.as_str() {
+        "role" | "session_authorization" => assign::set_role(backend, name, Some(value), true, &mut NullClient),
+        _ => assign::set_parameter(backend, name, Some(value), true, &mut NullClient),
+    })
+}
+
+/// Executes CALL, and sends the procedure's output parameters as one row.
+pub async fn run_call_statement(
     backend: &mut Backend,
-    routine: &Routine,
-    block: &Block,
-    deadline: Option<Instant>,
-    frame: &mut Frame,
+    prepared: Rc<Prepared>,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    let may_commit = !backend.in_block() && !options.is_one_of_several();
+    backend.ensure_transaction(None)?;
+    let prepared = revalidate::rebind_if_stale(backend, prepared).await?;
+    let result = execute_call(backend, &prepared, params, may_commit).await;
+    statements::send_deferred_notices(backend, client);
+    let result = result?;
+    if let Some(columns) = prepared.columns() {
+        let Datum::Record(row) = result else {
+            return Err(SqlError::internal("procedure returned null record").into());
+        };
+        sinks::send_utility_rows(backend, columns, &[row.to_vec()], options, client)?;
+    }
+    Ok(Completed::tag("CALL"))
+}
+
+/// Evaluates the arguments of a prepared CALL and calls the procedure. Returns the record of its output parameters.
+pub(crate) async fn execute_call(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    may_commit: bool,
 ) -> Result<Datum, Failure> {
-    interpreter::run_body(backend, block, deadline, frame).await?;
-    let result = TypeId(routine.result);
-    if result == TypeId::VOID {
-        return Ok(Datum::text(""));
+    let call = match prepared.statement() {
+        Some(Statement::Utility(utility)) if let Utility::Call(call) = &**utility => call,
+        _ => return Err(SqlError::internal("statement is not a CALL").into()),
+    };
+    let args = evaluate_arguments(backend, prepared, call, params).await?;
+    let declared = find_routine(backend, call.routine.oid)?;
+    let routine = instantiate(backend, declared, call.routine.signature())?;
+    call_routine(backend, &routine, &args, may_commit, backend.statement_deadline()).await
+}
+
+async fn evaluate_arguments(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    call: &ProcedureCall,
+    params: &[Datum],
+) -> Result<Vec<Datum>, Failure> {
+    // Other functions and side effects need a running statement.
+    if prepared.bound.as_ref().is_some_and(|bound| !bound.flags.on_core && !bound.flags.volatile) {
+        return Ok(backend.with_eval_context(|context| {
+            call.args.iter().map(|arg| cairn_sql_short::eval_constant(arg, arg.ty(), params, context)).collect()
+        })?);
     }
-    match frame.returned.take() {
-        Some(Value::Plain(from, value)) => {
-            let name = match result.is_domain() {
-                true => backend.with_eval_context(|context| Ok(context.host.reg_out(TypeId::REGTYPE, result.0)))?,
-                false => None,
-            };
-            sql::cast_for_assignment(backend, value, from, Type::plain(result), name.as_deref(), frame).await
-        }
-        Some(row @ Value::Row(..)) => Ok(row.into_datum()),
-        None => {
-            let error = SqlError::new(SqlState::of(b"2F005"), "control reached end of function without RETURN");
-            Err(error.context(|| format!("PL/pgSQL function {}", routine.name)).into())
-        }
-    }
+    let columns = call.args.iter().map(|arg| OutputColumn { name: "argument".into(), ty: arg.ty(), source: None });
+    let query = Query::of(Body::Values(vec![call.args.clone()]), columns.collect());
+    let query = stages::statement_fragment(prepared, Statement::Query(Box::new(query)))?;
+    let mut output = Collector::default();
+    let done = output.run(backend, Rc::new(query), params, 1).await;
+    output.defer_messages(backend);
+    done.map(|()| output.rows.pop().unwrap_or_default())
 }

@@ -11,14 +11,17 @@
 //! - A block runs in its caller's transaction. A block with an EXCEPTION clause has a savepoint, and a handler starts
 //!   only after the rollback has reached all participants.
 //! - Notices and parameter changes are buffered in the frame until the calling statement can no longer restart.
-//! - Calls and triggers nest at most 100 deep; a deeper call fails with 54001.
+//! - A call that would exhaust the stack fails with 54001.
 //!
 //! **Reading order:** `call`, `interpreter`, `sql`, `scope`, `frame`, `triggers`.
 
+mod aggregate;
 pub mod cache;
 pub mod call;
 mod frame;
+mod function;
 pub mod interpreter;
 mod scope;
 mod sql;
+mod sql_body;
 pub mod triggers;

@@ -22,7 +22,7 @@ use cairn_sql_exec::settings::value;
 use cairn_sql_exec::transaction::notify::{self, ListenAction};
 use cairn_sql_exec::transaction::state::isolation_name;
 use cairn_sql_exec::transaction::{control, deferred, locks, savepoint, snapshot, temp_objects, two_phase};
-use cairn_sql_plpgsql::interpreter;
+use cairn_sql_plpgsql::{call, interpreter};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 use cairn_txn::{Decision, LockMode, Wait};
 
@@ -56,6 +56,7 @@ pub(crate) async fn run_utility(
         Utility::Commit { chain } => control::commit_block(backend, *chain, client).await?,
         Utility::Rollback { chain } => control::rollback_block(backend, *chain, client)?,
         Utility::Do(block) => return Box::pin(interpreter::run_do_block(backend, block, client)).await,
+        Utility::Call(_) => return Box::pin(call::run_call_statement(backend, prepared, params, options, client)).await,
         Utility::PrepareTransaction(gid) => two_phase::prepare_transaction(backend, gid, client).await?,
         Utility::CommitPrepared(gid) => {
             two_phase::finish_prepared(backend, gid, Decision::Commit, options.alone).await?

@@ -146,6 +146,11 @@ impl Binder<'_> {
         self.in_scope(scope, bind)
     }
 
+    /// Returns whether the text being bound is only validated.
+    pub(super) fn is_unchecked(&self) -> bool {
+        self.access.scope.unchecked
+    }
+
     /// Binds a definition that is validated but not executed.
     pub(super) fn unchecked<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
         self.in_scope(Scope { unchecked: true, ..Scope::default() }, bind)
@@ -234,14 +239,15 @@ pub(super) fn activity_reader(binder: &Binder<'_>) -> Option<Oid> {
     (*first != binder.settings.identity.role && rest.iter().all(|other| other == first)).then_some(*first)
 }
 
-/// Requires the privileges to call a user-defined function.
-pub(super) fn check_execute(binder: &Binder<'_>, routine: &Routine, name: &str) -> Result<(), SqlError> {
-    if !binder.access.scope.in_view {
+/// Requires the privileges to call a user-defined routine. `is_resolved` means that a definition stores the routine's
+/// OID, so that its schema is not searched.
+pub(super) fn check_execute(binder: &Binder<'_>, routine: &Routine, name: &str, is_resolved: bool) -> Result<(), SqlError> {
+    if !binder.access.scope.in_view && !is_resolved {
         check_schema(binder, Oid(routine.schema), Privileges::USAGE)?;
     }
-    let executed = !binder.access.scope.unchecked && binder.view_edits.is_none();
+    let executed = !binder.access.scope.unchecked && binder.view_edits.is_none() && binder.folding;
     match executed && !binder.catalog.may(binder.current_user(), Kind::Function, routine.oid(), Privileges::EXECUTE) {
-        true => Err(privilege_denied("function", name)),
+        true => Err(privilege_denied(routine.kind.name(), name)),
         false => Ok(()),
     }
 }

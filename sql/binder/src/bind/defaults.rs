@@ -28,7 +28,7 @@ pub(super) fn column_default(binder: &mut Binder<'_>, table: &Table, column: usi
     }
     if let Some(text) = &definition.default {
         let syntax = cairn_sql_parser::grammar::parse_expression(text).map_err(cairn_sql_parser::position::strip)?;
-        let bound = bind_default(binder, &syntax, definition.ty, &definition.name);
+        let bound = binder.in_stored_expression(|binder| bind_default(binder, &syntax, definition.ty, &definition.name));
         return bound.map(Some).map_err(cairn_sql_parser::position::strip);
     }
     if definition.identity.is_none() {
@@ -50,7 +50,8 @@ pub(super) fn domain_default(
     let found = get_user_type(binder, domain)?;
     let Some(text) = found.domain().and_then(|domain| domain.default.as_ref()) else { return Ok(None) };
     let syntax = cairn_sql_parser::grammar::parse_expression(text).map_err(cairn_sql_parser::position::strip)?;
-    bind_default(binder, &syntax, ty, column).map(Some).map_err(cairn_sql_parser::position::strip)
+    let bound = binder.in_stored_expression(|binder| bind_default(binder, &syntax, ty, column));
+    bound.map(Some).map_err(cairn_sql_parser::position::strip)
 }
 
 /// Returns checks that validate the domain columns of a new row. They are never false: a violated domain raises its
@@ -127,7 +128,8 @@ fn bind_check(binder: &mut Binder<'_>, table: &Arc<Table>, check: &Check, rel: R
     let syntax =
         cairn_sql_parser::grammar::parse_expression(&check.expression).map_err(cairn_sql_parser::position::strip)?;
     let scope = unaliased_table_scope(binder, table, rel)?;
-    let expr = bind_check_condition(binder, &syntax, scope).map_err(cairn_sql_parser::position::strip)?;
+    let expr = binder.in_stored_expression(|binder| bind_check_condition(binder, &syntax, scope));
+    let expr = expr.map_err(cairn_sql_parser::position::strip)?;
     Ok(BoundCheck { name: check.name.clone(), expr, view: false })
 }
 

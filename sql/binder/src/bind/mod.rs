@@ -66,6 +66,10 @@ use cairn_sql_parser::stack::StackGuard;
 pub use self::ddl::domain::rules_of;
 pub(crate) use self::expr::system_columns::equality;
 pub(crate) use self::query::target::output_name;
+pub(crate) use self::routine::result::row_fields;
+pub use self::routine::aggregate::collects_values;
+pub(crate) use self::routine::body::parse_routine_comment;
+pub use self::routine::body::{missing_result_error, routine_statement_text};
 
 /// Binds statements against one catalog snapshot, and holds the state of the statement being bound.
 pub struct Binder<'a> {
@@ -111,6 +115,7 @@ pub struct Binder<'a> {
     view_bindings: Option<Arc<[ViewRead]>>,
     /// The PL/pgSQL variables in scope.
     variables: Option<&'a Variables>,
+    routines: routine::RoutineState,
 }
 
 /// The clause that contains an expression, like PostgreSQL's `ParseExprKind`. It determines whether aggregates, window
@@ -143,6 +148,7 @@ pub(crate) enum Clause {
     IndexPredicate,
     Default,
     Execute,
+    Call,
     CopyWhere,
     TriggerCondition,
 }
@@ -188,6 +194,7 @@ impl<'a> Binder<'a> {
             view_reads: Vec::new(),
             view_bindings: None,
             variables: None,
+            routines: routine::RoutineState::default(),
         }
     }
 
@@ -221,7 +228,7 @@ impl<'a> Binder<'a> {
         self.stack = StackGuard::new();
         self.source = statement.source.clone();
         self.notices.extend(statement.notices.iter().cloned());
-        let mut tree = bind_statement(self, &statement.tree)
+        let mut tree = routine::bind_top_statement(self, statement)
             .map_err(|error| cairn_sql_parser::position::in_characters(error, &statement.source))?;
         if self.flags.on_core || self.flags.acts {
             self.flags.staged = place_inner_calls(self, &mut tree);
@@ -332,12 +339,13 @@ fn result_columns(statement: &Statement) -> Option<Vec<OutputColumn>> {
     }
 }
 
-/// Returns the result columns of SHOW and EXPLAIN. The session determines those of FETCH and EXECUTE.
+/// Returns the result columns of SHOW, EXPLAIN and CALL. The session determines those of FETCH and EXECUTE.
 fn utility_columns(utility: &Utility) -> Option<Vec<OutputColumn>> {
     use cairn_sql_types::TypeId;
     let text = |name: &str, ty| OutputColumn { name: name.into(), ty: cairn_sql_types::Type::plain(ty), source: None };
     Some(match utility {
         Utility::Show(Some(name)) => vec![text(utility::setting_column_name(name), TypeId::TEXT)],
+        Utility::Call(call) if !call.columns.is_empty() => call.columns.clone(),
         Utility::Show(None) => ["name", "setting", "description"].iter().map(|name| text(name, TypeId::TEXT)).collect(),
         Utility::Explain { format: crate::utility::ExplainFormat::Json, .. } => vec![text("QUERY PLAN", TypeId::JSON)],
         Utility::Explain { .. } => vec![text("QUERY PLAN", TypeId::TEXT)],
@@ -380,6 +388,7 @@ fn clause_name(clause: Clause) -> &'static str {
         Clause::IndexPredicate => "index predicates",
         Clause::Default => "DEFAULT expressions",
         Clause::Execute => "EXECUTE parameters",
+        Clause::Call => "CALL arguments",
         Clause::CopyWhere => "COPY FROM WHERE conditions",
     }
 }

@@ -175,11 +175,16 @@ pub(super) fn bind_column_ref(binder: &mut Binder<'_>, parts: &[Name], pos: Pos)
         return Ok(variable);
     }
     let found = match parts {
-        [name] => find_unqualified(binder, &name.text, pos)?,
-        [.., _] => find_qualified(binder, parts, pos)?,
+        [name] => find_unqualified(binder, &name.text, pos),
+        [.., _] => find_qualified(binder, parts, pos),
         [] => return Err(SqlError::internal("column reference has no name")),
     };
-    let Some(found) = found else { return Err(unknown_column(binder, parts, pos)) };
+    if found.as_ref().map_or_else(|error| error.state() != SqlState::AMBIGUOUS_COLUMN, Option::is_none)
+        && let Some(parameter) = super::routine::body::bind_parameter_ref(binder, parts, pos)?
+    {
+        return Ok(parameter);
+    }
+    let Some(found) = found? else { return Err(unknown_column(binder, parts, pos)) };
     record_column_use(binder, &found, pos);
     Ok(found.column.expr)
 }

@@ -83,6 +83,10 @@ fn is_forwarded(setting: &str) -> bool {
 /// Returns whether any identifier in `text` matches a type, collation or function that participants lack, or a view if
 /// `views` is set.
 fn names_local_object(text: &str, catalog: &Catalog, tables: &[Arc<Table>], views: bool) -> bool {
+    // The statement of a SQL routine may refer to the routine's parameters by name.
+    if crate::bind::parse_routine_comment(text).is_some() {
+        return true;
+    }
     let needed = catalog.types_needed(tables);
     let types = catalog.user_types().filter(|ty| needed.iter().all(|known| known.id != ty.id)).map(|ty| &*ty.name);
     let collations = catalog.collations().filter(|own| own.schema != Oid::PG_CATALOG.0).map(|own| own.name.as_str());

@@ -72,6 +72,7 @@ impl Call<'_> {
             | "pg_conversion_is_visible" => Datum::Bool(true),
             "pg_collation_is_visible" => visible(self.is_visible_collation(self.oid(0))),
             "pg_get_function_result" => match self.catalog.routine(self.oid(0)) {
+                Some(own) if own.is_procedure() => Datum::Null,
                 Some(own) => Datum::text(own.returns(|ty| self.type_shown(ty))),
                 None => text(function_result(self.oid(0).0)),
             },
@@ -79,7 +80,7 @@ impl Call<'_> {
                 if let Some(own) = self.catalog.routine(self.oid(0)) =>
             {
                 let identity = name == "pg_get_function_identity_arguments";
-                Datum::text(self.shown_text(&own.arguments(!identity, identity, |ty| self.type_shown(ty))))
+                Datum::text(self.shown_text(&own.arguments(!identity, |ty| self.type_shown(ty))))
             }
             "pg_get_function_arguments" | "pg_get_function_identity_arguments" => {
                 text(function_arguments(self.oid(0).0))

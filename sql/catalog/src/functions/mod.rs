@@ -168,9 +168,7 @@ pub fn call(
         // Cairn has none of the objects that these functions describe.
         "pg_get_partkeydef"
         | "pg_get_partition_constraintdef"
-        | "pg_get_function_sqlbody"
         | "pg_partition_root"
-        | "pg_get_function_arg_default"
         | "pg_tablespace_location"
         | "pg_relation_filepath"
         | "pg_get_replica_identity_index" => Ok(Datum::Null),

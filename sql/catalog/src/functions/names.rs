@@ -20,14 +20,7 @@ pub fn reg_out(catalog: &Catalog, facts: &Facts, ty: TypeId, oid: u32) -> Option
         TypeId::REGNAMESPACE => catalog.schema_by_oid(Oid(oid)).map(|schema| quote_ident(&schema.name)),
         TypeId::REGROLE => facts.role_name(Oid(oid)).map(|name| quote_ident(&name)),
         TypeId::REGPROC | TypeId::REGPROCEDURE if let Some(own) = catalog.routine(Oid(oid)) => {
-            let path = facts.search_path.iter();
-            let first = { path }.find_map(|schema| catalog.routines_named(*schema, &own.name).next());
-            let schema = catalog.schema_by_oid(Oid(own.schema)).map(|schema| quote_ident(&schema.name));
-            let name = quote_ident(&own.name);
-            let name = match first.is_some_and(|first| first.schema == own.schema) {
-                true => name,
-                false => format!("{}.{name}", schema.unwrap_or_default()),
-            };
+            let name = catalog.routine_name_on(own, &facts.search_path);
             let shown = |ty: TypeId| catalog.type_name(ty, &facts.search_path).unwrap_or_else(|| ty.sql_name());
             let types: Vec<String> = own.signature().into_iter().map(shown).collect();
             Some(if ty == TypeId::REGPROC { name } else { format!("{name}({})", types.join(",")) })

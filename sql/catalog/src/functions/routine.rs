@@ -13,17 +13,31 @@ impl Call<'_> {
     pub(super) fn routine(&self, name: &str) -> Answer {
         Some(match name {
             "pg_get_functiondef" => match self.catalog.routine(self.oid(0)) {
+                Some(own) if own.aggregate().is_some() => Err(is_aggregate_error(&own.name)),
                 Some(own) => {
                     let schema = self.catalog.schema_by_oid(Oid(own.schema)).map(|schema| schema.name.clone());
-                    let arguments = self.shown_text(&own.arguments(true, false, |ty| self.type_shown(ty)));
-                    Ok(Datum::text(own.definition(&schema.unwrap_or_default(), &arguments, |ty| self.type_shown(ty))))
+                    let schema = schema.unwrap_or_default();
+                    Ok(Datum::text(own.definition(&schema, |ty| self.type_shown(ty), |text| self.shown_text(text))))
                 }
                 None => function_definition(self.oid(0).0),
             },
+            "pg_get_function_sqlbody" => {
+                let body = self.catalog.routine(self.oid(0)).and_then(|routine| routine.standard_body_text());
+                Ok(body.map_or(Datum::Null, |body| Datum::text(self.shown_text(&body))))
+            }
+            "pg_get_function_arg_default" => {
+                Ok(self.argument_default().map_or(Datum::Null, |default| Datum::text(self.shown_text(default))))
+            }
             "pg_get_ruledef" => Ok(self.rule_definition()),
             "pg_get_triggerdef" => Ok(self.trigger_definition().map_or(Datum::Null, Datum::text)),
             _ => return None,
         })
+    }
+
+    fn argument_default(&self) -> Option<&str> {
+        let Some(Datum::Int4(number)) = self.args.get(1) else { return None };
+        let at = usize::try_from(*number).ok()?.checked_sub(1)?;
+        self.catalog.routine(self.oid(0))?.parameters.get(at)?.default.as_deref()
     }
 
     /// Implements `pg_get_triggerdef`. The table is always schema-qualified, except in pretty mode.
@@ -60,10 +74,13 @@ impl Call<'_> {
     }
 }
 
+fn is_aggregate_error(name: &str) -> SqlError {
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is an aggregate function"))
+}
+
 fn function_definition(oid: u32) -> Result<Datum, SqlError> {
     if let Some(aggregate) = aggregates::by_oid(oid) {
-        let message = format!("\"{}\" is an aggregate function", aggregate.name);
-        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        return Err(is_aggregate_error(aggregate.name));
     }
     let Some(function) = functions::by_oid(oid) else {
         return Ok(io::functions::by_oid(oid).map_or(Datum::Null, |own| {

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `#1073793014#` | the name of a user-defined type |
 //! | `#1073793014:0#` | an enum label |
+//! | `#f16401#.name` | the name of a user-defined function |
 //! | `'16390'::regclass` | the name of a relation |
 //! | `/*#9220001#*/` before an operator or a function | the schema of its extension, unless the search path has it |
 
@@ -51,7 +52,8 @@ impl Catalog {
     pub fn with_all_names<'t>(&self, text: &'t str, path: &[Oid]) -> Cow<'t, str> {
         let text = match text.contains(MARK) {
             true => {
-                let text = self.with_tags_resolved(&self.with_nested_labels(text), path);
+                let text = self.with_routine_names(&self.with_nested_labels(text), path);
+                let text = self.with_tags_resolved(&text, path);
                 Cow::Owned(self.with_type_names(&text, path).into_owned())
             }
             false => Cow::Borrowed(text),

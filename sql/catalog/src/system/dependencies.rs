@@ -9,6 +9,7 @@
 //! view's rule -> the view (i), the relations and columns that the view reads or names (n)
 //! row type    -> its table or view (i)
 //! relation    -> its schema (n)
+//! default, constraint, index, view's rule, domain, function -> the user-defined functions it calls (n)
 //! column, type, function -> the user-defined types it uses (n)
 //! ```
 
@@ -23,6 +24,7 @@ use super::primary_constraint;
 use super::row::Row;
 use crate::check_text::{self, uses};
 use crate::comment::class;
+use crate::routine::called_routines;
 use crate::schema::{Oid, Relation, Sequence, Table, TableKey, View};
 use crate::snapshot::Catalog;
 
@@ -72,6 +74,13 @@ impl Rows {
         }
     }
 
+    /// Records that `dependent` calls these routines.
+    fn routines(&mut self, dependent: ObjectAddress, routines: impl IntoIterator<Item = Oid>) {
+        for routine in routines.into_iter().collect::<BTreeSet<Oid>>() {
+            self.add(dependent, (class::FUNCTION, routine, 0), "n");
+        }
+    }
+
     /// Records the types that domains, composite types and functions use, which a dump must create first.
     fn types_and_functions(&mut self, catalog: &Catalog) {
         for ty in catalog.user_types() {
@@ -80,6 +89,10 @@ impl Rows {
             if let Some(domain) = ty.domain() {
                 let texts = domain.checks.iter().map(|check| &check.expression).chain(&domain.default);
                 used.extend(texts.flat_map(|text| named_types(text)).filter(|named| *named != ty.id));
+                for check in &domain.checks {
+                    self.routines((class::CONSTRAINT, Oid(check.oid), 0), called_routines(&check.expression));
+                }
+                self.routines((class::TYPE, Oid(ty.id.0), 0), called_routines(domain.default.as_deref().unwrap_or("")));
                 used.push(domain.parent.unwrap_or(domain.base.id));
             }
             self.types((class::TYPE, Oid(ty.id.0), 0), used);
@@ -87,7 +100,14 @@ impl Rows {
         for routine in catalog.routines() {
             let declared = routine.parameters.iter().map(|own| own.ty).chain([routine.result]).map(TypeId);
             let defaults = routine.parameters.iter().filter_map(|own| own.default.as_deref()).flat_map(named_types);
-            self.types((class::FUNCTION, routine.oid(), 0), declared.chain(defaults));
+            let state = routine.aggregate().map(|aggregate| TypeId(aggregate.state));
+            let in_body = routine.standard_body.iter().flat_map(|_| named_types(&routine.body));
+            let dependent = (class::FUNCTION, routine.oid(), 0);
+            self.types(dependent, declared.chain(defaults).chain(state).chain(in_body));
+            self.routines(dependent, routine.required_routines().into_iter().filter(|oid| catalog.routine(*oid).is_some()));
+            for named in routine.standard_body.iter().flat_map(|body| &body.relations) {
+                self.add(dependent, relation(Oid(*named)), "n");
+            }
         }
     }
 
@@ -109,6 +129,7 @@ impl Rows {
             let Some(default) = own.default.as_ref().filter(|_| own.identity.is_none()) else { continue };
             let default_address = (class::DEFAULT, default_oid(table.oid, at), 0);
             self.add(default_address, column(table.oid, at), "a");
+            self.routines(default_address, called_routines(default));
             for sequence in relations_in(default) {
                 self.add(default_address, relation(sequence), "n");
             }
@@ -132,6 +153,7 @@ impl Rows {
             for at in check_text::columns(table, check) {
                 self.add((class::CONSTRAINT, check.oid, 0), column(table.oid, at), "n");
             }
+            self.routines((class::CONSTRAINT, check.oid, 0), called_routines(&check.expression));
             for named in relations_in(&check.expression) {
                 self.add((class::CONSTRAINT, check.oid, 0), relation(named), "n");
             }
@@ -149,6 +171,7 @@ impl Rows {
                 None => (relation(index.oid), "a"),
             };
             columns.for_each(|at| self.add(dependent, column(table.oid, at), kind));
+            self.routines(relation(index.oid), index.called_routines());
         }
         for key in &table.foreign_keys {
             let dependent = (class::CONSTRAINT, key.oid, 0);
@@ -168,6 +191,7 @@ impl Rows {
         self.add(rule, relation(view.oid), "i");
         self.add(rule, relation(view.oid), "n");
         self.types(rule, named_types(&view.query));
+        self.routines(rule, called_routines(&view.query));
         let by_key = view.source.iter().flat_map(|source| source.reads.iter()).filter(|read| read.by_key);
         for table in by_key.filter_map(|read| catalog.table(read.oid)) {
             if let TableKey::Primary { oid, .. } = &table.key {

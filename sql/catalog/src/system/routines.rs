@@ -82,8 +82,9 @@ pub(super) fn routines(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let of_users = catalog.routines().filter(|own| may_call(catalog, facts, own)).map(|own| {
         let result = TypeId(own.result);
         let owner = catalog.owner(class::FUNCTION, own.oid());
-        let body = facts.identity.has(owner).then(|| Datum::text(own.body.as_str()));
+        let body = facts.identity.has(owner).then(|| Datum::text(catalog.shown_body(own, &facts.search_path)));
         let (udt_schema, udt_name) = type_identity(catalog, result);
+        let unless_procedure = |text: String| if own.is_procedure() { Datum::Null } else { Datum::text(text) };
         Row::of(&c::INFO_ROUTINES)
             .set("specific_catalog", &*facts.database)
             .set("specific_schema", schema_name(catalog, own))
@@ -91,11 +92,11 @@ pub(super) fn routines(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             .set("routine_catalog", &*facts.database)
             .set("routine_schema", schema_name(catalog, own))
             .set("routine_name", own.name.as_str())
-            .set("routine_type", "FUNCTION")
-            .set("data_type", super::user_types::data_type(result))
-            .set("type_udt_catalog", &*facts.database)
-            .set("type_udt_schema", udt_schema)
-            .set("type_udt_name", udt_name)
+            .set("routine_type", own.aggregate().map_or(Datum::text(own.kind.name().to_uppercase()), |_| Datum::Null))
+            .set("data_type", unless_procedure(super::user_types::data_type(result).to_string()))
+            .set("type_udt_catalog", unless_procedure(facts.database.to_string()))
+            .set("type_udt_schema", unless_procedure(udt_schema))
+            .set("type_udt_name", unless_procedure(udt_name))
             .set("dtd_identifier", "0")
             .set("routine_body", if own.language == Language::Sql { "SQL" } else { "EXTERNAL" })
             .set("routine_definition", body.unwrap_or(Datum::Null))

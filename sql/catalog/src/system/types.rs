@@ -13,7 +13,7 @@ use super::objects::acl;
 use super::row::{Row, array};
 use crate::comment::class;
 use crate::functions::{Facts, OWNER, function_schema};
-use crate::routine::Routine;
+use crate::routine::{Parameter, Routine};
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
 
@@ -100,11 +100,11 @@ fn routine_row(catalog: &Catalog, facts: &Facts, own: &Routine) -> Vec<Datum> {
     let number = |text: &Option<String>, default: f32| {
         Datum::Float4(text.as_ref().and_then(|text| text.parse().ok()).unwrap_or(default))
     };
-    let row = procedure(own.oid, &own.name, &own.signature(), TypeId(own.result), "f")
+    let row = procedure(own.oid, &own.name, &own.signature(), TypeId(own.result), &own.kind.name()[..1])
         .set("pronamespace", Oid(own.schema))
         .set("proowner", Oid(entry.owner))
         .set("proacl", acl(&entry, facts))
-        .set("prolang", own.language.oid())
+        .set("prolang", if own.aggregate().is_some() { Oid(12) } else { own.language.oid() })
         .set("procost", number(&own.cost, 100.0))
         .set("prorows", number(&own.rows, if own.set { 1000.0 } else { 0.0 }))
         .set("proisstrict", own.strict)
@@ -114,7 +114,11 @@ fn routine_row(catalog: &Catalog, facts: &Facts, own: &Routine) -> Vec<Datum> {
         .set("proparallel", own.parallel.to_string())
         .set("proretset", own.set)
         .set("pronargdefaults", own.inputs().filter(|arg| arg.default.is_some()).count() as i32)
-        .set("prosrc", own.body.as_str());
+        .set("provariadic", own.inputs().find_map(Parameter::variadic_element).unwrap_or(TypeId(0)))
+        .set("prosqlbody", own.standard_body_text().map_or(Datum::Null, Datum::text))
+        .set("prosrc", if own.standard_body.is_some() { "" } else { own.body.as_str() });
+    let config: Vec<Datum> = own.config.iter().map(|(name, value)| Datum::text(format!("{name}={value}"))).collect();
+    let row = if config.is_empty() { row } else { row.set("proconfig", array(TypeId::TEXT, 1, config)) };
     let row = match own.parameters.iter().any(|arg| !arg.name.is_empty()) {
         true => row.set(
             "proargnames",
@@ -122,10 +126,11 @@ fn routine_row(catalog: &Catalog, facts: &Facts, own: &Routine) -> Vec<Datum> {
         ),
         false => row,
     };
-    if own.parameters.iter().all(|arg| arg.mode == 'i') {
+    if own.parameters.iter().all(|arg| arg.mode == 'i' && !arg.variadic) {
         return row.done();
     }
-    let modes = own.parameters.iter().map(|arg| Datum::text(arg.mode.to_string())).collect();
+    let mode = |arg: &Parameter| Datum::text(if arg.variadic { 'v' } else { arg.mode }.to_string());
+    let modes = own.parameters.iter().map(mode).collect();
     let types = own.parameters.iter().map(|arg| Datum::Oid(arg.ty)).collect();
     row.set("proargmodes", array(TypeId::CHAR, 1, modes)).set("proallargtypes", array(TypeId::OID, 1, types)).done()
 }
@@ -201,5 +206,20 @@ pub(super) fn aggregates(catalog: &Catalog) -> Vec<Vec<Datum>> {
     };
     let there =
         |aggregate: &&cairn_sql_types::kernel::Aggregate| catalog.has_extension(extension::of_number(aggregate.oid));
-    kernel_aggregates::all().filter(there).map(row).collect()
+    let user_defined = catalog.routines().filter_map(|routine| {
+        let definition = routine.aggregate()?;
+        let row = Row::of(&PG_AGGREGATE)
+            .set("aggfnoid", routine.oid())
+            .set("aggkind", "n")
+            .set("aggtransfn", Oid(definition.transition))
+            .set("aggfinalfn", Oid(definition.finalize.unwrap_or(0)))
+            .set("aggcombinefn", Oid(definition.combine.unwrap_or(0)))
+            .set("aggfinalextra", definition.final_extra)
+            .set("aggfinalmodify", "r")
+            .set("aggmfinalmodify", "r")
+            .set("aggtranstype", Oid(definition.state))
+            .set("agginitval", definition.initial.as_deref().map_or(Datum::Null, Datum::text));
+        Some(row.done())
+    });
+    kernel_aggregates::all().filter(there).map(row).chain(user_defined).collect()
 }

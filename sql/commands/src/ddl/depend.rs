@@ -51,6 +51,8 @@ pub(crate) enum Dependent {
     Routine(Oid),
     /// A domain over a dropped type, or a type in a dropped schema.
     Type(TypeId),
+    /// A CHECK constraint of a domain.
+    DomainCheck(TypeId, Oid),
     /// An attribute of a composite type.
     Attribute(TypeId, Arc<str>),
 }
@@ -116,6 +118,7 @@ impl Dependents {
                 | Dependent::Extension(_)
                 | Dependent::Routine(_)
                 | Dependent::Type(_)
+                | Dependent::DomainCheck(..)
                 | Dependent::Attribute(..) => None,
             };
             let known = match &dependent {
@@ -187,6 +190,9 @@ impl DdlContext<'_> {
     pub(crate) fn add_dependents(&self, dropped: &[Oid], found: &mut Dependents) {
         let all: BTreeSet<Oid> = dropped.iter().copied().collect();
         for oid in dropped {
+            self.add_routines(&self.describe_relation(*oid), found, |routine| {
+                routine.standard_body.as_ref().is_some_and(|body| body.relations.contains(&oid.0))
+            });
             match self.catalog().relation_by_oid(*oid) {
                 Some(Relation::Table(table)) => {
                     self.foreign_keys_on(table, &all, found);
@@ -283,6 +289,13 @@ impl DdlContext<'_> {
                 Dependent::Trigger(table, oid) => self.drop_trigger(*table, *oid)?,
                 Dependent::Routine(routine) => self.edit.remove_routine(*routine).map_err(stop_from_catalog_error)?,
                 Dependent::Type(ty) => self.edit.remove_type(*ty).map_err(stop_from_catalog_error)?,
+                Dependent::DomainCheck(ty, check) => {
+                    let Some(mut changed) = self.catalog().user_type(*ty).map(Arc::unwrap_or_clone) else { continue };
+                    if let cairn_sql_types::user::Form::Domain(domain) = &mut changed.form {
+                        domain.checks.retain(|existing| existing.oid != check.0);
+                    }
+                    self.edit.put_type(changed).map_err(stop_from_catalog_error)?;
+                }
                 Dependent::Attribute(ty, name) => self.drop_attribute(*ty, name)?,
             }
         }

@@ -1,12 +1,17 @@
-//! CREATE, ALTER and DROP FUNCTION.
+//! CREATE, ALTER and DROP of functions, procedures and aggregates.
 
 use std::cell::LazyCell;
+use std::sync::Arc;
 
 use cairn_sql_binder::ddl::RoutineDdl;
-use cairn_sql_catalog::Oid;
-use cairn_sql_catalog::routine::Routine;
+use cairn_sql_catalog::routine::{Routine, called_routines};
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::plan::prepare::view_binds;
-use cairn_sql_types::TypeId;
+use cairn_sql_exec::settings::{Settings, definition};
+use cairn_sql_parser::lexer::token::{Token, TokenKind};
+use cairn_sql_parser::lexer::tokenize;
+use cairn_sql_types::{SqlError, TypeId};
 
 use crate::ddl::depend::{Dependent, Dependents};
 use crate::ddl::{DdlContext, DdlResult, stop_from_catalog_error};
@@ -16,17 +21,21 @@ impl DdlContext<'_> {
         match ddl {
             RoutineDdl::Put { routine, tag } => {
                 let mut routine = Routine::clone(routine);
+                check_config(&mut routine.config)?;
                 if routine.oid == 0 {
                     routine.oid = self.edit.new_oid().map_err(stop_from_catalog_error)?.0;
                 }
+                check_indexes_unaffected(self.catalog(), &routine)?;
                 self.edit.put_routine(routine).map_err(stop_from_catalog_error)?;
                 Ok((*tag).to_owned())
             }
             RoutineDdl::Drop { routines, cascade, tag } => {
-                let shown: Vec<String> = routines.iter().map(|oid| self.routine_name(*oid)).collect();
-                let (gone, mut found) = (format!("function {}", shown.join(", ")), Dependents::default());
-                self.add_callers(routines, &gone, &mut found);
+                let mut found = Dependents::default();
+                for oid in routines {
+                    self.add_callers(*oid, routines, &mut found);
+                }
                 if !cascade && !found.found.is_empty() {
+                    let gone = if let [only] = routines[..] { self.describe_routine(only) } else { String::new() };
                     return Err(found.to_error(&gone));
                 }
                 self.drop_dependents(&found)?;
@@ -40,35 +49,128 @@ impl DdlContext<'_> {
     pub(crate) fn add_routines(&self, object: &str, found: &mut Dependents, needs: impl Fn(&Routine) -> bool) {
         for oid in self.catalog().routines().filter(|routine| needs(routine)).map(|routine| Oid(routine.oid)) {
             if !found.has_routine(oid) {
-                let subject = format!("function {}", self.routine_name(oid));
-                found.push(Dependent::Routine(oid), subject.clone(), object);
-                self.add_callers(&[oid], &subject, found);
+                found.push(Dependent::Routine(oid), self.describe_routine(oid), object);
+                self.add_callers(oid, &[], found);
             }
         }
     }
 
-    /// Adds the views and triggers that call one of these functions.
-    fn add_callers(&self, routines: &[Oid], object: &str, found: &mut Dependents) {
-        let with = self.catalog();
-        let without = LazyCell::new(|| with.without_routines(routines));
-        let names: Vec<String> =
-            routines.iter().filter_map(|oid| with.routine(*oid)).map(|routine| routine.name.to_lowercase()).collect();
+    /// Adds the objects that call a routine, except the routines in `dropped`.
+    fn add_callers(&self, oid: Oid, dropped: &[Oid], found: &mut Dependents) {
+        let (with, object) = (self.catalog(), self.describe_routine(oid));
+        let calls = |text: &str| called_routines(text).any(|called| called == oid);
+        let requires = |other: &Routine| other.oid != oid.0 && other.required_routines().contains(&oid);
+        self.add_routines(&object, found, |other| !dropped.contains(&other.oid()) && requires(other));
+        let mut tables: Vec<&Arc<Table>> = with.tables().collect();
+        tables.sort_by_key(|table| table.oid);
+        for table in tables {
+            self.add_table_callers(table, oid, &object, found);
+        }
+        for ty in with.user_types() {
+            let Some(domain) = ty.domain() else { continue };
+            for check in domain.checks.iter().filter(|check| calls(&check.expression)) {
+                found.push(Dependent::DomainCheck(ty.id, Oid(check.oid)), format!("constraint {}", check.name), &object);
+            }
+            if domain.default.as_deref().is_some_and(calls) && !found.has_type(ty.id) {
+                found.push(Dependent::Type(ty.id), format!("type {}", ty.name), &object);
+                self.add_type_dependents(ty.id, &[], found);
+            }
+        }
+        // A view may also call the routine by name: in the notation `row.function`, or if an older release stored it.
+        let without = LazyCell::new(|| with.without_routines(&[oid]));
+        let name = with.routine(oid).map(|routine| routine.name.to_lowercase()).unwrap_or_default();
         for view in with.stored_queries() {
-            let text = view.query.to_lowercase();
-            if names.iter().any(|name| text.contains(name))
-                && self.binds(view)
-                && !view_binds(&without, self.bind, self.eval, view)
-            {
-                self.add_view(view.oid, object, found);
+            let calls_by_name = || {
+                view.query.to_lowercase().contains(&name)
+                    && self.binds(view)
+                    && !view_binds(&without, self.bind, self.eval, view)
+            };
+            if calls(&view.query) || calls_by_name() {
+                self.add_view(view.oid, &object, found);
             }
-        }
-        for table in with.tables() {
-            self.add_triggers(table, object, found, |trigger| routines.contains(&Oid(trigger.routine)));
         }
     }
 
-    /// Returns a function's name and argument types, for messages.
-    fn routine_name(&self, oid: Oid) -> String {
-        self.eval.host.reg_out(TypeId::REGPROCEDURE, oid.0).unwrap_or_else(|| oid.0.to_string())
+    /// Adds the defaults, generated columns, constraints, indexes and triggers of a table that call a routine.
+    fn add_table_callers(&self, table: &Arc<Table>, oid: Oid, object: &str, found: &mut Dependents) {
+        let calls = |text: &str| called_routines(text).any(|called| called == oid);
+        let name = LazyCell::new(|| self.relation_name(table.oid));
+        for index in table.indexes.iter().filter(|index| index.called_routines().contains(&oid)) {
+            if !found.found.iter().any(|(known, _)| matches!(known, Dependent::Index(_, own) if *own == index.oid)) {
+                let subject = format!("index {}", self.relation_name(index.oid));
+                found.push(Dependent::Index(table.oid, index.oid), subject, object);
+            }
+        }
+        for (at, column) in table.live_columns().filter(|(_, column)| column.default.as_deref().is_some_and(calls)) {
+            let subject = format!("column {} of table {}", column.name, *name);
+            match column.generated {
+                true if found.has_column(table.oid, at) => {}
+                true => found.push(Dependent::Column(table.oid, at), subject, object),
+                false => found.push(Dependent::Default(table.oid, at), format!("default value for {subject}"), object),
+            }
+        }
+        for check in table.checks.iter().filter(|check| calls(&check.expression)) {
+            let subject = format!("constraint {} on table {}", check.name, *name);
+            found.push(Dependent::Check(table.oid, check.oid), subject, object);
+        }
+        self.add_triggers(table, object, found, |trigger| {
+            trigger.routine == oid.0 || trigger.condition.as_deref().is_some_and(calls)
+        });
+    }
+
+    /// Describes a routine for messages, such as `function f(integer)`.
+    fn describe_routine(&self, oid: Oid) -> String {
+        let name = self.eval.host.reg_out(TypeId::REGPROCEDURE, oid.0).unwrap_or_else(|| oid.0.to_string());
+        format!("function {name}")
+    }
+}
+
+/// Validates SET clauses, and gives each parameter its canonical name.
+fn check_config(config: &mut [(String, String)]) -> Result<(), SqlError> {
+    for (name, value) in config {
+        Settings::new(&[])?.set(name, Some(value), true)?;
+        if let Some(definition) = definition(name) {
+            definition.name.clone_into(name);
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to change the results of a function that an index calls, directly or through other functions. Later writes
+/// could not find the index's existing entries.
+fn check_indexes_unaffected(catalog: &Catalog, new: &Routine) -> Result<(), SqlError> {
+    let Some(old) = catalog.routine(new.oid()) else { return Ok(()) };
+    let is_renamed = (&old.name, old.schema) != (&new.name, new.schema);
+    let is_same = (&old.body, old.language, old.strict, &old.config, &old.parameters)
+        == (&new.body, new.language, new.strict, &new.config, &new.parameters);
+    let mut indexes = catalog.tables().flat_map(|table| &table.indexes);
+    if is_same && !is_renamed || indexes.all(|index| index.called_routines().is_empty()) {
+        return Ok(());
+    }
+    // An index refers to its functions by OID, but their bodies call other functions by name.
+    let mut affected: Vec<&Routine> = vec![old];
+    let mut next = 0;
+    while let Some(callee) = affected.get(next).copied() {
+        let calls = |caller: &Routine| {
+            let is_name = |token: &Token| matches!(&token.kind, TokenKind::Word(word) | TokenKind::Quoted(word) if **word == *callee.name);
+            let names = || tokenize(&caller.body).unwrap_or_default().iter().any(is_name);
+            caller.required_routines().contains(&callee.oid())
+                || caller.body.to_lowercase().contains(&callee.name.to_lowercase()) && names()
+        };
+        let callers: Vec<&Routine> = catalog.routines().map(|own| &**own).filter(|own| calls(own)).collect();
+        for caller in callers {
+            if affected.iter().all(|known| known.oid != caller.oid) {
+                affected.push(caller);
+            }
+        }
+        next += 1;
+    }
+    let affected = &affected[usize::from(is_same)..];
+    let mut indexes = catalog.tables().flat_map(|table| &table.indexes);
+    match indexes.find(|index| index.called_routines().iter().any(|oid| affected.iter().any(|own| own.oid == oid.0))) {
+        None => Ok(()),
+        Some(index) => Err(SqlError::unsupported(format!("changing function {} while an index calls it", old.name))
+            .detail(format!("The entries of index \"{}\" were computed with the current definition.", index.name))
+            .hint("Drop the index, change the function, and create the index again.")),
     }
 }

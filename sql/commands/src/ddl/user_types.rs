@@ -185,7 +185,9 @@ impl DdlContext<'_> {
             }
             self.add_routines(&object, found, |routine| {
                 let mut types = routine.parameters.iter().map(|parameter| parameter.ty).chain([routine.result]);
-                types.any(|id| Some(TypeId(id)) == declared)
+                let is_state = routine.aggregate().is_some_and(|aggregate| Some(TypeId(aggregate.state)) == declared);
+                let in_body = routine.standard_body.is_some() && is_named(&routine.body, ty);
+                is_state || in_body || types.any(|id| Some(TypeId(id)) == declared)
             });
         }
         self.add_expression_dependents(ty, &tables, &object, found);

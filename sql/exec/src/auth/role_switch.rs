@@ -27,8 +27,8 @@ pub struct RoleSwitch {
 }
 
 impl RoleSwitch {
-    /// For a call from a SECURITY DEFINER function.
-    pub(crate) fn definer(backend: &Backend, role: Oid) -> Self {
+    /// For a SECURITY DEFINER routine.
+    pub fn definer(backend: &Backend, role: Oid) -> Self {
         Self::enter(backend, role, is_restricted(&backend.activity))
     }
 

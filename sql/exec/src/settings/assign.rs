@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use cairn_sql_types::functions::quote_ident;
+pub use cairn_sql_parser::utility::join_set_values;
 use cairn_sql_types::{SqlError, SqlState};
 
 use crate::auth::current_role::{find_role, is_bootstrap_superuser, role_switch_error};
 use crate::auth::parameters::{check_parameter, denied};
 use crate::backend::Backend;
 use crate::client::{Client, Severity};
+use crate::settings::{SettingsMark, definition};
 
 /// SET ROLE and SET SESSION AUTHORIZATION.
 pub fn set_role(
@@ -67,15 +68,30 @@ pub fn set_parameter(
     if let Some(notice) = backend.settings.no_effect_notice(name) {
         client.notice(Severity::Notice, &notice);
     }
-    // The running transaction has its own copy of the lock timeout.
-    let timeout = backend.settings.decoded().lock_timeout_ms;
-    if let Some(active) = backend.state.active() {
-        active.txn.set_lock_timeout((timeout > 0).then(|| Duration::from_millis(timeout)));
-    }
+    apply_lock_timeout(backend);
     if let Some((name, value)) = change {
         report_parameter(backend, name, &value, client);
     }
     Ok(())
+}
+
+/// Updates the running transaction's own copy of the lock timeout.
+fn apply_lock_timeout(backend: &mut Backend) {
+    let timeout = backend.settings.decoded().lock_timeout_ms;
+    if let Some(active) = backend.state.active() {
+        active.txn.set_lock_timeout((timeout > 0).then(|| Duration::from_millis(timeout)));
+    }
+}
+
+/// Undoes a routine's SET clauses, which were applied as SET LOCAL after `mark`.
+pub fn restore_routine_settings(backend: &mut Backend, mark: SettingsMark, config: &[(String, String)]) {
+    for (name, _) in config {
+        backend.settings.undo_local(mark, name);
+        if let Some(definition) = definition(name).filter(|definition| definition.reported) {
+            defer_parameter_status(backend, definition.name);
+        }
+    }
+    apply_lock_timeout(backend);
 }
 
 /// Sends ParameterStatus, and updates `application_name` in the session's activity record.
@@ -91,19 +107,4 @@ pub fn defer_parameter_status(backend: &mut Backend, name: &'static str) {
     if !backend.unreported_settings.contains(&name) {
         backend.unreported_settings.push(name);
     }
-}
-
-/// Joins the values of SET into one string.
-pub fn join_set_values(name: &str, words: &[String]) -> Result<String, SqlError> {
-    const LISTS: &[&str] = &["search_path", "datestyle", "temp_tablespaces", "wal_consistency_checking"];
-    let is_list = || LISTS.contains(&name.to_lowercase().as_str()) || name.ends_with("preload_libraries");
-    if words.len() > 1 && !is_list() {
-        let message = format!("SET {name} takes only one argument");
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-    }
-    Ok(match name {
-        // Quote the schema names, so that the list can be parsed again.
-        "search_path" => words.iter().map(|word| quote_ident(word)).collect::<Vec<_>>().join(", "),
-        _ => words.join(", "),
-    })
 }

@@ -539,6 +539,7 @@ pub enum Utility {
         name: Name,
         args: Vec<Expr>,
     },
+    Call(Box<super::Call>),
     Copy(Box<Copy>),
     Explain {
         analyze: bool,

@@ -61,9 +61,9 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Ddl> {
             p.skip(1);
             return alter_type(p, word == "domain");
         }
-        "function" | "routine" => return alter_function(p),
+        "function" | "procedure" | "aggregate" | "routine" => return alter_function(p),
         "trigger" => return alter_trigger(p),
-        "database" | "system" | "default" | "extension" | "policy" | "procedure" | "aggregate" | "operator" => {
+        "database" | "system" | "default" | "extension" | "policy" | "operator" => {
             return unsupported_object(p, "ALTER", &word, pos);
         }
         _ => return Err(p.unexpected()),

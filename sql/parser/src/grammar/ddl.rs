@@ -5,7 +5,7 @@ use super::create_index::create_index;
 use super::create_table::create_table;
 use super::extension::{create_extension, drop_extension};
 use super::object::drop_objects;
-use super::routine::create_function;
+use super::routine::{create_aggregate, create_function};
 use super::sequence::sequence_options;
 use super::statistics::create_statistics;
 use super::trigger::create_trigger;
@@ -21,7 +21,7 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Ddl> {
     let pos = p.pos();
     let persistence = persistence_clause(p);
     let word = p.word_ahead(0).unwrap_or_default().to_owned();
-    if or_replace && !matches!(&*word, "view" | "recursive" | "function" | "trigger" | "constraint") {
+    if or_replace && !matches!(&*word, "view" | "recursive" | "function" | "procedure" | "aggregate" | "trigger" | "constraint") {
         return unsupported_object(p, "CREATE OR REPLACE", &word, pos);
     }
     if persistence != Persistence::Permanent && !matches!(&*word, "table" | "view" | "recursive" | "sequence") {
@@ -77,9 +77,10 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Ddl> {
             p.skip(1);
             create_collation(p)
         }
-        "function" => create_function(p, or_replace),
+        "function" | "procedure" => create_function(p, or_replace),
+        "aggregate" => create_aggregate(p, or_replace),
         "trigger" | "constraint" => create_trigger(p, or_replace),
-        "procedure" | "user" | "database" | "rule" | "policy" | "aggregate" | "operator" | "cast" | "conversion"
+        "user" | "database" | "rule" | "policy" | "operator" | "cast" | "conversion"
         | "event" | "foreign" | "server" | "language" | "publication" | "subscription" | "tablespace" | "text"
         | "transform" | "access" => unsupported_object(p, "CREATE", &word, start),
         _ => Err(p.unexpected()),

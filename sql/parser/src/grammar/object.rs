@@ -77,7 +77,7 @@ pub(super) fn object_spec(p: &mut Parser<'_>, kind: &'static str, form: NameSynt
     Ok(match form {
         NameSyntax::Named => ObjectSpec::Named(kind, p.object_name()?),
         NameSyntax::Routine => {
-            let name = p.object_name()?;
+            let name = super::routine::routine_name(p)?;
             let args = if p.is('(') { Some(argument_types(p)?) } else { None };
             ObjectSpec::Routine { kind, name, args }
         }
@@ -144,10 +144,12 @@ pub(super) fn argument_types(p: &mut Parser<'_>) -> Parsed<Vec<TypeName>> {
 }
 
 fn argument_type(p: &mut Parser<'_>) -> Parsed<Option<TypeName>> {
-    let out = p.eat_word("out");
-    if !out && !p.eat_word("in") && !p.eat_word("inout") {
-        p.eat_word("variadic");
-    }
+    // Consumes a mode, and returns whether it is OUT.
+    let mode = |p: &mut Parser<'_>| {
+        let is_input = p.eat_words(&["in", "out"]) || ["in", "inout", "variadic"].iter().any(|word| p.eat_word(word));
+        !is_input && p.eat_word("out")
+    };
+    let mut out = mode(p);
     let alone = p.attempt(|p| {
         let ty = type_name(p)?;
         if p.is(',') || p.is(')') { Ok(ty) } else { Err(p.unexpected()) }
@@ -156,6 +158,7 @@ fn argument_type(p: &mut Parser<'_>) -> Parsed<Option<TypeName>> {
         Some(ty) => ty,
         None => {
             p.function_or_type_name()?;
+            out |= mode(p);
             type_name(p)?
         }
     };

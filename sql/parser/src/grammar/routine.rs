@@ -1,45 +1,166 @@
-//! CREATE FUNCTION and ALTER FUNCTION.
+//! CREATE and ALTER for functions, procedures and aggregates, and CALL.
 
 use cairn_sql_types::{SqlError, SqlState};
 
+use super::call::function_call;
 use super::expr::expr;
 use super::object::argument_types;
+use super::settings::{set_clause, setting_name, show_target};
+use super::statement::statement;
 use super::types::type_name;
 use super::{Parsed, Parser};
-use crate::ast::ddl::Ddl;
-use crate::ast::routine::{AlterRoutine, CreateRoutine, Mode, RoutineOptions, RoutineParameter};
+use crate::ast::ddl::{Ddl, Utility};
+use crate::ast::routine::{
+    AggregateAttribute, AlterRoutine, ConfigChange, CreateRoutine, Mode, RoutineOptions, RoutineParameter, RoutineType,
+};
+use crate::ast::{ExprKind, Name, ObjectName, Statement};
 use crate::lexer::token::TokenKind;
 
-/// `FUNCTION ...`, after `CREATE [OR REPLACE]`.
+/// `{ FUNCTION | PROCEDURE } ...`, after `CREATE [OR REPLACE]`.
 pub(super) fn create_function(p: &mut Parser<'_>, or_replace: bool) -> Parsed<Ddl> {
-    p.expect_word("function")?;
-    let name = p.object_name()?;
+    let kind = routine_kind(p)?;
+    let name = routine_name(p)?;
     let parameters = routine_parameters(p)?;
-    let mut routine = CreateRoutine { or_replace, name, parameters, ..CreateRoutine::default() };
-    if p.eat_word("returns") {
+    let mut routine = CreateRoutine { kind, or_replace, name, parameters, ..CreateRoutine::default() };
+    if kind == "function" && !p.are_words(&["returns", "null"]) && p.eat_word("returns") {
         if p.eat_word("table") {
             let columns = p.parenthesized(|p| {
                 let name = Some(p.function_or_type_name()?);
-                Ok(RoutineParameter { name, ty: type_name(p)?, mode: Mode::Table, default: None })
+                Ok(RoutineParameter { name, ty: routine_type(p)?, mode: Mode::Table, variadic: false, default: None })
             })?;
             routine.parameters.extend(columns);
             routine.set = true;
         } else {
             routine.set = p.eat_word("setof");
-            routine.returns = Some(type_name(p)?);
+            routine.returns = Some(routine_type(p)?);
         }
     }
     let mut seen: Vec<&'static str> = Vec::new();
     while !p.at_end() && !p.is(';') {
+        if p.is_word("return") || p.is_word("begin") {
+            standard_body(p, &mut routine)?;
+            break;
+        }
         let pos = p.pos();
         let what = routine_clause(p, &mut routine)?;
-        if seen.contains(&what) {
+        if what != "set" && seen.contains(&what) {
             let message = "conflicting or redundant options";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(pos + 1));
         }
         seen.push(what);
     }
     Ok(Ddl::CreateRoutine(Box::new(routine)))
+}
+
+fn routine_kind(p: &mut Parser<'_>) -> Parsed<&'static str> {
+    let found = ["function", "procedure", "aggregate", "routine"].into_iter().find(|kind| p.eat_word(kind));
+    found.ok_or_else(|| p.unexpected())
+}
+
+/// `func_name`. An unqualified name may be a keyword such as `is` or `left`.
+pub(super) fn routine_name(p: &mut Parser<'_>) -> Parsed<ObjectName> {
+    if p.is_name() { p.object_name() } else { Ok(ObjectName { parts: vec![p.function_or_type_name()?] }) }
+}
+
+/// A type name, or `table.column%TYPE`.
+fn routine_type(p: &mut Parser<'_>) -> Parsed<RoutineType> {
+    let column = p.attempt(|p| {
+        let column = p.column_name()?;
+        p.expect_operator("%")?;
+        p.expect_word("type").map(|()| column)
+    });
+    column.map_or_else(|| type_name(p).map(RoutineType::Named), |column| Ok(RoutineType::OfColumn(column)))
+}
+
+/// `RETURN expression` or `BEGIN ATOMIC statement; ... END`
+fn standard_body(p: &mut Parser<'_>, routine: &mut CreateRoutine) -> Parsed<()> {
+    if routine.body.is_some() {
+        return Err(SqlError::new(SqlState::of(b"42P13"), "duplicate function body specified"));
+    }
+    let atomic = p.eat_word("begin");
+    let mut statements = Vec::new();
+    if atomic {
+        p.expect_word("atomic")?;
+        while !p.eat_word("end") {
+            if !p.is(';') {
+                statements.push(body_statement(p)?);
+            }
+            p.expect(';')?;
+        }
+    } else {
+        statements.push(body_statement(p)?);
+    }
+    (routine.body, routine.atomic) = (Some(statements.join(";\n ").into()), Some(atomic));
+    Ok(())
+}
+
+/// Parses one statement of a SQL-standard body, and returns its text.
+fn body_statement(p: &mut Parser<'_>) -> Parsed<String> {
+    let is_return = p.eat_word("return");
+    let start = p.pos() as usize;
+    if is_return {
+        expr(p)?;
+    } else if matches!(statement(p)?, Statement::Ddl(_) | Statement::Utility(_)) {
+        let command = p.text[start..].split(|c: char| !c.is_alphabetic()).next().unwrap_or_default().to_uppercase();
+        let message = format!("{command} is not yet supported in unquoted SQL function body");
+        return Err(SqlError::unsupported_message(message));
+    }
+    let text = &p.text[start..p.previous_end() as usize];
+    Ok(if is_return { format!("SELECT {text}") } else { text.to_owned() })
+}
+
+/// `AGGREGATE name (arguments) (attributes)`, after `CREATE [OR REPLACE]`. The old syntax has no argument list, and
+/// gives the input type as the attribute BASETYPE.
+pub(super) fn create_aggregate(p: &mut Parser<'_>, or_replace: bool) -> Parsed<Ddl> {
+    let kind = routine_kind(p)?;
+    let mut routine = CreateRoutine { kind, or_replace, name: routine_name(p)?, ..CreateRoutine::default() };
+    let is_old_syntax = matches!(&p.ahead(2).kind, TokenKind::Operator(sign) if &**sign == "=");
+    if !is_old_syntax {
+        p.expect('(')?;
+        if !p.is_word("order") && !p.eat_operator("*") {
+            routine.parameters = p.list(routine_parameter)?;
+        }
+        if p.is_word("order") {
+            return p.unsupported("a user-defined ordered-set aggregate", p.pos());
+        }
+        p.expect(')')?;
+    }
+    for (name, value) in p.parenthesized(aggregate_attribute)? {
+        match value {
+            AggregateAttribute::Name(ty) if is_old_syntax && &*name.text == "basetype" => {
+                if ty.name.last() != "any" {
+                    let ty = RoutineType::Named(ty);
+                    routine.parameters.push(RoutineParameter { name: None, ty, mode: Mode::In, variadic: false, default: None });
+                }
+            }
+            value => routine.attributes.push((name, value)),
+        }
+    }
+    Ok(Ddl::CreateRoutine(Box::new(routine)))
+}
+
+fn aggregate_attribute(p: &mut Parser<'_>) -> Parsed<(Name, AggregateAttribute)> {
+    let name = p.label()?;
+    if !p.eat_operator("=") {
+        return Ok((name, AggregateAttribute::Flag));
+    }
+    let sign = if p.eat_operator("-") { "-" } else { "" };
+    let text = match p.kind().clone() {
+        TokenKind::Text(text) | TokenKind::Integer(text) | TokenKind::Decimal(text) | TokenKind::Operator(text) => text,
+        TokenKind::Word(word) if matches!(&*word, "true" | "false") => word,
+        _ => return Ok((name, AggregateAttribute::Name(type_name(p)?))),
+    };
+    p.skip(1);
+    Ok((name, AggregateAttribute::Text(format!("{sign}{text}").into())))
+}
+
+/// `CALL name(arguments)`
+pub(super) fn call_statement(p: &mut Parser<'_>) -> Parsed<Utility> {
+    p.expect_word("call")?;
+    match function_call(p)?.map(|call| call.kind) {
+        Some(ExprKind::Call(call)) => Ok(Utility::Call(call)),
+        _ => Err(p.unexpected()),
+    }
 }
 
 fn routine_clause(p: &mut Parser<'_>, routine: &mut CreateRoutine) -> Parsed<&'static str> {
@@ -61,10 +182,7 @@ fn routine_clause(p: &mut Parser<'_>, routine: &mut CreateRoutine) -> Parsed<&'s
         routine.body = Some(body);
         return Ok("as");
     }
-    if p.is_word("return") || p.is_word("begin") {
-        return p.unsupported("an unquoted function body", pos);
-    }
-    for word in ["window", "support", "transform", "set"] {
+    for word in ["window", "support", "transform"] {
         if p.is_word(word) {
             return p.unsupported(&format!("{} in CREATE FUNCTION", word.to_uppercase()), pos);
         }
@@ -74,6 +192,10 @@ fn routine_clause(p: &mut Parser<'_>, routine: &mut CreateRoutine) -> Parsed<&'s
 
 /// Parses one option that CREATE and ALTER FUNCTION share. Returns a key for detecting repeated options.
 fn routine_option(p: &mut Parser<'_>, options: &mut RoutineOptions) -> Parsed<Option<&'static str>> {
+    if let Some(change) = config_change(p)? {
+        options.config.push(change);
+        return Ok(Some("set"));
+    }
     for (word, letter) in [("immutable", 'i'), ("stable", 's'), ("volatile", 'v')] {
         if p.eat_word(word) {
             options.volatility = Some(letter);
@@ -124,6 +246,27 @@ fn routine_option(p: &mut Parser<'_>, options: &mut RoutineOptions) -> Parsed<Op
     Ok(None)
 }
 
+/// A SET or RESET clause.
+fn config_change(p: &mut Parser<'_>) -> Parsed<Option<ConfigChange>> {
+    if p.eat_word("reset") {
+        return Ok(Some(ConfigChange::Reset(if p.eat_word("all") { None } else { Some(show_target(p)?) })));
+    }
+    if !p.eat_word("set") {
+        return Ok(None);
+    }
+    let from_current = p.attempt(|p| {
+        let name = setting_name(p)?;
+        p.expect_words(&["from", "current"]).map(|()| name)
+    });
+    if let Some(name) = from_current {
+        return Ok(Some(ConfigChange::FromCurrent(name)));
+    }
+    Ok(Some(match set_clause(p)? {
+        (name, Some(values)) => ConfigChange::Set(name, values),
+        (name, None) => ConfigChange::Reset(Some(name)),
+    }))
+}
+
 fn routine_parameters(p: &mut Parser<'_>) -> Parsed<Vec<RoutineParameter>> {
     p.expect('(')?;
     if p.eat(')') {
@@ -135,11 +278,8 @@ fn routine_parameters(p: &mut Parser<'_>) -> Parsed<Vec<RoutineParameter>> {
 }
 
 fn routine_parameter(p: &mut Parser<'_>) -> Parsed<RoutineParameter> {
-    let pos = p.pos();
-    let mut mode = parameter_mode(p);
-    if p.is_word("variadic") {
-        return p.unsupported("VARIADIC in CREATE FUNCTION", pos);
-    }
+    let mut variadic = p.eat_word("variadic");
+    let mut mode = if variadic { Some(Mode::In) } else { parameter_mode(p) };
     // The parameter is `name type` or only `type`. The first word is a name unless the next token ends the parameter or
     // continues a type.
     let ends = |p: &Parser<'_>, at: usize| {
@@ -149,13 +289,14 @@ fn routine_parameter(p: &mut Parser<'_>) -> Parsed<RoutineParameter> {
             || p.is_ahead(at, '[')
             || p.is_ahead(at, '.')
             || matches!(&p.ahead(at).kind, TokenKind::Operator(sign) if &**sign == "=")
-            || matches!(p.word_ahead(at), Some("default" | "precision" | "varying" | "with" | "without"))
+            || matches!(p.word_ahead(at), Some("default" | "precision" | "varying" | "with" | "without" | "array" | "order"))
     };
     let name = if ends(p, 1) { None } else { Some(p.function_or_type_name()?) };
     if mode.is_none() && name.is_some() {
-        mode = parameter_mode(p);
+        variadic = p.eat_word("variadic");
+        mode = if variadic { None } else { parameter_mode(p) };
     }
-    let ty = type_name(p)?;
+    let ty = routine_type(p)?;
     let has_default = p.eat_word("default") || p.eat_operator("=");
     let default = if has_default {
         let start = p.pos();
@@ -164,7 +305,7 @@ fn routine_parameter(p: &mut Parser<'_>) -> Parsed<RoutineParameter> {
     } else {
         None
     };
-    Ok(RoutineParameter { name, ty, mode: mode.unwrap_or(Mode::In), default })
+    Ok(RoutineParameter { name, ty, mode: mode.unwrap_or(Mode::In), variadic, default })
 }
 
 fn parameter_mode(p: &mut Parser<'_>) -> Option<Mode> {
@@ -181,13 +322,10 @@ fn parameter_mode(p: &mut Parser<'_>) -> Option<Mode> {
     None
 }
 
-/// `{ FUNCTION | ROUTINE } ...`, after ALTER.
+/// `{ FUNCTION | PROCEDURE | AGGREGATE | ROUTINE } ...`, after ALTER.
 pub(super) fn alter_function(p: &mut Parser<'_>) -> Parsed<Ddl> {
-    let kind = if p.eat_word("routine") { "routine" } else { "function" };
-    if kind == "function" {
-        p.expect_word("function")?;
-    }
-    let name = p.object_name()?;
+    let kind = routine_kind(p)?;
+    let name = routine_name(p)?;
     let args = if p.is('(') { Some(argument_types(p)?) } else { None };
     let pos = p.pos();
     let action = if p.eat_words(&["rename", "to"]) {

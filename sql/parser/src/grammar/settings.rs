@@ -73,7 +73,7 @@ pub(super) fn set_clause(p: &mut Parser<'_>) -> Parsed<(String, Option<Vec<Strin
 }
 
 /// `name` or `extension.name`, converted to lower case.
-fn setting_name(p: &mut Parser<'_>) -> Parsed<String> {
+pub(super) fn setting_name(p: &mut Parser<'_>) -> Parsed<String> {
     let mut name = p.name()?.text.into_string();
     while p.eat('.') {
         name.push('.');

@@ -26,7 +26,7 @@ use crate::ast::ddl::{Ddl, Utility};
 use crate::utility::{PlainUtility, TableLock};
 
 /// The first keywords of PostgreSQL statements that Cairn does not support.
-const UNSUPPORTED: &[&str] = &["analyse", "call", "import", "load", "security"];
+const UNSUPPORTED: &[&str] = &["analyse", "import", "load", "security"];
 
 const VACUUM_OPTIONS: &[&str] = &[
     "full",
@@ -120,6 +120,7 @@ fn utility_statement(p: &mut Parser<'_>, word: &str) -> Parsed<Utility> {
             p.eat_word("savepoint");
             Ok(Utility::Release(p.name()?))
         }
+        "call" => super::routine::call_statement(p),
         "do" => do_statement(p),
         "listen" => listen(p),
         "notify" => notify(p),

@@ -83,6 +83,17 @@ pub fn function(name: &str, actual: &[TypeId], variadic: bool) -> Result<Functio
     Ok(FunctionMatch::Call(ResolvedCall { callable, args, result, gather }))
 }
 
+/// Returns each built-in overload of `name` that accepts `count` arguments, with the declared type of each argument.
+pub fn builtin_signatures(name: &str, count: usize, variadic: bool) -> Vec<(Callable, Vec<TypeId>)> {
+    candidates(name, count, variadic).into_iter().map(|found| (found.target.callable, found.args)).collect()
+}
+
+/// Returns the position of the signature that suits these argument types best, by the rules of [`function`].
+pub fn select_signature(name: &str, actual: &[TypeId], signatures: Vec<Vec<TypeId>>) -> Result<usize, SqlError> {
+    let all: Vec<_> = signatures.into_iter().enumerate().map(|(target, args)| Candidate { args, target }).collect();
+    choose(actual, &all).map(|chosen| chosen.target).map_err(|why| refuse(why, name, actual))
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Overload {
     callable: Callable,

@@ -6,6 +6,7 @@ use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::schema::{Relation, Table};
 use cairn_sql_types::{SqlError, SqlState};
+use cairn_sql_types::Type;
 
 use super::object::{
     Change, Object, has_on_database, large_object_of, lookup_relation, lookup_type, named_object, named_relation,
@@ -20,6 +21,7 @@ use crate::bind::ddl::create_table::relation_creation_schema;
 use crate::bind::ddl::grant::resolve_role;
 use crate::bind::ddl::object_address::find_role;
 use crate::bind::namespace::{creation_schema, find_schema};
+use crate::bind::ddl::routine::column_type;
 use crate::bind::routine::find_routines;
 use cairn_sql_parser::ast::collation::{AlterCollation, CollationStatement};
 use cairn_sql_parser::ast::ddl::{
@@ -27,7 +29,7 @@ use cairn_sql_parser::ast::ddl::{
     SequenceOption, TriggerName,
 };
 use cairn_sql_parser::ast::object::{CommentOn, GrantOn, ObjectSpec};
-use cairn_sql_parser::ast::routine::{AlterRoutine, CreateRoutine, Mode, RoutineOptions};
+use cairn_sql_parser::ast::routine::{AlterRoutine, CreateRoutine, Mode, RoutineOptions, RoutineType};
 use cairn_sql_parser::ast::user_types::{AlterAttribute, AlterType, TypeStatement};
 use cairn_sql_parser::ast::{Name, ObjectName};
 
@@ -68,7 +70,7 @@ pub(super) fn authorize_ddl(binder: &mut Binder<'_>, ddl: &Ddl) -> Checked {
             require_privilege(binder, &trigger.table, Privileges::TRIGGER)?;
             let mut candidates = find_routines(binder, &trigger.function).into_iter();
             match candidates.find(|routine| routine.signature().is_empty()) {
-                Some(routine) => check_execute(binder, &routine, &trigger.function.display()),
+                Some(routine) => check_execute(binder, &routine, &trigger.function.display(), false),
                 None => Ok(()),
             }
         }
@@ -315,19 +317,21 @@ fn authorize_create_routine(binder: &mut Binder<'_>, routine: &CreateRoutine) ->
     authorize_routine_options(&routine.options)?;
     let mut signature = Vec::new();
     for parameter in &routine.parameters {
-        let Some(ty) = lookup_type(binder, &parameter.ty)? else { return Ok(()) };
+        let Some(ty) = lookup_routine_type(binder, &parameter.ty)? else { return Ok(()) };
         check_type_usage(binder, ty)?;
         if matches!(parameter.mode, Mode::In | Mode::InOut) {
             signature.push(ty.id);
         }
     }
-    routine.returns.iter().try_for_each(|ty| require_type(binder, ty))?;
+    if let Some(ty) = routine.returns.as_ref().map(|ty| lookup_routine_type(binder, ty)).transpose()?.flatten() {
+        check_type_usage(binder, ty)?;
+    }
     let Some(schema) = ignore_not_found(creation_schema(binder, &routine.name))?.filter(|_| routine.or_replace) else {
         return Ok(());
     };
     let replaced = binder.catalog.routines_named(schema, routine.name.last()).find(|old| old.signature() == signature);
     let replaced = replaced.map(|old| Object {
-        kind: "function",
+        kind: old.kind.name(),
         name: old.name.clone(),
         owner: binder.catalog.owner(class::FUNCTION, old.oid()),
         schema: Some(schema),
@@ -409,6 +413,13 @@ fn authorize_role_comment(binder: &Binder<'_>, name: &str) -> Checked {
     match binder.settings.shared.role_by_oid(binder.current_user().role).is_some_and(|user| user.create_role) {
         true => Ok(()),
         false => Err(insufficient_privilege("must have CREATEROLE privilege")),
+    }
+}
+
+fn lookup_routine_type(binder: &mut Binder<'_>, ty: &RoutineType) -> Result<Option<Type>, SqlError> {
+    match ty {
+        RoutineType::Named(name) => lookup_type(binder, name),
+        RoutineType::OfColumn(name) => ignore_not_found(column_type(binder, name)),
     }
 }
 

@@ -73,7 +73,7 @@ fn authorize_utility(binder: &mut Binder<'_>, utility: &Utility) -> Checked {
             tables.iter().try_for_each(|(name, _)| warn_unless_maintainer(binder, name, *vacuum))
         }
         // The table, the files and the query are checked during name resolution.
-        Utility::Copy(_) | Utility::Declare { .. } => Ok(()),
+        Utility::Call(_) | Utility::Copy(_) | Utility::Declare { .. } => Ok(()),
         // The inner statement is authorized when it is bound.
         Utility::Explain { .. } | Utility::Prepare { .. } | Utility::Execute { .. } => Ok(()),
         // Checked by the session at execution.

@@ -98,6 +98,7 @@ fn add_check(
         None => choose_constraint_name((name, ""), "check", &mut used_names),
     };
     let expr = binder.without_folding(|binder| bind_value_condition(binder, condition, Expr::Element(domain.base)))?;
+    crate::bind::routine::check_synchronous(binder, &expr, "a domain constraint")?;
     if expr.any(|part| {
         matches!(
             part,
@@ -138,7 +139,7 @@ impl Binder<'_> {
     /// Binds a domain's stored CHECK constraint as a condition on `$1`, which has the domain's base type.
     pub fn domain_check(&mut self, domain: &Domain, check: &DomainCheck) -> Result<Expr, SqlError> {
         let syntax = cairn_sql_parser::grammar::parse_expression(&check.expression)?;
-        bind_value_condition(self, &syntax, Expr::Param(0, domain.base))
+        self.in_stored_expression(|binder| bind_value_condition(binder, &syntax, Expr::Param(0, domain.base)))
     }
 }
 

@@ -47,6 +47,12 @@ pub(super) fn bind_generation_expression(
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, "generation expression is not immutable"));
     }
     let text = binder.deparse(&bound.expr, &|_, column| columns.get(column).map(|column| quote_ident(&column.name)))?;
+    crate::bind::routine::check_synchronous(binder, &bound.expr, "a column generation expression")?;
+    // The stored form does not inline functions, so it cannot fill the column.
+    let bound = match bound.expr.any(Expr::needs_query) {
+        true => bind_over_columns(binder, table, columns, rel, Clause::Generated, syntax)?,
+        false => bound,
+    };
     let from = bound.ty();
     let value = try_coerce(binder, bound, column.ty, CastContext::Assignment)?;
     let value = value.ok_or_else(|| {
@@ -115,7 +121,7 @@ impl Binder<'_> {
         let syntax = cairn_sql_parser::grammar::parse_expression(text).map_err(cairn_sql_parser::position::strip)?;
         let rel = self.new_rel();
         let columns: Vec<KeyColumn> = table.columns.iter().map(KeyColumn::from).collect();
-        let bound = bind_over_columns(self, &table.name, &columns, rel, Clause::Generated, &syntax);
+        let bound = self.in_stored_expression(|binder| bind_over_columns(binder, &table.name, &columns, rel, Clause::Generated, &syntax));
         let bound = bound.map_err(cairn_sql_parser::position::strip)?;
         let value = coerce_for_assignment(self, bound, definition.ty, &definition.name)
             .map_err(cairn_sql_parser::position::strip)?;

@@ -218,6 +218,7 @@ fn granted_in_schemas(binder: &Binder<'_>, what: &str, schemas: &[Name]) -> Resu
         let schema = granted_schema(binder, name)?;
         if kind == Kind::Function {
             let all = binder.catalog.routines().filter(|own| own.schema == schema.0);
+            let all = all.filter(|own| what == "routines" || own.is_procedure() == (what == "procedures"));
             objects.extend(all.map(|own| Granted {
                 kind,
                 object: own.oid(),

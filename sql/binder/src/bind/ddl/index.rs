@@ -153,6 +153,7 @@ fn bind_index_expression(
         return Ok(IndexKey::Column(*column));
     }
     check_index_expression(&expr, syntax, "index expression")?;
+    crate::bind::routine::check_synchronous(binder, &expr, "an index expression")?;
     let text = binder.deparse(&expr, &|_, column| Some(quote_ident(&table.columns[column].name)))?;
     let name = match output_name(syntax) {
         name if name == "?column?" => "expr".to_owned(),
@@ -220,6 +221,7 @@ pub(super) fn bind_index_predicate(
     let expr =
         bind_over_row(binder, table, rel, Clause::IndexPredicate, |binder| bind_condition(binder, syntax, "WHERE"))?;
     check_index_expression(&expr, syntax, "index predicate")?;
+    crate::bind::routine::check_synchronous(binder, &expr, "an index predicate")?;
     Ok(binder.deparse(&expr, &|_, column| Some(quote_ident(&table.columns[column].name)))?.into())
 }
 
@@ -277,7 +279,7 @@ fn bind_stored_expression(
     let scope = unaliased_table_scope(binder, table, rel)?;
     let bound = binder.isolated(|binder| {
         binder.level().items = vec![scope];
-        binder.in_clause(clause, |binder| bind(binder, &syntax))
+        binder.in_stored_expression(|binder| binder.in_clause(clause, |binder| bind(binder, &syntax)))
     });
     bound.map_err(cairn_sql_parser::position::strip)
 }

@@ -4,6 +4,7 @@
 //! the catalog: the result is a [`Ddl`] that the session executes. Expressions in definitions are bound without
 //! constant folding and stored as text.
 
+mod aggregate;
 mod alter_column_type;
 mod alter_object;
 mod alter_table;
@@ -29,7 +30,8 @@ mod like;
 mod maintenance;
 pub(super) mod object_address;
 mod placement;
-mod routine;
+pub(super) mod routine;
+mod routine_body;
 mod sequence;
 pub(super) mod statistics;
 mod trigger;

@@ -3,6 +3,7 @@
 //! Users cannot create most kinds of objects, so such a name is either built in or does not exist.
 
 use cairn_sql_catalog::comment::class;
+use cairn_sql_catalog::routine::Routine;
 use cairn_sql_catalog::schema::{Oid, Relation};
 use cairn_sql_types::functions::{self, quote_ident};
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId, aggregates};
@@ -57,7 +58,14 @@ pub(super) fn drop_objects(
             continue;
         }
         match find_object(binder, spec)? {
-            Ok((class::FUNCTION, oid)) if binder.catalog.routine(oid).is_some() => routines.push(oid),
+            Ok((class::FUNCTION, oid)) if let Some(routine) = binder.catalog.routine(oid) => {
+                if routine.aggregate().is_some() && tag == "DROP FUNCTION" {
+                    let message = format!("\"{}\" is an aggregate function", routine.name);
+                    let hint = "Use DROP AGGREGATE to drop aggregate functions.";
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).hint(hint));
+                }
+                routines.push(oid);
+            }
             Ok((class::TRIGGER, oid)) if let Some((table, own)) = binder.catalog.trigger(oid) => {
                 let (table, before) = (table.clone(), Some(own.oid()));
                 binder.record_table_use(table.oid, true);
@@ -234,13 +242,32 @@ pub(super) fn find_routine(
         }
     }
     let text = name.last();
-    let of_users = matches!(kind, "function" | "routine");
-    let own: Vec<_> = { find_routines(binder, name).into_iter() }
-        .filter(|own| of_users && (args.is_none() || own.signature() == types))
-        .collect();
+    let all_types = |own: &Routine| own.parameters.iter().map(|parameter| TypeId(parameter.ty)).collect::<Vec<_>>();
+    let is_kind = |own: &Routine| match kind {
+        "function" => !own.is_procedure(),
+        kind => kind == "routine" || kind == own.kind.name(),
+    };
+    let mut own = find_routines(binder, name);
+    own.retain(|own| match args {
+        // The list for a procedure may include the output parameters without marking them.
+        Some(_) => own.signature() == types || own.is_procedure() && kind != "function" && all_types(own) == types,
+        None => is_kind(own),
+    });
+    // Of routines with the same signature, the first on the search path hides the others.
+    if let Some(first) = own.first().cloned() {
+        own.retain(|other| other.oid == first.oid || other.signature() != first.signature());
+    }
     match own.as_slice() {
         [] => {}
-        [only] => return Ok(Ok((class::FUNCTION, only.oid()))),
+        [only] if is_kind(only) => return Ok(Ok((class::FUNCTION, only.oid()))),
+        [_] => {
+            let signature = cairn_sql_types::resolve::call_signature(&name.display(), &types);
+            let message = match kind {
+                "aggregate" => format!("function {signature} is not an aggregate"),
+                kind => format!("{signature} is not a {kind}"),
+            };
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
         _ => {
             let message = format!("{kind} name \"{}\" is not unique", name.display());
             return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message)

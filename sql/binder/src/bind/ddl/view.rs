@@ -294,7 +294,7 @@ fn check_replacement(old: &View, new: &View) -> Result<(), SqlError> {
 }
 
 /// Returns a span of `source` with the replacements applied.
-fn apply_rewrites(source: &str, (start, end): Span, mut rewrites: Vec<(u32, u32, String)>) -> String {
+pub(super) fn apply_rewrites(source: &str, (start, end): Span, mut rewrites: Vec<(u32, u32, String)>) -> String {
     rewrites.sort();
     rewrites.dedup();
     let mut text = String::new();

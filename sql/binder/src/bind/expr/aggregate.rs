@@ -29,13 +29,22 @@ pub(super) fn is_aggregate_call(call: &Call, name: &str) -> bool {
 
 /// Binds an aggregate call. If it uses only columns of enclosing queries, it belongs to the innermost of those.
 pub(super) fn bind_aggregate(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos) -> Result<Expr, SqlError> {
+    place_aggregate(binder, pos, |binder| bind_aggregate_parts(binder, call, name, pos))
+}
+
+/// Stores the aggregate call that `bind` returns in its query level, and returns the reference to its result.
+pub(crate) fn place_aggregate(
+    binder: &mut Binder<'_>,
+    pos: Pos,
+    bind: impl FnOnce(&mut Binder<'_>) -> Result<(AggregateCall, Type), SqlError>,
+) -> Result<Expr, SqlError> {
     if binder.level().in_aggregate {
         check_aggregate_allowed(binder.clause, pos)?;
         return Err(error_at(SqlState::GROUPING_ERROR, "aggregate function calls cannot be nested", pos));
     }
     let outer: Vec<usize> = binder.levels.iter().map(|level| level.outer.len()).collect();
     binder.level().in_aggregate = true;
-    let bound = binder.in_clause(Clause::AggregateArgument, |binder| bind_aggregate_parts(binder, call, name, pos));
+    let bound = binder.in_clause(Clause::AggregateArgument, bind);
     binder.level().in_aggregate = false;
     let (aggregate_call, ty) = bound?;
     let here = binder.levels.len() - 1;
@@ -116,13 +125,16 @@ fn bind_aggregate_parts(
         Some(direct) => ordered_set_sort_keys(args[direct.min(args.len())..].to_vec(), &call.order_by),
         None => bind_aggregate_order(binder, call, &args, &written, pos)?,
     };
-    let filter = match &call.filter {
-        Some(filter) => Some(binder.in_clause(Clause::Filter, |binder| bind_condition(binder, filter, "FILTER"))?),
-        None => None,
-    };
+    let filter = bind_aggregate_filter(binder, call)?;
     let domain = call_result_domain(aggregate.args, aggregate.result, &actual);
     let ty = aggregate_result_type(resolved.result, domain, &args);
     Ok((AggregateCall { aggregate, args, distinct: call.distinct, order_by, filter, ty }, ty))
+}
+
+/// Binds the FILTER clause of an aggregate call.
+pub(crate) fn bind_aggregate_filter(binder: &mut Binder<'_>, call: &Call) -> Result<Option<Expr>, SqlError> {
+    let bind = |filter| binder.in_clause(Clause::Filter, |binder| bind_condition(binder, filter, "FILTER"));
+    call.filter.as_ref().map(bind).transpose()
 }
 
 fn resolve_aggregate(
@@ -160,7 +172,7 @@ fn resolve_aggregate(
 
 /// Binds the ORDER BY of an aggregate call. With DISTINCT, each sort key must be an argument, before coercion
 /// (`written`) or after it (`args`).
-fn bind_aggregate_order(
+pub(crate) fn bind_aggregate_order(
     binder: &mut Binder<'_>,
     call: &Call,
     args: &[Expr],

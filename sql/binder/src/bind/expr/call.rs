@@ -53,18 +53,31 @@ pub(crate) fn reject_aggregate_syntax(call: &Call, name: &str, pos: Pos) -> Resu
 
 /// Binds any function call in an expression.
 pub(super) fn bind_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) -> Result<Expr, SqlError> {
-    let name = call.name.last().to_owned();
     if let Some(format) = file_function_format(call) {
         let message = format!("function {} is allowed only in FROM", format.function());
         return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, pos));
     }
-    if let Some(value) = bind_routine_call(binder, call, pos)? {
-        return Ok(value);
+    match bind_routine_call(binder, call, pos)? {
+        Some(value) => Ok(value),
+        None => bind_builtin_call(binder, call, pos),
     }
+}
+
+/// Returns whether [`bind_builtin_call`] only binds the arguments and passes them to [`bind_plain_call`].
+pub(crate) fn is_plain_builtin_call(call: &Call) -> bool {
+    let name = call.name.last();
+    let is_special = writes_json(name) || name.ends_with("populate_recordset") || name == "hstore";
+    let is_scalar = aggregates::by_name(name).is_empty() && call.over.is_none() && !call.star;
+    is_scalar && !is_special && call.args.iter().all(|arg| arg.name.is_none())
+}
+
+/// Binds a call of a built-in function or aggregate.
+pub(crate) fn bind_builtin_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) -> Result<Expr, SqlError> {
+    let name = call.name.last().to_owned();
     check_call(binder, call, &name, pos)?;
     if call.args.iter().any(|arg| arg.name.is_some()) {
         let positional = to_positional_call(binder, call, &name, pos)?;
-        return bind_call(binder, &positional, pos);
+        return bind_builtin_call(binder, &positional, pos);
     }
     if call.within_group && is_hypothetical(&name) {
         return bind_hypothetical(binder, call, &name, pos);
@@ -93,7 +106,6 @@ pub(super) fn bind_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) -> Resul
 }
 
 /// Binds a call's arguments. Also returns whether a row argument was converted to a JSON object.
-/// Binds any function call in an expression.
 pub(super) fn bind_call_arguments(
     binder: &mut Binder<'_>,
     call: &Call,
@@ -150,7 +162,7 @@ fn check_arguments(call: &Call, name: &str, pos: Pos) -> Result<(), SqlError> {
     Ok(())
 }
 
-pub(super) fn bind_plain_call(
+pub(crate) fn bind_plain_call(
     binder: &mut Binder<'_>,
     call: &Call,
     name: &str,
@@ -302,7 +314,7 @@ pub(super) fn bind_system_call(
 }
 
 /// Raises 0A000 if a set-returning function is not allowed at this point.
-fn check_set_returning_allowed(binder: &Binder<'_>, pos: Pos) -> Result<(), SqlError> {
+pub(crate) fn check_set_returning_allowed(binder: &Binder<'_>, pos: Pos) -> Result<(), SqlError> {
     if binder.levels.last().is_some_and(|level| level.in_aggregate) || binder.clause == Clause::AggregateArgument {
         let message = "aggregate function calls cannot contain set-returning function calls";
         return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, pos)

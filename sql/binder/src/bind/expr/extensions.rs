@@ -25,8 +25,13 @@ fn callable_oid(callable: Callable) -> u32 {
     }
 }
 
+/// Returns whether a function is part of `pg_catalog` or of an installed extension.
+pub(crate) fn is_installed(binder: &Binder<'_>, callable: Callable) -> bool {
+    binder.catalog.has_extension(extension::of_number(callable_oid(callable)))
+}
+
 /// Calls [`resolve::function`], and raises 42883 if the match belongs to an extension that is not installed.
-pub(super) fn resolve_function(
+pub(crate) fn resolve_function(
     binder: &Binder<'_>,
     name: &str,
     types: &[TypeId],

@@ -6,6 +6,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, functions};
 
 use super::call::bind_system_call;
 use super::coerce::LocatedExpr;
+use super::user_types::expand_attributes;
 use super::{bind_expr, bind_value};
 use crate::bind::from::nullable_rows::null_if_unmatched;
 use crate::bind::query::target::expand_star;
@@ -41,7 +42,10 @@ pub(super) fn bind_json_argument(binder: &mut Binder<'_>, syntax: &ast::Expr) ->
     let Some(fields) = named_fields(binder, syntax)? else {
         return match rewrite_nested_rows(binder, syntax)? {
             Some((objects, is_row)) => Ok((bind_expr(binder, &objects)?, is_row)),
-            None => Ok((bind_expr(binder, syntax)?, false)),
+            None => {
+                let value = bind_expr(binder, syntax)?;
+                function_row_as_object(binder, value)
+            }
         };
     };
     let object = json_object(fields)?;
@@ -50,6 +54,20 @@ pub(super) fn bind_json_argument(binder: &mut Binder<'_>, syntax: &ast::Expr) ->
         _ => object,
     };
     Ok((LocatedExpr { expr, pos: syntax.pos }, true))
+}
+
+/// Converts the `record` of a function with output parameters to an object. Also returns whether it was such a record.
+fn function_row_as_object(binder: &Binder<'_>, arg: LocatedExpr) -> Result<(LocatedExpr, bool), SqlError> {
+    let row = Expr::Operand(arg.expr.ty());
+    let is_convertible = arg.ty() == TypeId::RECORD && binder.folding && !arg.expr.returns_set();
+    let columns = if is_convertible { expand_attributes(binder, &row)? } else { None };
+    let Some(columns) = columns else { return Ok((arg, false)) };
+    let object = json_object(columns.into_iter().map(|(name, field, _)| (name.to_string(), field)).collect())?;
+    let ty = object.ty();
+    let text = Expr::ViaText(Box::new(row), Type::plain(TypeId::TEXT));
+    let branches = vec![(Expr::IsNull { arg: Box::new(text), negated: false }, Expr::Const(Datum::Null, ty))];
+    let body = Box::new(Expr::Case { branches, otherwise: Box::new(object), ty });
+    Ok((LocatedExpr { expr: Expr::Once { value: Box::new(arg.expr), body, ty }, pos: arg.pos }, true))
 }
 
 /// Converts rows inside an array or a subquery to objects, at the point where their field names are known. Also
@@ -95,7 +113,7 @@ pub(super) fn named_fields(binder: &mut Binder<'_>, syntax: &ast::Expr) -> Resul
         ExprKind::Row { items, .. } => Some(row_fields(binder, items)?),
         // The value of a record variable carries its field names.
         ExprKind::Star(parts) if binder.variables.is_some_and(|variables| variables.fields(parts).is_some()) => None,
-        ExprKind::Star(parts) if !parts.is_empty() && !find_item(binder, parts, syntax.pos)?.1.scalar_function => {
+        ExprKind::Star(parts) if find_item(binder, parts, syntax.pos).is_ok_and(|(_, item)| !item.scalar_function) => {
             Some(item_fields(binder, parts, syntax)?)
         }
         ExprKind::Column(parts) if names_from_item(binder, parts, syntax)? => Some(item_fields(binder, parts, syntax)?),

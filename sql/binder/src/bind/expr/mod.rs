@@ -4,7 +4,7 @@
 //! until the enclosing construct coerces it ([`coerce`]). Immutable calls on constants are evaluated during binding
 //! ([`fold`]).
 
-mod aggregate;
+pub(super) mod aggregate;
 pub(super) mod call;
 pub(super) mod coerce;
 pub(super) mod collation;
@@ -51,7 +51,7 @@ use self::system_columns::{bind_system_column, is_system_reference, rewrite_ctid
 use super::params::indeterminate_parameter;
 use super::query::direct_args::bind_direct_argument;
 use super::query::group::bind_grouping_call;
-use super::routine::bind_numbered_argument;
+use super::routine::body::bind_numbered_argument;
 use super::scope::{bind_column_ref, find_unqualified};
 use super::types::{base_type, resolve_type};
 use super::{Binder, Clause, error_at, type_name};
@@ -157,8 +157,8 @@ fn bind_conditions(binder: &mut Binder<'_>, args: &[ast::Expr], what: &str) -> R
     args.iter().map(|arg| bind_condition(binder, arg, what)).collect()
 }
 
-/// Binds a name as a column, a system column or, if no column matches, a whole-row reference. The `table.function`
-/// notation is not supported.
+/// Binds a name as a column, a system column or, if no column matches, a whole-row reference or the call
+/// `table.function`.
 fn bind_column(binder: &mut Binder<'_>, parts: &[Name], pos: Pos) -> Result<Expr, SqlError> {
     if matches!(binder.clause, Clause::Default) {
         return Err(error_at(
@@ -178,7 +178,13 @@ fn bind_column(binder: &mut Binder<'_>, parts: &[Name], pos: Pos) -> Result<Expr
     {
         return bind_system_column(binder, parts, name, pos);
     }
-    bind_column_ref(binder, parts, pos)
+    bind_column_ref(binder, parts, pos).or_else(|error| match parts {
+        [table @ .., name] if !table.is_empty() && error.state() == SqlState::UNDEFINED_COLUMN => {
+            let row = ast::Expr { kind: ExprKind::Star(table.to_vec()), pos };
+            row::bind_attribute_call(binder, &row, name)?.ok_or(error)
+        }
+        _ => Err(error),
+    })
 }
 
 fn bind_null_test(binder: &mut Binder<'_>, arg: &ast::Expr, negated: bool) -> Result<Expr, SqlError> {

@@ -1,14 +1,17 @@
 //! Row values: ROW constructors, whole-row references and field selection.
 
-use cairn_sql_types::functions::{comparison, record};
+use cairn_sql_types::functions::comparison;
 use cairn_sql_types::kernel::Function;
-use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
+use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::coerce::{LocatedExpr, resolve_unknown};
-use super::user_types::{row_type_of, select_attribute};
+use super::user_types::{attribute_of, row_type_of, select_attribute};
 use super::{bind_expr, bind_value, leftmost_pos};
 use crate::bind::from::nullable_rows::null_if_unmatched;
 use crate::bind::query::target::expand_star;
+use crate::bind::routine::bind_routine_call;
+use crate::bind::routine::body::bind_parameter_ref;
+use crate::bind::routine::result::row_fields;
 use crate::bind::scope::{FoundColumn, bind_column_ref, find_item, find_unqualified, record_column_use};
 use crate::bind::types::get_user_type;
 use crate::bind::{Binder, error_at, type_name};
@@ -51,6 +54,11 @@ pub(super) fn bind_whole_row(binder: &mut Binder<'_>, parts: &[Name], pos: Pos) 
     {
         variables.note_row(parts, &binder.source, at);
         return Ok(Expr::Param(at, ty));
+    }
+    if find_item(binder, parts, pos).is_err()
+        && let Some(parameter) = bind_parameter_ref(binder, parts, pos)?
+    {
+        return Ok(parameter);
     }
     let (level, item) = find_item(binder, parts, pos)?;
     let table = item.table;
@@ -99,8 +107,15 @@ pub(super) fn bind_field_selection(
         let column: Vec<Name> = parts.iter().chain([name]).cloned().collect();
         return bind_column_ref(binder, &column, pos);
     }
-    let (pos, start) = (arg.pos, leftmost_pos(arg));
+    let (syntax, pos, start) = (arg, arg.pos, leftmost_pos(arg));
     let arg = bind_value(binder, arg)?;
+    let fields = row_fields(binder, arg.ty())?.unwrap_or_default();
+    if let Some(at) = fields.iter().position(|field| *field.name == *name.text) {
+        return Ok(attribute_of(arg, at, &fields[at]));
+    }
+    if let Some(call) = bind_attribute_call(binder, syntax, name)? {
+        return Ok(call);
+    }
     if arg.ty().id.is_user_defined() && arg.ty().id.is_record() {
         return select_attribute(binder, arg, &name.text, start);
     }
@@ -112,12 +127,6 @@ pub(super) fn bind_field_selection(
         );
         return Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, pos));
     }
-    let fields = record::fields(arg.ty()).unwrap_or_default();
-    if let Some(at) = fields.iter().position(|(field, _)| **field == *name.text) {
-        let place = Expr::Const(Datum::Int4(at as i32), Type::plain(TypeId::INT4));
-        let ty = Type::plain(fields[at].1);
-        return Ok(Expr::Call { function: &record::FIELD, args: vec![arg, place], ty });
-    }
     if let Expr::Row(mut fields, _) = arg {
         // The fields of `ROW(...)` are named `f1`, `f2` and so on.
         let number: Option<usize> = name.text.strip_prefix('f').and_then(|digits| digits.parse().ok());
@@ -127,6 +136,16 @@ pub(super) fn bind_field_selection(
     }
     let message = format!("could not identify column \"{}\" in record data type", name.text);
     Err(error_at(SqlState::UNDEFINED_COLUMN, message, pos))
+}
+
+/// Binds `row.name` as the call `name(row)` of a user-defined function. Returns `None` if there is no such function.
+pub(super) fn bind_attribute_call(binder: &mut Binder<'_>, row: &ast::Expr, name: &Name) -> Result<Option<Expr>, SqlError> {
+    let call = ast::Call::plain(&name.text, [row.clone()], name.pos);
+    // A view stores the reference as it was written.
+    let edits = binder.view_edits.clone();
+    let bound = bind_routine_call(binder, &call, name.pos);
+    binder.view_edits = edits;
+    bound.or_else(|error| if error.state() == SqlState::UNDEFINED_FUNCTION { Ok(None) } else { Err(error) })
 }
 
 /// Returns the function that compares two rows, or `None` if the operands are not rows. Such operands are not

@@ -13,6 +13,8 @@ use super::bind_expr;
 use super::call::{bind_plain_call, bind_system_call};
 use super::coerce::{LocatedExpr, try_coerce};
 use super::fold::call_or_constant;
+use crate::bind::query::target::StarColumn;
+use crate::bind::routine::result::row_fields;
 use crate::bind::types::{base_type, get_user_type};
 use crate::bind::{Binder, error_at, type_name};
 use crate::tree::{Expr, FromItem, OutputColumn, Query, RelId, Subquery, Target};
@@ -125,11 +127,10 @@ pub(super) fn select_attribute(binder: &mut Binder<'_>, row: Expr, name: &str, p
     Ok(attribute_of(row, index, &attributes[index]))
 }
 
-/// Expands `(row).*` for a composite type.
-pub(crate) fn expand_attributes(binder: &mut Binder<'_>, row: &Expr) -> Result<Vec<(Arc<str>, Expr)>, SqlError> {
-    let found = get_user_type(binder, row.ty().id)?;
-    let attributes = found.attributes().unwrap_or_default().iter().enumerate();
-    Ok(attributes.map(|(index, own)| (own.name.clone(), attribute_of(row.clone(), index, own))).collect())
+/// Expands `(row).*`. Returns `None` if the row's fields are not known.
+pub(crate) fn expand_attributes(binder: &Binder<'_>, row: &Expr) -> Result<Option<Vec<StarColumn>>, SqlError> {
+    let column = |(index, own): (usize, &Attribute)| (own.name.clone(), attribute_of(row.clone(), index, own), None);
+    Ok(row_fields(binder, row.ty())?.map(|fields| fields.iter().enumerate().map(column).collect()))
 }
 
 /// Builds the FROM item for an expression that contains a set-returning call: a subquery that evaluates the expression

@@ -17,6 +17,17 @@ use cairn_sql_parser::ast::{self, Call, Name, Over, SortBy, WindowSpec};
 use cairn_sql_parser::lexer::token::Pos;
 
 pub(super) fn bind_window_call(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos) -> Result<Expr, SqlError> {
+    place_window_call(binder, call, name, pos, |binder| bind_window_parts(binder, call, name, pos))
+}
+
+/// Stores the window call that `bind` returns in the current query level, and returns the reference to its result.
+pub(crate) fn place_window_call(
+    binder: &mut Binder<'_>,
+    call: &Call,
+    name: &str,
+    pos: Pos,
+    bind: impl FnOnce(&mut Binder<'_>) -> Result<WindowCall, SqlError>,
+) -> Result<Expr, SqlError> {
     check_window_allowed(binder, pos)?;
     if call.distinct {
         let message = "DISTINCT is not implemented for window functions";
@@ -35,7 +46,7 @@ pub(super) fn bind_window_call(binder: &mut Binder<'_>, call: &Call, name: &str,
         return Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, pos));
     }
     binder.level().in_window = true;
-    let bound = bind_window_parts(binder, call, name, pos);
+    let bound = bind(binder);
     binder.level().in_window = false;
     let window = bound?;
     let ty = window.ty;
@@ -66,6 +77,19 @@ fn bind_window_parts(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos)
     if let Some(purpose) = function_collation_use(name) {
         check_collation_known(binder, purpose, &args)?;
     }
+    let ty = aggregate_result_type(resolved.result, domain, &args);
+    bind_window_clauses(binder, call, found, args, ty, pos)
+}
+
+/// Binds FILTER and OVER, and builds the call.
+pub(crate) fn bind_window_clauses(
+    binder: &mut Binder<'_>,
+    call: &Call,
+    found: WindowFunction,
+    args: Vec<Expr>,
+    ty: Type,
+    pos: Pos,
+) -> Result<WindowCall, SqlError> {
     let filter = match (&call.filter, found) {
         (Some(_), WindowFunction::Pure(_)) => {
             let message = "FILTER is not implemented for non-aggregate window functions";
@@ -89,7 +113,6 @@ fn bind_window_parts(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos)
     let order_by = binder.in_clause(Clause::WindowOrder, |binder| bind_window_order(binder, &spec.order_by))?;
     let frame =
         binder.in_clause(Clause::WindowFrame, |binder| bind_frame(binder, spec.frame.as_ref(), &order_by, spec.pos))?;
-    let ty = aggregate_result_type(resolved.result, domain, &args);
     Ok(WindowCall { function: found, args, filter, partition_by, order_by, frame, ty })
 }
 

@@ -1,6 +1,6 @@
 //! Functions in FROM: a single call, or several in lockstep (`ROWS FROM`, `unnest(a, b)`).
 //!
-//! The supported functions that return `record` need a column definition list. Each row is represented as a JSON
+//! The built-in functions that return `record` need a column definition list. Each row is represented as a JSON
 //! object, and each defined column reads the member of its name:
 //!
 //! ```text
@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::routine::Routine;
 use cairn_sql_types::functions::json_record;
 use cairn_sql_types::kernel::Body as KernelBody;
 use cairn_sql_types::user::Attribute;
@@ -20,11 +21,14 @@ use crate::bind::expr::coerce::coerce_implicit;
 use crate::bind::expr::user_types::{add_domain_check, attribute_of, rows_of_set};
 use crate::bind::expr::{bind_expr, bind_value};
 use crate::bind::query::target::output_name;
-use crate::bind::routine::bind_routine_item;
+use crate::bind::routine::inline::inline_query;
+use crate::bind::routine::make_function_call;
+use crate::bind::routine::resolve::{Resolution, ResolvedRoutine, resolve_routine};
+use crate::bind::routine::result::{result_fields, with_defined_columns};
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::bind::types::{base_type, get_user_type, resolve_type};
 use crate::bind::{Binder, Clause, error_at};
-use crate::tree::{Expr, FromItem, RelId};
+use crate::tree::{Expr, FromItem, RelId, Subquery};
 use cairn_sql_parser::ast::{self, Alias, Call, ColumnDefinition, ExprKind, FunctionRef, TableRef};
 
 /// One bound call in a FROM item.
@@ -34,6 +38,14 @@ struct FromFunction {
     types: Vec<Type>,
     columns: Vec<FunctionColumn>,
     /// The function returns a scalar, not a row.
+    scalar: bool,
+}
+
+/// The body of a SQL function that replaces its call.
+struct InlinedFunction {
+    rel: RelId,
+    subquery: Subquery,
+    columns: Vec<ScopeColumn>,
     scalar: bool,
 }
 
@@ -56,20 +68,39 @@ pub(super) fn bind_function_item(
     if let Some(found) = bind_file_item(binder, functions, ordinality, table, visible)? {
         return Ok(found);
     }
-    if let Some(found) = bind_routine_item(binder, functions, ordinality, table, visible)? {
-        return Ok(found);
-    }
     let before: Vec<RelId> =
         visible.iter().flat_map(|item| &item.columns).flat_map(|column| column.expr.columns()).map(|c| c.0).collect();
     let functions: Vec<FunctionRef> = functions.iter().flat_map(expand_unnest).collect();
     let own_name: Arc<str> = Arc::from(functions.first().map_or_else(String::new, |f| output_name(&f.call)));
     let alone = functions.len() == 1;
+    let mut inlined = None;
     let members = with_siblings(binder, visible, true, |binder| {
         binder.in_clause(Clause::FromFunction, |binder| {
             let alias = table.alias.as_ref().filter(|_| alone);
-            functions.iter().map(|function| bind_from_function(binder, function, alias)).collect::<Result<Vec<_>, _>>()
+            let mut members = Vec::with_capacity(functions.len());
+            for function in &functions {
+                let Some(call) = resolve_user_function(binder, function)? else {
+                    members.push(bind_from_function(binder, function, alias)?);
+                    continue;
+                };
+                let fields = user_function_fields(binder, &call.routine, function)?;
+                let name = scalar_column_name(&call.routine, function, alias);
+                if alone && !ordinality {
+                    inlined = inline_function(binder, &call, fields.as_deref(), &name)?;
+                }
+                if inlined.is_none() {
+                    members.push(bind_user_function(binder, call, fields, name)?);
+                }
+            }
+            Ok(members)
         })
     })?;
+    if let Some(InlinedFunction { rel, subquery, columns, scalar }) = inlined {
+        let mut scope = make_scope_item(binder, rel, &own_name, None, columns, table.alias.as_ref())?;
+        scope.scalar_function = scalar;
+        let (alias, lateral) = (scope.name.clone().unwrap_or(own_name), !subquery.outer.is_empty());
+        return Ok((FromItem::Subquery { rel, subquery: Box::new(subquery), lateral, alias }, scope));
+    }
     let lateral = members.iter().flat_map(|member| member.call.columns()).any(|(rel, _, _)| before.contains(&rel));
     let rel = binder.new_rel();
     let (mut types, mut columns, mut calls) = (Vec::new(), Vec::new(), Vec::new());
@@ -116,6 +147,86 @@ pub(super) fn bind_function_item(
         };
     }
     Ok((FromItem::Function { rel, calls, columns: types, ordinality, lateral }, scope))
+}
+
+/// Resolves a call in FROM. Returns `None` unless it calls a user-defined function.
+fn resolve_user_function(binder: &mut Binder<'_>, function: &FunctionRef) -> Result<Option<ResolvedRoutine>, SqlError> {
+    let ExprKind::Call(call) = &function.call.kind else { return Ok(None) };
+    Ok(match resolve_routine(binder, call, false, function.call.pos)? {
+        Some(Resolution::Routine(resolved)) => Some(resolved),
+        _ => None,
+    })
+}
+
+/// Returns the columns of a user-defined function, or `None` if it returns a scalar.
+fn user_function_fields(
+    binder: &mut Binder<'_>,
+    routine: &Routine,
+    function: &FunctionRef,
+) -> Result<Option<Vec<Attribute>>, SqlError> {
+    let (declared, is_record) = (result_fields(binder, routine)?, routine.result == TypeId::RECORD.0);
+    let definitions = function.columns.as_deref().unwrap_or_default();
+    let problem = match (definitions.is_empty(), declared.is_some(), is_record) {
+        (true, false, true) => "is required for functions returning \"record\"",
+        (true, ..) => return Ok(declared),
+        (false, true, true) => "is redundant for a function with OUT parameters",
+        (false, true, false) => "is redundant for a function returning a named composite type",
+        (false, false, false) => "is only allowed for functions returning \"record\"",
+        (false, false, true) => {
+            let field = |definition: &ColumnDefinition| {
+                let declared = resolve_type(binder, &definition.ty)?;
+                let (ty, domain) = base_type(binder, declared)?;
+                Ok(Attribute { name: Arc::from(&*definition.name.text), ty, domain })
+            };
+            return definitions.iter().map(field).collect::<Result<_, SqlError>>().map(Some);
+        }
+    };
+    let pos = definitions.first().map_or(function.call.pos, |first| first.name.pos);
+    Err(error_at(SqlState::SYNTAX_ERROR, format!("a column definition list {problem}"), pos))
+}
+
+/// Returns the column name of a scalar function: that of its output parameter, the table alias, or its own.
+fn scalar_column_name(routine: &Routine, function: &FunctionRef, alias: Option<&Alias>) -> Arc<str> {
+    match (routine.outputs().as_slice(), alias) {
+        ([output], _) if !output.name.is_empty() => output.name.as_str().into(),
+        (_, Some(alias)) => Arc::from(&*alias.name.text),
+        _ => output_name(&function.call).into(),
+    }
+}
+
+fn inline_function(
+    binder: &mut Binder<'_>,
+    call: &ResolvedRoutine,
+    fields: Option<&[Attribute]>,
+    scalar_name: &Arc<str>,
+) -> Result<Option<InlinedFunction>, SqlError> {
+    let rel = binder.new_rel();
+    let Some((subquery, values)) = inline_query(binder, call, fields, rel)? else { return Ok(None) };
+    let column = |(at, expr): (usize, Expr)| {
+        ScopeColumn { name: fields.map_or(scalar_name, |fields| &fields[at].name).clone(), expr, source: None }
+    };
+    let columns = values.into_iter().enumerate().map(column).collect();
+    Ok(Some(InlinedFunction { rel, subquery, columns, scalar: fields.is_none() }))
+}
+
+fn bind_user_function(
+    binder: &mut Binder<'_>,
+    call: ResolvedRoutine,
+    fields: Option<Vec<Attribute>>,
+    scalar_name: Arc<str>,
+) -> Result<FromFunction, SqlError> {
+    let mut call = make_function_call(binder, call)?;
+    let scalar = fields.is_none();
+    let columns = match fields {
+        None => vec![FunctionColumn::Own(scalar_name)],
+        Some(fields) => {
+            if call.ty() == Type::plain(TypeId::RECORD) {
+                call = with_defined_columns(binder, call, fields.clone())?;
+            }
+            fields.into_iter().map(FunctionColumn::Attribute).collect()
+        }
+    };
+    Ok(FromFunction { types: vec![call.ty()], call, columns, scalar })
 }
 
 fn bind_from_function(

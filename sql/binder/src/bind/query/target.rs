@@ -11,6 +11,7 @@ use super::select::TargetEntry;
 use crate::bind::expr::coerce::resolve_unknown;
 use crate::bind::expr::user_types::expand_attributes;
 use crate::bind::expr::{bind_expr, bind_value};
+use crate::bind::routine::body::bind_parameter_ref;
 use crate::bind::scope::{FoundColumn, ScopeColumn, find_item, find_unqualified, record_column_use};
 use crate::bind::{Binder, error_at};
 use crate::tree::Expr;
@@ -63,11 +64,8 @@ fn expand_star_target(binder: &mut Binder<'_>, target: &ast::Target) -> Result<O
             }
             _ => {
                 let row = bind_value(binder, arg)?;
-                if row.ty().id.is_user_defined() && row.ty().id.is_record() {
-                    let fields = expand_attributes(binder, &row)?;
-                    return Ok(Some(fields.into_iter().map(|(name, field)| (name, field, None)).collect()));
-                }
-                Err(SqlError::unsupported("expansion of a row value").at(target.expr.pos + 1))
+                let unknown = || SqlError::unsupported("expansion of a row value").at(target.expr.pos + 1);
+                expand_attributes(binder, &row)?.ok_or_else(unknown).map(Some)
             }
         },
         _ => Ok(None),
@@ -92,6 +90,13 @@ pub(crate) fn expand_star(binder: &mut Binder<'_>, parts: &[Name], pos: Pos) -> 
     {
         variables.note_star(parts, &binder.source, fields.iter().map(|(at, ..)| *at).collect());
         return Ok(fields.into_iter().map(|(at, name, ty)| (name.into(), Expr::Param(at, ty), None)).collect());
+    }
+    if !parts.is_empty()
+        && find_item(binder, parts, pos).is_err()
+        && let Some(parameter) = bind_parameter_ref(binder, parts, pos)?
+        && let Some(columns) = expand_attributes(binder, &parameter)?
+    {
+        return Ok(columns);
     }
     let (level, columns): (usize, Vec<ItemColumn>) = if parts.is_empty() {
         let level = binder.levels.len().saturating_sub(1);

@@ -99,6 +99,9 @@ impl<'a> Effects<'a> {
 /// called for an unused column.
 fn routine_effect(routine: &Routine, catalog: &Catalog) -> Effect {
     let is_volatile = |routine: &Routine| routine.volatility == 'v';
+    if is_volatile(routine) && routine.language == cairn_sql_catalog::routine::Language::Sql {
+        return Effect::Changes;
+    }
     let mut texts: Vec<&str> = is_volatile(routine).then_some(&*routine.body).into_iter().collect();
     let (mut effect, mut seen) = (Effect::Nothing, HashSet::from([routine.oid]));
     while let Some(text) = texts.pop() {

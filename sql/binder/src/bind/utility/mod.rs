@@ -47,6 +47,7 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
             let args = placed.into_iter().map(|arg| arg.expr).collect();
             Utility::Execute { name: name.text.to_string(), args, positions }
         }
+        UtilitySyntax::Call(call) => Utility::Call(Box::new(super::routine::bind_procedure_call(binder, call)?)),
         UtilitySyntax::Copy(copy) => Utility::Copy(bind_copy(binder, copy)?),
         UtilitySyntax::Explain { analyze, verbose, format, costs, statement } => {
             let statement = bind_explained(binder, statement)?;
