@@ -110,7 +110,7 @@ fn scan(text: &str, f: &mut dyn FnMut(&str) -> Option<String>) -> String {
     while let Some(first) = rest.chars().next() {
         let (token, after) = rest.split_at(token_length(rest, first));
         let name = name_of(token, first);
-        let is_type = out.trim_end().ends_with("::");
+        let is_type = out.trim_end().ends_with("::") || out.ends_with(cairn_sql_types::user::MARK);
         let is_call = after.trim_start().starts_with('(');
         match name.filter(|_| !is_type && !is_call).and_then(|name| f(&name)) {
             Some(instead) => out.push_str(&instead),

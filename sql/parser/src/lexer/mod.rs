@@ -88,12 +88,13 @@ impl Lexer<'_> {
         }
     }
 
-    /// Returns the length of a marked type OID at the current offset. Stored definitions refer to user-defined types in
-    /// this form.
+    /// Returns the length of a marked OID at the current offset. Stored definitions refer to user-defined types in this
+    /// form, and to functions with an `f` before the digits.
     fn marked_type(&self) -> Option<usize> {
         let inside = self.text[self.at..].strip_prefix(MARK)?;
-        let digits = inside.find(|c: char| !c.is_ascii_digit())?;
-        (digits > 0 && inside[digits..].starts_with(MARK)).then_some(digits + 2 * MARK.len_utf8())
+        let prefix = usize::from(inside.starts_with('f'));
+        let end = prefix + inside[prefix..].find(|c: char| !c.is_ascii_digit())?;
+        (end > prefix && inside[end..].starts_with(MARK)).then_some(end + 2 * MARK.len_utf8())
     }
 
     fn punct(&mut self, byte: u8) -> Result<TokenKind, SqlError> {

@@ -4,7 +4,7 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, io};
 
 /// Reads a literal. The type modifier is ignored, except for `interval`, whose fields affect parsing.
-pub(super) fn input_value(context: &EvalContext<'_>, text: &str, ty: Type) -> Result<Datum, SqlError> {
+pub(crate) fn input_value(context: &EvalContext<'_>, text: &str, ty: Type) -> Result<Datum, SqlError> {
     let fields = if ty.id == TypeId::INTERVAL { ty } else { Type::plain(ty.id) };
     io::input(context, fields, text)
 }
