@@ -143,7 +143,8 @@ impl Deparser<'_, '_> {
             }
             (name, [Expr::Const(Datum::Oid(oid), _), args @ ..]) if procedure::is_call(name) => {
                 let routine = self.binder.catalog.routine(Oid(*oid));
-                let routine = routine.ok_or_else(|| SqlError::internal("cannot deparse a call of a missing function"))?;
+                let routine =
+                    routine.ok_or_else(|| SqlError::internal("cannot deparse a call of a missing function"))?;
                 let one = |(arg, parameter): (&Expr, &Parameter)| {
                     Ok(format!("{}{}", if parameter.variadic { "VARIADIC " } else { "" }, self.expr(arg)?))
                 };

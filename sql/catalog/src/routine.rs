@@ -427,7 +427,8 @@ impl Catalog {
     pub(crate) fn routine_name_on(&self, routine: &Routine, path: &[Oid]) -> String {
         let signature = routine.signature();
         let mut same_name = path.iter().flat_map(|schema| self.routines_named(*schema, &routine.name));
-        let is_first = same_name.find(|found| found.signature() == signature).is_some_and(|found| found.oid == routine.oid);
+        let is_first =
+            same_name.find(|found| found.signature() == signature).is_some_and(|found| found.oid == routine.oid);
         let built_in = cairn_sql_types::resolve::builtin_signatures(&routine.name, signature.len(), false);
         let is_visible = is_first && built_in.iter().all(|(_, types)| *types != signature);
         match self.schema_by_oid(Oid(routine.schema)).filter(|_| !is_visible) {

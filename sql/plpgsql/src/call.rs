@@ -73,7 +73,11 @@ pub(crate) fn find_routine(backend: &Backend, oid: u32) -> Result<Arc<Routine>, 
 }
 
 /// Resolves a routine's polymorphic types. Calls with the same types share the result, and so its compiled body.
-pub(crate) fn instantiate(backend: &mut Backend, declared: Arc<Routine>, types: Vec<TypeId>) -> Result<Arc<Routine>, SqlError> {
+pub(crate) fn instantiate(
+    backend: &mut Backend,
+    declared: Arc<Routine>,
+    types: Vec<TypeId>,
+) -> Result<Arc<Routine>, SqlError> {
     if !declared.is_polymorphic() {
         return Ok(declared);
     }

@@ -52,7 +52,11 @@ impl SqlBody {
 }
 
 /// Runs a SQL routine whose polymorphic types are resolved.
-pub(crate) async fn run_sql_body(backend: &mut Backend, routine: &Arc<Routine>, args: &[Datum]) -> Result<Datum, Failure> {
+pub(crate) async fn run_sql_body(
+    backend: &mut Backend,
+    routine: &Arc<Routine>,
+    args: &[Datum],
+) -> Result<Datum, Failure> {
     let bodies = &mut backend.routine_cache.calls().sql_bodies;
     let body = match bodies.get(&routine.oid).filter(|known| Arc::ptr_eq(&known.routine, routine)) {
         Some(known) => known.clone(),
@@ -86,16 +90,20 @@ pub(crate) async fn run_sql_body(backend: &mut Backend, routine: &Arc<Routine>, 
     Ok(Datum::Array(Array::from_elements(TypeId::RECORD, values.map(row).collect()).into()))
 }
 
-async fn run_statements(backend: &mut Backend, body: &SqlBody, args: &[Datum], output: &mut Collector) -> Result<(), Failure> {
+async fn run_statements(
+    backend: &mut Backend,
+    body: &SqlBody,
+    args: &[Datum],
+    output: &mut Collector,
+) -> Result<(), Failure> {
     let routine = &body.routine;
     for (at, (text, plan)) in body.statements.iter().enumerate() {
         let rows_max = match at + 1 == body.statements.len() && routine.result != TypeId::VOID.0 {
             true if routine.set => usize::MAX,
             is_result => usize::from(is_result),
         };
-        let in_context = |error: SqlError, place: &str| {
-            strip(error).within(|| format!("SQL function \"{}\" {place}", routine.name))
-        };
+        let in_context =
+            |error: SqlError, place: &str| strip(error).within(|| format!("SQL function \"{}\" {place}", routine.name));
         loop {
             let prepared = prepare(backend, routine, text, plan).await;
             let prepared = prepared.map_err(|error| in_context(error, "during startup"))?;

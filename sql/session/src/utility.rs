@@ -56,7 +56,9 @@ pub(crate) async fn run_utility(
         Utility::Commit { chain } => control::commit_block(backend, *chain, client).await?,
         Utility::Rollback { chain } => control::rollback_block(backend, *chain, client)?,
         Utility::Do(block) => return Box::pin(interpreter::run_do_block(backend, block, client)).await,
-        Utility::Call(_) => return Box::pin(call::run_call_statement(backend, prepared, params, options, client)).await,
+        Utility::Call(_) => {
+            return Box::pin(call::run_call_statement(backend, prepared, params, options, client)).await;
+        }
         Utility::PrepareTransaction(gid) => two_phase::prepare_transaction(backend, gid, client).await?,
         Utility::CommitPrepared(gid) => {
             two_phase::finish_prepared(backend, gid, Decision::Commit, options.alone).await?

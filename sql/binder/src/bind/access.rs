@@ -241,7 +241,12 @@ pub(super) fn activity_reader(binder: &Binder<'_>) -> Option<Oid> {
 
 /// Requires the privileges to call a user-defined routine. `is_resolved` means that a definition stores the routine's
 /// OID, so that its schema is not searched.
-pub(super) fn check_execute(binder: &Binder<'_>, routine: &Routine, name: &str, is_resolved: bool) -> Result<(), SqlError> {
+pub(super) fn check_execute(
+    binder: &Binder<'_>,
+    routine: &Routine,
+    name: &str,
+    is_resolved: bool,
+) -> Result<(), SqlError> {
     if !binder.access.scope.in_view && !is_resolved {
         check_schema(binder, Oid(routine.schema), Privileges::USAGE)?;
     }

@@ -28,7 +28,8 @@ pub(super) fn column_default(binder: &mut Binder<'_>, table: &Table, column: usi
     }
     if let Some(text) = &definition.default {
         let syntax = cairn_sql_parser::grammar::parse_expression(text).map_err(cairn_sql_parser::position::strip)?;
-        let bound = binder.in_stored_expression(|binder| bind_default(binder, &syntax, definition.ty, &definition.name));
+        let bound =
+            binder.in_stored_expression(|binder| bind_default(binder, &syntax, definition.ty, &definition.name));
         return bound.map(Some).map_err(cairn_sql_parser::position::strip);
     }
     if definition.identity.is_none() {

@@ -66,10 +66,10 @@ use cairn_sql_parser::stack::StackGuard;
 pub use self::ddl::domain::rules_of;
 pub(crate) use self::expr::system_columns::equality;
 pub(crate) use self::query::target::output_name;
-pub(crate) use self::routine::result::row_fields;
 pub use self::routine::aggregate::collects_values;
 pub(crate) use self::routine::body::parse_routine_comment;
 pub use self::routine::body::{missing_result_error, routine_statement_text};
+pub(crate) use self::routine::result::row_fields;
 
 /// Binds statements against one catalog snapshot, and holds the state of the statement being bound.
 pub struct Binder<'a> {

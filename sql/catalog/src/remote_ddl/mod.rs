@@ -71,7 +71,8 @@ impl Column {
 }
 
 fn needs_coordinator(default: &str) -> bool {
-    ["nextval", "regclass"].iter().any(|word| uses(default, word)) || crate::routine::called_routines(default).next().is_some()
+    ["nextval", "regclass"].iter().any(|word| uses(default, word))
+        || crate::routine::called_routines(default).next().is_some()
 }
 
 impl<'a> RemoteSchema<'a> {

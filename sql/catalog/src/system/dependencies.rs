@@ -104,7 +104,10 @@ impl Rows {
             let in_body = routine.standard_body.iter().flat_map(|_| named_types(&routine.body));
             let dependent = (class::FUNCTION, routine.oid(), 0);
             self.types(dependent, declared.chain(defaults).chain(state).chain(in_body));
-            self.routines(dependent, routine.required_routines().into_iter().filter(|oid| catalog.routine(*oid).is_some()));
+            self.routines(
+                dependent,
+                routine.required_routines().into_iter().filter(|oid| catalog.routine(*oid).is_some()),
+            );
             for named in routine.standard_body.iter().flat_map(|body| &body.relations) {
                 self.add(dependent, relation(Oid(*named)), "n");
             }

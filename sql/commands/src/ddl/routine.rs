@@ -69,7 +69,11 @@ impl DdlContext<'_> {
         for ty in with.user_types() {
             let Some(domain) = ty.domain() else { continue };
             for check in domain.checks.iter().filter(|check| calls(&check.expression)) {
-                found.push(Dependent::DomainCheck(ty.id, Oid(check.oid)), format!("constraint {}", check.name), &object);
+                found.push(
+                    Dependent::DomainCheck(ty.id, Oid(check.oid)),
+                    format!("constraint {}", check.name),
+                    &object,
+                );
             }
             if domain.default.as_deref().is_some_and(calls) && !found.has_type(ty.id) {
                 found.push(Dependent::Type(ty.id), format!("type {}", ty.name), &object);

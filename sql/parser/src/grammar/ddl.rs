@@ -21,7 +21,9 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Ddl> {
     let pos = p.pos();
     let persistence = persistence_clause(p);
     let word = p.word_ahead(0).unwrap_or_default().to_owned();
-    if or_replace && !matches!(&*word, "view" | "recursive" | "function" | "procedure" | "aggregate" | "trigger" | "constraint") {
+    if or_replace
+        && !matches!(&*word, "view" | "recursive" | "function" | "procedure" | "aggregate" | "trigger" | "constraint")
+    {
         return unsupported_object(p, "CREATE OR REPLACE", &word, pos);
     }
     if persistence != Persistence::Permanent && !matches!(&*word, "table" | "view" | "recursive" | "sequence") {
@@ -80,9 +82,10 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Ddl> {
         "function" | "procedure" => create_function(p, or_replace),
         "aggregate" => create_aggregate(p, or_replace),
         "trigger" | "constraint" => create_trigger(p, or_replace),
-        "user" | "database" | "rule" | "policy" | "operator" | "cast" | "conversion"
-        | "event" | "foreign" | "server" | "language" | "publication" | "subscription" | "tablespace" | "text"
-        | "transform" | "access" => unsupported_object(p, "CREATE", &word, start),
+        "user" | "database" | "rule" | "policy" | "operator" | "cast" | "conversion" | "event" | "foreign"
+        | "server" | "language" | "publication" | "subscription" | "tablespace" | "text" | "transform" | "access" => {
+            unsupported_object(p, "CREATE", &word, start)
+        }
         _ => Err(p.unexpected()),
     }
 }

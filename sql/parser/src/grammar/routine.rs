@@ -130,7 +130,13 @@ pub(super) fn create_aggregate(p: &mut Parser<'_>, or_replace: bool) -> Parsed<D
             AggregateAttribute::Name(ty) if is_old_syntax && &*name.text == "basetype" => {
                 if ty.name.last() != "any" {
                     let ty = RoutineType::Named(ty);
-                    routine.parameters.push(RoutineParameter { name: None, ty, mode: Mode::In, variadic: false, default: None });
+                    routine.parameters.push(RoutineParameter {
+                        name: None,
+                        ty,
+                        mode: Mode::In,
+                        variadic: false,
+                        default: None,
+                    });
                 }
             }
             value => routine.attributes.push((name, value)),
@@ -289,7 +295,10 @@ fn routine_parameter(p: &mut Parser<'_>) -> Parsed<RoutineParameter> {
             || p.is_ahead(at, '[')
             || p.is_ahead(at, '.')
             || matches!(&p.ahead(at).kind, TokenKind::Operator(sign) if &**sign == "=")
-            || matches!(p.word_ahead(at), Some("default" | "precision" | "varying" | "with" | "without" | "array" | "order"))
+            || matches!(
+                p.word_ahead(at),
+                Some("default" | "precision" | "varying" | "with" | "without" | "array" | "order")
+            )
     };
     let name = if ends(p, 1) { None } else { Some(p.function_or_type_name()?) };
     if mode.is_none() && name.is_some() {

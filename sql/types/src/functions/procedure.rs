@@ -29,7 +29,8 @@ pub static RESULT_VALUES: Function = Function {
 };
 
 /// `(record, column types)`: the record, after checking that its fields have these types.
-pub static CHECK_ROW: Function = kernel("routine_row", Body::Scalar(|context, args| check_row(context, &args[0], &args[1])));
+pub static CHECK_ROW: Function =
+    kernel("routine_row", Body::Scalar(|context, args| check_row(context, &args[0], &args[1])));
 
 const fn call(oid: u32, volatility: Volatility) -> Function {
     Function {

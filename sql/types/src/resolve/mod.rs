@@ -26,7 +26,9 @@ mod tests;
 
 pub use coerce::{Coercion, binary_coercible, can_coerce, cannot_cast, coercion, length_needed};
 pub use common::common_type;
-pub use function::{Callable, FunctionMatch, Gather, ResolvedCall, builtin_signatures, call_signature, function, select_signature};
+pub use function::{
+    Callable, FunctionMatch, Gather, ResolvedCall, builtin_signatures, call_signature, function, select_signature,
+};
 pub use operator::{ResolvedOperator, operator, operator_among};
 pub use polymorphic::{consistent, is_polymorphic, substitute};
 

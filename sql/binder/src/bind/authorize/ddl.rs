@@ -5,8 +5,8 @@ use std::sync::Arc;
 use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::schema::{Relation, Table};
-use cairn_sql_types::{SqlError, SqlState};
 use cairn_sql_types::Type;
+use cairn_sql_types::{SqlError, SqlState};
 
 use super::object::{
     Change, Object, has_on_database, large_object_of, lookup_relation, lookup_type, named_object, named_relation,
@@ -20,8 +20,8 @@ use crate::bind::ddl::columns::serial_type;
 use crate::bind::ddl::create_table::relation_creation_schema;
 use crate::bind::ddl::grant::resolve_role;
 use crate::bind::ddl::object_address::find_role;
-use crate::bind::namespace::{creation_schema, find_schema};
 use crate::bind::ddl::routine::column_type;
+use crate::bind::namespace::{creation_schema, find_schema};
 use crate::bind::routine::find_routines;
 use cairn_sql_parser::ast::collation::{AlterCollation, CollationStatement};
 use cairn_sql_parser::ast::ddl::{

@@ -2,7 +2,9 @@
 
 use cairn_sql_catalog::routine::{AggregateDefinition, Routine, RoutineKind};
 use cairn_sql_types::kernel::{Body, Volatility};
-use cairn_sql_types::resolve::{Callable, binary_coercible, builtin_signatures, call_signature, is_polymorphic, select_signature, substitute};
+use cairn_sql_types::resolve::{
+    Callable, binary_coercible, builtin_signatures, call_signature, is_polymorphic, select_signature, substitute,
+};
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::routine::INVALID;
@@ -62,7 +64,9 @@ pub(super) fn define_aggregate(
     let transition = support_function(binder, transition_name, &with_inputs)?;
     check_returns_state("transition", transition_name, &transition, state)?;
     match &initial {
-        Some(text) if !is_polymorphic(state) => drop(input_value(binder.context, text, base_type(binder, Type::plain(state))?.0)?),
+        Some(text) if !is_polymorphic(state) => {
+            drop(input_value(binder.context, text, base_type(binder, Type::plain(state))?.0)?)
+        }
         None if transition.strict && !inputs.first().is_some_and(|first| binary_coercible(*first, state)) => {
             let message = "must not omit initial value when transition function is strict and transition type is not \
                            compatible with input type";
@@ -92,7 +96,12 @@ pub(super) fn define_aggregate(
     Ok(())
 }
 
-fn check_returns_state(role: &str, name: &ObjectName, function: &SupportFunction, state: TypeId) -> Result<(), SqlError> {
+fn check_returns_state(
+    role: &str,
+    name: &ObjectName,
+    function: &SupportFunction,
+    state: TypeId,
+) -> Result<(), SqlError> {
     if function.result == state {
         return Ok(());
     }
@@ -130,7 +139,8 @@ fn support_function(binder: &Binder<'_>, name: &ObjectName, types: &[TypeId]) ->
     }
     let (wanted, result) = substitute(types, &declared, found.result)?;
     if !types.iter().zip(wanted).all(|(given, wanted)| binary_coercible(*given, wanted)) {
-        let message = format!("function {} requires run-time type coercion", call_signature(&name.display(), &declared));
+        let message =
+            format!("function {} requires run-time type coercion", call_signature(&name.display(), &declared));
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
     found.result = result;

@@ -121,7 +121,9 @@ impl Binder<'_> {
         let syntax = cairn_sql_parser::grammar::parse_expression(text).map_err(cairn_sql_parser::position::strip)?;
         let rel = self.new_rel();
         let columns: Vec<KeyColumn> = table.columns.iter().map(KeyColumn::from).collect();
-        let bound = self.in_stored_expression(|binder| bind_over_columns(binder, &table.name, &columns, rel, Clause::Generated, &syntax));
+        let bound = self.in_stored_expression(|binder| {
+            bind_over_columns(binder, &table.name, &columns, rel, Clause::Generated, &syntax)
+        });
         let bound = bound.map_err(cairn_sql_parser::position::strip)?;
         let value = coerce_for_assignment(self, bound, definition.ty, &definition.name)
             .map_err(cairn_sql_parser::position::strip)?;

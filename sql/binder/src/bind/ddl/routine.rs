@@ -28,7 +28,10 @@ pub(super) fn create_function(binder: &mut Binder<'_>, syntax: &CreateRoutine) -
     let name = syntax.name.last();
     let schema = creation_schema(binder, &syntax.name)?;
     if schema.is_temporary_schema() || schema == Oid::PG_CATALOG {
-        return Err(SqlError::unsupported(format!("CREATE {} in pg_catalog or in a temporary schema", syntax.kind.to_uppercase())));
+        return Err(SqlError::unsupported(format!(
+            "CREATE {} in pg_catalog or in a temporary schema",
+            syntax.kind.to_uppercase()
+        )));
     }
     let mut routine = Routine {
         oid: 0,
@@ -124,10 +127,7 @@ fn stored_default(binder: &mut Binder<'_>, text: &str, ty: TypeId) -> Option<Str
     stored.ok()?.0.filter(|stored| stored.contains(cairn_sql_types::user::MARK))
 }
 
-fn bind_parameters(
-    binder: &mut Binder<'_>,
-    syntax: &CreateRoutine,
-) -> Result<Vec<Parameter>, SqlError> {
+fn bind_parameters(binder: &mut Binder<'_>, syntax: &CreateRoutine) -> Result<Vec<Parameter>, SqlError> {
     let mut parameters: Vec<Parameter> = Vec::with_capacity(syntax.parameters.len());
     for own in &syntax.parameters {
         let ty = resolve_routine_type(binder, &own.ty)?;
@@ -158,8 +158,12 @@ fn bind_parameters(
             () if follows_variadic && is_procedure => "VARIADIC parameter must be the last parameter",
             () if own.variadic && parameter.variadic_element().is_none() => "VARIADIC parameter must be an array",
             () if !is_input && parameter.default.is_some() => "only input parameters can have default values",
-            () if follows_default && is_input => "input parameters after one with a default value must also have defaults",
-            () if follows_default && is_procedure => "procedure OUT parameters cannot appear after one with a default value",
+            () if follows_default && is_input => {
+                "input parameters after one with a default value must also have defaults"
+            }
+            () if follows_default && is_procedure => {
+                "procedure OUT parameters cannot appear after one with a default value"
+            }
             () => {
                 parameters.push(parameter);
                 continue;
@@ -304,7 +308,11 @@ fn apply_options(binder: &Binder<'_>, routine: &mut Routine, options: &RoutineOp
 }
 
 /// Applies a SET or RESET clause. The session validates the values.
-fn change_config(binder: &Binder<'_>, config: &mut Vec<(String, String)>, change: &ConfigChange) -> Result<(), SqlError> {
+fn change_config(
+    binder: &Binder<'_>,
+    config: &mut Vec<(String, String)>,
+    change: &ConfigChange,
+) -> Result<(), SqlError> {
     let (name, value) = match change {
         ConfigChange::Reset(name) => {
             config.retain(|(own, _)| name.as_ref().is_some_and(|name| !name.eq_ignore_ascii_case(own)));
@@ -366,7 +374,8 @@ fn check_polymorphic_result(routine: &Routine) -> Result<(), SqlError> {
 fn check_replacement(before: &Routine, after: &Routine) -> Result<(), SqlError> {
     let kind = before.kind.name();
     if kind != after.kind.name() {
-        let described = if before.aggregate().is_some() { "an aggregate function".to_owned() } else { format!("a {kind}") };
+        let described =
+            if before.aggregate().is_some() { "an aggregate function".to_owned() } else { format!("a {kind}") };
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot change routine kind")
             .detail(format!("\"{}\" is {described}.", before.name)));
     }

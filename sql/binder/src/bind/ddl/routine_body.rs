@@ -105,5 +105,7 @@ fn bind_body(binder: &mut Binder<'_>, routine: &Routine) -> Result<(), SqlError>
             None => Err(missing_result_error(routine)),
         }
     });
-    bound.map_err(|error| cairn_sql_parser::position::strip(error).context(|| format!("SQL function \"{}\"", routine.name)))
+    bound.map_err(|error| {
+        cairn_sql_parser::position::strip(error).context(|| format!("SQL function \"{}\"", routine.name))
+    })
 }

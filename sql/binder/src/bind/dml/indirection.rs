@@ -171,7 +171,7 @@ fn replace_field(
     };
     let mut values = match row {
         Expr::Row(values, _) => values,
-        row => expand_attributes(binder, &row)?.into_iter().map(|(_, value)| value).collect(),
+        row => expand_attributes(binder, &row)?.into_iter().flatten().map(|(_, value, _)| value).collect(),
     };
     values[place] = match rest {
         [] => coerce_to_part(binder, value, attribute_type(&attributes[place]), name, |to, from| {

@@ -139,7 +139,11 @@ pub(super) fn bind_field_selection(
 }
 
 /// Binds `row.name` as the call `name(row)` of a user-defined function. Returns `None` if there is no such function.
-pub(super) fn bind_attribute_call(binder: &mut Binder<'_>, row: &ast::Expr, name: &Name) -> Result<Option<Expr>, SqlError> {
+pub(super) fn bind_attribute_call(
+    binder: &mut Binder<'_>,
+    row: &ast::Expr,
+    name: &Name,
+) -> Result<Option<Expr>, SqlError> {
     let call = ast::Call::plain(&name.text, [row.clone()], name.pos);
     // A view stores the reference as it was written.
     let edits = binder.view_edits.clone();

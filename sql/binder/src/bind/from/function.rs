@@ -202,8 +202,10 @@ fn inline_function(
 ) -> Result<Option<InlinedFunction>, SqlError> {
     let rel = binder.new_rel();
     let Some((subquery, values)) = inline_query(binder, call, fields, rel)? else { return Ok(None) };
-    let column = |(at, expr): (usize, Expr)| {
-        ScopeColumn { name: fields.map_or(scalar_name, |fields| &fields[at].name).clone(), expr, source: None }
+    let column = |(at, expr): (usize, Expr)| ScopeColumn {
+        name: fields.map_or(scalar_name, |fields| &fields[at].name).clone(),
+        expr,
+        source: None,
     };
     let columns = values.into_iter().enumerate().map(column).collect();
     Ok(Some(InlinedFunction { rel, subquery, columns, scalar: fields.is_none() }))

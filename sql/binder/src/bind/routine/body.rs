@@ -88,7 +88,8 @@ pub fn missing_result_error(routine: &Routine) -> SqlError {
 fn wrap_in_projection(binder: &mut Binder<'_>, query: &mut Query) {
     let (rel, columns, with) = (binder.new_rel(), query.columns.clone(), std::mem::take(&mut query.with));
     let inner = std::mem::replace(query, Query::of(Body::Values(Vec::new()), Vec::new()));
-    let target = |(at, column): (usize, &OutputColumn)| Target { expr: Expr::Column(rel, at, column.ty), hidden: false };
+    let target =
+        |(at, column): (usize, &OutputColumn)| Target { expr: Expr::Column(rel, at, column.ty), hidden: false };
     let targets = columns.iter().enumerate().map(target).collect();
     *query = Query::around(Subquery { query: inner, outer: Vec::new() }, rel, targets, columns);
     query.with = with;
@@ -98,7 +99,10 @@ fn wrap_in_projection(binder: &mut Binder<'_>, query: &mut Query) {
 pub(crate) fn bind_numbered_argument(binder: &mut Binder<'_>, number: u32, pos: Pos) -> Option<Result<Expr, SqlError>> {
     binder.parameter_level?;
     let argument = (number as usize).checked_sub(1).and_then(|at| input_value(binder, at, pos));
-    Some(argument.ok_or_else(|| error_at(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${number}"), pos)))
+    Some(
+        argument
+            .ok_or_else(|| error_at(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${number}"), pos)),
+    )
 }
 
 /// Returns the value of an input parameter of the routine whose body is being bound.

@@ -114,7 +114,9 @@ pub(super) fn inline_scalar(binder: &mut Binder<'_>, call: &ResolvedRoutine) -> 
             }
         };
         // An uncorrelated subquery is evaluated only once per statement.
-        if value.any(Expr::is_subquery) && (binder.flags.volatile || !may_be_subquery) || routine.result == TypeId::RECORD.0 {
+        if value.any(Expr::is_subquery) && (binder.flags.volatile || !may_be_subquery)
+            || routine.result == TypeId::RECORD.0
+        {
             return Ok(None);
         }
         result_value(binder, routine, vec![value]).map(Some)
@@ -130,10 +132,14 @@ fn add_null_guard(args: &[Expr], body: Expr) -> Expr {
     }
     // IS NULL is also true for a row whose fields are all NULL, so a row is tested through its text.
     let is_null = |arg: &Expr| match arg.ty().id.is_record() {
-        true => Expr::IsNull { arg: Box::new(Expr::ViaText(Box::new(arg.clone()), Type::plain(TypeId::TEXT))), negated: false },
+        true => Expr::IsNull {
+            arg: Box::new(Expr::ViaText(Box::new(arg.clone()), Type::plain(TypeId::TEXT))),
+            negated: false,
+        },
         false => Expr::IsNull { arg: Box::new(arg.clone()), negated: false },
     };
-    let mut tests: Vec<Expr> = args.iter().filter(|arg| !matches!(arg, Expr::Const(..) | Expr::Row(..))).map(is_null).collect();
+    let mut tests: Vec<Expr> =
+        args.iter().filter(|arg| !matches!(arg, Expr::Const(..) | Expr::Row(..))).map(is_null).collect();
     let any = match tests.len() {
         0 => return body,
         1 => tests.remove(0),
@@ -180,7 +186,8 @@ fn in_body<T>(
     binder.stack.check()?;
     let routine = &call.routine;
     let columns = routine.inputs().zip(&call.args);
-    let columns = columns.map(|(own, arg)| ScopeColumn { name: own.name.as_str().into(), expr: arg.clone(), source: None });
+    let columns =
+        columns.map(|(own, arg)| ScopeColumn { name: own.name.as_str().into(), expr: arg.clone(), source: None });
     let rel = binder.new_rel();
     let item = make_scope_item(binder, rel, &routine.name.as_str().into(), None, columns.collect(), None)?;
     binder.levels.push(Level { items: vec![item], ..Level::default() });

@@ -212,7 +212,9 @@ fn select_overload(
         true => Ok(TypeId::RECORD),
         false => base_type(binder, Type::plain(*declared)).map(|(base, _)| base.id),
     };
-    if let [only] = visible.as_slice() && only.types == with_domains {
+    if let [only] = visible.as_slice()
+        && only.types == with_domains
+    {
         return Ok(only.overload.clone());
     }
     let signatures = visible.iter().map(|candidate| candidate.types.iter().zip(&actual).map(comparable).collect());
@@ -327,7 +329,9 @@ pub(super) fn arrange_arguments(
     };
     if !binder.folding {
         // A stored call omits trailing defaults, so that it follows later changes of them.
-        args.truncate(routine.parameters.iter().take(last_given.map_or(0, |at| at + 1)).filter(|own| own.is_input()).count());
+        args.truncate(
+            routine.parameters.iter().take(last_given.map_or(0, |at| at + 1)).filter(|own| own.is_input()).count(),
+        );
     }
     let outputs = routine.parameters.iter().enumerate().filter(|(_, parameter)| parameter.is_output());
     let outputs = outputs.map(|(at, _)| overload.places.iter().position(|place| *place == at)).collect();

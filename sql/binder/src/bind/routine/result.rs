@@ -121,12 +121,18 @@ pub(super) fn is_whole_row(routine: &Routine, fields: Option<&[Attribute]>, colu
 }
 
 /// Builds a routine's result from the output columns of its SQL body. Raises 42P13 if they do not match.
-pub(super) fn result_value(binder: &mut Binder<'_>, routine: &Routine, mut columns: Vec<Expr>) -> Result<Expr, SqlError> {
+pub(super) fn result_value(
+    binder: &mut Binder<'_>,
+    routine: &Routine,
+    mut columns: Vec<Expr>,
+) -> Result<Expr, SqlError> {
     let (ty, fields) = (Type::plain(TypeId(routine.result)), result_fields(binder, routine)?);
     if is_whole_row(routine, fields.as_deref(), &columns) {
         let row = columns.swap_remove(0);
         return match (fields, row) {
-            (Some(fields), Expr::Row(columns, _)) => Ok(Expr::Row(coerce_fields(binder, routine, &fields, columns)?, ty)),
+            (Some(fields), Expr::Row(columns, _)) => {
+                Ok(Expr::Row(coerce_fields(binder, routine, &fields, columns)?, ty))
+            }
             (Some(fields), row) if row.ty().id == TypeId::RECORD => {
                 let args = vec![row, types_constant(types_of(&fields))?];
                 Ok(Expr::Call { function: &procedure::CHECK_ROW, args, ty })
@@ -136,7 +142,9 @@ pub(super) fn result_value(binder: &mut Binder<'_>, routine: &Routine, mut colum
     }
     match fields {
         Some(fields) => Ok(Expr::Row(coerce_fields(binder, routine, &fields, columns)?, ty)),
-        None if ty.id == TypeId::RECORD && columns.len() == 1 && columns[0].ty().id.is_record() => Ok(columns.remove(0)),
+        None if ty.id == TypeId::RECORD && columns.len() == 1 && columns[0].ty().id.is_record() => {
+            Ok(columns.remove(0))
+        }
         None if ty.id == TypeId::RECORD => Ok(Expr::Row(columns, ty)),
         None if columns.len() != 1 => Err(type_mismatch(routine, "Final statement must return exactly one column.")),
         None => {
