@@ -33,6 +33,7 @@
 //!    runs on the core, the thread that owns the shard.
 //! 4. [`remote`] and [`partial_aggregate`] analyze and rewrite statements for tables on other replica sets.
 //! 5. `deparse` and [`view_text`] turn expressions and views back into SQL.
+//! 6. [`plpgsql`] compiles PL/pgSQL bodies and binds their expressions.
 //!
 //! Unsupported features are listed in `docs/user/compatibility.md`.
 
@@ -49,6 +50,7 @@ mod lock_query;
 pub mod merge;
 pub mod partial_aggregate;
 mod planned;
+pub mod plpgsql;
 pub mod quantified;
 pub mod remote;
 pub mod run_as;

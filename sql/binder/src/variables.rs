@@ -11,6 +11,7 @@ use std::cell::RefCell;
 use cairn_sql_parser::ast::Name;
 use cairn_sql_parser::lexer::is_identifier_part;
 use cairn_sql_parser::lexer::token::Pos;
+use cairn_sql_parser::plpgsql::VariableConflict;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
@@ -20,7 +21,10 @@ pub struct Variables {
     /// The name (`variable`, or `record` and `field`) and type of each variable, innermost block last. A record
     /// precedes its fields.
     known: Vec<(Vec<String>, Type)>,
+    conflict: VariableConflict,
     uses: RefCell<Vec<Use>>,
+    /// The positions of select list items without an alias. A variable among them gives its name to the column.
+    output_columns: RefCell<Vec<usize>>,
 }
 
 /// A byte range of the text that references variables.
@@ -30,14 +34,39 @@ struct Use {
     to: usize,
     /// Their positions in `known`.
     variables: Vec<usize>,
-    /// Whether they are the fields of an anonymous record that is referenced as one value.
-    record: bool,
+    /// The anonymous record whose fields they are, if it is referenced as one value.
+    record: Option<usize>,
 }
 
 impl Variables {
     /// Creates a scope with these variables, innermost block last.
     pub fn new(known: Vec<(Vec<String>, Type)>) -> Self {
-        Self { known, uses: RefCell::default() }
+        Self { known, ..Self::default() }
+    }
+
+    /// Sets the meaning of a name that also matches a column.
+    pub(crate) fn on_conflict(self, conflict: VariableConflict) -> Self {
+        Self { conflict, ..self }
+    }
+
+    pub(crate) fn conflict(&self) -> VariableConflict {
+        self.conflict
+    }
+
+    /// For a name that is not in scope, fails if its qualifier is a record.
+    pub(crate) fn check_field(&self, parts: &[Name]) -> Result<(), SqlError> {
+        match parts {
+            [.., record, field] => match self.fields(&parts[..parts.len() - 1]) {
+                Some(fields) => Err(missing_field(&record.text, &field.text, !fields.is_empty())),
+                None => Ok(()),
+            },
+            _ => Ok(()),
+        }
+    }
+
+    /// Records a name that is a whole item of a select list.
+    pub(crate) fn note_output_column(&self, parts: &[Name]) {
+        self.output_columns.borrow_mut().extend(parts.first().map(|first| first.pos as usize));
     }
 
     /// Returns the variables' types.
@@ -64,11 +93,11 @@ impl Variables {
     }
 
     fn fields_of(&self, record: usize) -> Vec<(usize, &str, Type)> {
-        let name = &self.known[record].0[0];
+        let name = self.known[record].0.as_slice();
         let fields = self.known.iter().enumerate().skip(record + 1);
         fields
             .map_while(|(at, (path, ty))| match path.as_slice() {
-                [own, field] if own == name => Some((at, field.as_str(), *ty)),
+                [own @ .., field] if own == name => Some((at, field.as_str(), *ty)),
                 _ => None,
             })
             .collect()
@@ -91,7 +120,7 @@ impl Variables {
     /// Records a `record.*` that expands to its fields.
     pub(crate) fn note_star(&self, parts: &[Name], source: &str, variables: Vec<usize>) {
         if let Some((from, to)) = range_of(parts, source) {
-            self.add(Use { from, to: end_of_star(source, to), variables, record: false });
+            self.add(Use { from, to: end_of_star(source, to), variables, record: None });
         }
     }
 
@@ -101,7 +130,7 @@ impl Variables {
             true => self.fields_of(variable).into_iter().map(|(at, ..)| at).collect(),
             false => vec![variable],
         };
-        self.add(Use { from, to, variables, record });
+        self.add(Use { from, to, variables, record: record.then_some(variable) });
     }
 
     fn add(&self, new: Use) {
@@ -119,25 +148,30 @@ impl Variables {
         let mut parameters: Vec<usize> = Vec::new();
         for part in uses {
             let mut places = Vec::with_capacity(part.variables.len());
+            let is_column = self.output_columns.borrow().contains(&part.from);
             for variable in part.variables {
                 let number = parameters.iter().position(|known| *known == variable).unwrap_or_else(|| {
                     parameters.push(variable);
                     parameters.len() - 1
                 });
-                places.push(match part.record {
-                    true => format!("${} AS {}", number + 1, quote_ident(&self.known[variable].0[1])),
+                let name = self.known[variable].0.last().map_or("", String::as_str);
+                places.push(match part.record.is_some() || is_column {
+                    true => format!("${} AS {}", number + 1, quote_ident(name)),
                     false => format!("${}", number + 1),
                 });
             }
             out.push_str(text.get(from..part.from).unwrap_or_default());
             let places = places.join(", ");
             // Unlike ROW(...), a subquery's row keeps its field names.
-            out.push_str(&match part.record {
+            out.push_str(&match part.record.is_some() {
                 // A record that was never assigned.
                 true if places.is_empty() => "(NULL::pg_catalog.record)".to_owned(),
                 true => format!("(SELECT r FROM (SELECT {places}) r)"),
                 false => places,
             });
+            if let (true, Some(record)) = (is_column, part.record) {
+                out.push_str(&format!(" AS {}", quote_ident(self.known[record].0.last().map_or("", String::as_str))));
+            }
             from = part.to;
         }
         out.push_str(text.get(from..).unwrap_or_default());
@@ -172,6 +206,15 @@ fn end_of_name(source: &str, start: Pos) -> usize {
         return source.len();
     }
     start + rest.iter().take_while(|byte| is_identifier_part(**byte)).count()
+}
+
+/// Returns the error for a field that a record variable lacks.
+pub(crate) fn missing_field(record: &str, field: &str, is_assigned: bool) -> SqlError {
+    if is_assigned {
+        return SqlError::new(SqlState::UNDEFINED_COLUMN, format!("record \"{record}\" has no field \"{field}\""));
+    }
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("record \"{record}\" is not assigned yet"))
+        .detail("The tuple structure of a not-yet-assigned record is indeterminate.")
 }
 
 /// Returns error 42702 for a name that is both a variable and a column.

@@ -221,6 +221,8 @@ pub enum Callee {
     Volatile(&'static str, ScalarFn),
     /// A function that the session or the catalog implements.
     Host(&'static Function),
+    /// A pure routine, whose handle is the first argument.
+    Routine,
 }
 
 /// The subscript of one array dimension.

@@ -4,6 +4,7 @@ use cairn_sql_binder::quantified::{Compared, MEMBERS_MIN, QuantifiedTest, is_fix
 use cairn_sql_binder::tree::{Expr, RelId, Subquery, Subscript as TreeSubscript};
 use cairn_sql_types::TypeId;
 use cairn_sql_types::comparison::Comparison;
+use cairn_sql_types::functions::pure_call;
 use cairn_sql_types::kernel::{Body, Function, Volatility};
 use cairn_sql_types::members::Members;
 
@@ -326,6 +327,7 @@ fn callee<'e>(function: &'static Function, args: impl IntoIterator<Item = &'e Ex
         }
         Body::Scalar(kernel) => Ok(Callee::Scalar(kernel)),
         Body::Typed(kernel) => Ok(Callee::Typed(kernel, args.into_iter().map(|arg| arg.ty().id).collect())),
+        Body::Host if pure_call::is_pure_call(function) => Ok(Callee::Routine),
         Body::Host => Ok(Callee::Host(function)),
         Body::Set(..) => Err(Unsupported("a set-returning function")),
         Body::Window => Err(Unsupported("window functions")),

@@ -23,12 +23,13 @@
 //! # Reading order
 //!
 //! `code` (the compiled form), `compile`, `frame` (the inputs of an evaluation), `run` (evaluation), `hashed` (hashed
-//! IN lists), [`window`] (window functions over a sorted partition).
+//! IN lists), [`window`] (window functions over a sorted partition), [`routine`] (the PL/pgSQL interpreter).
 
 mod code;
 mod compile;
 mod frame;
 mod hashed;
+pub mod routine;
 mod run;
 #[cfg(test)]
 mod tests;

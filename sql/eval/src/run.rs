@@ -186,6 +186,7 @@ fn invoke<R: RowSource>(callee: &Callee, values: &[Datum], frame: &Frame<'_, R>)
     let done = match callee {
         Callee::Host(function) => return frame.context.host.call(function, frame.context, values),
         Callee::Volatile(name, kernel) => return frame.context.host.draw(name, *kernel, frame.context, values),
+        Callee::Routine => return crate::routine::call_pure(frame.context, values),
         _ if takes_long => Err(large::offloaded()),
         Callee::Scalar(kernel) => kernel(frame.context, values),
         Callee::Typed(kernel, types) => kernel(frame.context, types, values),

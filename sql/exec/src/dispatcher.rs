@@ -1,8 +1,11 @@
 //! The interface through which the executor, the commands and PL/pgSQL call the layers above them.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
+use cairn_sql_binder::tree::OutputColumn;
+use cairn_sql_binder::utility::FetchDirection;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_parser::plpgsql::Block;
 use cairn_sql_types::Datum;
@@ -14,6 +17,20 @@ use crate::execute::statements::{Completed, ResultOptions};
 use crate::failure::Failure;
 use crate::layers::{BoxFuture, RoutineSlot, SessionSlot, Slot};
 use crate::plan::prepared::Prepared;
+
+/// A cursor over the rows of a statement that has already run.
+pub struct StoredCursor<'a> {
+    /// The statement.
+    pub prepared: &'a Prepared,
+    /// Its result columns.
+    pub columns: Arc<[OutputColumn]>,
+    /// Its rows.
+    pub rows: Vec<Vec<Datum>>,
+    /// Whether the cursor can move backward.
+    pub scroll: bool,
+    /// Whether the cursor survives both COMMIT and ROLLBACK.
+    pub hold: bool,
+}
 
 /// Runs nested statements and routines, like PostgreSQL's SPI, and closes portals and cursors with their transaction.
 ///
@@ -30,6 +47,25 @@ pub trait Dispatcher {
 
     /// Closes the cursors declared since the savepoint at this position.
     fn roll_back_cursors(&self, backend: &mut Backend, position: usize);
+
+    /// Returns whether a cursor or portal has this name.
+    fn has_cursor(&self, backend: &Backend, name: &str) -> bool;
+
+    /// Opens a cursor under an unused name.
+    fn store_cursor(&self, backend: &mut Backend, name: &str, cursor: StoredCursor<'_>);
+
+    /// Executes FETCH, which describes its columns to the client, or MOVE.
+    fn fetch_cursor<'a>(
+        &self,
+        backend: &'a mut Backend,
+        name: &'a str,
+        direction: FetchDirection,
+        is_move: bool,
+        client: ClientRef<'a>,
+    ) -> BoxFuture<'a, Result<Completed, Failure>>;
+
+    /// Executes CLOSE.
+    fn close_cursor(&self, backend: &mut Backend, name: &str) -> Result<(), Failure>;
 
     /// Returns whether the running transaction has declared a cursor WITH HOLD.
     fn has_new_holdable_cursor(&self, backend: &Backend) -> bool;

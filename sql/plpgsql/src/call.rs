@@ -30,7 +30,7 @@ use rustc_hash::FxHashMap;
 
 use crate::aggregate::run_aggregate;
 use crate::cache::RoutineCacheExt;
-use crate::function::run_plpgsql;
+use crate::interpreter::run_plpgsql;
 use crate::sql_body::{Collector, SqlBody, run_sql_body};
 
 /// The maximum nesting depth of calls, if the stack does not run out first. A task that yields is resumed through all

@@ -1,67 +1,37 @@
-//! The execution state of a PL/pgSQL block. It acts as the [`Client`] of the block's statements.
+//! The [`Client`] of nested statements. It stores their rows and buffers their messages.
 
 use std::io;
-use std::rc::Rc;
 
-use cairn_sql_binder::Variables;
 use cairn_sql_binder::tree::OutputColumn;
+use cairn_sql_eval::routine::RAISE_ROUTINE;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, CopyInput, Format, Formats, Severity};
-use cairn_sql_exec::execute::statements;
+use cairn_sql_exec::execute::statements::{self, Completed};
 use cairn_sql_exec::settings::assign;
 use cairn_sql_exec::settings::table::definition;
 use cairn_sql_exec::tag::Tag;
 use cairn_sql_short::RowView;
-use cairn_sql_types::io::output_string;
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError, SqlState, Type};
-use rustc_hash::FxHashMap;
+use cairn_sql_types::{Datum, SqlError, SqlState};
 
-use crate::scope::{Scope, Value};
-
-/// The routine that PostgreSQL names in an error from RAISE.
-pub(crate) const RAISE_ROUTINE: &str = "exec_stmt_raise";
-
-/// The variables and results of a running block, and its buffered messages for the client.
+/// The result of the last nested statement, and the buffered messages for the client.
 #[derive(Default)]
 pub(crate) struct Frame {
-    pub(crate) scope: Scope,
-    /// Whether RETURN may have a value.
-    pub(crate) returns: bool,
-    /// The value of RETURN.
-    pub(crate) returned: Option<Value>,
-    /// Statement texts whose variable references have been resolved.
-    pub(crate) texts: FxHashMap<String, Rc<ResolvedText>>,
-    /// Errors that are being handled, innermost last.
-    pub(crate) caught: Vec<SqlError>,
     pub(crate) notices: Vec<(Severity, SqlError)>,
     pub(crate) settings: Vec<(String, String)>,
-    /// The result of the last statement.
     pub(crate) result: StatementResult,
 }
 
 /// The result of a statement.
 #[derive(Default)]
 pub(crate) struct StatementResult {
-    pub(crate) columns: Vec<(String, Type)>,
+    /// The columns, if the statement described them.
+    pub(crate) columns: Option<Vec<OutputColumn>>,
     pub(crate) rows: Vec<Vec<Datum>>,
-    /// The first row as text.
-    pub(crate) texts: Vec<String>,
     /// The total number of rows, stored or not.
     pub(crate) count: usize,
     /// The maximum number of rows to store.
     pub(crate) rows_max: usize,
-}
-
-/// A statement text with its variable references resolved.
-pub(crate) struct ResolvedText {
-    /// The variables that were in scope.
-    pub(crate) variables: Variables,
-    /// The catalog version against which the other names were resolved.
-    pub(crate) version: u64,
-    /// The text with parameters in place of variables. `used` lists those variables.
-    pub(crate) text: String,
-    pub(crate) used: Vec<usize>,
 }
 
 /// Moves a function's notices and parameter changes to the session, which sends them later.
@@ -89,12 +59,21 @@ impl Frame {
     }
 
     /// Resets the result for a new statement, of which at most `rows_max` rows are stored.
-    pub(crate) fn begin(&mut self, columns: &[OutputColumn], rows_max: usize) {
-        let columns = columns.iter().map(|column| (column.name.to_string(), column.ty)).collect();
-        self.result = StatementResult { columns, rows_max, ..StatementResult::default() };
+    pub(crate) fn begin(&mut self, rows_max: usize) {
+        self.result = StatementResult { rows_max, ..StatementResult::default() };
     }
 
-    pub(crate) fn raise(&mut self, level: &str, error: SqlError) {
+    /// Takes the row count from a statement's command tag.
+    pub(crate) fn finish(&mut self, done: &Completed) {
+        if let Completed::Tag(tag) = done
+            && let (_, Some(rows)) = tag.parts()
+        {
+            self.result.count = rows as usize;
+        }
+    }
+
+    /// Buffers the notice of RAISE, unless its level is below `client_min_messages`.
+    pub(crate) fn raise(&mut self, level: &str, notice: SqlError, minimum: Severity) {
         let severity = match level {
             "WARNING" => Severity::Warning,
             "INFO" => Severity::Info,
@@ -102,7 +81,9 @@ impl Frame {
             "DEBUG" => Severity::Debug,
             _ => Severity::Notice,
         };
-        self.notices.push((severity, error));
+        if severity >= minimum || severity == Severity::Info {
+            self.notices.push((severity, notice));
+        }
     }
 
     /// Sends a WARNING if an EXCEPTION handler is about to catch an error for a feature that Cairn lacks. PostgreSQL
@@ -114,12 +95,6 @@ impl Frame {
                 .detail("PostgreSQL may run the statement without an error and return a different result.");
             self.notices.push((Severity::Warning, warning));
         }
-    }
-
-    /// Returns the error that is being handled.
-    pub(crate) fn current_error(&self) -> Result<&SqlError, SqlError> {
-        let message = "RAISE without parameters cannot be used outside an exception handler";
-        self.caught.last().ok_or_else(|| SqlError::new(SqlState::of(b"0Z002"), message))
     }
 }
 
@@ -138,30 +113,18 @@ fn is_missing_feature(error: &SqlError) -> bool {
 }
 
 impl Client for Frame {
-    fn row_description(&mut self, _: &[OutputColumn], _: &Formats) {}
+    fn row_description(&mut self, columns: &[OutputColumn], _: &Formats) {
+        self.result.columns = Some(columns.to_vec());
+    }
 
-    fn row(
-        &mut self,
-        context: &EvalContext<'_>,
-        columns: &[OutputColumn],
-        _: &Formats,
-        row: &RowView<'_>,
-    ) -> Result<(), SqlError> {
+    fn row(&mut self, _: &EvalContext<'_>, _: &[OutputColumn], _: &Formats, row: &RowView<'_>) -> Result<(), SqlError> {
         // Evaluate the values even if the row is discarded, because evaluation can fail.
         let values = row.to_datums()?;
         let result = &mut self.result;
         result.count += 1;
-        if result.rows.len() >= result.rows_max {
-            return Ok(());
+        if result.rows.len() < result.rows_max {
+            result.rows.push(values);
         }
-        if result.rows.is_empty() {
-            let text = |(value, column): (&Datum, &OutputColumn)| match value {
-                Datum::Null => "<NULL>".to_owned(),
-                value => output_string(context, column.ty.id, value),
-            };
-            result.texts = values.iter().zip(columns).map(text).collect();
-        }
-        result.rows.push(values);
         Ok(())
     }
 

@@ -1,27 +1,36 @@
-//! # cairn-sql-plpgsql: the PL/pgSQL interpreter and the trigger driver
+//! # cairn-sql-plpgsql: the PL/pgSQL driver and the trigger driver
 //!
-//! The interpreter walks the parsed block of a function, a trigger or DO. It evaluates each expression as a `SELECT`
-//! and runs each statement through the backend's `Dispatcher`, with variables passed as parameters. A `Frame` holds
-//! the variables of one call and receives the results of its statements in place of the client.
+//! ```text
+//!   parser: Block --> binder: Program --> eval: Machine --Request--> this crate --> Dispatcher --> SQL statements
+//! ```
+//! A body is compiled once per session into instructions over numbered variables. The machine in `cairn-sql-eval`
+//! executes them without I/O. This crate serves its requests: it binds each expression and statement on first use,
+//! runs statements with variables as parameters, and manages savepoints, cursors and transactions. A `Frame` receives
+//! the results of the statements in place of the client. Pure routines do not come here; the executors call them
+//! directly.
 //!
 //! The trigger driver splits a write into steps: it finds and locks the rows, fires BEFORE triggers, writes the rows
 //! and fires AFTER triggers.
 //!
 //! **Invariants**
-//! - A block runs in its caller's transaction. A block with an EXCEPTION clause has a savepoint, and a handler starts
-//!   only after the rollback has reached all participants.
+//! - A body runs in its caller's transaction, unless a top-level CALL or DO allows it to commit.
+//! - A block with an EXCEPTION clause has a savepoint before its first SQL statement runs. A handler starts only after
+//!   the rollback has reached all participants.
 //! - Notices and parameter changes are buffered in the frame until the calling statement can no longer restart.
-//! - A call that would exhaust the stack fails with 54001.
+//! - A body yields the core about every millisecond, and then honors cancellation and the statement's deadline.
+//! - Calls and triggers that nest too deeply fail with 54001.
 //!
-//! **Reading order:** `call`, `interpreter`, `sql`, `scope`, `frame`, `triggers`.
+//! **Reading order:** `call`, `interpreter`, `cache`, `statements`, `cursors`, `sql`, `frame`, `trigger_call`,
+//! `triggers`. `sql_body` and `aggregate` run SQL-language routines and user-defined aggregates.
 
 mod aggregate;
 pub mod cache;
 pub mod call;
+mod cursors;
 mod frame;
-mod function;
 pub mod interpreter;
-mod scope;
 mod sql;
 mod sql_body;
+mod statements;
+mod trigger_call;
 pub mod triggers;

@@ -14,7 +14,6 @@ use std::time::Instant;
 use cairn_base::key::{KeyOrder, KeyWriter};
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::{Triggered, Upsert};
-use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Table};
 use cairn_sql_catalog::trigger::{Event, Trigger};
 use cairn_sql_exec::backend::Backend;
@@ -29,28 +28,21 @@ use cairn_sql_exec::execute::{locality, select};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::control;
-use cairn_sql_parser::plpgsql::{Block, parse_block};
 use cairn_sql_short::{ExecContext, PlanOptions};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::key::encode_key;
-use cairn_sql_types::{Array, Datum, SqlError, SqlState, Type, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use crate::frame::{self, Frame};
-use crate::scope::{Scope, Value, Variable};
-use crate::{interpreter, sql};
+use crate::sql;
+use crate::trigger_call::{TriggerCall, fire_trigger};
 
 /// The maximum number of parameters in a generated statement.
 const PARAMETERS_MAX: usize = 60_000;
 
-/// The maximum nesting depth of triggers.
-const DEPTH_MAX: i32 = 100;
-
 /// The number of attempts that ON CONFLICT makes when the conflicting row disappears.
 const UPSERT_ATTEMPTS: usize = 10;
-
-/// A row with the names and types of its columns.
-type Fields = Vec<(String, Type, Datum)>;
 
 /// The statement that fires the triggers.
 struct FiringStatement<'w> {
@@ -59,35 +51,36 @@ struct FiringStatement<'w> {
     deadline: Option<Instant>,
 }
 
-/// A trigger with its parsed function.
-struct LoadedTrigger {
-    trigger: Arc<Trigger>,
-    function: String,
-    block: Block,
-}
-
 /// The triggers of one statement.
 struct TriggerSet {
     event: Event,
     table: Arc<Table>,
-    schema: Arc<str>,
-    row_type: TypeId,
-    all: Vec<LoadedTrigger>,
+    all: Vec<Arc<Trigger>>,
 }
 
 impl TriggerSet {
     /// Returns the BEFORE or AFTER triggers that are FOR EACH ROW.
-    fn row_triggers(&self, before: bool) -> impl Iterator<Item = &LoadedTrigger> {
-        self.all.iter().filter(move |loaded| loaded.trigger.before == before && loaded.trigger.row)
+    fn row_triggers(&self, before: bool) -> impl Iterator<Item = &Arc<Trigger>> {
+        self.all.iter().filter(move |trigger| trigger.before == before && trigger.row)
     }
 
     /// Builds a row of the table's live columns from these values.
-    fn fields(&self, columns: &[usize], values: &[Datum]) -> Fields {
+    fn fields(&self, columns: &[usize], values: &[Datum]) -> Vec<Datum> {
         let value = |column: usize| {
             let at = columns.iter().position(|other| *other == column);
             at.and_then(|at| values.get(at)).cloned().unwrap_or(Datum::Null)
         };
-        self.table.live_columns().map(|(at, column)| (column.name.to_string(), column.ty, value(at))).collect()
+        self.table.live_columns().map(|(at, _)| value(at)).collect()
+    }
+
+    fn call<'a>(
+        &'a self,
+        trigger: &'a Arc<Trigger>,
+        old: Option<&'a [Datum]>,
+        new: Option<&'a [Datum]>,
+    ) -> TriggerCall<'a> {
+        let (operation, timing, level) = (self.event.word(), trigger.timing(), trigger.level());
+        TriggerCall { trigger, table: &self.table, operation, timing, level, old, new }
     }
 }
 
@@ -190,7 +183,7 @@ async fn write_rows_with_triggers(
     frame: &mut Frame,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
     let parts = statement.triggered().ok_or_else(|| SqlError::unsupported("triggers for this statement"))?;
-    let triggers = load_triggers(backend, &parts)?;
+    let triggers = load_triggers(backend, &parts);
     if alone {
         fire_statement_triggers(backend, &triggers, true, firing.deadline, frame).await?;
     }
@@ -236,18 +229,17 @@ async fn fire_after_row(
     let live: Vec<usize> = triggers.table.live_columns().map(|(at, _)| at).collect();
     for (at, row) in written.iter_mut().enumerate() {
         let now = row.split_off(parts.returned);
-        for loaded in triggers.row_triggers(false) {
+        for trigger in triggers.row_triggers(false) {
             let before = old.get(at).filter(|old| !old.is_empty()).map(|old| triggers.fields(&parts.old, old));
             let after = (parts.event != Event::Delete).then(|| triggers.fields(&live, &now));
-            fire_trigger(backend, triggers, loaded, before, after, deadline, frame).await?;
+            fire_trigger(backend, triggers.call(trigger, before.as_deref(), after.as_deref()), deadline, frame).await?;
         }
     }
     Ok(written)
 }
 
 /// Returns the triggers that this statement fires, in firing order.
-fn load_triggers(backend: &Backend, parts: &Triggered) -> Result<TriggerSet, SqlError> {
-    let catalog = backend.catalog();
+fn load_triggers(backend: &Backend, parts: &Triggered) -> TriggerSet {
     let as_replica = backend.settings.decoded().replica;
     let fires = |trigger: &&Arc<Trigger>| {
         trigger.fires(parts.event, as_replica)
@@ -255,20 +247,8 @@ fn load_triggers(backend: &Backend, parts: &Triggered) -> Result<TriggerSet, Sql
                 || trigger.columns.is_empty()
                 || trigger.columns.iter().any(|column| parts.assigned.contains(column)))
     };
-    let mut all = Vec::new();
-    for trigger in parts.table.triggers.iter().filter(fires) {
-        let routine = catalog.routine(Oid(trigger.routine));
-        let routine = routine.ok_or_else(|| SqlError::internal("trigger function is missing from the catalog"))?;
-        all.push(LoadedTrigger {
-            trigger: trigger.clone(),
-            function: routine.name.clone(),
-            block: parse_block(&routine.body)?,
-        });
-    }
-    let schema = catalog.schema_by_oid(parts.table.schema).map(|schema| schema.name.clone()).unwrap_or_default();
-    let row_type = TypeId::user(cairn_sql_types::user::UserKind::Composite, parts.table.oid.0);
-    let row_type = row_type.unwrap_or(TypeId::RECORD);
-    Ok(TriggerSet { event: parts.event, table: parts.table.clone(), schema, row_type, all })
+    let all = parts.table.triggers.iter().filter(fires).cloned().collect();
+    TriggerSet { event: parts.event, table: parts.table.clone(), all }
 }
 
 /// Fires the BEFORE or AFTER triggers that are FOR EACH STATEMENT.
@@ -279,8 +259,8 @@ async fn fire_statement_triggers(
     deadline: Option<Instant>,
     frame: &mut Frame,
 ) -> Result<(), Failure> {
-    for loaded in triggers.all.iter().filter(|other| other.trigger.before == before && !other.trigger.row) {
-        fire_trigger(backend, triggers, loaded, None, None, deadline, frame).await?;
+    for trigger in triggers.all.iter().filter(|other| other.before == before && !other.row) {
+        fire_trigger(backend, triggers.call(trigger, None, None), deadline, frame).await?;
     }
     Ok(())
 }
@@ -298,8 +278,9 @@ async fn fire_before_row(
     let new = parts.key..parts.key + parts.new.len();
     let before = (!parts.old.is_empty()).then(|| triggers.fields(&parts.old, old));
     let mut after = (parts.event != Event::Delete).then(|| triggers.fields(&parts.new, &given[new.clone()]));
-    for loaded in triggers.row_triggers(true) {
-        match fire_trigger(backend, triggers, loaded, before.clone(), after.clone(), deadline, frame).await? {
+    for trigger in triggers.row_triggers(true) {
+        let call = triggers.call(trigger, before.as_deref(), after.as_deref());
+        match fire_trigger(backend, call, deadline, frame).await? {
             None => return Ok(false),
             Some(row) if after.is_some() => after = Some(row),
             Some(_) => {}
@@ -307,7 +288,7 @@ async fn fire_before_row(
     }
     let Some(after) = after else { return Ok(true) };
     let live = triggers.table.live_columns().zip(after);
-    let values = live.filter(|((at, _), _)| parts.new.contains(at)).map(|(_, (.., value))| value);
+    let values = live.filter(|((at, _), _)| parts.new.contains(at)).map(|(_, value)| value);
     given[new].iter_mut().zip(values).for_each(|(place, value)| *place = value);
     Ok(true)
 }
@@ -420,7 +401,7 @@ async fn upsert_with_triggers(
     let write = write.ok_or_else(|| SqlError::internal("could not split INSERT for its triggers"))?.write;
     let nothing = Statement::Update(Box::new(upsert.update(Vec::new()))).triggered();
     let updates =
-        load_triggers(backend, &nothing.ok_or_else(|| SqlError::internal("could not split UPDATE for its triggers"))?)?;
+        load_triggers(backend, &nothing.ok_or_else(|| SqlError::internal("could not split UPDATE for its triggers"))?);
     fire_statement_triggers(backend, &updates, true, firing.deadline, frame).await?;
     let mut returned = Vec::with_capacity(rows.len());
     for row in rows {
@@ -491,115 +472,4 @@ async fn run_foreign_key_actions(
         backend.yield_and_check(deadline).await?;
     }
     Ok(())
-}
-
-/// Fires one trigger if its WHEN condition holds. Returns the resulting row.
-async fn fire_trigger(
-    backend: &mut Backend,
-    triggers: &TriggerSet,
-    loaded: &LoadedTrigger,
-    old: Option<Fields>,
-    new: Option<Fields>,
-    deadline: Option<Instant>,
-    frame: &mut Frame,
-) -> Result<Option<Fields>, Failure> {
-    let unchanged = new.clone().or_else(|| old.clone());
-    let scope = trigger_scope(triggers, loaded, old, new);
-    let outer = std::mem::replace(&mut frame.scope, scope);
-    let result = run_trigger_function(backend, loaded, deadline, frame).await;
-    frame.scope = outer;
-    let is_row = loaded.trigger.row;
-    Ok(match result? {
-        None => unchanged,
-        Some(_) if !is_row => None,
-        Some(value) if value.is_null() => None,
-        Some(value) => Some(returned_row(&triggers.table, loaded, value)?),
-    })
-}
-
-/// Runs the trigger's function. Returns `None` if its WHEN condition does not hold.
-async fn run_trigger_function(
-    backend: &mut Backend,
-    loaded: &LoadedTrigger,
-    deadline: Option<Instant>,
-    frame: &mut Frame,
-) -> Result<Option<Value>, Failure> {
-    if let Some(condition) = &loaded.trigger.condition
-        && !interpreter::evaluate_condition(backend, condition, frame).await?
-    {
-        return Ok(None);
-    }
-    let depth = backend.activity.trigger_depth.get();
-    if depth >= DEPTH_MAX {
-        let hint = "Check the triggers for infinite recursion.";
-        return Err(SqlError::new(SqlState::of(b"54001"), "stack depth limit exceeded").hint(hint).into());
-    }
-    (frame.returns, frame.returned) = (true, None);
-    backend.activity.trigger_depth.set(depth + 1);
-    let done = Box::pin(interpreter::run_body(backend, &loaded.block, deadline, frame)).await;
-    backend.activity.trigger_depth.set(depth);
-    done?;
-    match frame.returned.take() {
-        Some(value) => Ok(Some(value)),
-        None => {
-            let message = "control reached end of trigger procedure without RETURN";
-            let error = SqlError::new(SqlState::of(b"2F005"), message);
-            Err(error.context(|| format!("PL/pgSQL function {}()", loaded.function)).into())
-        }
-    }
-}
-
-/// Builds the variables of a trigger function: NEW, OLD and `TG_*`.
-fn trigger_scope(triggers: &TriggerSet, loaded: &LoadedTrigger, old: Option<Fields>, new: Option<Fields>) -> Scope {
-    let mut scope = Scope::default();
-    let trigger = &loaded.trigger;
-    let text = |name: &str, text: &str| Variable::plain(name, TypeId::TEXT, Datum::text(text));
-    scope.declare(text("tg_name", &trigger.name));
-    scope.declare(text("tg_when", trigger.timing()));
-    scope.declare(text("tg_level", trigger.level()));
-    scope.declare(text("tg_op", triggers.event.word()));
-    scope.declare(text("tg_relname", &triggers.table.name));
-    scope.declare(text("tg_table_name", &triggers.table.name));
-    scope.declare(text("tg_table_schema", &triggers.schema));
-    scope.declare(Variable::plain("tg_relid", TypeId::OID, Datum::Oid(triggers.table.oid.0)));
-    scope.declare(Variable::plain("tg_nargs", TypeId::INT4, Datum::Int4(trigger.args.len() as i32)));
-    let elements: Vec<Datum> = trigger.args.iter().map(|arg| Datum::text(arg.as_str())).collect();
-    // `TG_ARGV` is indexed from 0, as in PostgreSQL.
-    let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as i32, 0)] };
-    let args = Datum::Array(Arc::new(Array { element: TypeId::TEXT, dimensions, elements }));
-    scope.declare(Variable::plain("tg_argv", TypeId::TEXT.array().unwrap_or(TypeId::TEXT), args));
-    for (name, row) in [("old", old), ("new", new)] {
-        let columns = triggers.table.live_columns().map(|(_, column)| (column.name.to_string(), column.ty));
-        let row = row.map_or_else(
-            || Value::null_row(triggers.row_type, columns),
-            |fields| Value::row(triggers.row_type, fields),
-        );
-        scope.declare(Variable::new(name, row));
-    }
-    scope
-}
-
-/// Converts a trigger function's result to a row of the table, or fails with 42804.
-fn returned_row(table: &Table, loaded: &LoadedTrigger, value: Value) -> Result<Fields, SqlError> {
-    let wrong = || {
-        let message = "returned row structure does not match the structure of the triggering table";
-        SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-            .context(|| format!("PL/pgSQL function {}()", loaded.function))
-    };
-    let values: Vec<(TypeId, Datum)> = match value {
-        Value::Row(row) => row.fields.into_iter().map(|(_, ty, value)| (ty.id, value)).collect(),
-        Value::Plain(_, Datum::Record(record)) => record.typed().map(|(ty, value)| (ty, value.clone())).collect(),
-        Value::Plain(..) => return Err(wrong()),
-    };
-    let columns: Vec<_> = table.live_columns().map(|(_, column)| column).collect();
-    if values.len() != columns.len()
-        || values.iter().zip(&columns).any(|((ty, value), column)| *ty != column.ty.id && !value.is_null())
-    {
-        return Err(wrong());
-    }
-    Ok(columns
-        .into_iter()
-        .zip(values)
-        .map(|(column, (_, value))| (column.name.to_string(), column.ty, value))
-        .collect())
 }

@@ -211,6 +211,7 @@ fn report(out: &mut Vec<u8>, kind: u8, severity: &str, error: &SqlError) {
             (b's', &fields.schema),
             (b't', &fields.table),
             (b'c', &fields.column),
+            (b'd', &fields.data_type),
             (b'n', &fields.constraint),
         ];
         for (code, value) in optional {

@@ -20,6 +20,7 @@ use cairn_sql_distributed::transaction::snapshot;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Format, Formats};
 use cairn_sql_exec::command_name::locking_name;
+use cairn_sql_exec::dispatcher::StoredCursor;
 use cairn_sql_exec::execute::select::RunningQuery;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::execute::suspended::{self, PendingRows};
@@ -199,10 +200,23 @@ fn check_new_cursor(backend: &Backend, name: &str, hold: bool) -> Result<(), Sql
         let message = "DECLARE CURSOR can only be used in transaction blocks";
         return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
     }
-    if backend.session_state.get().cursors.contains_key(name) || backend.session_state.get().portals.has(name) {
+    if has_cursor(backend, name) {
         return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
     }
     Ok(())
+}
+
+/// Returns whether a cursor or portal has this name.
+pub(crate) fn has_cursor(backend: &Backend, name: &str) -> bool {
+    backend.session_state.get().cursors.contains_key(name) || backend.session_state.get().portals.has(name)
+}
+
+/// Opens a cursor over rows that are already in memory.
+pub(crate) fn store_cursor(backend: &mut Backend, name: &str, stored: StoredCursor<'_>) {
+    let StoredCursor { prepared, columns, rows, scroll, hold } = stored;
+    let rows = CursorRows::Buffered { pending: PendingRows::default(), rows, ended: true };
+    let cursor = Cursor { scroll, hold, fresh: !hold, ..new_cursor(backend, prepared, columns, rows) };
+    backend.session_state.get_mut().cursors.insert(name.to_owned(), cursor);
 }
 
 /// Creates a forward-only cursor that ends with the running transaction.

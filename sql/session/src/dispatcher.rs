@@ -3,13 +3,15 @@
 use std::rc::Rc;
 use std::time::Instant;
 
+use cairn_sql_binder::utility::FetchDirection;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::system::activity::{self, CursorNow};
 use cairn_sql_commands::{large_object, temp_tables};
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::Formats;
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::activity::ActivitySnapshot;
-use cairn_sql_exec::dispatcher::Dispatcher;
+use cairn_sql_exec::dispatcher::{Dispatcher, StoredCursor};
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::layers::{BoxFuture, RoutineSlot, SessionSlot, Slot};
@@ -45,6 +47,33 @@ impl Dispatcher for SessionDispatcher {
 
     fn roll_back_cursors(&self, backend: &mut Backend, position: usize) {
         backend.session_state.get_mut().cursors.retain(|_, cursor| !cursor.fresh || cursor.depth <= position);
+    }
+
+    fn has_cursor(&self, backend: &Backend, name: &str) -> bool {
+        cursor::has_cursor(backend, name)
+    }
+
+    fn store_cursor(&self, backend: &mut Backend, name: &str, cursor: StoredCursor<'_>) {
+        cursor::store_cursor(backend, name, cursor)
+    }
+
+    fn fetch_cursor<'a>(
+        &self,
+        backend: &'a mut Backend,
+        name: &'a str,
+        direction: FetchDirection,
+        is_move: bool,
+        mut client: ClientRef<'a>,
+    ) -> BoxFuture<'a, Result<Completed, Failure>> {
+        Box::pin(async move {
+            let formats = Formats::default();
+            let options = ResultOptions { formats: &formats, rows_max: None, describe: true, alone: false };
+            cursor::run_fetch(backend, name, direction, is_move, options, &mut client).await
+        })
+    }
+
+    fn close_cursor(&self, backend: &mut Backend, name: &str) -> Result<(), Failure> {
+        cursor::close_cursor(backend, Some(name)).map(drop)
     }
 
     fn has_new_holdable_cursor(&self, backend: &Backend) -> bool {
@@ -100,7 +129,7 @@ impl Dispatcher for SessionDispatcher {
         block: &'a Block,
         mut client: ClientRef<'a>,
     ) -> BoxFuture<'a, Result<Completed, Failure>> {
-        Box::pin(async move { interpreter::run_do_block(backend, block, &mut client).await })
+        Box::pin(async move { interpreter::run_do_block(backend, block, false, &mut client).await })
     }
 
     fn stage_with_triggers<'a>(

@@ -55,7 +55,10 @@ pub(crate) async fn run_utility(
         }
         Utility::Commit { chain } => control::commit_block(backend, *chain, client).await?,
         Utility::Rollback { chain } => control::rollback_block(backend, *chain, client)?,
-        Utility::Do(block) => return Box::pin(interpreter::run_do_block(backend, block, client)).await,
+        Utility::Do(block) => {
+            let may_commit = !options.is_one_of_several() && backend.call_depth() == 0;
+            return Box::pin(interpreter::run_do_block(backend, block, may_commit, client)).await;
+        }
         Utility::Call(_) => {
             return Box::pin(call::run_call_statement(backend, prepared, params, options, client)).await;
         }

@@ -1,5 +1,6 @@
 //! [`Datum`], the in-memory representation of an SQL value.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use crate::numeric::Numeric;
@@ -86,6 +87,8 @@ pub struct Record {
     /// representation.
     pub types: Arc<[TypeId]>,
     fields: Vec<Datum>,
+    /// Set only in a plan's constants: see [`crate::functions::pure_call`]. It is never stored or compared.
+    attachment: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 impl Record {
@@ -93,7 +96,21 @@ impl Record {
     pub fn new(types: impl Into<Arc<[TypeId]>>, fields: Vec<Datum>) -> Self {
         let types = types.into();
         debug_assert_eq!(types.len(), fields.len(), "every field has a type");
-        Self { types, fields }
+        Self { types, fields, attachment: None }
+    }
+
+    pub(crate) fn with_attachment(self, attachment: Arc<dyn Any + Send + Sync>) -> Self {
+        Self { attachment: Some(attachment), ..self }
+    }
+
+    #[inline]
+    pub(crate) fn attachment(&self) -> Option<&(dyn Any + Send + Sync)> {
+        self.attachment.as_deref()
+    }
+
+    /// Returns the fields for modification. A new value must have its field's type.
+    pub fn fields_mut(&mut self) -> &mut [Datum] {
+        &mut self.fields
     }
 
     /// Returns each field with its type.

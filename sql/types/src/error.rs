@@ -49,6 +49,8 @@ pub struct ErrorFields {
     pub column: Option<String>,
     /// See `schema`.
     pub constraint: Option<String>,
+    /// See `schema`.
+    pub data_type: Option<String>,
     /// Context: lines such as `COPY t, line 2, column id: "x"`.
     pub context: Option<String>,
     /// Name of the PostgreSQL function that raises this error. Set only where drivers depend on it.
@@ -70,6 +72,7 @@ impl SqlError {
             table: None,
             column: None,
             constraint: None,
+            data_type: None,
             context: None,
             routine: None,
             fatal: false,

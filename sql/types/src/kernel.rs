@@ -5,6 +5,7 @@
 use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Instant;
 
 use crate::datum::Datum;
 use crate::error::SqlError;
@@ -253,6 +254,11 @@ pub trait Host {
     /// Runs a call that may be slow, or offloads it and returns the [`large::offloaded`] error.
     fn compute(&self, context: &EvalContext<'_>, call: large::Call) -> Result<Datum, SqlError> {
         call.run(context)
+    }
+    /// Called periodically while a pure routine runs. Fails if the call must end, or with [`large::offloaded`] if it
+    /// should start again on another thread and `may_offload` allows that. `started` is `None` at a call's first check.
+    fn check_long_call(&self, started: &mut Option<Instant>, _may_offload: bool) -> Result<(), SqlError> {
+        large::check_inline_time(started.get_or_insert_with(Instant::now).elapsed())
     }
     /// Looks up a user-defined type (see [`crate::user`]). The default implementation has no catalog and returns
     /// `None`.

@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
@@ -26,6 +27,9 @@ const LARGE_ELEMENTS: usize = 4 << 10;
 
 /// Allocations smaller than this are not probed in advance.
 const PROBED_BYTES: usize = 16 << 20;
+
+/// The time limit of a pure routine's call where it can be neither offloaded nor cancelled.
+const INLINE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The internal SQLSTATE that signals an offloaded call. It is never sent to a client.
 const OFFLOADED: SqlState = SqlState::of(b"CAIRN");
@@ -114,6 +118,15 @@ pub fn offloaded() -> SqlError {
 /// Returns whether the error is [`offloaded`].
 pub fn is_offloaded(error: &SqlError) -> bool {
     error.state() == OFFLOADED
+}
+
+/// Fails with 57014 if a call that blocks its thread has run for too long.
+pub fn check_inline_time(elapsed: Duration) -> Result<(), SqlError> {
+    if elapsed < INLINE_TIME_MAX {
+        return check_low_memory();
+    }
+    let detail = format!("A function call in this context must finish within {} s.", INLINE_TIME_MAX.as_secs());
+    Err(SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to a long function call").detail(detail))
 }
 
 /// Whether the process is low on memory. Set through [`set_low_memory`].

@@ -42,7 +42,7 @@ const ALLOWED: &[(&str, &str)] = &[
         "base sql-analytics sql-binder sql-catalog sql-exec sql-files sql-parser sql-protocol sql-router \
          sql-short sql-types txn",
     ),
-    ("cairn-sql-plpgsql", "base sql-binder sql-catalog sql-exec sql-parser sql-short sql-types"),
+    ("cairn-sql-plpgsql", "base sql-binder sql-catalog sql-eval sql-exec sql-parser sql-short sql-types"),
     (
         "cairn-sql-distributed",
         "base sql-analytics sql-binder sql-catalog sql-commands sql-exec sql-parser sql-protocol sql-router \

@@ -12,6 +12,7 @@
 //! | [`from`], [`query`] | FROM items; SELECT, set operations and CTEs |
 //! | [`dml`], [`defaults`] | INSERT, UPDATE, DELETE and MERGE; stored defaults and checks |
 //! | [`routine`] | calls of user-defined functions |
+//! | [`plpgsql`] | expressions and statements of PL/pgSQL bodies |
 //! | [`ddl`], [`stored_text`], [`utility`] | DDL; the stored form of definitions; other commands |
 //! | [`authorize`], [`access`] | privileges that commands and queries need |
 //! | [`rewrite`] | when calls with side effects are evaluated |
@@ -25,6 +26,7 @@ mod expr;
 mod from;
 mod namespace;
 mod params;
+pub(crate) mod plpgsql;
 mod query;
 mod rewrite;
 mod routine;
@@ -116,6 +118,8 @@ pub struct Binder<'a> {
     /// The PL/pgSQL variables in scope.
     variables: Option<&'a Variables>,
     routines: routine::RoutineState,
+    /// The pure routines whose bodies enclose the text being bound.
+    pure_nesting: plpgsql::pure::PureNesting,
 }
 
 /// The clause that contains an expression, like PostgreSQL's `ParseExprKind`. It determines whether aggregates, window
@@ -195,6 +199,7 @@ impl<'a> Binder<'a> {
             view_bindings: None,
             variables: None,
             routines: routine::RoutineState::default(),
+            pure_nesting: plpgsql::pure::PureNesting::default(),
         }
     }
 

@@ -16,6 +16,7 @@ use crate::tree::{AggregateCall, CteId, Expr, RelId, WindowCall};
 use crate::variables::ambiguous as ambiguous_variable;
 use cairn_sql_parser::ast::{self, Name, display};
 use cairn_sql_parser::lexer::token::Pos;
+use cairn_sql_parser::plpgsql::VariableConflict;
 
 /// A column of a FROM item.
 #[derive(Clone, Debug)]
@@ -189,16 +190,21 @@ pub(super) fn bind_column_ref(binder: &mut Binder<'_>, parts: &[Name], pos: Pos)
     Ok(found.column.expr)
 }
 
-/// Resolves a name as a PL/pgSQL variable. Raises 42702 if it also matches a column.
+/// Resolves a name as a PL/pgSQL variable. If it also matches a column, `#variable_conflict` decides.
 fn bind_variable(binder: &mut Binder<'_>, parts: &[Name], pos: Pos) -> Result<Option<Expr>, SqlError> {
     let Some(variables) = binder.variables else { return Ok(None) };
-    let Some((at, ty)) = variables.find(parts) else { return Ok(None) };
     let column = match parts {
         [name] => find_unqualified(binder, &name.text, pos),
         _ => find_qualified(binder, parts, pos),
     };
-    if matches!(column, Ok(Some(_))) {
-        return Err(ambiguous_variable(parts));
+    let Some((at, ty)) = variables.find(parts) else {
+        return if column.is_ok() { Ok(None) } else { variables.check_field(parts).map(|()| None) };
+    };
+    match (variables.conflict(), column) {
+        (VariableConflict::Error, Ok(Some(_))) => return Err(ambiguous_variable(parts)),
+        (VariableConflict::UseColumn, Ok(Some(_))) => return Ok(None),
+        (VariableConflict::UseColumn, Err(error)) if error.state() == SqlState::AMBIGUOUS_COLUMN => return Err(error),
+        _ => {}
     }
     variables.note(parts, &binder.source, at);
     Ok(Some(Expr::Param(at, ty)))

@@ -434,6 +434,7 @@ fn parse_error_response(body: &[u8]) -> SqlError {
             b's' => fields.schema = Some(value),
             b't' => fields.table = Some(value),
             b'c' => fields.column = Some(value),
+            b'd' => fields.data_type = Some(value),
             b'n' => fields.constraint = Some(value),
             _ => {}
         }

@@ -88,7 +88,7 @@ pub(crate) async fn run_offloaded_call(backend: &Backend, deadline: Option<Insta
 }
 
 /// Runs `work` on a pool thread, with read-only copies of the current catalog and settings. A cancel request or the
-/// deadline ends the wait, but `work` still runs to completion.
+/// deadline ends the wait, but `work` still runs to completion unless it calls a pure routine.
 pub async fn run_on_pool<T: Send + 'static>(
     backend: &Backend,
     deadline: Option<Instant>,
@@ -96,7 +96,9 @@ pub async fn run_on_pool<T: Send + 'static>(
 ) -> Result<T, SqlError> {
     let catalog = backend.catalog();
     let facts = backend.session_facts(&catalog).get().clone();
+    let awaited = std::sync::Arc::new(());
     let host = PoolHost {
+        awaited: std::sync::Arc::downgrade(&awaited),
         catalog,
         facts,
         positions: rustc_hash::FxHashMap::default(),

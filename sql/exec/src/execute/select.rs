@@ -317,7 +317,9 @@ pub async fn start_query(
     let reads = view.read_log().clone();
     let cancel = Arc::new(AtomicBool::new(false));
     let set_config = Arc::default();
+    let awaited = Arc::new(());
     let host = PoolHost {
+        awaited: Arc::downgrade(&awaited),
         catalog: catalog.clone(),
         facts: facts.clone(),
         positions: facts.positions.clone(),
@@ -340,7 +342,7 @@ pub async fn start_query(
         measured: prepared.measured.clone(),
         cancel,
     };
-    Ok(RunningQuery { rows: core.analytics.run(&planned, input), reads, set_config })
+    Ok(RunningQuery { rows: core.analytics.run(&planned, input), reads, set_config, _awaited: awaited })
 }
 
 /// Sends a running query's rows to the client.
@@ -450,6 +452,8 @@ fn set_core_limits(limits: &mut Limits, can_escalate: bool) {
 /// A query that is running on the analytics pool, with its read log.
 #[derive(Debug)]
 pub struct RunningQuery {
+    /// Dropping it ends the calls of pure routines.
+    _awaited: Arc<()>,
     /// The stream of result batches.
     pub rows: Rows,
     /// The query's reads, which the caller must add to the transaction's read set.

@@ -112,5 +112,6 @@ fn compile(
 fn with_schema_field(mut error: SqlError, catalog: &Catalog, rules: &DomainConstraints) -> SqlError {
     let schema = rules.definitions.last().and_then(|ty| catalog.schema_by_oid(Oid(ty.schema)));
     error.fields_mut().schema = schema.map(|schema| schema.name.to_string());
+    error.fields_mut().data_type = rules.definitions.last().map(|ty| ty.name.to_string());
     error
 }

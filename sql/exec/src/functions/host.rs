@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use cairn_sql_binder::run_as;
 use cairn_sql_catalog::acl::{Kind, Privileges};
@@ -35,6 +36,9 @@ use crate::settings::table::{Definition, definition, definitions};
 use crate::transaction::two_phase::PreparedTransactions;
 
 const PREPARED: &str = "pg_prepared_xacts";
+
+/// The time after which a pure routine's call leaves the core.
+const PURE_CALL_TIME_MAX: Duration = Duration::from_millis(1);
 
 /// A session's sequence state, for `currval` and `lastval`.
 #[derive(Debug, Default)]
@@ -374,6 +378,15 @@ impl Host for SessionHost<'_> {
         }
     }
 
+    fn check_long_call(&self, started: &mut Option<Instant>, may_offload: bool) -> Result<(), SqlError> {
+        let now = self.core.instant();
+        let elapsed = now - *started.get_or_insert(now);
+        match may_offload && !matches!(self.offload_policy, OffloadPolicy::Inline) && elapsed > PURE_CALL_TIME_MAX {
+            true => Err(large::offloaded()),
+            false => large::check_inline_time(elapsed),
+        }
+    }
+
     fn reg_out(&self, ty: TypeId, oid: u32) -> Option<String> {
         catalog_functions::reg_out(self.catalog, self.facts.get(), ty, oid)
     }
@@ -430,6 +443,8 @@ pub(crate) struct PoolHost {
     pub(crate) seed: std::sync::atomic::AtomicU64,
     pub(crate) set_config: SharedSettingChanges,
     pub(crate) domains: Arc<Domains>,
+    /// Dead once the session no longer waits for the work.
+    pub(crate) awaited: std::sync::Weak<()>,
 }
 
 impl PoolHost {
@@ -488,6 +503,13 @@ impl Host for PoolHost {
                     catalog_functions::call(&self.catalog, &facts, function, context, args)
                 }
             },
+        }
+    }
+
+    fn check_long_call(&self, _: &mut Option<Instant>, _: bool) -> Result<(), SqlError> {
+        match self.awaited.strong_count() {
+            0 => Err(SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")),
+            _ => large::check_low_memory(),
         }
     }
 

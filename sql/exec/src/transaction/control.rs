@@ -472,6 +472,7 @@ impl Backend {
                 let restored = self.settings.end_transaction(false);
                 self.unreported_settings.extend(restored.into_iter().map(|(name, _)| name));
                 release_transaction_resources(self);
+                self.dispatcher.close_transaction_cursors(self, false);
                 self.dispatcher.close_transaction_portals(self);
             }
             state @ (TransactionState::Idle | TransactionState::Failed(_)) => self.state = state,

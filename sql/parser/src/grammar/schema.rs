@@ -82,6 +82,7 @@ pub(super) fn schema_with_elements(p: &mut Parser<'_>) -> Parsed<Option<Utility>
         constant: true,
         not_null: false,
         value: Some("pg_catalog.current_setting('search_path')".to_owned()),
+        line: 0,
     };
     let block = Block { variables: vec![before], steps, tag: Some("CREATE SCHEMA"), ..Block::default() };
     Ok(Some(Utility::Plain(PlainUtility::Do(std::sync::Arc::new(block)))))

@@ -3,14 +3,39 @@
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::reader::{Parsed, Reader};
-use super::{Block, Declaration, Dynamic, Handler, Over, Raise, Step, VariableType, condition};
+use super::{
+    Block, Declaration, Dynamic, Handler, Indirection, Over, Raise, Step, Target, VariableConflict, VariableType,
+    condition,
+};
 use crate::lexer::token::TokenKind;
+
+/// The items of GET CURRENT DIAGNOSTICS.
+const CURRENT_ITEMS: [&str; 2] = ["row_count", "pg_context"];
+
+/// The items of GET STACKED DIAGNOSTICS.
+const STACKED_ITEMS: [&str; 10] = [
+    "returned_sqlstate",
+    "column_name",
+    "constraint_name",
+    "pg_datatype_name",
+    "message_text",
+    "table_name",
+    "schema_name",
+    "pg_exception_detail",
+    "pg_exception_hint",
+    "pg_exception_context",
+];
+
+/// The options of RAISE ... USING.
+const RAISE_OPTIONS: [&str; 9] =
+    ["errcode", "message", "detail", "hint", "column", "constraint", "datatype", "table", "schema"];
 
 /// Parses the body of DO or of a function.
 pub fn parse_block(text: &str) -> Result<Block, SqlError> {
     let mut reader = Reader::new(text)?;
+    let variable_conflict = reader.options()?;
     let label = reader.label()?;
-    let block = reader.block(label)?;
+    let block = Block { variable_conflict, ..reader.block(label)? };
     reader.eat_end();
     match reader.kind() {
         TokenKind::End => Ok(block),
@@ -19,14 +44,40 @@ pub fn parse_block(text: &str) -> Result<Block, SqlError> {
 }
 
 impl Reader<'_> {
+    /// Parses the compiler options before the outermost block.
+    fn options(&mut self) -> Parsed<VariableConflict> {
+        let mut conflict = VariableConflict::Error;
+        while self.eat_kind(&TokenKind::Operator("#".into())) {
+            if self.eat("variable_conflict") {
+                conflict = match self.word() {
+                    Some("error") => VariableConflict::Error,
+                    Some("use_variable") => VariableConflict::UseVariable,
+                    Some("use_column") => VariableConflict::UseColumn,
+                    _ => return Err(self.unexpected()),
+                };
+                self.at += 1;
+            } else if self.eat("print_strict_params") {
+                if !self.eat("off") {
+                    return Err(SqlError::unsupported("#print_strict_params"));
+                }
+            } else {
+                return Err(if self.is("option") { SqlError::unsupported("#option") } else { self.unexpected() });
+            }
+        }
+        Ok(conflict)
+    }
+
     fn block(&mut self, label: Option<String>) -> Parsed<Block> {
         self.stack.check()?;
         let mut variables = Vec::new();
         if self.eat("declare") {
             while !self.is("begin") {
-                variables.push(self.declaration()?);
+                if !self.eat("declare") {
+                    variables.push(self.declaration()?);
+                }
             }
         }
+        let line = self.line();
         self.expect("begin")?;
         let steps = self.steps(&["exception", "end"])?;
         let mut handlers = Vec::new();
@@ -37,7 +88,7 @@ impl Reader<'_> {
         }
         self.expect("end")?;
         self.closing_label(label.as_deref())?;
-        Ok(Block { tag: None, label, variables, steps, handlers })
+        Ok(Block { tag: None, label, variables, steps, handlers, line, variable_conflict: VariableConflict::Error })
     }
 
     /// Parses the optional label after END, which must match the opening label.
@@ -56,9 +107,15 @@ impl Reader<'_> {
 
     /// `name [CONSTANT] type [NOT NULL] [{DEFAULT | := | =} expression];`
     fn declaration(&mut self) -> Parsed<Declaration> {
+        let line = self.line();
         let name = self.name()?;
-        if self.is("alias") || self.is("cursor") || self.is("refcursor") || self.is("scroll") {
-            return Err(SqlError::unsupported("an alias or a cursor in PL/pgSQL"));
+        let special = match self.eat("alias") {
+            true => self.expect("for").and_then(|()| self.target()).map(|target| Some(VariableType::Alias(target)))?,
+            false => self.cursor_declaration()?.map(|cursor| VariableType::Cursor(Box::new(cursor))),
+        };
+        if let Some(ty) = special {
+            self.expect_end()?;
+            return Ok(Declaration { name, ty, constant: false, not_null: false, value: None, line });
         }
         let constant = self.eat("constant");
         let ty = self.variable_type()?;
@@ -73,14 +130,14 @@ impl Reader<'_> {
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
         self.expect_end()?;
-        Ok(Declaration { name, ty, constant, not_null, value })
+        Ok(Declaration { name, ty, constant, not_null, value, line })
     }
 
     fn eat_assignment(&mut self) -> bool {
         self.eat_kind(&TokenKind::ColonEquals) || self.eat_kind(&TokenKind::Operator("=".into()))
     }
 
-    fn variable_type(&mut self) -> Parsed<VariableType> {
+    pub(super) fn variable_type(&mut self) -> Parsed<VariableType> {
         let text = self.type_text()?;
         let lower = text.to_ascii_lowercase();
         let like = |suffix: &str| {
@@ -97,7 +154,7 @@ impl Reader<'_> {
 
     fn type_text(&mut self) -> Parsed<String> {
         self.text_before(|reader| {
-            matches!(reader.kind(), TokenKind::ColonEquals)
+            matches!(reader.kind(), TokenKind::ColonEquals | TokenKind::Punct(',' | ')'))
                 || *reader.kind() == TokenKind::Operator("=".into())
                 || reader.is("not")
                 || reader.is("default")
@@ -133,12 +190,15 @@ impl Reader<'_> {
     fn state(&mut self) -> Parsed<[u8; 5]> {
         let TokenKind::Text(state) = self.kind().clone() else { return Err(self.unexpected()) };
         self.at += 1;
-        state.as_bytes().try_into().map_err(|_| SqlError::new(SqlState::SYNTAX_ERROR, "invalid SQLSTATE code"))
+        let is_valid = state.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase());
+        let state = state.as_bytes().try_into().ok().filter(|_| is_valid);
+        state.ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, "invalid SQLSTATE code"))
     }
 
     fn steps(&mut self, ends: &[&str]) -> Parsed<Vec<Step>> {
         let mut steps = Vec::new();
         while !self.word().is_some_and(|word| ends.contains(&word)) {
+            steps.push(Step::Line(self.line()));
             steps.extend(self.step()?);
         }
         Ok(steps)
@@ -158,15 +218,7 @@ impl Reader<'_> {
             return Ok(Some(Step::Loop { label, over, steps }));
         }
         if self.assigns() {
-            let target = self.target()?;
-            if *self.kind() == TokenKind::Punct('[') {
-                self.text_until(&[])?;
-                return self.expect_end().map(|()| Some(Step::AssignPart));
-            }
-            self.at += 1;
-            let value = self.text_until(&[])?;
-            self.expect_end()?;
-            return Ok(Some(Step::Assign(target, value)));
+            return self.assignment().map(Some);
         }
         let word = self.word().unwrap_or_default().to_owned();
         let step = match &*word {
@@ -178,14 +230,8 @@ impl Reader<'_> {
                 self.at += 1;
                 None
             }
-            "return" => {
-                self.at += 1;
-                match self.word() {
-                    Some("next" | "query") => return Err(SqlError::unsupported("RETURN NEXT and RETURN QUERY")),
-                    _ if *self.kind() == TokenKind::Punct(';') => Some(Step::Return(None)),
-                    _ => Some(Step::Return(Some(self.text_until(&[])?))),
-                }
-            }
+            "return" => Some(self.return_statement()?),
+            "commit" | "rollback" => Some(self.end_transaction()?),
             "exit" | "continue" => Some(self.leave()?),
             "perform" => {
                 self.at += 1;
@@ -200,7 +246,12 @@ impl Reader<'_> {
                 Some(Step::Assert(holds, message))
             }
             "get" => Some(self.diagnose()?),
-            "open" | "fetch" | "move" | "close" => return Err(SqlError::unsupported("a cursor in PL/pgSQL")),
+            "open" => Some(self.open()?),
+            "fetch" | "move" => Some(self.fetch()?),
+            "close" => {
+                self.at += 1;
+                Some(Step::Close(self.target()?))
+            }
             _ => {
                 let (text, into) = self.sql(&[])?;
                 Some(Step::Sql(text, into))
@@ -210,11 +261,63 @@ impl Reader<'_> {
         Ok(step)
     }
 
+    /// `target[subscripts].field... := expression;`
+    fn assignment(&mut self) -> Parsed<Step> {
+        let (target, mut parts) = (self.target()?, Vec::new());
+        while !self.eat_assignment() {
+            if self.eat_kind(&TokenKind::Punct('.')) {
+                parts.push(Indirection::Field(self.name()?));
+                continue;
+            }
+            self.expect_punct('[')?;
+            parts.push(match (self.subscript()?, self.eat_kind(&TokenKind::Punct(':'))) {
+                (low, true) => Indirection::Slice(low, self.subscript()?),
+                (index, false) => Indirection::Index(index.ok_or_else(|| self.unexpected())?),
+            });
+            self.expect_punct(']')?;
+        }
+        let value = self.text_until(&[])?;
+        self.expect_end()?;
+        Ok(if parts.is_empty() { Step::Assign(target, value) } else { Step::AssignElement(target, parts, value) })
+    }
+
+    /// Parses an index, or a slice's optional bound.
+    fn subscript(&mut self) -> Parsed<Option<String>> {
+        let ends = |reader: &Self| reader.is_punct(':') || reader.is_punct(']');
+        if ends(self) { Ok(None) } else { self.text_before(ends).map(Some) }
+    }
+
+    /// `RETURN [NEXT] [expression]`, `RETURN QUERY [EXECUTE] ...`
+    fn return_statement(&mut self) -> Parsed<Step> {
+        self.at += 1;
+        if self.eat("query") {
+            return match self.eat("execute") {
+                true => self.dynamic(&[]).map(Step::ReturnExecute),
+                false => self.text_until(&[]).map(Step::ReturnQuery),
+            };
+        }
+        let next = self.eat("next");
+        let value = if self.is_punct(';') { None } else { Some(self.text_until(&[])?) };
+        Ok(if next { Step::ReturnNext(value) } else { Step::Return(value) })
+    }
+
+    /// `{COMMIT | ROLLBACK} [AND [NO] CHAIN]`
+    fn end_transaction(&mut self) -> Parsed<Step> {
+        let commit = self.is("commit");
+        self.at += 1;
+        let mut chain = false;
+        if self.eat("and") {
+            chain = !self.eat("no");
+            self.expect("chain")?;
+        }
+        Ok(Step::EndTransaction { commit, chain })
+    }
+
     /// Returns whether an assignment starts at the current token: `target :=`, `target =` or `target[`.
     fn assigns(&self) -> bool {
         let mut ahead = 0;
         loop {
-            if !matches!(self.kind_ahead(ahead), TokenKind::Word(_) | TokenKind::Quoted(_)) {
+            if !matches!(self.kind_ahead(ahead), TokenKind::Word(_) | TokenKind::Quoted(_) | TokenKind::Param(_)) {
                 return false;
             }
             match self.kind_ahead(ahead + 1) {
@@ -234,18 +337,12 @@ impl Reader<'_> {
             return self.text_until(&["loop"]).map(|condition| Some(Over::While(condition)));
         }
         if self.eat("foreach") {
-            let target = self.target()?;
-            if self.is("slice") {
-                return Err(SqlError::unsupported("FOREACH with SLICE"));
-            }
-            self.expect("in")?;
-            self.expect("array")?;
-            return Ok(Some(Over::Elements(target, self.text_until(&["loop"])?)));
+            return self.foreach().map(Some);
         }
         if !self.eat("for") {
             return Ok(None);
         }
-        let mut targets = self.targets()?;
+        let targets = self.targets()?;
         self.expect("in")?;
         if self.is("execute") {
             self.at += 1;
@@ -253,17 +350,35 @@ impl Reader<'_> {
         }
         let reverse = self.eat("reverse");
         let Some(from) = self.text_until_dots()? else {
+            if self.starts_cursor_reference() {
+                let variable = only_variable(targets, "cursor")?;
+                return Ok(Some(Over::Cursor { variable, cursor: self.target()?, args: self.cursor_arguments()? }));
+            }
+            if reverse {
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, "cannot specify REVERSE in query FOR loop"));
+            }
             return Ok(Some(Over::Rows(targets, self.text_until(&["loop"])?)));
         };
         let to = self.text_after_dots(&["by", "loop"])?;
         let by = if self.eat("by") { Some(self.text_until(&["loop"])?) } else { None };
-        match (targets.pop(), targets.is_empty()) {
-            (Some(mut target), true) if target.len() == 1 => {
-                let variable = target.remove(0);
-                Ok(Some(Over::Numbers { variable, from, to, by, reverse }))
-            }
-            _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, "integer FOR loop must have only one target variable")),
+        Ok(Some(Over::Numbers { variable: only_variable(targets, "integer")?, from, to, by, reverse }))
+    }
+
+    /// `targets [SLICE n] IN ARRAY expression`
+    fn foreach(&mut self) -> Parsed<Over> {
+        let (mut targets, mut slice) = (self.targets()?, 0);
+        if self.eat("slice") {
+            let TokenKind::Integer(digits) = self.kind() else { return Err(self.unexpected()) };
+            slice = digits.parse().map_err(|_| self.unexpected())?;
+            self.at += 1;
         }
+        self.expect("in")?;
+        self.expect("array")?;
+        let array = self.text_until(&["loop"])?;
+        Ok(match (targets.len(), slice) {
+            (1, 0) => Over::Elements(targets.remove(0), array),
+            _ => Over::Slices { targets, slice, array },
+        })
     }
 
     fn leave(&mut self) -> Parsed<Step> {
@@ -290,7 +405,7 @@ impl Reader<'_> {
         Ok(Step::Execute(Dynamic { text, using }, into))
     }
 
-    fn dynamic(&mut self, ends: &[&str]) -> Parsed<Dynamic> {
+    pub(super) fn dynamic(&mut self, ends: &[&str]) -> Parsed<Dynamic> {
         let text = self.text_until(&[ends, &["using"]].concat())?;
         let using = if self.eat("using") { Some(self.text_until(ends)?) } else { None };
         Ok(Dynamic { text, using })
@@ -324,34 +439,19 @@ impl Reader<'_> {
         while self.eat("when") {
             let condition = self.text_until(&["then"])?;
             self.expect("then")?;
-            let condition = match &value {
-                Some(value) => format!("({value}) IN ({condition})"),
-                None => condition,
-            };
             arms.push((condition, self.steps(&["when", "else", "end"])?));
         }
-        let otherwise = match self.eat("else") {
-            true => self.steps(&["end"])?,
-            false => vec![Step::Raise(Box::new(Raise {
-                level: None,
-                format: Some("case not found".to_owned()),
-                args: None,
-                state: Some(*b"20000"),
-                options: vec![("hint".to_owned(), "'CASE statement is missing ELSE part.'".to_owned())],
-            }))],
-        };
+        let otherwise = if self.eat("else") { Some(self.steps(&["end"])?) } else { None };
         self.expect("end")?;
         self.expect("case")?;
         self.expect_end()?;
-        Ok(Step::If(arms, otherwise))
+        Ok(Step::Case { value, arms, otherwise })
     }
 
     /// `GET [CURRENT | STACKED] DIAGNOSTICS target := item, ...`
     fn diagnose(&mut self) -> Parsed<Step> {
         self.at += 1;
-        if !self.eat("current") {
-            self.eat("stacked");
-        }
+        let stacked = !self.eat("current") && self.eat("stacked");
         self.expect("diagnostics")?;
         let mut items = Vec::new();
         loop {
@@ -359,7 +459,9 @@ impl Reader<'_> {
             if !self.eat_assignment() {
                 return Err(self.unexpected());
             }
-            items.push((target, self.name()?));
+            let item = self.name()?;
+            check_diagnostics_item(&item, stacked)?;
+            items.push((target, item));
             if !self.eat_kind(&TokenKind::Punct(',')) {
                 return Ok(Step::Diagnose(items));
             }
@@ -395,6 +497,10 @@ impl Reader<'_> {
         if self.eat("using") {
             loop {
                 let name = self.name()?;
+                if !RAISE_OPTIONS.contains(&name.as_str()) {
+                    let message = format!("unrecognized RAISE statement option at or near \"{name}\"");
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+                }
                 if !self.eat_assignment() {
                     return Err(self.unexpected());
                 }
@@ -406,6 +512,26 @@ impl Reader<'_> {
         }
         Ok(Step::Raise(Box::new(raise)))
     }
+}
+
+/// Returns the variable that an integer or cursor FOR loop declares.
+fn only_variable(mut targets: Vec<Target>, kind: &str) -> Parsed<String> {
+    match (targets.pop(), targets.is_empty()) {
+        (Some(mut target), true) if target.len() == 1 => Ok(target.remove(0)),
+        _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("{kind} FOR loop must have only one target variable"))),
+    }
+}
+
+fn check_diagnostics_item(item: &str, stacked: bool) -> Parsed<()> {
+    let message = match (CURRENT_ITEMS.contains(&item), STACKED_ITEMS.contains(&item)) {
+        (false, false) => format!("unrecognized GET DIAGNOSTICS item at or near \"{item}\""),
+        (_, is_stacked) if is_stacked == stacked || item == "pg_context" => return Ok(()),
+        _ => {
+            let area = if stacked { "STACKED" } else { "CURRENT" };
+            format!("diagnostics item {} is not allowed in GET {area} DIAGNOSTICS", item.to_uppercase())
+        }
+    };
+    Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
 }
 
 fn unknown(name: &str) -> SqlError {

@@ -1,19 +1,20 @@
-//! The PL/pgSQL syntax tree and grammar, for DO blocks and function bodies. It covers variables, records, SQL with
-//! INTO, IF, CASE, loops, EXECUTE, RAISE and EXCEPTION, but not cursors.
+//! The PL/pgSQL syntax tree and grammar, for DO blocks and function bodies.
 //!
 //! ```text
 //! DO $$ BEGIN CREATE TYPE mood AS ENUM ('ok'); EXCEPTION WHEN duplicate_object THEN NULL; END $$
 //! ```
-//! The tree stores embedded SQL statements and expressions as text. The interpreter parses and binds each one when it
-//! executes it, because an earlier statement may create the objects that it names. The binder's `Variables` then
-//! replaces variable references with parameters.
+//! The tree stores embedded SQL statements and expressions as text. Each is bound on its first execution, because an
+//! earlier statement may create the objects that it names.
 
 mod conditions;
+mod cursors;
 mod grammar;
 mod reader;
 
 pub use self::conditions::condition;
-pub use grammar::parse_block;
+pub use self::cursors::{Cursor, CursorArgument, CursorQuery, Direction, Fetch};
+pub use self::grammar::parse_block;
+pub use self::reader::split_list;
 
 /// `DECLARE ... BEGIN ... EXCEPTION WHEN ... END`
 #[derive(Clone, Debug, Default)]
@@ -28,6 +29,22 @@ pub struct Block {
     pub steps: Vec<Step>,
     /// The exception handlers. The body's effects are rolled back before a handler runs.
     pub handlers: Vec<Handler>,
+    /// The line of BEGIN, counted from 1.
+    pub line: u32,
+    /// `#variable_conflict`, which only the outermost block can have.
+    pub variable_conflict: VariableConflict,
+}
+
+/// The meaning of a name that matches both a variable and a column.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum VariableConflict {
+    /// The name is ambiguous.
+    #[default]
+    Error,
+    /// The name refers to the variable.
+    UseVariable,
+    /// The name refers to the column.
+    UseColumn,
 }
 
 /// A variable declaration.
@@ -43,6 +60,8 @@ pub struct Declaration {
     pub not_null: bool,
     /// The initializer expression.
     pub value: Option<String>,
+    /// The line of the declaration, counted from 1.
+    pub line: u32,
 }
 
 /// The type of a variable.
@@ -56,6 +75,21 @@ pub enum VariableType {
     RowOf(String),
     /// RECORD, which takes its columns from the row assigned to it.
     Record,
+    /// ALIAS FOR another variable.
+    Alias(Target),
+    /// A bound cursor.
+    Cursor(Box<Cursor>),
+}
+
+/// One level of indirection in an assignment target.
+#[derive(Clone, Debug)]
+pub enum Indirection<T> {
+    /// `.field`
+    Field(String),
+    /// `[index]`
+    Index(T),
+    /// `[low:high]`
+    Slice(Option<T>, Option<T>),
 }
 
 /// `WHEN duplicate_object OR duplicate_table THEN ...`
@@ -99,9 +133,9 @@ pub enum Step {
     Execute(Dynamic, Option<Into>),
     /// `target := expression`
     Assign(Target, String),
-    /// `array[1] := value`. It is not supported, and fails when executed.
+    /// Superseded by [`Step::AssignElement`]. The parser does not produce it.
     AssignPart,
-    /// IF or CASE: each condition with its statements, then the ELSE statements.
+    /// IF: each condition with its statements, then the ELSE statements.
     If(Vec<(String, Vec<Step>)>, Vec<Step>),
     /// LOOP, WHILE, FOR or FOREACH.
     Loop {
@@ -131,6 +165,38 @@ pub enum Step {
     Return(Option<String>),
     /// A nested block.
     Block(Block),
+    /// The line on which the next statement starts, counted from 1.
+    Line(u32),
+    /// `target[subscript]... := expression`
+    AssignElement(Target, Vec<Indirection<String>>, String),
+    /// CASE
+    Case {
+        /// The value of a simple CASE.
+        value: Option<String>,
+        /// Each condition, or list of values, with its statements.
+        arms: Vec<(String, Vec<Step>)>,
+        /// ELSE
+        otherwise: Option<Vec<Step>>,
+    },
+    /// RETURN NEXT, with an optional expression.
+    ReturnNext(Option<String>),
+    /// RETURN QUERY
+    ReturnQuery(String),
+    /// RETURN QUERY EXECUTE
+    ReturnExecute(Dynamic),
+    /// OPEN, with the cursor variable.
+    Open(Target, CursorQuery),
+    /// FETCH or MOVE
+    Fetch(Box<Fetch>),
+    /// CLOSE
+    Close(Target),
+    /// COMMIT or ROLLBACK
+    EndTransaction {
+        /// Whether the statement is COMMIT.
+        commit: bool,
+        /// AND CHAIN
+        chain: bool,
+    },
 }
 
 /// The header of a loop.
@@ -159,6 +225,24 @@ pub enum Over {
     Dynamic(Vec<Target>, Dynamic),
     /// FOREACH target IN ARRAY expression
     Elements(Target, String),
+    /// FOREACH with several targets or with SLICE.
+    Slices {
+        /// The loop variables.
+        targets: Vec<Target>,
+        /// The number of dimensions of each slice, or 0 for single elements.
+        slice: usize,
+        /// The array expression.
+        array: String,
+    },
+    /// FOR record IN bound_cursor \[(arguments)\]
+    Cursor {
+        /// The record variable, which the loop declares.
+        variable: String,
+        /// The cursor variable.
+        cursor: Target,
+        /// The cursor's arguments.
+        args: Vec<CursorArgument>,
+    },
 }
 
 /// RAISE

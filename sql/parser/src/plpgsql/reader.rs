@@ -3,6 +3,7 @@
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::Target;
+use crate::grammar::NAME_BYTES_MAX;
 use crate::lexer::token::{Token, TokenKind};
 use crate::lexer::tokenize;
 use crate::stack::StackGuard;
@@ -14,11 +15,45 @@ pub(super) struct Reader<'a> {
     tokens: Vec<Token>,
     pub(super) at: usize,
     pub(super) stack: StackGuard,
+    /// A byte offset and its line, from which the next line number is counted.
+    counted: (usize, u32),
+}
+
+/// Splits a comma-separated list of expressions, such as the arguments of RAISE or USING.
+pub fn split_list(list: &str) -> Result<Vec<String>, SqlError> {
+    let text = format!("{list}\n;");
+    let mut reader = Reader::new(&text)?;
+    let mut items = vec![reader.item_until(&[])?];
+    while reader.eat_kind(&TokenKind::Punct(',')) {
+        items.push(reader.item_until(&[])?);
+    }
+    Ok(items)
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(text: &'a str) -> Parsed<Self> {
-        Ok(Self { text, tokens: tokenize(text)?, at: 0, stack: StackGuard::new() })
+        Ok(Self { text, tokens: tokenize(text)?, at: 0, stack: StackGuard::new(), counted: (0, 1) })
+    }
+
+    /// Returns the line of the current token. The token must not precede that of an earlier call.
+    pub(super) fn line(&mut self) -> u32 {
+        let (from, to) = (self.counted.0, self.start());
+        let breaks = self.text.get(from..to).unwrap_or_default().bytes().filter(|byte| *byte == b'\n').count();
+        self.counted = (to, self.counted.1 + breaks as u32);
+        self.counted.1
+    }
+
+    pub(super) fn is_punct(&self, punct: char) -> bool {
+        *self.kind() == TokenKind::Punct(punct)
+    }
+
+    pub(super) fn expect_punct(&mut self, punct: char) -> Parsed<()> {
+        if self.eat_kind(&TokenKind::Punct(punct)) { Ok(()) } else { Err(self.unexpected()) }
+    }
+
+    /// Returns the end of the previous token.
+    fn previous_end(&self) -> usize {
+        self.at.checked_sub(1).and_then(|at| self.tokens.get(at)).map_or(0, |token| token.end as usize)
     }
 
     pub(super) fn kind(&self) -> &TokenKind {
@@ -35,7 +70,7 @@ impl<'a> Reader<'a> {
 
     /// Returns the text from byte `start` to the current token. Fails if it is empty.
     fn text_since(&self, start: usize) -> Parsed<String> {
-        let text = self.text.get(start..self.start()).unwrap_or_default().trim();
+        let text = self.text.get(start..self.previous_end()).unwrap_or_default().trim();
         if text.is_empty() { Err(self.unexpected()) } else { Ok(text.to_owned()) }
     }
 
@@ -85,8 +120,13 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn name(&mut self) -> Parsed<String> {
-        let (TokenKind::Word(name) | TokenKind::Quoted(name)) = self.kind() else { return Err(self.unexpected()) };
-        let name = name.to_string();
+        let name = match self.kind() {
+            TokenKind::Word(name) | TokenKind::Quoted(name) => {
+                name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned()
+            }
+            TokenKind::Param(number) => format!("${number}"),
+            _ => return Err(self.unexpected()),
+        };
         self.at += 1;
         Ok(name)
     }
@@ -201,10 +241,16 @@ impl<'a> Reader<'a> {
             if !self.is("into") {
                 break;
             }
+            if into.is_some() {
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, "INTO specified more than once at or near \"INTO\""));
+            }
+            let clause = self.start();
             self.at += 1;
             let strict = self.eat("strict");
             into = Some(super::Into { targets: self.targets()?, strict });
             from = self.start();
+            // PostgreSQL shows the statement in CONTEXT with spaces in place of the clause.
+            text.extend(std::iter::repeat_n(' ', from - clause));
         }
         let text = text.trim();
         if text.is_empty() { Err(self.unexpected()) } else { Ok((text.to_owned(), into)) }

@@ -34,6 +34,7 @@ mod packed;
 mod parameters;
 mod pattern;
 pub mod procedure;
+pub mod pure_call;
 pub(crate) mod range;
 pub mod record;
 mod registry;

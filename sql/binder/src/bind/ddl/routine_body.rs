@@ -18,12 +18,11 @@ use cairn_sql_parser::ast::Statement;
 use cairn_sql_parser::grammar::parse_statements;
 use cairn_sql_parser::lexer::token::{Pos, Token, TokenKind};
 use cairn_sql_parser::lexer::tokenize;
-use cairn_sql_parser::plpgsql::parse_block;
 
 /// Validates a quoted body. A PL/pgSQL body, or one whose types depend on the call, is only parsed.
 pub(super) fn check_body(binder: &Binder<'_>, routine: &Routine) -> Result<(), SqlError> {
     if routine.language == Language::Plpgsql {
-        return parse_block(&routine.body).map(drop);
+        return crate::plpgsql::check_body(routine);
     }
     if routine.is_polymorphic() {
         return parse_statements(&routine.body).map(drop).map_err(cairn_sql_parser::position::strip);

@@ -109,7 +109,7 @@ pub(super) fn old_value(binder: &mut Binder<'_>, table: &Table, index: usize) ->
 }
 
 /// Returns `whole` with one part replaced. `name` is the column or field that `whole` belongs to.
-fn replace_part(
+pub(crate) fn replace_part(
     binder: &mut Binder<'_>,
     whole: Expr,
     name: &Name,

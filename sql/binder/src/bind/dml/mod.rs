@@ -4,7 +4,7 @@
 //! ([`updatable_view`]). The bound statement contains the defaults and CHECK constraints that apply to its rows.
 
 pub(super) mod delete;
-mod indirection;
+pub(super) mod indirection;
 pub(super) mod insert;
 pub(super) mod merge;
 mod on_conflict;

@@ -23,6 +23,7 @@ use self::resolve::{Resolution, ResolvedRoutine, resolve_routine};
 use self::result::{result_type, returns_row};
 use super::expr::call::{bind_builtin_call, bind_plain_call, check_set_returning_allowed, is_plain_builtin_call};
 use super::namespace::find_schema;
+use super::plpgsql::pure::bind_pure_call;
 use super::{Binder, Clause, bind_statement, error_at};
 use crate::tree::{Expr, OutputColumn, RelId, Statement};
 use crate::utility::ProcedureCall;
@@ -139,8 +140,15 @@ pub(super) fn make_function_call(binder: &mut Binder<'_>, resolved: ResolvedRout
     }
 }
 
-/// Builds a call of a PL/pgSQL function.
+/// Builds a call of a PL/pgSQL function. The executors call a pure function directly.
 fn make_plpgsql_call(binder: &mut Binder<'_>, routine: &Routine, args: Vec<Expr>) -> Result<Expr, SqlError> {
+    if !binder.is_validating() {
+        let ty = result_type(binder, routine)?;
+        let value_type = if routine.set { array_of(TypeId::RECORD)? } else { ty };
+        if let Some(call) = bind_pure_call(binder, routine, &args, value_type) {
+            return Ok(if routine.set { unnest_result(routine, call, ty) } else { call });
+        }
+    }
     make_call(binder, routine, args)
 }
 
@@ -166,9 +174,13 @@ fn make_call(binder: &mut Binder<'_>, routine: &Routine, args: Vec<Expr>) -> Res
     if !routine.set {
         return Ok(crate::run_as::call(function, args, ty, role));
     }
-    let rows = crate::run_as::call(function, args, array_of(TypeId::RECORD)?, role);
+    Ok(unnest_result(routine, crate::run_as::call(function, args, array_of(TypeId::RECORD)?, role), ty))
+}
+
+/// Turns the array that a set-returning routine returns into a set of type `ty`.
+fn unnest_result(routine: &Routine, rows: Expr, ty: Type) -> Expr {
     let function = if returns_row(routine) { &procedure::RESULT_ROWS } else { &procedure::RESULT_VALUES };
-    Ok(Expr::SetCall { function, args: vec![rows], ty })
+    Expr::SetCall { function, args: vec![rows], ty }
 }
 
 fn array_of(element: TypeId) -> Result<Type, SqlError> {

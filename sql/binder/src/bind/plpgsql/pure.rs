@@ -1,0 +1,166 @@
+//! Pure routines, which the expression evaluator calls directly.
+//!
+//! A routine is pure if its body runs no SQL, raises no notices, and has only simple expressions that call non-volatile
+//! kernels and other pure routines. Its whole body is bound with the calling statement. The call's first argument is a
+//! handle that carries the bound body, so the body is discarded with the plan and needs no invalidation of its own.
+
+use std::any::Any;
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::{Arc, OnceLock, Weak};
+
+use cairn_sql_catalog::routine::Routine;
+use cairn_sql_parser::plpgsql::parse_block;
+use cairn_sql_parser::stack::StackGuard;
+use cairn_sql_types::functions::pure_call;
+use cairn_sql_types::kernel::{Body, Volatility};
+use cairn_sql_types::{Datum, SqlError, Type, TypeId};
+
+use super::{BodyBinder, BoundAssignment};
+use crate::bind::Binder;
+use crate::plpgsql::{Items, Iteration, Op, Program, Shape, Shapes, Signature, compile};
+use crate::tree::Expr;
+
+/// The maximum number of bodies that are bound for one call, including those of the routines that it calls.
+const BODIES_MAX: usize = 256;
+
+/// A pure routine, shared by all executions of the plan that calls it.
+#[derive(Default)]
+pub struct PureRoutine {
+    /// Unset only while the body is being bound, when recursive calls already need a handle.
+    body: OnceLock<PureBody>,
+    /// The evaluator's compiled form of the body.
+    pub compiled: OnceLock<Box<dyn Any + Send + Sync>>,
+}
+
+/// The bound body of a pure routine.
+pub struct PureBody {
+    /// The instructions.
+    pub program: Program,
+    /// The declared shape of each variable.
+    pub shapes: Vec<Arc<Shape>>,
+    /// Each entry of [`Program::assignments`].
+    pub assignments: Vec<BoundAssignment>,
+    /// STRICT
+    pub strict: bool,
+}
+
+impl PureRoutine {
+    /// Runs `work` with the routine that a call's handle refers to, and with its body.
+    pub fn with<T>(handle: &Datum, work: impl FnOnce(&Self, &PureBody) -> Result<T, SqlError>) -> Result<T, SqlError> {
+        let missing = || SqlError::internal("call of a pure routine has no body");
+        let attached = pure_call::body_of(handle).ok_or_else(missing)?;
+        let recursive = attached.downcast_ref::<Weak<Self>>().and_then(Weak::upgrade);
+        if recursive.is_some() {
+            StackGuard::new().check()?;
+        }
+        let routine = recursive.as_deref().or_else(|| attached.downcast_ref()).ok_or_else(missing)?;
+        work(routine, routine.body.get().ok_or_else(missing)?)
+    }
+}
+
+/// The pure routines whose bodies are being bound.
+#[derive(Clone, Default)]
+pub(crate) struct PureNesting(Option<Rc<Level>>);
+
+struct Level {
+    outer: PureNesting,
+    oid: u32,
+    types: Vec<TypeId>,
+    routine: Weak<PureRoutine>,
+    /// The number of bodies bound for the outermost call.
+    bodies: Rc<Cell<usize>>,
+}
+
+impl PureNesting {
+    pub(super) fn is_active(&self) -> bool {
+        self.0.is_some()
+    }
+
+    fn levels(&self) -> impl Iterator<Item = &Level> {
+        std::iter::successors(self.0.as_deref(), |level| level.outer.0.as_deref())
+    }
+}
+
+/// Builds a direct call with result type `ty`, or returns `None` if the routine is not pure. The routine's polymorphic
+/// types must be resolved.
+pub(crate) fn bind_pure_call(binder: &mut Binder<'_>, routine: &Routine, args: &[Expr], ty: Type) -> Option<Expr> {
+    if routine.definer || !routine.config.is_empty() || binder.definer().is_some() {
+        return None;
+    }
+    let types = routine.signature();
+    let enclosing = binder.pure_nesting.levels().find(|level| level.oid == routine.oid && level.types == types);
+    let attached: Arc<dyn Any + Send + Sync> = match enclosing {
+        // A strong reference would form a cycle.
+        Some(level) => Arc::new(level.routine.clone()),
+        None => bind_routine(binder, routine)?,
+    };
+    let function = if routine.volatility == 'i' { &pure_call::IMMUTABLE } else { &pure_call::STABLE };
+    binder.record_volatility(function.volatility);
+    let handle = Expr::Const(pure_call::handle(routine.oid, attached), TypeId::RECORD.into());
+    Some(Expr::Call { function, args: std::iter::once(handle).chain(args.iter().cloned()).collect(), ty })
+}
+
+fn bind_routine(binder: &Binder<'_>, routine: &Routine) -> Option<Arc<PureRoutine>> {
+    let bodies = binder.pure_nesting.levels().next().map(|level| level.bodies.clone()).unwrap_or_default();
+    if bodies.replace(bodies.get() + 1) >= BODIES_MAX {
+        return None;
+    }
+    let program = compile(&parse_block(&routine.body).ok()?, Signature::of(routine)).ok()?;
+    let is_pure = |op: &Op| match op {
+        Op::Command(_) => false,
+        // A VOLATILE routine that raises errors must be called even if its result is unused.
+        Op::Raise(raise) => raise.level.is_none() && (routine.volatility != 'v' || raise.state == Some(*b"2F005")),
+        _ => true,
+    };
+    if !program.instructions.iter().all(|instruction| is_pure(&instruction.op)) {
+        return None;
+    }
+    let pure = Arc::new(PureRoutine::default());
+    let (outer, types) = (binder.pure_nesting.clone(), routine.signature());
+    let level = Level { outer, oid: routine.oid, types, routine: Arc::downgrade(&pure), bodies };
+    let nesting = PureNesting(Some(Rc::new(level)));
+    let body = BodyBinder { nesting, ..BodyBinder::new(binder.catalog, binder.settings, binder.context, &program) };
+    let shapes = body.declared_shapes().ok()?;
+    let assignments = bind_assignments(&body, &shapes)?;
+    pure.body.set(PureBody { program, shapes, assignments, strict: routine.strict }).ok()?;
+    Some(pure)
+}
+
+/// Binds all assignments. Each temporary variable is assigned just before it is read, so one pass finds its shape.
+/// A record variable's shape depends on the path taken, which makes the routine impure.
+fn bind_assignments(body: &BodyBinder<'_>, declared: &[Arc<Shape>]) -> Option<Vec<BoundAssignment>> {
+    let is_record = |variable: usize| declared[variable].is_unknown_record() && body.is_user_variable(variable);
+    let (mut shapes, mut assignments) = (Shapes::new(declared), Vec::new());
+    for instruction in &body.program.instructions {
+        let (variable, shape) = match &instruction.op {
+            Op::Assign(number) => {
+                let bound = body.assignment(*number, &shapes).ok()?;
+                let reads_record = bound.dependencies.iter().any(|(variable, _)| is_record(*variable));
+                if reads_record || bound.depends_on_session || bound.value.any(is_impure) {
+                    return None;
+                }
+                let assigned = (bound.target.variable, bound.shape.clone());
+                assignments.push(bound);
+                assigned
+            }
+            Op::StartLoop(Iteration { items: Items::Array(array, slice), item, .. }) => {
+                (*item, Some(shapes.get(*array).item(*slice)?))
+            }
+            _ => continue,
+        };
+        if let Some(shape) = shape {
+            if shape.is_unknown_record() && variable != body.program.result {
+                return None;
+            }
+            shapes.set(variable, &shape);
+        }
+    }
+    Some(assignments)
+}
+
+fn is_impure(expr: &Expr) -> bool {
+    let Expr::Call { function, .. } = expr else { return false };
+    function.volatility == Volatility::Volatile
+        || matches!(function.body, Body::Host) && !pure_call::is_pure_call(function)
+}
