@@ -75,9 +75,8 @@ where
         true => primary_core(),
         false => threads.enter(primary_core),
     });
-    drop(socket_file);
     resources.hold_location(location);
-    let closed = resources.release(&threads, options.leak_on_stop);
+    let closed = resources.release(&threads, socket_file, options.leak_on_stop);
     stopped.and_then(|stop| closed.map(|()| stop))
 }
 

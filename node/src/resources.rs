@@ -9,6 +9,7 @@ use cairn_sql_analytics::ThreadGroup;
 use cairn_storage::Registered;
 
 use crate::Error;
+use crate::admin_socket::SocketFile;
 use crate::location::Location;
 
 /// How long a stopped node waits for its other threads, such as that of a cancelled analytical query.
@@ -35,12 +36,13 @@ impl Resources {
     }
 
     /// Joins `threads`, waits until no other thread uses the engines, closes them, and unlocks the directories. With
-    /// `leak`, only removes scratch directories, and leaves the rest to the end of the process.
-    pub(crate) fn release(self, threads: &ThreadGroup, leak: bool) -> Result<(), Error> {
+    /// `leak`, only removes the socket and scratch directories, and leaves the rest to the end of the process.
+    pub(crate) fn release(self, threads: &ThreadGroup, socket: Option<SocketFile>, leak: bool) -> Result<(), Error> {
         let deadline = Instant::now() + RELEASE_TIMEOUT;
         if !leak && threads.join(deadline) && self.wait_until_unused(deadline) {
             let mut held = self.held();
             held.engines.clear();
+            drop(socket);
             held.locations.clear();
             return Ok(());
         }

@@ -7,8 +7,8 @@
 //! notes DIRECTORY revert TITLE N       makes version N the current text again
 //! ```
 //!
-//! Current notes are in memory and their history is on disk; one transaction changes both. Several copies of the
-//! program can run on one directory at once.
+//! Current notes are in memory and their history is on disk; one transaction changes both. If another process has
+//! the directory open, the program attaches to it.
 
 use std::process::ExitCode;
 

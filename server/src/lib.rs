@@ -1,13 +1,25 @@
-//! # cairn: the server binary
+//! # cairn: the embedded library and the server binary
 //!
-//! Everything that concerns the process: the command line, the sources of the configuration, signals, logging, resource
-//! limits and listening sockets. The database itself is [`cairn_node`]. The administrative commands call
-//! [`cairn_cluster`] and [`cairn_backup`].
+//! [`Database`] runs a database inside the calling program. `docs/user/embedded.md` is its manual.
+//!
+//! ```no_run
+//! let db = cairn::Database::open("shop")?;
+//! db.execute("CREATE TABLE t (id int PRIMARY KEY, name text)")?;
+//! db.execute_with("INSERT INTO t VALUES ($1, $2)", &[&1, &"Ada"])?;
+//! let name: String = db.query("SELECT * FROM t", &[])?[0].get("name");
+//! db.close()?;
+//! # Ok::<(), cairn::Error>(())
+//! ```
+//!
+//! [`main`] is the program, with everything that concerns the process: the command line, the sources of the
+//! configuration, signals, logging, resource limits and listening sockets. The database itself is [`cairn_node`]. The
+//! administrative commands call [`cairn_cluster`] and [`cairn_backup`].
 //!
 //! ## Invariants
 //!
 //! - Only this crate exits or re-executes the process. `cairn run` exits with 0 after SIGTERM or SIGINT and with 1
 //!   after an error, and re-executes itself when the node stops to install a snapshot.
+//! - The library installs no signal handler, allocator or tracing subscriber. It registers only exit handlers.
 //! - The client port is bound before recovery starts, so a server that clients could not reach fails at once.
 //! - The line `... is ready: psql ...` is printed only after all listeners are bound.
 //! - Released commands and options keep working. `compat` lists their old names.
@@ -19,7 +31,8 @@
 //!
 //! ## Reading order
 //!
-//! `cli` (arguments and dispatch), `run` (`cairn run`), `listener`, `signals`, `process`, `trace`, `engines`.
+//! `cli` (arguments and dispatch), `run` (`cairn run`), `listener`, `signals`, `process`, `trace`, `engines`, `http`,
+//! then `embedded` (the library).
 
 mod cli;
 mod compat;

@@ -23,6 +23,7 @@ const TESTS: &[(&str, fn(&Path))] = &tests![
     closing_ends_running_calls,
     cycles_return_threads_descriptors_and_memory,
     exit_without_close_loses_nothing,
+    a_thread_local_database_closes_with_its_thread,
     an_attached_process_takes_over_after_a_kill,
     a_forked_child_gets_errors_and_may_attach,
 ];
@@ -223,6 +224,16 @@ fn exit_without_close_loses_nothing(directory: &Path) {
     assert_filled(&Database::open(directory).unwrap());
 }
 
+fn a_thread_local_database_closes_with_its_thread(directory: &Path) {
+    thread_local!(static OPEN: std::cell::OnceCell<(cairn::Server, Database)> = const { std::cell::OnceCell::new() });
+    let path = directory.to_owned();
+    let open = move || Database::open(path).map(|db| (db.serve().unwrap(), db)).unwrap();
+    std::thread::spawn(|| OPEN.with(|cell| fill_both_engines(&cell.get_or_init(open).1))).join().unwrap();
+    let db = Database::open(directory).unwrap();
+    assert!(!db.is_attached());
+    assert_filled(&db);
+}
+
 fn an_attached_process_takes_over_after_a_kill(directory: &Path) {
     let mut owner = start_child("wait", directory);
     let db = Database::open(directory).unwrap();
@@ -233,9 +244,16 @@ fn an_attached_process_takes_over_after_a_kill(directory: &Path) {
     let clone = db.clone();
     let sleeper = std::thread::spawn(move || clone.execute(SLEEP));
     wait_until_sleeping(&db);
-    owner.kill().and_then(|()| owner.wait()).unwrap();
+    let mut attempts = 0;
+    let interrupted = db.transaction(|tx| {
+        attempts += 1;
+        tx.execute("INSERT INTO attached VALUES (2)")?;
+        owner.kill().and_then(|()| owner.wait()).unwrap();
+        tx.execute("INSERT INTO attached VALUES (3)")
+    });
+    assert_eq!((interrupted.unwrap(), attempts), (1, 2));
     assert_eq!(code(sleeper.join().unwrap()), "57P01");
-    assert_eq!(count(&db, "attached"), 1);
+    assert_eq!(count(&db, "attached"), 3);
     assert!(!db.is_attached());
     assert_filled(&db);
 }
@@ -256,12 +274,12 @@ fn a_forked_child_gets_errors_and_may_attach(directory: &Path) {
             assert_eq!(code(Database::open_memory()), "55000");
             Database::open(directory).unwrap().execute("INSERT INTO memtx_t VALUES (0)").unwrap();
         }));
-        std::process::exit(i32::from(checked.is_err()));
+        std::process::exit(if checked.is_ok() { 42 } else { 1 });
     }
     let mut status = -1;
     // SAFETY: the call writes to `status`, which outlives it.
     wait_until("the child exits", || unsafe { libc::waitpid(child, &raw mut status, libc::WNOHANG) } == child);
-    assert_eq!(status, 0);
+    assert!(libc::WIFEXITED(status) && libc::WEXITSTATUS(status) == 42, "status {status}");
     connection.execute("COMMIT").unwrap();
     assert_eq!((count(&db, "parent"), count(&db, "memtx_t")), (1, 101));
 }

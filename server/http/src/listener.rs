@@ -172,9 +172,14 @@ async fn respond(shared: &Shared, request: hyper::Request<Body>) -> Response {
         return too_large();
     };
     // The semaphore is never closed. A request without a body, such as a health check, never waits for it.
-    let _memory = if length > 0 { shared.body_bytes.acquire_many(length).await.ok() } else { None };
+    let mut memory = if length > 0 { shared.body_bytes.acquire_many(length).await.ok() } else { None };
     match timeout(TIMEOUT, read_body(body)).await {
-        Ok(Ok(Some(body))) => shared.router.dispatch(Request::from_parts(head, body)).await,
+        Ok(Ok(Some(body))) => {
+            // A body of unknown length has reserved the maximum.
+            let _used = memory.as_mut().and_then(|memory| memory.split(body.len()));
+            drop(memory);
+            shared.router.dispatch(Request::from_parts(head, body)).await
+        }
         Ok(Ok(None)) => too_large(),
         Ok(Err(error)) => refuse(StatusCode::BAD_REQUEST, &Error::new("08P01", error.to_string())),
         Err(_) => refuse(StatusCode::REQUEST_TIMEOUT, &Error::new("08P01", "the request body did not arrive in time")),

@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
-use cairn_client::{CancelHandle, Column, CommandTag, Config, Connection, Error, Event, Result, number_placeholders};
+use cairn_client::{
+    CancelHandle, Column, CommandTag, Config, Connection, Error, Event, Result, Row, number_placeholders,
+};
 use hyper::header::{HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Method, StatusCode};
 use tokio::sync::Semaphore;
@@ -154,6 +156,10 @@ fn run(sessions: &Sessions, request: &Request, running: &Running, failed_at: &mu
     result
 }
 
+fn text_bytes(row: &Row) -> usize {
+    (0..row.columns().len()).filter_map(|position| row.raw(position)).map(<[u8]>::len).sum()
+}
+
 /// Builds the JSON of a response.
 #[derive(Default)]
 struct ResultWriter {
@@ -185,7 +191,10 @@ impl ResultWriter {
         let (mut encodings, mut tag, mut rows) = (None::<Vec<Encoding>>, CommandTag::default(), 0_u64);
         let mut notices = Vec::new();
         while let Some(event) = response.next_event()? {
+            let mut unwritten = 0;
             match event {
+                // Escaping could multiply the size of a row that is already too large.
+                Event::Row(row) if text_bytes(&row) > RESULT_BYTES_MAX => unwritten = text_bytes(&row),
                 Event::Columns(columns) => encodings = Some(self.start(&columns)),
                 Event::Row(row) => {
                     self.push(if rows > 0 { ",[" } else { "[" });
@@ -206,7 +215,7 @@ impl ResultWriter {
                     return Err(Error::new("0A000", "COPY with STDIN or STDOUT is not supported over HTTP"));
                 }
             }
-            if self.json.len() + notices.len() > RESULT_BYTES_MAX {
+            if self.json.len() + notices.len() + unwritten > RESULT_BYTES_MAX {
                 // If the cancel request fails, dropping the response reads the remaining rows.
                 let _ = cancel.cancel();
                 return Err(Error::new("54000", format!("the result exceeds {} MiB", RESULT_BYTES_MAX >> 20)));

@@ -56,6 +56,7 @@ impl UserTypes {
         let is_vector = [Type::INT2_VECTOR, Type::OID_VECTOR].contains(data_type);
         let (element, is_array) = match data_type.kind() {
             Kind::Array(element) if !is_vector => (element, true),
+            _ if *data_type == Type::RECORD_ARRAY => (data_type, true),
             _ => (data_type, self.0.get(&data_type.oid()).is_some_and(|(_, is_array)| *is_array)),
         };
         let delimiter = is_array.then_some(if *element == Type::BOX { ';' } else { ',' });

@@ -1,7 +1,8 @@
 //! The process-wide state of embedded databases.
 //!
 //! RocksDB's static destructors crash if its threads are still working, so an exit handler closes every open database
-//! first. Handlers run in reverse order of registration, so it is registered after RocksDB's first use.
+//! first. Handlers run in reverse order of registration, so it is registered after RocksDB's first use. In a forked
+//! child the destructors would join threads that do not exist, so the child leaves before they run.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -27,6 +28,8 @@ pub(super) fn node_started() {
     if NODE_PROCESS.swap(std::process::id(), Ordering::AcqRel) == 0 {
         // SAFETY: the handler is a function without arguments. If the call fails, the next open recovers from the WAL.
         unsafe { libc::atexit(close_all) };
+        #[cfg(target_env = "gnu")]
+        forked_child::register();
     }
 }
 
@@ -44,5 +47,35 @@ extern "C" fn close_all() {
     for source in sources.iter().filter_map(Weak::upgrade) {
         // The next open recovers from a failed shutdown.
         let _ = source.close();
+    }
+}
+
+/// Calls `work` on a new thread and waits for it. Waking the node uses thread-local variables, and the caller's are
+/// already destroyed if it is an exit handler or the destructor of another such variable.
+pub(super) fn on_new_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    std::thread::Builder::new().name("close".to_owned()).spawn(work).ok()?.join().ok()
+}
+
+/// Only glibc passes the exit status to a handler.
+#[cfg(target_env = "gnu")]
+mod forked_child {
+    use std::ffi::{c_int, c_void};
+
+    unsafe extern "C" {
+        fn on_exit(handler: extern "C" fn(c_int, *mut c_void), argument: *mut c_void) -> c_int;
+    }
+
+    pub(super) fn register() {
+        // SAFETY: the handler has the signature that on_exit(3) requires, and ignores its argument.
+        unsafe { on_exit(leave, std::ptr::null_mut()) };
+    }
+
+    extern "C" fn leave(status: c_int, _: *mut c_void) {
+        if super::is_forked_from_node() {
+            // SAFETY: a null stream means all streams.
+            unsafe { libc::fflush(std::ptr::null_mut()) };
+            // SAFETY: _exit takes any status, runs no handler and does not return.
+            unsafe { libc::_exit(status) }
+        }
     }
 }

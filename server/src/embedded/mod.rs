@@ -20,6 +20,8 @@ pub(crate) use self::source::node_error;
 
 /// The number of unused connections that a database keeps open.
 const IDLE_CONNECTIONS_MAX: usize = 16;
+/// The number of owners of the directory with which one transaction is tried.
+const OWNERS_MAX: usize = 20;
 
 /// A database in this process. Clones share it, and any number of threads may use it at once.
 ///
@@ -75,9 +77,26 @@ impl Database {
     }
 
     /// Runs `work` in a transaction and commits it. An error rolls the transaction back. After a serialization failure
-    /// or a deadlock `work` is called again, so it should have no effects outside the database.
-    pub fn transaction<T>(&self, work: impl FnMut(&mut Connection) -> Result<T>) -> Result<T> {
-        self.with_connection(|connection| connection.transaction(work))
+    /// or a deadlock `work` is called again, so it should have no effects outside the database. It is also called again
+    /// if this process is attached and the owner exits before the commit is sent.
+    pub fn transaction<T>(&self, mut work: impl FnMut(&mut Connection) -> Result<T>) -> Result<T> {
+        let mut owners = 1;
+        loop {
+            let (mut was_attached, mut may_have_committed) = (false, false);
+            let result = self.with_connection(|connection| {
+                was_attached = self.is_attached();
+                connection.transaction(|connection| {
+                    let result = work(connection);
+                    may_have_committed = result.is_ok();
+                    result
+                })
+            });
+            let lost_owner = was_attached && result.as_ref().is_err_and(|error| error.code() == source::ADMIN_SHUTDOWN);
+            if !lost_owner || may_have_committed || owners == OWNERS_MAX {
+                return result;
+            }
+            owners += 1;
+        }
     }
 
     /// Opens a dedicated connection as the superuser.
@@ -116,7 +135,10 @@ impl Database {
     pub fn close(&self) -> Result<()> {
         self.0.source.check_process()?;
         self.idle().clear();
-        self.0.source.close()
+        let closed = self.0.source.close();
+        // A call that finished meanwhile may have returned its connection.
+        self.idle().clear();
+        closed
     }
 
     fn with_connection<T>(&self, call: impl FnOnce(&mut Connection) -> Result<T>) -> Result<T> {

@@ -18,7 +18,7 @@ use crate::listener::accept_tcp;
 pub struct Server {
     address: SocketAddr,
     url: String,
-    /// Dropping the sender ends the accept loop, which then drops the receiver's counterpart.
+    /// Dropping the sender ends the accept loop. The receiver is disconnected once the port is closed.
     task: Option<(oneshot::Sender<()>, std::sync::Mutex<mpsc::Receiver<()>>)>,
     source: Arc<Source>,
 }
@@ -74,7 +74,7 @@ impl Drop for Server {
     fn drop(&mut self) {
         match self.task.take() {
             Some((stop, has_ended)) if self.source.check_process().is_ok() => {
-                drop(stop);
+                super::at_exit::on_new_thread(|| drop(stop));
                 let _ = has_ended.into_inner().map(|has_ended| has_ended.recv());
             }
             // The accept loop runs only in the parent.

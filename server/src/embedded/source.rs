@@ -17,10 +17,12 @@ use super::at_exit;
 
 /// How long a connection waits for another process that is recovering or closing the database.
 pub(super) const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long it waits if the directory is locked but has no socket, which normally lasts only a moment.
+const MISSING_SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The SQLSTATE of a connection whose node is stopping or gone.
-const ADMIN_SHUTDOWN: &str = "57P01";
+pub(super) const ADMIN_SHUTDOWN: &str = "57P01";
 
 pub(super) struct Source {
     options: cairn_node::Options,
@@ -84,8 +86,10 @@ impl Source {
     pub(super) fn close(&self) -> Result<()> {
         self.check_process()?;
         self.is_closed.store(true, Ordering::Release);
-        let mut node = self.node();
-        node.take().map_or(Ok(()), |node| node.shutdown().map(drop).map_err(node_error))
+        let mut own = self.node();
+        let Some(node) = own.take() else { return Ok(()) };
+        let stopped = at_exit::on_new_thread(|| node.shutdown());
+        stopped.unwrap_or(Err(cairn_node::Error::ThreadExited("closing"))).map(drop).map_err(node_error)
     }
 
     fn node(&self) -> MutexGuard<'_, Option<Node>> {
@@ -132,7 +136,8 @@ impl Connector for Source {
             let message = "a process that was forked after opening a database can only attach to a running one";
             return self.attach().map_err(|error| Error::new("55000", message).with_cause(error));
         }
-        let deadline = Instant::now() + ATTACH_TIMEOUT;
+        let start = Instant::now();
+        let mut socket_seen = start;
         loop {
             if let Some(stream) = self.open_own()? {
                 return Ok(stream);
@@ -141,9 +146,16 @@ impl Connector for Source {
                 Ok(stream) => return Ok(stream),
                 Err(error) => error,
             };
-            // The owner has no socket for a short time after locking the directory, and while it closes it.
-            let may_pass = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused);
-            if !may_pass || Instant::now() >= deadline {
+            let may_pass = match error.kind() {
+                // The owner is closing the database.
+                io::ErrorKind::ConnectionRefused => {
+                    socket_seen = Instant::now();
+                    start.elapsed() < ATTACH_TIMEOUT
+                }
+                io::ErrorKind::NotFound => socket_seen.elapsed() < MISSING_SOCKET_TIMEOUT,
+                _ => false,
+            };
+            if !may_pass {
                 let directory = self.config().data_dir.display();
                 let message = format!("{directory} is in use by a process whose admin socket is unreachable: {error}");
                 return Err(Error::new("55006", message).with_cause(error));
@@ -160,8 +172,9 @@ impl Connector for Source {
 
 impl Drop for Source {
     fn drop(&mut self) {
-        if self.check_process().is_err() {
-            // The threads to join exist only in the parent.
+        // The next open recovers from a failed shutdown.
+        if self.close().is_err() {
+            // Only a forked child still has a node here, and its threads exist only in the parent.
             std::mem::forget(self.node.get_mut().unwrap_or_else(PoisonError::into_inner).take());
         }
     }

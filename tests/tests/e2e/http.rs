@@ -91,8 +91,8 @@ fn values_convert_in_both_directions() {
     let answer = http.ok(json!({"sql": sql, "params": values}));
     assert_eq!(answer["rows"][0], values);
     assert_eq!((&answer["types"][6], &answer["types"][7]), (&json!("_mood"), &json!("mood")));
-    let exists = json!({"sql": "SELECT ?::jsonb ?? '?', '[0:1]={5,6}'::int[]", "params": [{"?": 1}]});
-    assert_eq!(http.ok(exists)["rows"], json!([[true, [5, 6]]]));
+    let exists = json!({"sql": "SELECT ?::jsonb ?? '?', '[0:1]={5,6}'::int[], ARRAY[(1, 2)]", "params": [{"?": 1}]});
+    assert_eq!(http.ok(exists)["rows"], json!([[true, [5, 6], ["(1,2)"]]]));
     let dropped = http.ok(json!({"sql": "DROP TABLE IF EXISTS t"}));
     assert_eq!(dropped["command"], "DROP TABLE");
     assert_eq!(dropped["notices"], json!(["table \"t\" does not exist, skipping"]));
