@@ -6,7 +6,7 @@
 //! | `sql` | Runs in psql. A page that has started no server gets a default one. |
 //! | `output` | The last lines that the preceding command or SQL line prints. |
 //! | `yaml` | Must be a valid configuration, and is saved as `cairn.yaml`. |
-//! | `shell`, `text` | Not run: Cargo, Docker and syntax summaries. |
+//! | `rust`, `shell`, `text` | Not run: library calls, Cargo, Docker and syntax summaries. |
 //!
 //! The documented ports and `/tmp/` are replaced by free ports and the page's directory. A command is repeated until it
 //! succeeds and prints the documented output, because clusters converge asynchronously. Of the `make` commands, only
@@ -23,12 +23,14 @@ use cairn_tests::server::{binary, command, free_port};
 use cairn_tests::tools::{program, require_program};
 
 /// Each page, with the minimum number of `sh` and `sql` blocks that it must have.
-const PAGES: [(&str, usize); 10] = [
+const PAGES: [(&str, usize); 12] = [
     ("README.md", 2),
     ("docs/user/backup.md", 2),
     ("docs/user/compatibility.md", 1),
     ("docs/user/configuration.md", 1),
+    ("docs/user/embedded.md", 0),
     ("docs/user/files.md", 1),
+    ("docs/user/http.md", 2),
     ("docs/user/install.md", 1),
     ("docs/user/replication.md", 7),
     ("docs/user/security.md", 2),
@@ -119,6 +121,7 @@ impl Terminal {
             .env("CAIRN_PG_LISTEN", self.localize("127.0.0.1:4327"))
             .env("CAIRN_IPROTO_LISTEN", self.localize("127.0.0.1:3301"))
             .env("CAIRN_PG_SOCKET_DIRS", "")
+            .env("no_proxy", "*")
             .env("PSQLRC", "/dev/null")
             .env("PGCLIENTENCODING", "UTF8")
             .env("PGCONNECT_TIMEOUT", "10")
@@ -247,7 +250,7 @@ fn run_page(page: &str) {
             "sql" => terminal.run_sql(block, expected),
             "yaml" => terminal.check_yaml(block),
             "output" => assert!(matches!(blocks[index - 1].0, "sh" | "sql"), "{page}: output without a command"),
-            "shell" | "text" => {}
+            "rust" | "shell" | "text" => {}
             _ => panic!("{page}: unknown fence language \"{language}\""),
         }
         executed += usize::from(matches!(language, "sh" | "sql"));
