@@ -34,6 +34,8 @@ use rustc_hash::FxHashMap;
 use crate::kernel::Aggregate;
 
 pub use single::{ANY_FIRST, SINGLE_ROW};
+pub use variance::exact_variance_state;
+pub use youngs_cramer::FloatStats;
 
 static FAMILIES: &[&[Aggregate]] = &[
     count::AGGREGATES,

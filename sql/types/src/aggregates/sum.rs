@@ -4,7 +4,7 @@ use crate::datum::{Datum, Interval};
 use crate::error::SqlError;
 use crate::functions::args::{Answer, Arg};
 use crate::functions::float::overflow;
-use crate::kernel::EvalContext;
+use crate::kernel::{AggregateState, EvalContext};
 use crate::numeric::Numeric;
 
 use super::declare::aggregates;
@@ -143,6 +143,10 @@ impl Mean {
     fn new(input: fn(&[Datum]) -> Result<f64, SqlError>) -> Self {
         Self { stats: FloatStats::default(), input }
     }
+}
+
+pub(super) fn mean_state(stats: FloatStats) -> Box<dyn AggregateState> {
+    boxed(Mean { stats, input: |args| argument(args, 0) })
 }
 
 impl Accumulator for Mean {

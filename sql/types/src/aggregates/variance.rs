@@ -6,7 +6,7 @@
 use crate::datum::Datum;
 use crate::error::SqlError;
 use crate::functions::args::Answer;
-use crate::kernel::EvalContext;
+use crate::kernel::{AggregateState, EvalContext};
 use crate::numeric::{Numeric, PowerSums};
 
 use super::declare::aggregates;
@@ -138,6 +138,16 @@ impl Accumulator for Exact {
         }
         self.shown(numerator.checked_div(count.checked_mul(Numeric::from(divisor))?)?)
     }
+}
+
+pub(super) fn float_variance_state(stats: FloatStats) -> Box<dyn AggregateState> {
+    boxed(Floats { stats, ..Floats::new(VAR_POP, float8) })
+}
+
+/// Returns the state of `count` values with these sums, to merge into that of a variance or standard deviation of
+/// integers or numerics.
+pub fn exact_variance_state(count: i64, sum: Numeric, sum_of_squares: Numeric) -> Box<dyn AggregateState> {
+    boxed(Exact { count, sum, sum_of_squares, ..Exact::new(VAR_POP, numeric) })
 }
 
 fn float4(args: &[Datum]) -> Result<f64, SqlError> {

@@ -2,10 +2,11 @@
 
 use crate::error::SqlError;
 use crate::functions::float::overflow;
+use crate::kernel::AggregateState;
 
 /// The transition state. After an infinite or NaN input, `squares` is NaN.
-#[derive(Clone, Copy, Default)]
-pub(super) struct FloatStats {
+#[derive(Clone, Copy, Default, Debug)]
+pub struct FloatStats {
     pub(super) count: f64,
     pub(super) sum: f64,
     /// Sum of squared differences from the mean.
@@ -14,7 +15,8 @@ pub(super) struct FloatStats {
 
 impl FloatStats {
     /// Adds a value. Fails with 22003 if finite inputs overflow.
-    pub(super) fn add(&mut self, value: f64) -> Result<(), SqlError> {
+    #[inline]
+    pub fn add(&mut self, value: f64) -> Result<(), SqlError> {
         let before = *self;
         self.count += 1.0;
         self.sum += value;
@@ -33,6 +35,16 @@ impl FloatStats {
             self.squares = f64::NAN;
         }
         Ok(())
+    }
+
+    /// Returns a state to merge into that of `avg` of a float type.
+    pub fn mean_state(self) -> Box<dyn AggregateState> {
+        super::sum::mean_state(self)
+    }
+
+    /// Returns a state to merge into that of a variance or standard deviation of a float type.
+    pub fn variance_state(self) -> Box<dyn AggregateState> {
+        super::variance::float_variance_state(self)
     }
 
     /// Merges another state into this one. Fails with 22003 if finite inputs overflow.

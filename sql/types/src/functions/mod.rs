@@ -41,6 +41,7 @@ mod registry;
 pub mod row_address;
 mod send;
 mod series;
+pub mod strings;
 mod template;
 #[cfg(test)]
 mod tests;

@@ -9,6 +9,7 @@ use regex_automata::nfa::thompson::{NFA, State, WhichCaptures};
 use regex_automata::util::primitives::StateID;
 use regex_automata::util::syntax;
 
+use super::dfa::Dfa;
 use super::parts::{Part, Preference, Shape, Text};
 use super::regex::{COMPILED_BYTES_MAX, Groups};
 
@@ -19,6 +20,13 @@ pub(super) struct Parts {
     /// The length in bytes of the option prefix of `pattern`.
     pub(super) options: usize,
     pub(super) top: Part,
+}
+
+/// The compiled form of a range of the pattern.
+#[derive(Debug)]
+pub(super) struct Automaton {
+    nfa: NFA,
+    pub(super) dfa: Option<Box<Dfa>>,
 }
 
 /// The base step limit per match. `WORK_PER_BYTE` is added for each byte of the match.
@@ -52,9 +60,14 @@ impl Parts {
         Text { range: self.options..self.pattern.len(), times: None }
     }
 
-    fn automaton(&self, text: &Text, backwards: bool) -> Option<NFA> {
+    pub(super) fn automaton(&self, text: &Text, backwards: bool) -> Option<Automaton> {
         let config = NFA::config().which_captures(WhichCaptures::None).nfa_size_limit(Some(COMPILED_BYTES_MAX));
-        NFA::compiler().syntax(syntax::Config::new()).configure(config.reverse(backwards)).build(&self.piece(text)).ok()
+        let nfa = NFA::compiler()
+            .syntax(syntax::Config::new())
+            .configure(config.reverse(backwards))
+            .build(&self.piece(text))
+            .ok()?;
+        Some(Automaton { dfa: Dfa::new(&nfa).map(Box::new), nfa })
     }
 }
 
@@ -136,11 +149,9 @@ impl Search<'_> {
                     let following = Text { range: following, times: None };
                     let automaton = part.starts.get_or_init(|| self.parts.automaton(&following, true)).as_ref()?;
                     let mut starts = PositionSet::within(rest);
-                    self.run(automaton, rest, None, |at, matches| {
-                        if matches {
-                            starts.add(at);
-                        }
-                        Next::Go
+                    self.ends(automaton, rest, |at| {
+                        starts.add(at);
+                        true
                     })?;
                     self.end(part, rest, |at| starts.has(at))??
                 }
@@ -172,7 +183,7 @@ impl Search<'_> {
                 self.work = self.work.checked_sub(span.len())?;
                 let mut more = PositionSet::within(span);
                 let from = max.and(starts.last());
-                self.run(automaton, span, from, |at, matches| {
+                self.run(&automaton.nfa, span, from, |at, matches| {
                     if matches || from.is_some_and(|from| from.has(at)) {
                         more.add(at);
                     }
@@ -198,14 +209,23 @@ impl Search<'_> {
     fn end(&mut self, part: &Part, span: Span, allowed: impl Fn(usize) -> bool) -> Option<Option<usize>> {
         let automaton = part.ends.get_or_init(|| self.parts.automaton(&part.text, false)).as_ref()?;
         let (mut end, short) = (None, part.traits.preference == Preference::Short);
-        self.run(automaton, span, None, |at, matches| {
-            if !matches || !allowed(at) {
-                return Next::Go;
+        self.ends(automaton, span, |at| {
+            if allowed(at) {
+                end = Some(at);
             }
-            end = Some(at);
-            if short { Next::Stop } else { Next::Go }
+            !short || end.is_none()
         })?;
         Some(end)
+    }
+
+    /// Calls `found` with each position at which a match from the start of the span ends, until it returns `false`.
+    fn ends(&mut self, automaton: &Automaton, span: Span, mut found: impl FnMut(usize) -> bool) -> Option<()> {
+        let Some(dfa) = &automaton.dfa else {
+            let visit = |at, matches: bool| if matches && !found(at) { Next::Stop } else { Next::Go };
+            return self.run(&automaton.nfa, span, None, visit);
+        };
+        self.work = self.work.checked_sub(dfa.ends(self.text, span, found)?)?;
+        Some(())
     }
 
     /// Runs an automaton over the span, from the end if it is a reverse automaton. Calls `visit` with each position and

@@ -65,7 +65,8 @@ fn utf8_character(bytes: &[u8]) -> usize {
     .min(bytes.len())
 }
 
-pub(super) fn like(text: &str, pattern: &str) -> Result<bool, SqlError> {
+/// Implements `text LIKE pattern`. Fails with 22025 if matching reaches a trailing escape character.
+pub fn like(text: &str, pattern: &str) -> Result<bool, SqlError> {
     matches(text.as_bytes(), pattern.as_bytes(), utf8_character)
 }
 

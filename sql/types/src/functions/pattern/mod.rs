@@ -2,13 +2,14 @@
 
 mod backtrack;
 mod citext;
+mod dfa;
 mod dissect;
-mod like;
+pub(super) mod like;
 mod nfa;
 mod parts;
 mod program;
 mod regex;
-mod regex_functions;
+pub(super) mod regex_functions;
 mod similar;
 #[cfg(test)]
 mod tests;

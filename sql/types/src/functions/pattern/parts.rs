@@ -8,7 +8,7 @@
 use std::cell::OnceCell;
 use std::ops::Range;
 
-use regex_automata::nfa::thompson::NFA;
+use super::dissect::Automaton;
 
 /// Whether a part is greedy (`Long`), non-greedy (`Short`) or neither.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -74,10 +74,10 @@ pub(super) struct Part {
     pub(super) traits: Traits,
     pub(super) text: Text,
     /// A forward automaton that finds where the part's matches end.
-    pub(super) ends: OnceCell<Option<NFA>>,
+    pub(super) ends: OnceCell<Option<Automaton>>,
     /// A reverse automaton that finds where matches start: those of this part if it is repeated, and otherwise those of
     /// the rest of its sequence.
-    pub(super) starts: OnceCell<Option<NFA>>,
+    pub(super) starts: OnceCell<Option<Automaton>>,
 }
 
 #[derive(Debug)]

@@ -3,11 +3,11 @@
 //! 'foo|foobar')` is `foobar`.
 //!
 //! The meta engine of `regex-automata` quickly finds where a match starts. A Pike VM then explores all matches from
-//! that start to find the preferred end and the groups. If PostgreSQL might assign the groups differently,
-//! [`dissect`](super::dissect) recomputes them. Patterns with back-references or lookaround use
-//! [`backtrack`](super::backtrack).
+//! that start to find the preferred end and the groups. If there are no groups, or PostgreSQL might assign them
+//! differently, a [lazy DFA](super::dfa) finds the end and [`dissect`](super::dissect) the groups. Patterns with
+//! back-references or lookaround use [`backtrack`](super::backtrack).
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 
 use regex_automata::nfa::thompson::pikevm::{self, PikeVM};
@@ -18,7 +18,7 @@ use crate::error::SqlError;
 use crate::kernel::EvalContext;
 
 use super::backtrack::Backtracker;
-use super::dissect::Parts;
+use super::dissect::{Automaton, Parts};
 use super::translate::{Flags, Translated, invalid, translate};
 
 /// The text of a regular expression, and the `LC_CTYPE` that applies to it.
@@ -56,7 +56,11 @@ struct Automata {
     search: meta::Regex,
     exact: PikeVM,
     cache: RefCell<pikevm::Cache>,
-    parts: Option<Parts>,
+    parts: Parts,
+    /// Whether the groups must be assigned by dissection.
+    is_divided: bool,
+    /// Finds the end of a match whose groups `exact` need not capture.
+    whole: OnceCell<Option<Automaton>>,
 }
 
 /// The groups of one match, starting with the whole match. A group that did not participate is `None`.
@@ -134,11 +138,32 @@ impl Automata {
             .build(pattern)
             .map_err(too_complex)?;
         let cache = RefCell::new(exact.create_cache());
-        Ok(Self { search, exact, cache, parts: translated.is_divided.then_some(translated.parts) })
+        let is_divided = translated.is_divided;
+        Ok(Self { search, exact, cache, parts: translated.parts, is_divided, whole: OnceCell::new() })
+    }
+
+    /// Extends or shortens a match to the preferred end. Returns `None` if the pattern has no DFA.
+    fn preferred(&self, text: &str, first: Span, short: bool) -> Option<Span> {
+        if first.end == text.len() && !short {
+            return Some(first);
+        }
+        let whole = self.whole.get_or_init(|| self.parts.automaton(&self.parts.whole(), false)).as_ref()?;
+        let mut end = None;
+        whole.dfa.as_ref()?.ends(text.as_bytes(), Span { start: first.start, end: text.len() }, |at| {
+            end = Some(at);
+            !short
+        })?;
+        Some(Span { start: first.start, end: end? })
     }
 
     fn find(&self, text: &str, from: usize, short: bool) -> Option<Groups> {
         let first = self.search.find(Input::new(text).span(from..text.len()))?;
+        let count = self.search.captures_len() - 1;
+        let is_captured = count > 0 && !self.is_divided;
+        let preferred = if is_captured { None } else { self.preferred(text, first.span(), short) };
+        if let Some(groups) = preferred.and_then(|whole| self.parts.groups(text, whole, count)) {
+            return Some(groups);
+        }
         let input = Input::new(text).span(first.start()..text.len()).anchored(Anchored::Yes).earliest(short);
         // A match that reaches the end of the text is already the longest.
         let groups = if first.end() == text.len() && !short {
@@ -151,7 +176,8 @@ impl Automata {
             groups
         };
         let whole = groups.get_match()?.span();
-        let dissected = self.parts.as_ref().and_then(|parts| parts.groups(text, whole, groups.group_len() - 1));
+        let dissected =
+            (self.is_divided && preferred.is_none()).then(|| self.parts.groups(text, whole, count)).flatten();
         // If dissection exceeds its step limit, fall back to the automaton's captures.
         Some(dissected.unwrap_or_else(|| (0..groups.group_len()).map(|group| groups.get_group(group)).collect()))
     }

@@ -4,6 +4,7 @@ use crate::datum::Array;
 use crate::error::{SqlError, SqlState};
 use crate::functions::array::{text_array, texts};
 use crate::functions::declare::{f, functions, set};
+use crate::kernel::EvalContext;
 
 use super::regex::{Groups, Pattern, compiled};
 use super::translate::Flags;
@@ -42,6 +43,16 @@ fn parse_local_flags(letters: &str, function: &str) -> Result<Flags, SqlError> {
 
 pub(super) fn is_match(text: &str, pattern: Pattern<'_>, ignore_case: bool) -> Result<bool, SqlError> {
     compiled(pattern, Flags { ignore_case, ..Flags::default() })?.is_match(text)
+}
+
+/// Compiles the pattern of `~`, or of `~*` if `ignore_case` is set, and returns a test for any number of texts.
+pub fn regex_matcher(
+    context: &EvalContext<'_>,
+    pattern: &str,
+    ignore_case: bool,
+) -> Result<impl Fn(&str) -> Result<bool, SqlError> + use<>, SqlError> {
+    let regex = compiled(Pattern::new(context, pattern), Flags { ignore_case, ..Flags::default() })?;
+    Ok(move |text: &str| regex.is_match(text))
 }
 
 /// Returns where to resume after a match: at its end, or one character later if it was empty. Returns `None` past the

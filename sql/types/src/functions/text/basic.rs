@@ -13,7 +13,9 @@ pub(super) fn too_long() -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large")
 }
 
-pub(super) fn char_count(text: &str) -> i32 {
+/// Returns the number of characters.
+#[inline]
+pub fn char_count(text: &str) -> i32 {
     let count = if text.is_ascii() { text.len() } else { text.chars().count() };
     count as i32
 }
@@ -75,11 +77,13 @@ fn by_ctype(context: &EvalContext<'_>, text: &str, unicode: fn(&str) -> String, 
     if context.settings.ascii_ctype { ascii(text) } else { unicode(text) }
 }
 
-pub(crate) fn upper_by_ctype(context: &EvalContext<'_>, text: &str) -> String {
+/// Implements `upper` under the database's `LC_CTYPE`.
+pub fn upper_by_ctype(context: &EvalContext<'_>, text: &str) -> String {
     by_ctype(context, text, upper, str::to_ascii_uppercase)
 }
 
-pub(crate) fn lower_by_ctype(context: &EvalContext<'_>, text: &str) -> String {
+/// Implements `lower` under the database's `LC_CTYPE`.
+pub fn lower_by_ctype(context: &EvalContext<'_>, text: &str) -> String {
     by_ctype(context, text, lower, str::to_ascii_lowercase)
 }
 
@@ -91,7 +95,7 @@ fn concatenate(a: &str, b: &str) -> String {
 }
 
 /// Returns the position of the first occurrence in characters starting from 1, or 0 if there is none.
-fn position(haystack: &str, needle: &str) -> i32 {
+pub fn position(haystack: &str, needle: &str) -> i32 {
     haystack.find(needle).map_or(0, |at| char_count(&haystack[..at]) + 1)
 }
 

@@ -1,6 +1,6 @@
 //! Functions for text and `bytea`.
 
-mod basic;
+pub(super) mod basic;
 mod bytes;
 mod concat;
 mod encode;
@@ -8,7 +8,7 @@ mod idents;
 mod normal;
 mod pad;
 mod quote;
-mod slice;
+pub(super) mod slice;
 pub(crate) mod trigram;
 mod unaccent;
 

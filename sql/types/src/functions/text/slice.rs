@@ -34,19 +34,20 @@ pub(super) fn window(start: i32, length: Option<i32>) -> Result<(usize, usize), 
     Ok((from as usize, to as usize))
 }
 
-fn substring(text: &str, start: i32, length: Option<i32>) -> Result<&str, SqlError> {
+/// Implements `substring(text, start, length)`. Fails with 22011 for a negative length.
+pub fn substring(text: &str, start: i32, length: Option<i32>) -> Result<&str, SqlError> {
     let (from, to) = window(start, length)?;
     Ok(characters(text, from, to))
 }
 
 /// Returns the first `count` characters or, if `count` is negative, all but the last `-count`.
-fn left(text: &str, count: i32) -> &str {
+pub fn left(text: &str, count: i32) -> &str {
     let to = if count < 0 { i64::from(char_count(text)) + i64::from(count) } else { i64::from(count) };
     characters(text, 0, to.max(0) as usize)
 }
 
 /// Returns the last `count` characters or, if `count` is negative, all but the first `-count`.
-fn right(text: &str, count: i32) -> &str {
+pub fn right(text: &str, count: i32) -> &str {
     let from = if count < 0 { -i64::from(count) } else { i64::from(char_count(text)) - i64::from(count) };
     characters(text, from.max(0) as usize, usize::MAX)
 }
@@ -60,7 +61,7 @@ fn overlay(text: &str, new: &str, start: i32, length: i32) -> Result<String, Sql
 }
 
 /// Returns field n, counting from the end if n is negative, or an empty string if there is no such field.
-fn split_part<'a>(text: &'a str, delimiter: &str, n: i32) -> Result<&'a str, SqlError> {
+pub fn split_part<'a>(text: &'a str, delimiter: &str, n: i32) -> Result<&'a str, SqlError> {
     if n == 0 {
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "field position must not be zero"));
     }
@@ -71,6 +72,11 @@ fn split_part<'a>(text: &'a str, delimiter: &str, n: i32) -> Result<&'a str, Sql
         return Ok(if n == 1 || n == -1 { text } else { "" });
     }
     let at = n.unsigned_abs() as usize;
+    let mut letters = delimiter.chars();
+    if let (Some(letter), None, 1..) = (letters.next(), letters.next(), n) {
+        // Searching for a character needs no setup.
+        return Ok(text.split(letter).nth(at - 1).unwrap_or(""));
+    }
     let at = if n > 0 { Some(at - 1) } else { text.split(delimiter).count().checked_sub(at) };
     Ok(at.and_then(|at| text.split(delimiter).nth(at)).unwrap_or(""))
 }
