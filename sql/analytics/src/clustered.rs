@@ -42,7 +42,7 @@ fn is_first_of_key(value: &Arc<dyn PhysicalExpr>, plan: &Arc<dyn ExecutionPlan>)
 pub(crate) fn with_small_pool(
     groups: &Arc<dyn ExecutionPlan>,
     partition: usize,
-    context: &TaskContext,
+    context: Arc<TaskContext>,
 ) -> Result<SendableRecordBatchStream> {
     let memory = SmallGroupPool(context.memory_pool().clone());
     let runtime = RuntimeEnvBuilder::from_runtime_env(&context.runtime_env()).with_memory_pool(Arc::new(memory));

@@ -91,6 +91,13 @@ impl Run {
         EvalContext { settings: &self.settings, host: &*self.host }
     }
 
+    /// Records for EXPLAIN ANALYZE that a function was evaluated one row at a time.
+    pub(crate) fn note_row_wise(&self, name: &'static str) {
+        if let Some(measured) = &self.measured {
+            measured.note_row_wise(name);
+        }
+    }
+
     /// Calls [`Self::check_cancel`] and sleeps while the throttle requires it. Operators call this between batches.
     pub(crate) fn between_batches(&self) -> Result<(), SqlError> {
         loop {

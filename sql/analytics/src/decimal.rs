@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use cairn_sql_types::Numeric;
 use datafusion::arrow::array::{ArrayRef, BinaryViewArray, BinaryViewBuilder};
-use datafusion::arrow::buffer::ScalarBuffer;
+use datafusion::arrow::buffer::{NullBuffer, ScalarBuffer};
 
 /// A numeric of at most 63 bits: `units` of 10^-`scale`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,15 +31,7 @@ impl SmallDecimal {
     /// Decodes a view, or returns `None` if the number is not a [`SmallDecimal`].
     #[inline]
     pub(crate) fn of(view: u128) -> Option<Self> {
-        let (length, scale) = (view as u32, (view >> 32) as u8);
-        if !(1..=FULL).contains(&length) || scale > SCALE_MAX {
-            return None;
-        }
-        let room = HEAD_BITS + 8 * (FULL - length);
-        let units = match length {
-            1 => 0,
-            _ => ((view >> HEAD_BITS) << room).cast_signed() >> room,
-        };
+        let Decimal { units, scale } = Decimal::of(view)?;
         Some(Self { units: i64::try_from(units).ok()?, scale })
     }
 
@@ -79,6 +71,194 @@ impl SmallDecimal {
             _ => None,
         }
     }
+}
+
+/// A numeric for arithmetic: `units` of 10^-`scale`. Its operations have PostgreSQL's result scales, and return `None`
+/// on overflow and for a zero divisor.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Decimal {
+    pub(crate) units: i128,
+    pub(crate) scale: u8,
+}
+
+/// A rounding mode.
+#[derive(Clone, Copy)]
+pub(crate) enum Rounding {
+    HalfAwayFromZero,
+    TowardZero,
+    Down,
+    Up,
+}
+
+const POWERS_OF_TEN: [i128; 39] = {
+    let (mut powers, mut at) = ([1; 39], 1);
+    while at < powers.len() {
+        powers[at] = powers[at - 1] * 10;
+        at += 1;
+    }
+    powers
+};
+
+/// Returns the quotient and the remainder. The 64-bit instruction is several times faster than 128-bit division.
+#[inline]
+fn div_rem(a: u128, b: u128) -> (u128, u128) {
+    let quotient = if (a | b) >> 64 == 0 { u128::from(a as u64 / b as u64) } else { a / b };
+    (quotient, a - quotient * b)
+}
+
+/// Returns the number of decimal digits of a number other than 0.
+#[inline]
+pub(crate) fn digits(magnitude: u128) -> u32 {
+    1 + u64::try_from(magnitude).map_or_else(|_| magnitude.ilog10(), u64::ilog10)
+}
+
+impl Decimal {
+    /// Decodes a view, or returns `None` if the number is not stored inline.
+    #[inline]
+    pub(crate) fn of(view: u128) -> Option<Self> {
+        let (length, scale) = (view as u32, (view >> 32) as u8);
+        if !(1..=FULL).contains(&length) || scale > SCALE_MAX {
+            return None;
+        }
+        let room = HEAD_BITS + 8 * (FULL - length);
+        let units = match length {
+            1 => 0,
+            _ => ((view >> HEAD_BITS) << room).cast_signed() >> room,
+        };
+        Some(Self { units, scale })
+    }
+
+    pub(crate) fn of_numeric(value: &Numeric) -> Option<Self> {
+        let Numeric::Finite { coefficient, scale } = value else { return None };
+        Self::new(*coefficient, u32::from(*scale))
+    }
+
+    #[inline]
+    fn new(units: i128, scale: u32) -> Option<Self> {
+        (scale <= SCALE_MAX.into()).then_some(Self { units, scale: scale as u8 })
+    }
+
+    /// Encodes the number as [`array_of_stored`] would. Returns `None` if it does not fit into a view.
+    #[inline]
+    fn view(self) -> Option<u128> {
+        if let Ok(units) = i64::try_from(self.units) {
+            return Some(SmallDecimal { units, scale: self.scale }.view());
+        }
+        let bytes = (128 - (self.units ^ (self.units >> 127)).leading_zeros()) / 8 + 1;
+        let units = |bytes: u32| self.units.cast_unsigned() & ((1 << (8 * bytes)) - 1);
+        (bytes < FULL).then(|| u128::from(bytes + 1) | u128::from(self.scale) << 32 | units(bytes) << HEAD_BITS)
+    }
+
+    /// Returns the units multiplied by 10^`by`.
+    #[inline]
+    fn shifted(self, by: u32) -> Option<i128> {
+        if by == 0 { Some(self.units) } else { product(self.units, *POWERS_OF_TEN.get(by as usize)?) }
+    }
+
+    /// Returns the units of both numbers at the greater scale, and that scale.
+    #[inline]
+    pub(crate) fn aligned(self, other: Self) -> Option<(i128, i128, u8)> {
+        let scale = self.scale.max(other.scale);
+        Some((self.shifted((scale - self.scale).into())?, other.shifted((scale - other.scale).into())?, scale))
+    }
+
+    #[inline]
+    pub(crate) fn negated(self) -> Self {
+        Self { units: -self.units, ..self }
+    }
+
+    #[inline]
+    pub(crate) fn plus(self, other: Self) -> Option<Self> {
+        let (a, b, scale) = self.aligned(other)?;
+        Some(Self { units: a.checked_add(b)?, scale })
+    }
+
+    #[inline]
+    pub(crate) fn times(self, other: Self) -> Option<Self> {
+        Self::new(product(self.units, other.units)?, u32::from(self.scale) + u32::from(other.scale))
+    }
+
+    #[inline]
+    pub(crate) fn remainder(self, other: Self) -> Option<Self> {
+        let (a, b, scale) = self.aligned(other)?;
+        Some(Self { units: a.checked_rem(b)?, scale })
+    }
+
+    /// Divides to at least 16 significant digits, like PostgreSQL's `select_div_scale`.
+    #[inline]
+    pub(crate) fn divided_by(self, other: Self) -> Option<Self> {
+        let divisor = Some(other.units.unsigned_abs()).filter(|divisor| *divisor > 0)?;
+        let ((weight_a, digit_a), (weight_b, digit_b)) = (self.leading_digit(), other.leading_digit());
+        let weight = weight_a - weight_b - i32::from(digit_a <= digit_b);
+        let scale = (16 - 4 * weight).max(self.scale.max(other.scale).into()).unsigned_abs();
+        let dividend = self.shifted(scale + u32::from(other.scale) - u32::from(self.scale))?;
+        let (quotient, rest) = div_rem(dividend.unsigned_abs(), divisor);
+        let magnitude = i128::try_from(quotient + u128::from(rest >= divisor - rest)).ok()?;
+        Self::new(if (self.units < 0) == (other.units < 0) { magnitude } else { -magnitude }, scale)
+    }
+
+    /// Returns the weight and value of the leading base-10000 digit, or (0, 0) for zero.
+    #[inline]
+    fn leading_digit(self) -> (i32, u128) {
+        let magnitude = self.units.unsigned_abs();
+        if magnitude == 0 {
+            return (0, 0);
+        }
+        let have = digits(magnitude) as usize;
+        let exponent = have as i32 - 1 - i32::from(self.scale);
+        let wanted = exponent.rem_euclid(4) as usize + 1;
+        let digit = match have.checked_sub(wanted) {
+            Some(extra) => div_rem(magnitude, POWERS_OF_TEN[extra].unsigned_abs()).0,
+            None => magnitude * POWERS_OF_TEN[wanted - have].unsigned_abs(),
+        };
+        (exponent.div_euclid(4), digit)
+    }
+
+    /// Rounds to a scale, or pads with zeros.
+    #[inline]
+    pub(crate) fn rescaled(self, scale: u8, rounding: Rounding) -> Option<Self> {
+        if scale >= self.scale {
+            return Self::new(self.shifted((scale - self.scale).into())?, scale.into());
+        }
+        let unit = POWERS_OF_TEN.get(usize::from(self.scale - scale))?.unsigned_abs();
+        let (quotient, rest) = div_rem(self.units.unsigned_abs(), unit);
+        let is_up = match rounding {
+            Rounding::HalfAwayFromZero => rest >= unit / 2,
+            Rounding::TowardZero => false,
+            Rounding::Down => self.units < 0 && rest != 0,
+            Rounding::Up => self.units > 0 && rest != 0,
+        };
+        let magnitude = (quotient + u128::from(is_up)).cast_signed();
+        Some(Self { units: if self.units < 0 { -magnitude } else { magnitude }, scale })
+    }
+
+    /// Returns the nearest `f64`.
+    #[inline]
+    pub(crate) fn to_f64(self) -> f64 {
+        // The quotient is correctly rounded if both operands are exact.
+        match self.units.unsigned_abs() <= 1 << 53 && self.scale <= 18 {
+            true => self.units as i64 as f64 / POWERS_OF_TEN[usize::from(self.scale)] as i64 as f64,
+            false => Numeric::Finite { coefficient: self.units, scale: self.scale.into() }.to_f64(),
+        }
+    }
+}
+
+/// Multiplies, skipping the slow overflow check of 128-bit integers if both factors have 64 bits.
+#[inline]
+fn product(a: i128, b: i128) -> Option<i128> {
+    match (i64::try_from(a), i64::try_from(b)) {
+        (Ok(a), Ok(b)) => Some(i128::from(a) * i128::from(b)),
+        _ => a.checked_mul(b),
+    }
+}
+
+/// Builds a numeric array. Returns `None` if a number does not fit into a view.
+pub(crate) fn array_of_decimals(values: &[Decimal], nulls: Option<NullBuffer>) -> Option<ArrayRef> {
+    let mut views = Vec::with_capacity(values.len());
+    for value in values {
+        views.push(value.view()?);
+    }
+    Some(Arc::new(BinaryViewArray::new(views.into(), Vec::new(), nulls)))
 }
 
 /// Builds a numeric array from row-encoded values, normalizing their views.

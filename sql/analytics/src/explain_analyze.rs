@@ -20,7 +20,6 @@ use crate::wrapper::WrapperExec;
 pub(crate) fn lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<PlanLine> {
     let mut printer = Printer { lines: Vec::new(), shown: Vec::new() };
     printer.node(plan, 0);
-    printer.lines.push(PlanLine { text: "Executor: analytics".to_owned(), actual: None });
     printer.lines
 }
 

@@ -6,23 +6,23 @@
 //! bare columns, AND between WHERE conditions, and join equalities on canonical columns.
 
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use cairn_sql_binder::tree::Expr as Tree;
-use cairn_sql_types::{Datum, SqlError, TypeId};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, new_null_array};
+use cairn_sql_types::{SqlError, TypeId};
+use datafusion::arrow::array::{Array, ArrayRef, new_null_array};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility,
 };
 
-use crate::columns::{Batch, Memo, Program, trimmed};
+use crate::columns::{Batch, Program};
 use crate::context::Run;
 use crate::error::wrap;
 use crate::lower::is_volatile;
 use crate::sortable::{self, RecordTypeCheck};
-use crate::value::{self, Reader, Writer, arrow_type};
+use crate::value::{self, arrow_type};
 
 /// A DataFusion function that evaluates one expression tree.
 #[derive(Debug)]
@@ -115,10 +115,6 @@ fn arrays(args: &ScalarFunctionArgs) -> Result<Vec<ArrayRef>> {
     args.args.iter().map(|arg| arg.to_array(args.number_rows)).collect()
 }
 
-fn open<'a>(arrays: &'a [ArrayRef], types: &[TypeId]) -> Result<Vec<Reader<'a>>> {
-    arrays.iter().zip(types).map(|(array, ty)| Reader::new(array, *ty).map_err(wrap)).collect()
-}
-
 impl PartialEq for Eval {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.written, &other.written) && Arc::ptr_eq(&self.run, &other.run)
@@ -136,7 +132,7 @@ impl Hash for Eval {
 /// A DataFusion function that computes the sort key of a value; see [`sortable`].
 #[derive(Debug)]
 pub(crate) struct SortableKey {
-    ty: TypeId,
+    pub(crate) ty: TypeId,
     signature: Signature,
     /// Checks that the records of all batches have comparable field types.
     rows: Mutex<RecordTypeCheck>,
@@ -177,7 +173,7 @@ impl ScalarUDFImpl for SortableKey {
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(if self.ty == TypeId::BPCHAR { DataType::Utf8View } else { DataType::Binary })
+        Ok(sortable::key_type(self.ty))
     }
 
     fn coerce_types(&self, types: &[DataType]) -> Result<Vec<DataType>> {
@@ -185,37 +181,6 @@ impl ScalarUDFImpl for SortableKey {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let arrays = arrays(&args)?;
-        if self.ty == TypeId::BPCHAR
-            && let Some(texts) = arrays[0].as_string_view_opt()
-        {
-            return Ok(ColumnarValue::Array(Arc::new(trimmed(texts))));
-        }
-        let readers = open(&arrays, &[self.ty])?;
-        let mut out = Writer::of(&DataType::Binary, args.number_rows);
-        let mut key = Vec::new();
-        let mut repeated = Memo::<Vec<u8>>::new(&arrays[0], self.ty);
-        for number in 0..args.number_rows {
-            let known = repeated.as_mut().and_then(|repeated| repeated.place(number));
-            if let Some(Some(key)) = &known {
-                out.push_bytes(Some(key)).map_err(wrap)?;
-                continue;
-            }
-            key.clear();
-            let value = readers[0].get(number).map_err(wrap)?;
-            // Values of a named composite type always have the same field types, so only anonymous records are checked.
-            if self.ty == TypeId::RECORD {
-                self.rows.lock().unwrap_or_else(PoisonError::into_inner).check(&value).map_err(wrap)?;
-            }
-            match value {
-                Datum::Null => out.push_bytes(None),
-                value => sortable::encode(&value, self.ty, &mut key).and_then(|()| out.push_bytes(Some(&key))),
-            }
-            .map_err(wrap)?;
-            if let Some(place) = known {
-                *place = Some(key.clone());
-            }
-        }
-        Ok(ColumnarValue::Array(out.finish()))
+        sortable::keys(&arrays(&args)?[0], self.ty, &self.rows).map(ColumnarValue::Array).map_err(wrap)
     }
 }

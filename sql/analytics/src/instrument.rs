@@ -1,6 +1,7 @@
 //! Instrumentation for EXPLAIN ANALYZE. Every operator is wrapped in a [`InstrumentedExec`], which counts its rows and
 //! time. Other queries have no wrappers.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -42,16 +43,29 @@ pub struct Actual {
 
 /// Receives the EXPLAIN ANALYZE output of a query.
 #[derive(Default, Debug)]
-pub struct Measured(Mutex<Vec<PlanLine>>);
+pub struct Measured {
+    lines: Mutex<Vec<PlanLine>>,
+    /// The functions and constructs that were evaluated one row at a time.
+    row_wise: Mutex<BTreeSet<&'static str>>,
+}
 
 impl Measured {
     /// Returns the lines, which are empty until the query has finished.
     pub fn lines(&self) -> Vec<PlanLine> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.lines.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn set(&self, lines: Vec<PlanLine>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = lines;
+    /// Stores the lines of the operators, and appends the summary.
+    pub(crate) fn set(&self, mut lines: Vec<PlanLine>) {
+        let names: Vec<&str> = self.row_wise.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect();
+        let row_wise = (!names.is_empty()).then(|| format!("Row-at-a-time: {}", names.join(", ")));
+        let summary = row_wise.into_iter().chain(["Executor: analytics".to_owned()]);
+        lines.extend(summary.map(|text| PlanLine { text, actual: None }));
+        *self.lines.lock().unwrap_or_else(PoisonError::into_inner) = lines;
+    }
+
+    pub(crate) fn note_row_wise(&self, name: &'static str) {
+        self.row_wise.lock().unwrap_or_else(PoisonError::into_inner).insert(name);
     }
 }
 

@@ -30,14 +30,14 @@
 //!
 //! A single group or window partition must fit into memory. There are no index nested-loop joins, range joins or
 //! statistics on distinct values. Scans of large tables, joins and aggregation run in parallel, but one thread builds a
-//! join's hash table, computes window functions, and computes aggregates whose states cannot be merged (`count(DISTINCT
-//! x)`, `array_agg`, sums of floats).
+//! join's hash table, computes window functions after sorting, and computes aggregates whose states cannot be merged
+//! (`array_agg`, percentiles, variances, sums of floats).
 //!
 //! # Reading order
 //!
 //! `run` and `context`; `lower` (planning); `value`, `function` and `columns` (values and expressions); `leaf` and
-//! `column_cache` (scans); `aggregate`, `window` and `materialize`; `parallel`; `plan_cache`; `pool`, `budget` and
-//! `throttle`.
+//! `column_cache` (scans); `aggregate`, `sort`, `window` and `materialize`; `parallel` and `top_n`; `plan_cache`;
+//! `pool`, `budget` and `throttle`.
 
 mod aggregate;
 mod append;
@@ -73,11 +73,13 @@ mod push_down;
 mod run;
 mod series;
 mod slices;
+mod sort;
 mod sort_fallback;
 mod sortable;
 mod spool;
 mod thread_group;
 mod throttle;
+mod top_n;
 mod transform;
 mod value;
 mod window;

@@ -10,7 +10,7 @@ pub(crate) fn bytes_of(batch: &RecordBatch) -> Result<usize> {
     batch.columns().iter().map(bytes_of_array).sum()
 }
 
-fn bytes_of_array(array: &ArrayRef) -> Result<usize> {
+pub(crate) fn bytes_of_array(array: &ArrayRef) -> Result<usize> {
     let long = match array.data_type() {
         DataType::Utf8View => array.as_string_view().total_buffer_bytes_used(),
         DataType::BinaryView => array.as_binary_view().total_buffer_bytes_used(),

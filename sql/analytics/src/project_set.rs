@@ -54,6 +54,7 @@ impl RowTransform for ProjectSet {
 
     fn begin(self: Arc<Self>) -> Work {
         Work::Batches(Box::new(move |rows| {
+            self.run.note_row_wise(self.name());
             let mut expansion = Expansion { operator: self.clone(), rows: rows.into_iter(), current: None };
             Box::new(std::iter::from_fn(move || expansion.chunk().transpose()))
         }))

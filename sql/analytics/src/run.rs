@@ -43,6 +43,7 @@ use crate::plan_cache::Planned;
 use crate::pool::Permit;
 use crate::push_down::PushDownConditions;
 use crate::sort_fallback::SortInstead;
+use crate::top_n::FilterTopN;
 use crate::transform::TransformPlanner;
 use crate::value;
 
@@ -132,6 +133,7 @@ pub(crate) fn session(resources: &Resources, tables: MemoryMode, is_measured: bo
     if tables == MemoryMode::TooLarge {
         physical.push(Arc::new(SortInstead));
     }
+    physical.push(Arc::new(FilterTopN));
     physical.push(Arc::new(FilterPushdown::new_post_optimization()));
     physical.push(Arc::new(EnsureCooperative::new()));
     if is_measured {

@@ -84,7 +84,7 @@ fn cut(rows: Vec<Held>, mut partitioner: BatchPartitioner) -> Result<Vec<Vec<Hel
 pub(crate) fn in_slices(
     groups: &Arc<dyn ExecutionPlan>,
     partition: usize,
-    context: &TaskContext,
+    context: Arc<TaskContext>,
 ) -> Result<SendableRecordBatchStream> {
     let slices = Arc::<Slices>::default();
     let config = context.session_config().clone().with_extension(slices.clone());

@@ -1,8 +1,9 @@
-//! Row transforms: Cairn's own operators that take and return rows of datums.
+//! Row transforms: Cairn's own operators that add columns to their input rows.
 //!
 //! Window functions and set-returning functions need PostgreSQL's exact semantics, which DataFusion's operators do not
 //! provide. Each is a logical [`Transform`] node that becomes one physical operator. A transform processes each batch
-//! as it arrives, or needs related rows together ([`Pieces`]). Buffered rows count against the query's memory.
+//! as rows of datums, or needs related rows together as columns ([`Pieces`]). Buffered rows count against the query's
+//! memory.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -11,7 +12,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use cairn_sql_types::{Datum, SqlError, TypeId};
-use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::array::{Array, ArrayRef, NullArray, RecordBatch, UInt32Array};
 use datafusion::arrow::datatypes::{Field, SchemaRef};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema, DFSchemaRef, Result};
@@ -29,11 +30,13 @@ use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use futures::{Stream, StreamExt, TryStreamExt};
 use rustc_hash::FxHashMap;
 
-use crate::aggregate::size_of_datum;
 use crate::append::{Append, AppendExec};
+use crate::columns::arrow;
 use crate::context::Run;
 use crate::error::wrap;
-use crate::leaf::{BATCH, properties};
+use crate::leaf::{BATCH, assembled, properties};
+use crate::memory::bytes_of;
+use crate::sort::{selected, whole_column};
 use crate::value::{self, Reader, Writer};
 
 /// The computation of a transform.
@@ -54,12 +57,54 @@ pub(crate) enum Work {
     Pieces(Box<dyn Pieces>),
 }
 
-/// A transform that receives its input in pieces.
+/// A transform that receives its input in pieces. Batches and pieces have at least one row.
 pub(crate) trait Pieces: Send {
-    /// Returns whether a piece may end between these rows. If it never may, the whole input is one piece.
-    fn ends_between(&self, before: &[Datum], after: &[Datum]) -> bool;
-    /// Transforms the next piece.
-    fn apply(&mut self, rows: Vec<Vec<Datum>>) -> Result<Vec<Vec<Datum>>, SqlError>;
+    /// Returns the last row of the next batch before which a piece may end. If there never is one, the whole input is
+    /// one piece.
+    fn last_boundary(&mut self, columns: &[ArrayRef], rows: usize) -> Result<Option<usize>, SqlError>;
+    /// Returns the working memory that [`Self::apply`] needs for a row.
+    fn bytes_per_row(&self) -> usize;
+    /// Transforms the next piece. Returns its input columns followed by the computed ones.
+    fn apply(&mut self, columns: &[ArrayRef], rows: usize) -> Result<Vec<Output>, SqlError>;
+}
+
+/// A column of a transformed piece. Its values are copied only for one output batch at a time.
+pub(crate) enum Output {
+    /// These rows of an array. A NULL row number gives NULL.
+    Rows(ArrayRef, UInt32Array),
+    Datums(Vec<Datum>),
+}
+
+impl Output {
+    /// Returns all rows of an array.
+    pub(crate) fn of(array: ArrayRef) -> Self {
+        let rows = UInt32Array::from_iter_values(0..array.len() as u32);
+        Self::Rows(array, rows)
+    }
+
+    /// Returns the values at these positions.
+    pub(crate) fn reordered(self, positions: &[u32]) -> Result<Self, SqlError> {
+        Ok(match self {
+            Self::Rows(array, rows) => {
+                let rows =
+                    arrow(datafusion::arrow::compute::take(&rows, &UInt32Array::from(positions.to_vec()), None))?;
+                Self::Rows(array, UInt32Array::from(rows.to_data()))
+            }
+            Self::Datums(values) => Self::Datums(positions.iter().map(|at| values[*at as usize].clone()).collect()),
+        })
+    }
+
+    /// Returns `len` values from position `first`.
+    pub(crate) fn array(&self, ty: TypeId, first: usize, len: usize) -> Result<ArrayRef, SqlError> {
+        match self {
+            Self::Rows(array, rows) => selected(array, &rows.slice(first, len)),
+            Self::Datums(values) => {
+                let mut writer = Writer::new(ty, len);
+                values[first..first + len].iter().try_for_each(|value| writer.push(value))?;
+                Ok(writer.finish())
+            }
+        }
+    }
 }
 
 /// Lazily produced chunks of output rows.
@@ -327,8 +372,24 @@ impl Step {
         Ok(RecordBatch::try_new(self.schema.clone(), self.outputs.iter().map(column).collect::<Result<_>>()?)?)
     }
 
-    fn emit(&self, rows: Vec<Vec<Datum>>) -> Result<Vec<RecordBatch>> {
-        rows.chunks(BATCH).map(|rows| self.batch_of(rows)).collect()
+    /// Returns a batch's columns at their places. Pruned columns have no values.
+    fn placed(&self, batch: &RecordBatch) -> Vec<ArrayRef> {
+        let mut columns = vec![Arc::new(NullArray::new(batch.num_rows())) as ArrayRef; self.width];
+        batch
+            .columns()
+            .iter()
+            .zip(self.inputs.iter())
+            .for_each(|(column, (place, _))| columns[*place] = column.clone());
+        columns
+    }
+
+    /// Returns the batches of a transformed piece.
+    fn emit(self, outputs: Vec<Output>, rows: usize) -> impl Iterator<Item = Result<RecordBatch>> + Send {
+        (0..rows).step_by(BATCH).map(move |first| {
+            let len = BATCH.min(rows - first);
+            let arrays = self.outputs.iter().map(|(place, ty)| outputs[*place].array(*ty, first, len).map_err(wrap));
+            assembled(arrays.collect::<Result<_>>()?, len, &self.schema)
+        })
     }
 
     /// Runs a piecewise transform, releasing each piece's rows when it is done.
@@ -338,7 +399,7 @@ impl Step {
         reservation: MemoryReservation,
         pieces: Box<dyn Pieces>,
     ) -> impl Stream<Item = Result<RecordBatch>> + Send {
-        let begun = Piecewise { step: self, input: Some(input), reservation, pieces, rows: Vec::new() };
+        let begun = Piecewise { step: self, input: Some(input), reservation, pieces, batches: Vec::new() };
         futures::stream::try_unfold(begun, Piecewise::next).try_flatten()
     }
 }
@@ -351,43 +412,51 @@ struct Piecewise {
     reservation: MemoryReservation,
     pieces: Box<dyn Pieces>,
     /// The buffered start of the next piece.
-    rows: Vec<Vec<Datum>>,
+    batches: Vec<RecordBatch>,
 }
 
 impl Piecewise {
     /// Returns the output of the next piece.
     async fn next(mut self) -> Result<Option<(impl Stream<Item = Result<RecordBatch>> + Send, Self)>> {
-        if self.input.is_none() {
+        self.reservation.try_resize(self.batches.iter().map(|batch| self.bytes(batch)).sum::<Result<usize>>()?)?;
+        let piece = self.piece().await?;
+        let rows = piece.iter().map(RecordBatch::num_rows).sum();
+        if rows == 0 {
             return Ok(None);
         }
-        self.reservation.try_resize(bytes_of(&self.rows))?;
-        let piece = self.piece().await?;
-        let batches = self.step.emit(self.pieces.apply(piece).map_err(wrap)?)?;
-        Ok(Some((futures::stream::iter(batches.into_iter().map(Ok)), self)))
+        let parts: Vec<_> = piece.into_iter().map(|batch| self.step.placed(&batch)).collect();
+        let whole = |place: usize| whole_column(&parts.iter().map(|part| part[place].clone()).collect::<Vec<_>>());
+        let columns = (0..self.step.width).map(whole).collect::<Result<Vec<_>, _>>().map_err(wrap)?;
+        drop(parts);
+        let outputs = self.pieces.apply(&columns, rows).map_err(wrap)?;
+        Ok(Some((futures::stream::iter(self.step.clone().emit(outputs, rows)), self)))
     }
 
-    async fn piece(&mut self) -> Result<Vec<Vec<Datum>>> {
+    /// Returns the batches of the next piece, or none at the end.
+    async fn piece(&mut self) -> Result<Vec<RecordBatch>> {
         while let Some(input) = &mut self.input {
-            let Some(batch) = input.next().await else {
+            let Some(batch) = input.next().await.transpose()? else {
                 self.input = None;
                 break;
             };
-            let more = self.step.rows(&batch?)?;
-            self.reservation.try_grow(bytes_of(&more))?;
-            // The rows buffered earlier contain no boundary.
-            let known = self.rows.len().max(1);
-            self.rows.extend(more);
-            let ends = |at: &usize| self.pieces.ends_between(&self.rows[at - 1], &self.rows[*at]);
-            if let Some(end) = (known..self.rows.len()).rev().find(ends) {
-                let rest = self.rows.split_off(end);
-                return Ok(std::mem::replace(&mut self.rows, rest));
+            let rows = batch.num_rows();
+            if rows == 0 {
+                continue;
+            }
+            self.reservation.try_grow(self.bytes(&batch)?)?;
+            match self.pieces.last_boundary(&self.step.placed(&batch), rows).map_err(wrap)? {
+                Some(end) => {
+                    self.batches.push(batch.slice(0, end));
+                    return Ok(std::mem::replace(&mut self.batches, vec![batch.slice(end, rows - end)]));
+                }
+                None => self.batches.push(batch),
             }
         }
-        Ok(std::mem::take(&mut self.rows))
+        Ok(std::mem::take(&mut self.batches))
     }
-}
 
-/// Estimates the memory for transforming these rows, doubled because the output repeats them.
-fn bytes_of(rows: &[Vec<Datum>]) -> usize {
-    2 * (rows.iter().flatten().map(size_of_datum).sum::<usize>() + rows.len() * 48)
+    /// Estimates the memory for transforming a batch, whose columns are copied into those of the piece.
+    fn bytes(&self, batch: &RecordBatch) -> Result<usize> {
+        Ok(2 * bytes_of(batch)? + batch.num_rows() * self.pieces.bytes_per_row())
+    }
 }

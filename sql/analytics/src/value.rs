@@ -145,12 +145,7 @@ pub(crate) enum Writer {
 impl Writer {
     /// Creates a builder for an SQL type.
     pub(crate) fn new(ty: TypeId, rows: usize) -> Self {
-        Self::of(&arrow_type(ty), rows)
-    }
-
-    /// Creates a builder for an Arrow type.
-    pub(crate) fn of(ty: &DataType, rows: usize) -> Self {
-        match ty {
+        match arrow_type(ty) {
             DataType::Boolean => Writer::Bool(BooleanBuilder::with_capacity(rows)),
             DataType::Int16 => Writer::Int16(Int16Builder::with_capacity(rows)),
             DataType::Int32 => Writer::Int32(Int32Builder::with_capacity(rows)),
@@ -201,15 +196,6 @@ impl Writer {
                 out.append_value(&*buffer);
             }
             (_, value) => return Err(SqlError::internal(format!("value does not match its column type: {value:?}"))),
-        }
-        Ok(())
-    }
-
-    /// Appends raw bytes, or NULL, to a Binary array.
-    pub(crate) fn push_bytes(&mut self, bytes: Option<&[u8]>) -> Result<(), SqlError> {
-        match self {
-            Writer::Binary(out, _) => out.append_option(bytes),
-            _ => return Err(SqlError::internal("cannot append bytes to a non-binary array")),
         }
         Ok(())
     }

@@ -12,18 +12,30 @@ use datafusion::physical_plan::{
 };
 
 /// Executes one partition of a plan.
-type ExecuteFn = fn(&Arc<dyn ExecutionPlan>, usize, &TaskContext) -> Result<SendableRecordBatchStream>;
+type ExecuteFn =
+    dyn Fn(&Arc<dyn ExecutionPlan>, usize, Arc<TaskContext>) -> Result<SendableRecordBatchStream> + Send + Sync;
 
 /// Executes `plan` through a custom function.
-#[derive(Debug)]
 pub(crate) struct WrapperExec {
     plan: Arc<dyn ExecutionPlan>,
-    execute: ExecuteFn,
+    execute: Arc<ExecuteFn>,
 }
 
 impl WrapperExec {
-    pub(crate) fn new(plan: Arc<dyn ExecutionPlan>, execute: ExecuteFn) -> Self {
-        Self { plan, execute }
+    pub(crate) fn new(
+        plan: Arc<dyn ExecutionPlan>,
+        execute: impl Fn(&Arc<dyn ExecutionPlan>, usize, Arc<TaskContext>) -> Result<SendableRecordBatchStream>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        Self { plan, execute: Arc::new(execute) }
+    }
+}
+
+impl fmt::Debug for WrapperExec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WrapperExec").field("plan", &self.plan).finish_non_exhaustive()
     }
 }
 
@@ -47,7 +59,8 @@ impl ExecutionPlan for WrapperExec {
     }
 
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(Self::new(children.into_iter().next().unwrap_or_else(|| self.plan.clone()), self.execute)))
+        let plan = children.into_iter().next().unwrap_or_else(|| self.plan.clone());
+        Ok(Arc::new(Self { plan, execute: self.execute.clone() }))
     }
 
     fn apply_expressions(
@@ -58,6 +71,6 @@ impl ExecutionPlan for WrapperExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        (self.execute)(&self.plan, partition, &context)
+        (self.execute)(&self.plan, partition, context)
     }
 }

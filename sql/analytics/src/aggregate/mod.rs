@@ -1,6 +1,10 @@
 //! Cairn's aggregates as DataFusion aggregate functions, with one state per group. This module also implements the
 //! DISTINCT, ORDER BY and FILTER clauses of a call.
 
+mod distinct;
+mod extremes;
+mod ordered;
+mod statistics;
 mod typed;
 
 use std::hash::{Hash, Hasher};
@@ -11,7 +15,7 @@ use cairn_sql_types::kernel::{Aggregate, AggregateState};
 use cairn_sql_types::{Datum, SqlError, TypeId};
 use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, StructArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields};
-use datafusion::common::{DataFusionError, Result, ScalarValue};
+use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{
@@ -19,7 +23,7 @@ use datafusion::logical_expr::{
 };
 use rustc_hash::FxHashSet;
 
-use self::typed::{Rows, Slots, slots};
+use self::typed::{Rows, Slots, mergeable_slots, no_partial_states, slots};
 use crate::context::Run;
 use crate::error::wrap;
 use crate::function::any_arguments;
@@ -70,7 +74,16 @@ pub(crate) struct Call {
 impl Call {
     /// Returns whether partial states can be merged.
     pub(crate) fn is_mergeable(&self) -> bool {
-        slots(self).is_some()
+        mergeable_slots(self).is_some()
+    }
+
+    fn name(&self) -> &'static str {
+        match self.kernel {
+            Kernel::Library(aggregate) => aggregate.name,
+            Kernel::First => "first",
+            Kernel::Collect(_) => "collect",
+            Kernel::Count => "count",
+        }
     }
 
     /// Returns the fields of the state's struct column.
@@ -116,7 +129,7 @@ enum Group {
     First(Option<Datum>),
     Values(Vec<Datum>),
     Count(i64),
-    /// Rows buffered for DISTINCT or ORDER BY, before the aggregate sees them.
+    /// Rows buffered for DISTINCT, before the aggregate sees them.
     Rows {
         rows: Vec<Vec<Datum>>,
         seen: FxHashSet<Vec<HashKey>>,
@@ -127,9 +140,7 @@ enum Group {
 impl Group {
     fn new(call: &Call) -> Self {
         match call.kernel {
-            _ if call.distinct || !call.order.is_empty() => {
-                Group::Rows { rows: Vec::new(), seen: FxHashSet::default(), bytes: 0 }
-            }
+            _ if call.distinct => Group::Rows { rows: Vec::new(), seen: FxHashSet::default(), bytes: 0 },
             kernel => Self::plain(kernel, call),
         }
     }
@@ -162,14 +173,11 @@ impl Group {
             Group::Values(values) => values.push(args[0].clone()),
             Group::Count(count) => *count += 1,
             Group::Rows { rows, seen, bytes } => {
-                if call.distinct {
-                    let key = args.iter().zip(&call.args);
-                    let key = key.map(|(datum, ty)| HashKey { ty: *ty, datum: datum.clone() }).collect();
-                    if !seen.insert(key) {
-                        return Ok(());
-                    }
+                let key = args.iter().zip(&call.args);
+                if !seen.insert(key.map(|(datum, ty)| HashKey { ty: *ty, datum: datum.clone() }).collect()) {
+                    return Ok(());
                 }
-                *bytes += row.iter().map(size_of_datum).sum::<usize>() * (1 + usize::from(call.distinct)) + 48;
+                *bytes += row.iter().map(size_of_datum).sum::<usize>() * 2 + 48;
                 rows.push(row.to_vec());
             }
         }
@@ -238,7 +246,7 @@ pub(crate) fn ignores_order(function: &AggregateUDF) -> bool {
         Kernel::Library(aggregate) => matches!(aggregate.name, "min" | "max" | "bool_and" | "bool_or" | "every"),
         _ => false,
     };
-    is_extreme || slots(&Call { distinct: false, ..Call::clone(&function.call) }).is_some()
+    is_extreme || mergeable_slots(&Call { distinct: false, ..Call::clone(&function.call) }).is_some()
 }
 
 /// Returns whether several threads can compute partial results of this aggregate.
@@ -275,12 +283,7 @@ impl Hash for Udaf {
 
 impl AggregateUDFImpl for Udaf {
     fn name(&self) -> &str {
-        match self.call.kernel {
-            Kernel::Library(aggregate) => aggregate.name,
-            Kernel::First => "first",
-            Kernel::Collect(_) => "collect",
-            Kernel::Count => "count",
-        }
+        self.call.name()
     }
 
     fn signature(&self) -> &Signature {
@@ -343,11 +346,6 @@ impl Groups {
     }
 }
 
-/// Returns the error for row-wise states, which can be neither merged nor spilled.
-fn no_partial_states<T>() -> Result<T> {
-    Err(DataFusionError::ResourcesExhausted("The groups of an aggregation exceed the query's memory limit.".into()))
-}
-
 impl GroupsAccumulator for Groups {
     fn update_batch(
         &mut self,
@@ -365,6 +363,7 @@ impl GroupsAccumulator for Groups {
             return typed.update(&values[0], &Rows::new(&self.call, values, groups)).map_err(wrap);
         }
         self.grow(total);
+        self.call.run.note_row_wise(self.call.name());
         let types = self.call.types();
         let readers = values.iter().zip(&types).map(|(array, ty)| Reader::new(array, *ty).map_err(wrap));
         let readers = readers.collect::<Result<Vec<_>>>()?;
@@ -402,13 +401,13 @@ impl GroupsAccumulator for Groups {
     fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {
         match &mut self.typed {
             Some(typed) => typed.state(emit_to).map_err(wrap),
-            None => no_partial_states(),
+            None => Err(wrap(no_partial_states())),
         }
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
         self.call.run.between_batches().map_err(wrap)?;
-        let Some(typed) = &mut self.typed else { return no_partial_states() };
+        let Some(typed) = &mut self.typed else { return Err(wrap(no_partial_states())) };
         typed.grow(total);
         typed.merge(states, groups).map_err(wrap)
     }

@@ -1,17 +1,19 @@
-//! Vectorized aggregates, whose states are arrays with one slot per group: count, sum, avg, min and max of numbers, and
-//! the first value. They process a column at a time. [`super`] handles all other aggregates row by row.
+//! Vectorized aggregates, whose states are arrays with one slot per group. They process a column at a time. This module
+//! has count, sum and avg, min and max of integers, and the first value. [`super`] handles the aggregates without a
+//! vectorized form row by row.
 
 use cairn_sql_types::kernel::Aggregate;
 use cairn_sql_types::numeric::Numeric;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::buffer::{BooleanBuffer, NullBuffer, ScalarBuffer};
+use datafusion::arrow::datatypes::{Int16Type, Int32Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::EmitTo;
 
-use super::{Call, Kernel, size_of_datum};
-use crate::columns::{array_of, numbers_of, where_valid};
-use crate::decimal::SmallDecimal;
+use super::{Call, Kernel, distinct, extremes, ordered, size_of_datum, statistics};
+use crate::columns::{array_of, numbers_of, reach, where_valid};
+use crate::decimal::{Decimal, SmallDecimal, array_of_decimals};
 use crate::value::{Reader, Writer};
 
 /// The states of one aggregate for all groups.
@@ -23,27 +25,41 @@ pub(super) trait Slots: Send {
     /// Removes the emitted groups and returns their results.
     fn finish(&mut self, emit: EmitTo) -> Result<ArrayRef, SqlError>;
     /// Removes the emitted groups and returns their partial states, as columns of [`state_types`].
-    fn state(&mut self, emit: EmitTo) -> Result<Vec<ArrayRef>, SqlError>;
+    fn state(&mut self, _emit: EmitTo) -> Result<Vec<ArrayRef>, SqlError> {
+        Err(no_partial_states())
+    }
     /// Merges partial states. A state is NULL only if its group accumulated nothing.
-    fn merge(&mut self, states: &[ArrayRef], groups: &[usize]) -> Result<(), SqlError>;
+    fn merge(&mut self, _states: &[ArrayRef], _groups: &[usize]) -> Result<(), SqlError> {
+        Err(no_partial_states())
+    }
     fn bytes(&self) -> usize;
+}
+
+/// Returns the error for states that can be neither merged nor spilled.
+pub(super) fn no_partial_states() -> SqlError {
+    SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
+        .detail("The groups of an aggregation exceed the query's memory limit.")
 }
 
 /// The rows to accumulate and the group of each.
 pub(super) struct Rows<'a> {
+    /// All inputs of the call.
+    pub(super) columns: &'a [ArrayRef],
     groups: &'a [usize],
     /// The selected rows; `None` means all.
-    counted: Option<BooleanBuffer>,
+    pub(super) counted: Option<BooleanBuffer>,
 }
 
 impl<'a> Rows<'a> {
     /// Selects the rows that pass FILTER and, for a strict aggregate, are not NULL.
-    pub(super) fn new(call: &Call, columns: &[ArrayRef], groups: &'a [usize]) -> Self {
+    pub(super) fn new(call: &Call, columns: &'a [ArrayRef], groups: &'a [usize]) -> Self {
         let strict = match call.kernel {
             Kernel::Library(aggregate) => aggregate.strict && !call.args.is_empty(),
             _ => false,
         };
-        let valid = strict.then(|| columns[0].logical_nulls()).flatten().map(|nulls| nulls.into_inner());
+        let nulls = columns.iter().take(if strict { call.args.len() } else { 0 }).map(|column| column.logical_nulls());
+        let valid = nulls.fold(None, |all, nulls| NullBuffer::union(Option::as_ref(&all), nulls.as_ref()));
+        let valid = valid.filter(|valid| valid.null_count() > 0).map(NullBuffer::into_inner);
         let passed = call.filtered.then(|| {
             let filter = columns[call.args.len()].as_boolean();
             where_valid(filter.values(), filter)
@@ -52,15 +68,24 @@ impl<'a> Rows<'a> {
             (Some(valid), Some(passed)) => Some(&valid & &passed),
             (valid, passed) => valid.or(passed),
         };
-        Self { groups, counted }
+        Self { columns, groups, counted }
     }
 
     /// Calls `act` with each row and its group.
     #[inline]
-    fn each(&self, mut act: impl FnMut(usize, usize)) {
+    pub(super) fn each(&self, mut act: impl FnMut(usize, usize)) {
         match &self.counted {
             None => self.groups.iter().enumerate().for_each(|(row, group)| act(row, *group)),
             Some(counted) => counted.set_indices().for_each(|row| act(row, self.groups[row])),
+        }
+    }
+
+    /// Like [`Self::each`], but stops at the first error.
+    #[inline]
+    pub(super) fn try_each(&self, mut act: impl FnMut(usize, usize) -> Result<(), SqlError>) -> Result<(), SqlError> {
+        match &self.counted {
+            None => self.groups.iter().enumerate().try_for_each(|(row, group)| act(row, *group)),
+            Some(counted) => counted.set_indices().try_for_each(|row| act(row, self.groups[row])),
         }
     }
 }
@@ -68,20 +93,33 @@ impl<'a> Rows<'a> {
 /// Returns the types of the columns that hold a call's partial state.
 pub(super) fn state_types(call: &Call) -> Vec<TypeId> {
     match call.kernel {
+        _ if call.distinct => vec![TypeId::BYTEA],
         Kernel::Library(aggregate) if matches!(aggregate.name, "sum" | "avg") => vec![TypeId::NUMERIC, TypeId::INT8],
         _ => vec![call.ty],
     }
 }
 
 /// Selects the partial states that are not NULL.
-fn stated<'a>(state: &ArrayRef, groups: &'a [usize]) -> Rows<'a> {
-    Rows { groups, counted: state.nulls().map(|nulls| nulls.inner().clone()) }
+pub(super) fn stated<'a>(state: &ArrayRef, groups: &'a [usize]) -> Rows<'a> {
+    Rows { columns: &[], groups, counted: state.nulls().map(|nulls| nulls.inner().clone()) }
 }
 
 /// Creates the states for a call, or returns `None` if it is not vectorized.
 pub(super) fn slots(call: &Call) -> Option<Box<dyn Slots>> {
-    if call.distinct || !call.order.is_empty() {
+    match (call.distinct, call.order.is_empty()) {
+        (false, false) => Some(ordered::slots(call)),
+        (false, true) => mergeable_slots(call).or_else(|| statistics::slots(call)),
+        (true, _) => mergeable_slots(call),
+    }
+}
+
+/// Creates the states for a call if they can be merged, in any order.
+pub(super) fn mergeable_slots(call: &Call) -> Option<Box<dyn Slots>> {
+    if !call.order.is_empty() {
         return None;
+    }
+    if call.distinct {
+        return distinct::slots(call);
     }
     match call.kernel {
         Kernel::Count => Some(Box::new(Counts::default())),
@@ -111,6 +149,7 @@ fn of_library(aggregate: &Aggregate, call: &Call) -> Option<Box<dyn Slots>> {
                 | TypeId::TIMESTAMPTZ),
             ),
         ) if call.ty == ty => Some(Box::new(Extremes { ty, greatest: aggregate.name == "max", slots: Vec::new() })),
+        ("min" | "max", Some(ty)) => extremes::slots(ty, aggregate.name == "max"),
         _ => None,
     }
 }
@@ -130,7 +169,11 @@ impl Slots for Counts {
     }
 
     fn update(&mut self, _: &ArrayRef, rows: &Rows<'_>) -> Result<(), SqlError> {
-        rows.each(|_, group| self.0[group] += 1);
+        match (self.0.as_mut_slice(), &rows.counted) {
+            ([only], None) => *only += rows.groups.len() as i64,
+            ([only], Some(counted)) => *only += counted.count_set_bits() as i64,
+            (counts, _) => rows.each(|_, group| counts[group] += 1),
+        }
         Ok(())
     }
 
@@ -203,8 +246,8 @@ impl Sum {
 
     #[cold]
     fn add_long(&mut self, value: Numeric) -> Result<(), SqlError> {
-        let before = self.rest.take().map_or(Numeric::ZERO, |rest| *rest);
-        self.rest = Some(Box::new(before.checked_add(value)?));
+        let rest = self.rest.get_or_insert_with(|| Box::new(Numeric::ZERO));
+        **rest = std::mem::replace(&mut **rest, Numeric::ZERO).checked_add(value)?;
         Ok(())
     }
 
@@ -227,10 +270,15 @@ const FEW: usize = 32;
 
 /// Returns whether the sum of every subset of these values fits into 64 bits.
 fn is_short(values: &[i64]) -> bool {
-    let (least, greatest) =
-        values.iter().fold((0, 0), |(least, greatest): (i64, i64), value| (least.min(*value), greatest.max(*value)));
-    let reach = least.unsigned_abs().max(greatest.unsigned_abs());
-    reach.checked_mul(values.len() as u64).is_some_and(|reach| reach <= i64::MAX.unsigned_abs())
+    reach(values).checked_mul(values.len() as u64).is_some_and(|reach| reach <= i64::MAX.unsigned_abs())
+}
+
+/// Returns the sum of a `smallint` or `integer` column without NULLs.
+fn narrow_total(column: &ArrayRef) -> Option<i64> {
+    match column.as_primitive_opt::<Int16Type>() {
+        Some(small) => Some(small.values().iter().map(|value| i64::from(*value)).sum()),
+        None => Some(column.as_primitive_opt::<Int32Type>()?.values().iter().map(|value| i64::from(*value)).sum()),
+    }
 }
 
 /// Builds the array of totals, if all fit into 64 bits and share a scale. Empty groups are NULL.
@@ -240,6 +288,16 @@ fn short_totals(slots: &[Sum], ty: TypeId) -> Option<ArrayRef> {
     let totals = slots.iter().map(short).collect::<Option<Vec<i64>>>()?;
     let valid = BooleanBuffer::collect_bool(slots.len(), |group| slots[group].count > 0);
     Some(array_of(totals.into(), Some(NullBuffer::new(valid)), scale, ty))
+}
+
+/// Builds the array of means, if all totals fit into 64 bits. Empty groups are NULL.
+fn short_means(slots: &[Sum]) -> Option<ArrayRef> {
+    let mean = |slot: &Sum| {
+        let total = Decimal { units: slot.short(slot.scale)?.into(), scale: slot.scale };
+        total.divided_by(Decimal { units: slot.count.max(1).into(), scale: 0 })
+    };
+    let valid = BooleanBuffer::collect_bool(slots.len(), |group| slots[group].count > 0);
+    array_of_decimals(&slots.iter().map(mean).collect::<Option<Vec<_>>>()?, Some(NullBuffer::new(valid)))
 }
 
 impl Sums {
@@ -252,7 +310,12 @@ impl Sums {
         count: impl Fn(usize) -> i64,
     ) -> Result<(), SqlError> {
         let slots = &mut self.slots;
-        let mut done = Ok(());
+        if let ([only], None) = (slots.as_mut_slice(), &rows.counted)
+            && let Some(total) = narrow_total(column)
+        {
+            only.count += column.len() as i64;
+            return only.add(total, 0);
+        }
         if let Some((values, scale)) = numbers_of(column, ty) {
             if slots.len() <= FEW && is_short(&values) {
                 let mut totals = [(0, 0); FEW];
@@ -267,17 +330,14 @@ impl Sums {
                     slot.add(total, scale)
                 });
             }
-            rows.each(|row, group| {
+            return rows.try_each(|row, group| {
                 let slot = &mut slots[group];
                 slot.count += count(row);
-                if let Err(error) = slot.add(values[row], scale) {
-                    done = Err(error);
-                }
+                slot.add(values[row], scale)
             });
-            return done;
         }
         let reader = Reader::new(column, ty)?;
-        let mut add = |row: usize, group: usize| {
+        rows.try_each(|row, group| {
             let slot = &mut slots[group];
             slot.count += count(row);
             match reader.get(row)? {
@@ -287,13 +347,7 @@ impl Sums {
                 },
                 _ => Err(SqlError::internal("input of sum is not numeric")),
             }
-        };
-        rows.each(|row, group| {
-            if done.is_ok() {
-                done = add(row, group);
-            }
-        });
-        done
+        })
     }
 }
 
@@ -309,8 +363,8 @@ impl Slots for Sums {
     fn finish(&mut self, emit: EmitTo) -> Result<ArrayRef, SqlError> {
         let (mean, result) = (self.mean, self.result);
         let slots = emit.take_needed(&mut self.slots);
-        if !mean && let Some(totals) = short_totals(&slots, result) {
-            return Ok(totals);
+        if let Some(results) = if mean { short_means(&slots) } else { short_totals(&slots, result) } {
+            return Ok(results);
         }
         written(result, slots, |slot| match slot.count {
             0 => Ok(Datum::Null),
@@ -456,7 +510,11 @@ fn out_of_range() -> SqlError {
 }
 
 /// Builds an array from the result of each slot.
-fn written<T>(ty: TypeId, slots: Vec<T>, finish: impl Fn(T) -> Result<Datum, SqlError>) -> Result<ArrayRef, SqlError> {
+pub(super) fn written<T>(
+    ty: TypeId,
+    slots: Vec<T>,
+    finish: impl Fn(T) -> Result<Datum, SqlError>,
+) -> Result<ArrayRef, SqlError> {
     let mut out = Writer::new(ty, slots.len());
     slots.into_iter().try_for_each(|slot| out.push(&finish(slot)?))?;
     Ok(out.finish())

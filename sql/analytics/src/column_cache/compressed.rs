@@ -1,15 +1,15 @@
 //! FSST compression, for strings that are mostly distinct but share substrings.
 
 use std::fmt;
-use std::str::from_utf8;
 use std::sync::Arc;
 
 use cairn_sql_types::SqlError;
-use datafusion::arrow::array::{Array, ArrayRef, StringViewArray, StringViewBuilder};
-use datafusion::arrow::buffer::NullBuffer;
+use datafusion::arrow::array::{Array, ArrayRef, StringArray, StringViewArray};
+use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use fsst::{Compressor, CompressorParts, Decompressor};
 
-use super::packed::PackedInts;
+use super::packed::{PackedInts, picked_nulls};
+use crate::columns::arrow;
 
 /// An offset is stored for every this many strings. The others are found by summing lengths.
 const STRIDE: usize = 32;
@@ -21,6 +21,8 @@ pub(super) struct FsstTexts {
     /// The encoded length of each string, and the offset of every [`STRIDE`]th.
     lengths: PackedInts,
     starts: Vec<u32>,
+    /// The decoded length of each string.
+    plain_lengths: PackedInts,
     nulls: Option<NullBuffer>,
 }
 
@@ -29,6 +31,8 @@ impl FsstTexts {
     pub(super) fn new(texts: &StringViewArray) -> Option<Self> {
         let plain: Vec<&[u8]> = texts.iter().map(|text| text.unwrap_or_default().as_bytes()).collect();
         let bytes: usize = plain.iter().map(|text| text.len()).sum();
+        // The decoded strings get 32-bit offsets.
+        i32::try_from(bytes).ok()?;
         let compressor = Compressor::train(&plain);
         let mut codes = Vec::new();
         let (mut starts, mut lengths) = (Vec::new(), Vec::with_capacity(plain.len()));
@@ -45,30 +49,31 @@ impl FsstTexts {
         }
         codes.shrink_to_fit();
         let (pieces, lengths) = (Box::new(compressor.into_parts()), PackedInts::new(lengths.iter().copied()));
-        Some(Self { pieces, codes, lengths, starts, nulls: texts.nulls().cloned() })
+        let plain_lengths = PackedInts::new(plain.iter().map(|text| text.len() as u64));
+        Some(Self { pieces, codes, lengths, starts, plain_lengths, nulls: texts.nulls().cloned() })
     }
 
-    /// Decodes the strings of these rows.
+    /// Decodes the strings of these rows. Their codes are concatenated, so that decoding and UTF-8 validation each take
+    /// one call.
     pub(super) fn pick(&self, rows: &[u32]) -> Result<ArrayRef, SqlError> {
-        let decompressor = Decompressor::new(&self.pieces.symbols, &self.pieces.lengths);
-        let mut out = StringViewBuilder::with_capacity(rows.len());
-        let (mut next, mut start) = (0, 0);
-        for row in rows.iter().map(|row| *row as usize) {
-            if row != next {
-                let known = row - row % STRIDE;
-                start = self.starts[row / STRIDE] as usize + (known..row).map(|row| self.length(row)).sum::<usize>();
-            }
-            let end = start + self.length(row);
-            let codes = &self.codes[start..end];
-            (next, start) = (row + 1, end);
-            if self.nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) {
-                out.append_null();
-                continue;
-            }
-            let text = decompressor.decompress(codes);
-            out.append_value(from_utf8(&text).map_err(|error| SqlError::internal(error.to_string()))?);
+        let mut codes = Vec::new();
+        for run in rows.chunk_by(|a, b| a + 1 == *b) {
+            codes.extend_from_slice(&self.codes[self.start(run[0] as usize)..self.end(run[run.len() - 1] as usize)]);
         }
-        Ok(Arc::new(out.finish()))
+        let mut bytes = Decompressor::new(&self.pieces.symbols, &self.pieces.lengths).decompress(&codes);
+        bytes.shrink_to_fit();
+        let offsets = OffsetBuffer::from_lengths(rows.iter().map(|row| self.plain_lengths.get(*row as usize) as usize));
+        let texts = arrow(StringArray::try_new(offsets, bytes.into(), picked_nulls(self.nulls.as_ref(), rows)))?;
+        Ok(Arc::new(StringViewArray::from(&texts)))
+    }
+
+    /// Returns the offset of a row's codes.
+    fn start(&self, row: usize) -> usize {
+        self.starts[row / STRIDE] as usize + self.lengths.sum(row - row % STRIDE..row)
+    }
+
+    fn end(&self, row: usize) -> usize {
+        self.start(row) + self.length(row)
     }
 
     fn length(&self, row: usize) -> usize {
@@ -76,7 +81,7 @@ impl FsstTexts {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let places = self.lengths.bytes() + self.starts.len() * size_of::<u32>();
+        let places = self.lengths.bytes() + self.plain_lengths.bytes() + self.starts.len() * size_of::<u32>();
         size_of::<CompressorParts>() + self.codes.len() + places
     }
 }

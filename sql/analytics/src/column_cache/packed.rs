@@ -76,6 +76,14 @@ impl PackedInts {
         }
     }
 
+    /// Returns the sum of the numbers in these rows.
+    pub(super) fn sum(&self, rows: std::ops::Range<usize>) -> usize {
+        match self {
+            PackedInts::One(all) => all[rows].iter().map(|number| usize::from(*number)).sum(),
+            _ => rows.map(|row| self.get(row) as usize).sum(),
+        }
+    }
+
     pub(super) fn bytes(&self) -> usize {
         match self {
             PackedInts::None => 0,
@@ -100,6 +108,11 @@ fn picked<N: Copy + Into<u64>, T: ArrowNativeType>(
         }
         rows => rows.iter().map(|row| make(all[*row as usize].into())).collect(),
     }
+}
+
+/// Returns the null mask of the selected rows.
+pub(super) fn picked_nulls(nulls: Option<&NullBuffer>, rows: &[u32]) -> Option<NullBuffer> {
+    nulls.map(|nulls| NullBuffer::new(BooleanBuffer::collect_bool(rows.len(), |at| nulls.is_valid(rows[at] as usize))))
 }
 
 /// Stores strings contiguously, unless they exceed the 32-bit offsets of a `StringArray`.
@@ -166,10 +179,7 @@ impl Packed {
         match self {
             Packed::Numbers { least, distances, scale, nulls } => {
                 let values = distances.pick(rows, |distance| least.wrapping_add(distance.cast_signed()));
-                let valid = |nulls: &NullBuffer| {
-                    BooleanBuffer::collect_bool(rows.len(), |at| nulls.is_valid(rows[at] as usize))
-                };
-                Ok(array_of(values, nulls.as_ref().map(|nulls| NullBuffer::new(valid(nulls))), *scale, ty))
+                Ok(array_of(values, picked_nulls(nulls.as_ref(), rows), *scale, ty))
             }
             Packed::Coded { texts, codes } => {
                 taken(texts, UInt32Array::new(codes.pick(rows, |code| code as u32), None))

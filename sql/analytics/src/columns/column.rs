@@ -13,7 +13,7 @@ use datafusion::arrow::datatypes::{DataType, Int16Type, Int32Type, Int64Type, UI
 
 use super::numbers::{Numbers, Values};
 use super::unit_cache;
-use super::{arrow, repeated};
+use super::{Repeats, arrow, repeated};
 use crate::decimal::{SCALE_MAX, SmallDecimal};
 use crate::value::{Reader, Writer, arrow_type};
 
@@ -38,6 +38,18 @@ impl Column {
                 writer.push(&value)?;
                 repeated(&writer.finish(), rows)
             }
+        }
+    }
+
+    /// Expands the results for the distinct values of a batch to all of its rows.
+    pub(super) fn expanded(self, repeats: &Repeats, ty: TypeId) -> Result<Self, SqlError> {
+        match self.numbers(ty) {
+            _ if matches!(self, Column::Same(_)) => Ok(self),
+            Some(Numbers { values: Values::Many(values), nulls: None, scale }) => {
+                let values = repeats.codes.values().iter().map(|code| values[*code as usize]).collect();
+                Ok(Column::Numbers(Numbers { values: Values::Many(values), nulls: None, scale }))
+            }
+            _ => repeats.expand(&self.into_array(ty, repeats.values.len())?).map(Column::Array),
         }
     }
 
@@ -193,6 +205,15 @@ pub(crate) fn numbers_of(array: &ArrayRef, ty: TypeId) -> Option<(ScalarBuffer<i
     }
 }
 
+/// Returns the bits of a `real` or `double precision` array as those of `f64` values.
+pub(crate) fn float_bits(array: &ArrayRef) -> Option<ScalarBuffer<i64>> {
+    let widened = |bits: &i32| f64::from(f32::from_bits(bits.cast_unsigned())).to_bits().cast_signed();
+    match array.as_primitive_opt::<Int32Type>() {
+        Some(reals) => Some(reals.values().iter().map(widened).collect()),
+        None => Some(array.as_primitive_opt::<Int64Type>()?.values().clone()),
+    }
+}
+
 /// Builds an array of type `ty` from 64-bit numbers.
 pub(crate) fn array_of(values: ScalarBuffer<i64>, nulls: Option<NullBuffer>, scale: u8, ty: TypeId) -> ArrayRef {
     let rows = values.len();
@@ -216,9 +237,16 @@ pub(crate) fn trimmed(array: &StringViewArray) -> StringViewArray {
     if !array.bytes_iter().any(|text| text.last() == Some(&b' ')) {
         return array.clone();
     }
-    let mut out = StringViewBuilder::with_capacity(array.len());
-    array.iter().for_each(|text| out.append_option(text.map(unpadded)));
-    out.finish()
+    let trim = |array: &StringViewArray| {
+        let mut out = StringViewBuilder::with_capacity(array.len());
+        array.iter().for_each(|text| out.append_option(text.map(unpadded)));
+        out.finish()
+    };
+    let per_value = Repeats::find(&(Arc::new(array.clone()) as ArrayRef), None).and_then(|repeats| {
+        let values: ArrayRef = Arc::new(trim(repeats.values.as_string_view()));
+        Some(repeats.expand(&values).ok()?.as_string_view().clone())
+    });
+    per_value.unwrap_or_else(|| trim(array))
 }
 
 /// Returns a string operand for Arrow's comparisons, and whether it is a scalar.
@@ -240,11 +268,22 @@ pub(super) fn texts(column: &Column, padded: bool) -> Result<(StringViewArray, b
 /// Selects `yes` where `mask` is true and `no` in the other rows.
 pub(super) fn choose(mask: &BooleanArray, yes: Column, no: Column, ty: TypeId) -> Result<Column, SqlError> {
     let rows = mask.len();
-    if let (Some(a), Some(b)) = (yes.numbers(ty), no.numbers(ty))
+    if !mask.has_true() {
+        return Ok(no);
+    }
+    let (mut a, mut b) = (yes.numbers(ty), no.numbers(ty));
+    let nulls = |like: &Numbers| Numbers { nulls: Some(NullBuffer::new_null(rows)), ..like.clone() };
+    if yes.is_null() {
+        a = b.as_ref().map(nulls);
+    } else if no.is_null() {
+        b = a.as_ref().map(nulls);
+    }
+    if let (Some(a), Some(b)) = (a, b)
         && a.scale == b.scale
     {
         return Ok(Column::Numbers(Numbers::choose(mask.values(), &a, &b)));
     }
     let (yes, no) = (yes.into_array(ty, rows)?, no.into_array(ty, rows)?);
-    Ok(Column::Array(arrow(datafusion::arrow::compute::kernels::zip::zip(mask, &yes, &no))?))
+    let picks: Vec<_> = mask.values().iter().enumerate().map(|(row, is_set)| (usize::from(!is_set), row)).collect();
+    Ok(Column::Array(arrow(datafusion::arrow::compute::interleave(&[yes.as_ref(), no.as_ref()], &picks))?))
 }

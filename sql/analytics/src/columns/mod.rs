@@ -1,22 +1,30 @@
 //! Vectorized expression evaluation, with the same results as the row evaluator ([`crate::eval`]).
 //!
 //! ```text
-//!   bound tree --Program::new--> steps --values(batch)--> a column
-//!                                  |
-//!                                  |-- arithmetic, comparisons, AND, OR, CASE, LIKE: loops over arrays
-//!                                  '-- everything else: the row evaluator
+//!   bound tree --compile--> steps --values(batch)--> a column
+//!                             |
+//!                             |-- + - *, comparisons, AND, OR, CASE, LIKE: branch-free loops (`operation`)
+//!                             |-- functions of numbers, dates and strings: loops over the live rows (`forms`)
+//!                             '-- everything else: the kernels and the row evaluator (`rows`)
 //! ```
-//! **A vectorized kernel never raises an SQL error.** If a batch might overflow, or has a numeric of more than 63 bits,
-//! the scalar kernel runs on the live rows instead. Values, messages and SQLSTATEs therefore cannot differ.
+//! A costly expression of one column is evaluated once per distinct value of a batch (`repeats`).
+//!
+//! **A vectorized kernel never raises an SQL error.** If a row would, or has an unusual value such as a numeric of more
+//! than 26 digits, the scalar kernel runs on the batch's live rows instead. Messages and SQLSTATEs therefore cannot
+//! differ.
 //!
 //! **Live rows.** AND, OR and CASE evaluate each operand only for the rows that reach it, so an error guarded by a
 //! false condition is not raised. Numeric loops process all rows, which is faster, and their results for other rows are
 //! ignored.
 
 mod column;
-mod memo;
+mod compile;
+mod forms;
+mod members;
 mod numbers;
 mod operation;
+mod repeats;
+mod rows;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -29,8 +37,10 @@ use cairn_sql_types::{SqlError, TypeId};
 use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::buffer::BooleanBuffer;
 
-pub(crate) use self::column::{array_of, numbers_of, trimmed};
-pub(crate) use self::memo::Memo;
+pub(crate) use self::column::{array_of, float_bits, numbers_of, trimmed};
+use self::compile::Compiler;
+pub(crate) use self::numbers::reach;
+pub(crate) use self::repeats::Repeats;
 use self::step::Step;
 use crate::context::Run;
 
@@ -55,10 +65,7 @@ pub(crate) struct Batch<'a> {
 impl Program {
     /// Compiles an expression whose parameters have been replaced by constants.
     pub(crate) fn new(tree: &Tree) -> Self {
-        let mut inputs: Vec<usize> = tree.columns().into_iter().map(|(_, column, _)| column).collect();
-        inputs.sort_unstable();
-        inputs.dedup();
-        Self { step: Step::of(tree, 0), ty: tree.ty().id, inputs }
+        Self { step: Compiler::default().step(tree), ty: tree.ty().id, inputs: inputs_of(tree) }
     }
 
     /// Evaluates the expression for all rows.
@@ -73,13 +80,21 @@ impl Program {
     }
 }
 
+/// Returns the input columns that an expression reads, in ascending order.
+fn inputs_of(tree: &Tree) -> Vec<usize> {
+    let mut inputs: Vec<usize> = tree.columns().into_iter().map(|(_, column, _)| column).collect();
+    inputs.sort_unstable();
+    inputs.dedup();
+    inputs
+}
+
 /// Returns `set` without the rows in which `array` is NULL.
 pub(crate) fn where_valid(set: &BooleanBuffer, array: &BooleanArray) -> BooleanBuffer {
     array.nulls().map_or_else(|| set.clone(), |nulls| set & nulls.inner())
 }
 
 /// Converts an Arrow error, which can only be a type mismatch, to an internal error.
-fn arrow<T>(result: Result<T, datafusion::arrow::error::ArrowError>) -> Result<T, SqlError> {
+pub(crate) fn arrow<T>(result: Result<T, datafusion::arrow::error::ArrowError>) -> Result<T, SqlError> {
     result.map_err(|error| SqlError::internal(error.to_string()))
 }
 

@@ -20,6 +20,7 @@ pub(super) enum Values {
 }
 
 impl Values {
+    #[inline]
     pub(super) fn get(&self, row: usize) -> i64 {
         match self {
             Values::One(value) => *value,
@@ -27,17 +28,11 @@ impl Values {
         }
     }
 
-    /// Returns the greatest absolute value.
+    /// Returns an upper bound of the absolute values.
     fn reach(&self) -> u64 {
         match self {
             Values::One(value) => value.unsigned_abs(),
-            Values::Many(values) => {
-                // The compiler vectorizes this branch-free minimum and maximum.
-                let ends = values.iter().fold((0, 0), |(least, greatest), value| {
-                    (value.min(&least).to_owned(), value.max(&greatest).to_owned())
-                });
-                ends.0.unsigned_abs().max(ends.1.unsigned_abs())
-            }
+            Values::Many(values) => reach(values),
         }
     }
 
@@ -69,6 +64,12 @@ impl Values {
     }
 }
 
+/// Returns an upper bound of the absolute values, which is at most twice the greatest. Unlike a maximum of 64-bit
+/// integers, it is vectorized without AVX2.
+pub(crate) fn reach(values: &[i64]) -> u64 {
+    values.iter().fold(0, |bits, value| bits | (value ^ (value >> 63))).cast_unsigned() + 1
+}
+
 /// An arithmetic operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Arithmetic {
@@ -88,7 +89,35 @@ pub(super) enum Test {
     GreaterEqual,
 }
 
+impl Test {
+    /// Returns the comparison with this operator name.
+    pub(super) fn named(name: &str) -> Option<Self> {
+        Some(match name {
+            "=" => Self::Equal,
+            "<>" => Self::NotEqual,
+            "<" => Self::Less,
+            "<=" => Self::LessEqual,
+            ">" => Self::Greater,
+            ">=" => Self::GreaterEqual,
+            _ => return None,
+        })
+    }
+}
+
 impl Numbers {
+    /// Returns the greater or lesser of two numbers, ignoring NULLs. Returns `None` if the scales differ.
+    pub(super) fn extreme(&self, other: &Self, greatest: bool, rows: usize) -> Option<Self> {
+        let test = if greatest { Test::Greater } else { Test::Less };
+        let (mut wins, _) = other.test(self, test, rows).filter(|_| self.scale == other.scale)?;
+        if let Some(valid) = &self.nulls {
+            wins = &wins | &!valid.inner();
+        }
+        if let Some(valid) = &other.nulls {
+            wins = &wins & valid.inner();
+        }
+        Some(Self::choose(&wins, other, self))
+    }
+
     /// Applies an arithmetic operator. Returns `None` if a result might exceed `limit` in absolute value.
     pub(super) fn compute(&self, other: &Self, what: Arithmetic, limit: u64) -> Option<Self> {
         let nulls = NullBuffer::union(self.nulls.as_ref(), other.nulls.as_ref());

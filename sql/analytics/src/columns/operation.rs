@@ -1,4 +1,4 @@
-//! Maps scalar kernels to their vectorized implementations.
+//! Maps the most frequent kernels to branch-free loops over all rows. Other kernels have [forms](super::forms).
 
 use std::sync::OnceLock;
 
@@ -39,7 +39,7 @@ impl Operation {
     }
 }
 
-fn is_integer(ty: TypeId) -> bool {
+pub(super) fn is_integer(ty: TypeId) -> bool {
     matches!(ty, TypeId::INT2 | TypeId::INT4 | TypeId::INT8)
 }
 
@@ -79,21 +79,10 @@ fn named(name: &str, args: &[TypeId]) -> Option<Operation> {
         return Some(Operation::Compute(what, limit));
     }
     let is_text = |ty| matches!(ty, TypeId::TEXT | TypeId::VARCHAR | TypeId::NAME);
-    let test = match name {
-        "=" => Test::Equal,
-        "<>" => Test::NotEqual,
-        "<" => Test::Less,
-        "<=" => Test::LessEqual,
-        ">" => Test::Greater,
-        ">=" => Test::GreaterEqual,
-        "~~" if *right == TypeId::TEXT && (is_text(*left) || *left == TypeId::BPCHAR) => {
-            return Some(Operation::Like(true));
-        }
-        "!~~" if *right == TypeId::TEXT && (is_text(*left) || *left == TypeId::BPCHAR) => {
-            return Some(Operation::Like(false));
-        }
-        _ => return None,
-    };
+    if matches!(name, "~~" | "!~~") && *right == TypeId::TEXT && (is_text(*left) || *left == TypeId::BPCHAR) {
+        return Some(Operation::Like(name == "~~"));
+    }
+    let test = Test::named(name)?;
     Some(match (*left, *right) {
         (left, right) if is_integer(left) && is_integer(right) => Operation::Compare(test),
         (

@@ -1,7 +1,9 @@
 //! The nodes of a vectorized expression, and their evaluation.
 
-use cairn_sql_binder::tree::Expr as Tree;
-use cairn_sql_types::kernel::{Body, Function};
+use std::sync::Arc;
+
+use cairn_sql_types::compare::compare;
+use cairn_sql_types::kernel::Function;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 use datafusion::arrow::array::{
     Array, AsArray, BooleanArray, BooleanBufferBuilder, Datum as Operand, Scalar, StringViewArray,
@@ -11,19 +13,13 @@ use datafusion::arrow::compute::kernels::cmp;
 use datafusion::arrow::compute::{and_kleene, filter, like, not, or_kleene};
 
 use super::column::{Column, choose, texts, truth};
-use super::memo::Memo;
+use super::forms::Form;
+use super::members::Members;
 use super::numbers::{Numbers, Test};
 use super::operation::Operation;
-use super::{Batch, arrow, where_valid};
+use super::rows::{ByRow, call_kernel, each_row};
+use super::{Batch, Repeats, arrow, where_valid};
 use crate::eval::RowExpr;
-use crate::lower::is_volatile;
-use crate::value::{Reader, Writer};
-
-/// Deeper subexpressions use the row evaluator, which needs less stack per level.
-const DEPTH_MAX: usize = 64;
-
-/// Longer IN lists and ORs use the row evaluator, which hashes them.
-const LIST_MAX: usize = 7;
 
 /// One node of a vectorized expression.
 #[derive(Debug)]
@@ -32,116 +28,76 @@ pub(super) enum Step {
     Literal(Datum),
     /// A non-volatile expression without columns, evaluated once per batch.
     Constant(RowExpr),
-    /// A call with a vectorized implementation.
-    Call {
-        operation: Operation,
-        function: &'static Function,
-        args: Box<[Step]>,
-        types: Box<[TypeId]>,
-        ty: TypeId,
-    },
+    Call(Box<Call>),
     And(Vec<Step>),
     Or(Vec<Step>),
     Not(Box<Step>),
     /// IS NULL, or IS NOT NULL if the flag is set.
     IsNull(Box<Step>, bool),
-    /// `x [NOT] IN (constants)`, as one comparison per constant.
-    Among {
+    /// IS \[NOT\] TRUE or FALSE.
+    IsBool {
         arg: Box<Step>,
-        list: Vec<Datum>,
-        operation: Operation,
-        equal: &'static Function,
-        types: [TypeId; 2],
+        value: bool,
         negated: bool,
     },
+    /// `x IN (constants)`, as one comparison per constant. The call has only its first argument.
+    Among(Box<Call>, Vec<Datum>),
+    /// `x IN (constants)` as a hash lookup, with the type of `x`.
+    Member(Members, Box<Step>, TypeId),
     Case {
         branches: Vec<(Step, Step)>,
         otherwise: Box<Step>,
+        ty: TypeId,
+    },
+    Coalesce(Vec<Step>, TypeId),
+    /// GREATEST or LEAST.
+    Extreme {
+        greatest: bool,
+        args: Vec<Step>,
+        ty: TypeId,
+    },
+    /// A costly expression of one column, evaluated once per distinct value of a batch.
+    PerValue {
+        input: usize,
+        step: Box<Step>,
         ty: TypeId,
     },
     /// Any other expression.
     Rows(Box<ByRow>),
 }
 
-/// An expression that the row evaluator computes.
+/// A call of a strict kernel. A batch is offered to the operation, then to the form, and finally to the kernel.
 #[derive(Debug)]
-pub(super) struct ByRow {
-    expr: RowExpr,
-    ty: TypeId,
-    columns: Vec<usize>,
-    is_volatile: bool,
+pub(super) struct Call {
+    pub(super) operation: Option<Operation>,
+    pub(super) form: Option<Form>,
+    pub(super) function: &'static Function,
+    pub(super) args: Vec<Step>,
+    pub(super) types: Box<[TypeId]>,
+    pub(super) ty: TypeId,
 }
 
 impl Step {
-    /// Compiles an expression at this nesting depth.
-    pub(super) fn of(tree: &Tree, depth: usize) -> Self {
-        let of = |part: &Tree| Step::of(part, depth + 1);
-        let all = |parts: &[Tree]| parts.iter().map(of).collect();
-        if depth > DEPTH_MAX {
-            return Self::by_row(tree);
+    /// Returns whether a row costs more than looking for its [repetitions](Repeats).
+    pub(super) fn is_costly(&self) -> bool {
+        match self {
+            Step::Input(_) | Step::Literal(_) | Step::Constant(_) => false,
+            Step::Call(call) | Step::Among(call, _) => {
+                call.operation.is_none() && call.form.is_none_or(|form| form.is_costly)
+                    || call.args.iter().any(Step::is_costly)
+            }
+            Step::And(args) | Step::Or(args) | Step::Coalesce(args, _) | Step::Extreme { args, .. } => {
+                args.iter().any(Step::is_costly)
+            }
+            Step::Not(arg) | Step::IsNull(arg, _) | Step::IsBool { arg, .. } | Step::Member(_, arg, _) => {
+                arg.is_costly()
+            }
+            Step::Case { branches, otherwise, .. } => {
+                otherwise.is_costly()
+                    || branches.iter().any(|(condition, result)| condition.is_costly() || result.is_costly())
+            }
+            Step::PerValue { .. } | Step::Rows(_) => true,
         }
-        match tree {
-            Tree::Column(_, input, _) => Step::Input(*input),
-            Tree::Const(value, _) => Step::Literal(value.clone()),
-            Tree::Relabel(arg, _) => of(arg),
-            _ if tree.columns().is_empty() => {
-                match is_volatile(tree) || tree.any(|part| matches!(part, Tree::Element(_))) {
-                    true => Self::by_row(tree),
-                    false => Step::Constant(RowExpr::new(tree)),
-                }
-            }
-            Tree::And(parts) => Step::And(all(parts)),
-            // The row evaluator hashes long ORs of equalities.
-            Tree::Or(parts) if parts.len() <= LIST_MAX => Step::Or(all(parts)),
-            Tree::Not(arg) => Step::Not(Box::new(of(arg))),
-            Tree::IsNull { arg, negated }
-                if !matches!(arg.ty().id, TypeId::RECORD) && arg.ty().id.user_kind().is_none() =>
-            {
-                Step::IsNull(Box::new(of(arg)), *negated)
-            }
-            Tree::Case { branches, otherwise, ty } => Step::Case {
-                branches: branches.iter().map(|(condition, result)| (of(condition), of(result))).collect(),
-                otherwise: Box::new(of(otherwise)),
-                ty: ty.id,
-            },
-            Tree::Call { function, args, ty } => match Operation::of(function) {
-                Some(operation) => Step::Call {
-                    operation,
-                    function,
-                    args: args.iter().map(of).collect(),
-                    types: args.iter().map(|arg| arg.ty().id).collect(),
-                    ty: ty.id,
-                },
-                None => Self::by_row(tree),
-            },
-            Tree::InList { arg, list, equal, negated } => {
-                Self::among(arg, list, equal, *negated, depth).unwrap_or_else(|| Self::by_row(tree))
-            }
-            _ => Self::by_row(tree),
-        }
-    }
-
-    fn among(arg: &Tree, list: &[Tree], equal: &'static Function, negated: bool, depth: usize) -> Option<Self> {
-        let operation = Operation::of(equal)?;
-        let constant = |value: &Tree| match value {
-            Tree::Const(value, _) => Some(value.clone()),
-            _ => None,
-        };
-        let values = list.iter().map(constant).collect::<Option<Vec<_>>>().filter(|values| values.len() <= LIST_MAX)?;
-        let types = [arg.ty().id, list.first()?.ty().id];
-        Some(Step::Among { arg: Box::new(Step::of(arg, depth + 1)), list: values, operation, equal, types, negated })
-    }
-
-    fn by_row(tree: &Tree) -> Self {
-        let mut columns: Vec<usize> = tree.columns().into_iter().map(|(_, column, _)| column).collect();
-        columns.sort_unstable();
-        columns.dedup();
-        Step::Rows(Box::new(ByRow {
-            expr: RowExpr::new(tree),
-            ty: tree.ty().id,
-            columns,
-            is_volatile: is_volatile(tree),
-        }))
     }
 
     /// Evaluates the node. Results for rows that are not `live` are arbitrary.
@@ -156,15 +112,26 @@ impl Step {
                 true => expr.eval(&batch.run.eval(), &[]).map(Column::Same),
                 false => Ok(Column::Same(Datum::Null)),
             },
-            Step::Call { operation, function, args, types, ty } => {
-                let args = args.iter().map(|arg| arg.eval(batch, live)).collect::<Result<Vec<_>, _>>()?;
-                call(*operation, function, &args, types, *ty, batch, live)
-            }
+            Step::Call(call) => call.apply(&all(&call.args, batch, live)?, batch, live),
             Step::Case { branches, otherwise, ty } => case(branches, otherwise, *ty, batch, live),
-            Step::Rows(step) => step.eval(batch, live),
-            Step::And(_) | Step::Or(_) | Step::Not(_) | Step::IsNull(..) | Step::Among { .. } => {
-                self.truth(batch, live).map(|truth| Column::Array(std::sync::Arc::new(truth)))
+            Step::Coalesce(args, ty) => coalesce(args, *ty, batch, live),
+            Step::Extreme { greatest, args, ty } => extreme(*greatest, &all(args, batch, live)?, *ty, batch, live),
+            Step::PerValue { input, step, ty } => {
+                let repeats = batch.columns.get(*input).and_then(|column| Repeats::find(column, live));
+                let Some(repeats) = repeats else { return step.eval(batch, live) };
+                let mut columns = batch.columns.to_vec();
+                columns[*input] = repeats.values.clone();
+                step.eval(&Batch { columns: &columns, rows: repeats.values.len(), ..*batch }, None)?
+                    .expanded(&repeats, *ty)
             }
+            Step::Rows(step) => step.eval(batch, live),
+            Step::And(_)
+            | Step::Or(_)
+            | Step::Not(_)
+            | Step::IsNull(..)
+            | Step::IsBool { .. }
+            | Step::Among(..)
+            | Step::Member(..) => self.truth(batch, live).map(|truth| Column::Array(Arc::new(truth))),
         }
     }
 
@@ -181,24 +148,27 @@ impl Step {
                 };
                 Ok(BooleanArray::new(if *negated { valid } else { !&valid }, None))
             }
-            Step::Among { arg, list, operation, equal, types, negated } => {
-                let arg = [arg.eval(batch, live)?];
-                let mut found: Option<BooleanArray> = None;
-                for value in list {
-                    let [arg] = &arg;
-                    let pair = [arg.share(), Column::Same(value.clone())];
-                    let same = truth(call(*operation, equal, &pair, types, TypeId::BOOL, batch, live)?, batch.rows)?;
-                    found = Some(match found {
-                        Some(before) => arrow(or_kleene(&before, &same))?,
-                        None => same,
-                    });
-                }
-                let found = found.unwrap_or_else(|| BooleanArray::from(vec![false; batch.rows]));
-                if *negated { arrow(not(&found)) } else { Ok(found) }
+            Step::IsBool { arg, value, negated } => {
+                let truth = arg.truth(batch, live)?;
+                let is = where_valid(&if *value { truth.values().clone() } else { !truth.values() }, &truth);
+                Ok(BooleanArray::new(if *negated { !&is } else { is }, None))
             }
+            Step::Among(equal, list) => {
+                let arg = equal.args[0].eval(batch, live)?;
+                let none = BooleanArray::new(BooleanBuffer::new_unset(batch.rows), None);
+                list.iter().try_fold(none, |found, value| {
+                    let same = equal.apply(&[arg.share(), Column::Same(value.clone())], batch, live)?;
+                    arrow(or_kleene(&found, &truth(same, batch.rows)?))
+                })
+            }
+            Step::Member(members, arg, ty) => members.test(&arg.eval(batch, live)?.into_array(*ty, batch.rows)?),
             other => truth(other.eval(batch, live)?, batch.rows),
         }
     }
+}
+
+fn all(steps: &[Step], batch: &Batch<'_>, live: Option<&BooleanBuffer>) -> Result<Vec<Column>, SqlError> {
+    steps.iter().map(|step| step.eval(batch, live)).collect()
 }
 
 /// Evaluates AND (`decisive` is false) or OR (true). Each operand is evaluated for the rows that are still undecided.
@@ -247,42 +217,80 @@ fn case(
     results.into_iter().rev().try_fold(last, |rest, (mask, value)| choose(&mask, value, rest, ty))
 }
 
-/// Evaluates a call with its vectorized kernel, or with the scalar kernel if the former might be inexact.
-fn call(
-    operation: Operation,
-    function: &'static Function,
+/// Evaluates each argument for the rows in which all earlier ones are NULL.
+fn coalesce(args: &[Step], ty: TypeId, batch: &Batch<'_>, live: Option<&BooleanBuffer>) -> Result<Column, SqlError> {
+    let mut live = live.cloned().unwrap_or_else(|| BooleanBuffer::new_set(batch.rows));
+    let mut earlier = Vec::new();
+    let mut last = Column::Same(Datum::Null);
+    for arg in args {
+        let value = arg.eval(batch, Some(&live))?;
+        let Some(valid) = value.nulls(batch.rows).map(NullBuffer::into_inner) else {
+            last = value;
+            break;
+        };
+        live = &live & &!&valid;
+        earlier.push((BooleanArray::new(valid, None), value));
+    }
+    earlier.into_iter().rev().try_fold(last, |rest, (mask, value)| choose(&mask, value, rest, ty))
+}
+
+/// Evaluates GREATEST or LEAST, which ignore NULLs. Of equal values, the first wins.
+fn extreme(
+    greatest: bool,
     args: &[Column],
-    types: &[TypeId],
     ty: TypeId,
     batch: &Batch<'_>,
     live: Option<&BooleanBuffer>,
 ) -> Result<Column, SqlError> {
-    if args.iter().any(Column::is_null) {
-        return Ok(Column::Same(Datum::Null));
+    let mut numbers = args.iter().map(|arg| arg.numbers(ty));
+    let first = numbers.next().flatten();
+    let best = first.and_then(|first| numbers.try_fold(first, |best, next| best.extreme(&next?, greatest, batch.rows)));
+    if let Some(best) = best {
+        return Ok(Column::Numbers(best));
     }
-    let number = |at: usize| args[at].numbers(types[at]);
-    let tested = |test: Test, a: Option<Numbers>, b: Option<Numbers>| Some(boolean(a?.test(&b?, test, batch.rows)?));
-    let done = match operation {
-        Operation::Compute(what, limit) => {
-            number(0).zip(number(1)).and_then(|(a, b)| a.compute(&b, what, limit)).map(Column::Numbers)
+    let wins = if greatest { std::cmp::Ordering::Greater } else { std::cmp::Ordering::Less };
+    each_row(if greatest { "GREATEST" } else { "LEAST" }, ty, batch, live, |row| {
+        args.iter().try_fold(Datum::Null, |best, arg| {
+            let value = arg.get(row, ty)?;
+            Ok(if !value.is_null() && (best.is_null() || compare(ty, &value, &best) == wins) { value } else { best })
+        })
+    })
+}
+
+impl Call {
+    fn apply(&self, args: &[Column], batch: &Batch<'_>, live: Option<&BooleanBuffer>) -> Result<Column, SqlError> {
+        if args.iter().any(Column::is_null) {
+            return Ok(Column::Same(Datum::Null));
         }
-        Operation::Compare(test) => tested(test, number(0), number(1)),
-        Operation::CompareDatetimes(test) => {
-            let datetime_at = |at: usize| if types[at] == TypeId::DATE { number(at)?.midnights() } else { number(at) };
-            tested(test, datetime_at(0), datetime_at(1))
-        }
-        Operation::CompareTexts(test, padded) => Some(compare_texts(test, &args[0], &args[1], padded, batch.rows)?),
-        Operation::Like(wanted) => alike(&args[0], &args[1], wanted)?,
-        Operation::Widen => number(0).map(Column::Numbers),
-    };
-    match done {
-        Some(column) => Ok(column),
-        None => by_value(function, args, types, ty, batch, live),
+        let types = (&*self.types, self.ty);
+        let done = self.operate(args, batch.rows)?.or_else(|| self.form?.apply(args, types, batch, live));
+        done.map_or_else(|| call_kernel(self.function, args, types, batch, live), Ok)
+    }
+
+    /// Applies the operation to all rows. Returns `None` if there is none, or it might be inexact.
+    fn operate(&self, args: &[Column], rows: usize) -> Result<Option<Column>, SqlError> {
+        let (Some(operation), types) = (self.operation, &self.types) else { return Ok(None) };
+        let number = |at: usize| args[at].numbers(types[at]);
+        let tested = |test: Test, a: Option<Numbers>, b: Option<Numbers>| Some(boolean(a?.test(&b?, test, rows)?));
+        Ok(match operation {
+            Operation::Compute(what, limit) => {
+                number(0).zip(number(1)).and_then(|(a, b)| a.compute(&b, what, limit)).map(Column::Numbers)
+            }
+            Operation::Compare(test) => tested(test, number(0), number(1)),
+            Operation::CompareDatetimes(test) => {
+                let datetime_at =
+                    |at: usize| if types[at] == TypeId::DATE { number(at)?.midnights() } else { number(at) };
+                tested(test, datetime_at(0), datetime_at(1))
+            }
+            Operation::CompareTexts(test, padded) => Some(compare_texts(test, &args[0], &args[1], padded, rows)?),
+            Operation::Like(wanted) => alike(&args[0], &args[1], wanted)?,
+            Operation::Widen => number(0).map(Column::Numbers),
+        })
     }
 }
 
 fn boolean((values, nulls): (BooleanBuffer, Option<NullBuffer>)) -> Column {
-    Column::Array(std::sync::Arc::new(BooleanArray::new(values, nulls)))
+    Column::Array(Arc::new(BooleanArray::new(values, nulls)))
 }
 
 fn compare_texts(test: Test, left: &Column, right: &Column, padded: bool, rows: usize) -> Result<Column, SqlError> {
@@ -298,7 +306,7 @@ fn compare_texts(test: Test, left: &Column, right: &Column, padded: bool, rows: 
     let result = arrow(compare(&*operand(&left), &*operand(&right)))?;
     // Comparing two scalars yields a single value.
     match result.len() == rows {
-        true => Ok(Column::Array(std::sync::Arc::new(result))),
+        true => Ok(Column::Array(Arc::new(result))),
         false => Ok(Column::Same(Datum::Bool(result.value(0)))),
     }
 }
@@ -317,7 +325,7 @@ fn alike(text: &Column, pattern: &Column, wanted: bool) -> Result<Option<Column>
                 None => matching(&text, pattern)?,
             };
             let passed = if wanted { passed } else { arrow(not(&passed))? };
-            Ok(Some(Column::Array(std::sync::Arc::new(passed))))
+            Ok(Some(Column::Array(Arc::new(passed))))
         }
         _ => Ok(None),
     }
@@ -348,72 +356,4 @@ fn alike_with(text: &StringViewArray, pattern: &str, part: &str) -> Result<Boole
         .filter(|(_, is_alike)| *is_alike)
         .for_each(|(row, _)| passed.set_bit(row, true));
     Ok(BooleanArray::new(passed.finish(), has_part.nulls().cloned()))
-}
-
-/// Calls the scalar kernel for each live row.
-fn by_value(
-    function: &'static Function,
-    args: &[Column],
-    types: &[TypeId],
-    ty: TypeId,
-    batch: &Batch<'_>,
-    live: Option<&BooleanBuffer>,
-) -> Result<Column, SqlError> {
-    let Body::Scalar(kernel) = function.body else {
-        return Err(SqlError::internal(format!("function {} has no scalar kernel", function.name)));
-    };
-    let context = batch.run.eval();
-    let mut out = Writer::new(ty, batch.rows);
-    let mut values = vec![Datum::Null; args.len()];
-    for row in 0..batch.rows {
-        batch.run.check_cancel()?;
-        if live.is_some_and(|live| !live.value(row)) {
-            out.push(&Datum::Null)?;
-            continue;
-        }
-        for ((value, arg), ty) in values.iter_mut().zip(args).zip(types) {
-            *value = arg.get(row, *ty)?;
-        }
-        match values.iter().any(Datum::is_null) {
-            true => out.push(&Datum::Null)?,
-            false => out.push(&kernel(&context, &values)?)?,
-        }
-    }
-    Ok(Column::Array(out.finish()))
-}
-
-impl ByRow {
-    fn eval(&self, batch: &Batch<'_>, live: Option<&BooleanBuffer>) -> Result<Column, SqlError> {
-        let reader = |column: &usize| Ok((*column, Reader::new(&batch.columns[*column], batch.types[*column])?));
-        let readers = self.columns.iter().map(reader).collect::<Result<Vec<_>, SqlError>>()?;
-        let context = batch.run.eval();
-        let mut out = Writer::new(self.ty, batch.rows);
-        let mut values = vec![Datum::Null; batch.columns.len()];
-        let mut repeated = match self.columns.as_slice() {
-            [only] if !self.is_volatile => Memo::new(&batch.columns[*only], batch.types[*only]),
-            _ => None,
-        };
-        for row in 0..batch.rows {
-            // A single row can be expensive, and nested-loop joins have no other cancellation check.
-            batch.run.check_cancel()?;
-            if live.is_some_and(|live| !live.value(row)) {
-                out.push(&Datum::Null)?;
-                continue;
-            }
-            let known = repeated.as_mut().and_then(|repeated| repeated.place(row));
-            if let Some(Some(value)) = &known {
-                out.push(value)?;
-                continue;
-            }
-            for (column, reader) in &readers {
-                values[*column] = reader.get(row)?;
-            }
-            let value = self.expr.eval(&context, &values)?;
-            out.push(&value)?;
-            if let Some(place) = known {
-                *place = Some(value);
-            }
-        }
-        Ok(Column::Array(out.finish()))
-    }
 }

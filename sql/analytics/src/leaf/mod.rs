@@ -57,6 +57,7 @@ use crate::error::wrap;
 use crate::explain::scanned;
 use crate::lower::is_volatile;
 use crate::parallel::Threads;
+use crate::top_n::TopN;
 use crate::value::arrow_type;
 
 /// Rows per batch.
@@ -136,7 +137,17 @@ impl TableProvider for Leaf {
         let wanted = ScanSpec::new(columns, conditions, limit, &self.types).map_err(wrap)?;
         let (source, run) = (self.source.bound(&self.run).map_err(wrap)?, self.run.clone());
         let properties = properties(schema, EmissionType::Incremental);
-        let leaf = LeafExec { source, access, wanted, offered: Vec::new(), estimate, properties, shared: None, run };
+        let leaf = LeafExec {
+            source,
+            access,
+            wanted,
+            offered: Vec::new(),
+            top: None,
+            estimate,
+            properties,
+            shared: None,
+            run,
+        };
         Ok(Arc::new(leaf))
     }
 }
@@ -149,6 +160,8 @@ pub(crate) struct LeafExec {
     wanted: ScanSpec,
     /// Dynamic filters from joins above.
     offered: Vec<DynamicFilter>,
+    /// The filter of a sort with a limit above.
+    top: Option<TopN>,
     estimate: usize,
     properties: Arc<PlanProperties>,
     /// The scan state shared by the threads of a parallel scan; `None` for a single thread.
@@ -189,6 +202,12 @@ impl LeafExec {
             _ => None,
         };
         key.is_some() && self.wanted.columns.get(column).copied() == key
+    }
+
+    /// Returns the scan with a top-N filter, or `None` if it cannot apply one.
+    pub(crate) fn with_top(&self, top: TopN) -> Option<Self> {
+        let is_table = matches!(self.source, Source::Table(_));
+        (is_table && self.wanted.limit.is_none()).then(|| Self { top: Some(top), ..self.clone() })
     }
 
     /// Returns an unordered parallel version of the scan, or `None` if the table is small or the order matters.
@@ -288,7 +307,7 @@ impl ExecutionPlan for LeafExec {
         };
         let works_ahead = self.shared.is_none() && reading.is_long();
         let scan = Scan::new(self.source.clone(), self.access.clone(), wanted, self.run.clone(), reading);
-        let scan = Batches::new(scan, works_ahead);
+        let scan = Batches::new(scan.with_top(self.top.clone()), works_ahead);
         let stream = futures::stream::try_unfold((scan, memory), move |(mut scan, memory)| {
             let schema = schema.clone();
             async move {

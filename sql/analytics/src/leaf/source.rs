@@ -33,6 +33,7 @@ use crate::columns::{Batch, Program};
 use crate::context::Run;
 use crate::error;
 use crate::eval::eval_once;
+use crate::top_n::TopN;
 use crate::value::Writer;
 
 /// A batch ends at this many bytes of rows, even if it has few rows.
@@ -165,6 +166,16 @@ impl ScanSpec {
         self.offered.iter().try_for_each(|offered| offered.retain(&self.schema, rows, column, run))
     }
 
+    /// Keeps the rows that pass a top-N filter.
+    fn retain_top(&self, top: Option<&mut TopN>, source: &dyn Rowset, rows: &mut Vec<u32>) -> Result<(), SqlError> {
+        let Some(top) = top else { return Ok(()) };
+        let keys = source.column(self.columns[top.column], self.types[top.column], rows)?;
+        if let Some(kept) = top.candidates(&keys) {
+            *rows = kept.set_indices().map(|row| rows[row]).collect();
+        }
+        Ok(())
+    }
+
     /// Decodes the output columns of these rows.
     fn columns(&self, source: &dyn Rowset, rows: &[u32]) -> Result<Columns, SqlError> {
         let columns = self.columns.iter().zip(&self.types);
@@ -273,6 +284,7 @@ pub(crate) struct Scan {
     /// The size of the last read, or 0 before the first.
     ahead: usize,
     file: Option<FileScan>,
+    top: Option<TopN>,
 }
 
 impl Scan {
@@ -297,7 +309,13 @@ impl Scan {
             stored: StoredRows::default(),
             ahead: 0,
             file: None,
+            top: None,
         }
+    }
+
+    /// Makes the scan drop the rows that a sort with a limit would.
+    pub(super) fn with_top(self, top: Option<TopN>) -> Self {
+        Self { top, ..self }
     }
 
     /// Adds the table's rows to the query's expected total, once per full scan.
@@ -422,6 +440,7 @@ impl Scan {
             picked => picked?,
         };
         picked.truncate(left);
+        self.wanted.retain_top(self.top.as_mut(), &opened, &mut picked)?;
         let columns = self.wanted.columns(&opened, &picked)?;
         self.stored = stored;
         Ok(Some(columns))
@@ -453,6 +472,7 @@ impl Scan {
                 Some(Piece::Packed(part, mut rows)) => {
                     run.progress.read(part.block().rows());
                     self.wanted.retain(part.block(), &mut rows, &run)?;
+                    self.wanted.retain_top(self.top.as_mut(), part.block(), &mut rows)?;
                     copied.part = Some((part, rows.into()));
                 }
                 Some(Piece::Stored(stored)) => {

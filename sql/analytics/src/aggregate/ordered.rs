@@ -1,0 +1,137 @@
+//! Aggregates with ORDER BY or WITHIN GROUP. The input of all groups is buffered as columns and sorted once, by group
+//! and then by the call's keys. A percentile reads one or two rows of its group; other aggregates consume them all.
+
+use cairn_base::key::KeyOrder;
+use cairn_sql_types::{Datum, SqlError};
+use datafusion::arrow::array::{ArrayRef, UInt32Array};
+use datafusion::logical_expr::EmitTo;
+
+use super::typed::{Rows, Slots};
+use super::{Call, Group};
+use crate::memory::bytes_of_array;
+use crate::sort::{SortKeys, selected, sort, whole_column};
+use crate::value::{Reader, Writer};
+
+/// The working memory per row for its group number and for sorting.
+const SORT_BYTES: usize = 48;
+
+pub(super) fn slots(call: &Call) -> Box<dyn Slots> {
+    let parts = vec![Vec::new(); call.types().len()];
+    Box::new(Buffered { call: call.clone(), parts, groups: Vec::new(), count: 0, bytes: 0 })
+}
+
+struct Buffered {
+    call: Call,
+    /// The parts of each input column.
+    parts: Vec<Vec<ArrayRef>>,
+    /// The group of each buffered row.
+    groups: Vec<u32>,
+    /// The number of groups.
+    count: usize,
+    bytes: usize,
+}
+
+impl Buffered {
+    /// Buffers these rows of all inputs.
+    fn keep(&mut self, columns: &[ArrayRef], rows: Vec<u32>) -> Result<(), SqlError> {
+        let rows = UInt32Array::from(rows);
+        for (parts, column) in self.parts.iter_mut().zip(columns) {
+            let part = selected(column, &rows)?;
+            self.bytes += bytes_of_array(&part).map_err(crate::error::unwrap)?;
+            parts.push(part);
+        }
+        Ok(())
+    }
+
+    /// Returns the buffered rows in the order of their groups and keys.
+    fn sorted(&self, columns: &[ArrayRef], groups: &[u32]) -> Result<Vec<u32>, SqlError> {
+        let mut keys = SortKeys::default();
+        keys.push_codes(groups.iter().map(|group| u64::from(*group)).collect());
+        let key_columns = columns.iter().skip(self.call.args.len() + usize::from(self.call.filtered));
+        for (column, (ty, descending, nulls_first)) in key_columns.zip(self.call.order.iter().copied()) {
+            self.call.run.between_batches()?;
+            keys.push(column, ty, KeyOrder { descending, nulls_first })?;
+        }
+        let mut rows: Vec<u32> = (0..groups.len() as u32).collect();
+        sort(&[&keys], &mut rows, self.call.run.threads.count);
+        Ok(rows)
+    }
+}
+
+impl Slots for Buffered {
+    fn grow(&mut self, groups: usize) {
+        self.count = groups;
+    }
+
+    fn update(&mut self, _: &ArrayRef, rows: &Rows<'_>) -> Result<(), SqlError> {
+        let mut kept = Vec::new();
+        rows.each(|row, group| {
+            kept.push(row as u32);
+            self.groups.push(group as u32);
+        });
+        self.keep(rows.columns, kept)
+    }
+
+    fn finish(&mut self, emit: EmitTo) -> Result<ArrayRef, SqlError> {
+        let emitted = if let EmitTo::First(count) = emit { count } else { self.count };
+        let parts = self.parts.iter_mut().map(std::mem::take).filter(|parts| !parts.is_empty());
+        let columns = parts.map(|parts| whole_column(&parts)).collect::<Result<Vec<_>, _>>()?;
+        let groups = std::mem::take(&mut self.groups);
+        let sorted = self.sorted(&columns, &groups)?;
+        let readers = columns.iter().zip(&self.call.args).map(|(column, ty)| Reader::new(column, *ty));
+        let readers = readers.collect::<Result<Vec<_>, _>>()?;
+        let plain = Call { filtered: false, order: Vec::new(), ..self.call.clone() };
+        let (mut out, mut rest) = (Writer::new(plain.ty, emitted), sorted.as_slice());
+        for group in 0..emitted as u32 {
+            plain.run.check_cancel()?;
+            let rows;
+            (rows, rest) = rest.split_at(rest.iter().take_while(|row| groups[**row as usize] == group).count());
+            out.push(&percentile(&plain, &readers, rows)?.map_or_else(|| consumed(&plain, &readers, rows), Ok)?)?;
+        }
+        (self.count, self.bytes) = (self.count - emitted, 0);
+        if !rest.is_empty() {
+            self.groups = rest.iter().map(|row| groups[*row as usize] - emitted as u32).collect();
+            self.keep(&columns, rest.to_vec())?;
+        }
+        Ok(out.finish())
+    }
+
+    fn bytes(&self) -> usize {
+        // The parts are copied into whole columns.
+        2 * self.bytes + self.groups.len() * SORT_BYTES
+    }
+}
+
+/// Computes a percentile of sorted rows. Returns `None` unless the call has one valid fraction and its result is a
+/// float or one of the values.
+fn percentile(call: &Call, readers: &[Reader<'_>], rows: &[u32]) -> Result<Option<Datum>, SqlError> {
+    let ("percentile_cont" | "percentile_disc", [fractions, values], [first, ..]) = (call.name(), readers, rows) else {
+        return Ok(None);
+    };
+    let Datum::Float8(fraction @ 0.0..=1.0) = fractions.get(*first as usize)? else { return Ok(None) };
+    let value = |place: usize| values.get(rows[place] as usize);
+    if call.name() == "percentile_disc" {
+        return value(((fraction * rows.len() as f64).ceil() as usize).clamp(1, rows.len()) - 1).map(Some);
+    }
+    let position = fraction * (rows.len() - 1) as f64;
+    Ok(match (value(position.floor() as usize)?, value(position.ceil() as usize)?) {
+        (low, _) if position.fract() == 0.0 => Some(low),
+        (Datum::Float8(low), Datum::Float8(high)) => Some(Datum::Float8(low + position.fract() * (high - low))),
+        _ => None,
+    })
+}
+
+/// Passes sorted rows to the aggregate's own state.
+fn consumed(call: &Call, readers: &[Reader<'_>], rows: &[u32]) -> Result<Datum, SqlError> {
+    if !rows.is_empty() {
+        call.run.note_row_wise(call.name());
+    }
+    let (mut state, mut args) = (Group::new(call), vec![Datum::Null; readers.len()]);
+    for row in rows {
+        for (arg, reader) in args.iter_mut().zip(readers) {
+            *arg = reader.get(*row as usize)?;
+        }
+        state.update(call, &args)?;
+    }
+    state.finish(call)
+}

@@ -1,0 +1,164 @@
+//! Compiles an expression tree to [`Step`]s.
+
+use cairn_sql_binder::tree::Expr as Tree;
+use cairn_sql_types::kernel::{Body, Function};
+use cairn_sql_types::{Datum, Type, TypeId, functions};
+use datafusion::arrow::datatypes::DataType;
+
+use super::forms::Form;
+use super::inputs_of;
+use super::members::Members;
+use super::operation::Operation;
+use super::rows::ByRow;
+use super::step::{Call, Step};
+use crate::eval::RowExpr;
+use crate::lower::is_volatile;
+use crate::value::arrow_type;
+
+/// Deeper subexpressions use the row evaluator, which needs less stack per level.
+const DEPTH_MAX: usize = 64;
+
+/// Longer IN lists and ORs are hashed.
+const LIST_MAX: usize = 7;
+
+/// The OID of `numeric(numeric, integer)`, which applies a type modifier.
+const NUMERIC_WITH_MODIFIER: u32 = 1703;
+
+/// The position of a subexpression in its tree.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Compiler {
+    depth: usize,
+    /// Whether an enclosing expression reads only one column, and so decides whether to look for its repetitions.
+    is_of_one_column: bool,
+}
+
+impl Compiler {
+    /// Compiles an expression.
+    pub(super) fn step(self, tree: &Tree) -> Step {
+        if let (false, &[input]) = (self.is_of_one_column, inputs_of(tree).as_slice())
+            && !is_volatile(tree)
+        {
+            let step = Self { is_of_one_column: true, ..self }.step(tree);
+            return if step.is_costly() {
+                Step::PerValue { input, step: Box::new(step), ty: tree.ty().id }
+            } else {
+                step
+            };
+        }
+        let below = Self { depth: self.depth + 1, ..self };
+        let columnar = if self.depth > DEPTH_MAX { None } else { below.columnar(tree) };
+        columnar.unwrap_or_else(|| Step::Rows(Box::new(ByRow::new(tree))))
+    }
+
+    fn boxed(self, tree: &Tree) -> Box<Step> {
+        Box::new(self.step(tree))
+    }
+
+    fn all(self, trees: &[Tree]) -> Vec<Step> {
+        trees.iter().map(|tree| self.step(tree)).collect()
+    }
+
+    /// Returns `None` if the row evaluator must compute the expression.
+    fn columnar(self, tree: &Tree) -> Option<Step> {
+        Some(match tree {
+            Tree::Column(_, input, _) => Step::Input(*input),
+            Tree::Const(value, _) => Step::Literal(value.clone()),
+            Tree::Relabel(arg, _) => self.step(arg),
+            _ if tree.columns().is_empty() => {
+                let varies = is_volatile(tree) || tree.any(|part| matches!(part, Tree::Element(_)));
+                return (!varies).then(|| Step::Constant(RowExpr::new(tree)));
+            }
+            Tree::And(parts) => Step::And(self.all(parts)),
+            // The row evaluator hashes long ORs of equalities.
+            Tree::Or(parts) if parts.len() <= LIST_MAX => Step::Or(self.all(parts)),
+            Tree::Not(arg) => Step::Not(self.boxed(arg)),
+            Tree::IsNull { arg, negated }
+                if !matches!(arg.ty().id, TypeId::RECORD) && arg.ty().id.user_kind().is_none() =>
+            {
+                Step::IsNull(self.boxed(arg), *negated)
+            }
+            Tree::IsBool { arg, value: Some(value), negated } => {
+                Step::IsBool { arg: self.boxed(arg), value: *value, negated: *negated }
+            }
+            Tree::Case { branches, otherwise, ty } => Step::Case {
+                branches: branches
+                    .iter()
+                    .map(|(condition, result)| (self.step(condition), self.step(result)))
+                    .collect(),
+                otherwise: self.boxed(otherwise),
+                ty: ty.id,
+            },
+            Tree::Call { function, args, ty } => self.call(function, args, ty.id, is_volatile(tree))?,
+            Tree::InList { arg, list, equal, negated } => self.among(arg, list, equal, *negated)?,
+            _ if is_volatile(tree) => return None,
+            Tree::Quantified { array, test, all: false } => self.any(array, test)?,
+            Tree::Coalesce(args, ty) if is_plain(ty.id) => Step::Coalesce(self.all(args), ty.id),
+            Tree::NullIf { value, test } if is_plain(value.ty().id) => Step::Case {
+                branches: vec![(self.step(test), Step::Literal(Datum::Null))],
+                otherwise: self.boxed(value),
+                ty: value.ty().id,
+            },
+            Tree::Extreme { greatest, args, ty } if is_plain(ty.id) => {
+                Step::Extreme { greatest: *greatest, args: self.all(args), ty: ty.id }
+            }
+            Tree::Length { arg, ty, .. } if ty.id == TypeId::NUMERIC => {
+                let args = [Tree::clone(arg), Tree::Const(Datum::Int4(ty.modifier), Type::plain(TypeId::INT4))];
+                self.call(functions::by_oid(NUMERIC_WITH_MODIFIER)?, &args, ty.id, false)?
+            }
+            _ => return None,
+        })
+    }
+
+    fn call(self, function: &'static Function, args: &[Tree], ty: TypeId, is_volatile: bool) -> Option<Step> {
+        let types: Box<[TypeId]> = args.iter().map(|arg| arg.ty().id).collect();
+        let operation = Operation::of(function);
+        let is_kernel = function.strict && matches!(function.body, Body::Scalar(_));
+        if operation.is_none() && (is_volatile || !is_kernel || !args.iter().all(is_plain_or_constant)) {
+            return None;
+        }
+        let (form, args) = (Form::of(function), self.all(args));
+        // Without a columnar part, the row evaluator saves the arrays between the calls.
+        let is_columnar = |arg: &Step| !matches!(arg, Step::Input(_) | Step::Literal(_) | Step::Rows(_));
+        let gains = operation.is_some() || form.is_some() || args.iter().any(is_columnar);
+        gains.then(|| Step::Call(Box::new(Call { operation, form, function, args, types, ty })))
+    }
+
+    fn among(self, arg: &Tree, list: &[Tree], equal: &'static Function, negated: bool) -> Option<Step> {
+        let constant = |value: &Tree| match value {
+            Tree::Const(value, _) => Some(value.clone()),
+            _ => None,
+        };
+        let values = list.iter().map(constant).collect::<Option<Vec<_>>>()?;
+        let found = match values.len() <= LIST_MAX {
+            true => {
+                let types = [arg.ty().id, list.first()?.ty().id].into();
+                let (operation, form) = (Some(Operation::of(equal)?), Form::of(equal));
+                let equal =
+                    Call { operation, form, function: equal, args: vec![self.step(arg)], types, ty: TypeId::BOOL };
+                Step::Among(Box::new(equal), values)
+            }
+            false => Step::Member(Members::new(equal, &values)?, self.boxed(arg), arg.ty().id),
+        };
+        Some(if negated { Step::Not(Box::new(found)) } else { found })
+    }
+
+    /// Compiles `value = ANY (constant array)`.
+    fn any(self, array: &Tree, test: &Tree) -> Option<Step> {
+        let (Tree::Const(Datum::Array(array), _), Tree::Call { function, args, .. }) = (array, test) else {
+            return None;
+        };
+        let [value, Tree::Element(_)] = args.as_slice() else { return None };
+        let members = Members::new(function, &array.elements)?;
+        let is_outer = !value.any(|part| matches!(part, Tree::Element(_)));
+        is_outer.then(|| Step::Member(members, self.boxed(value), value.ty().id))
+    }
+}
+
+/// Returns whether Arrow stores values of the type natively.
+fn is_plain(ty: TypeId) -> bool {
+    arrow_type(ty) != DataType::Binary
+}
+
+fn is_plain_or_constant(arg: &Tree) -> bool {
+    is_plain(arg.ty().id) || arg.columns().is_empty()
+}
