@@ -30,6 +30,7 @@ endif
 	sim-cluster sim-cluster-campaign sim-tiers sim-tiers-campaign sim-tiers-negative sim-shrink sim-campaign \
 	negative model tsan asan miri races churn fmt clippy doc tools test-tools torture fuzz fuzz-all corpus \
 	bench-build bench-peers bench-pgbench bench-index bench-log bench-engines bench-engine bench-keyvalue \
+	bench-app bench-everyday \
 	bench-tools bench-tpcc bench-tpch bench-tpcds bench-clickbench bench-recovery bench-quick bench-full bench-micro
 
 help:
@@ -75,6 +76,8 @@ help:
 	@echo "  bench-quick, bench-full       run the main benchmarks and write an HTML report (minutes; hours)"
 	@echo "  bench-micro [BENCH=tree]      run the criterion benchmarks: $(MICRO_BENCHES)"
 	@echo "  bench-pgbench, bench-tpcc     compare transactions with PostgreSQL"
+	@echo "  bench-app                     compare a web shop's statements with PostgreSQL"
+	@echo "  bench-everyday                compare everyday analytical queries with PostgreSQL and DuckDB"
 	@echo "  bench-tpch, bench-tpcds       compare analytical queries with PostgreSQL and DuckDB; also bench-clickbench"
 	@echo "  bench-recovery                measure crash recovery"
 	@echo "  bench-keyvalue                compare single-row operations with Redis, Tarantool and SQLite"
@@ -267,6 +270,12 @@ bench-log: bench-build
 
 bench-tpcc: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) tpcc $(OPTIONS)
+
+bench-app: bench-build
+	CAIRN_BIN=$(CAIRN) $(SUITE) app $(OPTIONS)
+
+bench-everyday: bench-build
+	CAIRN_BIN=$(CAIRN) $(SUITE) everyday $(OPTIONS)
 
 # The scale factor is roughly the data size in gigabytes. OPTIONS="--queries 1,6" selects queries.
 TPCH_SCALE ?= 1

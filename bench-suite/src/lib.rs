@@ -29,6 +29,8 @@
 //! `bench-suite/README.md` lists the commands and their limits.
 
 #[cfg(feature = "clients")]
+pub mod app;
+#[cfg(feature = "clients")]
 pub mod beside;
 #[cfg(feature = "clients")]
 pub mod clickbench;
@@ -40,6 +42,8 @@ pub mod disk;
 pub mod duty;
 pub mod engine;
 pub mod error;
+#[cfg(feature = "clients")]
+pub mod everyday;
 pub mod hook;
 pub mod index;
 pub mod interleave;

@@ -12,8 +12,8 @@ use std::process::ExitCode;
 use cairn_bench_suite::run::Run;
 use cairn_bench_suite::session::{Common, counted, measured};
 use cairn_bench_suite::{
-    BenchError, beside, clickbench, compare, engine, log, pgbench, queries, recovery, report, scenario, tpcc, tpcds,
-    tpch,
+    BenchError, app, beside, clickbench, compare, engine, everyday, log, pgbench, queries, recovery, report, scenario,
+    tpcc, tpcds, tpch,
 };
 use cairn_engine_testkit::allocator::Counting;
 use clap::{Parser, Subcommand};
@@ -44,6 +44,20 @@ enum Command {
     Tpcc {
         #[command(flatten)]
         options: tpcc::Options,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Runs a web shop's statements and compares the results with PostgreSQL's.
+    App {
+        #[command(flatten)]
+        options: app::Options,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Runs everyday analytical queries over TPC-H's data and compares the results with PostgreSQL's.
+    Everyday {
+        #[command(flatten)]
+        options: everyday::Options,
         #[command(flatten)]
         common: Common,
     },
@@ -170,6 +184,18 @@ fn run(command: Command) -> Result<(), BenchError> {
             let recorded = format!("{options:?}");
             measured("tpcc", options.seed, &recorded, &common, |run, hook, directory| {
                 tpcc::measure(&options, hook, run, directory)
+            })
+        }
+        Command::App { options, common } => {
+            let recorded = format!("{options:?}");
+            measured("app", options.seed, &recorded, &common, |run, hook, directory| {
+                app::measure(&options, hook, run, directory)
+            })
+        }
+        Command::Everyday { options, common } => {
+            let recorded = format!("{options:?}");
+            measured("everyday", 0, &recorded, &common, |run, hook, directory| {
+                everyday::measure(&options, hook, run, directory)
             })
         }
         Command::TpchData { directory, scale } => tpch::data::write(&directory, scale),

@@ -3,12 +3,13 @@
 //!
 //! A result is correct if it has the same rows, as text, as PostgreSQL's, in any order. If a `LIMIT` over a partial
 //! `ORDER BY` selects different rows, the query is run again with a total order. DuckDB, which keeps the tables in
-//! memory, has different types and is compared to six significant digits.
+//! memory, has different types and is compared to six significant digits. Without PostgreSQL, it provides the
+//! reference results.
 //!
 //! | metric | meaning |
 //! |---|---|
 //! | `ms` | time from sending a query to receiving its last row; the first round runs on cold caches |
-//! | `wrong rows` | rows that occur in only one of this result and PostgreSQL's |
+//! | `wrong rows` | rows that occur in only one of this result and the reference |
 //!
 //! A query that fails or times out gets a note instead of figures.
 
@@ -26,6 +27,7 @@ use crate::error::BenchError;
 use crate::hook::Hook;
 use crate::interleave;
 use crate::progress::Progress;
+use crate::report;
 use crate::run::{self, Metric, Run};
 use crate::server::{PauseGuard, Subject, client, copy, query, sharded_schema, subjects};
 use answer::Answer;
@@ -40,7 +42,7 @@ pub struct Options {
     #[arg(long, value_delimiter = ',')]
     pub queries: Vec<u8>,
     /// Systems to measure: as for `pgbench`, `duckdb`, or `memtx/2` for tables sharded over two replica sets. The last
-    /// `postgres` provides the reference results.
+    /// `postgres` provides the reference results, or else `duckdb`.
     #[arg(long, value_delimiter = ',', default_value = "memtx,vinyl,postgres,duckdb")]
     pub subjects: Vec<String>,
     /// Number of rounds; each takes one sample.
@@ -92,10 +94,13 @@ pub fn measure(
         progress.end();
     }
     progress.finish();
+    // The first rounds fill the caches.
+    run.notes
+        .extend(report::summary(run, "ms", "best", |samples| samples.iter().copied().fold(f64::INFINITY, f64::min)));
     Ok(())
 }
 
-/// Splits a text into queries, each preceded by a line with its number, such as `-- 7`.
+/// Splits a text into queries, each preceded by a line with its number and an optional title, such as `-- 7`.
 ///
 /// # Panics
 /// If `-- ` is followed by anything but a number.
@@ -104,7 +109,8 @@ pub fn numbered(text: &str) -> Vec<(u8, String)> {
     let parts = text.split("-- ").filter(|part| !part.is_empty());
     parts
         .map(|part| {
-            let (number, text) = part.split_once('\n').expect("a number, then the query");
+            let (heading, text) = part.split_once('\n').expect("a number, then the query");
+            let number = heading.split_once(' ').map_or(heading, |(number, _)| number);
             (number.parse().expect("a number"), text.to_owned())
         })
         .collect()
@@ -133,19 +139,21 @@ impl QueryRunner {
         }
     }
 
-    /// Returns whether this subject provides the reference results.
-    fn is_reference(&self) -> bool {
+    fn is_postgres(&self) -> bool {
         matches!(self, Self::Server(subject) if subject.engine.is_none())
     }
 
+    fn is_duckdb(&self) -> bool {
+        matches!(self, Self::DuckDb(_))
+    }
+
     /// Returns the number of rows that differ from the reference, and a description of the first.
-    fn wrong_rows(&self, answer: &Answer, expected: &Answer) -> (usize, String) {
-        match self {
-            Self::Server(_) => (answer.differing_rows(expected), answer.first_difference(expected)),
-            Self::DuckDb(_) => {
-                let (answer, expected) = (answer.rounded(), expected.rounded());
-                (answer.differing_rows(&expected), answer.first_difference(&expected))
-            }
+    fn wrong_rows(&self, answer: &Answer, reference: &Self, expected: &Answer) -> (usize, String) {
+        let difference =
+            |answer: &Answer, expected: &Answer| (answer.differing_rows(expected), answer.first_difference(expected));
+        match self.is_duckdb() || reference.is_duckdb() {
+            true => difference(&answer.rounded(), &expected.rounded()),
+            false => difference(answer, expected),
         }
     }
 
@@ -229,12 +237,13 @@ fn one(
             }
         }
     }
-    let Some(reference) = runners.iter().rposition(QueryRunner::is_reference) else { return Ok(()) };
+    let postgres = runners.iter().rposition(QueryRunner::is_postgres);
+    let Some(reference) = postgres.or_else(|| runners.iter().rposition(QueryRunner::is_duckdb)) else { return Ok(()) };
     let Some(expected) = answers[reference].take() else { return Ok(()) };
     let mut expected_in_order = None;
     for place in (0..runners.len()).filter(|place| *place != reference) {
         let Some(answer) = &answers[place] else { continue };
-        let (mut wrong, mut first) = runners[place].wrong_rows(answer, &expected);
+        let (mut wrong, mut first) = runners[place].wrong_rows(answer, &runners[reference], &expected);
         if wrong > 0
             && let Some(text) = ordered::with_total_order(text, expected.width())
         {
@@ -243,7 +252,7 @@ fn one(
             }
             let answer = runners[place].run_query(runtime, options.seconds, &text)?.ok();
             if let (Some((answer, _)), Some((expected, _))) = (&answer, &expected_in_order) {
-                (wrong, first) = runners[place].wrong_rows(answer, expected);
+                (wrong, first) = runners[place].wrong_rows(answer, &runners[reference], expected);
             }
         }
         run.add(&case, runners[place].name(), &Metric::lower("wrong rows"), wrong as f64);

@@ -37,13 +37,15 @@ pub struct Cairn {
     launch: Launch,
 }
 
-/// Returns the binary to measure: `CAIRN_BIN`, or the release build in the target directory.
+/// Returns the binary to measure: `CAIRN_BIN`, the one that was built with a test that calls this, or the release build
+/// in the target directory.
 ///
 /// # Errors
 /// If there is none.
 pub fn binary() -> Result<PathBuf, BenchError> {
     let candidates = [
         std::env::var_os("CAIRN_BIN").map(PathBuf::from),
+        std::env::current_exe().ok().and_then(|test| Some(test.parent()?.with_file_name("cairn"))),
         std::env::var_os("CARGO_TARGET_DIR").map(|directory| PathBuf::from(directory).join("release/cairn")),
         Some(PathBuf::from("target/release/cairn")),
     ];

@@ -1,0 +1,71 @@
+//! The `app` and `everyday` benchmarks of bench-suite work at a tiny scale. Times are not checked.
+
+use std::path::Path;
+
+use cairn_bench_suite::hook::Hook;
+use cairn_bench_suite::machine::Machine;
+use cairn_bench_suite::run::{self, Metric, Run};
+use cairn_bench_suite::{BenchError, app, everyday, queries, report, stats};
+use cairn_tests::Server;
+
+fn measured(work: impl FnOnce(&Hook, &mut Run, &Path) -> Result<(), BenchError>) -> Run {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut run = Run::begin("test", 1, "", Machine::describe(directory.path()));
+    work(&Hook::new(None), &mut run, directory.path()).expect("the benchmark runs");
+    assert_eq!(run.notes, [""; 0]);
+    run
+}
+
+fn samples(run: &Run, metric: &str) -> Vec<f64> {
+    run.series.iter().filter(|series| series.metric.name == metric).flat_map(|series| series.samples.clone()).collect()
+}
+
+#[test]
+fn app_compares_the_engines() {
+    let options = app::Options {
+        scale: 0.001,
+        statements: vec!["five tables".to_owned(), "take a job".to_owned()],
+        subjects: vec!["memtx".to_owned(), "vinyl".to_owned()],
+        rounds: 1,
+        executions: 2,
+        millis: 100,
+        seconds: 60,
+        seed: 1,
+    };
+    let run = measured(|hook, run, directory| app::measure(&options, hook, run, directory));
+    assert_eq!((samples(&run, "ms").len(), samples(&run, "wrong answers")), (6, vec![0.0; 6]));
+}
+
+#[test]
+fn every_app_statement_runs() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    for statement in app::schema(100) {
+        client.ok(&statement);
+    }
+    for (name, text) in app::statements() {
+        let answer = client.query(&app::with_values(text, 100, 42));
+        assert!(answer.is_ok(), "{name}: {}", answer.err().map(|failure| failure.to_string()).unwrap_or_default());
+    }
+}
+
+#[test]
+fn every_everyday_query_runs() {
+    let asked = queries::Options { queries: Vec::new(), subjects: vec!["memtx".to_owned()], rounds: 1, seconds: 60 };
+    let options = everyday::Options { scale: 0.001, asked };
+    let run = measured(|hook, run, directory| everyday::measure(&options, hook, run, directory));
+    assert_eq!(samples(&run, "ms").len(), everyday::benchmark().queries.len());
+}
+
+#[test]
+fn the_summary_has_the_geometric_mean_and_counts_missing_cases() {
+    let mut run = Run::begin("test", 1, "", Machine::describe(Path::new(".")));
+    let subject = |name: &str, peer| run::Subject { name: name.to_owned(), version: String::new(), peer };
+    run.subjects = vec![subject("ours", false), subject("peer", true)];
+    let figures = [("a", "ours", 1.0), ("a", "peer", 2.0), ("b", "ours", 8.0), ("b", "peer", 1.0), ("c", "peer", 1.0)];
+    for (query, subject, ms) in figures {
+        run.add(&[("query".to_owned(), query.to_owned())], subject, &Metric::lower("ms"), ms);
+    }
+    let expected = "ours / peer, median ms of 2 of 3 cases: geometric mean 2.00, worst 8.00 (query=b)";
+    assert_eq!(report::summary(&run, "ms", "median", stats::median), [expected]);
+}
