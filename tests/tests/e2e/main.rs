@@ -3,6 +3,7 @@
 //! All modules share one test binary, so an edit costs one link. `make test T=MODULE::` runs one of them.
 
 mod access_rule;
+mod benchmarks;
 mod between_sessions;
 mod blocked_by_ddl;
 mod blocking_client;
@@ -18,6 +19,7 @@ mod cluster_network;
 mod cluster_readers;
 mod cluster_tls;
 mod column_cache;
+mod columnar;
 mod commit_model;
 mod connections;
 mod consistent_snapshots;
