@@ -119,6 +119,7 @@ impl Context {
             remote: self.remote.clone(),
             shards: self.shards.clone(),
             lease,
+            dirty_bytes: self.config.memory.then(|| self.resources.dirty_bytes()),
         })
     }
 }

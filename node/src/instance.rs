@@ -66,7 +66,8 @@ impl Instance {
         shards: Shards,
         resources: &Resources,
     ) -> Result<(Rc<Self>, Inputs), Error> {
-        let (storage, reports, replayed) = recovery::run(&mut config, engines, location, &client_address).await?;
+        let (storage, reports, replayed) =
+            recovery::run(&mut config, engines, location, &client_address, resources).await?;
         resources.hold_engines(&storage.engines);
         let readers = Readers::start(READERS).map_err(|error| Error::io("cannot start the reader threads", error))?;
         let (sender, requests) = mpsc::unbounded_channel();
@@ -146,6 +147,9 @@ impl Instance {
         let shard_failure = planned.start(context, engines, (&primary.core, &cores)).await?;
         let hosts = context.attach_cores(primary, &cores, Arc::new(SharedLease::unlimited()))?;
         let reception = ListenerContext { hosts, ..self.polling_reception(primary, tasks)? };
+        // The commits that set up an empty database are not changes of its users.
+        let dirty_bytes = context.resources.dirty_bytes();
+        dirty_bytes.mark_dumped(dirty_bytes.committed());
         let endpoint = context.client_endpoint(reception, AccessControl::standalone(&context.config));
         Ok((Clients::local(endpoint), shard_failure))
     }

@@ -4,11 +4,12 @@
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cairn_cluster::{Packet, Replica, TICK};
-use cairn_sql_session::Core;
-use cairn_storage::{CommitDelay, Log};
+use cairn_sql_session::{Core, DirtyBytes};
+use cairn_storage::{CommitDelay, Log, LogAdapter};
 use cairn_txn::{CommitLog, CommitLogError, LogIndex};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -49,6 +50,15 @@ pub(crate) struct NoLog(pub(crate) &'static str);
 impl CommitLog for NoLog {
     fn submit(&mut self, _: &[u8]) -> Result<LogIndex, CommitLogError> {
         Err(CommitLogError::Refused(self.0.to_owned()))
+    }
+}
+
+/// The log of an in-memory node. It counts the bytes of its commits, which only a dump can save.
+pub(crate) struct CountingLog(pub(crate) LogAdapter, pub(crate) Arc<DirtyBytes>);
+
+impl CommitLog for CountingLog {
+    fn submit(&mut self, record: &[u8]) -> Result<LogIndex, CommitLogError> {
+        self.0.submit(record).inspect(|_| self.1.add(record.len() as u64))
     }
 }
 

@@ -7,7 +7,7 @@ use cairn_cluster::storage::wal_options;
 use cairn_cluster::{Membership, Recovered};
 use cairn_config::{Config, Durability};
 use cairn_engine_api::Persisted;
-use cairn_storage::{DataDir, Log, LogHome, LogNote, Noted, Registered, kept_by_all, open_shard, recover};
+use cairn_storage::{DataDir, Log, LogAdapter, LogHome, LogNote, Noted, Registered, kept_by_all, recover};
 use cairn_txn::{CommitLog, LogIndex, Shard};
 use cairn_wal::{Place, Wal};
 use tokio::sync::{Notify, mpsc};
@@ -15,7 +15,8 @@ use tokio::sync::{Notify, mpsc};
 use crate::applier::{Appliers, Report};
 use crate::engines::Engines;
 use crate::location::Location;
-use crate::log_driver::{self, NoLog};
+use crate::log_driver::{self, CountingLog, NoLog};
+use crate::resources::Resources;
 use crate::settings::shard_config;
 use crate::{Error, Progress};
 
@@ -62,18 +63,26 @@ pub(crate) async fn run(
     engines: &Engines,
     location: &mut Location,
     client_address: &str,
+    resources: &Resources,
 ) -> Result<(Storage, Reports, Replayed), Error> {
     let is_replicated = location.is_replicated(config);
     match location {
         Location::Disk(dir) if is_replicated => replicated(config, engines, dir, client_address).await,
-        _ => local(config, engines, location),
+        _ => local(config, engines, location, resources),
     }
 }
 
-fn local(config: &Config, engines: &Engines, location: &Location) -> Result<(Storage, Reports, Replayed), Error> {
+fn local(
+    config: &Config,
+    engines: &Engines,
+    location: &Location,
+    resources: &Resources,
+) -> Result<(Storage, Reports, Replayed), Error> {
     let (storage, reports) = Storage::start(engines.open(config, location.path(), location.data_dir().is_some())?)?;
-    let (applier, clock) = (Box::new(storage.appliers.handle()), Rc::new(storage.clock));
-    let mut shard = open_shard(shard_config(config), &storage.engines, &storage.log, applier, clock);
+    let adapter = LogAdapter::new(storage.log.clone());
+    let log: Box<dyn CommitLog> =
+        if config.memory { Box::new(CountingLog(adapter, resources.dirty_bytes())) } else { Box::new(adapter) };
+    let mut shard = storage.open_shard(config, log, kept_by_all(&storage.engines));
     let note = match location.data_dir() {
         Some(dir) => replay(config, dir, &storage.engines, &mut shard, &storage.log, engines.progress)?,
         None => {

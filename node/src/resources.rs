@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use cairn_engine_api::Engine;
 use cairn_sql_analytics::ThreadGroup;
+use cairn_sql_session::DirtyBytes;
 use cairn_storage::Registered;
 
 use crate::Error;
@@ -24,11 +25,17 @@ pub(crate) struct Resources(Arc<Mutex<Held>>);
 struct Held {
     engines: Vec<Arc<dyn Engine>>,
     locations: Vec<Location>,
+    dirty_bytes: Arc<DirtyBytes>,
 }
 
 impl Resources {
     pub(crate) fn hold_engines(&self, engines: &[Registered]) {
         self.held().engines.extend(engines.iter().map(|registered| registered.engine.clone()));
+    }
+
+    /// Returns the count of unsaved changes, to which all shards of an in-memory node add.
+    pub(crate) fn dirty_bytes(&self) -> Arc<DirtyBytes> {
+        self.held().dirty_bytes.clone()
     }
 
     pub(crate) fn hold_location(&self, location: Location) {

@@ -1,10 +1,11 @@
 //! The node's implementation of [`Services`], through which sessions on the primary core use threads and connections.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use cairn_cluster::{Lease, RemoteSets, remote_set_views};
 use cairn_engine_api::EngineError;
-use cairn_sql_session::{Core, LocalFuture, PeerConnection, ReplicaSetOverview, Services};
+use cairn_sql_session::{Core, DirtyBytes, LocalFuture, PeerConnection, ReplicaSetOverview, Services};
 use cairn_storage::Log;
 use cairn_txn::{Encoded, ReadTask};
 use tokio::sync::{mpsc, oneshot};
@@ -38,6 +39,8 @@ pub(crate) struct NodeServices {
     pub(crate) shards: Shards,
     /// The leader's lease. `None` on a standalone node and on a follower.
     pub(crate) lease: Option<Lease>,
+    /// `None` if commits are durable.
+    pub(crate) dirty_bytes: Option<Arc<DirtyBytes>>,
 }
 
 impl NodeServices {
@@ -108,6 +111,10 @@ impl Services for NodeServices {
         let line = as_text(self.remote.reach(cluster, addresses));
         let Some(lease) = self.lease.clone() else { return line };
         Box::pin(async move { Ok(lease.guard(line.await?)) })
+    }
+
+    fn dirty_bytes(&self) -> Option<&DirtyBytes> {
+        self.dirty_bytes.as_deref()
     }
 
     fn has_shard(&self, cluster: &str) -> bool {

@@ -83,7 +83,9 @@ impl Query {
 
 /// Returns whether only the core can execute the named function.
 pub(crate) fn is_core_function(function: &str) -> bool {
-    matches!(function, "nextval" | "setval" | "currval" | "lastval") || runs_statements(function)
+    matches!(function, "nextval" | "setval" | "currval" | "lastval")
+        || matches!(function, "pg_stat_get_dirty_bytes" | "cairn_committed_bytes" | "cairn_mark_dumped")
+        || runs_statements(function)
 }
 
 fn runs_statements(function: &str) -> bool {

@@ -47,6 +47,7 @@ pub use cairn_sql_exec::backend::{ConnectInfo, LeadershipProof};
 pub use cairn_sql_exec::cancel::{CancelFlag, Termination};
 pub use cairn_sql_exec::client::{Client, CopyInput, Format, Formats, Severity};
 pub use cairn_sql_exec::core::activity::Origin;
+pub use cairn_sql_exec::core::dirty_bytes::DirtyBytes;
 pub use cairn_sql_exec::core::reader::CatalogSnapshot;
 pub use cairn_sql_exec::core::replica_sets::PeerConnection;
 pub use cairn_sql_exec::core::standby::OpenFollowerError;

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_sql_catalog::system::cluster::ReplicaSetOverview;
+use cairn_sql_exec::core::dirty_bytes::DirtyBytes;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
 use cairn_sql_exec::core::{Core as ExecCore, LocalFuture, Runtime};
 use cairn_txn::{Encoded, EngineError, ReadTask};
@@ -33,6 +34,10 @@ pub trait Services {
     /// Fetches the status of the other replica sets.
     fn other_clusters(&self, _: &Core) -> LocalFuture<Vec<ReplicaSetOverview>> {
         Box::pin(std::future::ready(Vec::new()))
+    }
+    /// Returns the count of unsaved changes, or `None` if commits are durable.
+    fn dirty_bytes(&self) -> Option<&DirtyBytes> {
+        None
     }
     /// Sleeps for `time`.
     fn pause(&self, time: Duration) -> LocalFuture<()> {
@@ -70,6 +75,10 @@ impl Runtime for Adapter {
 
     fn reach(&self, set_name: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
         self.0.reach(set_name, addresses)
+    }
+
+    fn dirty_bytes(&self) -> Option<&DirtyBytes> {
+        self.0.dirty_bytes()
     }
 
     fn has_shard(&self, name: &str) -> bool {

@@ -104,9 +104,9 @@ impl Facts {
         if plain { name } else { format!("\"{}\"", name.replace('"', "\"\"")) }
     }
 
-    /// Returns whether the client is `pg_dump`, which gets the storage clauses that it needs to recreate tables.
+    /// Returns whether the client is `pg_dump` or `cairn dump`, which need the storage clauses of tables.
     pub(crate) fn is_dump(&self) -> bool {
-        self.settings.get("application_name").is_some_and(|name| name == "pg_dump")
+        self.settings.get("application_name").is_some_and(|name| name == "pg_dump" || name == "cairn dump")
     }
 }
 

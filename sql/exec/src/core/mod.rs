@@ -5,6 +5,7 @@ pub mod access;
 pub mod activity;
 pub mod clock;
 pub mod database;
+pub mod dirty_bytes;
 pub mod gate;
 pub mod reader;
 pub mod replica_sets;
@@ -35,6 +36,7 @@ use rustc_hash::FxHashMap;
 
 use crate::core::activity::{Sessions, SignalTargets};
 use crate::core::database::Database;
+use crate::core::dirty_bytes::DirtyBytes;
 use crate::core::gate::FastPathGate;
 use crate::core::reader::{CatalogSnapshot, FastPathState};
 use crate::core::replica_sets::{PeerConnection, RemovalFlag, Topology};
@@ -81,6 +83,10 @@ pub trait Runtime {
     /// Fetches the status of the other replica sets.
     fn other_clusters(&self, _: &Rc<Core>) -> LocalFuture<Vec<ReplicaSetOverview>> {
         Box::pin(std::future::ready(Vec::new()))
+    }
+    /// Returns the count of unsaved changes, or `None` if commits are durable.
+    fn dirty_bytes(&self) -> Option<&DirtyBytes> {
+        None
     }
     /// Sleeps for `time`.
     fn pause(&self, time: Duration) -> LocalFuture<()> {

@@ -26,6 +26,7 @@ use crate::auth::current_role::role_switch_error;
 use crate::auth::parameters::check_parameter;
 use crate::backend::Backend;
 use crate::core::Core;
+use crate::core::dirty_bytes::DirtyBytes;
 use crate::execute::nested_calls::CALL_AS_ROLE;
 use crate::execute::offload::OffloadPolicy;
 use crate::functions::domains::Domains;
@@ -151,6 +152,9 @@ impl SessionHost<'_> {
                 self.facts.reset_counters();
                 Ok(Datum::text(""))
             }
+            "pg_stat_get_dirty_bytes" => Ok(self.count_bytes(DirtyBytes::get)),
+            "cairn_committed_bytes" => Ok(self.count_bytes(DirtyBytes::committed)),
+            "cairn_mark_dumped" => self.mark_dumped(caller, args),
             "pg_export_snapshot" => Ok(self.facts.snapshot().map_or(Datum::Null, Datum::text)),
             "pg_sequence_last_value" => {
                 let sequence = self.sequence(args.first())?;
@@ -167,6 +171,23 @@ impl SessionHost<'_> {
                 }
             },
         }
+    }
+
+    fn count_bytes(&self, count: fn(&DirtyBytes) -> u64) -> Datum {
+        Datum::Int8(self.core.services.dirty_bytes().map_or(0, count).cast_signed())
+    }
+
+    fn mark_dumped(&self, caller: Caller<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
+        if caller.non_superuser.is_some() {
+            return Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                "permission denied for function cairn_mark_dumped",
+            ));
+        }
+        if let (Some(dirty), [Datum::Int8(position)]) = (self.core.services.dirty_bytes(), args) {
+            dirty.mark_dumped(u64::try_from(*position).unwrap_or(0));
+        }
+        Ok(Datum::text(""))
     }
 
     fn sequence(&self, arg: Option<&Datum>) -> Result<Arc<Sequence>, SqlError> {
