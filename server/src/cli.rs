@@ -1,5 +1,10 @@
 //! The command line. The doc comments of the argument types are the text of `--help`.
 
+mod dump;
+mod sql;
+mod target;
+
+use std::net::ToSocketAddrs;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,8 +15,11 @@ use cairn_cluster::{self as cluster, Health};
 use cairn_config::{self as config, Assignment, Config};
 use cairn_node::{BoxError, Engines, Registration};
 use cairn_sql_session::settings::Settings;
-use clap::{Args, Parser, Subcommand};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+pub(crate) use self::dump::with_progress;
+use crate::memory_dump::DumpOptions;
 use crate::{compat, process, run, signals};
 
 /// Exit code of `cairn status --check` when all data is served but the cluster needs attention.
@@ -31,8 +39,20 @@ struct Cli {
 enum Command {
     /// Runs a database server.
     Run(Box<Run>),
+    /// Runs a standalone database server. Like `run`, with the address given as --listen HOST and --port.
+    Start(Start),
+    /// Runs SQL from a terminal, files or standard input.
+    #[command(visible_alias = "repl")]
+    Sql(sql::Sql),
+    /// Runs SQL as the superuser through a server's admin socket.
+    Admin(sql::Admin),
+    /// Writes a database as a SQL script.
+    Dump(dump::Dump),
     /// Shows the instances and the health of a cluster.
     Status {
+        /// A URL or a data directory. Shows instead whether that server has changes that no dump contains.
+        #[arg(conflicts_with_all = ["peer", "json", "check", "secret_file", "parameter"])]
+        target: Option<PathBuf>,
         #[command(flatten)]
         peer: Peer,
         /// Print a JSON document instead of the table.
@@ -108,12 +128,15 @@ enum Command {
         #[arg(long, value_name = "N", default_value_t = 7)]
         days: u32,
     },
-    /// Restores a data directory from an archive, up to a point in time.
+    /// Loads a dump in one transaction, or restores a data directory from an archive, up to a point in time.
     Restore {
-        /// The directory of the archive.
-        archive: PathBuf,
-        /// The output directory. It must be empty or not exist.
-        directory: PathBuf,
+        /// A SQL script, - for standard input, or the directory of a dump or of an archive.
+        source: PathBuf,
+        /// For a dump, a URL or a data directory; by default PGHOST and PGPORT, or 127.0.0.1:4327. For an archive, the
+        /// output directory, which must be empty or not exist.
+        target: Option<PathBuf>,
+        #[command(flatten)]
+        login: target::Login,
         /// The point in time, as a timestamptz (UTC by default). The restore fails if the archive does not reach it.
         /// By default, the end of the archive.
         #[arg(long, value_name = "TIME")]
@@ -233,6 +256,8 @@ struct Run {
     /// Keep all data in memory. It is lost when the server stops.
     #[arg(long)]
     memory: bool,
+    #[command(flatten)]
+    dump: DumpOptions,
     /// Address for PostgreSQL clients (default 127.0.0.1:4327).
     #[arg(long, value_name = "ADDRESS")]
     pg_listen: Option<String>,
@@ -316,6 +341,48 @@ impl Run {
     }
 }
 
+/// The options of `cairn start`.
+#[derive(Args)]
+struct Start {
+    #[command(flatten)]
+    sources: Sources,
+    /// Data directory (default ./cairn-data).
+    #[arg(long, value_name = "DIR", conflicts_with = "memory")]
+    data_dir: Option<String>,
+    /// Keep all data in memory. It is lost when the server stops, unless it is dumped.
+    #[arg(long)]
+    memory: bool,
+    #[command(flatten)]
+    dump: DumpOptions,
+    /// Host name or IP address on which to accept PostgreSQL clients (default 127.0.0.1).
+    #[arg(long, value_name = "HOST")]
+    listen: Option<String>,
+    /// Port for PostgreSQL clients (default 4327).
+    #[arg(long, value_name = "PORT")]
+    port: Option<u16>,
+}
+
+impl Start {
+    /// Builds the configuration. `--listen` and `--port` each replace their part of `instance.pg.listen`.
+    fn configure(&self) -> Result<Config, String> {
+        let directory = self.data_dir.clone().map(|path| assignment("--data-dir", "instance.instance_dir", path));
+        let memory = self.memory.then(|| assignment("--memory", "instance.memory", "true".to_owned()));
+        let mut assignments: Vec<Assignment> = directory.into_iter().chain(memory).collect();
+        if self.listen.is_some() || self.port.is_some() {
+            let mut address = self.sources.configure(assignments.clone())?.pg_listen;
+            if let Some(host) = self.listen.as_deref() {
+                let found = (host, 0).to_socket_addrs().ok().and_then(|all| all.min_by_key(|found| found.is_ipv6()));
+                let invalid =
+                    || format!("option --listen needs a host name or an IP address without a port, got \"{host}\"");
+                address.set_ip(found.ok_or_else(invalid)?.ip());
+            }
+            address.set_port(self.port.unwrap_or(address.port()));
+            assignments.push(assignment("--listen", "instance.pg.listen", address.to_string()));
+        }
+        self.sources.configure(assignments)
+    }
+}
+
 /// Returns the `CAIRN_` environment variables. Other variables are ignored, even if they are not UTF-8.
 fn environment() -> Result<Vec<(String, String)>, String> {
     let ours = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
@@ -339,7 +406,10 @@ fn check_setting(name: &str, value: &str) -> Result<(), String> {
 /// line. `cairn status --check` also uses 3 (degraded) and 4 (unavailable).
 pub fn main(engines: &[Registration]) -> ! {
     process::create_private_files();
-    let code = match execute(Cli::parse().command, engines) {
+    process::ignore_file_size_signal();
+    let matches = Cli::command().get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let code = match execute(cli.command, matches.subcommand().map_or(&matches, |(_, own)| own), engines) {
         Ok(()) => libc::EXIT_SUCCESS,
         Err(error) => {
             process::print_error(&error.to_string());
@@ -349,15 +419,22 @@ pub fn main(engines: &[Registration]) -> ! {
     process::exit(code)
 }
 
-fn execute(command: Command, engines: &[Registration]) -> Result<(), BoxError> {
+fn execute(command: Command, matches: &ArgMatches, engines: &[Registration]) -> Result<(), BoxError> {
     let storage = |config: &Config| Rc::new(Engines::new(&run::options(config.clone(), engines)));
     let summary = match command {
-        Command::Run(run) => return run::run(run::options(run.sources.configure(run.assignments())?, engines)),
+        Command::Run(run) => {
+            return run::run(run::options(run.sources.configure(run.assignments())?, engines), run.dump);
+        }
+        Command::Start(start) => return run::run(run::options(start.configure()?, engines), start.dump),
+        Command::Sql(sql) => return sql.run(matches, engines),
+        Command::Admin(admin) => return admin.run(matches),
+        Command::Dump(dump) => return dump.run(engines),
         Command::Config { command: ConfigCommand::Default } => {
             print!("{}", config::default_yaml());
             return Ok(());
         }
-        Command::Status { peer, json, check } => return peer.status(json, check),
+        Command::Status { target: Some(target), .. } => return dump::status(&target, engines),
+        Command::Status { peer, json, check, .. } => return peer.status(json, check),
         Command::TransferLeadership { peer, instance, replicaset } => {
             return peer.send(&cluster::Command::TransferLeadership(Transfer { instance, replicaset }));
         }
@@ -389,10 +466,19 @@ fn execute(command: Command, engines: &[Registration]) -> Result<(), BoxError> {
             };
             format!("stopped by {}", cairn_backup::archive(options, signals::shutdown_requested())??)
         }
-        Command::Restore { archive, directory, until, sources } => {
-            let config = sources.configure(Vec::new())?;
-            cairn_backup::restore(&*storage(&config), &archive, &directory, until.as_deref())?
-        }
+        Command::Restore { source, target, login, until, sources } => match target {
+            Some(directory) if dump::is_archive(&source, &directory) && !login.is_given() => {
+                let config = sources.configure(Vec::new())?;
+                cairn_backup::restore(&*storage(&config), &source, &directory, until.as_deref())?
+            }
+            _ if until.is_some()
+                || !sources.parameter.is_empty()
+                || matches.value_source("config") == Some(ValueSource::CommandLine) =>
+            {
+                return Err("--until, --config and -c apply only to an archive and its output directory".into());
+            }
+            target => return dump::restore(&source, target.as_deref(), &login, engines),
+        },
         Command::Recover { data_dir, force } => cluster::recover(&Config { data_dir, ..Config::defaults() }, force)?,
     };
     println!("{summary}");

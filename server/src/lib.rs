@@ -40,6 +40,7 @@ mod embedded;
 mod engines;
 mod http;
 mod listener;
+mod memory_dump;
 mod process;
 mod run;
 mod signals;

@@ -1,20 +1,24 @@
 //! `cairn run`: runs a node on the main thread until a signal arrives or the node stops by itself.
 
 use std::net::TcpListener;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 
+use cairn_client::{Connector, Host};
 use cairn_config::Config;
 use cairn_node::{BoxError, Clients, Handle, MemberName, Options, Registration, Stop};
 use cairn_sql_session::settings::Settings;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
+use crate::embedded::node_error;
 use crate::listener::{self, Listeners};
+use crate::memory_dump::{DumpOptions, MemoryDump};
 use crate::{engines, http, process, signals, trace};
 
 /// Returns the options of a node in this process. `more` are the engines that the caller of `main` has added.
 pub(crate) fn options(config: Config, more: &[Registration]) -> Options {
     let mut options = Options::new(config);
     options.engines = [engines::OPTIONAL, more].concat();
-    options.progress = progress_bar;
+    options.progress = cairn_shell::progress_bar;
     options.leak_on_stop = true;
     options
 }
@@ -26,21 +30,55 @@ pub(crate) fn check_setting(name: &str, value: &str) -> Result<(), String> {
 }
 
 /// Runs the server. The caller must exit the process afterwards.
-pub(crate) fn run(mut options: Options) -> Result<(), BoxError> {
+pub(crate) fn run(mut options: Options, dump: DumpOptions) -> Result<(), BoxError> {
     let config = options.config.clone();
+    dump.check(config.memory)?;
     trace::start(&config)?;
     listener::warn_if_open(&config);
-    process::ignore_file_size_signal();
     process::raise_file_limit();
     process::check_limits(config.vinyl_cache.saturating_add(config.vinyl_write_buffer))?;
     let tcp = listener::bind_tcp(config.pg_listen)?;
     options.client_address = Some(tcp.local_addr()?);
     let (node, inbox) = Handle::channel();
     let _http = http::start(&config, node)?;
-    let frontend = move |clients: Clients| inbox.serve_until(clients.clone(), serve(config, tcp, clients));
+    let frontend = move |clients: Clients| async move {
+        let (is_in_memory, user) = (config.memory, config.pg_user.clone());
+        let serving = inbox.serve_until(clients.clone(), serve(config, tcp, clients.clone()));
+        if is_in_memory { serve_in_memory(&dump, user, clients, serving).await } else { serving.await }
+    };
     match cairn_node::run(options, frontend)? {
         Stop::Restart => Err(format!("cannot restart to install a snapshot: {}", process::restart()).into()),
         _ => Ok(()),
+    }
+}
+
+/// Loads the dump file before `serving` accepts any client, and saves it afterwards.
+async fn serve_in_memory(
+    dump: &DumpOptions,
+    superuser: String,
+    clients: Clients,
+    serving: impl Future<Output = Result<(), BoxError>>,
+) -> Result<(), BoxError> {
+    let (node, inbox) = Handle::channel();
+    let mut client = cairn_client::Config::new(Host::Connector(Arc::new(AdminConnector(node))));
+    client.user = superuser;
+    let work = async {
+        let memory = MemoryDump::load(dump, client).await?;
+        serving.await?;
+        memory.save(true).await?;
+        if let Some(warning) = memory.warning().await {
+            tracing::warn!("{warning}");
+        }
+        Ok(())
+    };
+    inbox.serve_until(clients, work).await
+}
+
+struct AdminConnector(Handle);
+
+impl Connector for AdminConnector {
+    fn open(&self) -> cairn_client::Result<UnixStream> {
+        self.0.connect_admin().map_err(node_error)
     }
 }
 
@@ -57,15 +95,4 @@ async fn serve(config: Config, tcp: TcpListener, clients: Clients) -> Result<(),
     let signal = signals::shutdown_requested().await.map_err(|error| format!("cannot wait for signals: {error}"))?;
     tracing::info!(signal, "shutting down");
     Ok(())
-}
-
-/// Draws a progress bar on standard error if that is a terminal. Dropping the result clears the bar.
-fn progress_bar(what: &'static str) -> Box<dyn Fn(u64, u64) + Send + Sync> {
-    let style = ProgressStyle::with_template("{msg} [{bar:40}] {percent}% {elapsed}/{duration}")
-        .unwrap_or_else(|_| ProgressStyle::default_bar());
-    let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr()).with_style(style).with_message(what);
-    Box::new(move |done, total| {
-        bar.set_length(total);
-        bar.set_position(done);
-    })
 }

@@ -67,7 +67,10 @@ const ALLOWED: &[(&str, &str)] = &[
         "base client cluster config engine-api memtx sql-analytics sql-session sql-types sql-wire storage txn \
          vinyl wal",
     ),
-    ("cairn", "backup client cluster config congee http node redb sql-session"),
+    ("cairn", "backup client cluster config congee dump http node redb shell sql-session"),
+    // The tools are ordinary clients.
+    ("cairn-dump", "client"),
+    ("cairn-shell", "client dump"),
     // Released package names.
     ("cairn-core", "replica"),
     ("cairn-replication", "raft"),
