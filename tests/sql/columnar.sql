@@ -44,6 +44,10 @@ select md5(string_agg(x::text, ' ' order by id)) from (
         max(n) over (order by d range between '3 days' preceding and '1 day' preceding),
         sum(i) over (order by d rows between unbounded preceding and unbounded following exclude ties)
     from sample window w as (partition by k order by id rows between 9 preceding and 2 following)) x;
+select md5(string_agg(x::text, ' ' order by id)) from (
+    select id, sum(n::float8 / 7) over w, avg(n::float8 / 7) over w, sum(f) over w, sum(-0.0::float8 * abs(i)) over w,
+        avg(i / 3::float8) filter (where yes) over (w rows between 3 preceding and 1 preceding)
+    from sample window w as (partition by k order by id)) x;
 
 -- DISTINCT counts.
 select k, count(distinct i), count(distinct b), count(distinct n), count(distinct mixed), count(distinct f), count(distinct r),

@@ -59,7 +59,7 @@ impl Measured {
     pub(crate) fn set(&self, mut lines: Vec<PlanLine>) {
         let names: Vec<&str> = self.row_wise.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect();
         let row_wise = (!names.is_empty()).then(|| format!("Row-at-a-time: {}", names.join(", ")));
-        let summary = row_wise.into_iter().chain(["Executor: analytics".to_owned()]);
+        let summary = std::iter::once("Executor: analytics".to_owned()).chain(row_wise);
         lines.extend(summary.map(|text| PlanLine { text, actual: None }));
         *self.lines.lock().unwrap_or_else(PoisonError::into_inner) = lines;
     }

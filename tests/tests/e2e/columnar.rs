@@ -20,6 +20,8 @@ trunc(f); sqrt(f); sqrt(abs(f)); ln(f); log(abs(f) + 1); exp(f); f ^ g; power(ab
 d + i; i + d; d - i; d - e; d::timestamp; d::timestamptz; p::date; z::date; p::timestamptz; z::timestamp
 d + interval '1 month'; p - interval '1 year 2 days 3 hours'; z + interval '1 day'; z - interval '1 month'
 date_bin('15 minutes', p, '2001-01-01'); to_char(date_trunc('month', p), 'YYYY-MM'); date_trunc('month', d)::date
+z > d; d <= z; p = z; z <> p; z >= date '2010-01-01'; z at time zone 'Asia/Kathmandu'; p at time zone 'UTC'; z at time zone 'MSK'
+i::text; b::varchar; s::varchar(1); i is distinct from j; t is not distinct from u; n is distinct from null; f is distinct from g
 length(t); length(c); octet_length(t); lower(t); upper(t); upper(c); t || u; c || '!'; btrim(t); ltrim(t); rtrim(t); c::text
 left(t, s); right(t, s); substr(t, s); substr(t, 2, s); substring(t from 0 for 3); split_part(t, ' ', s); split_part(t, u, 2)
 replace(t, 'a', u); replace(t, '', 'x'); strpos(t, u); starts_with(t, u); md5(lower(t)); initcap(t)

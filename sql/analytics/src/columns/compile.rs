@@ -8,7 +8,7 @@ use datafusion::arrow::datatypes::DataType;
 use super::forms::Form;
 use super::inputs_of;
 use super::members::Members;
-use super::operation::Operation;
+use super::operation::{Operation, is_integer};
 use super::rows::ByRow;
 use super::step::{Call, Step};
 use crate::eval::RowExpr;
@@ -100,6 +100,16 @@ impl Compiler {
             },
             Tree::Extreme { greatest, args, ty } if is_plain(ty.id) => {
                 Step::Extreme { greatest: *greatest, args: self.all(args), ty: ty.id }
+            }
+            Tree::Distinct { equal, left, right, negated } if is_plain(left.ty().id) => {
+                let args = [Tree::clone(left), Tree::clone(right)];
+                let Step::Call(equal) = self.call(equal, &args, TypeId::BOOL, false)? else { return None };
+                if *negated { Step::Not(Box::new(Step::Distinct(equal))) } else { Step::Distinct(equal) }
+            }
+            Tree::ViaText(arg, ty)
+                if is_integer(arg.ty().id) && matches!(ty.id, TypeId::TEXT | TypeId::VARCHAR) && ty.modifier < 0 =>
+            {
+                Step::Digits(self.boxed(arg), arg.ty().id)
             }
             Tree::Length { arg, ty, .. } if ty.id == TypeId::NUMERIC => {
                 let args = [Tree::clone(arg), Tree::Const(Datum::Int4(ty.modifier), Type::plain(TypeId::INT4))];

@@ -33,6 +33,7 @@ mod unit_cache;
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::Expr as Tree;
+use cairn_sql_types::kernel::Body;
 use cairn_sql_types::{SqlError, TypeId};
 use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::buffer::BooleanBuffer;
@@ -41,14 +42,18 @@ pub(crate) use self::column::{array_of, float_bits, numbers_of, trimmed};
 use self::compile::Compiler;
 pub(crate) use self::numbers::reach;
 pub(crate) use self::repeats::Repeats;
+use self::rows::ByRow;
 use self::step::Step;
 use crate::context::Run;
+use crate::lower::is_volatile;
 
 /// An expression compiled for vectorized evaluation.
 #[derive(Debug)]
 pub(crate) struct Program {
     step: Step,
     ty: TypeId,
+    /// The expression, if it has no side effects and may be evaluated again to find its first error.
+    repeatable: Option<Tree>,
     /// The input columns that it reads, in ascending order.
     pub(crate) inputs: Vec<usize>,
 }
@@ -65,17 +70,28 @@ pub(crate) struct Batch<'a> {
 impl Program {
     /// Compiles an expression whose parameters have been replaced by constants.
     pub(crate) fn new(tree: &Tree) -> Self {
-        Self { step: Compiler::default().step(tree), ty: tree.ty().id, inputs: inputs_of(tree) }
+        let calls_out = |part: &Tree| matches!(part, Tree::Call { function, .. } if !matches!(function.body, Body::Scalar(_) | Body::Typed(_)));
+        let repeatable = (!is_volatile(tree) && !tree.any(calls_out)).then(|| tree.clone());
+        Self { step: Compiler::default().step(tree), ty: tree.ty().id, repeatable, inputs: inputs_of(tree) }
+    }
+
+    /// Returns the error of the first row that has one. Evaluation by columns may have met a later row's before it.
+    #[cold]
+    fn first_error(&self, error: SqlError, batch: &Batch<'_>, live: Option<&BooleanBuffer>) -> SqlError {
+        self.repeatable.as_ref().and_then(|tree| ByRow::new(tree).eval(batch, live).err()).unwrap_or(error)
     }
 
     /// Evaluates the expression for all rows.
     pub(crate) fn values(&self, batch: &Batch<'_>) -> Result<ArrayRef, SqlError> {
-        self.step.eval(batch, None)?.into_array(self.ty, batch.rows)
+        self.step
+            .eval(batch, None)
+            .map_err(|error| self.first_error(error, batch, None))?
+            .into_array(self.ty, batch.rows)
     }
 
     /// Returns the rows among `live` for which the condition is true.
     pub(crate) fn holds(&self, batch: &Batch<'_>, live: &BooleanBuffer) -> Result<BooleanBuffer, SqlError> {
-        let truth = self.step.truth(batch, Some(live))?;
+        let truth = self.step.truth(batch, Some(live)).map_err(|error| self.first_error(error, batch, Some(live)))?;
         Ok(live & &where_valid(truth.values(), &truth))
     }
 }

@@ -12,7 +12,7 @@ use datafusion::arrow::buffer::{BooleanBuffer, NullBuffer};
 use datafusion::arrow::compute::kernels::cmp;
 use datafusion::arrow::compute::{and_kleene, filter, like, not, or_kleene};
 
-use super::column::{Column, choose, texts, truth};
+use super::column::{Column, choose, digits, texts, truth};
 use super::forms::Form;
 use super::members::Members;
 use super::numbers::{Numbers, Test};
@@ -42,6 +42,10 @@ pub(super) enum Step {
     },
     /// `x IN (constants)`, as one comparison per constant. The call has only its first argument.
     Among(Box<Call>, Vec<Datum>),
+    /// IS DISTINCT FROM, with the equality of its operands.
+    Distinct(Box<Call>),
+    /// A cast of an integer of this type to text.
+    Digits(Box<Step>, TypeId),
     /// `x IN (constants)` as a hash lookup, with the type of `x`.
     Member(Members, Box<Step>, TypeId),
     Case {
@@ -82,7 +86,7 @@ impl Step {
     pub(super) fn is_costly(&self) -> bool {
         match self {
             Step::Input(_) | Step::Literal(_) | Step::Constant(_) => false,
-            Step::Call(call) | Step::Among(call, _) => {
+            Step::Call(call) | Step::Among(call, _) | Step::Distinct(call) => {
                 call.operation.is_none() && call.form.is_none_or(|form| form.is_costly)
                     || call.args.iter().any(Step::is_costly)
             }
@@ -96,7 +100,7 @@ impl Step {
                 otherwise.is_costly()
                     || branches.iter().any(|(condition, result)| condition.is_costly() || result.is_costly())
             }
-            Step::PerValue { .. } | Step::Rows(_) => true,
+            Step::Digits(..) | Step::PerValue { .. } | Step::Rows(_) => true,
         }
     }
 
@@ -124,6 +128,7 @@ impl Step {
                 step.eval(&Batch { columns: &columns, rows: repeats.values.len(), ..*batch }, None)?
                     .expanded(&repeats, *ty)
             }
+            Step::Digits(arg, ty) => digits(&arg.eval(batch, live)?, *ty, batch.rows),
             Step::Rows(step) => step.eval(batch, live),
             Step::And(_)
             | Step::Or(_)
@@ -131,6 +136,7 @@ impl Step {
             | Step::IsNull(..)
             | Step::IsBool { .. }
             | Step::Among(..)
+            | Step::Distinct(_)
             | Step::Member(..) => self.truth(batch, live).map(|truth| Column::Array(Arc::new(truth))),
         }
     }
@@ -160,6 +166,15 @@ impl Step {
                     let same = equal.apply(&[arg.share(), Column::Same(value.clone())], batch, live)?;
                     arrow(or_kleene(&found, &truth(same, batch.rows)?))
                 })
+            }
+            Step::Distinct(equal) => {
+                let args = all(&equal.args, batch, live)?;
+                let same = truth(equal.apply(&args, batch, live)?, batch.rows)?;
+                let valid = |arg: &Column| {
+                    arg.nulls(batch.rows).map_or_else(|| BooleanBuffer::new_set(batch.rows), NullBuffer::into_inner)
+                };
+                let has_value = &valid(&args[0]) | &valid(&args[1]);
+                Ok(BooleanArray::new(&has_value & &!&where_valid(same.values(), &same), None))
             }
             Step::Member(members, arg, ty) => members.test(&arg.eval(batch, live)?.into_array(*ty, batch.rows)?),
             other => truth(other.eval(batch, live)?, batch.rows),

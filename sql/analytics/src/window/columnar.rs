@@ -2,7 +2,8 @@
 //! error.
 //!
 //! Functions that return one of their input values compute only its row number. Counts and sums are differences of
-//! prefix sums, and `min` and `max` keep a monotonic queue, so no frame is scanned.
+//! prefix sums, and `min` and `max` keep a monotonic queue, so no frame is scanned. Only sums of floats, which depend on
+//! the order of addition, scan each frame that has a new start.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,11 +16,14 @@ use datafusion::arrow::buffer::{BooleanBuffer, NullBuffer};
 use datafusion::arrow::datatypes::Int32Type;
 
 use super::Input;
-use crate::columns::{array_of, numbers_of};
+use crate::columns::{array_of, float_bits, numbers_of};
 use crate::decimal::{Decimal, array_of_decimals};
 use crate::sort::whole_column;
 use crate::sortable::ordinals;
 use crate::transform::Output;
+
+/// Neither the sum nor the variance of smaller floats can overflow.
+const FLOAT_MAX: f64 = 1e100;
 
 type Computed = Result<Option<Output>, SqlError>;
 
@@ -144,6 +148,7 @@ impl Input<'_> {
                 Some((values, scale)) => Ok(self.totals(aggregate, &values, scale, &self.frames()?).map(Output::of)),
                 None => Ok(None),
             },
+            ("sum" | "avg", Some((values, TypeId::FLOAT8))) => self.float_totals(values, aggregate.name == "avg"),
             ("min" | "max", Some((values, ty))) => {
                 let Some((codes, _)) = ordinals(values, ty) else { return Ok(None) };
                 let flip = if aggregate.name == "max" { -1 } else { 0 };
@@ -173,7 +178,7 @@ impl Input<'_> {
             prefix_sums(addends.map(|(row, counts)| if counts { values[*row as usize].into() } else { 0_i128 }));
         let total = |(start, end): &Frame| before[*end as usize] - before[*start as usize];
         let counts = frame_counts(&counted, frames);
-        let nulls = Some(NullBuffer::new(BooleanBuffer::collect_bool(counts.len(), |at| counts[at] > 0)));
+        let nulls = nonempty(&counts);
         if aggregate.name == "sum" {
             let totals = frames.iter().map(|frame| i64::try_from(total(frame)).ok()).collect::<Option<Vec<_>>>()?;
             return Some(array_of(totals.into(), nulls, scale, aggregate.result));
@@ -185,6 +190,34 @@ impl Input<'_> {
             means.push(if at > 0 && frames[at - 1] == *frame { means[at - 1] } else { total.divided_by(count)? });
         }
         array_of_decimals(&means, nulls)
+    }
+
+    /// Computes `sum` or `avg` of floats that are too small for any overflow.
+    fn float_totals(&self, values: &ArrayRef, is_mean: bool) -> Computed {
+        let Some(bits) = float_bits(values) else { return Ok(None) };
+        let counted = self.counted();
+        // Adding -0 changes no sum.
+        let addend = |(row, counts): (&u32, bool)| {
+            if counts { f64::from_bits(bits[*row as usize].cast_unsigned()) } else { -0.0 }
+        };
+        let addends: Vec<f64> = self.sorted.rows.iter().zip(&counted).map(addend).collect();
+        if !addends.iter().all(|value| value.abs() < FLOAT_MAX) {
+            return Ok(None);
+        }
+        let frames = self.frames()?;
+        let counts = frame_counts(&counted, &frames);
+        let zero = if is_mean { 0.0 } else { -0.0 };
+        let (mut results, mut summed, mut total) = (Vec::with_capacity(frames.len()), (0, 0), zero);
+        for ((start, end), count) in frames.into_iter().zip(&counts) {
+            if start != summed.0 || end < summed.1 {
+                self.run.check_cancel()?;
+                (summed, total) = ((start, start), zero);
+            }
+            total = addends[summed.1 as usize..end as usize].iter().fold(total, |total, value| total + value);
+            summed.1 = end;
+            results.push(f64::to_bits(if is_mean { total / *count as f64 } else { total }).cast_signed());
+        }
+        Ok(Some(Output::of(Arc::new(Int64Array::new(results.into(), nonempty(&counts))))))
     }
 
     /// Returns the first row with the least code in each frame, or `None` if a frame moves backward.
@@ -228,4 +261,9 @@ fn prefix_sums<T: Copy + Default + std::ops::AddAssign>(values: impl Iterator<It
 fn frame_counts(counted: &BooleanBuffer, frames: &[Frame]) -> Vec<i64> {
     let before = prefix_sums(counted.iter().map(u32::from));
     frames.iter().map(|(start, end)| (before[*end as usize] - before[*start as usize]).into()).collect()
+}
+
+/// Returns the null mask of an aggregate that is NULL for an empty frame.
+fn nonempty(counts: &[i64]) -> Option<NullBuffer> {
+    Some(NullBuffer::new(BooleanBuffer::collect_bool(counts.len(), |at| counts[at] > 0)))
 }

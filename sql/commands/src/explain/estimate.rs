@@ -100,7 +100,7 @@ pub(crate) fn width(types: impl Iterator<Item = Type>) -> i64 {
 /// Estimates for all operators of a plan.
 pub(crate) fn estimates(lines: &[String], known: &EstimateInputs) -> Estimates {
     let mut all = Estimates::default();
-    for root in tree(lines).iter().filter(|root| !root.title.starts_with("Executor: ")) {
+    for root in tree(lines).iter().filter(|root| crate::explain::format::summary(&root.title).is_none()) {
         estimate(root, known, true, &mut all);
     }
     all

@@ -34,6 +34,13 @@ pub(crate) struct Measured {
     pub(crate) millis: f64,
 }
 
+/// Returns the property of the whole query that a line states, or `None` if the line is an operator.
+pub(crate) fn summary(line: &str) -> Option<(&'static str, Value)> {
+    let (name, value) = line.split_once(": ")?;
+    let name = ["Executor", "Row-at-a-time"].into_iter().find(|known| *known == name)?;
+    Some((name, Value::Text(value.to_owned())))
+}
+
 /// Formats a plan as JSON, XML or YAML. `estimates` is `None` for COSTS OFF.
 pub(crate) fn format_plan(
     lines: &[String],
@@ -42,18 +49,12 @@ pub(crate) fn format_plan(
     measured: Option<&Measured>,
 ) -> String {
     let mut nodes = tree(lines);
-    let mut executor = None;
-    nodes.retain(|node| match node.title.strip_prefix("Executor: ") {
-        Some(name) => {
-            executor = Some(name.to_owned());
-            false
-        }
-        None => true,
-    });
+    let summaries: Vec<_> = nodes.iter().filter_map(|node| summary(&node.title)).collect();
+    nodes.retain(|node| summary(&node.title).is_none());
     let Some(root) = nodes.into_iter().next() else { return String::new() };
     let plan = root.object(estimates, measured, None);
     let mut query = vec![("Plan", plan)];
-    query.extend(executor.map(|name| ("Executor", Value::Text(name))));
+    query.extend(summaries);
     if let Some(measured) = measured {
         query.push(("Planning Time", Value::Decimal(0.0)));
         query.push(("Triggers", Value::List(Vec::new())));

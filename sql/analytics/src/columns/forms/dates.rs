@@ -1,13 +1,15 @@
 //! Forms of date and timestamp functions. The kernels handle infinities in `extract` and `date_trunc`, and rare units.
 
+use std::cmp::Ordering;
+
 use cairn_sql_types::datetime::calendar::{day_of_week, iso_day_of_week, iso_week, join, split};
 use cairn_sql_types::datetime::{
-    Civil, DAY, HOUR, MINUTE, SECOND, UNIX_EPOCH_SECONDS, arith, check_timestamp, is_infinite, truncate,
+    Civil, DAY, HOUR, MINUTE, SECOND, UNIX_EPOCH_SECONDS, arith, check_timestamp, is_infinite, truncate, zone_argument,
 };
 use cairn_sql_types::zone::Zone;
 use cairn_sql_types::{Datum, Interval, SqlError, TypeId};
 
-use super::{Args, Column, Compute, Form};
+use super::{Args, Column, Comparer, Compute, Form, Values, comparison};
 use crate::decimal::Decimal;
 
 /// The number of truncated local times whose instants are remembered within a batch.
@@ -26,6 +28,9 @@ pub(super) fn of(name: &str, args: &[TypeId]) -> Option<Form> {
             let (stride, at, origin) = (interval(args, 0)?, args.integers(1)?, args.integers(2)?);
             args.to_integers(|row| truncate::bin(stride, at.get(row), origin.get(row)).ok())
         },
+        (_, [T::TIMESTAMPTZ, T::DATE | T::TIMESTAMP] | [T::DATE | T::TIMESTAMP, T::TIMESTAMPTZ]) => {
+            comparison::<Instants>(name)?
+        }
         _ => return by_calendar(name, args).map(Form::costly),
     };
     Some(Form::cheap(cheap))
@@ -51,6 +56,8 @@ fn by_calendar(name: &str, args: &[TypeId]) -> Option<Compute> {
         ("date", [T::TIMESTAMPTZ]) => {
             |args| args.of_integer(|at| Some(arith::timestamptz_to_date(at, zone(args)).into()))
         }
+        ("timezone", [T::TEXT, T::TIMESTAMP]) => |args| in_zone(args, Zone::to_utc),
+        ("timezone", [T::TEXT, T::TIMESTAMPTZ]) => |args| in_zone(args, Zone::to_local),
         ("extract" | "date_part", [T::TEXT, T::DATE | T::TIMESTAMP | T::TIMESTAMPTZ]) => extracted,
         ("date_trunc", [T::TEXT, T::TIMESTAMP | T::TIMESTAMPTZ]) => truncated,
         _ => return None,
@@ -84,6 +91,32 @@ fn timestamp(value: i64, ty: TypeId) -> Option<i64> {
 fn local_time(value: i64, ty: TypeId, zone: &Zone) -> Option<i64> {
     let local = if ty == TypeId::TIMESTAMPTZ { zone.to_local(value).ok()? } else { timestamp(value, ty)? };
     (!is_infinite(local)).then_some(local)
+}
+
+/// Compares a `timestamptz` with a local date or timestamp.
+struct Instants;
+
+impl Comparer for Instants {
+    fn test(args: &Args<'_>, holds: impl Fn(Ordering) -> bool) -> Option<Column> {
+        let instants = |at: usize| {
+            let instant = |value| zone(args).to_utc(timestamp(value, args.types[at])?).ok();
+            match args.integers(at)? {
+                values if args.types[at] == TypeId::TIMESTAMPTZ => Some(values),
+                Values::One(value) => instant(value).map(Values::One),
+                values => Some(Values::Many(args.each(|row| instant(values.get(row)))?.into())),
+            }
+        };
+        let (a, b) = (instants(0)?, instants(1)?);
+        args.to_booleans(|row| Some(holds(a.get(row).cmp(&b.get(row)))))
+    }
+}
+
+/// Computes AT TIME ZONE for a constant zone. The kernel handles abbreviations, whose offset may depend on the date.
+fn in_zone(args: &Args<'_>, convert: impl Fn(&Zone, i64) -> Result<i64, SqlError>) -> Option<Column> {
+    let (name, values) = (args.constant_text(0)?, args.integers(1)?);
+    let zone =
+        zone_argument(name).ok().filter(|zone| !matches!(zone, Zone::Fixed(_)) || name.eq_ignore_ascii_case("utc"))?;
+    args.to_integers(|row| convert(&zone, values.get(row)).ok())
 }
 
 /// Adds or subtracts a constant interval.
