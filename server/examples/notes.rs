@@ -21,7 +21,7 @@ const SCHEMA: &str = "
         PRIMARY KEY (title, version)
     ) USING vinyl";
 
-pub(crate) fn main() -> ExitCode {
+fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match run(&arguments.iter().map(String::as_str).collect::<Vec<_>>()) {
         Ok(()) => ExitCode::SUCCESS,

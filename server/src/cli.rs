@@ -14,12 +14,12 @@ use cairn_cluster::handshake::{TierRequest, Transfer, with_peer_hint};
 use cairn_cluster::{self as cluster, Health};
 use cairn_config::{self as config, Assignment, Config};
 use cairn_node::{BoxError, Engines, Registration};
-use cairn_sql_session::settings::Settings;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub(crate) use self::dump::with_progress;
 use crate::memory_dump::DumpOptions;
+use crate::run::check_setting;
 use crate::{compat, process, run, signals};
 
 /// Exit code of `cairn status --check` when all data is served but the cluster needs attention.
@@ -392,12 +392,6 @@ fn environment() -> Result<Vec<(String, String)>, String> {
         Err(value) => Err(format!("environment variable {name} is not UTF-8: {}", value.display())),
     })
     .collect()
-}
-
-/// Checks that `name` is a SQL setting and that `value` is a valid default for it.
-fn check_setting(name: &str, value: &str) -> Result<(), String> {
-    let setting = (name.to_owned(), value.to_owned());
-    Settings::new(&[setting]).map(drop).map_err(|error| error.fields().message.clone())
 }
 
 /// Parses the command line, runs the command and exits the process. `engines` are added to the built-in ones.

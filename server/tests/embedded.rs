@@ -28,7 +28,7 @@ const TESTS: &[(&str, fn(&Path))] = &tests![
     a_forked_child_gets_errors_and_may_attach,
 ];
 
-pub(crate) fn main() {
+fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let has = |word: &str| arguments.iter().any(|argument| argument == word);
     match &arguments[..] {
@@ -191,7 +191,7 @@ fn cycles_return_threads_descriptors_and_memory(directory: &Path) {
         cycle(number);
         assert_eq!(entries("/proc/self/fd"), descriptors, "descriptors after cycle {number}");
     }
-    // The kernel lists a joined thread for a moment longer.
+    // The kernel still lists a joined thread briefly.
     wait_until("the threads return to their baseline", || entries("/proc/self/task") <= threads);
     println!("{cycles} cycles: resident memory went from {memory} KiB to {} KiB", resident_kib());
     assert!(resident_kib() < memory + GROWTH_KIB_MAX);

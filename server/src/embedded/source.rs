@@ -17,7 +17,7 @@ use super::at_exit;
 
 /// How long a connection waits for another process that is recovering or closing the database.
 pub(super) const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long it waits if the directory is locked but has no socket, which normally lasts only a moment.
+/// How long it waits if the directory is locked but has no socket, which is normally brief.
 const MISSING_SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 

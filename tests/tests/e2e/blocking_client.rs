@@ -77,9 +77,9 @@ fn responses_report_everything() -> Result<()> {
     assert_eq!(connection.transaction_status(), TransactionStatus::Failed);
     connection.rollback();
 
-    connection.execute("LISTEN news")?;
+    connection.execute("LISTEN events")?;
     assert_eq!(connection.next_notification(Duration::from_millis(1))?, None);
-    server.connect().ok("NOTIFY news, 'hello'");
+    server.connect().ok("NOTIFY events, 'hello'");
     assert_eq!(connection.next_notification(Duration::from_secs(60))?.expect("a notification").payload, "hello");
 
     let cancel = connection.cancel_handle();
