@@ -74,3 +74,21 @@ create table app.spread (region text, id int, v int, primary key (region, id)) u
 create table app.everywhere (id int primary key) distributed globally;
 create table "Odd name.1".large (id bigserial primary key, "Key " text) using vinyl;
 insert into app.spread values ('eu', 1, 2), ('us', 1, null);
+-- Routines, and the definitions that call them.
+create table app.counter (n int);
+insert into app.counter values (0);
+create function app.next_id() returns int begin atomic update app.counter set n = n + 1 returning n; end;
+create function app.twice(n int, plus int default 0) returns int immutable return 2 * n + plus;
+create function app.thrice(n int) returns int language plpgsql immutable as 'begin return 3 * n; end';
+create function app.allowed(n int) returns bool language sql stable as 'select 1; select n < 100';
+create domain app.even as int check (app.twice(value / 2) = value);
+create table app.calls (id int primary key default app.next_id(), n app.even check (app.allowed(n)), g int generated always as (app.thrice(n)) stored);
+create index on app.calls (app.twice(n, 1)) where app.thrice(n) > 0;
+create procedure app.add(out id int, variadic parts int[]) language sql security definer set search_path = app, pg_temp set work_mem = '2MB' as 'insert into calls (n) select sum(p) from unnest(parts) p returning id';
+revoke execute on procedure app.add from public;
+comment on procedure app.add is 'a procedure';
+call app.add(null, 1, 3);
+create aggregate app.product(int) (sfunc = int4mul, stype = int, initcond = '1', combinefunc = int4mul, parallel = safe);
+create function app.first_step(anyelement, anyelement) returns anyelement language sql strict as 'select $1';
+create aggregate app.first(anyelement) (sfunc = app.first_step, stype = anyelement);
+create view app.products as select app.product(n), app.first(app.twice(n)) from app.calls;

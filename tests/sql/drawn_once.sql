@@ -82,9 +82,7 @@ create function first_of(x bigint, y bigint) returns bigint strict language sql 
 select first_of(nextval('s'), null), either(nextval('s'), 1), either(null, logged(8)), either(logged(9), twice(2)), currval('s');
 select g, either(nextval('s'), nullif(g, 2)) from generate_series(1, 3) g;
 select count(*), sum(i) from log;
--- refused
 select first_of(logged(1), logged(2));
--- refused
 select either(logged(1), null);
 select or_none(x) from (select logged(7) x) z;
 -- A write of several turns makes each call once.

@@ -83,7 +83,6 @@ SELECT * FROM report;
 CREATE OR REPLACE FUNCTION harmless() RETURNS text LANGUAGE sql AS $$ SELECT max(note) FROM account $$;
 SELECT * FROM report;
 RESET ROLE;
--- refused
 ALTER FUNCTION note_of(int) SECURITY DEFINER;
 DROP VIEW report;
 SET client_min_messages = warning;

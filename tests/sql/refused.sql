@@ -55,7 +55,6 @@ create function r_g(x int) returns setof int as $$ begin return next x; end $$ l
 do $$ begin perform 1; end $$;
 -- refused
 do $$ declare a int[]; begin a[1] := 2; end $$;
--- refused
 call nosuch();
 -- refused
 create rule r_rule as on insert to r do also nothing;

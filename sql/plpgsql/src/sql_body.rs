@@ -82,8 +82,7 @@ pub(crate) async fn run_sql_body(
     let result = TypeId(routine.result);
     let mut values = output.rows.into_iter().flatten();
     if !routine.set {
-        let is_void = result == TypeId::VOID && !routine.is_procedure();
-        return Ok(if is_void { Datum::text("") } else { values.next().unwrap_or(Datum::Null) });
+        return Ok(values.next().unwrap_or(Datum::Null));
     }
     let types: Arc<[TypeId]> = Arc::new([result]);
     let row = |value| if result.is_record() { value } else { Datum::record(types.clone(), vec![value]) };

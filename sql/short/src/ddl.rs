@@ -337,14 +337,14 @@ fn copy_space(data: &mut DataContext<'_>, from: SpaceId, to: SpaceId, place: &mu
 
 /// Evaluates a column default once. Returns `None` if it is volatile and must be evaluated for each row.
 pub fn constant_value(data: &DataContext<'_>, expr: &Expr) -> Result<Option<Datum>, Stop> {
-    match is_volatile(expr) {
+    match is_volatile(expr) || expr.any(|part| matches!(part, Expr::Param(..))) {
         true => Ok(None),
         false => Ok(Some(constant::eval(expr, data.catalog, &[], data.eval)?)),
     }
 }
 
 /// ADD COLUMN with a volatile default: copies the rows of `from` into `table`, which is empty and has the new column at
-/// `position`.
+/// `position`. In `default`, the first parameter is the row's number, starting at 0.
 fn fill_column(
     data: &mut DataContext<'_>,
     table: &Arc<Table>,
@@ -355,9 +355,10 @@ fn fill_column(
     let planner = Planner::new(data.catalog, PlanOptions::default());
     let code = Compiler::new(&planner).expr(default).map_err(unsupported)?;
     let column = &table.columns[position];
-    let mut new = Vec::new();
+    let (mut new, mut number) = (Vec::new(), place.rows);
     data.each_row(from, place, &mut |data, key, row| {
-        let value = code.eval(&Frame::new(data.eval, &[], None))?;
+        let value = code.eval(&Frame::new(data.eval, &[Datum::Int4(number as i32)], None))?;
+        number += 1;
         if column.not_null && value.is_null() {
             return Err(contains_null(data.error_context(), table, column).into());
         }

@@ -1,5 +1,5 @@
-//! Fixtures of released versions with catalog objects (`objects-N`), inverted indexes (`inverted-N`) and sharded
-//! clusters (`tiers-N`).
+//! Fixtures of released versions with catalog objects (`objects-N`), inverted indexes (`inverted-N`), routines
+//! (`routines-N`) and sharded clusters (`tiers-N`).
 //!
 //! The expected answers follow from the scripts in `fixtures`, not from what the writing release printed.
 //! `tests/fixtures/README.md` describes the contents.
@@ -181,6 +181,20 @@ fn inverted_indexes_without_entries_are_unused_until_reindex() {
 }
 
 #[test]
+fn stored_routines_of_released_versions_run() {
+    for fixture in fixtures("routines-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        server.restart().expect("the fixture opens");
+        let mut client = server.connect();
+        assert_answers(&mut client, &[("call add(null, 2, 3)", "2"), ("table total", "30")]);
+        assert_eq!(client.err("call add(null, 3)"), "23505");
+        assert_eq!(client.err("call add(null, 50)"), "23514");
+        assert_eq!(client.err("drop table counter"), "2BP01");
+    }
+}
+
+#[test]
 fn stored_tokens_of_released_versions_are_found() {
     for fixture in fixtures("inverted-").iter().filter(|fixture| !fixture.ends_with("inverted-1.tar.gz")) {
         let mut server = Server::prepare(&SMALL_FILES);
@@ -341,8 +355,8 @@ fn write_a_fixture() {
 
 fn write_objects(name: &str) {
     let mut server = Server::start(&SMALL_FILES);
-    let script = if name.starts_with("inverted-") { "inverted.sql" } else { "objects.sql" };
-    run_script(&mut server.connect(), script);
+    let kind = name.split('-').next().unwrap_or_default();
+    run_script(&mut server.connect(), &format!("{kind}.sql"));
     server.kill();
     pack(&server.data(), name);
 }

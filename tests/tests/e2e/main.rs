@@ -77,6 +77,7 @@ mod reindex;
 mod remote_writes;
 mod resizing;
 mod restore_targets;
+mod routines;
 mod sharded_answers;
 mod sharded_tpc;
 mod shards;

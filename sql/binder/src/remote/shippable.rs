@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
-use cairn_sql_catalog::schema::{Oid, Relation, Table};
+use cairn_sql_catalog::schema::{Column, Oid, Relation, Table};
 use cairn_sql_parser::lexer::token::TokenKind;
 use cairn_sql_parser::lexer::tokenize;
 use cairn_sql_types::functions::row_address;
@@ -116,6 +116,12 @@ impl Features {
     /// Visits a statement, its data-modifying CTEs and the column defaults that it uses.
     fn statement(&mut self, statement: &mut Statement) {
         statement.visit(self);
+        // An inlined function leaves no trace in the tree, but the participant's column has no default.
+        self.needs_coordinator |= match statement {
+            Statement::Insert(insert) => insert.table.columns.iter().any(Column::default_calls_routine),
+            Statement::Update(update) => update.table.columns.iter().any(Column::default_calls_routine),
+            _ => false,
+        };
         let defaults = match statement {
             Statement::Insert(insert) => &mut insert.defaults[..],
             Statement::Merge(merge) => {

@@ -22,6 +22,7 @@ pub use self::changes::{Changes, InitialValue};
 use crate::check_text::uses;
 use crate::functions::definition::{check_definition, deferral_words, foreign_definition, key_definition};
 use crate::functions::index_definition::{column_list, exclusion_definition, index_definition};
+use crate::routine::called_routines;
 use crate::schema::{Column, Deferral, Oid, Table, TableKey, TableKind};
 use crate::snapshot::Catalog;
 
@@ -63,7 +64,37 @@ impl Table {
     }
 }
 
+impl Catalog {
+    /// Fails with 0A000 if a remote replica set would have to evaluate a user-defined function to store this table.
+    pub fn check_storable_remotely(&self, table: &Table) -> Result<(), cairn_sql_types::SqlError> {
+        let generated = table.live_columns().filter(|(_, column)| column.generated);
+        let texts = generated.filter_map(|(_, column)| column.default.as_deref());
+        let mut called: Vec<Oid> =
+            texts.chain(table.checks.iter().map(|check| &*check.expression)).flat_map(called_routines).collect();
+        called.extend(table.indexes.iter().flat_map(|index| index.called_routines()));
+        for ty in self.types_needed([&Arc::new(table.clone())]) {
+            let Some(domain) = ty.domain() else { continue };
+            let texts = domain.checks.iter().map(|check| &check.expression).chain(&domain.default);
+            called.extend(texts.flat_map(|text| called_routines(text)));
+        }
+        match called.first().and_then(|oid| self.routine(*oid)) {
+            None => Ok(()),
+            Some(routine) => {
+                let what =
+                    format!("calling function {} in the definition of remote table \"{}\"", routine.name, table.name);
+                Err(cairn_sql_types::SqlError::unsupported(what)
+                    .detail("Only column defaults and triggers of a remote table can call user-defined functions."))
+            }
+        }
+    }
+}
+
 impl Column {
+    /// Returns whether the column's default calls a user-defined function.
+    pub fn default_calls_routine(&self) -> bool {
+        self.default.as_deref().is_some_and(|default| called_routines(default).next().is_some())
+    }
+
     /// Returns whether only the coordinator can compute the column's default, for example because it uses a sequence.
     pub fn has_coordinator_default(&self) -> bool {
         self.identity.is_some() || self.default.as_deref().is_some_and(needs_coordinator)
@@ -71,8 +102,7 @@ impl Column {
 }
 
 fn needs_coordinator(default: &str) -> bool {
-    ["nextval", "regclass"].iter().any(|word| uses(default, word))
-        || crate::routine::called_routines(default).next().is_some()
+    ["nextval", "regclass"].iter().any(|word| uses(default, word)) || called_routines(default).next().is_some()
 }
 
 impl<'a> RemoteSchema<'a> {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::tree::Query;
+use cairn_sql_catalog::routine::called_routines;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::sequence::Position;
 use cairn_sql_catalog::{Edit, Oid};
@@ -24,7 +25,7 @@ use cairn_sql_short::Stop;
 use cairn_sql_short::ddl::{DataContext, ScanPosition, Step, Task};
 use cairn_sql_types::{Datum, SqlError};
 
-use crate::ddl::{DdlContext, DdlResult};
+use crate::ddl::{DdlContext, DdlResult, row_calls};
 
 /// The command tag, notices and sequence changes to apply once the whole statement has succeeded.
 #[derive(Default)]
@@ -32,6 +33,8 @@ pub(crate) struct ChangeResult {
     tag: String,
     notices: Vec<SqlError>,
     sequences: Vec<(Oid, Oid)>,
+    /// The table and OID of each CHECK constraint that a query must validate.
+    checks: Vec<(Oid, Oid)>,
 }
 
 /// The reason why an attempt did not complete.
@@ -84,6 +87,9 @@ pub async fn change_catalog(
         client.notice(if warning { Severity::Warning } else { Severity::Notice }, &notice);
     }
     backend.state.active().expect("a transaction is running").sequences.extend(changed.sequences);
+    for (table, check) in changed.checks {
+        Box::pin(row_calls::validate_check(backend, table, check, deadline)).await?;
+    }
     Ok(changed.tag)
 }
 
@@ -101,7 +107,12 @@ async fn try_catalog_changes(
         all.sequences.extend(changed.sequences);
         for task in &tasks {
             task.source().map(|table| require_all_rows_visible(backend, table.oid)).transpose()?;
-            run_ddl_task(backend, task, deadline).await?;
+            match task {
+                Task::Check { table, check } if called_routines(&check.expression).next().is_some() => {
+                    all.checks.push((table.oid, check.oid));
+                }
+                _ => run_ddl_task(backend, task, deadline).await?,
+            }
         }
     }
     Ok(all)
@@ -145,8 +156,17 @@ pub(crate) fn try_catalog_change(
         };
         let tag = change(&mut ddl)?;
         let DdlContext { notices, sequences, new_counters, tasks, edit, .. } = ddl;
-        Ok::<_, Stop>((ChangeResult { tag, notices, sequences }, new_counters, tasks, edit.into_catalog()))
+        Ok::<_, Stop>((
+            ChangeResult { tag, notices, sequences, checks: Vec::new() },
+            new_counters,
+            tasks,
+            edit.into_catalog(),
+        ))
     })?;
+    if core.has_remote_tiers() && catalog.routines().next().is_some() {
+        let mut remote = catalog.tables().filter(|table| !table.clusters.is_empty() || !table.copies.is_empty());
+        remote.try_for_each(|table| catalog.check_storable_remotely(table))?;
+    }
     let mut sequences = core.sequences.borrow_mut();
     for (place, start) in new_counters {
         sequences.set(place, Position { last: start, called: false });

@@ -21,6 +21,7 @@ pub(crate) mod privileges;
 pub(crate) mod reindex;
 pub(crate) mod retype;
 pub(crate) mod routine;
+mod row_calls;
 pub(crate) mod statistics;
 pub(crate) mod trigger;
 pub(crate) mod user_types;
@@ -209,6 +210,7 @@ pub(crate) async fn run_local_ddl(
     let tag = match ddl {
         // Each action may depend on the rows that the previous one produced.
         Ddl::AlterTable { table, actions, tag } => {
+            let actions = Box::pin(row_calls::evaluate_defaults(backend, prepared, table, actions, deadline)).await?;
             let change = |action| move |context: &mut DdlContext<'_>| context.alter_table(table.oid, action);
             let changes: Vec<_> = actions.iter().map(change).collect();
             apply::change_catalog(backend, deadline, client, temporary, &changes).await?;

@@ -214,8 +214,9 @@ fn initial_column_values(backend: &Backend, ddl: &Ddl) -> Result<InitialValues, 
                 if catalog.needs_relation(column.declared().id) {
                     return Err(execute::unsupported("adding a column of a table's row type to a remote table"));
                 }
-                let needs_coordinator =
-                    new.sequence.is_some() || new.default_expr.as_ref().is_some_and(|value| value.needs_coordinator());
+                let needs_coordinator = new.sequence.is_some()
+                    || column.default_calls_routine()
+                    || new.default_expr.as_ref().is_some_and(|value| value.needs_coordinator());
                 let value = match &new.default {
                     // The replicas' rows are found by their primary key.
                     _ if needs_coordinator && now.clusters.is_empty() && now.primary_key() != table.primary_key() => {

@@ -39,6 +39,9 @@ pub(crate) async fn set_tier(
     client: &mut impl Client,
 ) -> Result<(), Failure> {
     let (old, before) = (&new.table, backend.catalog());
+    if !new.clusters.is_empty() {
+        before.check_storable_remotely(old)?;
+    }
     let mut moved = Table {
         tier: Some(new.tier.as_str().into()),
         clusters: new.clusters.clone(),

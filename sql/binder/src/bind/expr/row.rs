@@ -6,7 +6,7 @@ use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::coerce::{LocatedExpr, resolve_unknown};
 use super::user_types::{attribute_of, row_type_of, select_attribute};
-use super::{bind_expr, bind_value, leftmost_pos};
+use super::{bind_column, bind_expr, bind_value, leftmost_pos};
 use crate::bind::from::nullable_rows::null_if_unmatched;
 use crate::bind::query::target::expand_star;
 use crate::bind::routine::bind_routine_call;
@@ -101,7 +101,7 @@ pub(super) fn bind_field_selection(
         && let [item] = parts.as_slice()
         && find_unqualified(binder, &item.text, arg.pos)?.is_none()
     {
-        return bind_column_ref(binder, &[item.clone(), name.clone()], pos);
+        return bind_column(binder, &[item.clone(), name.clone()], pos);
     }
     if let ExprKind::Star(parts) = &arg.kind {
         let column: Vec<Name> = parts.iter().chain([name]).cloned().collect();

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::routine::{Language, Parameter, Routine};
-use cairn_sql_types::kernel::{Body as Kernel, Volatility};
+use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::user::Attribute;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
@@ -79,12 +79,8 @@ fn count_uses(text: &str, name: &str, number: usize) -> usize {
 /// Binds a function's body as an expression. Returns `None` if the function must be called instead.
 pub(super) fn inline_scalar(binder: &mut Binder<'_>, call: &ResolvedRoutine) -> Result<Option<Expr>, SqlError> {
     let ResolvedRoutine { routine, args, has_volatile_args, .. } = call;
-    // The body might skip an argument, and the null test of STRICT evaluates it a second time.
-    let may_have_effect = |part: &Expr| match part {
-        Expr::Call { function, .. } => is_volatile(part) && (routine.strict || matches!(function.body, Kernel::Host)),
-        part => part.is_subquery(),
-    };
-    if routine.set || *has_volatile_args && args.iter().any(|arg| arg.any(may_have_effect)) {
+    // The null test of STRICT evaluates an argument a second time.
+    if routine.set || *has_volatile_args && routine.strict {
         return Ok(None);
     }
     let Some(body) = inlinable_body(binder, call) else { return Ok(None) };
@@ -127,9 +123,6 @@ pub(super) fn inline_scalar(binder: &mut Binder<'_>, call: &ResolvedRoutine) -> 
 /// Wraps an inlined body so that it yields NULL if one of `args` is NULL.
 fn add_null_guard(args: &[Expr], body: Expr) -> Expr {
     let null = Expr::Const(Datum::Null, body.ty());
-    if args.iter().any(|arg| matches!(arg, Expr::Const(Datum::Null, _))) {
-        return null;
-    }
     // IS NULL is also true for a row whose fields are all NULL, so a row is tested through its text.
     let is_null = |arg: &Expr| match arg.ty().id.is_record() {
         true => Expr::IsNull {

@@ -28,6 +28,7 @@ use super::{Binder, Clause, bind_statement, error_at};
 use crate::tree::{Expr, OutputColumn, RelId, Statement};
 use crate::utility::ProcedureCall;
 use cairn_sql_parser::ParsedStatement;
+use cairn_sql_parser::ast::walk::queries;
 use cairn_sql_parser::ast::{Call, ObjectName};
 use cairn_sql_parser::lexer::token::Pos;
 
@@ -112,14 +113,14 @@ pub(super) fn find_routines(binder: &Binder<'_>, name: &ObjectName) -> Vec<Arc<R
 
 /// Binds a call in an expression. Returns `None` if no user-defined routine has this name.
 pub(super) fn bind_routine_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) -> Result<Option<Expr>, SqlError> {
-    let value = match resolve_routine(binder, call, false, pos)? {
-        None => return Ok(None),
-        Some(Resolution::BuiltIn(args)) if is_plain_builtin_call(call) => {
+    let Some(resolution) = resolve_routine(binder, call, false, pos)? else { return Ok(None) };
+    let value = match resolution {
+        Resolution::BuiltIn(args) if is_plain_builtin_call(call) => {
             bind_plain_call(binder, call, call.name.last(), args, pos)?
         }
-        Some(Resolution::BuiltIn(_)) => bind_builtin_call(binder, call, pos)?,
-        Some(Resolution::Aggregate(overload)) => aggregate::bind_user_aggregate(binder, call, &overload, pos)?,
-        Some(Resolution::Routine(resolved)) => {
+        Resolution::BuiltIn(_) => bind_builtin_call(binder, call, pos)?,
+        Resolution::Aggregate(overload) => aggregate::bind_user_aggregate(binder, call, &overload, pos)?,
+        Resolution::Routine(resolved) => {
             if resolved.routine.set {
                 check_set_returning_allowed(binder, pos)?;
             }
@@ -131,6 +132,11 @@ pub(super) fn bind_routine_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) 
 
 /// Builds the expression for a resolved call of a function.
 pub(super) fn make_function_call(binder: &mut Binder<'_>, resolved: ResolvedRoutine) -> Result<Expr, SqlError> {
+    // As in PostgreSQL, the other arguments are then not evaluated either.
+    let has_null = resolved.args.iter().any(|arg| matches!(arg, Expr::Const(Datum::Null, _)));
+    if has_null && resolved.routine.strict && !resolved.routine.set && !binder.is_validating() {
+        return Ok(Expr::Const(Datum::Null, result_type(binder, &resolved.routine)?));
+    }
     if let Some(value) = inline::inline_scalar(binder, &resolved)? {
         return Ok(value);
     }
@@ -202,6 +208,10 @@ pub(super) fn bind_procedure_call(binder: &mut Binder<'_>, call: &Call) -> Resul
         return Err(SqlError::internal("CALL did not resolve to a procedure"));
     };
     if args.iter().any(|arg| arg.any(Expr::is_subquery)) {
+        let mut first = None;
+        call.args.iter().for_each(|arg| queries(&arg.value, &mut |query| first = first.or(Some(query.pos))));
+        // Point at the opening parenthesis.
+        let pos = first.map_or(pos, |first| first.saturating_sub(1));
         return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in CALL argument", pos));
     }
     binder.flags.read_only = false;

@@ -13,7 +13,7 @@ use super::result::cast_record;
 use super::{array_of, find_routines};
 use crate::bind::access::check_execute;
 use crate::bind::expr::bind_expr;
-use crate::bind::expr::call::{is_builtin_in_schema, reject_aggregate_syntax};
+use crate::bind::expr::call::{is_builtin_in_schema, is_plain_builtin_call, reject_aggregate_syntax};
 use crate::bind::expr::coerce::{LocatedExpr, coerce_implicit, try_coerce};
 use crate::bind::expr::extensions::{is_installed, resolve_function};
 use crate::bind::expr::user_types::add_domain_check;
@@ -67,7 +67,7 @@ struct Candidate {
 }
 
 /// Resolves a call in an expression or, if `is_procedure` is set, in CALL. Returns `None` if the call is in an
-/// expression and no user-defined routine has its name.
+/// expression and can only be that of a built-in function.
 pub(crate) fn resolve_routine(
     binder: &mut Binder<'_>,
     call: &Call,
@@ -75,10 +75,11 @@ pub(crate) fn resolve_routine(
     pos: Pos,
 ) -> Result<Option<Resolution>, SqlError> {
     let routines = find_routines(binder, &call.name);
-    if routines.is_empty() && !is_procedure {
+    if routines.is_empty() && !is_procedure && (call.star || !names_user_schema(binder, &call.name)) {
         return Ok(None);
     }
     let was_volatile = std::mem::take(&mut binder.flags.volatile);
+    let outer_columns: Vec<usize> = binder.levels.iter().map(|level| level.outer.len()).collect();
     let given = bind_arguments(binder, call)?;
     let mut names: Vec<Option<&str>> = call.args.iter().map(|arg| arg.name.as_ref().map(|name| &*name.text)).collect();
     names.drain(..names.len() - given.len());
@@ -105,7 +106,19 @@ pub(crate) fn resolve_routine(
         _ => return wrong_kind("is not a procedure", "To call a function, use SELECT."),
     };
     binder.flags.volatile |= was_volatile;
+    // The arguments will be bound again. Those of an aggregate may belong to an enclosing query.
+    if matches!(resolution, Resolution::Aggregate(_))
+        || matches!(resolution, Resolution::BuiltIn(_)) && !is_plain_builtin_call(call)
+    {
+        binder.levels.iter_mut().zip(outer_columns).for_each(|(level, known)| level.outer.truncate(known));
+    }
     Ok(Some(resolution))
+}
+
+/// Returns whether a name is qualified with a schema that has no built-in function of that name.
+fn names_user_schema(binder: &Binder<'_>, name: &ObjectName) -> bool {
+    let [.., schema, _] = name.parts.as_slice() else { return false };
+    binder.catalog.schema(&schema.text).is_some_and(|schema| !is_builtin_in_schema(binder, name.last(), schema.oid))
 }
 
 /// Binds a call's arguments, before their coercion.

@@ -1,0 +1,100 @@
+//! Calls of user-defined functions for the existing rows of a table that ALTER TABLE changes. A DDL task cannot be
+//! suspended for a function's statements, so a query makes the calls before or after the tasks.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_binder::ddl::AlterTable;
+use cairn_sql_binder::tree::{Body, Distinct, Expr, FromItem, OutputColumn, Query, RelId, Select, Target};
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::execute::stages;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_types::functions::record;
+use cairn_sql_types::kernel::Volatility;
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
+
+use crate::ddl::apply::require_all_rows_visible;
+use crate::internal::run_internal;
+
+/// Returns the actions with each new column's default replaced by its values, if the default runs statements. A
+/// volatile default becomes a list with one value per row, which the task that fills the column reads by row number.
+pub(super) async fn evaluate_defaults(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    table: &Arc<Table>,
+    actions: &[AlterTable],
+    deadline: Option<Instant>,
+) -> Result<Vec<AlterTable>, Failure> {
+    let mut actions = actions.to_vec();
+    for action in &mut actions {
+        let AlterTable::AddColumn { column, exists: false } = action else { continue };
+        let Some(default) = column.default_expr.take_if(|default| default.any(Expr::needs_query)) else { continue };
+        let ty = default.ty();
+        let is_volatile = default
+            .any(|part| matches!(part, Expr::Call { function, .. } if function.volatility == Volatility::Volatile));
+        require_all_rows_visible(backend, table.oid)?;
+        // The rows of a remote table get their values when the change is propagated.
+        let rows = match is_volatile && !table.clusters.is_empty() {
+            true => Vec::new(),
+            false => {
+                let query = select(default, is_volatile.then_some(table));
+                stages::run_distributed_query(backend, query, prepared, &[], deadline).await?
+            }
+        };
+        let mut values: Vec<Datum> = rows.into_iter().flatten().collect();
+        column.default_expr = Some(match is_volatile {
+            false => Expr::Const(values.pop().unwrap_or(Datum::Null), ty),
+            true => {
+                let values = Expr::Const(Datum::record(vec![ty.id; values.len()], values), Type::plain(TypeId::RECORD));
+                Expr::Call {
+                    function: &record::FIELD,
+                    args: vec![values, Expr::Param(0, Type::plain(TypeId::INT4))],
+                    ty,
+                }
+            }
+        });
+    }
+    Ok(actions)
+}
+
+/// Builds `SELECT value [FROM table]`.
+fn select(value: Expr, table: Option<&Arc<Table>>) -> Query {
+    let item = |table: &Arc<Table>| FromItem::Table { rel: RelId(0), table: table.clone(), alias: table.name.clone() };
+    let columns = vec![OutputColumn { name: "value".into(), ty: value.ty(), source: None }];
+    let select = Select {
+        from: table.map(item).into_iter().collect(),
+        filter: None,
+        grouping: None,
+        having: None,
+        windows: Vec::new(),
+        targets: vec![Target { expr: value, hidden: false }],
+        distinct: Distinct::No,
+    };
+    Query::of(Body::Select(Box::new(select)), columns)
+}
+
+/// Raises 23514 if a row violates a CHECK constraint that the statement has added.
+pub(super) async fn validate_check(
+    backend: &mut Backend,
+    table: Oid,
+    check: Oid,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let catalog = backend.catalog();
+    let Some(table) = catalog.table(table) else { return Ok(()) };
+    let Some(check) = table.checks.iter().find(|own| own.oid == check) else { return Ok(()) };
+    let text =
+        format!("SELECT 1 FROM {} WHERE NOT ({}) LIMIT 1", backend.qualified_table_name(table), check.expression);
+    if run_internal(backend, &text, &[], &[], deadline).await?.is_empty() {
+        return Ok(());
+    }
+    let message = format!("check constraint \"{}\" of relation \"{}\" is violated by some row", check.name, table.name);
+    let mut error = SqlError::new(SqlState::CHECK_VIOLATION, message);
+    let fields = error.fields_mut();
+    fields.schema = catalog.schema_by_oid(table.schema).map(|schema| schema.name.to_string());
+    (fields.table, fields.constraint) = (Some(table.name.to_string()), Some(check.name.to_string()));
+    Err(error.into())
+}
