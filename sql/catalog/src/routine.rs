@@ -443,7 +443,7 @@ impl Catalog {
     }
 
     /// Replaces each [`stored_name`] with the routine's current name.
-    pub(crate) fn with_routine_names(&self, text: &str, path: &[Oid]) -> String {
+    pub fn with_routine_names(&self, text: &str, path: &[Oid]) -> String {
         let (open, close) = (format!("{MARK}f"), format!("{MARK}."));
         let (mut out, mut rest) = (String::with_capacity(text.len()), text);
         while let Some((before, marked)) = rest.split_once(&open) {

@@ -14,14 +14,14 @@ use crate::backend::Backend;
 use crate::functions::facts;
 
 impl Backend {
-    /// Replaces the type markers in a text with names.
+    /// Replaces the type and function markers in a text with names.
     pub fn with_type_names<'t>(&self, text: &'t str) -> Cow<'t, str> {
         if !text.contains(MARK) {
             return Cow::Borrowed(text);
         }
         let catalog = self.catalog();
         let path = facts::search_path(&self.settings, &self.activity, &catalog);
-        Cow::Owned(catalog.with_type_names(text, &path).into_owned())
+        Cow::Owned(catalog.with_type_names(&catalog.with_routine_names(text, &path), &path).into_owned())
     }
 
     /// Replaces the type markers in an error. Call it while the failed transaction still has its catalog.

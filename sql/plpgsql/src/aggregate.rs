@@ -66,8 +66,19 @@ pub(crate) async fn run_aggregate(
     let parse = |text: &str| backend.with_eval_context(|context| io::input(context, Type::plain(types[0]), text));
     // `None` until the first input if there is no initial value.
     let mut state = definition.initial.as_deref().map(parse).transpose()?;
-    let inputs = if let Datum::Array(inputs) = inputs { &inputs.elements[..] } else { &[] };
     let has_plain_values = collects_values(aggregate);
+    // `array_append` copies its array for every input, and would only rebuild the collected array.
+    let rebuilds_inputs = has_plain_values
+        && matches!(&transition, Support::BuiltIn(function, _) if function.name == "array_append")
+        && state.as_ref().is_none_or(|state| matches!(state, Datum::Array(array) if array.elements.is_empty()));
+    let inputs = match inputs {
+        Datum::Array(_) if rebuilds_inputs => {
+            state = Some(inputs.clone());
+            &[]
+        }
+        Datum::Array(inputs) => &inputs.elements[..],
+        _ => &[],
+    };
     for (at, input) in inputs.iter().enumerate() {
         if (at + 1).is_multiple_of(INPUTS_PER_YIELD) {
             backend.yield_and_check(deadline).await?;

@@ -1,6 +1,7 @@
 //! CREATE INDEX as `pg_get_indexdef` and `pg_indexes` show it.
 
 use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::user::MARK;
 
 use crate::operator_class;
 use crate::schema::{Index, IndexColumn, IndexKey, Method, Oid, Table, TableKey};
@@ -170,7 +171,7 @@ fn without_cast_parentheses(text: &str) -> String {
 /// Returns whether the whole text is one function call.
 fn is_call(text: &str) -> bool {
     let name = text.find('(').unwrap_or(0);
-    let is_name = name > 0 && text[..name].chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '.' | '"'));
+    let is_name = name > 0 && text[..name].chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '.' | '"' | MARK));
     is_name && is_wrapped(&text[name..])
 }
 

@@ -258,6 +258,8 @@ impl DdlContext<'_> {
         for (dependent, _) in &dependents.found {
             match dependent {
                 Dependent::Member | Dependent::Collation => {}
+                // A column that was dropped earlier in this loop has taken its indexes and views with it.
+                Dependent::View(oid) | Dependent::Index(_, oid) if self.catalog().relation_by_oid(*oid).is_none() => {}
                 Dependent::ForeignKey(table, key) => {
                     let mut changed = (*self.table(*table)?).clone();
                     changed.foreign_keys.retain(|foreign_key| foreign_key.oid != *key);

@@ -59,13 +59,6 @@ impl DdlContext<'_> {
     fn add_callers(&self, oid: Oid, dropped: &[Oid], found: &mut Dependents) {
         let (with, object) = (self.catalog(), self.describe_routine(oid));
         let calls = |text: &str| called_routines(text).any(|called| called == oid);
-        let requires = |other: &Routine| other.oid != oid.0 && other.required_routines().contains(&oid);
-        self.add_routines(&object, found, |other| !dropped.contains(&other.oid()) && requires(other));
-        let mut tables: Vec<&Arc<Table>> = with.tables().collect();
-        tables.sort_by_key(|table| table.oid);
-        for table in tables {
-            self.add_table_callers(table, oid, &object, found);
-        }
         for ty in with.user_types() {
             let Some(domain) = ty.domain() else { continue };
             for check in domain.checks.iter().filter(|check| calls(&check.expression)) {
@@ -80,6 +73,11 @@ impl DdlContext<'_> {
                 self.add_type_dependents(ty.id, &[], found);
             }
         }
+        let mut tables: Vec<&Arc<Table>> = with.tables().collect();
+        tables.sort_by_key(|table| table.oid);
+        for table in tables {
+            self.add_table_callers(table, oid, &object, found);
+        }
         // A view may also call the routine by name: in the notation `row.function`, or if an older release stored it.
         let without = LazyCell::new(|| with.without_routines(&[oid]));
         let name = with.routine(oid).map(|routine| routine.name.to_lowercase()).unwrap_or_default();
@@ -93,18 +91,14 @@ impl DdlContext<'_> {
                 self.add_view(view.oid, &object, found);
             }
         }
+        let requires = |other: &Routine| other.oid != oid.0 && other.required_routines().contains(&oid);
+        self.add_routines(&object, found, |other| !dropped.contains(&other.oid()) && requires(other));
     }
 
     /// Adds the defaults, generated columns, constraints, indexes and triggers of a table that call a routine.
     fn add_table_callers(&self, table: &Arc<Table>, oid: Oid, object: &str, found: &mut Dependents) {
         let calls = |text: &str| called_routines(text).any(|called| called == oid);
         let name = LazyCell::new(|| self.relation_name(table.oid));
-        for index in table.indexes.iter().filter(|index| index.called_routines().contains(&oid)) {
-            if !found.found.iter().any(|(known, _)| matches!(known, Dependent::Index(_, own) if *own == index.oid)) {
-                let subject = format!("index {}", self.relation_name(index.oid));
-                found.push(Dependent::Index(table.oid, index.oid), subject, object);
-            }
-        }
         for (at, column) in table.live_columns().filter(|(_, column)| column.default.as_deref().is_some_and(calls)) {
             let subject = format!("column {} of table {}", column.name, *name);
             match column.generated {
@@ -116,6 +110,12 @@ impl DdlContext<'_> {
         for check in table.checks.iter().filter(|check| calls(&check.expression)) {
             let subject = format!("constraint {} on table {}", check.name, *name);
             found.push(Dependent::Check(table.oid, check.oid), subject, object);
+        }
+        for index in table.indexes.iter().filter(|index| index.called_routines().contains(&oid)) {
+            if !found.found.iter().any(|(known, _)| matches!(known, Dependent::Index(_, own) if *own == index.oid)) {
+                let subject = format!("index {}", self.relation_name(index.oid));
+                found.push(Dependent::Index(table.oid, index.oid), subject, object);
+            }
         }
         self.add_triggers(table, object, found, |trigger| {
             trigger.routine == oid.0 || trigger.condition.as_deref().is_some_and(calls)

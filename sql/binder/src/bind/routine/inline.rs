@@ -79,8 +79,8 @@ fn count_uses(text: &str, name: &str, number: usize) -> usize {
 /// Binds a function's body as an expression. Returns `None` if the function must be called instead.
 pub(super) fn inline_scalar(binder: &mut Binder<'_>, call: &ResolvedRoutine) -> Result<Option<Expr>, SqlError> {
     let ResolvedRoutine { routine, args, has_volatile_args, .. } = call;
-    // The null test of STRICT evaluates an argument a second time.
-    if routine.set || *has_volatile_args && routine.strict {
+    // The null test of STRICT evaluates an argument a second time, and arguments run with the caller's privileges.
+    if routine.set || *has_volatile_args && (routine.strict || routine.definer) {
         return Ok(None);
     }
     let Some(body) = inlinable_body(binder, call) else { return Ok(None) };

@@ -24,7 +24,7 @@ use self::result::{result_type, returns_row};
 use super::expr::call::{bind_builtin_call, bind_plain_call, check_set_returning_allowed, is_plain_builtin_call};
 use super::namespace::find_schema;
 use super::plpgsql::pure::bind_pure_call;
-use super::{Binder, Clause, bind_statement, error_at};
+use super::{BindSettings, Binder, Clause, bind_statement, error_at};
 use crate::tree::{Expr, OutputColumn, RelId, Statement};
 use crate::utility::ProcedureCall;
 use cairn_sql_parser::ParsedStatement;
@@ -222,7 +222,7 @@ pub(super) fn bind_procedure_call(binder: &mut Binder<'_>, call: &Call) -> Resul
 
 /// Raises 0A000 if a definition calls a function that cannot be evaluated without running statements. Index keys,
 /// generated columns and domain checks are evaluated where a statement cannot be suspended.
-pub(super) fn check_synchronous(binder: &mut Binder<'_>, definition: &Expr, what: &str) -> Result<(), SqlError> {
+pub(super) fn check_synchronous(binder: &Binder<'_>, definition: &Expr, what: &str) -> Result<(), SqlError> {
     let mut calls = Vec::new();
     definition.walk(&mut |part| {
         if let Expr::Call { function, args, .. } = part
@@ -232,6 +232,9 @@ pub(super) fn check_synchronous(binder: &mut Binder<'_>, definition: &Expr, what
             calls.push((Oid(*oid), args.iter().map(Expr::ty).collect::<Vec<_>>()));
         }
     });
+    // Writers bind these definitions with the default settings, whatever their own search path.
+    let settings = BindSettings::default();
+    let binder = &mut Binder::new(binder.catalog, &settings, binder.context, Vec::new());
     for (oid, types) in calls {
         let Some(declared) = binder.catalog.routine(oid) else { continue };
         let args = types.iter().enumerate().map(|(at, ty)| Expr::Column(RelId(0), at, *ty)).collect();
@@ -240,11 +243,8 @@ pub(super) fn check_synchronous(binder: &mut Binder<'_>, definition: &Expr, what
         let routine = Arc::new(declared.with_input_types(&actual)?);
         let name = routine.name.clone();
         let mut resolved = ResolvedRoutine { routine, args, has_volatile_args: false, outputs: Vec::new() };
-        let (flags, folding) = (binder.flags, std::mem::replace(&mut binder.folding, true));
-        let value = resolve::add_trailing_defaults(binder, &mut resolved)
-            .and_then(|()| binder.in_stored_expression(|binder| make_function_call(binder, resolved)));
-        (binder.flags, binder.folding) = (flags, folding);
-        if value?.any(Expr::needs_query) {
+        resolve::add_trailing_defaults(binder, &mut resolved)?;
+        if binder.in_stored_expression(|binder| make_function_call(binder, resolved))?.any(Expr::needs_query) {
             return Err(SqlError::unsupported(format!("calling function {name} in {what}"))
                 .detail("The function runs SQL statements.")
                 .hint("Use a SQL function that is a single expression, or a PL/pgSQL function that only computes."));
