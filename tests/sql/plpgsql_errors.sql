@@ -30,6 +30,7 @@ do $$ declare n int; begin execute 'select id from item where false' into strict
 do $$ declare n int; begin update item set name = name returning id into n; end $$;
 do $$ declare n int; begin n := id from item; end $$;
 do $$ declare n int; begin n := id from item where name = 'two'; perform 1 from item where false; execute 'select 1'; raise notice '% %', n, found; end $$;
+do $$ declare n int; begin execute 'select * from generate_series(1, 5)' into n; get diagnostics n := row_count; raise notice '%', n; end $$;
 do $$ begin select 1; end $$;
 -- CONTEXT.
 create function inner_step(n int) returns int language plpgsql as $$

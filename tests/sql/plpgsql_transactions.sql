@@ -4,7 +4,7 @@ do $$ begin for i in 1..4 loop insert into log values (i); if i % 2 = 0 then com
 select * from log order by n;
 create procedure add(n int, inout total int8, out label text) language plpgsql as $$ begin insert into log values (n); commit; total := total + n; label := 'added'; end $$;
 call add(10, 1, null);
-create procedure add_two() language plpgsql as $$ declare t int := 0; l text; k constant int := 12; --
+create procedure add_two() language plpgsql as $$ declare t int8 := 0; l text; k constant int := 12; --
 begin call add(11, t, l); call add(label => l, total => t, n => k); raise notice '% %', t, l; insert into log values (13); rollback; end $$;
 call add_two();
 select * from log order by n;

@@ -21,7 +21,7 @@ do $$ declare r required; begin null; end $$;
 do $$ declare i int not null := 1; begin i := null; end $$;
 do $$ declare r item.rank%type; begin r := 0; end $$;
 do $$ declare r item%rowtype; begin r.rank := 0; end $$;
-do $$ declare p item.price%type := 1.234; q p%type := 2.345; r item; n r.name%type := 'x'; a pair.a%type := 7.7; c pg_class%rowtype; --
+do $$ declare p item.price%type := 1.234; q p%type := 2.345; r item; n item.name%type := 'x'; a pair.a%type := 7.7; c pg_class%rowtype; --
 begin select * into c from pg_class where relname = 'item'; raise notice '% % % % %', p, q, n, a, c.relname; end $$;
 -- Scopes, labels and aliases.
 create function scopes(x int, int) returns text language plpgsql as $$
@@ -53,15 +53,32 @@ select outcome($$ do $b$ declare r record; begin raise notice '%', r.a; end $b$ 
 select outcome($$ do $b$ declare r record; begin select 1 as a into r; raise notice '%', r.b; end $b$ $$);
 -- One expression is bound again for each type of row.
 do $$ declare r record; q text; begin
-  foreach q in array array['select 1 as v', 'select 2.5 as v', 'select 0 as u, 3::int8 as v'] loop
+  foreach q in array array['select 1 as v', 'select 0.5 as u, 3 as v', 'select 5 as v, 6 as u'] loop
     execute q into r; raise notice '%', r.v + 1; --
   end loop; --
-exception when datatype_mismatch then raise notice '3.5'; raise notice '4'; end $$;
+end $$;
+do $$ declare r record; j jsonb := '[]'; begin
+  for r in select id, tags from item order by id loop j := j || to_jsonb(r); end loop; --
+  raise notice '% % %', j, row_to_json(r.*), json_build_object('r', r); --
+end $$;
 -- A variable gives its name to a result column.
 do $$ declare x int := 3; r record; p pair := (1, 'b'); begin
-  select x, p.b into r; raise notice '% %', r.x, r.b; --
-  select s.x + s.a into x from (select x, p.*) s; raise notice '%', x; --
+  select x, p.b into r; --
+  select s.x + s.a into x from (select x, p.*) s; raise notice '% % %', r.x, r.b, x; --
 end $$;
+-- A row expands to its fields.
+create table copied (n int primary key, a int, b text);
+do $$ declare p pair := (1, 'x'); r record; n int := 6; begin
+  insert into copied values (1, p.*); --
+  insert into copied (n, a, b) values (2, (p).*); --
+  insert into copied select 3, (p).*; --
+  execute 'insert into copied values (4, $1.*)' using p; --
+  execute 'insert into copied select 5, ($1).*' using p; --
+  insert into copied values (generate_series(n, 7), n); --
+  select (p).* into r; insert into copied values (8, r.a, r.b); --
+  insert into copied select (n) + 3, (p).a, (r.b); --
+end $$;
+select * from copied order by n;
 -- Arrays.
 do $$ declare a int[]; b int[]; m int[] := '{{1,2},{3,4}}'; ps pair[]; j jsonb := '{}'; --
 begin
@@ -104,6 +121,9 @@ do $$ #variable_conflict use_variable
 declare id int := 2; n int; begin select count(*) into n from item where id = 2; raise notice '%', n; end $$;
 do $$ #variable_conflict use_column
 declare id int := 2; n int; begin select count(*) into n from item where id = 2; raise notice '%', n; end $$;
+set plpgsql.variable_conflict = use_variable;
+do $$ declare id int := 2; n int; begin select count(*) into n from item where id = 2; raise notice '%', n; end $$;
+set plpgsql.variable_conflict = error;
 do $$ declare a int := 1; begin create table checked (a int primary key check (a > 5)); end $$;
 insert into checked values (2);
 -- Errors that are found when a body is compiled.

@@ -8,7 +8,7 @@
 
 use std::cell::RefCell;
 
-use cairn_sql_parser::ast::Name;
+use cairn_sql_parser::ast::{self, ExprKind, Name};
 use cairn_sql_parser::lexer::is_identifier_part;
 use cairn_sql_parser::lexer::token::Pos;
 use cairn_sql_parser::plpgsql::VariableConflict;
@@ -23,7 +23,7 @@ pub struct Variables {
     known: Vec<(Vec<String>, Type)>,
     conflict: VariableConflict,
     uses: RefCell<Vec<Use>>,
-    /// The positions of select list items without an alias. A variable among them gives its name to the column.
+    /// The ends of select list items without an alias. A variable among them gives its name to the column.
     output_columns: RefCell<Vec<usize>>,
 }
 
@@ -49,6 +49,12 @@ impl Variables {
         Self { conflict, ..self }
     }
 
+    /// Returns the same scope without recorded references. `ty` maps each variable's position and type to a new type.
+    pub(crate) fn map_types(&self, mut ty: impl FnMut(usize, Type) -> Type) -> Self {
+        let known = self.known.iter().enumerate().map(|(at, (path, old))| (path.clone(), ty(at, *old)));
+        Self::new(known.collect()).on_conflict(self.conflict)
+    }
+
     pub(crate) fn conflict(&self) -> VariableConflict {
         self.conflict
     }
@@ -64,9 +70,13 @@ impl Variables {
         }
     }
 
-    /// Records a name that is a whole item of a select list.
-    pub(crate) fn note_output_column(&self, parts: &[Name]) {
-        self.output_columns.borrow_mut().extend(parts.first().map(|first| first.pos as usize));
+    /// Records an item of a select list if it is a name or `name.*` without an alias.
+    pub(crate) fn note_output_column(&self, item: &ast::Target) {
+        let is_name = matches!(item.expr.kind, ExprKind::Column(_) | ExprKind::Star(_) | ExprKind::Field(..));
+        // An item that the binder made up has no place for a label in the text.
+        if is_name && item.alias.is_none() && item.label.0 > item.expr.pos {
+            self.output_columns.borrow_mut().push(item.label.0 as usize);
+        }
     }
 
     /// Returns the variables' types.
@@ -148,7 +158,7 @@ impl Variables {
         let mut parameters: Vec<usize> = Vec::new();
         for part in uses {
             let mut places = Vec::with_capacity(part.variables.len());
-            let is_column = self.output_columns.borrow().contains(&part.from);
+            let is_column = self.output_columns.borrow().contains(&part.to);
             for variable in part.variables {
                 let number = parameters.iter().position(|known| *known == variable).unwrap_or_else(|| {
                     parameters.push(variable);
@@ -160,7 +170,7 @@ impl Variables {
                     false => format!("${}", number + 1),
                 });
             }
-            out.push_str(text.get(from..part.from).unwrap_or_default());
+            out.push_str(text.get(from..start_of_reference(text, part.from, part.to)).unwrap_or_default());
             let places = places.join(", ");
             // Unlike ROW(...), a subquery's row keeps its field names.
             out.push_str(&match part.record.is_some() {
@@ -183,6 +193,13 @@ impl Variables {
 fn range_of(parts: &[Name], source: &str) -> Option<(usize, usize)> {
     let (first, last) = (parts.first()?, parts.last()?);
     Some((first.pos as usize, end_of_name(source, last.pos)))
+}
+
+/// Returns the start of a reference, including the opening parentheses of `(record).field` and `(record).*`.
+fn start_of_reference(source: &str, from: usize, to: usize) -> usize {
+    let count = |c: char| source.get(from..to).unwrap_or_default().matches(c).count();
+    let before = |start: usize, _| source.get(..start).and_then(|before| before.rfind('(')).unwrap_or(start);
+    (0..count(')').saturating_sub(count('('))).fold(from, before)
 }
 
 /// Returns the end of the `.*` after a name that ends at `end`.

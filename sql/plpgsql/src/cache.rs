@@ -15,7 +15,7 @@ use cairn_sql_eval::routine::Assignment;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::layers::{RoutineSlot, Slot};
 use cairn_sql_exec::transaction::in_doubt;
-use cairn_sql_parser::plpgsql::{Block, parse_block};
+use cairn_sql_parser::plpgsql::{Block, VariableConflict, parse_block};
 use cairn_sql_types::SqlError;
 use rustc_hash::FxHashMap;
 
@@ -147,7 +147,10 @@ impl Body {
         read_only: bool,
         deadline: Option<Instant>,
     ) -> Result<Rc<Self>, SqlError> {
-        let program = compile(block, signature)?;
+        let mut program = compile(block, signature)?;
+        if let (None, Ok(setting)) = (block.variable_conflict, backend.settings.get("plpgsql.variable_conflict")) {
+            program.variable_conflict = VariableConflict::named(&setting.to_ascii_lowercase()).unwrap_or_default();
+        }
         Box::pin(in_doubt::wait_for_in_doubt_ddl(backend, deadline)).await?;
         let shapes = with_binder(backend, &program, |binder| binder.declared_shapes())?;
         let version = backend.catalog_version();

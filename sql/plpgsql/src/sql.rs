@@ -20,8 +20,10 @@ use crate::frame::Frame;
 pub(crate) struct Nested<'a> {
     pub(crate) prepared: &'a Rc<Prepared>,
     pub(crate) params: &'a [Datum],
-    /// The number of rows to store. If it is positive, a query without side effects stops there.
+    /// The number of rows to store.
     pub(crate) rows_max: usize,
+    /// Whether all rows must be counted. Otherwise a query without side effects stops after a positive `rows_max`.
+    pub(crate) counts_all: bool,
     /// Whether the statement may end the transaction.
     pub(crate) alone: bool,
 }
@@ -36,14 +38,15 @@ pub(crate) async fn run_nested_sql(
     frame: &mut Frame,
 ) -> Result<(), Failure> {
     let prepared = pool_bind::prepare_async(backend, text, types).await.map_err(strip)?;
-    run_nested(backend, Nested { prepared: &prepared, params, rows_max, alone: false }, frame).await
+    run_nested(backend, Nested { prepared: &prepared, params, rows_max, counts_all: true, alone: false }, frame).await
 }
 
 /// Runs a statement. Errors lose their position, which refers to the nested statement and not to the client's text.
 pub(crate) async fn run_nested(backend: &mut Backend, nested: Nested<'_>, frame: &mut Frame) -> Result<(), Failure> {
-    let Nested { prepared, params, rows_max, alone } = nested;
+    let Nested { prepared, params, rows_max, counts_all, alone } = nested;
     let (mut prepared, formats) = (prepared.clone(), Formats::default());
-    let stops = (1..usize::MAX).contains(&rows_max) && is_plain_read(&prepared) && !prepared.calls_on_core();
+    let stops =
+        !counts_all && (1..usize::MAX).contains(&rows_max) && is_plain_read(&prepared) && !prepared.calls_on_core();
     // The columns of EXECUTE and FETCH are known only at run time.
     let describe = matches!(prepared.statement(), Some(Statement::Utility(_)));
     let mut options = ResultOptions { formats: &formats, rows_max: stops.then_some(rows_max as u64), describe, alone };

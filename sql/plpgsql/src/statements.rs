@@ -154,19 +154,24 @@ impl Driver<'_> {
         rows_max: usize,
     ) -> Result<Option<Arc<Shape>>, Failure> {
         let Ready { prepared, params, dynamic_text, shape } = ready;
+        let is_dynamic = dynamic_text.is_some();
         let caller = Caller { body: self.body.clone(), instruction: self.machine.position(), dynamic_text };
         // A nested CALL or DO may commit if this body may, so it must not see a transaction block.
         let alone = self.may_commit
             && self.machine.handler_depth() == 0
-            && caller.dynamic_text.is_none()
+            && !is_dynamic
             && matches!(prepared.statement(), Some(Statement::Utility(utility)) if runs_body(utility));
-        let checked = self.check_allowed(&prepared, caller.dynamic_text.is_some());
+        let checked = self.check_allowed(&prepared, is_dynamic);
         self.routines.callers.borrow_mut().push(caller);
         control::leave_implicit_block(backend, alone);
         let done = match checked {
             Ok(()) => {
-                sql::run_nested(backend, Nested { prepared: &prepared, params: &params, rows_max, alone }, self.frame)
-                    .await
+                sql::run_nested(
+                    backend,
+                    Nested { prepared: &prepared, params: &params, rows_max, counts_all: is_dynamic, alone },
+                    self.frame,
+                )
+                .await
             }
             Err(error) => Err(error.into()),
         };

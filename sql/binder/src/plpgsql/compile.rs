@@ -60,7 +60,7 @@ pub fn compile(block: &Block, signature: Signature) -> Result<Program, SqlError>
     let count = signature.parameters.len();
     let program = Program {
         signature: signature.clone(),
-        variable_conflict: block.variable_conflict,
+        variable_conflict: block.variable_conflict.unwrap_or_default(),
         variables: Vec::new(),
         names: Vec::new(),
         instructions: Vec::new(),
@@ -435,6 +435,11 @@ impl<'b> Compiler<'b> {
         }
     }
 
+    /// Returns whether an enclosing block has an EXCEPTION clause.
+    fn has_handlers(&self) -> bool {
+        self.enclosing.iter().any(|outer| matches!(outer.cleanup[..], [Op::EndTry]))
+    }
+
     /// Assigns the operand of RETURN or RETURN NEXT, or else the output parameters, to the result.
     fn assign_result(&mut self, value: Option<&str>) -> Compiled {
         let Signature { kind, outputs, .. } = &self.program.signature;
@@ -460,6 +465,15 @@ impl<'b> Compiler<'b> {
             Some(_) if *result == TypeId::VOID => return Err(mismatch(format!("{refused} function returning void"))),
             Some(_) if !outputs.is_empty() => return Err(mismatch(format!("{refused} function with OUT parameters"))),
             None if *set || *result == TypeId::VOID => {}
+            // The conversion to the result type is outside all blocks, so their handlers do not catch its errors.
+            Some(value) if self.has_handlers() && !value.eq_ignore_ascii_case("null") => {
+                let operand = self.operand(value, TypeId::ANY, 0);
+                self.unwind(0);
+                (self.line, self.activity) = (0, "while casting return value to function's return type");
+                self.push_assignment((self.program.result, Vec::new()), Source::Variable(operand), Purpose::Return);
+                self.emit(Op::Return);
+                return Ok(());
+            }
             value => self.assign_result(value)?,
         }
         self.unwind(0);

@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cairn_sql_binder::{BindSettings, Binder, rules_of};
+use cairn_sql_catalog::routine::called_routines;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_parser::Parameter;
 use cairn_sql_short::Condition;
@@ -21,6 +22,8 @@ pub(crate) struct Domains(Mutex<FxHashMap<TypeId, Arc<DomainConstraints>>>);
 struct DomainConstraints {
     /// The definitions that were compiled. The cache entry is stale if they differ from the catalog's.
     definitions: Vec<Arc<UserType>>,
+    /// The catalog version, if a check calls a user-defined function, whose body may be part of the compiled check.
+    version: Option<u64>,
     not_null: bool,
     checks: Vec<(DomainCheck, Condition)>,
     /// The array type, if the innermost domain is over an array of another domain.
@@ -74,7 +77,8 @@ impl Domains {
     ) -> Result<Arc<DomainConstraints>, SqlError> {
         let definitions = rules_of(catalog, domain);
         let same = |rules: &Arc<DomainConstraints>| {
-            rules.definitions.len() == definitions.len()
+            rules.version.is_none_or(|version| version == catalog.version)
+                && rules.definitions.len() == definitions.len()
                 && rules.definitions.iter().zip(&definitions).all(|(a, b)| Arc::ptr_eq(a, b))
         };
         let known =
@@ -106,7 +110,14 @@ fn compile(
             checks.push((check.clone(), Condition::new(&condition)?));
         }
     }
-    Ok(DomainConstraints { definitions, not_null, checks, elements })
+    let calls_routines = checks.iter().any(|(check, _)| called_routines(&check.expression).next().is_some());
+    Ok(DomainConstraints {
+        definitions,
+        version: calls_routines.then_some(catalog.version),
+        not_null,
+        checks,
+        elements,
+    })
 }
 
 fn with_schema_field(mut error: SqlError, catalog: &Catalog, rules: &DomainConstraints) -> SqlError {

@@ -45,16 +45,11 @@ pub fn parse_block(text: &str) -> Result<Block, SqlError> {
 
 impl Reader<'_> {
     /// Parses the compiler options before the outermost block.
-    fn options(&mut self) -> Parsed<VariableConflict> {
-        let mut conflict = VariableConflict::Error;
+    fn options(&mut self) -> Parsed<Option<VariableConflict>> {
+        let mut conflict = None;
         while self.eat_kind(&TokenKind::Operator("#".into())) {
             if self.eat("variable_conflict") {
-                conflict = match self.word() {
-                    Some("error") => VariableConflict::Error,
-                    Some("use_variable") => VariableConflict::UseVariable,
-                    Some("use_column") => VariableConflict::UseColumn,
-                    _ => return Err(self.unexpected()),
-                };
+                conflict = Some(self.word().and_then(VariableConflict::named).ok_or_else(|| self.unexpected())?);
                 self.at += 1;
             } else if self.eat("print_strict_params") {
                 if !self.eat("off") {
@@ -88,7 +83,7 @@ impl Reader<'_> {
         }
         self.expect("end")?;
         self.closing_label(label.as_deref())?;
-        Ok(Block { tag: None, label, variables, steps, handlers, line, variable_conflict: VariableConflict::Error })
+        Ok(Block { tag: None, label, variables, steps, handlers, line, variable_conflict: None })
     }
 
     /// Parses the optional label after END, which must match the opening label.

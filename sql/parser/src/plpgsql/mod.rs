@@ -32,7 +32,7 @@ pub struct Block {
     /// The line of BEGIN, counted from 1.
     pub line: u32,
     /// `#variable_conflict`, which only the outermost block can have.
-    pub variable_conflict: VariableConflict,
+    pub variable_conflict: Option<VariableConflict>,
 }
 
 /// The meaning of a name that matches both a variable and a column.
@@ -45,6 +45,18 @@ pub enum VariableConflict {
     UseVariable,
     /// The name refers to the column.
     UseColumn,
+}
+
+impl VariableConflict {
+    /// Parses the value of `#variable_conflict` or of the setting `plpgsql.variable_conflict`.
+    pub fn named(name: &str) -> Option<Self> {
+        match name {
+            "error" => Some(Self::Error),
+            "use_variable" => Some(Self::UseVariable),
+            "use_column" => Some(Self::UseColumn),
+            _ => None,
+        }
+    }
 }
 
 /// A variable declaration.

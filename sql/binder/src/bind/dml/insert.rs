@@ -131,6 +131,7 @@ pub(super) fn bind_insert_source(
 ) -> Result<(Vec<usize>, InsertSource), SqlError> {
     let in_parts = syntax.columns.iter().any(|target| !target.parts.is_empty());
     let selected = match cairn_sql_parser::ast::walk::plain_values(query).map(Vec::as_slice) {
+        Some([row]) if expands_row(row) => Some(as_select(query, row, &mut Vec::new())),
         Some([row]) if !in_parts && row.iter().any(cairn_sql_parser::ast::walk::calls_set) => {
             check_value_count(syntax, query, &columns, row.len())?;
             Some(as_select(query, row, &mut columns))
@@ -266,6 +267,12 @@ fn bind_insert_value(
 pub(super) fn default_or_null(binder: &mut Binder<'_>, table: &Table, column: usize) -> Result<Expr, SqlError> {
     let null = Expr::Const(Datum::Null, table.columns[column].ty);
     Ok(column_default(binder, table, column)?.unwrap_or(null))
+}
+
+/// Returns whether a row of VALUES contains `name.*` or `(value).*`, and no DEFAULT.
+fn expands_row(row: &[ast::Expr]) -> bool {
+    row.iter().any(|value| matches!(value.kind, ExprKind::Star(_) | ExprKind::Field(_, None)))
+        && !row.iter().any(|value| matches!(value.kind, ExprKind::Default))
 }
 
 /// Rewrites `VALUES (1, generate_series(1, 3), DEFAULT)` as `SELECT 1, generate_series(1, 3)` and removes the defaulted

@@ -21,6 +21,7 @@ use cairn_sql_parser::{Parameter, parse};
 use cairn_sql_types::functions::procedure;
 use cairn_sql_types::kernel::{Body, EvalContext, Volatility};
 use cairn_sql_types::large::is_offloaded;
+use cairn_sql_types::user::Attribute;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use self::convert::{Value, check_returned_row, convert, field_of, shape_of, shape_of_type, untyped};
@@ -30,8 +31,9 @@ use super::dml::indirection::replace_part;
 use super::expr::bind_expr;
 use super::expr::coerce::{LocatedExpr, resolve_unknown};
 use super::expr::user_types::add_domain_check;
+use super::routine::result::local_row_type;
 use crate::Variables;
-use crate::plpgsql::{Assignment, Dependencies, Program, Purpose, ScopeId, Shape, Shapes, Source, VariableId};
+use crate::plpgsql::{Assignment, Dependencies, Field, Program, Purpose, ScopeId, Shape, Shapes, Source, VariableId};
 use crate::settings::{BindSettings, Flags};
 use crate::tree::{Expr, OutputColumn};
 use crate::variables::missing_field;
@@ -172,7 +174,16 @@ impl<'a> BodyBinder<'a> {
 
     /// Binds a text as one expression. Also returns whether it is simple. Returns `None` if that fails.
     fn expression(&self, text: &str, names: &Names, shapes: &Shapes<'_>) -> Option<(Value, Flags, bool)> {
-        let mut binder = self.binder(Vec::new()).with_variables(&names.variables);
+        let mut binder = self.binder(Vec::new());
+        // A row type gives the field names of a record variable to functions such as `to_json`.
+        let variables = names.variables.map_types(|at, ty| match (names.inputs[at], ty.id) {
+            (Input { variable, field: None }, TypeId::RECORD) if !shapes.get(variable).is_unknown_record() => {
+                let field = |(name, ty): &Field| Attribute { name: name.clone(), ty: *ty, domain: ty.said.domain };
+                local_row_type(&mut binder, shapes.get(variable).fields.iter().map(field).collect())
+            }
+            _ => ty,
+        });
+        let mut binder = binder.with_variables(&variables);
         binder.source = text.into();
         binder.level();
         let expr = bind_expr(&mut binder, &parse_expression(text).ok()?).ok()?.expr;
@@ -207,7 +218,7 @@ impl<'a> BodyBinder<'a> {
             _ if self.nesting.is_active() => return Err(SqlError::internal("expression is not simple")),
             other => other.map(|(value, ..)| value.shape),
         };
-        let query = self.with_parameters(&format!("SELECT {text}"), self.names(text, scope, shapes))?;
+        let query = self.with_parameters(&format!("SELECT {text}"), names)?;
         let [column] = query.columns.as_slice() else {
             let what = if self.is_user_variable(bound.target.variable) { "assignment source" } else { "query" };
             let message = format!("{what} returned {} columns", query.columns.len());
@@ -388,6 +399,7 @@ fn takes_variables(statement: &ast::Statement) -> bool {
 /// Returns whether this node can be evaluated only as part of a statement.
 fn needs_statement(expr: &Expr) -> bool {
     let is_record_variable = |part: &Expr| matches!(part, Expr::Param(_, Type { id: TypeId::RECORD, .. }));
+    let is_anonymous = |ty: TypeId| ty.element().unwrap_or(ty) == TypeId::RECORD;
     match expr {
         Expr::Aggregate(..) | Expr::Window(..) | Expr::GroupingId(_) | Expr::SetCall { .. } | Expr::Column(..) => true,
         Expr::Call { function, .. } if procedure::is_call(function.name) => true,
@@ -395,8 +407,8 @@ fn needs_statement(expr: &Expr) -> bool {
             function.volatility == Volatility::Volatile
         }
         // These functions need a record's field names, which a statement supplies.
-        Expr::Call { function, .. } if function.name.contains("json") || function.name.contains("hstore") => {
-            expr.any(is_record_variable)
+        Expr::Call { function, args, .. } if function.name.contains("json") || function.name.contains("hstore") => {
+            args.iter().any(|arg| is_anonymous(arg.ty().id) && arg.any(is_record_variable))
         }
         expr => expr.is_subquery(),
     }

@@ -32,10 +32,8 @@ pub(crate) fn bind_targets(
     let mut targets = Vec::with_capacity(syntax.len());
     for target in syntax {
         let pos = target.expr.pos;
-        if let (Some(variables), None, ExprKind::Column(parts) | ExprKind::Star(parts)) =
-            (binder.variables, &target.alias, &target.expr.kind)
-        {
-            variables.note_output_column(parts);
+        if let Some(variables) = binder.variables {
+            variables.note_output_column(target);
         }
         if let Some(columns) = expand_star_target(binder, target)? {
             let column = |(name, expr, source)| TargetEntry { expr, name, source, hidden: false, pos };

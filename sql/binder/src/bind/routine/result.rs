@@ -41,7 +41,8 @@ pub(super) fn result_type(binder: &mut Binder<'_>, routine: &Routine) -> Result<
     Ok(local_row_type(binder, fields))
 }
 
-fn local_row_type(binder: &mut Binder<'_>, fields: Vec<Attribute>) -> Type {
+/// Returns a `record` type with these fields, which only this binder can interpret.
+pub(crate) fn local_row_type(binder: &mut Binder<'_>, fields: Vec<Attribute>) -> Type {
     let known = &mut binder.routines.row_types;
     let at = known.iter().position(|other| *other == fields).unwrap_or_else(|| {
         known.push(fields);
