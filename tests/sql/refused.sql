@@ -50,10 +50,8 @@ create type r_color as enum ('red', 'green');
 create type r_pair as (a int, b int);
 create domain r_posint as int check (value > 0);
 create function r_f() returns int language sql as 'select 1';
--- refused
 create function r_g(x int) returns setof int as $$ begin return next x; end $$ language plpgsql;
 do $$ begin perform 1; end $$;
--- refused
 do $$ declare a int[]; begin a[1] := 2; end $$;
 call nosuch();
 -- refused
