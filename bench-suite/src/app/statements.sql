@@ -58,7 +58,7 @@ select c.id, count(o.id) from customer c left join orders o on o.customer_id = c
 where c.id between {n} and {n} + 24 group by c.id order by c.id;
 -- HAVING and FILTER
 select customer_id, count(*) filter (where status = 'paid'), array_agg(id order by id)
-from orders where customer_id between {n} and {n} + 9 group by 1 having sum(total) > 100 order by 1;
+from orders where customer_id between {n} and {n} + 9 group by 1 having sum(total) > 40 order by 1;
 -- view with GROUP BY
 select * from order_summary where customer_id = {n} order by id;
 -- DISTINCT ON
@@ -133,7 +133,7 @@ select product_id from item where order_id = {n} union select id from product wh
 select id from customer where id between {n} and {n} + 19
 except select customer_id from orders where customer_id between {n} and {n} + 19 and status = 'done' order by 1;
 -- INTERSECT
-select order_id from item where product_id = {n} intersect select order_id from item where product_id = {n} + 1009 order by 1;
+select order_id from item where product_id = {n} intersect select order_id from item where product_id = 1 + ({n} + 1008) % {customers} order by 1;
 -- jsonb containment
 select id from product where attrs @> '{"sku": "S{n}"}';
 -- array overlap

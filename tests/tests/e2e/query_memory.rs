@@ -7,7 +7,8 @@ const WHOLE: &str = "select ntile(2) over (order by id desc) as half, pad from w
 
 #[test]
 fn queries_share_one_budget_and_spill_when_it_is_exhausted() {
-    let server = Server::start(&["instance.analytics.budget=300M"]);
+    // One such query fits, and leaves enough for the sorts of a join.
+    let server = Server::start(&["instance.analytics.budget=265M"]);
     let mut client = server.connect();
     client.ok("create table wide as select id, repeat(md5(id::text), 10) as pad from generate_series(1, 200000) id");
     let whole = format!("select sum(half), max(length(pad)) from ({WHOLE}) halves");

@@ -119,7 +119,7 @@ fn windows_over_more_rows_than_fit_into_memory() {
         &["0|20000100000"],
     );
     // A single partition must fit into memory.
-    let whole = "SELECT max(c) FROM (SELECT count(*) OVER () c, g FROM generate_series(1, 200000) g) s WHERE g > 0";
+    let whole = "SELECT max(c) FROM (SELECT count(*) OVER () c, g FROM generate_series(1, 400000) g) s WHERE g > 0";
     assert_eq!(world.run(whole, &[]).unwrap_err().state().as_str(), "53200");
 }
 
