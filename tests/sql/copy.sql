@@ -109,3 +109,12 @@ create materialized view copied_view as select 1 as a;
 copy copied_view to stdout;
 copy copied_view (a) to stdout;
 drop materialized view copied_view;
+
+-- An empty line is a row of a table without columns.
+create table copied_nothing ();
+copy copied_nothing from stdin;
+
+
+\.
+select count(*) from copied_nothing;
+drop table copied_nothing;

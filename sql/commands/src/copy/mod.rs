@@ -211,6 +211,10 @@ fn parse_copy_row(
     let bad = |message: String| {
         Err(with_line_context(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message), target, reader))
     };
+    // An empty line is a row of a table without columns.
+    if types.is_empty() && matches!(fields, [field] if field.as_deref().is_none_or(str::is_empty)) {
+        return Ok(Vec::new());
+    }
     if fields.len() > types.len() {
         return bad("extra data after last expected column".to_owned());
     }
