@@ -90,6 +90,10 @@ impl MemoryDump {
 
     /// Returns the warning for a database that is about to lose changes.
     pub(crate) async fn warning(&self) -> Option<String> {
+        // After a dump at shutdown, only the server's own background work can have committed.
+        if self.file.as_ref().is_some_and(|file| file.will_save()) {
+            return None;
+        }
         let config = self.config.clone();
         let bytes =
             spawn_blocking(move || cairn_dump::dirty_bytes(&config)).await.ok()?.ok().filter(|bytes| *bytes > 0)?;

@@ -39,11 +39,19 @@ fn django() {
 fn pgjdbc() {
     require(Command::new("java").arg("--version"));
     assert!(Path::new(PGJDBC).is_file(), "{PGJDBC} is missing; run `scripts/install-tools test`");
-    on_every_server(&|| {
-        let mut command = Command::new("java");
-        command.args(["-cp", PGJDBC]).arg(script("Jdbc.java"));
-        command
-    });
+    on_every_server(&jdbc_script);
+}
+
+/// Returns the command of every script.
+pub(crate) fn scripts() -> Vec<(&'static str, Command)> {
+    let python = ["psycopg_driver.py", "sqlalchemy_driver.py", "asyncpg_driver.py", "django_driver.py"];
+    python.map(|name| (name, python_script(name))).into_iter().chain([("pgjdbc", jdbc_script())]).collect()
+}
+
+fn jdbc_script() -> Command {
+    let mut command = Command::new("java");
+    command.args(["-cp", PGJDBC]).arg(script("Jdbc.java"));
+    command
 }
 
 /// Tests run in their package's directory.

@@ -11,6 +11,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 mod generated;
+mod native;
+pub(crate) mod proxy;
 
 /// Dumps one server and restores into another, using a scratch directory.
 type Method = fn(&Server, &Server, &Path);

@@ -81,6 +81,7 @@ mod routines;
 mod sharded_answers;
 mod sharded_tpc;
 mod shards;
+mod shell;
 mod sql;
 mod statement_restarts;
 mod temporary;

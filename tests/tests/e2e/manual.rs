@@ -23,7 +23,7 @@ use cairn_tests::server::{binary, command, free_port};
 use cairn_tests::tools::{program, require_program};
 
 /// Each page, with the minimum number of `sh` and `sql` blocks that it must have.
-const PAGES: [(&str, usize); 12] = [
+const PAGES: [(&str, usize); 13] = [
     ("README.md", 2),
     ("docs/user/backup.md", 2),
     ("docs/user/compatibility.md", 1),
@@ -35,6 +35,7 @@ const PAGES: [(&str, usize); 12] = [
     ("docs/user/replication.md", 7),
     ("docs/user/security.md", 2),
     ("docs/user/sharding.md", 10),
+    ("docs/user/shell.md", 3),
     ("docs/user/sql.md", 3),
 ];
 
@@ -107,6 +108,7 @@ impl Terminal {
     fn shell(&mut self, line: &str) -> Command {
         let line = match line.split(' ').collect::<Vec<_>>()[..] {
             ["cairn", "run" | "config" | "restore" | "recover" | "--version", ..] => line.to_owned(),
+            ["cairn", "sql" | "admin" | "start" | "dump", ..] => line.to_owned(),
             ["cairn", name, ..] if !line.contains("--peer") => {
                 line.replacen(&format!("cairn {name}"), &format!("cairn {name} --peer 127.0.0.1:3301"), 1)
             }
@@ -331,6 +333,7 @@ fn every_key_and_variable_is_documented() {
 #[test]
 fn every_command_and_option_is_documented() {
     let page = read("docs/user/configuration.md");
+    let options = page.clone() + &read("docs/user/shell.md");
     let help = cairn(&["--help"]);
     let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
     // Continuation lines of a description are indented further.
@@ -342,7 +345,7 @@ fn every_command_and_option_is_documented() {
         let help = cairn(&[name, "--help"]);
         let words = help.split(|c: char| !c.is_ascii_alphabetic() && c != '-');
         for option in words.filter(|word| word.starts_with("--") && *word != "--help") {
-            assert!(page.contains(option), "configuration.md lacks {option} of `cairn {name}`");
+            assert!(options.contains(option), "the manual lacks {option} of `cairn {name}`");
         }
     }
 }

@@ -67,10 +67,15 @@ impl DumpFile {
         Ok(Self { path: resolved, lock, is_new })
     }
 
+    /// Returns whether [`Self::save`] writes the file.
+    pub fn will_save(&self) -> bool {
+        self.lock.is_some()
+    }
+
     /// Terminates all sessions, so that no commit follows the snapshot, and replaces the file. The caller must have
     /// stopped accepting clients. Does nothing for a file that is only read.
     pub fn save(&self, config: &Config, progress: Progress<'_>) -> Result<Saved> {
-        if self.lock.is_none() {
+        if !self.will_save() {
             return Ok(Saved::AsRequested);
         }
         terminate_sessions(config)?;

@@ -26,7 +26,8 @@ SELECT format('NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = %L)',
         CASE WHEN r.rolcreaterole THEN ' CREATEROLE' END, CASE WHEN r.rolcreatedb THEN ' CREATEDB' END,
         CASE WHEN r.rolreplication THEN ' REPLICATION' END, CASE WHEN r.rolbypassrls THEN ' BYPASSRLS' END,
         ' CONNECTION LIMIT ' || nullif(r.rolconnlimit, -1), ' VALID UNTIL ' || quote_literal(r.rolvaliduntil::text),
-        '; COMMENT ON ROLE ' || quote_ident(r.rolname) || ' IS ' || quote_literal(shobj_description(r.oid, 'pg_authid')),
+        '; COMMENT ON ROLE ' || quote_ident(r.rolname) || ' IS ' || quote_literal(shobj_description(r.oid,
+            'pg_authid')),
         s.settings) AS statement
 FROM pg_roles r LEFT JOIN (
     SELECT s.setrole, string_agg(format('; ALTER ROLE %I SET %s', r.rolname, s.assignment), '' ORDER BY s.n) AS settings
@@ -47,7 +48,8 @@ FROM pg_auth_members m JOIN pg_roles g ON g.oid = m.roleid JOIN pg_roles u ON u.
 
 -- rule: schemas schemas
 -- covers: Schema Acl Comments
-SELECT format('CREATE SCHEMA %I', n.nspname) AS statement, format('SCHEMA %I', n.nspname) AS target, n.nspowner AS owner,
+SELECT format('CREATE SCHEMA %I', n.nspname) AS statement, format('SCHEMA %I', n.nspname) AS target, n.nspowner
+    AS owner,
     obj_description(n.oid, 'pg_namespace') AS comment, array_to_string(n.nspacl, E'\n') AS acl,
     array_to_string(acldefault('n', n.nspowner), E'\n') AS granted
 FROM pg_namespace n WHERE USER_SCHEMA AND n.nspname <> 'public';
@@ -107,7 +109,8 @@ WHERE USER_SCHEMA AND t.typtype <> 'b' AND coalesce(c.relkind, 'c') = 'c';
 
 -- rule: types valid domain constraints
 SELECT QUALIFIED(t.typname) AS parent,
-    format('ALTER DOMAIN %s ADD CONSTRAINT %I %s', QUALIFIED(t.typname), k.conname, pg_get_constraintdef(k.oid)) AS statement,
+    format('ALTER DOMAIN %s ADD CONSTRAINT %I %s', QUALIFIED(t.typname), k.conname, pg_get_constraintdef(k.oid))
+        AS statement,
     format('CONSTRAINT %I ON DOMAIN %s', k.conname, QUALIFIED(t.typname)) AS target,
     obj_description(k.oid, 'pg_constraint') AS comment
 FROM pg_constraint k JOIN pg_type t ON t.oid = k.contypid JOIN pg_namespace n ON n.oid = t.typnamespace
@@ -130,7 +133,8 @@ WHERE USER_SCHEMA AND p.prokind <> 'a' AND NOT_IN_EXTENSION;
 SELECT QUALIFIED(p.proname) AS name,
     format(E'CREATE AGGREGATE %s(%s) (\n    %s\n)', QUALIFIED(p.proname),
         coalesce(nullif(pg_get_function_arguments(p.oid), ''), '*'), concat_ws(E',\n    ',
-        'SFUNC = ' || s.name, 'STYPE = ' || format_type(a.aggtranstype, NULL), 'SSPACE = ' || nullif(a.aggtransspace, 0),
+        'SFUNC = ' || s.name, 'STYPE = ' || format_type(a.aggtranstype, NULL), 'SSPACE = ' || nullif(a.aggtransspace,
+            0),
         'INITCOND = ' || quote_literal(a.agginitval), 'FINALFUNC = ' || f.name,
         CASE WHEN a.aggfinalextra THEN 'FINALFUNC_EXTRA' END,
         'FINALFUNC_MODIFY = ' || CASE a.aggfinalmodify WHEN 's' THEN 'SHAREABLE' WHEN 'w' THEN 'READ_WRITE' END,
@@ -141,7 +145,8 @@ SELECT QUALIFIED(p.proname) AS name,
         'MFINALFUNC_MODIFY = ' || CASE a.aggmfinalmodify WHEN 's' THEN 'SHAREABLE' WHEN 'w' THEN 'READ_WRITE' END,
         'SORTOP = ' || o.oprname,
         'PARALLEL = ' || CASE p.proparallel WHEN 's' THEN 'SAFE' WHEN 'r' THEN 'RESTRICTED' END)) AS statement,
-    format('AGGREGATE %s(%s)', QUALIFIED(p.proname), coalesce(nullif(pg_get_function_identity_arguments(p.oid), ''), '*'))
+    format('AGGREGATE %s(%s)', QUALIFIED(p.proname), coalesce(nullif(pg_get_function_identity_arguments(p.oid), ''),
+        '*'))
         AS target,
     p.proowner AS owner, obj_description(p.oid, 'pg_proc') AS comment, array_to_string(p.proacl, E'\n') AS acl,
     array_to_string(acldefault('f', p.proowner), E'\n') AS granted
@@ -160,7 +165,8 @@ SELECT QUALIFIED(c.relname) AS name, CASE WHEN d.deptype = 'i' THEN t.name END A
             CASE a.attidentity WHEN 'a' THEN 'ALWAYS' ELSE 'BY DEFAULT' END, QUALIFIED(c.relname), s.options)
         ELSE format('CREATE SEQUENCE %s AS %s%s', QUALIFIED(c.relname), format_type(s.seqtypid, NULL), s.options)
     END AS statement,
-    'SEQUENCE ' || QUALIFIED(c.relname) AS target, CASE WHEN d.deptype IS DISTINCT FROM 'i' THEN c.relowner END AS owner,
+    'SEQUENCE ' || QUALIFIED(c.relname) AS target, CASE WHEN d.deptype IS DISTINCT FROM 'i' THEN c.relowner END
+        AS owner,
     obj_description(c.oid, 'pg_class') AS comment, array_to_string(c.relacl, E'\n') AS acl,
     array_to_string(acldefault('s', c.relowner), E'\n') AS granted
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -183,7 +189,8 @@ SELECT c.name, CASE WHEN c.relkind = 'r' THEN concat('CREATE ', CASE c.relpersis
 FROM RELATIONS c LEFT JOIN pg_am m ON m.oid = c.relam LEFT JOIN OPTIONS o ON o.oid = c.oid
     LEFT JOIN pg_constraint k ON k.conrelid = c.oid AND k.contype = 'p'
     LEFT JOIN (SELECT a.attrelid, string_agg(concat('    ', quote_ident(a.attname), ' ',
-            format_type(a.atttypid, a.atttypmod), CASE WHEN a.attcollation <> y.typcollation THEN ' COLLATE ' || co.name END,
+            format_type(a.atttypid, a.atttypmod), CASE WHEN a.attcollation <> y.typcollation THEN ' COLLATE '
+                || co.name END,
             CASE WHEN a.attgenerated = 's' THEN ' GENERATED ALWAYS AS (' || d.expression || ') STORED'
                 WHEN strpos(d.expression, '.') = 0 THEN ' DEFAULT ' || d.expression END,
             CASE WHEN a.attnotnull THEN ' NOT NULL' END), E',\n' ORDER BY a.attnum) AS columns
@@ -204,7 +211,8 @@ SELECT c.name AS parent, concat_ws(E';\n',
             THEN a.alter || 'SET DEFAULT ' || d.expression END,
         CASE WHEN a.attstattarget >= 0 THEN a.alter || 'SET STATISTICS ' || a.attstattarget END,
         CASE WHEN a.attstorage <> y.typstorage AND c.relkind IN ('r', 'm') THEN a.alter || 'SET STORAGE '
-            || CASE a.attstorage WHEN 'p' THEN 'PLAIN' WHEN 'e' THEN 'EXTERNAL' WHEN 'm' THEN 'MAIN' ELSE 'EXTENDED' END END,
+            || CASE a.attstorage WHEN 'p' THEN 'PLAIN' WHEN 'e' THEN 'EXTERNAL' WHEN 'm' THEN 'MAIN' ELSE 'EXTENDED'
+                END END,
         a.alter || 'SET COMPRESSION ' || CASE a.attcompression WHEN 'p' THEN 'pglz' WHEN 'l' THEN 'lz4' END,
         a.alter || 'SET (' || array_to_string(a.attoptions, ', ') || ')') AS statement,
     format('COLUMN %s.%I', c.name, a.attname) AS target, col_description(c.oid, a.attnum) AS comment
@@ -215,7 +223,8 @@ WHERE c.relkind NOT IN ('i', 'S') AND a.attnum > 0 AND NOT a.attisdropped;
 
 -- rule: views views and materialized views
 -- covers: View
-SELECT c.name, concat('CREATE ', c.kind, ' ', c.name, ' USING ' || nullif(m.amname, 'heap'), ' WITH (' || o.options || ')',
+SELECT c.name, concat('CREATE ', c.kind, ' ', c.name, ' USING ' || nullif(m.amname, 'heap'), ' WITH (' || o.options
+    || ')',
         E' AS\n', left(pg_get_viewdef(c.oid), -1), CASE c.relkind WHEN 'm' THEN E'\n WITH NO DATA' END) AS statement,
     c.kind || ' ' || c.name AS target, c.relowner AS owner, obj_description(c.oid, 'pg_class') AS comment,
     array_to_string(c.relacl, E'\n') AS acl, array_to_string(acldefault('r', c.relowner), E'\n') AS granted,
@@ -226,7 +235,8 @@ WHERE c.relkind IN ('v', 'm');
 
 -- rule: constraints checks, unique constraints and exclusion constraints
 SELECT c.name AS parent, CASE WHEN k.contype = 'p' THEN ''
-        ELSE format('ALTER TABLE %s ADD CONSTRAINT %I %s', c.name, k.conname, CASE WHEN k.contype = 'u' AND o.oid IS NOT NULL
+        ELSE format('ALTER TABLE %s ADD CONSTRAINT %I %s', c.name, k.conname, CASE WHEN k.contype = 'u'
+            AND o.oid IS NOT NULL
             THEN regexp_replace(pg_get_constraintdef(k.oid), '\)([A-Z ]*)$', ') WITH (' || o.options || ')\1')
             ELSE pg_get_constraintdef(k.oid) END) END AS statement,
     format('CONSTRAINT %I ON %s', k.conname, c.name) AS target, obj_description(k.oid, 'pg_constraint') AS comment
@@ -234,7 +244,8 @@ FROM pg_constraint k JOIN RELATIONS c ON c.oid = k.conrelid LEFT JOIN OPTIONS o 
 WHERE k.contype NOT IN ('f', 't');
 
 -- rule: constraints domain constraints that are NOT VALID
-SELECT format('ALTER DOMAIN %s ADD CONSTRAINT %I %s', QUALIFIED(t.typname), k.conname, pg_get_constraintdef(k.oid)) AS statement,
+SELECT format('ALTER DOMAIN %s ADD CONSTRAINT %I %s', QUALIFIED(t.typname), k.conname, pg_get_constraintdef(k.oid))
+    AS statement,
     format('CONSTRAINT %I ON DOMAIN %s', k.conname, QUALIFIED(t.typname)) AS target,
     obj_description(k.oid, 'pg_constraint') AS comment
 FROM pg_constraint k JOIN pg_type t ON t.oid = k.contypid JOIN pg_namespace n ON n.oid = t.typnamespace
@@ -251,7 +262,8 @@ FROM pg_index i JOIN RELATIONS c ON c.oid = i.indrelid JOIN RELATIONS x ON x.oid
 
 -- rule: indexes replica identities
 SELECT c.name AS parent,
-    format('ALTER TABLE %s REPLICA IDENTITY %s', c.name, CASE c.relreplident WHEN 'f' THEN 'FULL' ELSE 'NOTHING' END) AS statement
+    format('ALTER TABLE %s REPLICA IDENTITY %s', c.name, CASE c.relreplident WHEN 'f' THEN 'FULL' ELSE 'NOTHING' END)
+        AS statement
 FROM RELATIONS c WHERE c.relkind = 'r' AND c.relreplident IN ('f', 'n');
 
 -- rule: indexes extended statistics
@@ -262,7 +274,8 @@ SELECT concat_ws(E';\n', pg_get_statisticsobjdef(s.oid), CASE WHEN s.stxstattarg
 FROM pg_statistic_ext s JOIN pg_namespace n ON n.oid = s.stxnamespace WHERE USER_SCHEMA;
 
 -- rule: triggers foreign keys
-SELECT c.name AS parent, format('ALTER TABLE %s ADD CONSTRAINT %I %s', c.name, k.conname, pg_get_constraintdef(k.oid)) AS statement,
+SELECT c.name AS parent, format('ALTER TABLE %s ADD CONSTRAINT %I %s', c.name, k.conname, pg_get_constraintdef(k.oid))
+    AS statement,
     format('CONSTRAINT %I ON %s', k.conname, c.name) AS target, obj_description(k.oid, 'pg_constraint') AS comment
 FROM pg_constraint k JOIN RELATIONS c ON c.oid = k.conrelid WHERE k.contype = 'f';
 
@@ -277,7 +290,8 @@ FROM pg_trigger t JOIN RELATIONS c ON c.oid = t.tgrelid WHERE NOT t.tgisinternal
 SELECT '' AS statement, concat('ALTER DEFAULT PRIVILEGES ',
         CASE WHEN d.defaclrole <> 10 THEN format('FOR ROLE %I ', pg_get_userbyid(d.defaclrole)) END,
         'IN SCHEMA ' || quote_ident(n.nspname) || ' ') AS prefix,
-    CASE d.defaclobjtype WHEN 'r' THEN 'TABLES' WHEN 'S' THEN 'SEQUENCES' WHEN 'f' THEN 'FUNCTIONS' WHEN 'T' THEN 'TYPES'
+    CASE d.defaclobjtype WHEN 'r' THEN 'TABLES' WHEN 'S' THEN 'SEQUENCES' WHEN 'f' THEN 'FUNCTIONS' WHEN 'T'
+        THEN 'TYPES'
         WHEN 'n' THEN 'SCHEMAS' END AS target,
     array_to_string(d.defaclacl, E'\n') AS acl,
     CASE WHEN d.defaclnamespace = 0 THEN array_to_string(
@@ -288,7 +302,8 @@ FROM pg_default_acl d LEFT JOIN pg_namespace n ON n.oid = d.defaclnamespace;
 -- covers: Database
 SELECT concat_ws(E';\n',
         CASE WHEN d.datistemplate THEN format('ALTER DATABASE %I IS_TEMPLATE true', d.datname) END,
-        CASE WHEN d.datconnlimit >= 0 THEN format('ALTER DATABASE %I CONNECTION LIMIT %s', d.datname, d.datconnlimit) END
+        CASE WHEN d.datconnlimit >= 0 THEN format('ALTER DATABASE %I CONNECTION LIMIT %s', d.datname, d.datconnlimit)
+            END
     ) AS statement,
     format('DATABASE %I', d.datname) AS target, d.datdba AS owner, shobj_description(d.oid, 'pg_database') AS comment
 FROM pg_database d WHERE d.datname = current_database();
@@ -312,7 +327,8 @@ WHERE has_database_privilege('public', current_database(), p.privilege) = (p.pri
 -- rule: settings default settings, other than those that the rule for roles dumps
 -- covers: Defaults
 SELECT string_agg(concat('ALTER ', CASE WHEN s.setrole = 0 AND s.setdatabase <> 0 THEN format('DATABASE %I', d.datname)
-        ELSE concat('ROLE ', CASE s.setrole WHEN 0 THEN 'ALL' WHEN 10 THEN 'SESSION_USER' ELSE quote_ident(r.rolname) END,
+        ELSE concat('ROLE ', CASE s.setrole WHEN 0 THEN 'ALL' WHEN 10 THEN 'SESSION_USER' ELSE quote_ident(r.rolname)
+            END,
             ' IN DATABASE ' || quote_ident(d.datname)) END, ' SET ', s.assignment), E';\n' ORDER BY s.n) AS statement
 FROM SETTINGS s LEFT JOIN pg_database d ON d.oid = s.setdatabase LEFT JOIN pg_roles r ON r.oid = s.setrole
 WHERE s.setdatabase <> 0 OR s.setrole < 16384 GROUP BY s.setdatabase, s.setrole;

@@ -112,7 +112,7 @@ impl<L: Lines> Script<L> {
 
     /// Returns the next row of `COPY FROM STDIN`, or `None` at `\.` or the end of the input.
     pub fn next_copy_line(&mut self) -> Result<Option<String>> {
-        Ok(self.read_line(Pending::CopyData)?.filter(|line| line.trim_end_matches(['\r', '\n']) != "\\."))
+        Ok(self.read_line(Pending::CopyData)?.filter(|line| line.trim_end_matches([' ', '\r', '\n']) != "\\."))
     }
 
     fn read_line(&mut self, pending: Pending) -> Result<Option<String>> {

@@ -12,13 +12,22 @@ const KIND: &str = "CASE c.relkind WHEN 'r' THEN 'table' WHEN 'v' THEN 'view' WH
 const RELATIONS: &str = "pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace";
 
 /// The sections below a table's columns, each with a query for its lines. `{oid}` is the table.
-const SECTIONS: [(&str, &str); 5] = [
+const SECTIONS: [(&str, &str); 6] = [
+    (
+        "Parameters",
+        "SELECT concat('AS ', format_type(seqtypid, NULL), ' START ', seqstart, ' INCREMENT ', seqincrement,
+            ' MINVALUE ', seqmin, ' MAXVALUE ', seqmax, CASE WHEN seqcycle THEN ' CYCLE' END)
+        FROM pg_sequence WHERE seqrelid = {oid}",
+    ),
     (
         "Indexes",
         "SELECT concat('\"', c.relname, '\"', CASE WHEN k.contype = 'p' THEN ' PRIMARY KEY,'
                 WHEN k.contype = 'u' THEN ' UNIQUE CONSTRAINT,' WHEN i.indisunique THEN ' UNIQUE,' END, ' ',
             CASE WHEN k.contype = 'x' THEN pg_get_constraintdef(k.oid, true)
-                ELSE substring(pg_get_indexdef(c.oid, 0, true) FROM ' USING (.*)') END)
+                ELSE substring(pg_get_indexdef(c.oid, 0, true) FROM ' USING (.*)') END,
+            CASE WHEN k.contype <> 'x' AND k.condeferrable THEN ' DEFERRABLE' END,
+            CASE WHEN k.contype <> 'x' AND k.condeferred THEN ' INITIALLY DEFERRED' END,
+            CASE WHEN i.indisclustered THEN ' CLUSTER' END)
         FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
             LEFT JOIN pg_constraint k ON k.conindid = c.oid AND k.contype IN ('p', 'u', 'x')
         WHERE {oid} IN (i.indrelid, i.indexrelid) ORDER BY i.indisprimary DESC, c.relname",
@@ -35,12 +44,14 @@ const SECTIONS: [(&str, &str); 5] = [
     ),
     (
         "Referenced by",
-        "SELECT format('TABLE \"%s\" CONSTRAINT \"%s\" %s', conrelid::regclass, conname, pg_get_constraintdef(oid, true))
+        "SELECT format('TABLE \"%s\" CONSTRAINT \"%s\" %s', conrelid::regclass, conname, pg_get_constraintdef(oid,
+            true))
         FROM pg_constraint WHERE confrelid = {oid} AND contype = 'f' ORDER BY conname",
     ),
     (
         "Triggers",
-        "SELECT substring(pg_get_triggerdef(oid, true) FROM ' TRIGGER (.*)') || CASE tgenabled WHEN 'D' THEN ' (disabled)'
+        "SELECT substring(pg_get_triggerdef(oid, true) FROM ' TRIGGER (.*)') || CASE tgenabled WHEN 'D'
+            THEN ' (disabled)'
             ELSE '' END FROM pg_trigger WHERE tgrelid = {oid} AND NOT tgisinternal ORDER BY tgname",
     ),
 ];
@@ -149,7 +160,8 @@ fn list(command: &str, pattern: &Pattern, details: bool) -> Option<(&'static str
         "df" => (
             "List of functions",
             format!(
-                "SELECT n.nspname AS \"Schema\", p.proname AS \"Name\", pg_get_function_result(p.oid) AS \"Result data type\",
+                "SELECT n.nspname AS \"Schema\", p.proname AS \"Name\", pg_get_function_result(p.oid)
+                    AS \"Result data type\",
                     pg_get_function_arguments(p.oid) AS \"Argument data types\", CASE p.prokind WHEN 'a' THEN 'agg'
                     WHEN 'w' THEN 'window' WHEN 'p' THEN 'proc' ELSE 'func' END AS \"Type\"{}
                 FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace WHERE {} ORDER BY 1, 2, 4",
@@ -163,16 +175,20 @@ fn list(command: &str, pattern: &Pattern, details: bool) -> Option<(&'static str
                 "SELECT n.nspname AS \"Schema\", format_type(t.oid, NULL) AS \"Name\",
                     obj_description(t.oid, 'pg_type') AS \"Description\"
                 FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace LEFT JOIN pg_class c ON c.oid = t.typrelid
-                WHERE coalesce(c.relkind, 'c') = 'c' AND t.oid NOT IN (SELECT typarray FROM pg_type) AND {} ORDER BY 1, 2",
+                WHERE coalesce(c.relkind, 'c') = 'c' AND t.oid NOT IN (SELECT typarray FROM pg_type) AND {} ORDER BY 1,
+                    2",
                 pattern.on_object("t.typname", "pg_type_is_visible(t.oid)"),
             ),
         ),
         _ => {
             let letters = command.strip_prefix('d').filter(|letters| letters.chars().all(|c| "tvmis".contains(c)))?;
-            let kinds = if letters.is_empty() { "rvmS".to_owned() } else { letters.replace('t', "r").replace('s', "S") };
+            let kinds =
+                if letters.is_empty() { "rvmS".to_owned() } else { letters.replace('t', "r").replace('s', "S") };
             let table = match letters.contains('i') {
-                true => ", (SELECT t.relname FROM pg_index i JOIN pg_class t ON t.oid = i.indrelid
-                    WHERE i.indexrelid = c.oid) AS \"Table\"",
+                true => {
+                    ", (SELECT t.relname FROM pg_index i JOIN pg_class t ON t.oid = i.indrelid
+                    WHERE i.indexrelid = c.oid) AS \"Table\""
+                }
                 false => "",
             };
             let query = format!(
@@ -200,7 +216,8 @@ impl Shell {
         match (name, argument) {
             ("d", Some(_)) => {
                 let query = format!(
-                    "SELECT concat(c.oid, ' ', upper(left({KIND}, 1)), substr({KIND}, 2), ' \"', n.nspname, '.', c.relname, '\"')
+                    "SELECT concat(c.oid, ' ', upper(left({KIND}, 1)), substr({KIND}, 2), ' \"', n.nspname, '.',
+                        c.relname, '\"')
                     FROM {RELATIONS} WHERE {} ORDER BY n.nspname, c.relname",
                     pattern.on_relation()
                 );
@@ -218,8 +235,9 @@ impl Shell {
                         pattern.on_function()
                     ),
                     _ => format!(
-                        "SELECT format(E'CREATE %s %I.%I AS\\n%s', upper({KIND}), n.nspname, c.relname,
-                            pg_get_viewdef(c.oid, true))
+                        "SELECT format(E'CREATE %s VIEW %I.%I AS\\n%s',
+                            CASE c.relkind WHEN 'v' THEN 'OR REPLACE' ELSE 'MATERIALIZED' END,
+                            n.nspname, c.relname, left(pg_get_viewdef(c.oid, true), -1))
                         FROM {RELATIONS} WHERE c.relkind IN ('v', 'm') AND {} ORDER BY 1",
                         pattern.on_relation()
                     ),
@@ -246,8 +264,10 @@ impl Shell {
         }
         if details {
             let query = format!(
-                "SELECT concat(CASE WHEN relkind IN ('v', 'm') THEN E'View definition:\\n' || pg_get_viewdef(c.oid, true) || E'\\n' END,
-                    'Access method: ' || m.amname || E'\\n', 'Comment: ' || obj_description(c.oid, 'pg_class') || E'\\n')
+                "SELECT concat(CASE WHEN relkind IN ('v', 'm') THEN E'View definition:\\n' || pg_get_viewdef(c.oid,
+                    true) || E'\\n' END,
+                    'Access method: ' || m.amname || E'\\n', 'Comment: ' || obj_description(c.oid, 'pg_class')
+                        || E'\\n')
                 FROM pg_class c LEFT JOIN pg_am m ON m.oid = c.relam WHERE c.oid = {oid}"
             );
             footer.extend(self.texts(&query)?);
@@ -256,11 +276,13 @@ impl Shell {
         let query = format!(
             "SELECT a.attname AS \"Column\", format_type(a.atttypid, a.atttypmod) AS \"Type\",
                 coalesce((SELECT o.collname::text FROM pg_collation o, pg_type t
-                    WHERE o.oid = a.attcollation AND t.oid = a.atttypid AND o.oid <> t.typcollation), '') AS \"Collation\",
+                    WHERE o.oid = a.attcollation AND t.oid = a.atttypid AND o.oid <> t.typcollation), '')
+                        AS \"Collation\",
                 CASE WHEN a.attnotnull THEN 'not null' ELSE '' END AS \"Nullable\",
                 CASE WHEN a.attidentity = 'a' THEN 'generated always as identity'
                     WHEN a.attidentity = 'd' THEN 'generated by default as identity'
-                    WHEN a.attgenerated = 's' THEN 'generated always as (' || pg_get_expr(d.adbin, d.adrelid, true) || ') stored'
+                    WHEN a.attgenerated = 's' THEN 'generated always as (' || pg_get_expr(d.adbin, d.adrelid, true)
+                        || ') stored'
                     ELSE coalesce(pg_get_expr(d.adbin, d.adrelid, true), '') END AS \"Default\"{comment}
             FROM pg_attribute a LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
             WHERE a.attrelid = {oid} AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum"

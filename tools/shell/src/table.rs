@@ -60,6 +60,9 @@ impl<'a> Table<'a> {
         if self.count == 1 {
             self.plain_header(output)?;
         }
+        if self.columns.is_empty() {
+            return Ok(());
+        }
         if !self.format.expanded {
             return self.plain_line(output, self.values(&row));
         }
