@@ -1,5 +1,5 @@
-//! Sort keys: integers or byte strings that compare as the values do, for types whose Arrow form does not. Grouping, joins, sorts
-//! and DISTINCT use the key, and the value is carried alongside.
+//! Sort keys: integers or byte strings that compare as the values do, for types whose Arrow form does not. Grouping,
+//! joins, sorts and DISTINCT use the key, and the value is carried alongside.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

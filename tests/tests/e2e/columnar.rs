@@ -10,27 +10,29 @@ const ROWS: usize = 48;
 
 /// Expressions over the columns of `generated`, separated by semicolons and line ends.
 const EXPRESSIONS: &str = r"
-i + j; i - j; i * j; i / j; i % j; s + s; s * s; s / 3::int2; b + i; b * b; b / j; b % 7; mod(i, 5); -i; -s; abs(i); abs(b)
-i & j; i | j; i::int2; b::int4; b::float8; i / nullif(j, 0); case when j <> 0 then i / j end
-n + m; n - m; n * m; n / m; n / 3; 1 / n; n / nullif(m, 0) / 7; n % m; -n; abs(n); n < m; n = m; n / 7 >= m / 7; n / 3 + m
-round(n); round(n, 1); round(n, 5); round(n, -1); round(n, s % 4); trunc(n); trunc(n, 1); floor(n); ceil(n)
-round(n / nullif(m, 0), 2); floor(n / 10); n::int4; n::int8; n::float8; (n / 3)::float8; n::numeric(6, 1); n::numeric(30, 4)
-f + g; f - g; f * g; f / g; f * r; r + r; -f; abs(f); f < g; f = g; r >= f; r <> r; r::float8; floor(f); ceil(f); round(f)
-trunc(f); sqrt(f); sqrt(abs(f)); ln(f); log(abs(f) + 1); exp(f); f ^ g; power(abs(f), 0.5); sin(f); cos(f); f::int4; f::int8
-d + i; i + d; d - i; d - e; d::timestamp; d::timestamptz; p::date; z::date; p::timestamptz; z::timestamp
-d + interval '1 month'; p - interval '1 year 2 days 3 hours'; z + interval '1 day'; z - interval '1 month'
-date_bin('15 minutes', p, '2001-01-01'); to_char(date_trunc('month', p), 'YYYY-MM'); date_trunc('month', d)::date
-z > d; d <= z; p = z; z <> p; z >= date '2010-01-01'; z at time zone 'Asia/Kathmandu'; p at time zone 'UTC'; z at time zone 'MSK'
-i::text; b::varchar; s::varchar(1); i is distinct from j; t is not distinct from u; n is distinct from null; f is distinct from g
-length(t); length(c); octet_length(t); lower(t); upper(t); upper(c); t || u; c || '!'; btrim(t); ltrim(t); rtrim(t); c::text
-left(t, s); right(t, s); substr(t, s); substr(t, 2, s); substring(t from 0 for 3); split_part(t, ' ', s); split_part(t, u, 2)
-replace(t, 'a', u); replace(t, '', 'x'); strpos(t, u); starts_with(t, u); md5(lower(t)); initcap(t)
-t like u; t not like '%a\_%'; t ilike '%AB%'; t ilike 'é_%'; c not ilike '%b _'; t ilike '%ς'; t ilike 'a\'; t ilike '%İ%'
-t ~ '^a.*b'; t !~ '[[:upper:]]'; t ~* 'É|ab$'; c !~* 'b $'; t ~ '('; regexp_replace(t, '(a|ab)(b*)', '<\1>', 'g')
-coalesce(i, j, 0); coalesce(n, m); coalesce(t, u); coalesce(f, 1 / g); coalesce(i, 1 / j); nullif(n, m); nullif(t, u)
-greatest(i, j, 3); least(i, null, j); greatest(n, m); least(n, 1.5); greatest(t, u); least(f, g); greatest(d, e)
-(i > j) is true; (i > j) is not false; n in (0, 1.5, null); i in (0, 1, 2, 3, 4, 5, 6, 7, 8); i = any ('{1,2,null}')
-i not in (0, 1, 2, 3, 4, 5, 6, 7, null); c in ('a', 'b', 'ab ', 'c', 'd', 'e', 'f', 'g', ''); t = any ('{a,ab}'); i = any ('{}')
+i + j; i - j; i * j; i / j; i % j; s + s; s * s; s / 3::int2; b + i; b * b; b / j; b % 7; mod(i, 5); -i; -s; abs(i)
+abs(b); i & j; i | j; i::int2; b::int4; b::float8; i / nullif(j, 0); case when j <> 0 then i / j end; n + m; n - m
+n * m; n / m; n / 3; 1 / n; n / nullif(m, 0) / 7; n % m; -n; abs(n); n < m; n = m; n / 7 >= m / 7; n / 3 + m; round(n)
+round(n, 1); round(n, 5); round(n, -1); round(n, s % 4); trunc(n); trunc(n, 1); floor(n); ceil(n)
+round(n / nullif(m, 0), 2); floor(n / 10); n::int4; n::int8; n::float8; (n / 3)::float8; n::numeric(6, 1)
+n::numeric(30, 4); f + g; f - g; f * g; f / g; f * r; r + r; -f; abs(f); f < g; f = g; r >= f; r <> r; r::float8
+floor(f); ceil(f); round(f); trunc(f); sqrt(f); sqrt(abs(f)); ln(f); log(abs(f) + 1); exp(f); f ^ g; power(abs(f), 0.5)
+sin(f); cos(f); f::int4; f::int8; d + i; i + d; d - i; d - e; d::timestamp; d::timestamptz; p::date; z::date
+p::timestamptz; z::timestamp; d + interval '1 month'; p - interval '1 year 2 days 3 hours'; z + interval '1 day'
+z - interval '1 month'; date_bin('15 minutes', p, '2001-01-01'); to_char(date_trunc('month', p), 'YYYY-MM')
+date_trunc('month', d)::date; z > d; d <= z; p = z; z <> p; z >= date '2010-01-01'; z at time zone 'Asia/Kathmandu'
+p at time zone 'UTC'; z at time zone 'MSK'; i::text; b::varchar; s::varchar(1); i is distinct from j
+t is not distinct from u; n is distinct from null; f is distinct from g; length(t); length(c); octet_length(t); lower(t)
+upper(t); upper(c); t || u; c || '!'; btrim(t); ltrim(t); rtrim(t); c::text; left(t, s); right(t, s); substr(t, s)
+substr(t, 2, s); substring(t from 0 for 3); split_part(t, ' ', s); split_part(t, u, 2); replace(t, 'a', u)
+replace(t, '', 'x'); strpos(t, u); starts_with(t, u); md5(lower(t)); initcap(t); t like u; t not like '%a\_%'
+t ilike '%AB%'; t ilike 'é_%'; c not ilike '%b _'; t ilike '%ς'; t ilike 'a\'; t ilike '%İ%'; t ~ '^a.*b'
+t !~ '[[:upper:]]'; t ~* 'É|ab$'; c !~* 'b $'; t ~ '('; regexp_replace(t, '(a|ab)(b*)', '<\1>', 'g'); coalesce(i, j, 0)
+coalesce(n, m); coalesce(t, u); coalesce(f, 1 / g); coalesce(i, 1 / j); nullif(n, m); nullif(t, u); greatest(i, j, 3)
+least(i, null, j); greatest(n, m); least(n, 1.5); greatest(t, u); least(f, g); greatest(d, e); (i > j) is true
+(i > j) is not false; n in (0, 1.5, null); i in (0, 1, 2, 3, 4, 5, 6, 7, 8); i = any ('{1,2,null}')
+i not in (0, 1, 2, 3, 4, 5, 6, 7, null); c in ('a', 'b', 'ab ', 'c', 'd', 'e', 'f', 'g', ''); t = any ('{a,ab}')
+i = any ('{}')
 ";
 
 const UNITS: [&str; 14] = [
@@ -147,8 +149,8 @@ fn explain_analyze_names_what_runs_one_row_at_a_time() {
     };
     for columnar in [
         "select floor(price / 10), count(distinct shop), min(title), stddev(price) from sale group by 1",
-        "select date_trunc('month', day), percentile_cont(0.5) within group (order by price::float8) from sale group by 1",
-        "select rank() over w, lag(title) over w, avg(price) over w from sale window w as (partition by shop order by day)",
+        "select date_trunc('month', day), percentile_cont(0.5) within group (order by price) from sale group by 1",
+        "select rank() over w, lag(title) over w, avg(price) over w from sale window w as (order by shop, day)",
         "select upper(left(title, 3)), extract(dow from day) from sale where title ilike '%m 1%' or title ~ '5$'",
     ] {
         assert_eq!(row_wise(columnar), None, "{columnar}");

@@ -70,7 +70,10 @@ pub(crate) struct Batch<'a> {
 impl Program {
     /// Compiles an expression whose parameters have been replaced by constants.
     pub(crate) fn new(tree: &Tree) -> Self {
-        let calls_out = |part: &Tree| matches!(part, Tree::Call { function, .. } if !matches!(function.body, Body::Scalar(_) | Body::Typed(_)));
+        let calls_out = |part: &Tree| match part {
+            Tree::Call { function, .. } => !matches!(function.body, Body::Scalar(_) | Body::Typed(_)),
+            _ => false,
+        };
         let repeatable = (!is_volatile(tree) && !tree.any(calls_out)).then(|| tree.clone());
         Self { step: Compiler::default().step(tree), ty: tree.ty().id, repeatable, inputs: inputs_of(tree) }
     }

@@ -2,8 +2,8 @@
 //! error.
 //!
 //! Functions that return one of their input values compute only its row number. Counts and sums are differences of
-//! prefix sums, and `min` and `max` keep a monotonic queue, so no frame is scanned. Only sums of floats, which depend on
-//! the order of addition, scan each frame that has a new start.
+//! prefix sums, and `min` and `max` keep a monotonic queue, so no frame is scanned. Only sums of floats, which depend
+//! on the order of addition, scan each frame that has a new start.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
