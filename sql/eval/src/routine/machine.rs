@@ -43,7 +43,7 @@ pub enum Request<'a> {
     Bind(usize),
     /// This assignment's query must run. The driver passes its value to [`Machine::answer`].
     Query(usize),
-    /// This assignment may take long. The driver evaluates it elsewhere and calls [`Machine::complete`].
+    /// This assignment may take long. The driver evaluates it on the pool and calls [`Machine::complete`].
     Offload(usize),
     /// The driver executes this command and calls [`Machine::advance`].
     Command(&'a Command),
