@@ -30,8 +30,10 @@ use rustc_hash::FxHashMap;
 
 use crate::aggregate::run_aggregate;
 use crate::cache::RoutineCacheExt;
+use crate::frame::{Frame, defer_frame_messages};
 use crate::interpreter::run_plpgsql;
-use crate::sql_body::{Collector, SqlBody, run_sql_body};
+use crate::sql::{Nested, run_nested};
+use crate::sql_body::{SqlBody, run_sql_body};
 
 /// The maximum nesting depth of calls, if the stack does not run out first. A task that yields is resumed through all
 /// of its callers, so the cost of a recursion is quadratic in its depth.
@@ -107,9 +109,9 @@ pub(crate) async fn call_routine(
         return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(hint).into());
     }
     // Apply the caller's pending side effects first, so that an EXCEPTION block in the routine cannot undo them.
-    let mut output = Collector::default();
+    let mut output = Frame::default();
     let applied = side_effects::apply_side_effects(backend, deadline, &mut output).await;
-    output.defer_messages(backend);
+    defer_frame_messages(backend, &mut output);
     applied?;
     let owner = routine.definer.then(|| backend.catalog().owner(class::FUNCTION, routine.oid()));
     let _definer = owner.map(|owner| RoleSwitch::definer(backend, owner));
@@ -190,8 +192,8 @@ async fn evaluate_arguments(
     let columns = call.args.iter().map(|arg| OutputColumn { name: "argument".into(), ty: arg.ty(), source: None });
     let query = Query::of(Body::Values(vec![call.args.clone()]), columns.collect());
     let query = stages::statement_fragment(prepared, Statement::Query(Box::new(query)))?;
-    let mut output = Collector::default();
-    let done = output.run(backend, Rc::new(query), params, 1).await;
-    output.defer_messages(backend);
-    done.map(|()| output.rows.pop().unwrap_or_default())
+    let mut output = Frame::default();
+    let done = run_nested(backend, Nested::new(&Rc::new(query), params, 1), &mut output).await;
+    defer_frame_messages(backend, &mut output);
+    done.map(|()| output.result.rows.pop().unwrap_or_default())
 }

@@ -28,6 +28,13 @@ pub(crate) struct Nested<'a> {
     pub(crate) alone: bool,
 }
 
+impl<'a> Nested<'a> {
+    /// Returns a statement that runs to its end inside the caller's transaction.
+    pub(crate) fn new(prepared: &'a Rc<Prepared>, params: &'a [Datum], rows_max: usize) -> Self {
+        Self { prepared, params, rows_max, counts_all: true, alone: false }
+    }
+}
+
 /// Prepares and runs one statement with these parameters.
 pub(crate) async fn run_nested_sql(
     backend: &mut Backend,
@@ -38,7 +45,7 @@ pub(crate) async fn run_nested_sql(
     frame: &mut Frame,
 ) -> Result<(), Failure> {
     let prepared = pool_bind::prepare_async(backend, text, types).await.map_err(strip)?;
-    run_nested(backend, Nested { prepared: &prepared, params, rows_max, counts_all: true, alone: false }, frame).await
+    run_nested(backend, Nested::new(&prepared, params, rows_max), frame).await
 }
 
 /// Runs a statement. Errors lose their position, which refers to the nested statement and not to the client's text.

@@ -2,32 +2,26 @@
 //! the result. Each is prepared when it is first reached, because an earlier one may create its tables.
 
 use std::cell::RefCell;
-use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_sql_binder::tree::{OutputColumn, Statement};
+use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::Utility;
 use cairn_sql_binder::{missing_result_error, routine_statement_text};
 use cairn_sql_catalog::routine::Routine;
 use cairn_sql_exec::backend::Backend;
-use cairn_sql_exec::client::{Client, CopyInput, Format, Formats, Severity};
-use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::command_name::command_name;
-use cairn_sql_exec::execute::statements::{self, ResultOptions};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::{pool_bind, revalidate};
-use cairn_sql_exec::settings::{assign, definition};
-use cairn_sql_exec::tag::Tag;
 use cairn_sql_exec::transaction::control;
 use cairn_sql_parser::parse;
 use cairn_sql_parser::position::strip;
-use cairn_sql_short::RowView;
-use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Array, Datum, SqlError, TypeId};
 
 use crate::cache::RoutineCacheExt;
+use crate::frame::{Frame, defer_frame_messages};
+use crate::sql::{Nested, run_nested};
 
 /// The statements of a SQL routine.
 pub(crate) struct SqlBody {
@@ -66,7 +60,7 @@ pub(crate) async fn run_sql_body(
             body
         }
     };
-    let mut output = Collector::default();
+    let mut output = Frame::default();
     let implicit = control::enter_implicit_block(backend);
     // A procedure has no calling statement.
     if !routine.is_procedure() {
@@ -77,10 +71,10 @@ pub(crate) async fn run_sql_body(
         backend.leave_function();
     }
     control::leave_implicit_block(backend, implicit);
-    output.defer_messages(backend);
+    defer_frame_messages(backend, &mut output);
     done?;
     let result = TypeId(routine.result);
-    let mut values = output.rows.into_iter().flatten();
+    let mut values = output.result.rows.into_iter().flatten();
     if !routine.set {
         return Ok(values.next().unwrap_or(Datum::Null));
     }
@@ -93,7 +87,7 @@ async fn run_statements(
     backend: &mut Backend,
     body: &SqlBody,
     args: &[Datum],
-    output: &mut Collector,
+    output: &mut Frame,
 ) -> Result<(), Failure> {
     let routine = &body.routine;
     for (at, (text, plan)) in body.statements.iter().enumerate() {
@@ -103,15 +97,11 @@ async fn run_statements(
         };
         let in_context =
             |error: SqlError, place: &str| strip(error).within(|| format!("SQL function \"{}\" {place}", routine.name));
-        loop {
-            let prepared = prepare(backend, routine, text, plan).await;
-            let prepared = prepared.map_err(|error| in_context(error, "during startup"))?;
-            match output.run(backend, prepared.clone(), args, rows_max).await {
-                Ok(()) => break,
-                Err(failure) if revalidate::is_invalidated_by_ddl(backend, &prepared, &failure).await => {}
-                Err(Failure::Sql(error)) => return Err(in_context(error, &format!("statement {}", at + 1)).into()),
-                Err(failure) => return Err(failure),
-            }
+        let prepared = prepare(backend, routine, text, plan).await;
+        let prepared = prepared.map_err(|error| in_context(error, "during startup"))?;
+        match run_nested(backend, Nested::new(&prepared, args, rows_max), output).await {
+            Err(Failure::Sql(error)) => return Err(in_context(error, &format!("statement {}", at + 1)).into()),
+            done => done?,
         }
     }
     Ok(())
@@ -163,89 +153,5 @@ fn check_allowed(routine: &Routine, statement: &Statement, prepared: &Prepared) 
     match reads_only || routine.volatility == 'v' {
         true => Ok(()),
         false => refuse(format!("{} is not allowed in a non-volatile function", command_name(statement))),
-    }
-}
-
-/// Receives the results of nested statements in place of the client.
-#[derive(Default)]
-pub(crate) struct Collector {
-    /// The first `rows_max` rows of the last statement.
-    pub(crate) rows: Vec<Vec<Datum>>,
-    rows_max: usize,
-    notices: Vec<(Severity, SqlError)>,
-    changed_settings: Vec<&'static str>,
-}
-
-impl Collector {
-    /// Runs a statement, and stores at most `rows_max` of its rows.
-    pub(crate) async fn run(
-        &mut self,
-        backend: &mut Backend,
-        prepared: Rc<Prepared>,
-        params: &[Datum],
-        rows_max: usize,
-    ) -> Result<(), Failure> {
-        self.rows.clear();
-        self.rows_max = rows_max;
-        let formats = Formats::default();
-        let options = ResultOptions { formats: &formats, rows_max: None, describe: false, alone: false };
-        backend.dispatcher.run_statement(backend, prepared, params, options, ClientRef::new(self)).await.map(drop)
-    }
-
-    /// Moves the notices and parameter changes to the session, which sends them later.
-    pub(crate) fn defer_messages(&mut self, backend: &mut Backend) {
-        statements::defer_notices(backend, &mut self.notices);
-        self.changed_settings.drain(..).for_each(|name| assign::defer_parameter_status(backend, name));
-    }
-}
-
-impl Client for Collector {
-    fn row_description(&mut self, _: &[OutputColumn], _: &Formats) {}
-
-    fn row(&mut self, _: &EvalContext<'_>, _: &[OutputColumn], _: &Formats, row: &RowView<'_>) -> Result<(), SqlError> {
-        // Evaluate the values even if the row is discarded, because evaluation can fail.
-        let values = row.to_datums()?;
-        if self.rows.len() < self.rows_max {
-            self.rows.push(values);
-        }
-        Ok(())
-    }
-
-    fn command_complete(&mut self, _: &Tag) {}
-
-    fn empty_query(&mut self) {}
-
-    fn portal_suspended(&mut self) {}
-
-    fn notice(&mut self, severity: Severity, notice: &SqlError) {
-        self.notices.push((severity, notice.clone()));
-    }
-
-    fn parameter_status(&mut self, name: &str, _: &str) {
-        self.changed_settings.extend(definition(name).map(|definition| definition.name));
-    }
-
-    fn copy_in(&mut self, _: usize, _: Format) {}
-
-    fn copy_out(&mut self, _: usize, _: Format) {}
-
-    fn copy_out_data(&mut self, _: &[u8]) {}
-
-    fn copy_out_done(&mut self) {}
-
-    fn mark(&self) -> usize {
-        self.rows.len()
-    }
-
-    fn rewind(&mut self, mark: usize) {
-        self.rows.truncate(mark);
-    }
-
-    async fn relieve(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-
-    async fn copy_input(&mut self) -> io::Result<CopyInput> {
-        Ok(CopyInput::Done)
     }
 }
