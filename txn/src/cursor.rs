@@ -11,7 +11,7 @@ use crate::error::TxnError;
 use crate::fetch::ReadTask;
 use crate::overlay::{OverlayScan, Visible};
 use crate::txn::State;
-use crate::writeset::{OwnScan, Written};
+use crate::writeset::{ScanAsOf, Written};
 
 /// A merge of the three layers over one key range.
 ///
@@ -19,8 +19,9 @@ use crate::writeset::{OwnScan, Written};
 /// engine's next row is copied into a lookahead buffer.
 pub(crate) struct Merge<'a> {
     direction: Direction,
-    own: Option<OwnScan<'a>>,
-    own_head: Option<(&'a [u8], Written<'a>)>,
+    own: Option<ScanAsOf<'a>>,
+    /// The next own write. Its value is `None` if the view does not see it.
+    own_head: Option<(&'a [u8], Option<Written<'a>>)>,
     overlay: Option<OverlayScan<'a>>,
     overlay_head: Option<(&'a [u8], Visible<'a>)>,
     engine: Option<Box<dyn Cursor + 'a>>,
@@ -45,7 +46,7 @@ enum Source<'a> {
 impl<'a> Merge<'a> {
     pub(crate) fn new(
         direction: Direction,
-        mut own: Option<OwnScan<'a>>,
+        mut own: Option<ScanAsOf<'a>>,
         mut overlay: Option<OverlayScan<'a>>,
         engine: Option<Box<dyn Cursor + 'a>>,
     ) -> Self {
@@ -93,6 +94,11 @@ impl<'a> Merge<'a> {
             };
             match engine.map(|engine| self.compare(key, engine)) {
                 Some(Ordering::Greater) => return Ok(Source::Engine),
+                // Invisible writes are skipped in key order, so that a scan in batches passes each of them once.
+                _ if matches!(self.own_head, Some((head, None)) if head == key) => {
+                    self.own_head = self.own.as_mut().and_then(Iterator::next);
+                    continue;
+                }
                 Some(Ordering::Equal) => self.spare = self.ahead.take().expect("compared above"),
                 Some(Ordering::Less) | None => {}
             }
@@ -110,7 +116,7 @@ impl<'a> Merge<'a> {
             self.newest = self.newest.max(version.index);
             self.overlay_head = self.overlay.as_mut().and_then(Iterator::next);
         }
-        if let Some((_, written)) = self.own_head.filter(|(head, _)| *head == key) {
+        if let Some((_, Some(written))) = self.own_head.filter(|(head, _)| *head == key) {
             value = written;
             self.own_head = self.own.as_mut().and_then(Iterator::next);
         }

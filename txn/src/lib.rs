@@ -123,7 +123,7 @@ pub use mode::{Access, Isolation};
 pub use ports::{Applier, CommitLog, CommitLogError, NoApplier};
 pub use read_watermark::{ReadWatermark, SnapshotGuard};
 pub use readset::Read;
-pub use shard::{
+pub use shard::{ReadView, SuspendedStatement,
     BulkLoadBatch, BulkLoadDraft, Commit, Decision, Draft, Encoded, ExportedSnapshot, LargeRecordFile, PrepareDraft,
     PreparedAt, Proposal, ReplayError, ReplicatedRecord, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats,
     Unfinished,

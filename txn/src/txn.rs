@@ -13,6 +13,7 @@ use crate::bounds::OwnedRange;
 use crate::locks::{HeldLocks, Ticket, TxnId};
 use crate::mode::{Access, Isolation};
 use crate::readset::{ReadMark, ReadSet};
+use crate::shard::ReadView;
 use crate::snapshots::Snapshot;
 use crate::writeset::{Rewritten, WriteMark, WriteSet};
 
@@ -141,6 +142,10 @@ pub(crate) struct State {
     pub(crate) after: LogIndex,
     pub(crate) statements: u64,
     pub(crate) statement: Statement,
+    /// The view through which it reads, if that excludes some of its writes.
+    pub(crate) view: Option<ReadView>,
+    /// The pinned snapshot of the outermost suspended statement.
+    pub(crate) retained_snapshot: Option<Timestamp>,
     /// Whether the running statement has read anything, so that its snapshot cannot advance without a restart.
     pub(crate) has_read: Cell<bool>,
     /// The newest commit that any result of this transaction depended on.
@@ -178,6 +183,8 @@ impl State {
             after: LogIndex::ZERO,
             statements: 0,
             statement: Statement::default(),
+            view: None,
+            retained_snapshot: None,
             has_read: Cell::new(false),
             newest_read: Cell::new(LogIndex::ZERO),
             reads: RefCell::new(ReadSet::new(reads_bytes_max)),
@@ -208,6 +215,7 @@ impl State {
         self.after = after;
         self.statements = 0;
         self.statement = Statement::default();
+        self.view = None;
         self.has_read.set(false);
         self.newest_read.set(LogIndex::ZERO);
         self.lock_timeout_nanos = None;
@@ -250,7 +258,22 @@ impl State {
 
     /// Returns the timestamp at which the transaction reads `space`.
     pub(crate) fn read_timestamp(&self, space: SpaceId) -> Timestamp {
-        self.writes.read_timestamp(space, self.snapshot.at)
+        self.writes.read_timestamp(space, self.view_snapshot())
+    }
+
+    /// Returns the snapshot of the current view.
+    pub(crate) fn view_snapshot(&self) -> Timestamp {
+        self.view.as_ref().and_then(|view| view.snapshot).unwrap_or(self.snapshot.at)
+    }
+
+    /// Returns the position in the write set after which the current view sees no writes.
+    pub(crate) fn view_mark(&self) -> Option<&WriteMark> {
+        self.view.as_ref().map(|view| &view.writes)
+    }
+
+    /// Returns whether reads through the current view enter the read set.
+    pub(crate) fn records_reads(&self) -> bool {
+        self.tracking && self.view.as_ref().is_none_or(|view| view.recorded)
     }
 
     /// Records that a result depended on the commit at `index`.

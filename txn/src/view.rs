@@ -108,7 +108,7 @@ impl SnapshotView {
         range: KeyRange<'a>,
         direction: Direction,
     ) -> Result<ViewCursor<'a>, EngineError> {
-        let own = self.own.scan(space, range, direction);
+        let own = self.own.scan_as_of(None, space, range, direction);
         let engine = match self.own.has_whole(space) {
             true => None,
             false => {
@@ -116,7 +116,7 @@ impl SnapshotView {
                 Some(self.engines.of(space)?.engine.scan(space, range, at, direction)?)
             }
         };
-        let merge = Merge::new(direction, Some(own), None, engine);
+        let merge = Merge::new(direction, own, None, engine);
         Ok(ViewCursor { merge, reads: &self.reads, space, range, direction, pulled: Pulled::default() })
     }
 }

@@ -71,7 +71,6 @@ mod progress;
 mod project_set;
 mod push_down;
 mod run;
-mod series;
 mod slices;
 mod sort;
 mod sort_fallback;

@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
+use cairn_sql_eval::Series;
 use cairn_sql_types::kernel::{Body, Function};
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use crate::context::Run;
 use crate::leaf::BATCH;
-use crate::series::Series;
 use crate::transform::{RowTransform, Work};
 
 /// One set-returning call, with the positions of its arguments in the input row.

@@ -93,6 +93,11 @@ fn runs_statements(function: &str) -> bool {
 }
 
 impl Expr {
+    /// Returns whether this node is a call that only the core can execute.
+    pub fn needs_core(&self) -> bool {
+        needs_core(self)
+    }
+
     /// Returns whether this node is a subquery or a call that runs statements. Such a node can be evaluated only as
     /// part of a query.
     pub fn needs_query(&self) -> bool {

@@ -37,7 +37,7 @@ fn follows(given: &Expr, wanted: &Expr) -> bool {
         return args.iter().all(|arg| follows(arg, wanted));
     }
     match wanted {
-        Expr::IsNull { arg, negated: true } => is_null_free(given, arg),
+        Expr::IsNull { arg, negated: true } => rejects_null(given, &|part| part.is_same(arg)),
         _ => match (truth(given), truth(wanted)) {
             (Some((given, a)), Some((wanted, b))) if a == b && given.is_same(wanted) => true,
             _ => narrower(given, wanted),
@@ -45,19 +45,30 @@ fn follows(given: &Expr, wanted: &Expr) -> bool {
     }
 }
 
-/// Returns whether `given` implies that `arg` is not NULL.
-fn is_null_free(given: &Expr, arg: &Expr) -> bool {
-    if given.is_same(arg) {
-        return true;
+/// Returns whether a condition cannot be true while all expressions that satisfy `is_null` are NULL.
+pub fn rejects_null(condition: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
+    match condition {
+        _ if is_null(condition) => true,
+        Expr::And(args) => args.iter().any(|part| rejects_null(part, is_null)),
+        Expr::Or(args) => args.iter().all(|part| rejects_null(part, is_null)),
+        Expr::IsNull { arg, negated: true } | Expr::IsBool { arg, value: Some(_), negated: false } => {
+            yields_null(arg, is_null)
+        }
+        Expr::Quantified { test, all: false, .. } | Expr::QuantifiedSubquery { test, all: false, .. } => {
+            rejects_null(test, is_null)
+        }
+        other => yields_null(other, is_null),
     }
-    match given {
-        Expr::Call { function, args, .. } => function.strict && args.iter().any(|part| is_null_free(part, arg)),
-        Expr::Relabel(part, _) | Expr::ViaText(part, _) | Expr::Not(part) => is_null_free(part, arg),
-        Expr::Length { arg: part, .. } | Expr::InList { arg: part, .. } => is_null_free(part, arg),
-        Expr::IsBool { arg: part, value: Some(_), negated: false } => is_null_free(part, arg),
-        Expr::Quantified { test, all: false, .. } => is_null_free(test, arg),
-        Expr::And(args) => args.iter().any(|part| is_null_free(part, arg)),
-        Expr::Or(args) => args.iter().all(|part| is_null_free(part, arg)),
+}
+
+/// Returns whether an expression is NULL while all expressions that satisfy `is_null` are.
+fn yields_null(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
+    match expr {
+        _ if is_null(expr) => true,
+        Expr::Call { function, args, .. } => function.strict && args.iter().any(|part| yields_null(part, is_null)),
+        Expr::Relabel(arg, _) | Expr::ViaText(arg, _) | Expr::Not(arg) => yields_null(arg, is_null),
+        Expr::Length { arg, .. } | Expr::InList { arg, .. } => yields_null(arg, is_null),
+        Expr::And(args) | Expr::Or(args) => args.iter().all(|part| yields_null(part, is_null)),
         _ => false,
     }
 }

@@ -68,7 +68,7 @@ pub use bind::{Binder, collects_values, missing_result_error, routine_statement_
 pub use compat::*;
 pub use core_calls::SplitCalls;
 pub use dependencies::{relations_named, view_text};
-pub use implies::implies;
+pub use implies::{implies, rejects_null};
 pub use key_query::{KeyQuery, ROW_ID_TYPE};
 pub use lock_query::{LockQuery, NamedLock};
 pub use planned::plan_constants;

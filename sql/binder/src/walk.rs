@@ -2,7 +2,7 @@
 
 use cairn_sql_types::{SqlError, Type};
 
-use crate::tree::{Expr, RelId, Subscript};
+use crate::tree::{Body, Expr, FrameBound, FromItem, Query, RelId, Select, Subquery, Subscript};
 
 /// Rebuilds one child.
 type Rebuild<'a> = &'a mut dyn FnMut(Expr) -> Result<Expr, SqlError>;
@@ -88,6 +88,15 @@ impl Expr {
     /// Returns whether this node is a subquery.
     pub fn is_subquery(&self) -> bool {
         has_subquery(self)
+    }
+
+    /// Returns the subquery if this node is one.
+    pub fn subquery(&self) -> Option<&Subquery> {
+        match self {
+            Expr::Scalar(subquery, _) | Expr::ArraySubquery(subquery, _) => Some(subquery),
+            Expr::Exists { subquery, .. } | Expr::QuantifiedSubquery { subquery, .. } => Some(subquery),
+            _ => None,
+        }
     }
 
     /// Returns whether the expression contains a set-returning call.
@@ -312,4 +321,119 @@ fn same_node(left: &Expr, right: &Expr) -> bool {
 /// Compares constants by their `Debug` text, so `1.0` and `1.00` differ.
 fn same_constant(left: &cairn_sql_types::Datum, right: &cairn_sql_types::Datum, _: Type) -> bool {
     format!("{left:?}") == format!("{right:?}")
+}
+
+impl Query {
+    /// Returns whether any expression of the query, its subqueries or its CTEs satisfies `test`.
+    pub fn any_expr(&self, test: &mut dyn FnMut(&Expr) -> bool) -> bool {
+        let mut found = false;
+        self.for_each_query(&mut |query| query.for_each_expr(&mut |expr| found = found || expr.any(&mut *test)));
+        found
+    }
+
+    /// Calls `visit` for this query and every query nested in it.
+    pub fn for_each_query<'a>(&'a self, visit: &mut dyn FnMut(&'a Query)) {
+        visit(self);
+        self.with.iter().for_each(|cte| cte.query.for_each_query(visit));
+        match &self.body {
+            Body::Select(select) => select.from.iter().for_each(|item| {
+                item.walk(&mut |item| {
+                    if let FromItem::Subquery { subquery, .. } = item {
+                        subquery.query.for_each_query(visit);
+                    }
+                });
+            }),
+            Body::SetOperation { left, right, .. } => [left, right].iter().for_each(|side| side.for_each_query(visit)),
+            Body::Values(_) => {}
+        }
+        self.for_each_expr(&mut |expr| {
+            expr.walk(&mut |part| part.subquery().into_iter().for_each(|inner| inner.query.for_each_query(visit)));
+        });
+    }
+
+    /// Calls `visit` for each top-level expression of this query level.
+    pub fn for_each_expr<'a>(&'a self, visit: &mut dyn FnMut(&'a Expr)) {
+        self.limit.iter().chain(&self.offset).for_each(&mut *visit);
+        match &self.body {
+            Body::Select(select) => {
+                select.targets.iter().for_each(|target| visit(&target.expr));
+                select.for_each_clause(visit);
+            }
+            Body::Values(rows) => rows.iter().flatten().for_each(visit),
+            Body::SetOperation { .. } => {}
+        }
+    }
+}
+
+impl Select {
+    /// Calls `visit` for each top-level expression outside the select list.
+    pub fn for_each_clause<'a>(&'a self, visit: &mut dyn FnMut(&'a Expr)) {
+        self.from.iter().for_each(|item| item.walk(&mut |item| item.exprs().iter().for_each(&mut *visit)));
+        self.filter.iter().chain(&self.having).for_each(&mut *visit);
+        for grouping in self.grouping.iter() {
+            grouping.keys.iter().for_each(&mut *visit);
+            for call in &grouping.aggregates {
+                let order = call.order_by.iter().map(|key| &key.expr);
+                call.args.iter().chain(order).chain(&call.filter).for_each(&mut *visit);
+            }
+        }
+        for call in &self.windows {
+            let order = call.order_by.iter().map(|key| &key.expr);
+            let bounds = [&call.frame.start, &call.frame.end].into_iter().filter_map(FrameBound::offset);
+            call.args.iter().chain(&call.filter).chain(&call.partition_by).chain(order).chain(bounds).for_each(&mut *visit);
+        }
+    }
+}
+
+impl FrameBound {
+    /// Returns the `n` of `n PRECEDING` or `n FOLLOWING`.
+    pub fn offset(&self) -> Option<&Expr> {
+        match self {
+            FrameBound::Preceding(expr) | FrameBound::Following(expr) => Some(expr),
+            FrameBound::UnboundedPreceding | FrameBound::CurrentRow | FrameBound::UnboundedFollowing => None,
+        }
+    }
+}
+
+impl FromItem {
+    /// Calls `visit` for this item and, if it is a join, for the items in it.
+    pub fn walk<'a>(&'a self, visit: &mut dyn FnMut(&'a FromItem)) {
+        visit(self);
+        if let FromItem::Join { left, right, .. } = self {
+            left.walk(visit);
+            right.walk(visit);
+        }
+    }
+
+    /// Returns the item's own expressions: a join condition or function calls.
+    pub fn exprs(&self) -> &[Expr] {
+        match self {
+            FromItem::Join { on, .. } => on.as_slice(),
+            FromItem::Function { calls, .. } => calls,
+            _ => &[],
+        }
+    }
+
+    /// Returns the outer references of a subquery or CTE.
+    pub fn outer_columns(&self) -> &[(RelId, usize, Type)] {
+        match self {
+            FromItem::Subquery { subquery, .. } => &subquery.outer,
+            FromItem::Cte { outer, .. } => outer,
+            _ => &[],
+        }
+    }
+
+    /// Returns the item's relation, or `None` for a join.
+    pub fn relation(&self) -> Option<RelId> {
+        match self {
+            FromItem::Table { rel, .. }
+            | FromItem::System { rel, .. }
+            | FromItem::Sequence { rel, .. }
+            | FromItem::File { rel, .. }
+            | FromItem::Subquery { rel, .. }
+            | FromItem::Cte { rel, .. }
+            | FromItem::Function { rel, .. } => Some(*rel),
+            FromItem::Join { .. } => None,
+        }
+    }
 }

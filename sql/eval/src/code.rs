@@ -216,8 +216,8 @@ pub enum Callee {
     Scalar(ScalarFn),
     /// A kernel that also needs the argument types.
     Typed(TypedFn, Box<[TypeId]>),
-    /// A volatile kernel and its name. It is called through [`cairn_sql_types::kernel::Host::draw`], so that a
-    /// restarted statement can replay the result.
+    /// A volatile kernel and its name. It is called through [`cairn_sql_types::kernel::Host::draw`], and its result
+    /// is logged.
     Volatile(&'static str, ScalarFn),
     /// A function that the session or the catalog implements.
     Host(&'static Function),

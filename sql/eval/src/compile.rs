@@ -166,7 +166,7 @@ impl Compiler<'_> {
                 let hoisted = is_volatile(test).then(|| hoist_volatile((**test).clone(), width, &mut operands));
                 let each = self.boxed(hoisted.as_ref().unwrap_or(test))?;
                 let linear = Code::SubTest { sub, width, operands: self.all(&operands)?, test: each, all: *all };
-                self.hash_quantified(linear, test, *all)?
+                if subquery.outer.is_empty() { self.hash_quantified(linear, test, *all)? } else { linear }
             }
             Expr::SubColumn(column, _) => Code::SubColumn(*column),
             Expr::Group(..) | Expr::GroupingId(_) => return Err(Unsupported("GROUP BY")),

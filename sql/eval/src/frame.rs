@@ -1,12 +1,15 @@
 //! The inputs of an evaluation: current rows, parameters and subquery results.
 
-use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError};
+use std::cell::{Cell, RefCell};
 
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError, large};
+
+use crate::call_log::CallLog;
 use crate::hashed::HashCache;
 
 /// The current row of one relation, in the executor's own representation.
-pub trait RowSource: Copy {
+pub trait RowSource {
     /// Whether calls on large values go through [`cairn_sql_types::kernel::Host::compute`], which may offload them
     /// to another thread. An executor that runs on a core needs this; one that runs on the worker pool does not.
     const OFFLOADS_LARGE_CALLS: bool;
@@ -29,7 +32,7 @@ impl RowSource for &[Datum] {
     }
 }
 
-/// The result of an uncorrelated subquery.
+/// The result of a subquery.
 pub enum SubqueryResult {
     /// The value of a scalar or `ARRAY` subquery.
     Value(Datum),
@@ -39,22 +42,48 @@ pub enum SubqueryResult {
     Rows(Vec<Vec<Datum>>),
 }
 
-/// The subquery results of one execution of a query level, and the hash sets of its membership tests.
+/// The state that expressions share during one execution: subquery results, hash sets and the current call log.
 #[derive(Default)]
 pub struct SubqueryResults {
-    results: Vec<SubqueryResult>,
+    results: Vec<Option<SubqueryResult>>,
+    /// The subquery whose missing result stopped the last evaluation.
+    request: Cell<Option<usize>>,
+    pub(crate) log: RefCell<Option<CallLog>>,
     pub(crate) hash_cache: HashCache,
+}
+
+impl SubqueryResults {
+    /// Stores or discards the result of a subquery.
+    pub fn set(&mut self, sub: usize, result: Option<SubqueryResult>) {
+        if self.results.len() <= sub {
+            self.results.resize_with(sub + 1, || None);
+        }
+        self.results[sub] = result;
+    }
+
+    /// Returns the subquery that the failed evaluation needs, if that is why it failed.
+    #[inline]
+    pub fn take_request(&self) -> Option<usize> {
+        self.request.take()
+    }
+
+    /// Runs `evaluate`, which replays the calls in `log` and adds its new calls to it.
+    pub fn with_log<T>(&self, log: &mut CallLog, evaluate: impl FnOnce() -> T) -> T {
+        self.log.replace(Some(std::mem::take(log).rewound()));
+        let result = evaluate();
+        *log = self.log.take().unwrap_or_default();
+        result
+    }
 }
 
 impl FromIterator<SubqueryResult> for SubqueryResults {
     #[inline]
     fn from_iter<T: IntoIterator<Item = SubqueryResult>>(results: T) -> Self {
-        Self { results: results.into_iter().collect(), hash_cache: HashCache::default() }
+        Self { results: results.into_iter().map(Some).collect(), ..Self::default() }
     }
 }
 
 /// Everything that an expression can refer to. A frame only borrows, so it is cheap to copy.
-#[derive(Clone, Copy)]
 pub struct Frame<'a, R> {
     /// The settings and the host that kernels receive.
     pub context: &'a EvalContext<'a>,
@@ -71,6 +100,14 @@ pub struct Frame<'a, R> {
     /// The row that [`crate::Code::SubColumn`] reads.
     pub sub_row: &'a [Datum],
 }
+
+impl<R> Clone for Frame<'_, R> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<R> Copy for Frame<'_, R> {}
 
 impl<'a, R: RowSource> Frame<'a, R> {
     /// Creates a frame without rows.
@@ -89,15 +126,35 @@ impl<'a, R: RowSource> Frame<'a, R> {
         Frame { context, params, sources, group, subs, element, sub_row }
     }
 
-    /// Returns the result of a subquery.
-    pub(crate) fn sub(&self, sub: usize) -> Option<&'a SubqueryResult> {
-        self.subs?.results.get(sub)
+    /// Returns the result of a subquery, or requests it and returns the error that stops the evaluation.
+    pub(crate) fn sub(&self, sub: usize) -> Result<&'a SubqueryResult, SqlError> {
+        let subs = self.subs.ok_or_else(|| SqlError::internal("subquery evaluated without an execution"))?;
+        subs.results.get(sub).and_then(Option::as_ref).ok_or_else(|| {
+            subs.request.set(Some(sub));
+            large::offloaded()
+        })
+    }
+
+    /// Makes a call that must not be repeated, or replays its logged result. `site` identifies it in the expression.
+    pub(crate) fn call_once<T>(
+        &self,
+        site: &T,
+        call: impl FnOnce() -> Result<Datum, SqlError>,
+    ) -> Result<Datum, SqlError> {
+        let Some(log) = self.subs.map(|subs| &subs.log).filter(|log| log.borrow().is_some()) else { return call() };
+        let site = std::ptr::from_ref(site).addr();
+        if let Some(result) = log.borrow_mut().as_mut().and_then(|log| log.replay(site)) {
+            return Ok(result);
+        }
+        let result = call()?;
+        log.borrow_mut().iter_mut().for_each(|log| log.record(site, result.clone()));
+        Ok(result)
     }
 
     /// Returns the rows of an ANY or ALL subquery.
     pub(crate) fn sub_rows(&self, sub: usize) -> Result<&'a [Vec<Datum>], SqlError> {
-        match self.sub(sub) {
-            Some(SubqueryResult::Rows(rows)) => Ok(rows),
+        match self.sub(sub)? {
+            SubqueryResult::Rows(rows) => Ok(rows),
             _ => Err(SqlError::internal("missing result of ANY or ALL subquery")),
         }
     }

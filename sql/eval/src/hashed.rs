@@ -74,7 +74,8 @@ impl HashedIn {
             return self.probe(self.shared_set(shared, frame)?, frame);
         }
         let Some(entry) = frame.subs.map(|subs| subs.hash_cache.entry(self)) else { return self.linear.eval(frame) };
-        if entry.rows.get() < LINEAR_ROWS {
+        // All attempts at a logged evaluation must take the same path.
+        if entry.rows.get() < LINEAR_ROWS && frame.subs.is_some_and(|subs| subs.log.borrow().is_none()) {
             entry.rows.set(entry.rows.get() + 1);
             return self.linear.eval(frame);
         }

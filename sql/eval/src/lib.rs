@@ -16,26 +16,31 @@
 //!   result is known, so a later operand raises no error and has no side effect.
 //! - [`Code`] is `Send + Sync`. It holds no state of an execution, so a cached plan can reuse it, unless its scope
 //!   declared [`Scope::is_single_execution`].
-//! - Evaluation is synchronous. The executor runs subqueries beforehand and passes their results in the [`Frame`].
+//! - Evaluation is synchronous. At a subquery without a result it stops with a request ([`SubqueryResults::take_request`]).
+//!   The executor runs the subquery and evaluates the expression again, and a [`CallLog`] prevents repeated calls.
 //! - Operators on fixed-width values, and calls with up to four arguments, do not allocate.
 //! - Compilation and evaluation recurse. The parser and binder limit the height of expression trees.
 //!
 //! # Reading order
 //!
-//! `code` (the compiled form), `compile`, `frame` (the inputs of an evaluation), `run` (evaluation), `hashed` (hashed
+//! `code` (the compiled form), `compile`, `frame` (the inputs of an evaluation), `run` (evaluation), `call_log`, `series`, `hashed` (hashed
 //! IN lists), [`window`] (window functions over a sorted partition), [`routine`] (the PL/pgSQL interpreter).
 
+mod call_log;
 mod code;
 mod compile;
 mod frame;
 mod hashed;
 pub mod routine;
 mod run;
+mod series;
 #[cfg(test)]
 mod tests;
 pub mod window;
 
+pub use call_log::CallLog;
 pub use code::{Callee, Code, Subscript};
 pub use compile::{Scope, SubqueryKind, Unsupported, compile};
 pub use frame::{Frame, RowSource, SubqueryResult, SubqueryResults};
 pub use hashed::HashedIn;
+pub use series::Series;

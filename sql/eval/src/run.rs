@@ -114,12 +114,12 @@ impl Code {
                 array::subscript(&array.eval(frame)?, parts, |code: &Code| code.eval(frame))
             }
             Code::Row(args, types) => Ok(Datum::record(types.clone(), eval_all(args, frame)?.into_vec())),
-            Code::SubValue(sub) => match frame.sub(*sub) {
-                Some(SubqueryResult::Value(value)) => Ok(value.clone()),
+            Code::SubValue(sub) => match frame.sub(*sub)? {
+                SubqueryResult::Value(value) => Ok(value.clone()),
                 _ => Err(SqlError::internal("missing result of scalar subquery")),
             },
-            Code::SubExists { sub, negated } => match frame.sub(*sub) {
-                Some(SubqueryResult::Exists(exists)) => Ok(Datum::Bool(exists != negated)),
+            Code::SubExists { sub, negated } => match frame.sub(*sub)? {
+                SubqueryResult::Exists(exists) => Ok(Datum::Bool(exists != negated)),
                 _ => Err(SqlError::internal("missing result of EXISTS subquery")),
             },
             Code::SubTest { sub, width, operands, test, all } => {
@@ -184,9 +184,13 @@ fn call<R: RowSource>(callee: &Callee, strict: bool, args: &[Code], frame: &Fram
 fn invoke<R: RowSource>(callee: &Callee, values: &[Datum], frame: &Frame<'_, R>) -> Evaluated {
     let takes_long = R::OFFLOADS_LARGE_CALLS && values.iter().any(Datum::is_large);
     let done = match callee {
-        Callee::Host(function) => return frame.context.host.call(function, frame.context, values),
-        Callee::Volatile(name, kernel) => return frame.context.host.draw(name, *kernel, frame.context, values),
-        Callee::Routine => return crate::routine::call_pure(frame.context, values),
+        Callee::Host(function) => {
+            return frame.call_once(callee, || frame.context.host.call(function, frame.context, values));
+        }
+        Callee::Volatile(name, kernel) => {
+            return frame.call_once(callee, || frame.context.host.draw(name, *kernel, frame.context, values));
+        }
+        Callee::Routine => return frame.call_once(callee, || crate::routine::call_pure(frame.context, values)),
         _ if takes_long => Err(large::offloaded()),
         Callee::Scalar(kernel) => kernel(frame.context, values),
         Callee::Typed(kernel, types) => kernel(frame.context, types, values),

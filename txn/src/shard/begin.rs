@@ -61,6 +61,7 @@ impl Shard {
         let state = txn.state_mut();
         // The previous statement may have been abandoned while it waited for a lock.
         self.locks.stop_waiting(&mut state.locks, &mut self.events);
+        self.release_retained_snapshot(state);
         let first = state.statements == 0 || state.statement.passes_on;
         if first {
             state.durable_reads = state.access == Access::ReadOnly;
@@ -281,6 +282,7 @@ impl Shard {
     /// Closes all snapshots of a transaction.
     pub(super) fn close_reads(&mut self, state: &mut State) {
         self.close_snapshot(state);
+        self.release_retained_snapshot(state);
         if let Some(at) = state.guard_hold.take() {
             self.forget_tracked(at);
         }

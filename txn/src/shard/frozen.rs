@@ -26,7 +26,7 @@ impl Shard {
         let (feed, feed_wanted) = self.publisher.feed(self.last.at);
         let view = SnapshotView {
             engines: self.store.engines.clone(),
-            at: state.snapshot.at,
+            at: state.view_snapshot(),
             own: Arc::new(own_writes(state, spaces)),
             reads: Arc::new(ReadLog::new(state.tracking, self.config.reads_bytes_max)),
             feed,
@@ -54,7 +54,8 @@ fn own_writes(state: &State, spaces: &[SpaceId]) -> WriteSet {
         }
     }
     for space in spaces {
-        for (key, row) in state.writes.scan(*space, KeyRange::ALL, Direction::Forward) {
+        let writes = state.writes.scan_as_of(state.view_mark(), *space, KeyRange::ALL, Direction::Forward);
+        for (key, row) in writes.into_iter().flatten().filter_map(|(key, row)| Some((key, row?))) {
             own.write(*space, key, row);
         }
     }

@@ -38,6 +38,7 @@ mod lock_status;
 mod pin;
 mod prepare;
 mod read;
+mod read_view;
 mod replay;
 mod savepoint;
 mod shared;
@@ -45,6 +46,7 @@ mod store;
 mod validation;
 mod write;
 
+pub use read_view::{ReadView, SuspendedStatement};
 pub use bulk_load::{BulkLoadBatch, BulkLoadDraft};
 pub use commit::Commit;
 pub use exported::ExportedSnapshot;

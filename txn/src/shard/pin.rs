@@ -12,6 +12,10 @@ use crate::txn::Txn;
 pub(super) struct Pins(BTreeMap<Timestamp, usize>);
 
 impl Pins {
+    pub(super) fn add(&mut self, at: Timestamp) {
+        *self.0.entry(at).or_default() += 1;
+    }
+
     pub(super) fn oldest(&self) -> Option<Timestamp> {
         self.0.first_key_value().map(|(at, _)| *at)
     }
@@ -25,7 +29,7 @@ impl Shard {
         let state = txn.state_mut();
         state.pinned = true;
         let at = state.snapshot.at;
-        *self.pins.0.entry(at).or_default() += 1;
+        self.pins.add(at);
         at
     }
 

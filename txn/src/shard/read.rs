@@ -13,6 +13,7 @@ use crate::cursor::TxnCursor;
 use crate::error::TxnError;
 use crate::fetch::ReadTask;
 use crate::txn::{State, Txn};
+use crate::writeset::WriteMark;
 
 impl Shard {
     /// Reads one row at the transaction's snapshot. On `Ok(true)` the row is appended to `out`; otherwise `out` is
@@ -32,10 +33,10 @@ impl Shard {
         out: &mut Vec<u8>,
     ) -> Result<bool, TxnError> {
         let state = self.reading(txn)?;
-        if let Some(found) = own_row(state, space, key, out) {
+        if let Some(found) = own_row(state, state.view_mark(), space, key, out) {
             return Ok(found);
         }
-        if state.tracking {
+        if state.records_reads() {
             state.reads.borrow_mut().point(space, key, columns);
         }
         self.store.get_at(state, space, key, state.read_timestamp(space), out)
@@ -50,7 +51,7 @@ impl Shard {
         direction: Direction,
     ) -> Result<TxnCursor<'a>, TxnError> {
         let state = self.reading(txn)?;
-        let tracking = state.tracking && !state.writes.created(space);
+        let tracking = state.records_reads() && !state.writes.created(space);
         self.store.scan_at(state, space, range, direction, state.read_timestamp(space), tracking)
     }
 
@@ -62,7 +63,7 @@ impl Shard {
         if state.tracking {
             return self.get(txn, space, key, out);
         }
-        if let Some(found) = own_row(state, space, key, out) {
+        if let Some(found) = own_row(state, None, space, key, out) {
             return Ok(found);
         }
         let range = KeyRange { start: Bound::Included(key), end: Bound::Included(key) };
@@ -92,7 +93,7 @@ impl Shard {
     /// existence of a referenced row under `KeyShare`. Recording such a read would only cause false conflicts.
     pub fn get_locked(&self, txn: &Txn, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Result<bool, TxnError> {
         let state = self.reading(txn)?;
-        match own_row(state, space, key, out) {
+        match own_row(state, None, space, key, out) {
             Some(found) => Ok(found),
             None => self.store.get_at(state, space, key, self.last.at, out),
         }
@@ -166,12 +167,13 @@ impl Shard {
     }
 }
 
-/// Reads the transaction's own write of `key`. Returns `None` if the committed state must be read instead.
-fn own_row(state: &State, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Option<bool> {
+/// Reads the transaction's own write of `key`, as of `mark` if one is given. Returns `None` if the committed
+/// state must be read instead.
+fn own_row(state: &State, mark: Option<&WriteMark>, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Option<bool> {
     if state.writes.is_empty() {
         return None;
     }
-    match state.writes.get(space, key) {
+    match state.writes.get_as_of(mark, space, key) {
         Some(written) => {
             out.extend_from_slice(written.unwrap_or_default());
             Some(written.is_some())

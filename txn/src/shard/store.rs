@@ -110,7 +110,7 @@ impl CommittedStore {
         tracking: bool,
     ) -> Result<TxnCursor<'a>, TxnError> {
         let registered = self.engines.of(space)?;
-        let own = (!state.writes.is_empty()).then(|| state.writes.scan(space, range, direction));
+        let own = state.writes.scan_as_of(state.view_mark(), space, range, direction);
         let unapplied = self.oldest_unapplied(space, at).is_some() && !fault!(ScanSkipsTheOverlay);
         let overlay = unapplied.then(|| self.overlay.scan(space, range, at, direction));
         let creation = self.overlay.creation(space);

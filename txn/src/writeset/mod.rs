@@ -32,7 +32,7 @@ pub(crate) struct WriteSet {
     arena: Arena,
     entries: Blocks<Entry>,
     order: Order,
-    undo: Blocks<(u32, Value)>,
+    undo: Blocks<Undo>,
     spaces: Vec<SpaceChange>,
     /// The position at which each space change was made.
     spaces_at: Vec<WriteMark>,
@@ -50,6 +50,23 @@ struct Entry {
     /// Includes the space id prefix.
     key_len: u32,
     value: Value,
+    /// The position of the undo record with its previous value, plus one. Zero means that there is none.
+    undo_link: u32,
+}
+
+/// The value and the undo link that an entry had before it was overwritten.
+#[derive(Clone, Copy, Debug)]
+struct Undo {
+    entry: u32,
+    value: Value,
+    undo_link: u32,
+}
+
+impl Undo {
+    fn restore(&self, entries: &mut Blocks<Entry>) {
+        let entry = entries.get_mut(self.entry as usize);
+        (entry.value, entry.undo_link) = (self.value, self.undo_link);
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -136,14 +153,15 @@ impl WriteSet {
             Some(number) => {
                 let value = self.store(value);
                 let entry = self.entries.get_mut(number as usize);
-                self.undo.push((number, std::mem::replace(&mut entry.value, value)));
+                self.undo.push(Undo { entry: number, value: entry.value, undo_link: entry.undo_link });
+                (entry.value, entry.undo_link) = (value, self.undo.len() as u32);
             }
             None => {
                 let key_at = self.arena.push(&space.0.to_be_bytes(), key);
                 let key_len = (SPACE_BYTES + key.len()) as u32;
                 let value = self.store(value);
                 self.order.insert(place, head(space, key), self.entries.len() as u32);
-                self.entries.push(Entry { key_at, key_len, value });
+                self.entries.push(Entry { key_at, key_len, value, undo_link: 0 });
             }
         }
     }
@@ -199,8 +217,51 @@ impl WriteSet {
 
     /// Returns this transaction's write to `key`, if any.
     pub(crate) fn get(&self, space: SpaceId, key: &[u8]) -> Option<Written<'_>> {
+        self.find(space, key).map(|entry| self.value(entry))
+    }
+
+    /// Like [`Self::get`], but ignores the writes after `mark` if one is given.
+    pub(crate) fn get_as_of(&self, mark: Option<&WriteMark>, space: SpaceId, key: &[u8]) -> Option<Written<'_>> {
+        self.value_as_of(mark, self.find(space, key)?)
+    }
+
+    /// Returns whether `key` has been written since `mark`.
+    pub(crate) fn is_written_since(&self, mark: WriteMark, space: SpaceId, key: &[u8]) -> bool {
+        let is_later = |entry: usize| entry >= mark.entries || self.entries.get(entry).undo_link as usize > mark.undo;
+        (self.entries.len(), self.undo.len()) != (mark.entries, mark.undo)
+            && self.find(space, key).is_some_and(|entry| is_later(entry as usize))
+    }
+
+    /// Like [`Self::scan`], but hides the values written after `mark` if one is given. Returns `None` if no write is
+    /// visible.
+    pub(crate) fn scan_as_of<'a>(
+        &'a self,
+        mark: Option<&'a WriteMark>,
+        space: SpaceId,
+        range: KeyRange<'_>,
+        direction: Direction,
+    ) -> Option<ScanAsOf<'a>> {
+        let visible = mark.map_or(self.entries.len(), |mark| mark.entries);
+        (visible > 0).then(|| ScanAsOf { scan: self.scan(space, range, direction), mark })
+    }
+
+    fn find(&self, space: SpaceId, key: &[u8]) -> Option<u32> {
         let entry = self.order.at(self.lower_bound(space, key))?;
-        (self.compare(entry, space, key) == Ordering::Equal).then(|| self.value(entry))
+        (self.compare(entry, space, key) == Ordering::Equal).then_some(entry)
+    }
+
+    /// Returns the value that an entry had at `mark`, or `None` if it did not exist yet.
+    fn value_as_of(&self, mark: Option<&WriteMark>, entry: u32) -> Option<Written<'_>> {
+        let Entry { mut value, mut undo_link, .. } = *self.entries.get(entry as usize);
+        if let Some(mark) = mark {
+            if entry as usize >= mark.entries {
+                return None;
+            }
+            while undo_link as usize > mark.undo {
+                Undo { value, undo_link, .. } = *self.undo.get(undo_link as usize - 1);
+            }
+        }
+        Some(self.bytes_of(value))
     }
 
     /// Iterates over the written keys in a range.
@@ -231,7 +292,7 @@ impl WriteSet {
     pub(crate) fn since(&self, mark: WriteMark) -> impl Iterator<Item = Rewritten<'_>> {
         let mut seen = FxHashSet::default();
         let older = (mark.undo..self.undo.len()).filter_map(move |at| {
-            let (entry, before) = *self.undo.get(at);
+            let Undo { entry, value: before, .. } = *self.undo.get(at);
             ((entry as usize) < mark.entries && seen.insert(entry)).then_some((entry, Some(before)))
         });
         let fresh = (mark.entries..self.entries.len()).map(|entry| (entry as u32, None));
@@ -245,7 +306,7 @@ impl WriteSet {
     pub(crate) fn reinserted_since(&self, mark: WriteMark) -> impl Iterator<Item = (SpaceId, &[u8])> {
         let mut seen = FxHashSet::default();
         (mark.undo..self.undo.len()).filter_map(move |at| {
-            let (entry, replaced) = *self.undo.get(at);
+            let Undo { entry, value: replaced, .. } = *self.undo.get(at);
             // The first undo record of an older entry has the value from before the mark.
             let is_since_mark = entry as usize >= mark.entries || !seen.insert(entry);
             (is_since_mark && matches!(replaced, Value::Deleted)).then(|| self.key(entry))
@@ -299,9 +360,9 @@ impl WriteSet {
     fn beginning(&self, mark: WriteMark) -> Self {
         let mut entries = self.entries.beginning(mark.entries);
         for at in (mark.undo..self.undo.len()).rev() {
-            let (entry, before) = *self.undo.get(at);
-            if (entry as usize) < mark.entries {
-                entries.get_mut(entry as usize).value = before;
+            let undo = self.undo.get(at);
+            if (undo.entry as usize) < mark.entries {
+                undo.restore(&mut entries);
             }
         }
         let mut order = Order::default();
@@ -338,8 +399,7 @@ impl WriteSet {
     /// Undoes everything since `mark`.
     pub(crate) fn rollback(&mut self, mark: WriteMark) {
         while self.undo.len() > mark.undo {
-            let (entry, value) = self.undo.pop().expect("longer than the mark");
-            self.entries.get_mut(entry as usize).value = value;
+            self.undo.pop().expect("longer than the mark").restore(&mut self.entries);
         }
         if mark.entries == 0 {
             self.order.clear();
@@ -452,10 +512,8 @@ pub(crate) struct OwnScan<'a> {
     direction: Direction,
 }
 
-impl<'a> Iterator for OwnScan<'a> {
-    type Item = (&'a [u8], Written<'a>);
-
-    fn next(&mut self) -> Option<Self::Item> {
+impl OwnScan<'_> {
+    fn next_entry(&mut self) -> Option<u32> {
         if self.start == self.end {
             return None;
         }
@@ -470,7 +528,31 @@ impl<'a> Iterator for OwnScan<'a> {
                 self.end
             }
         };
-        let entry = self.writes.order.at(place)?;
+        self.writes.order.at(place)
+    }
+}
+
+impl<'a> Iterator for OwnScan<'a> {
+    type Item = (&'a [u8], Written<'a>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let entry = self.next_entry()?;
         Some((self.writes.key(entry).1, self.writes.value(entry)))
+    }
+}
+
+/// An iterator over a key range of the write set as it was at a mark. A key that was first written later has no value.
+#[derive(Debug)]
+pub(crate) struct ScanAsOf<'a> {
+    scan: OwnScan<'a>,
+    mark: Option<&'a WriteMark>,
+}
+
+impl<'a> Iterator for ScanAsOf<'a> {
+    type Item = (&'a [u8], Option<Written<'a>>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let (entry, writes) = (self.scan.next_entry()?, self.scan.writes);
+        Some((writes.key(entry).1, writes.value_as_of(self.mark, entry)))
     }
 }

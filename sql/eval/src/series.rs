@@ -4,7 +4,9 @@ use cairn_sql_types::kernel::{Body, EvalContext, Function};
 use cairn_sql_types::{Datum, Interval, SqlError, TypeId, operators};
 
 /// The remaining values of a series.
-pub(crate) enum Series {
+pub struct Series(Remaining);
+
+enum Remaining {
     /// Integers; `narrow` is set for int4.
     Integers { next: Option<i64>, stop: i64, step: i64, narrow: bool },
     /// Timestamps with or without time zone.
@@ -13,12 +15,12 @@ pub(crate) enum Series {
 
 impl Series {
     /// Returns the series for this call, or `None` for other functions and for a zero step, which the kernel rejects.
-    pub(crate) fn of(function: &Function, args: &[Datum]) -> Option<Self> {
+    pub fn of(function: &Function, args: &[Datum]) -> Option<Self> {
         if function.name != "generate_series" {
             return None;
         }
         let integers = |from: i64, stop: i64, step: i64, narrow| {
-            (step != 0).then_some(Series::Integers { next: Some(from), stop, step, narrow })
+            (step != 0).then_some(Self(Remaining::Integers { next: Some(from), stop, step, narrow }))
         };
         match args {
             [Datum::Int4(from), Datum::Int4(to)] => integers((*from).into(), (*to).into(), 1, true),
@@ -40,19 +42,19 @@ impl Series {
     fn times(from: &Datum, stop: i64, by: &Interval, ty: TypeId) -> Option<Self> {
         let plus = operators::exact("+", Some(ty), TypeId::INTERVAL)?.function;
         let span = by.span();
-        (span != 0).then(|| Series::Times {
+        (span != 0).then(|| Self(Remaining::Times {
             next: Some(from.clone()),
             stop,
             step: Datum::Interval(*by),
             rising: span > 0,
             plus,
-        })
+        }))
     }
 
     /// Returns the next value.
-    pub(crate) fn next(&mut self, context: &EvalContext<'_>) -> Result<Option<Datum>, SqlError> {
-        match self {
-            Series::Integers { next, stop, step, narrow } => {
+    pub fn next(&mut self, context: &EvalContext<'_>) -> Result<Option<Datum>, SqlError> {
+        match &mut self.0 {
+            Remaining::Integers { next, stop, step, narrow } => {
                 let Some(value) = next.filter(|value| if *step > 0 { *value <= *stop } else { *value >= *stop }) else {
                     return Ok(None);
                 };
@@ -60,7 +62,7 @@ impl Series {
                 // The cast is lossless, because the value lies between two int4 bounds.
                 Ok(Some(if *narrow { Datum::Int4(value as i32) } else { Datum::Int8(value) }))
             }
-            Series::Times { next, stop, step, rising, plus } => {
+            Remaining::Times { next, stop, step, rising, plus } => {
                 let Some(value @ (Datum::Timestamp(at) | Datum::Timestamptz(at))) = next.take() else {
                     return Ok(None);
                 };
