@@ -123,10 +123,10 @@ pub use mode::{Access, Isolation};
 pub use ports::{Applier, CommitLog, CommitLogError, NoApplier};
 pub use read_watermark::{ReadWatermark, SnapshotGuard};
 pub use readset::Read;
-pub use shard::{ReadView, SuspendedStatement,
+pub use shard::{
     BulkLoadBatch, BulkLoadDraft, Commit, Decision, Draft, Encoded, ExportedSnapshot, LargeRecordFile, PrepareDraft,
-    PreparedAt, Proposal, ReplayError, ReplicatedRecord, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats,
-    Unfinished,
+    PreparedAt, Proposal, ReadView, ReplayError, ReplicatedRecord, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats,
+    SuspendedStatement, Unfinished,
 };
 pub use subscription::ChangeSubscription;
 pub use txn::{SavepointId, Txn};

@@ -88,6 +88,25 @@ pub(crate) fn is_core_function(function: &str) -> bool {
         || runs_statements(function)
 }
 
+/// Returns whether a built-in function has a side effect.
+pub(crate) fn has_side_effect(function: &str) -> bool {
+    matches!(
+        function,
+        "nextval"
+            | "setval"
+            | "set_config"
+            | "setseed"
+            | "pg_notify"
+            | "pg_cancel_backend"
+            | "pg_terminate_backend"
+            | "pg_export_snapshot"
+            | "pg_reload_conf"
+            | "pg_stat_reset"
+            | "cairn_mark_dumped"
+    ) || ["pg_sleep", "pg_advisory_", "pg_try_advisory_"].iter().any(|family| function.starts_with(family))
+        || is_of_large_objects(function) && function != "lo_get"
+}
+
 fn runs_statements(function: &str) -> bool {
     is_of_large_objects(function) || procedure::is_call(function)
 }
@@ -120,12 +139,6 @@ impl Calls<'_> {
     pub(crate) fn are_in(query: &mut Query, predicate: &mut dyn FnMut(&Expr) -> bool) -> bool {
         let mut calls = Calls { predicate, found: false };
         calls.query(query);
-        calls.found
-    }
-
-    pub(crate) fn are_in_expr(expr: &mut Expr, predicate: &mut dyn FnMut(&Expr) -> bool) -> bool {
-        let mut calls = Calls { predicate, found: false };
-        calls.expr(expr);
         calls.found
     }
 }

@@ -7,13 +7,9 @@
 //! the rest  WITH gone AS (VALUES rows) INSERT INTO b SELECT * FROM gone
 //! ```
 //!
-//! Stages are CTEs of the top-level statement, in execution order, and must be uncorrelated. There are three kinds:
-//!
-//! - Data-modifying CTEs.
-//! - Queries with locking clauses. The binder hoists those in FROM, in a set operation or in an INSERT's source into
-//!   CTEs. Those in expressions stay in place, because the short executor locks as it evaluates them. If it cannot run
-//!   the statement, [`Statement::lift_subqueries`] hoists them too.
-//! - Queries with calls that only the core can execute.
+//! The coordinator needs this for remote tables. Stages are CTEs of the top-level statement, in execution order, and must
+//! be uncorrelated. They are its data-modifying CTEs, and the queries with locking clauses, which
+//! [`Statement::lift_subqueries`] hoists into CTEs.
 
 use cairn_sql_types::{Datum, Type, TypeId};
 
@@ -144,9 +140,9 @@ impl Statement {
         Some(Statement::Query(Box::new(query)))
     }
 
-    /// Hoists the locking queries outside expressions into stages. Returns whether the statement has any stage.
-    pub(crate) fn lift_locking_queries(&mut self) -> bool {
-        self.lift(false)
+    /// Returns whether the statement has a data-modifying CTE, or a locking query in WITH, in FROM or in a set operation.
+    pub(crate) fn has_stages(&self) -> bool {
+        self.clone().lift(false)
     }
 
     /// Hoists all locking queries into stages, including those in expressions. Returns whether the statement has any
@@ -317,19 +313,10 @@ impl Query {
 
     /// Builds `SELECT * FROM item`.
     pub fn of_item(item: CteId, columns: Vec<OutputColumn>) -> Self {
-        Self::of_correlated_item(item, columns, Vec::new())
-    }
-
-    /// Like [`Self::of_item`], for a CTE with the outer references `outer`.
-    pub(crate) fn of_correlated_item(
-        item: CteId,
-        columns: Vec<OutputColumn>,
-        outer: Vec<(RelId, usize, Type)>,
-    ) -> Self {
         let rel = RelId(SYNTHETIC_ID_BASE + item.0);
         let types: Vec<Type> = columns.iter().map(|column| column.ty).collect();
         let targets = types.iter().enumerate().map(|(at, ty)| Expr::Column(rel, at, *ty)).collect();
-        select(vec![FromItem::Cte { rel, cte: item, columns: types, outer }], None, targets, columns)
+        select(vec![FromItem::Cte { rel, cte: item, columns: types, outer: Vec::new() }], None, targets, columns)
     }
 }
 

@@ -106,10 +106,10 @@ pub struct Cte {
     pub query: Box<Query>,
     /// Whether it references itself.
     pub recursive: bool,
-    /// The INSERT, UPDATE or DELETE of a data-modifying CTE. It runs as a stage (see [`crate::stages`]), and `query`
-    /// only describes its result columns.
+    /// The INSERT, UPDATE or DELETE of a data-modifying CTE. Then `query` only
+    /// describes its result columns.
     pub write: Option<Box<Statement>>,
-    /// Whether it has calls that only the core can execute, which also makes it a stage.
+    /// Whether it must run as a stage although it neither writes nor locks. The binder never sets this.
     pub calls: bool,
     /// The number of references, excluding recursive ones, or `usize::MAX` if they were not counted.
     pub references: usize,

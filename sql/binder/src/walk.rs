@@ -380,7 +380,13 @@ impl Select {
         for call in &self.windows {
             let order = call.order_by.iter().map(|key| &key.expr);
             let bounds = [&call.frame.start, &call.frame.end].into_iter().filter_map(FrameBound::offset);
-            call.args.iter().chain(&call.filter).chain(&call.partition_by).chain(order).chain(bounds).for_each(&mut *visit);
+            call.args
+                .iter()
+                .chain(&call.filter)
+                .chain(&call.partition_by)
+                .chain(order)
+                .chain(bounds)
+                .for_each(&mut *visit);
         }
     }
 }

@@ -42,13 +42,15 @@ impl Series {
     fn times(from: &Datum, stop: i64, by: &Interval, ty: TypeId) -> Option<Self> {
         let plus = operators::exact("+", Some(ty), TypeId::INTERVAL)?.function;
         let span = by.span();
-        (span != 0).then(|| Self(Remaining::Times {
-            next: Some(from.clone()),
-            stop,
-            step: Datum::Interval(*by),
-            rising: span > 0,
-            plus,
-        }))
+        (span != 0).then(|| {
+            Self(Remaining::Times {
+                next: Some(from.clone()),
+                stop,
+                step: Datum::Interval(*by),
+                rising: span > 0,
+                plus,
+            })
+        })
     }
 
     /// Returns the next value.

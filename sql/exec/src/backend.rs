@@ -8,7 +8,7 @@ use cairn_base::LogIndex;
 use cairn_sql_short::Scratch;
 use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::SnapshotView;
+use cairn_txn::ReadView;
 use tokio::sync::Notify;
 
 use crate::auth::current_role::{IS_SUPERUSER, compute_identity};
@@ -89,10 +89,12 @@ pub struct Backend {
     pub(crate) pending_notifications: PendingNotifications,
     /// Signals that notifications are available. `None` if the session does not listen.
     pub(crate) notification_signal: Option<Rc<Notify>>,
-    /// The short executor's reusable buffers, and the position of a paused write.
+    /// The short executor's reusable buffers, and the suspended statement.
     pub(crate) scratch: Scratch,
-    /// The transaction's own writes at the start of a staged statement, which are all that its stages may see.
-    pub(crate) before_stages: Option<SnapshotView>,
+    /// The view of the statement that called the running STABLE or IMMUTABLE routine, which its statements share.
+    pub(crate) inherited_view: Option<ReadView>,
+    /// The number of executions that are suspended while nested statements run.
+    pub(crate) suspended_executions: usize,
     /// The running statement's offloaded and nested function calls, with their results.
     pub offloaded: OffloadedCalls,
     /// The session's latest commit. Later reads must see it even if it has not been acknowledged yet.
@@ -208,7 +210,8 @@ impl Backend {
             pending_notifications: PendingNotifications::default(),
             notification_signal: None,
             scratch: Scratch::default(),
-            before_stages: None,
+            inherited_view: None,
+            suspended_executions: 0,
             offloaded: OffloadedCalls::default(),
             last_commit: LogIndex::ZERO,
             failed_block: None,

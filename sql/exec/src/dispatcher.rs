@@ -8,6 +8,7 @@ use cairn_sql_binder::tree::OutputColumn;
 use cairn_sql_binder::utility::FetchDirection;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_parser::plpgsql::Block;
+use cairn_sql_short::TriggerEvent;
 use cairn_sql_types::Datum;
 
 use crate::backend::Backend;
@@ -104,6 +105,14 @@ pub trait Dispatcher {
         block: &'a Block,
         client: ClientRef<'a>,
     ) -> BoxFuture<'a, Result<Completed, Failure>>;
+
+    /// Fires the triggers of one event. Returns the row that BEFORE ROW triggers returned, or `None` if they skip it.
+    fn fire_triggers<'a>(
+        &self,
+        backend: &'a mut Backend,
+        event: TriggerEvent,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Option<Vec<Datum>>, Failure>>;
 
     /// Runs a write that fires triggers as a stage of a larger statement. Returns the RETURNING rows.
     fn stage_with_triggers<'a>(

@@ -31,6 +31,7 @@ pub mod cancel;
 pub mod client;
 pub mod client_ref;
 pub mod command_name;
+mod compat;
 pub mod core;
 pub mod dispatcher;
 pub mod execute;

@@ -78,6 +78,8 @@ pub struct Decoded {
     pub executor: Executor,
     /// `cairn.moment`: whether statements reuse the previous statement's snapshot.
     pub(crate) holds_snapshot: bool,
+    /// Whether statements are suspended at every opportunity, for testing.
+    pub(crate) is_stepwise: bool,
     /// `cairn.witness`: the tables whose row changes are reported to the coordinator.
     pub captured_tables: Option<Arc<str>>,
     /// `role`, or `None` for `none`.
@@ -406,6 +408,7 @@ impl Decoded {
             min_messages: Severity::Notice,
             executor: Executor::Auto,
             holds_snapshot: false,
+            is_stepwise: false,
             captured_tables: None,
             role: None,
             login: None,
@@ -449,7 +452,7 @@ impl Decoded {
             "client_min_messages" => self.min_messages = value::severity(value),
             "role" => self.role = Some(value.to_owned()).filter(|role| role != "none"),
             "session_authorization" => self.login = Some(value.to_owned()),
-            "cairn.executor" => self.executor = value::executor(value),
+            "cairn.executor" => (self.executor, self.is_stepwise) = (value::executor(value), value == "stepwise"),
             "max_parallel_workers_per_gather" => self.helpers = value.parse().unwrap_or(2),
             "force_parallel_mode" => self.force_threads = value != "off",
             "cairn.moment" => self.holds_snapshot = !value.is_empty(),

@@ -19,8 +19,7 @@ use cairn_sql_catalog::trigger::{Event, Trigger};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, NullClient};
 use cairn_sql_exec::command_name::command_name;
-use cairn_sql_exec::execute::modify::{self, InputRows, WriteOptions, execute_write};
-use cairn_sql_exec::execute::sinks::CollectSink;
+use cairn_sql_exec::execute::modify::{self, InputRows};
 use cairn_sql_exec::execute::stages::{self, statement_fragment};
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::execute::suspended::PendingRows;
@@ -28,9 +27,8 @@ use cairn_sql_exec::execute::{locality, select};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::control;
-use cairn_sql_short::{ExecContext, PlanOptions};
+use cairn_sql_short::{PlanOptions, TriggerEvent};
 use cairn_sql_types::functions::quote_ident;
-use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::key::encode_key;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
@@ -59,6 +57,17 @@ struct TriggerSet {
 }
 
 impl TriggerSet {
+    /// Returns the triggers that a statement fires, in firing order.
+    fn load(backend: &Backend, table: &Arc<Table>, event: Event, assigned: &[usize]) -> Self {
+        let as_replica = backend.settings.decoded().replica;
+        let is_assigned = |column: &usize| assigned.contains(column) || table.columns[*column].generated;
+        let fires = |trigger: &&Arc<Trigger>| {
+            trigger.fires(event, as_replica)
+                && (event != Event::Update || trigger.columns.is_empty() || trigger.columns.iter().any(is_assigned))
+        };
+        Self { event, table: table.clone(), all: table.triggers.iter().filter(fires).cloned().collect() }
+    }
+
     /// Returns the BEFORE or AFTER triggers that are FOR EACH ROW.
     fn row_triggers(&self, before: bool) -> impl Iterator<Item = &Arc<Trigger>> {
         self.all.iter().filter(move |trigger| trigger.before == before && trigger.row)
@@ -84,7 +93,33 @@ impl TriggerSet {
     }
 }
 
-/// Runs a write that fires triggers.
+/// Fires the triggers of one event of a running write, in the order of their names. Returns the row that BEFORE ROW
+/// triggers returned, or `None` if they skip it.
+pub async fn fire_triggers(
+    backend: &mut Backend,
+    event: TriggerEvent,
+    deadline: Option<Instant>,
+) -> Result<Option<Vec<Datum>>, Failure> {
+    let triggers = TriggerSet::load(backend, &event.table, event.event, &event.assigned);
+    let (mut frame, implicit) = (Frame::default(), control::enter_implicit_block(backend));
+    let (mut new, mut result) = (event.new, Ok(true));
+    for trigger in triggers.all.iter().filter(|trigger| (trigger.before, trigger.row) == (event.before, event.row)) {
+        let call = triggers.call(trigger, event.old.as_deref(), new.as_deref());
+        match fire_trigger(backend, call, deadline, &mut frame).await {
+            Ok(_) if !(event.before && event.row) => {}
+            Ok(Some(row)) => new = new.and(Some(row)),
+            ended => {
+                result = ended.map(|_| false);
+                break;
+            }
+        }
+    }
+    control::leave_implicit_block(backend, implicit);
+    frame::defer_frame_messages(backend, &mut frame);
+    Ok(result?.then(|| new.unwrap_or_default()))
+}
+
+/// Runs a write that fires triggers and involves remote tables.
 pub async fn write_with_triggers(
     backend: &mut Backend,
     prepared: &Prepared,
@@ -238,17 +273,8 @@ async fn fire_after_row(
     Ok(written)
 }
 
-/// Returns the triggers that this statement fires, in firing order.
 fn load_triggers(backend: &Backend, parts: &Triggered) -> TriggerSet {
-    let as_replica = backend.settings.decoded().replica;
-    let fires = |trigger: &&Arc<Trigger>| {
-        trigger.fires(parts.event, as_replica)
-            && (parts.event != Event::Update
-                || trigger.columns.is_empty()
-                || trigger.columns.iter().any(|column| parts.assigned.contains(column)))
-    };
-    let all = parts.table.triggers.iter().filter(fires).cloned().collect();
-    TriggerSet { event: parts.event, table: parts.table.clone(), all }
+    TriggerSet::load(backend, &parts.table, parts.event, &parts.assigned)
 }
 
 /// Fires the BEFORE or AFTER triggers that are FOR EACH STATEMENT.
@@ -375,17 +401,7 @@ async fn write_prepared_rows_locally(
     let options = PlanOptions { away: true, triggers_called: true, ..PlanOptions::default() };
     let plan = cairn_sql_short::plan(statement, &backend.catalog(), options);
     let plan = plan.map_err(|reason| SqlError::unsupported(reason.0))?;
-    let write_options = WriteOptions { uninterrupted: true, can_escalate: false };
-    let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
-        let attempt = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
-            let mut sink = CollectSink::default();
-            execute_write(&plan, exec, rows, write_options, &mut sink).map(|_| sink.pending.rows)
-        };
-        backend.run_on_core(attempt, params)
-    };
-    let found = InputRows::from_rows(rows);
-    let done = modify::retry_write_with_rows(backend, found, &plan, write, params, deadline, attempt).await?;
-    Ok(done.ok_or_else(|| SqlError::internal("unexpected escalation of a write with triggers"))?.into())
+    Ok(modify::collect_write(backend, &plan, write, params, Some(InputRows::from_rows(rows)), deadline).await?.rows)
 }
 
 /// Runs ON CONFLICT DO UPDATE with UPDATE triggers. Each row is inserted, or else the conflicting row is updated.

@@ -18,6 +18,7 @@ use cairn_sql_exec::layers::{BoxFuture, RoutineSlot, SessionSlot, Slot};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_parser::plpgsql::Block;
 use cairn_sql_plpgsql::{call, interpreter, triggers};
+use cairn_sql_short::TriggerEvent;
 use cairn_sql_types::functions::row_address::CURSOR_PLACES;
 use cairn_sql_types::{Datum, TypeId};
 
@@ -130,6 +131,15 @@ impl Dispatcher for SessionDispatcher {
         mut client: ClientRef<'a>,
     ) -> BoxFuture<'a, Result<Completed, Failure>> {
         Box::pin(async move { interpreter::run_do_block(backend, block, false, &mut client).await })
+    }
+
+    fn fire_triggers<'a>(
+        &self,
+        backend: &'a mut Backend,
+        event: TriggerEvent,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Option<Vec<Datum>>, Failure>> {
+        Box::pin(triggers::fire_triggers(backend, event, deadline))
     }
 
     fn stage_with_triggers<'a>(

@@ -399,14 +399,14 @@ async fn run_discard(
     }
 }
 
-/// Executes VACUUM, which removes dead row versions. ANALYZE does nothing, because the engines maintain their own
-/// counts.
+/// Executes VACUUM, which removes dead row versions. It and ANALYZE make the planner sample the tables again.
 async fn run_vacuum(
     backend: &mut Backend,
     vacuum: bool,
     options: ResultOptions<'_>,
     deadline: Option<Instant>,
 ) -> Result<Completed, Failure> {
+    backend.core.statistics.clear();
     if !vacuum {
         return Ok(Completed::tag("ANALYZE"));
     }

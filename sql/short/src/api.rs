@@ -41,18 +41,17 @@ pub struct ExecContext<'a> {
 /// Limits on the work that a statement does on the core.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Rows that a query may visit before it returns [`Stop::Escalate`]; `None` is unlimited. Only queries without row
-    /// locks escalate, because the analytics executor takes no locks.
+    /// The units of work after which a statement returns [`Stop::Escalate`]; `None` is unlimited. A unit is about one
+    /// index entry or one buffered row. Locking and writing rows does not count.
     pub rows_visited_max: Option<u64>,
-    /// Rows that a write processes in one turn (a time slice of about a millisecond) before it returns [`Stop::Pause`].
-    /// With `None`, it never pauses.
+    /// The units of work in one time slice, which also ends after about a millisecond. If this is set, a statement is
+    /// suspended and resumed. With `None`, it never pauses, and restarts after a wait.
     pub rows_per_turn: Option<usize>,
-    /// Approximate time after which a query that can escalate returns [`Stop::Slow`].
+    /// Approximate time after which one call returns [`Stop::Slow`].
     pub time_max: Option<Duration>,
-    /// Whether subqueries and the query of an INSERT may escalate. The session then runs or plans the statement
-    /// differently.
+    /// Whether a statement that exceeds `memory_bytes_max` returns [`Stop::Escalate`] instead of raising 53200.
     pub parts_escalate: bool,
-    /// Bytes of rows that a statement may buffer for sorting, locking or writing. Exceeding it raises 53200.
+    /// Bytes of rows that a statement may buffer for sorting, hashing and subqueries.
     pub memory_bytes_max: usize,
 }
 
@@ -70,10 +69,8 @@ impl Default for Limits {
 
 /// Receives the result rows of a statement.
 ///
-/// A statement that returns [`Stop::Wait`], [`Stop::Fetch`], [`Stop::Busy`], [`Stop::Restart`] or [`Stop::Escalate`]
-/// runs again from the start, so the sink must discard the rows that it received. The session records the length of its
-/// output buffer before `execute` and truncates to it. It sends nothing before `execute` returns, unless
-/// [`ShortPlan::rows_are_final`](crate::ShortPlan::rows_are_final) holds.
+/// If a statement restarts or escalates, the sink must discard the rows that it received. The session records the length
+/// of its output buffer before `execute` and truncates to it. A sink that returns an error must not keep a partial row.
 pub trait RowSink {
     /// Receives one row. The row is borrowed: read each cell at most once, during this call.
     fn row(&mut self, row: &RowView<'_>) -> Result<Flow, SqlError>;
@@ -174,13 +171,11 @@ pub struct Done {
     pub rows: u64,
 }
 
-/// The reason why a statement did not complete. Only [`Stop::Error`] reaches the client. After the others, the session
-/// waits as the variant describes, calls [`Shard::restart_statement`] and executes the plan again; see [`RowSink`].
+/// The reason why a statement did not complete. Only [`Stop::Error`] reaches the client.
 ///
-/// A multi-row write can resume instead of restarting after [`Stop::Pause`], [`Stop::Fetch`], [`Stop::Busy`] and
-/// [`Stop::Aside`], if [`Scratch::can_resume`] holds. The session calls [`Shard::keep_progress`] after a pause and
-/// [`Shard::resume_statement`] after the others. If the shard cannot resume, the session calls
-/// [`Scratch::discard_progress`] and restarts the statement.
+/// After the others, the session does what the variant describes and executes the plan again. If
+/// [`Scratch::can_resume`] holds, that resumes the statement. Otherwise the session must first call
+/// [`Shard::restart_statement`]; see [`RowSink`].
 #[derive(Debug)]
 pub enum Stop {
     /// A lock is held by another transaction. Wait for [`cairn_txn::Event::Granted`], or fail at `Timeout`.
@@ -191,17 +186,24 @@ pub enum Stop {
     Busy(EngineCode),
     /// Restart immediately.
     Restart,
-    /// The turn has ended. Yield the core to other sessions, then continue.
+    /// The time slice has ended. Yield the core to other sessions, then continue.
     Pause,
     /// The query exceeded [`Limits::rows_visited_max`]. Run it in the analytics executor.
     Escalate,
     /// The query exceeded [`Limits::time_max`]. Run this execution in the analytics executor.
     Slow,
-    /// The host offloaded an expensive call ([`cairn_sql_types::large`]). Compute it on the worker pool so that the
-    /// next attempt finds its result, or run the statement in the analytics executor.
+    /// The statement needs the session: for a [`Request`](crate::Request), to run a routine, or to compute an expensive
+    /// call on the worker pool ([`cairn_sql_types::large`]).
     Aside,
     /// The statement failed.
     Error(SqlError),
+}
+
+impl Stop {
+    /// Returns whether a statement can be resumed after this stop.
+    pub(crate) fn is_suspension(&self) -> bool {
+        matches!(self, Stop::Pause | Stop::Fetch(_) | Stop::Busy(_) | Stop::Wait(_) | Stop::Aside)
+    }
 }
 
 /// The reason why this executor cannot run a statement, as a noun phrase. It appears in 0A000 errors and in tests.

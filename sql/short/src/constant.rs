@@ -1,37 +1,25 @@
 //! Evaluation of expressions that read no rows, such as EXECUTE arguments and column defaults.
 
-use std::sync::LazyLock;
-
 use cairn_sql_binder::tree::Expr;
-use cairn_sql_catalog::Catalog;
 use cairn_sql_types::casts::coerce_length;
 use cairn_sql_types::kernel::{Body, CastContext, EvalContext};
 use cairn_sql_types::resolve::{Coercion, coercion};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, io};
 
-use crate::eval::{Code, Compiler, Frame};
-use crate::plan::{PlanOptions, Planner};
+use crate::eval::{Code, Frame, compile};
 
 /// Evaluates an expression without columns and subqueries, and applies the assignment cast to `ty`.
 pub fn eval_constant(expr: &Expr, ty: Type, params: &[Datum], context: &EvalContext<'_>) -> Result<Datum, SqlError> {
-    // Creating a catalog costs more than most expressions, and routing a distributed statement evaluates several.
-    static EMPTY: LazyLock<Catalog> = LazyLock::new(Catalog::default);
-    let value = eval(expr, &EMPTY, params, context)?;
+    let value = eval(expr, params, context)?;
     coerce_length(assigned(value, expr.ty(), ty, context)?, ty, false)
 }
 
 /// Evaluates an expression without columns and subqueries.
-pub(crate) fn eval(
-    expr: &Expr,
-    catalog: &Catalog,
-    params: &[Datum],
-    context: &EvalContext<'_>,
-) -> Result<Datum, SqlError> {
+pub(crate) fn eval(expr: &Expr, params: &[Datum], context: &EvalContext<'_>) -> Result<Datum, SqlError> {
     if expr.any(Expr::is_subquery) {
         return Err(SqlError::unsupported("a subquery in this context"));
     }
-    let planner = Planner::new(catalog, PlanOptions::default());
-    let code = Compiler::new(&planner).expr(expr).map_err(|reason| SqlError::unsupported(reason.0))?;
+    let code = compile(expr, None).map_err(|reason| SqlError::unsupported(reason.0))?;
     code.eval(&Frame::new(context, params, None))
 }
 
@@ -73,9 +61,7 @@ impl std::fmt::Debug for Condition {
 impl Condition {
     /// Compiles an expression without columns and subqueries.
     pub fn new(expr: &Expr) -> Result<Self, SqlError> {
-        let catalog = Catalog::default();
-        let planner = Planner::new(&catalog, PlanOptions::default());
-        Compiler::new(&planner).expr(expr).map(Self).map_err(|reason| SqlError::unsupported(reason.0))
+        compile(expr, None).map(Self).map_err(|reason| SqlError::unsupported(reason.0))
     }
 
     /// Returns whether the condition is false, as opposed to true or NULL.

@@ -10,8 +10,8 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::api::{Done, ExecContext, Flow, NotShort, RowSink, RowView, Stop};
-use crate::eval::{Code, Compiler, Frame, Source};
-use crate::plan::{PlanOptions, Planner, ShortPlan, plan_given};
+use crate::eval::{Code, Frame, Source, compile};
+use crate::plan::{PlanOptions, ShortPlan, plan_given};
 
 /// The plan of a COPY FROM, shared by all of its batches.
 pub struct CopyPlan {
@@ -50,18 +50,17 @@ impl CopyPlan {
                 && let Some(default) =
                     Binder::new(catalog, settings, context, Vec::new()).table_default(table, column)?
             {
-                defaults.push(compile_standalone(&default, None, catalog).map_err(refused)?);
+                defaults.push(compile(&default, None).map_err(refused)?);
                 columns.push(column);
             }
         }
         let insert = Binder::new(catalog, settings, context, Vec::new()).table_insert(table, &columns)?;
         // For a table with triggers, the session inserts the rows with INSERT statements instead of this plan.
         let options = PlanOptions { triggers_called: true, ..PlanOptions::default() };
-        let plan = plan_given(&insert, catalog, options);
+        let plan = plan_given(insert, catalog, options);
         let plan = plan.map_err(|reason| SqlError::unsupported(format_args!("COPY: {}", reason.0)))?;
-        let compile =
-            |(rel, filter): &(RelId, Expr)| Ok((compile_standalone(filter, Some(*rel), catalog)?, table.columns.len()));
-        let filter = filter.map(compile).transpose().map_err(refused)?;
+        let one = |(rel, filter): &(RelId, Expr)| Ok((compile(filter, Some(*rel))?, table.columns.len()));
+        let filter = filter.map(one).transpose().map_err(refused)?;
         Ok(Self { plan, columns, defaults, filter })
     }
 
@@ -92,20 +91,6 @@ impl CopyPlan {
 
 fn refused(reason: NotShort) -> SqlError {
     SqlError::unsupported(format_args!("COPY ... WHERE: {}", reason.0))
-}
-
-/// Compiles an expression that reads no row, or the row of `rel`. Subqueries are rejected.
-fn compile_standalone(expr: &Expr, rel: Option<RelId>, catalog: &Catalog) -> Result<Code, NotShort> {
-    let planner = Planner::new(catalog, PlanOptions::default());
-    let mut compiler = Compiler::new(&planner);
-    if let Some(rel) = rel {
-        compiler.map_relation(rel, 0);
-    }
-    let code = compiler.expr(expr)?;
-    match compiler.into_subs().is_empty() {
-        true => Ok(code),
-        false => Err(NotShort("a subquery in its condition")),
-    }
 }
 
 /// The sink of COPY, which returns no rows.

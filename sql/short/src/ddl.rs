@@ -21,7 +21,7 @@ use cairn_txn::{Direction, KeyRange, Shard, Txn};
 
 use crate::api::Stop;
 use crate::constant;
-use crate::eval::{Code, Compiler, Frame, Source};
+use crate::eval::{Frame, Source, compile};
 use crate::inverted::InvertedIndex;
 use crate::plan::{NotShort, ParentKey, PlanOptions, Planner, is_volatile};
 use crate::row_ids::{self, RowIds};
@@ -339,7 +339,7 @@ fn copy_space(data: &mut DataContext<'_>, from: SpaceId, to: SpaceId, place: &mu
 pub fn constant_value(data: &DataContext<'_>, expr: &Expr) -> Result<Option<Datum>, Stop> {
     match is_volatile(expr) || expr.any(|part| matches!(part, Expr::Param(..))) {
         true => Ok(None),
-        false => Ok(Some(constant::eval(expr, data.catalog, &[], data.eval)?)),
+        false => Ok(Some(constant::eval(expr, &[], data.eval)?)),
     }
 }
 
@@ -352,8 +352,7 @@ fn fill_column(
     (position, default): (usize, &Expr),
     place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
-    let planner = Planner::new(data.catalog, PlanOptions::default());
-    let code = Compiler::new(&planner).expr(default).map_err(unsupported)?;
+    let code = compile(default, None).map_err(unsupported)?;
     let column = &table.columns[position];
     let (mut new, mut number) = (Vec::new(), place.rows);
     data.each_row(from, place, &mut |data, key, row| {
@@ -419,10 +418,7 @@ fn check_condition(
     condition: &Expr,
     place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
-    let planner = Planner::new(data.catalog, PlanOptions::default());
-    let mut compiler = Compiler::new(&planner);
-    compiler.map_relation(rel, 0);
-    let code: Code = compiler.expr(condition).map_err(unsupported)?;
+    let code = compile(condition, Some(rel)).map_err(unsupported)?;
     data.check_each(table, place, &mut |row| {
         let sources = [*row];
         let frame = Frame::new(data.eval, &[], None).with_sources(&sources);

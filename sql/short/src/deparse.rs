@@ -1,31 +1,33 @@
 //! Expressions as SQL text, for EXPLAIN.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
-use cairn_sql_binder::tree::{Expr, RelId};
+use cairn_sql_binder::tree::{Expr, RelId, Subquery};
+use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::kernel::Function;
 use cairn_sql_types::{Datum, TypeId, casts, operators};
 use rustc_hash::FxHashMap;
 
 /// The names of the relations and columns in a plan.
+#[derive(Default)]
 pub(crate) struct Names {
-    relations: Vec<(u32, String, Vec<String>)>,
-    /// Whether to print `t.a` instead of `a`.
-    qualified: bool,
+    relations: FxHashMap<RelId, (Arc<str>, Vec<Arc<str>>)>,
 }
 
 impl Names {
-    /// Takes the id, name and column names of each relation. Columns are qualified if there are several relations.
-    pub(crate) fn new(relations: Vec<(u32, String, Vec<String>)>) -> Self {
-        let qualified = relations.len() > 1;
-        Self { relations, qualified }
+    pub(crate) fn add(&mut self, rel: RelId, name: &Arc<str>, columns: impl Iterator<Item = Arc<str>>) {
+        self.relations.insert(rel, (name.clone(), columns.collect()));
     }
 
+    pub(crate) fn add_table(&mut self, rel: RelId, alias: &Arc<str>, table: &Table) {
+        self.add(rel, alias, table.columns.iter().map(|column| column.name.clone()));
+    }
+
+    /// Formats a column. It is qualified if the plan has several relations.
     fn column(&self, rel: RelId, column: usize) -> String {
-        let known = self.relations.iter().find(|(id, ..)| *id == rel.0);
-        match known.and_then(|(_, name, columns)| Some((name, columns.get(column)?))) {
-            Some((name, column)) if self.qualified => format!("{name}.{column}"),
-            Some((_, column)) => column.clone(),
+        match self.relations.get(&rel).and_then(|(name, columns)| Some((name, columns.get(column)?))) {
+            Some((name, column)) if self.relations.len() > 1 => format!("{name}.{column}"),
+            Some((_, column)) => column.to_string(),
             None => format!("?{}", column + 1),
         }
     }
@@ -76,9 +78,10 @@ impl Names {
             Expr::NullIf { value, .. } => format!("NULLIF({}, ...)", self.expr(value)),
             Expr::Array { elements, .. } => format!("ARRAY[{}]", self.list(elements, ", ")),
             Expr::Row(args, _) => format!("ROW({})", self.list(args, ", ")),
-            Expr::Scalar(..) | Expr::ArraySubquery(..) => "(InitPlan)".to_owned(),
-            Expr::Exists { negated, .. } => format!("({}EXISTS(InitPlan))", if *negated { "NOT " } else { "" }),
-            Expr::QuantifiedSubquery { .. } => "(hashed SubPlan)".to_owned(),
+            Expr::Scalar(subquery, _) | Expr::ArraySubquery(subquery, _) => format!("({})", subplan(subquery)),
+            Expr::Exists { subquery, negated } => format!("({}EXISTS({}))", not(*negated), subplan(subquery)),
+            Expr::QuantifiedSubquery { subquery, .. } if subquery.outer.is_empty() => "(hashed SubPlan)".to_owned(),
+            Expr::QuantifiedSubquery { .. } => "(SubPlan)".to_owned(),
             Expr::ArrayCast { arg, ty, .. } => format!("({})::{}", self.expr(arg), ty.id.sql_name()),
             Expr::Subscript { array, .. } => format!("{}[...]", self.expr(array)),
             Expr::SubColumn(column, _) => format!("column{}", column + 1),
@@ -100,6 +103,10 @@ impl Names {
             _ => format!("{}({})", function.name, self.list(args, ", ")),
         }
     }
+}
+
+fn subplan(subquery: &Subquery) -> &'static str {
+    if subquery.outer.is_empty() { "InitPlan" } else { "SubPlan" }
 }
 
 fn not(negated: bool) -> &'static str {

@@ -5,14 +5,14 @@
 //! copied when it is used as a value, but not when it is only sent to the client (see [`Cell`]).
 
 use cairn_base::key::{KeyOrder, KeyReader};
-use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Subquery};
-pub(crate) use cairn_sql_eval::{Code, SubqueryKind, SubqueryResult, SubqueryResults};
+use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId};
+pub(crate) use cairn_sql_eval::Code;
 use cairn_sql_eval::{RowSource, Scope, Unsupported};
 use cairn_sql_types::row::RowLayout;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use crate::api::Cell;
-use crate::plan::{NotShort, Planner, QueryPlan};
+use crate::plan::NotShort;
 
 /// An evaluation frame over this executor's rows.
 pub(crate) type Frame<'a> = cairn_sql_eval::Frame<'a, Source<'a>>;
@@ -84,105 +84,47 @@ pub(crate) fn output_cell<'f>(code: &'f Code, frame: &Frame<'f>) -> Result<Cell<
     }
 }
 
-/// An uncorrelated subquery. It runs once, before the enclosing query produces rows.
-pub(crate) struct SubPlan {
-    pub(crate) plan: QueryPlan,
-    pub(crate) kind: SubqueryKind,
+/// Returns whether all conditions are true.
+#[inline]
+pub(crate) fn holds(conditions: &[Code], frame: &Frame<'_>) -> Result<bool, SqlError> {
+    for condition in conditions {
+        if !condition.test(frame)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
-/// Compiles the expressions of one query level and collects their uncorrelated subqueries.
-pub(crate) struct Compiler<'a> {
-    planner: &'a Planner<'a>,
-    /// The frame source of each relation in scope.
-    relations: Vec<(RelId, u16)>,
-    /// Individual columns that are mapped to a (source, column) other than their relation's.
-    moved: Vec<((RelId, usize), (u16, u16))>,
-    /// The number of group keys, once expressions are evaluated after grouping.
-    keys: Option<usize>,
-    subs: Vec<SubPlan>,
+/// Compiles an expression without subqueries. It may read the row of `rel`, as source 0.
+pub(crate) fn compile(expr: &Expr, rel: Option<RelId>) -> Result<Code, NotShort> {
+    cairn_sql_eval::compile(expr, &mut OneRow(rel)).map_err(|reason| NotShort(reason.0))
 }
 
-impl<'a> Compiler<'a> {
-    /// Creates a compiler with no relation in scope.
-    pub(crate) fn new(planner: &'a Planner<'a>) -> Self {
-        Self { planner, relations: Vec::new(), moved: Vec::new(), keys: None, subs: Vec::new() }
-    }
-
-    /// Maps a relation to a source of the frame.
-    pub(crate) fn map_relation(&mut self, rel: RelId, source: usize) {
-        self.relations.retain(|(known, _)| *known != rel);
-        self.relations.push((rel, source as u16));
-    }
-
-    /// Maps one column of a relation to a (source, column) of the frame.
-    pub(crate) fn map_column(&mut self, rel: RelId, column: usize, slot: (usize, usize)) {
-        self.moved.push(((rel, column), (slot.0 as u16, slot.1 as u16)));
-    }
-
-    /// Compiles all further expressions against groups with this many keys.
-    pub(crate) fn group(&mut self, keys: usize) {
-        self.keys = Some(keys);
-    }
-
-    /// Returns the subqueries of the compiled expressions.
-    pub(crate) fn into_subs(self) -> Vec<SubPlan> {
-        self.subs
-    }
-
-    /// Compiles several expressions.
-    pub(crate) fn all<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>) -> Result<Box<[Code]>, NotShort> {
-        exprs.into_iter().map(|expr| self.expr(expr)).collect()
-    }
-
-    /// Compiles one expression.
-    pub(crate) fn expr(&mut self, expr: &Expr) -> Result<Code, NotShort> {
-        cairn_sql_eval::compile(expr, self).map_err(|reason| NotShort(reason.0))
-    }
-
-    fn source(&self, rel: RelId) -> Result<u16, Unsupported> {
-        let found = self.relations.iter().find(|(known, _)| *known == rel);
-        found.map(|(_, source)| *source).ok_or(Unsupported("a correlated subquery"))
+/// Returns the code that reads a column of a source.
+pub(crate) fn column_code(source: usize, column: usize, ty: TypeId) -> Code {
+    let (source, column) = (source as u16, column as u16);
+    match ty {
+        _ if usize::from(column) == ROW_ID_COLUMN => Code::RowId(source),
+        TypeId::TEXT
+        | TypeId::VARCHAR
+        | TypeId::BPCHAR
+        | TypeId::CITEXT
+        | TypeId::NAME
+        | TypeId::JSON
+        | TypeId::JSONB => Code::TextColumn { source, column },
+        _ => Code::Column { source, column },
     }
 }
 
-impl Scope for Compiler<'_> {
+/// The scope of at most one relation.
+struct OneRow(Option<RelId>);
+
+impl Scope for OneRow {
     fn column(&self, rel: RelId, column: usize, ty: TypeId) -> Result<Code, Unsupported> {
-        let moved = self.moved.iter().find(|(of, _)| *of == (rel, column)).map(|(_, slot)| *slot);
-        let (source, column) = match moved {
-            Some(slot) => slot,
-            None if column == ROW_ID_COLUMN => return self.row_id(rel),
-            None => (self.source(rel)?, column as u16),
-        };
-        Ok(match ty {
-            TypeId::TEXT
-            | TypeId::VARCHAR
-            | TypeId::BPCHAR
-            | TypeId::CITEXT
-            | TypeId::NAME
-            | TypeId::JSON
-            | TypeId::JSONB => Code::TextColumn { source, column },
-            _ => Code::Column { source, column },
-        })
+        (self.0 == Some(rel)).then(|| column_code(0, column, ty)).ok_or(Unsupported("a column of another relation"))
     }
 
     fn row_id(&self, rel: RelId) -> Result<Code, Unsupported> {
-        self.source(rel).map(Code::RowId)
-    }
-
-    fn group_keys(&self) -> Option<usize> {
-        self.keys
-    }
-
-    fn subquery(&mut self, subquery: &Subquery, kind: SubqueryKind) -> Result<usize, Unsupported> {
-        if !subquery.outer.is_empty() {
-            return Err(Unsupported("a correlated subquery"));
-        }
-        let plan = self.planner.query_for(&subquery.query, kind == SubqueryKind::Exists);
-        let plan = plan.map_err(|reason| Unsupported(reason.0))?;
-        if plan.locks.is_none() && plan.subs.iter().any(|inner| inner.plan.locks.is_some()) {
-            return Err(Unsupported("a locking clause in a nested subquery"));
-        }
-        self.subs.push(SubPlan { plan, kind });
-        Ok(self.subs.len() - 1)
+        self.column(rel, ROW_ID_COLUMN, TypeId::INT8)
     }
 }

@@ -2,175 +2,153 @@
 
 use cairn_sql_binder::tree::Expr;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::trigger::Event;
 
-use crate::deparse::Names;
-use crate::plan::{
-    DeletePlan, Find, InsertPlan, InsertRows, Kind, Ordering, QueryPlan, SessionScan, ShortPlan, Step, StepKind,
-    UpdatePlan,
-};
-use crate::shape::IndexRef;
+pub(crate) use crate::deparse::Names;
+use crate::exec::register::RegisterId;
+use crate::plan::ShortPlan;
+use crate::plan::access::IndexScan;
+use crate::shape::{IndexRef, TableShape};
+
+/// The description of a plan node. Its expressions are formatted only when EXPLAIN asks for them.
+pub(crate) struct Explain {
+    title: String,
+    /// A line above the node, such as `SubPlan 1`.
+    heading: Option<String>,
+    /// The register of a scan that may turn out to be index-only.
+    register: Option<RegisterId>,
+    properties: Vec<Property>,
+    children: Vec<Explain>,
+}
+
+struct Property {
+    label: &'static str,
+    exprs: Vec<Expr>,
+    /// Whether the expressions are a list, as opposed to conjuncts.
+    is_list: bool,
+}
 
 impl ShortPlan {
     /// Returns the lines of the plan. The last line names the executor.
     pub fn explain(&self) -> Vec<String> {
-        let mut out = Lines::default();
-        match &self.kind {
-            Kind::Query(plan) => out.query(plan, 0),
-            Kind::Insert(plan) => out.insert(plan),
-            Kind::Update(UpdatePlan { schema, find, .. }) => {
-                out.change("Update", &schema.tables[0].shape.table, find);
-            }
-            Kind::Delete(DeletePlan { schema, find, .. }) => {
-                out.change("Delete", &schema.tables[0].shape.table, find);
-            }
-            Kind::Merge(plan) => {
-                out.node(0, &format!("Merge on {}", plan.schema.tables[0].shape.table.name));
-                out.node(1, "Rows from analytics");
-            }
-        }
-        out.lines.push("Executor: short".to_owned());
-        out.lines
+        let mut lines = Vec::new();
+        self.explain.0.print(0, &self.explain.1, &mut lines);
+        lines.push("Executor: short".to_owned());
+        lines
     }
 }
 
-#[derive(Default)]
-struct Lines {
-    lines: Vec<String>,
+fn relation_name(table: &Table, alias: &str) -> String {
+    if *alias == *table.name { alias.to_owned() } else { format!("{} {alias}", table.name) }
 }
 
-impl Lines {
-    /// Prints a node. All nodes but the root are indented and get an arrow.
-    fn node(&mut self, depth: usize, text: &str) {
-        self.lines.push(match depth {
-            0 => text.to_owned(),
-            depth => format!("{:indent$}->  {text}", "", indent = depth * 6 - 4),
-        });
+impl Explain {
+    pub(crate) fn new(title: impl Into<String>) -> Self {
+        Self { title: title.into(), heading: None, register: None, properties: Vec::new(), children: Vec::new() }
     }
 
-    /// Prints a property of the preceding node.
-    fn property(&mut self, depth: usize, text: &str) {
-        self.lines.push(format!("{:indent$}{text}", "", indent = depth * 6 + 2));
-    }
-
-    fn query(&mut self, plan: &QueryPlan, mut depth: usize) {
-        if plan.limit.is_some() || plan.offset.is_some() {
-            self.node(depth, "Limit");
-            depth += 1;
-        }
-        if plan.locks.is_some() {
-            self.node(depth, "LockRows");
-            depth += 1;
-        }
-        if let Ordering::Sort(_) = plan.ordering {
-            self.node(depth, "Sort");
-            depth += 1;
-        }
-        let names = Names::new(plan.steps.iter().map(named).chain(plan.listed.as_deref().map(listed_names)).collect());
-        if plan.distinct.is_some() {
-            self.node(depth, "HashAggregate");
-            depth += 1;
-        }
-        if let Some(grouping) = &plan.grouping {
-            self.node(depth, if grouping.keys.is_empty() { "Aggregate" } else { "HashAggregate" });
-            if !grouping.shown.is_empty() {
-                let keys: Vec<String> = grouping.shown.iter().map(|key| names.expr(key)).collect();
-                self.property(depth, &format!("Group Key: {}", keys.join(", ")));
-            }
-            depth += 1;
-        }
-        match (&plan.values, plan.steps.as_slice()) {
-            _ if plan.listed.is_some() => plan.listed.iter().for_each(|listed| self.listed(listed, &names, depth)),
-            (Some(_), _) => self.node(depth, "Values Scan on \"*VALUES*\""),
-            (None, []) => self.node(depth, "Result"),
-            (None, steps) => self.steps(steps, &names, depth),
-        }
-        for (number, sub) in plan.subs.iter().enumerate() {
-            self.property(depth, &format!("InitPlan {}", number + 1));
-            self.query(&sub.plan, depth + 1);
-        }
-    }
-
-    fn listed(&mut self, listed: &SessionScan, names: &Names, depth: usize) {
-        self.node(depth, &format!("Seq Scan on {}", listed.relation.name));
-        if !listed.shown.filter.is_empty() {
-            self.property(depth, &format!("Filter: {}", conditions(&listed.shown.filter, names)));
-        }
-    }
-
-    fn steps(&mut self, steps: &[Step], names: &Names, depth: usize) {
-        let mut depth = depth;
-        // The join tree is left-deep, and the last table is the innermost loop.
-        for step in steps.iter().skip(1).rev() {
-            let kind = if step.kind == StepKind::Left { "Nested Loop Left Join" } else { "Nested Loop" };
-            self.node(depth, kind);
-            depth += 1;
-        }
-        for (at, step) in steps.iter().enumerate() {
-            let depth = if at == 0 { depth } else { depth - at + 1 };
-            self.scan(step, names, depth);
-        }
-    }
-
-    fn scan(&mut self, step: &Step, names: &Names, depth: usize) {
-        let table = &step.shape.table;
-        let alias = if *step.alias == *table.name { String::new() } else { format!(" {}", step.alias) };
-        let access = &step.access;
-        let whole = access.equal.is_empty() && access.range.is_none();
-        let backward = if access.backward { " Backward" } else { "" };
-        let how = match access.which {
-            IndexRef::Primary if step.shape.has_row_id() => format!("Seq Scan{backward} on"),
-            IndexRef::Primary if whole && !access.backward => "Seq Scan on".to_owned(),
-            which => {
-                let only = if access.covering { " Only" } else { "" };
-                format!("Index{only} Scan{backward} using {} on", step.shape.name(which))
-            }
+    /// Describes a write. Without an event, it is a MERGE.
+    pub(crate) fn write(event: Option<Event>, table: &Table) -> Self {
+        let verb = match event {
+            Some(Event::Insert) => "Insert",
+            Some(Event::Update) => "Update",
+            Some(Event::Delete) => "Delete",
+            None => "Merge",
         };
-        self.node(depth, &format!("{how} {}{alias}", table.name));
-        if !step.shown.index.is_empty() {
-            self.property(depth, &format!("Index Cond: {}", conditions(&step.shown.index, names)));
+        Self::new(format!("{verb} on {}", table.name))
+    }
+
+    pub(crate) fn scan(shape: &TableShape, alias: &str, scan: &IndexScan) -> Self {
+        let (name, backward) = (relation_name(&shape.table, alias), if scan.backward { " Backward" } else { "" });
+        Self::new(match scan.index {
+            IndexRef::Primary if shape.has_row_id() || scan.condition.is_whole() && !scan.backward => {
+                format!("Seq Scan{backward} on {name}")
+            }
+            index => format!("Index Scan{backward} using {} on {name}", shape.name(index)),
+        })
+    }
+
+    /// Describes a scan that may use several indexes.
+    pub(crate) fn multi_scan<'n>(
+        kind: &str,
+        indexes: impl Iterator<Item = &'n str>,
+        shape: &TableShape,
+        alias: &str,
+    ) -> Self {
+        let mut indexes: Vec<&str> = indexes.collect();
+        indexes.sort_unstable();
+        indexes.dedup();
+        Self::new(format!("{kind} using {} on {}", indexes.join(", "), relation_name(&shape.table, alias)))
+    }
+
+    pub(crate) fn of_register(self, register: RegisterId) -> Self {
+        Self { register: Some(register), ..self }
+    }
+
+    pub(crate) fn titled(self, heading: String) -> Self {
+        Self { heading: Some(heading), ..self }
+    }
+
+    /// Adds an input.
+    pub(crate) fn over(mut self, child: Explain) -> Self {
+        self.children.push(child);
+        self
+    }
+
+    /// Adds conditions, if there are any.
+    pub(crate) fn with<'e>(mut self, label: &'static str, conditions: impl IntoIterator<Item = &'e Expr>) -> Self {
+        let exprs: Vec<Expr> = conditions.into_iter().cloned().collect();
+        match self.properties.iter_mut().find(|property| property.label == label) {
+            Some(property) => property.exprs.extend(exprs),
+            None if exprs.is_empty() => {}
+            None => self.properties.push(Property { label, exprs, is_list: false }),
         }
-        if !step.shown.filter.is_empty() {
-            self.property(depth, &format!("Filter: {}", conditions(&step.shown.filter, names)));
+        self
+    }
+
+    /// Adds a list of expressions, unless it is empty.
+    pub(crate) fn with_list(mut self, label: &'static str, exprs: &[Expr]) -> Self {
+        self.properties.extend((!exprs.is_empty()).then(|| Property { label, exprs: exprs.to_vec(), is_list: true }));
+        self
+    }
+
+    pub(crate) fn with_text(mut self, label: &'static str) -> Self {
+        self.properties.push(Property { label, exprs: Vec::new(), is_list: true });
+        self
+    }
+
+    /// Marks the scans into these registers as index-only.
+    pub(crate) fn with_index_only(self, registers: &[RegisterId]) -> Self {
+        let title = match self.register.is_some_and(|register| registers.contains(&register)) {
+            true => self.title.replacen("Index Scan", "Index Only Scan", 1),
+            false => self.title,
+        };
+        Self {
+            title,
+            children: self.children.into_iter().map(|child| child.with_index_only(registers)).collect(),
+            ..self
         }
     }
 
-    fn insert(&mut self, plan: &InsertPlan) {
-        self.node(0, &format!("Insert on {}", plan.schema.tables[0].shape.table.name));
-        if plan.conflict.is_some() {
-            self.property(0, "Conflict Resolution");
+    /// Prints the node, whose text starts in this column. All nodes but the root get an arrow.
+    fn print(&self, mut column: usize, names: &Names, lines: &mut Vec<String>) {
+        if let Some(heading) = &self.heading {
+            lines.push(format!("{:indent$}{heading}", "", indent = column - 4));
+            column += 2;
         }
-        match &plan.rows {
-            InsertRows::Values(rows) if rows.len() == 1 => self.node(1, "Result"),
-            InsertRows::Values(_) => self.node(1, "Values Scan on \"*VALUES*\""),
-            InsertRows::Query(query) => self.query(query, 1),
-            InsertRows::Given => self.node(1, "Rows from analytics"),
+        lines.push(match column.checked_sub(4) {
+            Some(indent) => format!("{:indent$}->  {}", "", self.title),
+            None => self.title.clone(),
+        });
+        for Property { label, exprs, is_list } in &self.properties {
+            let texts: Vec<String> = exprs.iter().map(|expr| names.expr(expr)).collect();
+            let text = match texts.as_slice() {
+                [] => (*label).to_owned(),
+                [_, _, ..] if !is_list => format!("{label}: ({})", texts.join(" AND ")),
+                _ => format!("{label}: {}", texts.join(", ")),
+            };
+            lines.push(format!("{:indent$}{text}", "", indent = column + 2));
         }
-    }
-
-    fn change(&mut self, verb: &str, table: &Table, find: &Find) {
-        self.node(0, &format!("{verb} on {}", table.name));
-        match find {
-            Find::OnCore { step, .. } => self.scan(step, &Names::new(vec![named(step)]), 1),
-            Find::Given => self.node(1, "Rows from analytics"),
-        }
-    }
-}
-
-fn named(step: &Step) -> (u32, String, Vec<String>) {
-    let columns = step.shape.table.columns.iter().map(|column| column.name.to_string()).collect();
-    (step.shown.rel, step.alias.to_string(), columns)
-}
-
-fn listed_names(listed: &SessionScan) -> (u32, String, Vec<String>) {
-    let columns = listed.relation.columns.iter().map(|(name, _)| (*name).to_owned()).collect();
-    (listed.shown.rel, listed.relation.name.to_owned(), columns)
-}
-
-fn conditions(exprs: &[Expr], names: &Names) -> String {
-    match exprs {
-        [one] => names.expr(one),
-        several => {
-            format!("({})", several.iter().map(|expr| names.expr(expr)).collect::<Vec<_>>().join(" AND "))
-        }
+        self.children.iter().for_each(|child| child.print(column + 6, names, lines));
     }
 }

@@ -12,8 +12,7 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::catalog_context;
-use crate::eval::{Code, Compiler, Frame, Source};
-use crate::plan::{PlanOptions, Planner};
+use crate::eval::{Code, Frame, Source, compile};
 use crate::shape::KeyPart;
 
 /// The expressions and the predicate of an index.
@@ -110,10 +109,7 @@ impl IndexExpr {
         });
         let (rel, expr, code) = match bound {
             Ok((rel, expr)) => {
-                let planner = Planner::new(catalog, PlanOptions::default());
-                let mut compiler = Compiler::new(&planner);
-                compiler.map_relation(rel, 0);
-                let code = compiler.expr(&expr).map_err(|reason| SqlError::unsupported(reason.0));
+                let code = compile(&expr, Some(rel)).map_err(|reason| SqlError::unsupported(reason.0));
                 (rel, expr, code)
             }
             // Unexpected: the expression was bound successfully when the index was created.

@@ -1,55 +1,39 @@
-//! The short executor: index-bounded reads and all writes, executed synchronously on the core.
-//!
-//! It uses no Arrow and no other thread. [`plan()`] returns [`NotShort`] for any other query, which the analytics
-//! executor then runs.
+//! The short executor: it runs queries and all writes row by row on the core, without Arrow or other threads.
 //!
 //! ```text
-//!   tree::Statement --plan()--> ShortPlan (cached, independent of parameter values)
-//!                                   |
-//!                   execute(ExecContext, RowSink) --> Ok(Done)
-//!                                   |                 Err(Stop::Error): reported to the client
-//!                                   |                 Err(other Stop): wait, restart, execute again
-//!                                   v
-//!     exec     scan -> nested loops -> filter -> aggregate or project -> sort -> LIMIT -> RowSink
-//!     write    find keys -> lock -> read -> new row -> constraints -> row and index entries -> foreign keys
-//!                                   |
-//!                   cairn-txn: get, scan, lock, put
+//!   tree::Statement --plan--> decisions --build--> ShortPlan (cached, independent of parameter values)
+//!                                                      |
+//!                                execute(ExecContext, RowSink) --> Ok(Done)
+//!                                                      |           Err(Stop::Error): reported to the client
+//!                                                      v           Err(other Stop): the session acts, executes again
+//!     exec     scans -> joins -> aggregate -> windows -> sort -> project -> row locks -> limit -> RowSink
+//!     write    input row -> triggers -> lock -> constraints -> row and index entries -> foreign keys
+//!                                                      |
+//!                                        cairn-txn: get, scan, lock, put
 //! ```
 //!
-//! # Supported queries
-//!
-//! A query may join up to three tables with inner and left joins. The first table is reached by a full key, a list or
-//! array of keys, an equality prefix, or a range with both bounds; each further table by an index lookup with values
-//! from earlier tables. The executor also supports any residual filter, index order in either direction, in-memory
-//! sorts, aggregates, GROUP BY, DISTINCT, VALUES, queries without FROM, row locks, and uncorrelated subqueries that are
-//! themselves short.
-//!
-//! A whole table or an open range is scanned only under a LIMIT whose order, if any, the index provides, or if the
-//! tables are small ([`ShortPlan::is_small`]). There are no statistics. A query that visits more than
-//! [`Limits::rows_visited_max`] rows returns [`Stop::Escalate`], and the analytics executor runs it instead. Larger
-//! joins, DISTINCT ON, grouping sets, window functions, set operations, WITH and subqueries in FROM always go there.
-//!
-//! # Writes
-//!
-//! A write to one table finds its rows on the core whatever its condition, because the core must lock and write them
-//! anyway. If it involves other tables, the analytics executor runs [`ShortPlan::row_query`] to compute the keys and
-//! new values, and [`ShortPlan::execute_with_rows`] applies them.
+//! It can run any query shape. The session sends a query that reads much of large tables to the analytics executor
+//! instead, by [`ShortPlan::estimated_micros`] or when it exceeds [`Limits::rows_visited_max`]. The analytics executor can
+//! also find the rows of a write ([`ShortPlan::row_query`]), and it supplies those of system catalogs and files.
 //!
 //! # Invariants
 //!
-//! - Execution never blocks. A statement that meets a locked row or data that is not in memory returns a [`Stop`], and
-//!   the session restarts it later. It keeps its locks across the restart, so it makes progress, but its output is
-//!   discarded (see [`RowSink`]).
+//! - Execution never blocks. A statement that meets a locked row, data that is not in memory, a routine, a trigger or
+//!   the end of its time slice returns a [`Stop`]. Its [`Execution`] is then resumed where it stopped, so no row is lost
+//!   and no effect is repeated. Only a concurrent change of a row that it locks restarts it (see [`RowSink`]).
+//! - A statement reads through one view. It sees neither its own writes nor those of the routines that it calls.
 //! - Constraints hold at every isolation level, and errors have PostgreSQL's SQLSTATE, message and detail.
-//! - A row selected by its key is locked before it is read, so writers of a hot row queue instead of aborting.
-//! - A prepared point read makes no allocation in this crate, and a one-row update only a few (`tests/allocations.rs`).
+//! - A statement that touches one row by its key runs without operators. It locks the row before it reads it, so writers
+//!   of a hot row queue instead of aborting. Such a read makes no allocation in this crate, and such an update only a few
+//!   (`tests/allocations.rs`).
 //!
 //! # Reading order
 //!
-//! `api`, `shape` (key and index encodings), `eval` (the adapter to `cairn-sql-eval`), `plan`, `exec`, `write`, then
+//! `api`, `shape` (key and index encodings), `exec` (operators), `write`, `statistics`, `plan`, `build`, then `inverted`,
 //! `deferral`, `exclusion`, `copy`, [`ddl`] and [`distributed`].
 
 mod api;
+mod build;
 mod catalog_context;
 mod compat;
 mod constant;
@@ -65,9 +49,11 @@ mod explain;
 mod index_expr;
 mod inverted;
 mod plan;
+mod request;
 mod row_ids;
 mod scratch;
 mod shape;
+mod statistics;
 mod text;
 mod write;
 
@@ -76,8 +62,10 @@ pub use compat::*;
 pub use constant::{Condition, eval_constant};
 pub use copy::CopyPlan;
 pub use deferral::{Deferrals, Due, DueReason};
-pub use exec::lock_named;
-pub use plan::{PlanOptions, ShortPlan, plan};
+pub use exec::{Execution, lock_named};
+pub use plan::{PlanOptions, ShortPlan, plan, plan_with};
+pub use request::{Answer, Request, TriggerEvent};
 pub use row_ids::RowIds;
 pub use scratch::Scratch;
+pub use statistics::{Statistics, TableStatistics};
 pub use write::DueCheck;

@@ -1,28 +1,21 @@
 //! Buffers that are reused across statements.
 
 use cairn_sql_types::Datum;
+use cairn_txn::ReadView;
 
-use crate::plan::TABLES_MAX;
-use crate::write::Turns;
+use crate::exec::Execution;
 
-/// Reusable buffers for keys and rows. Keep one per core or session and lend it to every statement.
+/// The state that a session lends to every statement: reusable buffers, and the suspended statement.
 #[derive(Debug, Default)]
 pub struct Scratch {
-    pub(crate) steps: [StepBuffers; TABLES_MAX],
     pub(crate) write: WriteBuffers,
-    /// The progress of a suspended write.
-    pub(crate) turns: Option<Box<Turns>>,
+    /// The suspended statement. The session takes it out while nested statements run.
+    pub execution: Option<Box<Execution>>,
+    /// The view through which the next statement reads, if it must not see all of the transaction's writes.
+    pub view: Option<ReadView>,
 }
 
-/// The buffers for one table of a query.
-#[derive(Debug, Default)]
-pub(crate) struct StepBuffers {
-    pub(crate) key: Vec<u8>,
-    pub(crate) row: Vec<u8>,
-    pub(crate) values: Vec<Datum>,
-}
-
-/// Buffers for writing one row.
+/// Buffers for reading or writing one row.
 #[derive(Debug, Default)]
 pub(crate) struct WriteBuffers {
     /// The row's key.
@@ -41,14 +34,14 @@ pub(crate) struct WriteBuffers {
 }
 
 impl Scratch {
-    /// Returns whether a suspended write has saved progress from which it can resume.
+    /// Returns whether a statement is suspended, so that executing its plan resumes it.
     pub fn can_resume(&self) -> bool {
-        self.turns.is_some()
+        self.execution.is_some()
     }
 
-    /// Discards the progress of a suspended write. Call this before a new statement, and when a write cannot resume.
+    /// Discards the suspended statement. Call this before a new statement and before a restart.
     pub fn discard_progress(&mut self) {
-        self.turns = None;
+        self.execution = None;
     }
 
     /// The capacity to which a larger buffer shrinks after a statement.
@@ -56,10 +49,6 @@ impl Scratch {
 
     /// Clears the buffers and releases excess capacity.
     pub(crate) fn reset(&mut self) {
-        for StepBuffers { key, row, values } in &mut self.steps {
-            values.clear();
-            [key, row].into_iter().for_each(reset);
-        }
         let WriteBuffers { key, old, new, entry, new_entry, found, values, changes } = &mut self.write;
         [key, old, new, entry, new_entry, found].into_iter().for_each(reset);
         values.clear();

@@ -95,6 +95,11 @@ impl TableShape {
         self.table.key == TableKey::RowId
     }
 
+    /// Returns the primary key, followed by the secondary indexes.
+    pub(crate) fn all_indexes(&self) -> impl Iterator<Item = IndexRef> + use<> {
+        std::iter::once(IndexRef::Primary).chain((0..self.indexes.len()).map(IndexRef::Index))
+    }
+
     /// Returns the space of the rows or of an index.
     pub(crate) fn space(&self, which: IndexRef) -> SpaceId {
         match which {
@@ -303,7 +308,7 @@ pub(crate) fn check_length(length: usize, index: &str) -> Result<(), SqlError> {
 }
 
 /// Skips one column of a key.
-fn skip(column: &KeyColumn, reader: &mut KeyReader<'_>) -> Result<(), SqlError> {
+pub(crate) fn skip(column: &KeyColumn, reader: &mut KeyReader<'_>) -> Result<(), SqlError> {
     let damaged = |error: cairn_base::key::KeyError| SqlError::new(SqlState::DATA_CORRUPTED, error.to_string());
     if column.nullable && !reader.take_present(column.order).map_err(damaged)? {
         return Ok(());

@@ -46,7 +46,6 @@ mod store;
 mod validation;
 mod write;
 
-pub use read_view::{ReadView, SuspendedStatement};
 pub use bulk_load::{BulkLoadBatch, BulkLoadDraft};
 pub use commit::Commit;
 pub use exported::ExportedSnapshot;
@@ -54,6 +53,7 @@ pub use follow::ReplicatedRecord;
 pub use large::{Draft, Encoded, LargeRecordFile};
 pub use lock_status::{SeenLock, SeenLocks};
 pub use prepare::{Decision, PrepareDraft, PreparedAt, Proposal, Unfinished};
+pub use read_view::{ReadView, SuspendedStatement};
 pub use replay::ReplayError;
 
 /// The settings of a shard.

@@ -53,7 +53,6 @@ use self::dml::merge::bind_merge;
 use self::dml::update::bind_update;
 use self::params::Params;
 use self::query::bind_query;
-use self::rewrite::inner_calls::place_inner_calls;
 use self::utility::bind_utility;
 use crate::Variables;
 use crate::settings::{BindSettings, Bound, Flags, TableUse};
@@ -233,14 +232,9 @@ impl<'a> Binder<'a> {
         self.stack = StackGuard::new();
         self.source = statement.source.clone();
         self.notices.extend(statement.notices.iter().cloned());
-        let mut tree = routine::bind_top_statement(self, statement)
+        let tree = routine::bind_top_statement(self, statement)
             .map_err(|error| cairn_sql_parser::position::in_characters(error, &statement.source))?;
-        if self.flags.on_core || self.flags.acts {
-            self.flags.staged = place_inner_calls(self, &mut tree);
-        }
-        if self.flags.locking {
-            self.flags.staged |= tree.lift_locking_queries();
-        }
+        self.flags.staged = self.flags.locking && tree.has_stages();
         let params = self
             .params
             .finish()

@@ -18,13 +18,12 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats, NullClient};
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::command_name::command_name;
-use cairn_sql_exec::execute::modify::{self, WriteOptions, execute_write};
+use cairn_sql_exec::execute::modify;
 use cairn_sql_exec::execute::select::{self, Route};
-use cairn_sql_exec::execute::sinks::{self, CollectSink};
+use cairn_sql_exec::execute::sinks;
 use cairn_sql_exec::execute::stages;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
-use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::locks;
 use cairn_sql_types::{Datum, SqlError};
@@ -181,9 +180,7 @@ async fn plan_lines(
             Route::Analytics => analytics_lines(backend, prepared, deadline).await,
         },
         Some(Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_)) => {
-            let plan =
-                prepare::short_plan(backend, prepared, false).map_err(|reason| SqlError::unsupported(reason.0))?;
-            Ok(plan.explain())
+            Ok(modify::choose_write_plan(backend, prepared)?.0.explain())
         }
         _ => Err(SqlError::unsupported("EXPLAIN of this statement").into()),
     }
@@ -214,16 +211,6 @@ async fn run_explained(
     if prepared.query().is_some() {
         return Ok(select::collect_query(backend, prepared, params, deadline).await?.rows.len() as u64);
     }
-    let plan = prepare::short_plan(backend, prepared, false).map_err(|reason| SqlError::unsupported(reason.0))?;
-    modify::retry_write(backend, &plan, prepared, params, deadline, |backend, rows| {
-        backend.run_on_core(
-            |exec, _| {
-                execute_write(&plan, exec, rows, WriteOptions::default(), &mut CollectSink::default())
-                    .map(|done| done.rows)
-            },
-            params,
-        )
-    })
-    .await?
-    .ok_or_else(|| SqlError::internal("unexpected escalation of a write").into())
+    let (plan, _) = modify::choose_write_plan(backend, prepared)?;
+    Ok(modify::collect_write(backend, &plan, prepared, params, None, deadline).await?.count)
 }

@@ -9,7 +9,6 @@ use cairn_sql_binder::tree::{Cte, Query, Statement};
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
-use cairn_sql_exec::execute::row_calls;
 use cairn_sql_exec::execute::stages::{self, statement_fragment};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
@@ -34,16 +33,7 @@ pub(crate) async fn gather_remote_rows(
         evaluate::inline_sequence_values(backend, &mut statement, params)?;
     }
     inline_remote_tables(backend, &mut statement, |_| true, params, deadline).await?;
-    let rest = without_remote_tables(backend, statement_fragment(&prepared, statement)?);
-    // Only the analytics executor can read fetched rows, and only the session's core can make these calls.
-    if let Some(query) = rest.query().filter(|query| query.split_core_calls().is_some_and(|apart| apart.has_calls()))
-        && let Some(answer) = Box::pin(row_calls::run_split_query(backend, &rest, params, deadline)).await?
-    {
-        backend.offloaded.clear();
-        let answer = Query::of_rows(query.columns.clone(), answer.rows.into());
-        return Ok(Rc::new(statement_fragment(&rest, Statement::Query(Box::new(answer)))?));
-    }
-    Ok(rest)
+    Ok(without_remote_tables(backend, statement_fragment(&prepared, statement)?))
 }
 
 /// Replaces the remote tables that satisfy `wanted` by their rows.

@@ -46,6 +46,7 @@ use crate::failure::{catalog_error, txn_error};
 use crate::functions::domains::Domains;
 use crate::layers::{CoreSlot, Layers, Slot};
 use crate::plan::cache::PlanCache;
+use crate::plan::statistics::StatisticsCache;
 use crate::settings::Settings;
 use crate::settings::value::show_duration_ms;
 use crate::transaction::advisory::AdvisoryLocks;
@@ -164,6 +165,8 @@ pub struct Core {
     pub row_ids: RefCell<RowIds>,
     /// The order in which online table moves lock tables.
     pub lock_order: LockOrder,
+    /// The statistics of tables, for the planner.
+    pub statistics: StatisticsCache,
     /// The plan cache.
     pub plans: RefCell<PlanCache>,
     pub(crate) domains: Arc<Domains>,
@@ -291,6 +294,7 @@ impl Core {
             sequences: RefCell::new(loaded.sequences),
             row_ids: RefCell::default(),
             lock_order: LockOrder::default(),
+            statistics: StatisticsCache::default(),
             plans: RefCell::default(),
             domains: Arc::default(),
             analytics,

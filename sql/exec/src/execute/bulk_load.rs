@@ -14,9 +14,12 @@ use crate::failure::{catalog_error, txn_error};
 /// and the core between flushes.
 const FLUSH_DIVISOR: usize = 128;
 
-/// Returns whether bulk load is allowed. Distributed transactions and row-change capture need the whole write set.
+/// Returns whether bulk load is allowed. Distributed transactions and row-change capture need the whole write set,
+/// and so does the view of a suspended statement.
 pub fn allows_bulk_load(backend: &Backend) -> bool {
-    !backend.core.has_remote_tiers() && backend.settings.decoded().captured_tables.is_none()
+    !backend.core.has_remote_tiers()
+        && backend.settings.decoded().captured_tables.is_none()
+        && backend.suspended_executions == 0
 }
 
 /// Flushes bulk-load rows if that is allowed. Call it only where the statement's work so far will not be retried.

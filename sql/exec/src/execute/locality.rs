@@ -72,3 +72,19 @@ pub fn writes_by_key(backend: &Backend, prepared: &Prepared, params: &[Datum]) -
                 .is_some_and(|statement| backend.remote.updates_referenced_keys(backend, statement, params))
             && !modify::fires_triggers(backend, prepared)
 }
+
+/// Returns whether a statement and its foreign keys involve only tables on this replica set.
+pub(crate) fn stays_on_shard(backend: &Backend, prepared: &Prepared) -> bool {
+    if !backend.core.has_remote_tiers() {
+        return true;
+    }
+    let catalog = backend.catalog();
+    let mut followers = prepared.foreign_key_tables(|| catalog.clone()).iter().filter_map(|oid| catalog.table(*oid));
+    !has_remote_tables(backend, prepared) && followers.all(|table| table.clusters.is_empty())
+}
+
+/// Returns whether a write fires triggers and involves remote tables, so that the coordinator must run it in steps.
+#[inline]
+pub fn needs_trigger_steps(backend: &Backend, prepared: &Prepared) -> bool {
+    backend.core.has_remote_tiers() && modify::fires_triggers(backend, prepared) && !stays_on_shard(backend, prepared)
+}

@@ -1,16 +1,19 @@
 //! Execution of one statement: queries, writes, their restarts and their waits.
 
 pub mod bulk_load;
+pub mod driver;
 pub mod interrupts;
 pub mod locality;
 pub mod modify;
 pub mod nested_calls;
 pub mod offload;
 pub mod point_read;
-pub mod row_calls;
+pub mod routing;
 pub mod select;
 pub mod sinks;
 pub mod stages;
 pub mod statements;
 mod step;
 pub mod suspended;
+
+pub use crate::compat::row_calls;

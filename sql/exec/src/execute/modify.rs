@@ -7,43 +7,36 @@ use std::time::Instant;
 
 use cairn_base::Timestamp;
 use cairn_sql_binder::plan_constants;
-use cairn_sql_binder::tree::{Expr, InsertSource, Query, Statement};
+use cairn_sql_binder::tree::{ConflictAction, Expr, Query, Statement};
 use cairn_sql_catalog::trigger::Event;
-use cairn_sql_short::{Done, ExecContext, RowSink, ShortPlan, Stop};
-use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_short::ShortPlan;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::ReadLog;
 
 use crate::backend::Backend;
 use crate::client::Client;
 use crate::command_name::command_name;
-use crate::execute::select::{self, CORE_TIME_MAX};
-use crate::execute::sinks::ClientSink;
+use crate::execute::driver::Run;
+use crate::execute::sinks::ClientOutput;
 use crate::execute::stages::{self, statement_fragment};
 use crate::execute::statements::{Completed, ResultOptions};
 use crate::execute::suspended::{self, PendingRows};
-use crate::execute::{nested_calls, row_calls};
+use crate::execute::{routing, select};
 use crate::failure::Failure;
 use crate::plan::prepare;
 use crate::plan::prepared::Prepared;
+use crate::settings::Executor;
 use crate::tag::Tag;
 
-/// The maximum number of rows written before the session yields the core.
-const ROWS_PER_SLICE: usize = 1024;
+pub use crate::compat::in_modify::*;
 
-/// Options for one attempt at a write.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct WriteOptions {
-    /// Whether to run without yielding, because rows buffered for a portal must come from one attempt.
-    pub uninterrupted: bool,
-    /// Whether the write can be replanned so that the analytics executor finds its rows.
-    pub can_escalate: bool,
-}
+/// The number of input rows above which another thread frees them.
+const DISCARDED_ROWS_MAX: usize = 1024;
 
 /// Runs INSERT, UPDATE, DELETE or MERGE on local tables, and sends its RETURNING rows to the client.
 pub async fn run_write(
     backend: &mut Backend,
-    mut prepared: Rc<Prepared>,
+    prepared: Rc<Prepared>,
     params: &[Datum],
     options: ResultOptions<'_>,
     deadline: Option<Instant>,
@@ -52,64 +45,66 @@ pub async fn run_write(
     if let Some(statement) = prepared.statement() {
         backend.check_tables_writable(command_name(statement), prepared.tables())?;
     }
-    let mut escalated = prepared.escalation_backoff.consume();
-    let mut plan = prepare::write_plan(backend, &prepared, escalated);
-    if plan.is_err()
-        && let Some(substituted) = evaluate_conflict_subqueries(backend, &prepared, params, deadline).await?
-    {
-        prepared = Rc::new(substituted);
-        plan = prepare::write_plan(backend, &prepared, escalated);
+    // A routine that is declared STABLE but writes must see its own writes.
+    if backend.inherited_view.take().is_some() {
+        backend.scratch.view = None;
     }
-    let mut plan = match plan {
-        Ok(plan) => plan,
-        Err(refused) => {
-            let split = prepared.statement().and_then(Statement::split_returning).ok_or(refused)?;
-            return write_with_returning_query(backend, &prepared, split, params, options, deadline, client).await;
-        }
-    };
-    let columns = prepared.columns();
-    if options.describe
-        && let Some(columns) = columns
-    {
-        client.row_description(columns, options.formats);
-    }
-    let returns = columns.is_some();
-    let columns = columns.unwrap_or(&[]);
-    let begin = client.mark();
-    let (count, pending) = loop {
-        let write_options = WriteOptions {
-            uninterrupted: returns && options.rows_max.is_some(),
-            can_escalate: !escalated && *prepared.can_split_write.get_or_init(|| can_split_write(&prepared)),
+    let (mut plan, mut can_escalate) = choose_write_plan(backend, &prepared)?;
+    options.describe_to(&prepared, client);
+    let mut output = ClientOutput::new(prepared.columns().unwrap_or(&[]), options, false, client);
+    let done = loop {
+        let input = match plan.row_query() {
+            Some(query) => Box::pin(find_input_rows(backend, query, &prepared, params, deadline)).await?,
+            None => InputRows::default(),
         };
-        // The output up to this mark is retained when the write resumes.
-        let mut retained = begin;
-        let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
-            client.rewind(if backend.scratch.can_resume() { retained } else { begin });
-            let attempt = |exec: &mut ExecContext<'_>, context: &EvalContext<'_>| {
-                let mut sink = ClientSink::new(client, context, columns, options.formats, options.rows_max, false);
-                let done = execute_write(&plan, exec, rows, write_options, &mut sink)?;
-                Ok((done.rows, sink.pending))
-            };
-            let done = backend.run_on_core(attempt, params);
-            if matches!(done, Err(Stop::Pause)) {
-                retained = client.mark();
-            }
-            done
-        };
-        match retry_write(backend, &plan, &prepared, params, deadline, attempt).await? {
+        let run = Run { plan: &plan, prepared: &prepared, params, deadline, can_escalate };
+        match run.send(backend, input, &mut output, client).await? {
             Some(done) => break done,
-            None => {
-                client.rewind(begin);
-                escalated = true;
-                plan = prepare::write_plan(backend, &prepared, escalated)?;
-            }
+            None => (plan, can_escalate) = (prepare::write_plan(backend, &prepared, true)?, false),
         }
     };
     backend.flush_if_full(deadline, client).await?;
-    if returns && !pending.rows.is_empty() {
-        return Ok(Completed::Suspended(pending));
+    if !output.pending.rows.is_empty() {
+        return Ok(Completed::Suspended(output.pending));
     }
-    Ok(Completed::Tag(write_tag(&prepared, count)?))
+    Ok(Completed::Tag(write_tag(&prepared, done.rows)?))
+}
+
+/// Decides who finds the rows of a write. Also returns whether the analytics executor can still take that over.
+#[inline]
+pub fn choose_write_plan(backend: &Backend, prepared: &Prepared) -> Result<(Rc<ShortPlan>, bool), SqlError> {
+    let plan = prepare::write_plan(backend, prepared, false)?;
+    if !plan.can_split() || plan.row_query().is_some() {
+        return Ok((plan, false));
+    }
+    let executor = backend.settings.decoded().executor;
+    if executor == Executor::Short || !*prepared.can_split_write.get_or_init(|| can_split_write(backend, prepared)) {
+        return Ok((plan, false));
+    }
+    match executor == Executor::Auto && routing::tries_core(prepared, &plan) {
+        // The work of triggers and routines is not repeated just to find the rows faster.
+        true => Ok((plan, !prepared.calls_procedures() && !fires_triggers(backend, prepared))),
+        false => Ok((prepare::write_plan(backend, prepared, true)?, false)),
+    }
+}
+
+/// Runs a write that is part of another statement, and returns its row count and its RETURNING rows. Without `input`, it
+/// finds its own rows.
+pub async fn collect_write(
+    backend: &mut Backend,
+    plan: &ShortPlan,
+    prepared: &Prepared,
+    params: &[Datum],
+    input: Option<InputRows>,
+    deadline: Option<Instant>,
+) -> Result<WriteResult, Failure> {
+    let input = match (input, plan.row_query()) {
+        (None, Some(query)) => find_input_rows(backend, query, prepared, params, deadline).await?,
+        (input, _) => input.unwrap_or_default(),
+    };
+    let done = Run { plan, prepared, params, deadline, can_escalate: false }.collect(backend, input).await?;
+    let (done, pending) = done.ok_or_else(|| SqlError::internal("unexpected escalation of a write"))?;
+    Ok(WriteResult { count: done.rows, rows: pending.rows.into() })
 }
 
 /// Evaluates the subqueries of ON CONFLICT and returns the write with their values substituted, or `None` if it has
@@ -154,7 +149,7 @@ pub async fn evaluate_conflict_subqueries(
     Ok(Some(statement_fragment(prepared, statement)?))
 }
 
-/// Runs a write whose RETURNING list the core cannot evaluate, as a stage followed by a query over its rows.
+/// Runs a write whose RETURNING list a remote table cannot evaluate, as a stage followed by a query over its rows.
 pub async fn write_with_returning_query(
     backend: &mut Backend,
     prepared: &Prepared,
@@ -191,129 +186,20 @@ pub async fn finish_write(
     Ok(Completed::Tag(write_tag(prepared, count)?))
 }
 
-/// Retries a write until it completes. Returns `None` if it was rolled back and the analytics executor must find
-/// its rows. Such rows are found again if the statement's snapshot has changed.
-pub async fn retry_write<T>(
-    backend: &mut Backend,
-    plan: &ShortPlan,
-    prepared: &Prepared,
-    params: &[Datum],
-    deadline: Option<Instant>,
-    attempt: impl FnMut(&mut Backend, &[Vec<Datum>]) -> Result<T, Stop>,
-) -> Result<Option<T>, Failure> {
-    let found = match plan.row_query() {
-        Some(query) => find_input_rows(backend, query, prepared, params, deadline).await?,
-        None => InputRows::default(),
-    };
-    retry_write_with_rows(backend, found, plan, prepared, params, deadline, attempt).await
-}
-
-/// Retries a write until it completes, starting with rows that were already found.
-pub async fn retry_write_with_rows<T>(
-    backend: &mut Backend,
-    mut found: InputRows,
-    plan: &ShortPlan,
-    prepared: &Prepared,
-    params: &[Datum],
-    deadline: Option<Instant>,
-    mut attempt: impl FnMut(&mut Backend, &[Vec<Datum>]) -> Result<T, Stop>,
-) -> Result<Option<T>, Failure> {
-    let mut has_paused = false;
-    loop {
-        let stop = match attempt(backend, &found.rows) {
-            Ok(done) => {
-                if found.rows.len() > ROWS_PER_SLICE {
-                    backend.core.analytics.discard(found.rows);
-                }
-                return Ok(Some(done));
-            }
-            Err(stop @ (Stop::Escalate | Stop::Slow)) => {
-                if matches!(stop, Stop::Escalate) {
-                    prepared.escalation_backoff.start();
-                }
-                backend.scratch.discard_progress();
-                backend.restart_statement()?;
-                return Ok(None);
-            }
-            Err(stop) => stop,
-        };
-        has_paused |= matches!(stop, Stop::Pause);
-        if resolve_write_stop(backend, stop, deadline).await? {
-            continue;
-        }
-        // A nested call has made earlier time slices final, or its result was discarded with its slice, so a
-        // restart is unsafe.
-        if has_paused && backend.offloaded.calls.has_executed() {
-            return Err(nested_calls::replay_diverged_error().into());
-        }
-        if !input_rows_are_current(backend, &found)
-            && let Some(query) = plan.row_query()
-        {
-            if backend.offloaded.calls.has_discarded() {
-                return Err(nested_calls::replay_diverged_error().into());
-            }
-            found = find_input_rows(backend, query, prepared, params, deadline).await?;
-        }
-    }
-}
-
-/// Resolves the condition that stopped a write. Returns `true` if it can resume, and `false` if it was rolled back
-/// entirely.
-async fn resolve_write_stop(backend: &mut Backend, stop: Stop, deadline: Option<Instant>) -> Result<bool, Failure> {
-    if !backend.scratch.can_resume() {
-        backend.wait_and_restart(stop, deadline).await?;
-        return Ok(false);
-    }
-    if matches!(stop, Stop::Pause) {
-        backend.mark_progress();
-        backend.offloaded.end_slice();
-        backend.yield_and_check(deadline).await?;
-        return Ok(true);
-    }
-    backend.resolve_stop(stop, deadline).await?;
-    if backend.resume_statement()? {
-        return Ok(true);
-    }
-    if backend.offloaded.calls.has_executed() {
-        return Err(nested_calls::replay_diverged_error().into());
-    }
-    backend.scratch.discard_progress();
-    backend.restart_statement()?;
-    Ok(false)
-}
-
-async fn find_input_rows(
+/// Runs the row query of a write on the analytics pool.
+pub(crate) async fn find_input_rows(
     backend: &mut Backend,
     query: &Query,
     prepared: &Prepared,
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<InputRows, Failure> {
-    let split = if prepared.calls_on_core() { query.split_core_calls() } else { None };
-    let query = split.as_ref().map_or(query, |split| &split.rows);
     let running = select::start_query(backend, query, prepared, params, deadline).await?;
     let reads = Some((running.reads.clone(), statement_snapshot(backend)));
-    let mut rows = select::collect_rows(backend, running, deadline).await?.rows.into();
-    if let Some(split) = split {
-        rows = row_calls::evaluate_core_calls(backend, &split, rows, prepared, params, deadline).await?;
-    }
-    // Retain the reads, even if a time slice of the write is rolled back.
+    let rows = select::collect_rows(backend, running, deadline).await?.rows.into();
+    // Retain the reads, even if a step of the write is rolled back.
     backend.mark_progress();
     Ok(InputRows { rows, reads })
-}
-
-/// Returns whether the found rows are still valid for the current snapshot. If so, restores their reads, which the
-/// restart discarded.
-fn input_rows_are_current(backend: &mut Backend, found: &InputRows) -> bool {
-    match &found.reads {
-        None => true,
-        Some((reads, snapshot)) if *snapshot == statement_snapshot(backend) => {
-            backend.absorb_reads(reads);
-            backend.mark_progress();
-            true
-        }
-        Some(_) => false,
-    }
 }
 
 fn statement_snapshot(backend: &Backend) -> Timestamp {
@@ -323,7 +209,7 @@ fn statement_snapshot(backend: &Backend) -> Timestamp {
 /// The input rows of a write, with the read log and snapshot of the query that found them, if any.
 #[derive(Default)]
 pub struct InputRows {
-    rows: Vec<Vec<Datum>>,
+    pub(crate) rows: Vec<Vec<Datum>>,
     reads: Option<(Arc<ReadLog>, Timestamp)>,
 }
 
@@ -332,36 +218,33 @@ impl InputRows {
     pub fn from_rows(rows: Vec<Vec<Datum>>) -> Self {
         Self { rows, reads: None }
     }
-}
 
-/// Returns whether the analytics executor can find the rows of this write. With core-only calls, it can only if they
-/// can be split from the query.
-fn can_split_write(prepared: &Prepared) -> bool {
-    match (&prepared.bound, prepared.statement()) {
-        (Some(bound), _) if !bound.flags.on_core => true,
-        (_, Some(Statement::Insert(insert))) => match &insert.source {
-            InsertSource::Query(query) => query.split_core_calls().is_some(),
-            InsertSource::Values(_) => false,
-        },
-        _ => false,
+    /// Returns whether the rows are still valid for the current snapshot. If so, restores their reads, which a restart has
+    /// discarded.
+    pub(crate) fn is_current(&self, backend: &mut Backend) -> bool {
+        let Some((reads, snapshot)) = &self.reads else { return true };
+        let is_current = *snapshot == statement_snapshot(backend);
+        if is_current {
+            backend.absorb_reads(reads);
+            backend.mark_progress();
+        }
+        is_current
+    }
+
+    /// Frees the rows without holding the core.
+    #[inline]
+    pub(crate) fn discard(self, backend: &Backend) {
+        if self.rows.len() > DISCARDED_ROWS_MAX {
+            backend.core.analytics.discard(self.rows);
+        }
     }
 }
 
-/// Runs one attempt at a write, or its next time slice.
-pub fn execute_write(
-    plan: &ShortPlan,
-    exec: &mut ExecContext<'_>,
-    rows: &[Vec<Datum>],
-    write_options: WriteOptions,
-    sink: &mut dyn RowSink,
-) -> Result<Done, Stop> {
-    exec.limits.rows_per_turn = (!write_options.uninterrupted).then_some(ROWS_PER_SLICE);
-    exec.limits.time_max = Some(CORE_TIME_MAX);
-    exec.limits.parts_escalate = write_options.can_escalate;
-    match plan.row_query() {
-        None => plan.execute(exec, sink),
-        Some(_) => plan.execute_with_rows(exec, rows, sink),
-    }
+/// Returns whether the analytics executor can run the row query of a write, because that has no side effects.
+fn can_split_write(backend: &Backend, prepared: &Prepared) -> bool {
+    let is_pure = |query: &Query| !query.any_expr(&mut Expr::needs_core);
+    prepared.bound.as_ref().is_some_and(|bound| !bound.flags.acts)
+        && prepare::write_plan(backend, prepared, true).is_ok_and(|plan| plan.row_query().is_some_and(is_pure))
 }
 
 /// Returns the command tag of a write that affected `count` rows.
@@ -417,18 +300,29 @@ pub fn check_constant_errors(
 /// Returns whether a write fires triggers, on its target or through foreign key actions.
 pub fn fires_triggers(backend: &Backend, prepared: &Prepared) -> bool {
     let Some(statement) = prepared.statement() else { return false };
-    let Some((table, event)) = statement.writes() else { return false };
+    let Some(table) = statement.target() else { return false };
     if table.triggers.is_empty() && table.referenced_by.is_empty() {
         return false;
     }
     *prepared.calls_triggers.get_or_init(|| {
-        let changed = match statement {
-            Statement::Update(update) => update.assignments.iter().map(|(column, _)| *column).collect(),
-            _ => Vec::new(),
+        let (events, changed) = match statement {
+            Statement::Insert(insert) => match insert.on_conflict.as_ref().map(|conflict| &conflict.action) {
+                Some(ConflictAction::Update { assignments, .. }) => {
+                    (&[Event::Insert, Event::Update][..], &assignments[..])
+                }
+                _ => (&[Event::Insert][..], &[][..]),
+            },
+            Statement::Update(update) => (&[Event::Update][..], &update.assignments[..]),
+            Statement::Delete(_) => (&[Event::Delete][..], &[][..]),
+            _ => (&Event::ALL[..], &[][..]),
         };
-        let updates = matches!(statement, Statement::Insert(insert) if insert.upsert().is_some());
-        table.calls_triggers(event)
-            || updates && table.calls_triggers(Event::Update)
-            || !backend.catalog().keys_to_triggers(table, event, &changed).is_empty()
+        let changed: Vec<usize> = match statement {
+            Statement::Merge(_) => table.live_columns().map(|(column, _)| column).collect(),
+            _ => changed.iter().map(|(column, _)| *column).collect(),
+        };
+        let fires = |event: &Event| {
+            table.calls_triggers(*event) || !backend.catalog().keys_to_triggers(table, *event, &changed).is_empty()
+        };
+        events.iter().any(fires)
     })
 }

@@ -1,25 +1,25 @@
-//! Suspension and replay for functions that run nested statements: PL/pgSQL and large-object functions.
+//! Calls of functions that run nested statements: user-defined routines and large-object functions.
 //!
-//! An expression cannot change tables while it is being evaluated, so it records the call and suspends the statement.
-//! The session executes the call, then runs the statement again with the recorded result.
+//! An expression cannot change tables while it is being evaluated, so it records the call and suspends its statement.
+//! The session executes the call, and the statement resumes with the result.
 //!
-//! ```text
-//!   SELECT lo_get(data) FROM picture    stop at call 1, run it    replay: stop at call 2, run it    replay: done
-//! ```
-//! A statement with n calls therefore runs n + 1 times. The results of volatile functions before a call (`random()`,
-//! `nextval()`, advisory locks) are replayed too, so the statement reaches the same call and no effect is repeated.
+//! The coordinator evaluates the expressions for one remote row without an execution that could be resumed. It evaluates
+//! them again after each call, and the log replays the results of the earlier nested and volatile calls.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::time::Instant;
 
 use cairn_sql_catalog::Oid;
+use cairn_sql_short::Execution;
 use cairn_sql_types::functions::procedure;
 use cairn_sql_types::large::offloaded;
 use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::{ReadView, SuspendedStatement};
 
 use crate::auth::role_switch::RoleSwitch;
 use crate::backend::Backend;
-use crate::failure::Failure;
+use crate::failure::{Failure, txn_error};
 
 /// A call of a PL/pgSQL function whose last argument is the role that it runs as.
 pub(crate) const CALL_AS_ROLE: &str = "call_procedure_as_role";
@@ -53,10 +53,6 @@ pub(crate) struct NestedCallLog {
     volatile: RefCell<Vec<CallWithResult>>,
     /// The replay position: the index of the nested call, and of the volatile call before it.
     position: Cell<(usize, usize)>,
-    /// Whether a nested call has run since the statement or stage began, which prevents a rollback to that point.
-    has_executed: Cell<bool>,
-    /// Whether the results of some of those calls have been discarded.
-    has_discarded: Cell<bool>,
 }
 
 impl NestedCallLog {
@@ -107,9 +103,15 @@ impl NestedCallLog {
         }
     }
 
-    /// Enables recording, because the statement has nested calls.
-    pub(crate) fn enable(&self) {
-        self.expected.set(true);
+    /// Enables or disables the recording of volatile results, and returns the previous state.
+    #[inline]
+    pub(crate) fn set_enabled(&self, is_enabled: bool) -> bool {
+        self.expected.replace(is_enabled)
+    }
+
+    /// Returns whether a call has suspended the statement.
+    pub(crate) fn has_pending(&self) -> bool {
+        self.pending.borrow().is_some()
     }
 
     /// Rewinds the replay position for a retry of the statement.
@@ -130,7 +132,6 @@ impl NestedCallLog {
         if let Some(LogEntry { volatile, .. }) = done.first_mut() {
             volatile.drain(..volatile_calls.min(volatile.len()));
         }
-        self.has_discarded.set(self.has_discarded.get() || entries > 0);
         self.rewind();
     }
 
@@ -138,22 +139,10 @@ impl NestedCallLog {
     #[inline]
     pub(crate) fn clear(&self) {
         self.rewind();
-        self.has_executed.set(false);
-        self.has_discarded.set(false);
         let mut done = self.done.borrow_mut();
         if !done.is_empty() {
             done.clear();
         }
-    }
-
-    /// Returns whether the statement has run a nested call, which cannot be undone.
-    pub(crate) fn has_executed(&self) -> bool {
-        self.has_executed.get()
-    }
-
-    /// Returns whether a full restart would execute some calls twice.
-    pub(crate) fn has_discarded(&self) -> bool {
-        self.has_discarded.get()
     }
 }
 
@@ -170,7 +159,7 @@ impl Backend {
         self.call_depth
     }
 
-    /// Records the start of a PL/pgSQL function. Its statements use the snapshot of the calling statement.
+    /// Records the start of a PL/pgSQL function. Its statements are part of the calling statement.
     #[inline]
     pub fn enter_function(&mut self) {
         self.call_depth += 1;
@@ -183,7 +172,7 @@ impl Backend {
     }
 }
 
-/// Returns error 40001, for a replay that diverged because rows changed concurrently.
+/// Returns error 40001, for a statement that cannot repeat its calls after rows changed concurrently.
 pub(crate) fn replay_diverged_error() -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")
 }
@@ -196,7 +185,76 @@ async fn call_as_role(backend: &mut Backend, args: &[Datum], deadline: Option<In
     backend.dispatcher.call_procedure(backend, args, deadline).await
 }
 
-/// Executes the nested call that suspended the statement. Returns `false` if it was suspended for another reason.
+/// The state of a statement while statements nested in it run.
+#[must_use = "resume the statement with it"]
+pub(crate) struct OuterStatement {
+    execution: Option<Box<Execution>>,
+    statement: SuspendedStatement,
+    /// Its own view, and the one that it had inherited.
+    views: [Option<ReadView>; 2],
+    calls: NestedCallLog,
+    remote: Box<dyn Any>,
+}
+
+/// Sets the running statement aside. If `shares_view` is set, nested statements see what it sees. Otherwise they also see
+/// the writes that it has made so far.
+pub(crate) fn suspend_execution(backend: &mut Backend, shares_view: bool) -> Result<OuterStatement, SqlError> {
+    backend.retain_side_effects();
+    let (mut execution, own_view) = (backend.scratch.execution.take(), backend.scratch.view);
+    let (statement, view) = backend
+        .with_txn(|shard, txn| {
+            let mut current = own_view.unwrap_or_else(|| txn.current_view());
+            let view = execution.as_mut().map_or(&mut current, |execution| execution.view_for_nested_statements());
+            let statement = shard.suspend_statement(txn, view);
+            shard.begin_part(txn).map(|()| (statement, *view))
+        })
+        .map_err(txn_error)?;
+    let views = [own_view, std::mem::replace(&mut backend.inherited_view, shares_view.then_some(view))];
+    backend.call_depth += 1;
+    backend.suspended_executions += 1;
+    let (calls, remote) = (std::mem::take(&mut backend.offloaded.calls), backend.remote.suspend_statement(backend));
+    Ok(OuterStatement { execution, statement, views, calls, remote })
+}
+
+impl OuterStatement {
+    /// Makes it the running statement again, whether the nested statements succeeded or failed.
+    pub(crate) fn resume(self, backend: &mut Backend) {
+        backend.call_depth -= 1;
+        backend.suspended_executions -= 1;
+        [backend.scratch.view, backend.inherited_view] = self.views;
+        (backend.scratch.execution, backend.offloaded.calls) = (self.execution, self.calls);
+        backend.remote.continue_statement(backend, self.remote);
+        if let Some(active) = backend.state.active() {
+            active.txn.continue_statement(self.statement);
+        }
+    }
+}
+
+/// Executes a call while its statement is set aside.
+async fn execute(backend: &mut Backend, call: &Call, deadline: Option<Instant>) -> Result<Datum, Failure> {
+    let is_routine = call.name == CALL_AS_ROLE || procedure::is_call(call.name);
+    let is_stable = |oid: &u32| backend.catalog().routine(Oid(*oid)).is_some_and(|routine| routine.volatility != 'v');
+    let shares_view = is_routine && matches!(call.args.first(), Some(Datum::Oid(oid)) if is_stable(oid));
+    let outer = suspend_execution(backend, shares_view)?;
+    let result = match is_routine {
+        _ if call.name == CALL_AS_ROLE => Box::pin(call_as_role(backend, &call.args, deadline)).await,
+        true => backend.dispatcher.call_procedure(backend, &call.args, deadline).await,
+        false => backend.dispatcher.call_large_object_function(backend, call.name, &call.args, deadline).await,
+    };
+    outer.resume(backend);
+    result
+}
+
+/// Executes the call that suspended an execution, and leaves the result for it.
+pub(crate) async fn answer_pending_call(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), Failure> {
+    let Some(call) = backend.offloaded.calls.pending.take() else { return Ok(()) };
+    let result = execute(backend, &call, deadline).await?;
+    backend.offloaded.calls.clear();
+    backend.offloaded.calls.done.borrow_mut().push(LogEntry { volatile: Vec::new(), nested: (call, result) });
+    Ok(())
+}
+
+/// Executes the call that stopped an evaluation which is then replayed. Returns `false` if there is no such call.
 pub(crate) async fn run_pending_nested_call(backend: &mut Backend, deadline: Option<Instant>) -> Result<bool, Failure> {
     let Some(call) = backend.offloaded.calls.pending.take() else { return Ok(false) };
     let volatile = backend.offloaded.calls.volatile.take();
@@ -204,23 +262,9 @@ pub(crate) async fn run_pending_nested_call(backend: &mut Backend, deadline: Opt
     if !backend.resume_statement()? {
         return Ok(true);
     }
-    backend.retain_side_effects();
-    let scratch = std::mem::take(&mut backend.scratch);
-    let before_stages = backend.before_stages.take();
-    let calls = std::mem::take(&mut backend.offloaded.calls);
-    let remote = backend.remote.suspend_statement(backend);
-    let result = match procedure::is_call(call.name) {
-        _ if call.name == CALL_AS_ROLE => Box::pin(call_as_role(backend, &call.args, deadline)).await,
-        true => backend.dispatcher.call_procedure(backend, &call.args, deadline).await,
-        false => backend.dispatcher.call_large_object_function(backend, call.name, &call.args, deadline).await,
-    };
-    (backend.scratch, backend.before_stages, backend.offloaded.calls) = (scratch, before_stages, calls);
-    backend.remote.continue_statement(backend, remote);
-    backend.offloaded.calls.done.borrow_mut().push(LogEntry { volatile, nested: (call, result?) });
-    backend.offloaded.calls.has_executed.set(true);
-    let core = backend.core.clone();
-    let active = backend.state.active().expect("a transaction is running");
-    core.with_shard(|shard| shard.settle_statement(&mut active.txn));
+    let result = execute(backend, &call, deadline).await?;
+    backend.offloaded.calls.done.borrow_mut().push(LogEntry { volatile, nested: (call, result) });
+    backend.with_txn(|shard, txn| shard.settle_statement(txn));
     // Yield, because calls need not wait for anything and their number is unbounded.
     backend.yield_and_check(deadline).await?;
     Ok(true)

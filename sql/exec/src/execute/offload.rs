@@ -2,7 +2,7 @@
 //! serves other sessions.
 //!
 //! ```text
-//!   core    statement --> call on a large value: Stop::Aside     statement is retried with the cached result --> ...
+//!   core    statement --> call on a large value: Stop::Aside     statement resumes with the cached result --> ...
 //!   pool                          '---- Call::run ----------------------^
 //! ```
 
@@ -26,7 +26,8 @@ const RESULTS_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub struct OffloadedCalls {
     pending: RefCell<Option<Call>>,
-    results: RefCell<Vec<(Call, Result<Datum, SqlError>)>>,
+    /// The results, each with whether it has been used since the last suspension.
+    results: RefCell<Vec<(Call, Result<Datum, SqlError>, bool)>>,
     /// The replay log of the statement's nested calls.
     pub(crate) calls: NestedCallLog,
 }
@@ -35,15 +36,22 @@ impl OffloadedCalls {
     /// Returns the cached result of a call. Otherwise records the call and returns the error that suspends the
     /// statement.
     pub(crate) fn compute(&self, context: &EvalContext<'_>, call: Call) -> Result<Datum, SqlError> {
-        let done = self.results.borrow();
-        if let Some((_, result)) = done.iter().find(|(known, _)| known.is_same_as(&call)) {
+        let mut done = self.results.borrow_mut();
+        if let Some((_, result, is_used)) = done.iter_mut().find(|(known, ..)| known.is_same_as(&call)) {
+            *is_used = true;
             return result.clone();
         }
         if done.len() >= RESULTS_MAX {
+            drop(done);
             return call.run(context);
         }
         *self.pending.borrow_mut() = Some(call);
         Err(offloaded())
+    }
+
+    /// Discards the results that the suspended expression does not need again.
+    pub(crate) fn discard_unused(&self) {
+        self.results.borrow_mut().retain_mut(|(.., is_used)| std::mem::take(is_used));
     }
 
     /// Discards the results of a finished time slice, which will not be retried.
@@ -83,7 +91,7 @@ pub(crate) async fn run_offloaded_call(backend: &Backend, deadline: Option<Insta
         .ok_or_else(|| SqlError::internal("statement was suspended without an offloaded call"))?;
     let offloaded = call.clone();
     let result = run_on_pool(backend, deadline, move |context| offloaded.run(context)).await?;
-    backend.offloaded.results.borrow_mut().push((call, result));
+    backend.offloaded.results.borrow_mut().push((call, result, false));
     Ok(())
 }
 

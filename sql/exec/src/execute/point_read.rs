@@ -1,21 +1,28 @@
 //! Point-read fast path. A short autocommit read begins, runs and commits without yielding the core.
 
 use std::rc::Rc;
+use std::time::Duration;
 
-use cairn_sql_short::{Deferrals, ShortPlan};
+use cairn_sql_short::{Deferrals, ExecContext, ShortPlan};
 use cairn_sql_types::Datum;
+use cairn_sql_types::kernel::EvalContext;
 use cairn_txn::{Access, Txn};
 
 use crate::backend::Backend;
 use crate::client::Client;
 use crate::core::reader;
-use crate::execute::select::{execute_to_client, needs_core};
+use crate::execute::routing::needs_core;
+use crate::execute::sinks::ClientOutput;
 use crate::execute::statements::{Completed, ResultOptions, is_plain_read};
 use crate::plan::prepare;
 use crate::plan::prepared::Prepared;
 use crate::settings::Executor;
 use crate::transaction::state::isolation_of;
 use crate::transaction::{control, in_doubt};
+
+/// The estimated microseconds up to which a query tries the fast path, and the time after which it gives up.
+const MICROS_MAX: f64 = 500.0;
+const TIME_MAX: Duration = Duration::from_millis(1);
 
 /// Runs a plain read in a transaction of its own. The backend must be idle. This path never waits or reports an error:
 /// it returns `None` with no effects, and the caller runs the statement on the general path.
@@ -29,6 +36,7 @@ pub fn run_point_read(
     let plan = point_read_plan(backend, prepared)?;
     let mut txn = begin_point_read(backend)?;
     backend.scratch.discard_progress();
+    backend.scratch.view = None;
     backend.offloaded.clear();
     backend.proof.fresh = false;
     let (mark, columns) = (client.mark(), prepared.columns().unwrap_or(&[]));
@@ -36,12 +44,13 @@ pub fn run_point_read(
         client.row_description(columns, options.formats);
     }
     let transaction = (&mut txn, &mut Deferrals::default());
-    let (done, sent, _) = backend.run_on_core_in(
-        Some(transaction),
-        |exec, context| execute_to_client(&plan, exec, context, true, columns, options, client),
-        params,
-    );
-    let committed = match done.is_ok() && backend.side_effects.is_empty() {
+    let mut output = ClientOutput::new(columns, options, true, client);
+    let read = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
+        (exec.limits.time_max, exec.limits.parts_escalate) = (Some(TIME_MAX), true);
+        output.execute(&plan, exec, &[], client)
+    };
+    let done = backend.run_on_core_in(Some(transaction), read, params);
+    let committed = match done.is_ok() && output.pending.rows.is_empty() && backend.side_effects.is_empty() {
         true => backend.core.with_shard(|shard| shard.commit(txn)).is_ok_and(|commit| commit.wait.is_none()),
         false => {
             backend.side_effects.undo();
@@ -51,12 +60,13 @@ pub fn run_point_read(
     };
     if !committed {
         client.rewind(mark);
-        prepared.point_read_backoff.start();
+        prepared.point_read_backoff.fail();
         return None;
     }
+    prepared.point_read_backoff.succeed();
     backend.database.count_transaction(true);
     backend.consecutive_reads += 1;
-    Some(Completed::rows("SELECT", sent))
+    Some(Completed::rows("SELECT", output.sent))
 }
 
 /// Returns the plan if the statement qualifies for the fast path.
@@ -72,7 +82,9 @@ fn point_read_plan(backend: &Backend, prepared: &Prepared) -> Option<Rc<ShortPla
         && backend.settings.decoded().executor == Executor::Auto
         && (!backend.core.is_reader() || reader::check_runs_on_reader(backend, prepared).is_ok());
     match is_cheap && is_simple && is_local && prepared.catalog_version == backend.catalog_version() {
-        true => prepare::short_plan(backend, prepared, false).ok().filter(|plan| !needs_core(prepared, plan)),
+        true => prepare::short_plan(backend, prepared, false)
+            .ok()
+            .filter(|plan| !needs_core(prepared, plan) && plan.estimated_micros() <= MICROS_MAX),
         false => None,
     }
 }

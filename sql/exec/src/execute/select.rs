@@ -1,63 +1,37 @@
-//! SELECT execution. A query runs on the core if the short executor accepts it, and on the analytics pool otherwise.
+//! SELECT execution. A query runs on the core or on the analytics pool, as [`routing`](super::routing) decides.
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use cairn_base::{LogIndex, SpaceId};
-use cairn_sql_analytics::{Input, Rows};
+use cairn_sql_analytics::{Input, PreparedQuery, Rows};
 use cairn_sql_binder::tree::{OutputColumn, Query};
-use cairn_sql_short::{Done, ExecContext, Limits, RowSink, RowView, ShortPlan, Stop};
-use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_short::{RowSink, RowView};
 use cairn_sql_types::{Datum, SqlError};
-use cairn_txn::ReadLog;
+use cairn_txn::{ReadLog, ReadView};
 
 use crate::backend::Backend;
 use crate::client::Client;
 use crate::command_name::command_name;
 use crate::core::activity;
 use crate::core::reader::retry_on_primary_error;
-use crate::execute::sinks::{ClientSink, CollectSink};
+use crate::execute::driver::Run;
+use crate::execute::interrupts;
+use crate::execute::modify::InputRows;
+pub use crate::execute::routing::{Route, choose_executor, needs_core};
+use crate::execute::sinks::{ClientOutput, CollectSink};
 use crate::execute::statements::{Completed, ResultOptions};
 use crate::execute::suspended::{self, PendingRows};
-use crate::execute::{interrupts, row_calls};
 use crate::failure::{Failure, txn_error};
 use crate::functions::host::PoolHost;
 use crate::functions::set_config::SharedSettingChanges;
-use crate::plan::prepare;
 use crate::plan::prepared::Prepared;
-use crate::settings::Executor;
 use crate::transaction::{locks, notify};
-
-/// The number of block fetches after which a query moves to the analytics pool. A join needs one for each table.
-const FETCH_ROUNDS_MAX: u32 = 4;
-
-/// The time after which a query moves from the core to the analytics pool.
-pub(crate) const CORE_TIME_MAX: Duration = Duration::from_millis(5);
-
-/// The time limit of a query that can run only on the core.
-const CORE_ONLY_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The number of rows encoded for the client before the session yields the core.
 pub const SEND_BATCH_ROWS: usize = 128;
-
-/// The executor chosen for a query.
-pub enum Route {
-    /// The short executor, which runs this plan on the core.
-    Short(Rc<ShortPlan>),
-    /// The analytics executor, which runs on the worker pool.
-    Analytics,
-}
-
-/// How a query on the core ended.
-enum ShortOutcome {
-    Completed(Completed),
-    /// It read too many rows.
-    TooLarge,
-    /// It was too slow, or read too much data that is not in memory.
-    Cold,
-}
 
 /// Runs a query and sends its rows to the client. A query that is too expensive for the core moves to the analytics
 /// executor.
@@ -73,26 +47,19 @@ pub async fn run_query(
     if options.describe {
         client.row_description(prepared.columns().unwrap_or(&[]), options.formats);
     }
+    if prepared.has_side_effects() {
+        prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
+    }
     if let Route::Short(plan) = choose_executor(backend, &prepared)? {
-        let columns: &[OutputColumn] = prepared.columns().unwrap_or(&[]);
-        // Row locks and functions like nextval need the core, but the analytics executor can still find the rows.
-        let needs_core = needs_core(&prepared, &plan);
-        if !(needs_core && prepared.escalation_backoff.is_active()) {
-            match run_short_query(backend, &plan, true, params, columns, options, deadline, client).await? {
-                ShortOutcome::Completed(completed) => return Ok(completed),
-                ShortOutcome::TooLarge => prepared.escalation_backoff.start(),
-                // No backoff, because the data may be in memory next time.
-                ShortOutcome::Cold => {}
+        let run =
+            Run { plan: &plan, prepared: &prepared, params, deadline, can_escalate: !needs_core(&prepared, &plan) };
+        let mut output = ClientOutput::new(prepared.columns().unwrap_or(&[]), options, run.can_escalate, client);
+        if run.send(backend, InputRows::default(), &mut output, client).await?.is_some() {
+            if !output.pending.rows.is_empty() {
+                return Ok(Completed::Suspended(output.pending));
             }
-        }
-        if needs_core {
-            if let Some(pending) = row_calls::run_split_query(backend, &prepared, params, deadline).await? {
-                return send_buffered_result(backend, pending, columns, options, deadline, client).await;
-            }
-            return match run_short_query(backend, &plan, false, params, columns, options, deadline, client).await? {
-                ShortOutcome::Completed(completed) => Ok(completed),
-                _ => Err(core_only_timeout_error().into()),
-            };
+            backend.flush_if_full(deadline, client).await?;
+            return Ok(Completed::rows("SELECT", output.sent));
         }
     }
     if backend.core.is_reader() {
@@ -100,29 +67,8 @@ pub async fn run_query(
     }
     backend.consecutive_reads = 0;
     prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
-    let columns = prepared.columns().unwrap_or(&[]);
-    if prepared.calls_on_core()
-        && let Some(pending) =
-            Box::pin(row_calls::run_split_query_with_calls(backend, &prepared, params, deadline)).await?
-    {
-        return send_buffered_result(backend, pending, columns, options, deadline, client).await;
-    }
     let rows = start_analytics(backend, &prepared, params, deadline).await?;
-    stream_rows(backend, rows, columns, options, deadline, client).await
-}
-
-/// Sends a query's buffered rows, up to the portal's row limit.
-async fn send_buffered_result(
-    backend: &mut Backend,
-    mut pending: PendingRows,
-    columns: &[OutputColumn],
-    options: ResultOptions<'_>,
-    deadline: Option<Instant>,
-    client: &mut impl Client,
-) -> Result<Completed, Failure> {
-    let (found, limit) = (pending.rows.len() as u64, options.rows_max.unwrap_or(u64::MAX));
-    suspended::send_pending_rows(backend, &mut pending, columns, options.formats, limit, deadline, client).await?;
-    Ok(if pending.rows.is_empty() { Completed::rows("SELECT", found) } else { Completed::Suspended(pending) })
+    stream_rows(backend, rows, prepared.columns().unwrap_or(&[]), options, deadline, client).await
 }
 
 /// Rejects row locks and nested writes in a READ ONLY transaction.
@@ -136,73 +82,6 @@ pub fn check_locking_allowed(backend: &Backend, prepared: &Prepared) -> Result<(
     }
 }
 
-/// Chooses the executor for a statement's reads.
-pub fn choose_executor(backend: &mut Backend, prepared: &Prepared) -> Result<Route, SqlError> {
-    let executor = backend.settings.decoded().executor;
-    let locking = prepared.query().is_some_and(|query| !query.locking.is_empty());
-    if executor == Executor::Analytics && prepared.query().is_some() && !locking {
-        return Ok(Route::Analytics);
-    }
-    // The remainder of a staged statement reads the stages' rows, which only the analytics executor can do.
-    let forced = executor == Executor::Short && !prepared.is_fragment || locking;
-    if !forced && prepared.escalation_backoff.consume() {
-        return Ok(Route::Analytics);
-    }
-    match prepare::short_plan(backend, prepared, forced) {
-        Ok(plan) => Ok(Route::Short(plan)),
-        Err(reason) if forced => {
-            let what = if locking { "FOR UPDATE/SHARE in this query" } else { "this query on the short executor" };
-            Err(SqlError::unsupported(what).detail(format!("The short executor cannot run the query: {}.", reason.0)))
-        }
-        Err(_) => Ok(Route::Analytics),
-    }
-}
-
-/// Runs a query on the core.
-#[expect(clippy::too_many_arguments, reason = "one call site")]
-async fn run_short_query(
-    backend: &mut Backend,
-    plan: &ShortPlan,
-    can_escalate: bool,
-    params: &[Datum],
-    columns: &[OutputColumn],
-    options: ResultOptions<'_>,
-    deadline: Option<Instant>,
-    client: &mut impl Client,
-) -> Result<ShortOutcome, Failure> {
-    let mark = client.mark();
-    let mut rounds = 0;
-    loop {
-        let (done, sent, pending) = backend.run_on_core(
-            |exec, context| execute_to_client(plan, exec, context, can_escalate, columns, options, client),
-            params,
-        );
-        let stop = match done {
-            Ok(_) if pending.rows.is_empty() => {
-                backend.flush_if_full(deadline, client).await?;
-                return Ok(ShortOutcome::Completed(Completed::rows("SELECT", sent)));
-            }
-            Ok(_) => return Ok(ShortOutcome::Completed(Completed::Suspended(pending))),
-            Err(stop) => stop,
-        };
-        client.rewind(mark);
-        rounds += u32::from(matches!(stop, Stop::Fetch(_)));
-        let outcome = match stop {
-            Stop::Escalate => ShortOutcome::TooLarge,
-            // No backoff, because it may be fast next time.
-            Stop::Slow => ShortOutcome::Cold,
-            Stop::Aside if can_escalate => ShortOutcome::Cold,
-            _ if rounds > FETCH_ROUNDS_MAX && can_escalate => ShortOutcome::Cold,
-            stop => {
-                backend.wait_and_restart(stop, deadline).await?;
-                continue;
-            }
-        };
-        backend.restart_statement()?;
-        return Ok(outcome);
-    }
-}
-
 /// Runs a query for internal use and returns its rows.
 pub async fn collect_query(
     backend: &mut Backend,
@@ -211,53 +90,36 @@ pub async fn collect_query(
     deadline: Option<Instant>,
 ) -> Result<PendingRows, Failure> {
     if let Route::Short(plan) = choose_executor(backend, prepared)? {
-        if let Some(pending) = collect_short(backend, &plan, true, params, deadline).await? {
+        let run = Run { plan: &plan, prepared, params, deadline, can_escalate: !needs_core(prepared, &plan) };
+        if let Some((_, pending)) = run.collect(backend, InputRows::default()).await? {
             return Ok(pending);
         }
-        if needs_core(prepared, &plan) {
-            return match Box::pin(row_calls::run_split_query(backend, prepared, params, deadline)).await? {
-                Some(pending) => Ok(pending),
-                None => collect_short(backend, &plan, false, params, deadline)
-                    .await?
-                    .ok_or_else(|| core_only_timeout_error().into()),
-            };
-        }
-    }
-    if prepared.calls_on_core()
-        && let Some(pending) =
-            Box::pin(row_calls::run_split_query_with_calls(backend, prepared, params, deadline)).await?
-    {
-        return Ok(pending);
     }
     let rows = start_analytics(backend, prepared, params, deadline).await?;
     collect_rows(backend, rows, deadline).await
 }
 
-/// Collects a query's rows on the core. Returns `None` if it takes too long.
-async fn collect_short(
+/// Runs a query on the analytics pool for the suspended execution, in that execution's view.
+pub(crate) async fn collect_external(
     backend: &mut Backend,
-    plan: &ShortPlan,
-    can_escalate: bool,
+    query: &Arc<Query>,
+    prepared: &Prepared,
     params: &[Datum],
     deadline: Option<Instant>,
-) -> Result<Option<PendingRows>, Failure> {
-    loop {
-        let (done, sink) = backend.run_on_core(
-            |exec, _| {
-                set_core_limits(&mut exec.limits, can_escalate);
-                let mut sink = CollectSink::default();
-                (plan.execute(exec, &mut sink), sink)
-            },
-            params,
-        );
-        match done {
-            Ok(_) => return Ok(Some(sink.pending)),
-            Err(Stop::Escalate | Stop::Slow) => break,
-            Err(stop) => backend.wait_and_restart(stop, deadline).await?,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let cached = prepared.external.borrow().iter().find(|(known, _)| Arc::ptr_eq(known, query)).cloned();
+    let planned = match cached {
+        Some((_, planned)) => planned,
+        None => {
+            let planning = backend.core.analytics.prepare(query.clone(), prepared.params().to_vec());
+            let planned = backend.interruptible(deadline, planning).await??;
+            prepared.external.borrow_mut().push((query.clone(), planned.clone()));
+            planned
         }
-    }
-    backend.restart_statement()?;
-    Ok(None)
+    };
+    let view = backend.scratch.execution.as_ref().map(|execution| execution.view());
+    let running = start_planned(backend, &planned, view, prepared, params, deadline).await?;
+    Ok(collect_rows(backend, running, deadline).await?.rows.into())
 }
 
 /// Starts a query on the analytics pool, after planning it and waiting for the engines to apply its snapshot.
@@ -279,10 +141,6 @@ pub async fn start_query(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<RunningQuery, Failure> {
-    if prepared.bound.as_ref().is_some_and(|bound| bound.flags.clusters) {
-        Box::pin(activity::fetch_replica_set_status(backend, deadline)).await?;
-    }
-    activity::take_activity_snapshot(backend, prepared);
     let core = backend.core.clone();
     let cached = prepared.analytics.borrow().clone();
     let planned = match cached {
@@ -294,7 +152,22 @@ pub async fn start_query(
             planned
         }
     };
-    let catalog = backend.catalog();
+    start_planned(backend, &planned, backend.scratch.view, prepared, params, deadline).await
+}
+
+async fn start_planned(
+    backend: &mut Backend,
+    planned: &Arc<PreparedQuery>,
+    view: Option<ReadView>,
+    prepared: &Prepared,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<RunningQuery, Failure> {
+    if prepared.bound.as_ref().is_some_and(|bound| bound.flags.clusters) {
+        Box::pin(activity::fetch_replica_set_status(backend, deadline)).await?;
+    }
+    activity::take_activity_snapshot(backend, prepared);
+    let (core, catalog) = (backend.core.clone(), backend.catalog());
     let mut facts = backend.session_facts(&catalog).get().clone();
     if prepared.bound.as_ref().is_some_and(|bound| bound.flags.sequences) {
         Arc::make_mut(&mut facts).positions = core.sequences.borrow().counts();
@@ -306,14 +179,14 @@ pub async fn start_query(
         .flat_map(|table| table.spaces())
         .collect();
     let active = backend.state.active().expect("a transaction is running");
-    let frozen = core.with_shard(|shard| shard.frozen(&active.txn, &spaces)).map_err(txn_error)?;
+    active.txn.set_view(view);
+    let frozen = core.with_shard(|shard| shard.frozen(&active.txn, &spaces));
+    active.txn.set_view(None);
+    let frozen = frozen.map_err(txn_error)?;
     if frozen.ready != LogIndex::ZERO && !core.with_shard(|shard| shard.is_applied(frozen.ready)) {
         interrupts::wait_applied(backend, frozen.ready, &spaces, deadline).await?;
     }
-    let view = match &backend.before_stages {
-        Some(before) => frozen.view.with_own_writes_of(before),
-        None => frozen.view,
-    };
+    let view = frozen.view;
     let reads = view.read_log().clone();
     let cancel = Arc::new(AtomicBool::new(false));
     let set_config = Arc::default();
@@ -342,7 +215,7 @@ pub async fn start_query(
         measured: prepared.measured.clone(),
         cancel,
     };
-    Ok(RunningQuery { rows: core.analytics.run(&planned, input), reads, set_config, _awaited: awaited })
+    Ok(RunningQuery { rows: core.analytics.run(planned, input), reads, set_config, _awaited: awaited })
 }
 
 /// Sends a running query's rows to the client.
@@ -410,43 +283,6 @@ impl Backend {
             core.with_shard(|shard| shard.absorb(&mut active.txn, reads));
         }
     }
-}
-
-/// Returns whether the query locks rows or calls functions that only the core can evaluate.
-#[inline]
-pub fn needs_core(prepared: &Prepared, plan: &ShortPlan) -> bool {
-    !plan.can_escalate() || prepared.calls_on_core()
-}
-
-fn core_only_timeout_error() -> SqlError {
-    SqlError::unsupported("using a sequence, large object or row lock in a subquery that reads this many rows")
-        .hint("Select the rows first, then process them in a separate statement.")
-}
-
-/// Makes one attempt at a query and sends its rows. Returns the outcome, the number of rows sent, and the rows beyond
-/// the limit.
-pub(crate) fn execute_to_client(
-    plan: &ShortPlan,
-    exec: &mut ExecContext<'_>,
-    context: &EvalContext<'_>,
-    can_escalate: bool,
-    columns: &[OutputColumn],
-    options: ResultOptions<'_>,
-    client: &mut impl Client,
-) -> (Result<Done, Stop>, u64, PendingRows) {
-    set_core_limits(&mut exec.limits, can_escalate);
-    let mut sink = ClientSink::new(client, context, columns, options.formats, options.rows_max, can_escalate);
-    let done = plan.execute(exec, &mut sink);
-    (done, sink.sent, sink.pending)
-}
-
-/// Sets a query's limits on the core. They are tight if `can_escalate` allows it to move to the analytics pool.
-#[inline]
-fn set_core_limits(limits: &mut Limits, can_escalate: bool) {
-    let limit = if can_escalate { CORE_TIME_MAX } else { CORE_ONLY_TIME_MAX };
-    limits.time_max = Some(limits.time_max.unwrap_or(limit));
-    limits.parts_escalate = true;
-    limits.rows_visited_max = limits.rows_visited_max.filter(|_| can_escalate);
 }
 
 /// A query that is running on the analytics pool, with its read log.

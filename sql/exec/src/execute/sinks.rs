@@ -1,7 +1,7 @@
 //! Row sinks, which send rows to the client or buffer them for a portal with a row limit.
 
 use cairn_sql_binder::tree::OutputColumn;
-use cairn_sql_short::{Flow, RowSink, RowView};
+use cairn_sql_short::{Done, ExecContext, Flow, RowSink, RowView, ShortPlan, Stop};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, large};
 
@@ -17,56 +17,84 @@ const BUFFERED_ROWS_MAX: usize = 10_000_000;
 /// the analytics executor, which can be suspended.
 const BUFFERED_BYTES_MAX: usize = 4 << 20;
 
-/// Sends rows to the client up to a limit, and buffers the remainder.
-pub(crate) struct ClientSink<'a, C: Client> {
-    pub(crate) client: &'a mut C,
-    pub(crate) context: &'a EvalContext<'a>,
-    pub(crate) columns: &'a [OutputColumn],
-    pub(crate) formats: &'a Formats,
-    pub(crate) rows_max: u64,
-    pub(crate) sent: u64,
-    pub(crate) pending: PendingRows,
-    buffered_bytes: usize,
+/// The rows that a statement has produced for the client so far.
+pub(crate) struct ClientOutput<'a> {
+    columns: &'a [OutputColumn],
+    formats: &'a Formats,
+    rows_max: u64,
     /// Whether the statement can move to the analytics executor.
     can_escalate: bool,
+    /// The position of the first row in the client's buffer.
+    mark: usize,
+    pub(crate) sent: u64,
+    /// The rows beyond the limit.
+    pub(crate) pending: PendingRows,
+    buffered_bytes: usize,
 }
 
-impl<'a, C: Client> ClientSink<'a, C> {
+/// Sends rows to the client up to a limit, and buffers the remainder.
+struct ClientSink<'a, 'o, C: Client> {
+    client: &'a mut C,
+    context: &'a EvalContext<'a>,
+    output: &'a mut ClientOutput<'o>,
+}
+
+impl<'a> ClientOutput<'a> {
+    #[inline]
     pub(crate) fn new(
-        client: &'a mut C,
-        context: &'a EvalContext<'a>,
         columns: &'a [OutputColumn],
-        formats: &'a Formats,
-        rows_max: Option<u64>,
+        options: ResultOptions<'a>,
         can_escalate: bool,
+        client: &impl Client,
     ) -> Self {
-        let rows_max = rows_max.unwrap_or(u64::MAX);
+        let (rows_max, pending) = (options.rows_max.unwrap_or(u64::MAX), PendingRows::default());
         Self {
-            client,
-            context,
             columns,
-            formats,
+            formats: options.formats,
             rows_max,
-            sent: 0,
-            pending: PendingRows::default(),
-            buffered_bytes: 0,
             can_escalate,
+            mark: client.mark(),
+            sent: 0,
+            pending,
+            buffered_bytes: 0,
         }
+    }
+
+    /// Executes one time slice of a plan. If that starts the statement again, the earlier rows are discarded.
+    #[inline]
+    pub(crate) fn execute(
+        &mut self,
+        plan: &ShortPlan,
+        exec: &mut ExecContext<'_>,
+        rows: &[Vec<Datum>],
+        client: &mut impl Client,
+    ) -> Result<Done, Stop> {
+        if self.sent > 0 && !exec.scratch.can_resume() {
+            self.discard(client);
+        }
+        plan.execute_with_rows(exec, rows, &mut ClientSink { client, context: exec.eval, output: self })
+    }
+
+    /// Takes back all rows.
+    pub(crate) fn discard(&mut self, client: &mut impl Client) {
+        client.rewind(self.mark);
+        (self.sent, self.pending, self.buffered_bytes) = (0, PendingRows::default(), 0);
     }
 }
 
-impl<C: Client> RowSink for ClientSink<'_, C> {
+impl<C: Client> RowSink for ClientSink<'_, '_, C> {
     fn row(&mut self, row: &RowView<'_>) -> Result<Flow, SqlError> {
-        if self.sent < self.rows_max {
-            self.client.row(self.context, self.columns, self.formats, row)?;
-            self.sent += 1;
+        let output = &mut *self.output;
+        if output.sent < output.rows_max {
+            self.client.row(self.context, output.columns, output.formats, row)?;
+            output.sent += 1;
         } else {
             let row = row.to_datums()?;
-            self.buffered_bytes += row.iter().map(bytes_of).sum::<usize>();
-            if self.can_escalate && self.buffered_bytes > BUFFERED_BYTES_MAX {
+            output.buffered_bytes += row.iter().map(bytes_of).sum::<usize>();
+            if output.can_escalate && output.buffered_bytes > BUFFERED_BYTES_MAX {
                 return Err(large::offloaded());
             }
-            buffer_row(&mut self.pending, row)?;
+            buffer_row(&mut output.pending, row)?;
         }
         Ok(Flow::More)
     }

@@ -1,5 +1,5 @@
-//! Staged execution. Parts of a statement that write rows, lock rows or call core-only functions run first, one after
-//! another. The remainder of the statement then reads their results. The binder decides what becomes a stage.
+//! Staged execution, for statements that involve remote tables. The parts that write or lock rows run first, one after
+//! another, and the remainder then reads their results. On local tables, the short executor runs such a statement whole.
 //!
 //! All stages are one statement of the transaction. As in PostgreSQL, no stage sees another's writes except through
 //! RETURNING: tables are read as they were when the statement began. Restarting a stage does not undo earlier stages.
@@ -9,18 +9,16 @@ use std::time::Instant;
 
 use cairn_sql_binder::LockQuery;
 use cairn_sql_binder::tree::{Cte, Expr, Query, Statement};
-use cairn_sql_short::{ExecContext, eval_constant, lock_named};
-use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_short::{eval_constant, lock_named};
 use cairn_sql_types::{Datum, SqlError};
-use cairn_txn::{SnapshotView, SpaceId};
+use cairn_txn::ReadView;
 
 use crate::backend::Backend;
 use crate::execute::locality;
-use crate::execute::modify::{self, WriteOptions, execute_write};
+use crate::execute::modify;
 use crate::execute::select::{self, RunningQuery};
-use crate::execute::sinks::CollectSink;
 use crate::execute::suspended::PendingRows;
-use crate::failure::{Failure, txn_error};
+use crate::failure::Failure;
 use crate::plan::prepare;
 use crate::plan::prepared::Prepared;
 
@@ -38,10 +36,6 @@ pub async fn run_stages_and_locks(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Rc<Prepared>, Failure> {
-    if prepared.is_staged() {
-        let rest = run_stages(backend, &prepared, params, deadline).await?;
-        return fetch_and_lock_rows(backend, rest, params, deadline).await;
-    }
     if short_executor_locks(backend, &prepared) {
         return Ok(prepared);
     }
@@ -53,7 +47,7 @@ pub async fn run_stages_and_locks(
     fetch_and_lock_rows(backend, rest, params, deadline).await
 }
 
-/// Runs a nested query, such as a cursor's, that locks rows or has stages, and returns a query over its
+/// Runs a nested query, such as a cursor's, that locks rows or has side effects, and returns a query over its
 /// materialized rows. Returns `None` for any other query.
 pub async fn materialize_staged_query(
     backend: &mut Backend,
@@ -62,14 +56,11 @@ pub async fn materialize_staged_query(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Option<Prepared>, Failure> {
-    if !prepared.locks() && !query.with.iter().any(Cte::is_stage) {
+    if !prepared.locks() && !prepared.has_side_effects() {
         return Ok(None);
     }
     select::check_locking_allowed(backend, prepared)?;
-    let mut statement = Statement::Query(Box::new(query.clone()));
-    let staged = statement.lift_subqueries();
-    let mut inner = statement_fragment(prepared, statement)?;
-    inner.bound.iter_mut().for_each(|bound| bound.flags.staged = staged);
+    let inner = statement_fragment(prepared, Statement::Query(Box::new(query.clone())))?;
     let inner = run_stages_and_locks(backend, Rc::new(inner), params, deadline).await?;
     let rows = select::collect_query(backend, &inner, params, deadline).await?.rows.into();
     let rows = Query::of_rows(query.columns.clone(), rows);
@@ -95,9 +86,8 @@ pub async fn start_inner_query(
 
 /// Returns whether the short executor can run the whole statement, including its row locks.
 fn short_executor_locks(backend: &Backend, prepared: &Prepared) -> bool {
-    let locks_at_top = prepared.query().is_some_and(|query| !query.locking.is_empty());
-    !backend.accesses_remote_tables(prepared)
-        && prepare::short_plan(backend, prepared, locks_at_top).is_ok_and(|plan| plan.row_query().is_none())
+    locality::stays_on_shard(backend, prepared)
+        && prepare::short_plan(backend, prepared, true).is_ok_and(|plan| plan.row_query().is_none())
 }
 
 /// Fetches a query's remote rows, and finds and locks the rows of SELECT ... FOR UPDATE if the short executor
@@ -112,7 +102,7 @@ pub async fn fetch_and_lock_rows(
         prepared = backend.remote.gather_and_lock_remote_rows(backend, prepared, params, deadline).await?;
     }
     let Some(query) = prepared.query().filter(|query| !query.locking.is_empty()) else { return Ok(prepared) };
-    if short_executor_locks(backend, &prepared) {
+    if prepare::short_plan(backend, &prepared, true).is_ok() {
         return Ok(prepared);
     }
     let rows = find_and_lock_rows(backend, query, &prepared, params, deadline).await?.rows.into();
@@ -121,7 +111,7 @@ pub async fn fetch_and_lock_rows(
 }
 
 /// Runs SELECT ... FOR UPDATE by finding the rows with the analytics executor and locking them on the core.
-pub(crate) async fn find_and_lock_rows(
+async fn find_and_lock_rows(
     backend: &mut Backend,
     query: &Query,
     prepared: &Prepared,
@@ -198,7 +188,9 @@ pub(crate) async fn run_stages(
     select::check_locking_allowed(backend, prepared)?;
     let mut rest = prepared.statement().cloned().ok_or_else(|| SqlError::internal("staged statement is empty"))?;
     let mut waiting = rest.with_items().map(std::mem::take).unwrap_or_default();
-    snapshot_own_writes(backend, prepared)?;
+    if backend.scratch.view.is_none() {
+        backend.scratch.view = Some(backend.with_txn(|_, txn| txn.current_view()));
+    }
     let mut done: Vec<Cte> = Vec::with_capacity(waiting.len());
     while !waiting.is_empty() {
         let mut item = waiting.remove(0);
@@ -269,25 +261,15 @@ async fn run_stage(
     }
     let rows = match part.query() {
         Some(_) => select::collect_query(backend, &part, params, deadline).await?.rows,
-        None if modify::fires_triggers(backend, &part) => {
+        None if locality::needs_trigger_steps(backend, &part) => {
             backend.dispatcher.stage_with_triggers(backend, &part, params, deadline).await?.into()
         }
         None if locality::writes_by_key(backend, &part, params) => {
             backend.remote.run_remote_write(backend, &part, params, deadline).await?.rows.into()
         }
         None => {
-            let plan = prepare::short_plan(backend, &part, false).map_err(|reason| SqlError::unsupported(reason.0))?;
-            // The returned rows must all come from one attempt.
-            let write_options = WriteOptions { uninterrupted: part.columns().is_some(), can_escalate: false };
-            let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
-                let attempt = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
-                    let mut sink = CollectSink::default();
-                    execute_write(&plan, exec, rows, write_options, &mut sink).map(|_| sink.pending.rows)
-                };
-                backend.run_on_core(attempt, params)
-            };
-            let done = modify::retry_write(backend, &plan, &part, params, deadline, attempt).await?;
-            done.ok_or_else(|| SqlError::internal("unexpected escalation of a stage"))?
+            let (plan, _) = modify::choose_write_plan(backend, &part)?;
+            modify::collect_write(backend, &plan, &part, params, None, deadline).await?.rows.into()
         }
     };
     backend.scratch.discard_progress();
@@ -299,30 +281,18 @@ async fn run_stage(
     Ok(rows.into())
 }
 
-/// Records the transaction's earlier writes to the statement's tables, which are all that its stages may see.
-fn snapshot_own_writes(backend: &mut Backend, prepared: &Prepared) -> Result<(), SqlError> {
-    let catalog = backend.catalog();
-    let tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
-    let spaces: Vec<SpaceId> = tables.flat_map(|table| table.spaces()).collect();
-    let core = backend.core.clone();
-    let active = backend.state.active().expect("a transaction is running");
-    let frozen = core.with_shard(|shard| shard.frozen(&active.txn, &spaces)).map_err(txn_error)?;
-    backend.before_stages = Some(frozen.view);
-    Ok(())
-}
-
 /// The view that a staged statement reads, saved while one of its stages runs statements of its own.
 #[must_use = "later stages need this view"]
-pub struct SavedStageView(Option<SnapshotView>);
+pub struct SavedStageView(Option<ReadView>);
 
 /// Saves the view of the running staged statement, because the start of another statement discards it.
 pub fn save_stage_view(backend: &mut Backend) -> SavedStageView {
-    SavedStageView(backend.before_stages.take())
+    SavedStageView(backend.scratch.view.take())
 }
 
 /// Restores the view that [`save_stage_view`] returned.
 pub fn restore_stage_view(backend: &mut Backend, saved: SavedStageView) {
-    backend.before_stages = saved.0;
+    backend.scratch.view = saved.0;
 }
 
 /// Wraps a fragment of a statement as if it had been bound on its own. It retains the whole statement's text, so it

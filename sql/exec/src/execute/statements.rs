@@ -114,7 +114,7 @@ impl Backend {
     /// Starts a statement in the running transaction.
     pub fn begin_statement(&mut self) -> Result<(), SqlError> {
         self.scratch.discard_progress();
-        self.before_stages = None;
+        self.scratch.view = self.inherited_view;
         self.offloaded.clear();
         self.proof.fresh = false;
         self.remote.on_begin_statement(self);
@@ -124,11 +124,18 @@ impl Backend {
         active.has_run_statement = true;
         // A failed statement does not return its sequence values, as in PostgreSQL.
         self.sequences.borrow_mut().keep_allocations();
-        // Functions use the snapshot of the calling statement.
-        let holds = self.settings.decoded().holds_snapshot || self.call_depth > 0;
-        let begun = core.with_shard(|shard| match holds {
-            true => shard.begin_part(&mut active.txn),
-            false => shard.begin_statement(&mut active.txn),
+        let holds = self.settings.decoded().holds_snapshot;
+        let begun = core.with_shard(|shard| {
+            if !holds && self.call_depth == 0 {
+                return shard.begin_statement(&mut active.txn);
+            }
+            shard.begin_part(&mut active.txn)?;
+            // Under READ COMMITTED, each statement of a VOLATILE function takes a new snapshot. Other replica sets keep
+            // that of the calling statement.
+            if !holds && self.inherited_view.is_none() && !core.has_remote_tiers() {
+                shard.see_newest(&mut active.txn);
+            }
+            Ok(())
         });
         begun.map_err(txn_error)?;
         if self.settings.decoded().captured_tables.is_some() || self.core.has_remote_tiers() {
@@ -139,6 +146,7 @@ impl Backend {
 
     /// Rolls back the statement so that it can run again.
     pub fn restart_statement(&mut self) -> Result<(), SqlError> {
+        self.scratch.discard_progress();
         self.undo_side_effects();
         self.offloaded.calls.rewind();
         let core = self.core.clone();

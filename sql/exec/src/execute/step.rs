@@ -1,8 +1,6 @@
 //! Synchronous steps on the core. A step borrows the shard, the transaction and the session state that functions use,
 //! and returns them before the next await.
 
-use std::time::Duration;
-
 use cairn_sql_catalog::Catalog;
 use cairn_sql_short::ddl::DataContext;
 use cairn_sql_short::{Deferrals, ExecContext, Limits, Scratch};
@@ -15,11 +13,7 @@ use crate::core::Core;
 use crate::execute::offload::OffloadPolicy;
 use crate::functions::facts::LazyFacts;
 use crate::functions::host::SessionHost;
-use crate::settings::Executor;
 use crate::transaction::state::TransactionState;
-
-/// The time limit on the core when `cairn.executor` is `short`.
-const FORCED_TIME_MAX: Duration = Duration::from_millis(300);
 
 impl Backend {
     /// Runs one synchronous step of a statement on the core.
@@ -39,7 +33,8 @@ impl Backend {
         params: &[Datum],
     ) -> T {
         let catalog = self.catalog();
-        let (limits, replica) = (executor_limits(self), self.settings.decoded().replica);
+        let (limits, replica) =
+            (Limits { rows_visited_max: None, ..Limits::default() }, self.settings.decoded().replica);
         self.with_step_context(&catalog, true, |core, state, scratch, eval| {
             let (txn, deferrals) = match transaction {
                 Some((txn, deferrals)) => (txn, deferrals),
@@ -95,13 +90,5 @@ impl Backend {
         let offload_policy = if can_suspend { OffloadPolicy::Offload(offloaded) } else { OffloadPolicy::Inline };
         let host = SessionHost { core, catalog, facts, sequences, set_config, side_effects, offload_policy };
         work(core, state, scratch, &EvalContext { settings: &settings.decoded().eval, host: &host })
-    }
-}
-
-#[inline]
-fn executor_limits(backend: &Backend) -> Limits {
-    match backend.settings.decoded().executor {
-        Executor::Short => Limits { rows_visited_max: None, time_max: Some(FORCED_TIME_MAX), ..Limits::default() },
-        Executor::Auto | Executor::Analytics => Limits::default(),
     }
 }

@@ -6,3 +6,4 @@ pub mod pool_bind;
 pub mod prepare;
 pub mod prepared;
 pub mod revalidate;
+pub mod statistics;

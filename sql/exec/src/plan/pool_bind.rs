@@ -19,7 +19,7 @@ use crate::auth::parameters;
 use crate::backend::Backend;
 use crate::execute::offload;
 use crate::plan::prepare;
-use crate::plan::prepared::Prepared;
+use crate::plan::prepared::{Prepared, must_run_on_core};
 use crate::transaction::in_doubt;
 
 /// Binds a statement of a simple query, on the worker pool if it reads files.
@@ -73,7 +73,8 @@ pub async fn bind_on_pool(
         let binder = Binder::new(&catalog, &settings, context, params);
         let mut binder = if closed { binder.closed() } else { binder };
         let bound = binder.bind(&parsed)?;
-        let plan = cairn_sql_short::plan(&bound.statement, &catalog, PlanOptions::default());
+        let options = PlanOptions { force: must_run_on_core(&bound), ..PlanOptions::default() };
+        let plan = cairn_sql_short::plan(&bound.statement, &catalog, options);
         Ok::<_, SqlError>((bound, plan))
     };
     let deadline: Option<Instant> = backend.statement_deadline();

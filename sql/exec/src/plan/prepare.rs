@@ -5,7 +5,6 @@ use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_base::SpaceId;
 use cairn_sql_binder::tree::{Expr, Statement};
 use cairn_sql_binder::utility::Utility;
 use cairn_sql_binder::{BindSettings, Binder};
@@ -13,14 +12,14 @@ use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::{Table, View, ViewSource};
 use cairn_sql_parser::{Parameter, Parameterized, ParsedStatement, parameterize, parse, with_escapes};
-use cairn_sql_short::{NotShort, PlanOptions, ShortPlan};
+use cairn_sql_short::{NotShort, PlanOptions, ShortPlan, Statistics};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use crate::auth::current_role::{self, SessionIdentity, current_user};
 use crate::backend::Backend;
 use crate::plan::cache::{PlanKey, roles_stamp};
-use crate::plan::prepared::Prepared;
+use crate::plan::prepared::{CachedPlan, Prepared, must_run_on_core};
 use crate::plan::revalidate::params_of;
 use crate::transaction::{in_doubt, temp_objects};
 
@@ -191,30 +190,33 @@ impl Backend {
     }
 }
 
-/// Returns the statement's plan for the short executor.
+/// Returns the statement's plan for the short executor. With `forced`, the plan may ask for the rows of system relations.
 pub fn short_plan(backend: &Backend, prepared: &Prepared, forced: bool) -> Result<Rc<ShortPlan>, NotShort> {
-    let plan = prepared
-        .short(|bound| {
-            let force = forced || bound.flags.on_core;
-            cairn_sql_short::plan(&bound.statement, &backend.catalog(), PlanOptions { force, ..PlanOptions::default() })
-        })?
-        .clone();
-    let versions = |space: SpaceId| {
-        let engine = backend.core.engines.get(space.engine());
-        engine.map_or(0, |engine| engine.stats(Some(space)).versions)
+    let is_current = |cached: &&CachedPlan| match &cached.plan {
+        Ok(plan) => {
+            !cached.follows_statistics
+                || plan.statistics().iter().all(|(table, used)| Arc::ptr_eq(used, &backend.of(table)))
+        }
+        Err(_) => cached.is_forced || !forced,
     };
-    match forced || plan.is_small(versions) {
-        true => Ok(plan),
-        false => Err(NotShort("no index bounds what is read")),
+    if let Some(cached) = prepared.short.borrow().as_ref().filter(is_current) {
+        return cached.plan.clone();
     }
+    let bound = prepared.bound.as_ref().ok_or(NotShort("empty statement"))?;
+    let options = PlanOptions { force: forced || must_run_on_core(bound), ..PlanOptions::default() };
+    let plan = cairn_sql_short::plan_with(&bound.statement, &backend.catalog(), options, backend).map(Rc::new);
+    prepared.external.take();
+    prepared.short.replace(Some(CachedPlan { plan: plan.clone(), is_forced: options.force, follows_statistics: true }));
+    plan
 }
 
 /// Returns the plan of a write. If `escalated` is set, the analytics executor finds its rows.
-pub(crate) fn write_plan(backend: &Backend, prepared: &Prepared, escalated: bool) -> Result<Rc<ShortPlan>, SqlError> {
+pub fn write_plan(backend: &Backend, prepared: &Prepared, escalated: bool) -> Result<Rc<ShortPlan>, SqlError> {
     let plan = match escalated {
-        false => short_plan(backend, prepared, false),
+        false => short_plan(backend, prepared, false).or_else(|_| short_plan(backend, prepared, true)),
         true => {
-            let (catalog, options) = (backend.catalog(), PlanOptions { away: escalated, ..PlanOptions::default() });
+            let (catalog, options) =
+                (backend.catalog(), PlanOptions { away: true, force: true, ..PlanOptions::default() });
             prepared.split_write_plan(|bound| cairn_sql_short::plan(&bound.statement, &catalog, options)).cloned()
         }
     };

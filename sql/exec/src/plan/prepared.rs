@@ -40,12 +40,14 @@ pub struct Prepared {
     pub(crate) needs_literals: bool,
     /// Whether it is a fragment of a running statement, which cannot be rebound: see `statement_fragment`.
     pub is_fragment: bool,
-    /// The short plan, or why there is none.
-    short: OnceCell<Result<Rc<ShortPlan>, NotShort>>,
+    /// The short plan.
+    pub(crate) short: RefCell<Option<CachedPlan>>,
     /// The short plan of a write whose rows the analytics executor finds.
     split_write: OnceCell<Result<Rc<ShortPlan>, NotShort>>,
     /// The analytics plan of the whole statement, or of the query inside it.
     pub analytics: RefCell<Option<Arc<PreparedQuery>>>,
+    /// The analytics plans of the queries whose rows the short plan asks for.
+    pub(crate) external: RefCell<Vec<(Arc<Query>, Arc<PreparedQuery>)>>,
     /// Collects operator statistics for EXPLAIN ANALYZE.
     pub measured: Option<Arc<Measured>>,
     /// Active if the statement was recently too expensive for the core, so it goes directly to the analytics executor.
@@ -70,6 +72,17 @@ pub struct Prepared {
     pub has_shippable_clauses: OnceCell<bool>,
 }
 
+/// The result of planning a statement for the short executor.
+#[derive(Debug)]
+pub(crate) struct CachedPlan {
+    /// The plan, or why there is none.
+    pub(crate) plan: Result<Rc<ShortPlan>, NotShort>,
+    /// Whether the planner was told that the statement must run on the core.
+    pub(crate) is_forced: bool,
+    /// Whether it is planned again when its statistics are outdated. A statement too large to plan on the core is not.
+    pub(crate) follows_statistics: bool,
+}
+
 impl Prepared {
     /// Creates a statement that has no plans yet.
     pub fn new(text: Rc<str>, bound: Option<Bound>, catalog_version: u64) -> Self {
@@ -81,7 +94,8 @@ impl Prepared {
             parameterized: None,
             needs_literals: false,
             is_fragment: false,
-            short: OnceCell::new(),
+            short: RefCell::default(),
+            external: RefCell::default(),
             split_write: OnceCell::new(),
             analytics: RefCell::default(),
             measured: None,
@@ -105,7 +119,9 @@ impl Prepared {
         short: Result<ShortPlan, NotShort>,
         catalog_version: u64,
     ) -> Self {
-        Self { short: OnceCell::from(short.map(Rc::new)), ..Self::new(text, Some(bound), catalog_version) }
+        let short =
+            CachedPlan { plan: short.map(Rc::new), is_forced: must_run_on_core(&bound), follows_statistics: false };
+        Self { short: RefCell::new(Some(short)), ..Self::new(text, Some(bound), catalog_version) }
     }
 
     /// Records the settings under which the statement's literals were read.
@@ -145,7 +161,7 @@ impl Prepared {
 
     /// Extracts the parts that are slow to drop, so that another thread can drop them.
     pub fn into_large_parts(self) -> (Option<Bound>, Option<ShortPlan>) {
-        let short = self.short.into_inner().and_then(Result::ok);
+        let short = self.short.into_inner().and_then(|cached| cached.plan.ok());
         (self.bound, short.and_then(|plan| Rc::try_unwrap(plan).ok()))
     }
 
@@ -195,15 +211,6 @@ impl Prepared {
         self.bound.as_ref().map_or(&[], |bound| &bound.notices)
     }
 
-    /// Returns the short plan, building it on first use.
-    pub(crate) fn short(
-        &self,
-        plan: impl FnOnce(&Bound) -> Result<ShortPlan, NotShort>,
-    ) -> Result<&Rc<ShortPlan>, NotShort> {
-        let bound = self.bound.as_ref().ok_or(NotShort("empty statement"))?;
-        self.short.get_or_init(|| plan(bound).map(Rc::new)).as_ref().map_err(|reason| *reason)
-    }
-
     /// Returns whether it has a locking clause or a write inside a query.
     #[inline]
     pub fn locks(&self) -> bool {
@@ -220,6 +227,13 @@ impl Prepared {
     #[inline]
     pub fn calls_on_core(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.on_core)
+    }
+
+    /// Returns whether it calls functions that need the core or have side effects. The short executor makes such calls
+    /// for the same rows as PostgreSQL, whereas the analytics executor skips unread columns.
+    #[inline]
+    pub fn has_side_effects(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.on_core || bound.flags.acts)
     }
 
     /// Returns whether it calls functions that run nested statements.
@@ -257,6 +271,11 @@ impl Prepared {
             _ => None,
         }
     }
+}
+
+/// Returns whether only the short executor can run a statement as a whole.
+pub(crate) fn must_run_on_core(bound: &Bound) -> bool {
+    bound.flags.on_core || bound.flags.acts || bound.flags.locking
 }
 
 /// Returns whether the statement may update or delete existing values in this column of a table that it writes.

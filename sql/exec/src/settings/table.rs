@@ -109,7 +109,7 @@ static DEFINITIONS: &[Definition] = &[
     setting(
         "cairn.executor",
         "auto",
-        Kind::Enum(&["auto", "short", "analytics"]),
+        Kind::Enum(&["auto", "short", "analytics", "stepwise"]),
         "Selects the executor that runs queries, for testing.",
     ),
     setting("check_function_bodies", "on", Kind::Bool, "Checks the body of a function during CREATE FUNCTION."),

@@ -163,7 +163,7 @@ pub(crate) fn severity(text: &str) -> Severity {
 
 pub(crate) fn executor(text: &str) -> Executor {
     match text {
-        "short" => Executor::Short,
+        "short" | "stepwise" => Executor::Short,
         "analytics" => Executor::Analytics,
         _ => Executor::Auto,
     }

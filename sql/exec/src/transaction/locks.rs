@@ -81,7 +81,7 @@ pub async fn lock_statement_tables(
             prepared = revalidate::rebind_if_stale(backend, prepared).await?;
         }
         if prepared.has_nested_calls() {
-            backend.offloaded.calls.enable();
+            backend.offloaded.calls.set_enabled(true);
         }
         match try_lock_statement_tables(backend, &prepared)? {
             None => return Ok(prepared),

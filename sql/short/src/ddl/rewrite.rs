@@ -9,8 +9,7 @@ use cairn_sql_types::{Datum, SqlError};
 
 use super::{DataContext, ScanPosition, Step, contains_null, not_unique, put_entries, unsupported};
 use crate::api::Stop;
-use crate::eval::{Code, Compiler, Frame, Source};
-use crate::plan::{PlanOptions, Planner};
+use crate::eval::{Code, Frame, Source, compile};
 use crate::row_ids;
 use crate::shape::{IndexRef, TableShape};
 
@@ -24,12 +23,9 @@ pub struct NewValues {
 }
 
 impl NewValues {
-    fn compile(&self, data: &DataContext<'_>) -> Result<Vec<(usize, Code)>, Stop> {
-        let planner = Planner::new(data.catalog, PlanOptions::default());
-        let mut compiler = Compiler::new(&planner);
-        compiler.map_relation(self.rel, 0);
-        let compile = |(column, value): &(usize, Expr)| Ok((*column, compiler.expr(value).map_err(unsupported)?));
-        self.values.iter().map(compile).collect()
+    fn compile(&self) -> Result<Vec<(usize, Code)>, Stop> {
+        let one = |(column, value): &(usize, Expr)| Ok((*column, compile(value, Some(self.rel)).map_err(unsupported)?));
+        self.values.iter().map(one).collect()
     }
 }
 
@@ -42,7 +38,7 @@ pub(super) fn retype_rows(
     place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
     let shape = TableShape::new(new, data.catalog);
-    let changes = changes.compile(data)?;
+    let changes = changes.compile()?;
     let (mut key, mut row, mut entry, mut found) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let mut values: Vec<Datum> = Vec::new();
     data.each_row(old.space, place, &mut |data, old_key, old_row| {
@@ -92,7 +88,7 @@ pub(super) fn fill_generated(
     values: &NewValues,
     place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
-    let values = values.compile(data)?;
+    let values = values.compile()?;
     let mut new = Vec::new();
     data.each_row(from, place, &mut |data, key, row| {
         let sources = [Source::Row { layout: &table.layout, key, row }];

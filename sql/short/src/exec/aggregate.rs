@@ -1,107 +1,261 @@
-//! Hash aggregation, with or without GROUP BY.
+//! The Aggregate operator: hash aggregation for GROUP BY, grouping sets and plain aggregates.
+//!
+//! Its input register has the group keys, followed by the inputs of each call. Its output register has the keys, the
+//! results of the calls and the values of the GROUPING() calls. If the input is sorted by some keys, groups are returned
+//! whenever those change.
 
 use std::collections::hash_map::Entry;
+use std::sync::Arc;
 
-use cairn_sql_types::compare::HashKey;
-use cairn_sql_types::kernel::AggregateState;
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_types::kernel::{Aggregate as Kernel, AggregateState};
+use cairn_sql_types::{Datum, TypeId};
 use rustc_hash::{FxHashMap, FxHashSet};
-use smallvec::SmallVec;
 
-use super::run::{RowFn, Run, bytes_of};
-use crate::api::{Flow, Stop};
-use crate::eval::Frame;
-use crate::plan::{AggregatePlan, GroupingPlan};
+use super::register::{RegisterId, bytes_of};
+use super::sets::{KeyColumns, RowKey, row_key};
+use super::sort::{SortColumn, Sorter, compare_rows};
+use super::{Context, Memory, Node, Operator};
+use crate::api::Stop;
 
-/// The state of one group.
-struct Group<'p> {
+/// The plan of an [`Aggregate`].
+pub(crate) struct AggregatePlan {
+    pub(crate) input: RegisterId,
+    pub(crate) output: RegisterId,
+    pub(crate) keys: usize,
+    pub(crate) sets: Vec<GroupingSet>,
+    pub(crate) calls: Vec<CallPlan>,
+    /// The keys by which the input is sorted.
+    pub(crate) presorted: KeyColumns,
+}
+
+/// One grouping set.
+pub(crate) struct GroupingSet {
+    pub(crate) keys: KeyColumns,
+    /// The value of each GROUPING() call.
+    pub(crate) ids: Vec<Datum>,
+}
+
+/// One aggregate call.
+pub(crate) struct CallPlan {
+    pub(crate) kernel: &'static Kernel,
+    pub(crate) types: Box<[TypeId]>,
+    /// The input columns with its arguments, followed by its sort keys.
+    pub(crate) columns: std::ops::Range<usize>,
+    /// The input column with its FILTER condition.
+    pub(crate) filter: Option<usize>,
+    /// For DISTINCT, its arguments, counted from the first.
+    pub(crate) distinct: Option<KeyColumns>,
+    /// The order in which it consumes its rows, counted from its first argument.
+    pub(crate) order: Box<[SortColumn]>,
+}
+
+/// Groups and aggregates its input.
+pub(crate) struct Aggregate {
+    input: Box<dyn Operator>,
+    plan: Arc<AggregatePlan>,
+    /// The groups of each set, in order of first appearance.
+    sets: Vec<Groups>,
+    phase: Phase,
+    /// The presorted keys of the buffered groups.
+    run: Option<RowKey>,
+    memory: Memory,
+}
+
+#[derive(Clone, Copy)]
+enum Phase {
+    Reading,
+    /// Returning a group of a set. `has_more` is set if the input register has the first row of the next run.
+    Returning {
+        set: usize,
+        group: usize,
+        has_more: bool,
+    },
+}
+
+#[derive(Default)]
+struct Groups {
+    positions: FxHashMap<RowKey, usize>,
+    groups: Vec<Group>,
+}
+
+struct Group {
     /// The key values of the group's first row.
     keys: Vec<Datum>,
-    calls: SmallVec<[Call<'p>; 4]>,
+    calls: Vec<Call>,
 }
 
-/// The state of one aggregate call in one group.
-struct Call<'p> {
-    plan: &'p AggregatePlan,
+/// The state of one call in one group.
+struct Call {
     state: Box<dyn AggregateState>,
-    /// The arguments seen so far, for DISTINCT.
-    seen: Option<FxHashSet<Vec<HashKey>>>,
+    buffer: Option<Box<CallBuffer>>,
 }
 
-/// Aggregates `rows`. Returns the keys and aggregate results of each group, in order of first appearance.
-pub(super) fn run(
-    plan: &GroupingPlan,
-    run: &Run<'_>,
-    rows: impl FnOnce(&mut RowFn<'_>) -> Result<(), Stop>,
-) -> Result<Vec<Vec<Datum>>, Stop> {
-    let mut groups: Vec<Group<'_>> = Vec::new();
-    let mut places: FxHashMap<Vec<HashKey>, usize> = FxHashMap::default();
-    if plan.keys.is_empty() {
-        groups.push(Group::new(plan, Vec::new()));
+/// The rows of a call with DISTINCT or ORDER BY.
+#[derive(Default)]
+struct CallBuffer {
+    seen: FxHashSet<RowKey>,
+    rows: Sorter<Vec<Datum>>,
+}
+
+impl Aggregate {
+    pub(crate) fn plan(input: Node, plan: AggregatePlan) -> Node {
+        let plan = Arc::new(plan);
+        Node::new(move || Self {
+            input: input.start(),
+            sets: plan.sets.iter().map(|_| Groups::default()).collect(),
+            plan: plan.clone(),
+            phase: Phase::Reading,
+            run: None,
+            memory: Memory::default(),
+        })
     }
-    rows(&mut |frame| {
-        let place = match plan.keys.is_empty() {
-            true => 0,
-            false => {
-                let keys = plan.keys.iter().map(|key| key.eval(frame)).collect::<Result<Vec<_>, _>>()?;
-                match places.entry(hash_keys(&plan.types, &keys)) {
+
+    /// Adds the row in the input register. Returns `false` instead if it begins the next run.
+    fn add(&mut self, cx: &Context<'_, '_>) -> Result<bool, Stop> {
+        let plan = &*self.plan;
+        let row = cx.state.registers[plan.input].values();
+        if !plan.presorted.is_empty() {
+            let key = row_key(&plan.presorted, row);
+            if *self.run.get_or_insert_with(|| key.clone()) != key {
+                return Ok(false);
+            }
+        }
+        let mut bytes = 0;
+        for (set, Groups { positions, groups }) in plan.sets.iter().zip(&mut self.sets) {
+            let position = match set.keys.is_empty() {
+                true => 0,
+                false => match positions.entry(row_key(&set.keys, row)) {
                     Entry::Occupied(known) => *known.get(),
-                    Entry::Vacant(new) => {
-                        run.hold(2 * bytes_of(&keys))?;
-                        groups.push(Group::new(plan, keys));
-                        *new.insert(groups.len() - 1)
-                    }
+                    Entry::Vacant(new) => *new.insert(groups.len()),
+                },
+            };
+            if position == groups.len() {
+                groups.push(Group::new(plan, set, row));
+                bytes += 2 * bytes_of(&row[..plan.keys]) + 64 * plan.calls.len();
+            }
+            for (call, plan) in groups[position].calls.iter_mut().zip(&plan.calls) {
+                bytes += call.add(plan, row, cx)?;
+            }
+        }
+        if bytes > 0 {
+            self.memory.charge(cx, bytes)?;
+        }
+        Ok(true)
+    }
+
+    /// Adds the group that an empty grouping set has even without input rows.
+    fn add_empty_groups(&mut self) {
+        for (set, Groups { groups, .. }) in self.plan.sets.iter().zip(&mut self.sets) {
+            if set.keys.is_empty() && groups.is_empty() {
+                groups.push(Group::new(&self.plan, set, &[]));
+            }
+        }
+    }
+
+    fn clear(&mut self) {
+        for set in &mut self.sets {
+            set.positions.clear();
+            set.groups.clear();
+        }
+        (self.phase, self.run) = (Phase::Reading, None);
+        self.memory.release();
+    }
+}
+
+impl Operator for Aggregate {
+    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        loop {
+            let Phase::Returning { set, group, has_more } = self.phase else {
+                let has_row = self.input.next(cx)?;
+                if !(has_row && self.add(cx)?) {
+                    self.add_empty_groups();
+                    self.phase = Phase::Returning { set: 0, group: 0, has_more: has_row };
                 }
+                continue;
+            };
+            match self.sets.get_mut(set).map(|groups| groups.groups.get_mut(group)) {
+                Some(Some(current)) => {
+                    current.finish(&self.plan, set, cx)?;
+                    self.phase = Phase::Returning { set, group: group + 1, has_more };
+                    return Ok(true);
+                }
+                Some(None) => self.phase = Phase::Returning { set: set + 1, group: 0, has_more },
+                None if has_more => {
+                    self.clear();
+                    self.add(cx)?;
+                }
+                None => return Ok(false),
             }
+        }
+    }
+
+    fn rewind(&mut self) {
+        self.input.rewind();
+        self.clear();
+    }
+}
+
+impl Group {
+    fn new(plan: &AggregatePlan, set: &GroupingSet, row: &[Datum]) -> Self {
+        let mut keys = vec![Datum::Null; plan.keys];
+        set.keys.iter().for_each(|(key, _)| keys[*key] = row[*key].clone());
+        let call = |plan: &CallPlan| {
+            let is_buffered = plan.distinct.is_some() || !plan.order.is_empty();
+            Call { state: (plan.kernel.state)(&plan.types), buffer: is_buffered.then(Box::default) }
         };
-        for call in &mut groups[place].calls {
-            call.update(frame, run)?;
+        Self { keys, calls: plan.calls.iter().map(call).collect() }
+    }
+
+    /// Computes the group's row into the output register.
+    fn finish(&mut self, plan: &AggregatePlan, set: usize, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+        for (call, plan) in self.calls.iter_mut().zip(&plan.calls) {
+            call.consume_buffer(plan, cx)?;
         }
-        Ok(if plan.first_row { Flow::Enough } else { Flow::More })
-    })?;
-    Ok(groups.into_iter().map(|group| group.finish(run)).collect::<Result<_, _>>()?)
-}
-
-/// Wraps values so that they hash and compare by SQL equality.
-pub(super) fn hash_keys(types: &[TypeId], values: &[Datum]) -> Vec<HashKey> {
-    values.iter().zip(types).map(|(datum, ty)| HashKey { ty: *ty, datum: datum.clone() }).collect()
-}
-
-impl<'p> Group<'p> {
-    fn new(plan: &'p GroupingPlan, keys: Vec<Datum>) -> Self {
-        Self { keys, calls: plan.aggregates.iter().map(Call::new).collect() }
-    }
-
-    fn finish(self, run: &Run<'_>) -> Result<Vec<Datum>, SqlError> {
-        let mut values = self.keys;
-        for call in &self.calls {
-            values.push(call.state.finish(run.context)?);
+        cx.work.count(1)?;
+        let (context, output) = (cx.exec.eval, cx.state.registers[plan.output].values_mut());
+        output.append(&mut self.keys);
+        for call in self.calls.drain(..) {
+            output.push(call.state.finish(context).map_err(Stop::Error)?);
         }
-        Ok(values)
+        output.extend_from_slice(&plan.sets[set].ids);
+        Ok(())
     }
 }
 
-impl<'p> Call<'p> {
-    fn new(plan: &'p AggregatePlan) -> Self {
-        Self { plan, state: (plan.aggregate.state)(&plan.types), seen: plan.distinct.then(FxHashSet::default) }
-    }
-
-    fn update(&mut self, frame: &Frame<'_>, run: &Run<'_>) -> Result<(), SqlError> {
-        if let Some(filter) = &self.plan.filter
-            && !filter.test(frame)?
+impl Call {
+    /// Consumes or buffers one row, and returns the bytes that the call has grown by.
+    #[inline]
+    fn add(&mut self, plan: &CallPlan, row: &[Datum], cx: &Context<'_, '_>) -> Result<usize, Stop> {
+        let inputs = &row[plan.columns.clone()];
+        let args = &inputs[..plan.types.len()];
+        if plan.filter.is_some_and(|filter| !matches!(row[filter], Datum::Bool(true)))
+            || plan.kernel.strict && args.iter().any(Datum::is_null)
         {
-            return Ok(());
+            return Ok(0);
         }
-        let args = self.plan.args.iter().map(|arg| arg.eval(frame)).collect::<Result<SmallVec<[Datum; 2]>, _>>()?;
-        if self.plan.aggregate.strict && args.iter().any(Datum::is_null) {
-            return Ok(());
+        let Some(buffer) = &mut self.buffer else {
+            let before = self.state.bytes();
+            self.state.update(cx.exec.eval, args).map_err(Stop::Error)?;
+            return Ok(self.state.bytes().saturating_sub(before));
+        };
+        if plan.distinct.as_ref().is_some_and(|columns| !buffer.seen.insert(row_key(columns, args))) {
+            return Ok(0);
         }
-        if let Some(seen) = &mut self.seen {
-            if !seen.insert(hash_keys(&self.plan.types, &args)) {
-                return Ok(());
+        match plan.order.is_empty() {
+            true => self.state.update(cx.exec.eval, args).map_err(Stop::Error)?,
+            false => buffer.rows.push(inputs.to_vec(), &|a, b| compare_rows(&plan.order, a, b)),
+        }
+        Ok(2 * bytes_of(inputs))
+    }
+
+    fn consume_buffer(&mut self, plan: &CallPlan, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+        while let Some(buffer) = &mut self.buffer {
+            cx.work.count(1)?;
+            match buffer.rows.pop(&|a, b| compare_rows(&plan.order, a, b)) {
+                Some(row) => self.state.update(cx.exec.eval, &row[..plan.types.len()]).map_err(Stop::Error)?,
+                None => self.buffer = None,
             }
-            run.hold(bytes_of(&args))?;
         }
-        self.state.update(frame.context, &args)
+        Ok(())
     }
 }

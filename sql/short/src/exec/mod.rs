@@ -1,31 +1,77 @@
-//! Plan execution.
+//! Plan execution: pull operators that own their state, and a fast path for single rows.
+//!
+//! An operator writes its current row to [registers](register), where the operators above it read it. It borrows the
+//! shard and the transaction only for one call, so an [`Execution`] can be stored while its statement waits.
+//!
+//! **After a [`Stop`], calling [`Operator::next`] again loses no row and repeats no effect.** An operator therefore
+//! keeps its input row until it has finished with it, and evaluates expressions only through an
+//! [`Evaluator`](evaluator::Evaluator).
 
-mod access;
-mod aggregate;
-mod locked;
-mod output;
-mod prefetch;
-mod query;
-mod run;
-mod sort;
+pub(crate) mod aggregate;
+pub(crate) mod basic;
+pub(crate) mod cte;
+pub(crate) mod evaluator;
+mod execution;
+pub(crate) mod external;
+pub(crate) mod function;
+pub(crate) mod join;
+pub(crate) mod lock;
+pub(crate) mod materialize;
+pub(crate) mod register;
+pub(crate) mod scan;
+pub(crate) mod sets;
+mod single_row;
+pub(crate) mod sort;
+pub(crate) mod spans;
+pub(crate) mod window;
 
+use cairn_base::SpaceId;
 use cairn_sql_types::Datum;
 
 use crate::api::{Done, ExecContext, RowSink, Stop};
-use crate::plan::{Kind, ShortPlan, WALKED_MAX};
-use crate::write;
+use crate::plan::{Kind, ShortPlan};
 
-pub(crate) use access::{CachedSpans, encode_single};
-pub use locked::lock_named;
-pub(crate) use locked::subs;
-pub(crate) use query::{holds, rows};
-pub(crate) use run::{Run, bytes_of};
+pub use execution::Execution;
+pub(crate) use execution::{Context, Memory, OperatorPlan};
+pub use lock::lock_named;
+
+/// A running operator.
+pub(crate) trait Operator {
+    /// Puts the next row into the operator's registers. Returns `false` at the end, after which it must be rewound.
+    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop>;
+
+    /// Returns to the start, so that it runs again with new outer values.
+    fn rewind(&mut self);
+
+    /// Declares that the consumer reads at most this many rows.
+    fn set_bound(&mut self, _rows: u64) {}
+
+    /// Returns the key that the operator would read first for the current outer values, if it is a single lookup.
+    fn lookup_key(&self, _cx: &Context<'_, '_>) -> Option<(SpaceId, Vec<u8>)> {
+        None
+    }
+}
+
+/// A planned operator with its inputs. It is shared by all executions of the plan.
+pub(crate) struct Node(Box<dyn Fn() -> Box<dyn Operator> + Send + Sync>);
+
+impl Node {
+    /// Creates a node from the constructor of its operator.
+    pub(crate) fn new<O: Operator + 'static>(start: impl Fn() -> O + Send + Sync + 'static) -> Self {
+        Self(Box::new(move || Box::new(start())))
+    }
+
+    /// Creates the operator for one execution.
+    pub(crate) fn start(&self) -> Box<dyn Operator> {
+        (self.0)()
+    }
+}
 
 impl ShortPlan {
-    /// Executes the statement once, sending its rows to `sink`. [`Stop`] describes how to continue after an
-    /// interruption.
+    /// Executes the statement, or resumes it if it was suspended, and sends its rows to `sink`. [`Stop`] describes how
+    /// to continue after an interruption.
     pub fn execute(&self, context: &mut ExecContext<'_>, sink: &mut dyn RowSink) -> Result<Done, Stop> {
-        self.run(context, &[], sink)
+        self.execute_with_rows(context, &[], sink)
     }
 
     /// Executes a write with the rows that [`ShortPlan::row_query`] returned.
@@ -35,20 +81,10 @@ impl ShortPlan {
         rows: &[Vec<Datum>],
         sink: &mut dyn RowSink,
     ) -> Result<Done, Stop> {
-        self.run(context, rows, sink)
-    }
-
-    fn run(&self, context: &mut ExecContext<'_>, rows: &[Vec<Datum>], sink: &mut dyn RowSink) -> Result<Done, Stop> {
-        if !self.walked.is_empty() {
-            context.limits.rows_visited_max = context.limits.rows_visited_max.map(|most| most.min(WALKED_MAX));
-        }
         let done = match &self.kind {
-            Kind::Query(plan) if plan.locks.is_some() => locked::run(plan, context, sink),
-            Kind::Query(plan) => query::run(plan, context, sink),
-            Kind::Insert(plan) => write::insert(plan, context, rows, sink),
-            Kind::Update(plan) => write::update(plan, context, rows, sink),
-            Kind::Delete(plan) => write::delete(plan, context, rows, sink),
-            Kind::Merge(plan) => write::merge(plan, context, rows),
+            Kind::SingleRead(plan) => single_row::read(plan, context, sink),
+            Kind::SingleWrite(plan) => crate::write::single_row(plan, context, sink),
+            Kind::Operators(plan) => execution::run(plan, context, rows, sink),
         };
         context.scratch.reset();
         done

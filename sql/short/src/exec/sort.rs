@@ -1,76 +1,203 @@
-//! In-memory sort. Under LIMIT, it keeps only the rows that can still be in the result (top-N).
+//! The Sort operator: a stable in-memory sort.
+//!
+//! Rows are sorted in runs as they arrive, and the runs are merged as rows are returned, so no step holds the core for
+//! long. Under a small LIMIT it keeps only the best rows (top-N). If the input is already sorted by the leading keys,
+//! it sorts one group of equal leading keys at a time (incremental sort).
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use cairn_base::key::KeyOrder;
-use cairn_sql_types::Datum;
 use cairn_sql_types::compare::compare_ordered;
+use cairn_sql_types::{Datum, TypeId};
 
-use super::run::{Run, bytes_of};
+use super::register::{RegisterId, SavedRow};
+use super::{Context, Memory, Node, Operator};
 use crate::api::Stop;
-use crate::plan::SortSpec;
 
-/// A stable sort of rows.
-pub(crate) struct Sorter<'p> {
-    order: SortOrder<'p>,
-    rows: Vec<Vec<Datum>>,
-    keep: Option<usize>,
+/// The number of rows that are sorted in one step.
+const RUN_ROWS: usize = 2_048;
+
+/// One sort key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SortColumn {
+    /// Its position in the row.
+    pub(crate) column: usize,
+    pub(crate) ty: TypeId,
+    pub(crate) order: KeyOrder,
 }
 
-/// A row comparator.
-#[derive(Clone, Copy)]
-pub(crate) struct SortOrder<'p>(&'p [SortSpec]);
+/// Compares two rows by these keys.
+#[inline]
+pub(crate) fn compare_rows(keys: &[SortColumn], a: &[Datum], b: &[Datum]) -> Ordering {
+    let compare = |key: &SortColumn| compare_ordered(key.ty, key.order, &a[key.column], &b[key.column]);
+    keys.iter().map(compare).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+}
 
-impl<'p> Sorter<'p> {
-    /// Creates a sorter that needs to return only the first `keep` rows.
-    pub(crate) fn new(specs: &'p [SortSpec], keep: Option<usize>) -> Self {
-        Self { order: SortOrder(specs), rows: Vec::new(), keep }
+/// A merge sort in bounded steps.
+pub(crate) struct Sorter<T> {
+    /// The rows that are not sorted yet.
+    unsorted: Vec<T>,
+    /// Sorted runs, oldest first.
+    runs: Vec<std::vec::IntoIter<T>>,
+    /// The runs that have rows left, ordered so that the last has the next row.
+    merge: Vec<usize>,
+}
+
+impl<T> Default for Sorter<T> {
+    fn default() -> Self {
+        Self { unsorted: Vec::new(), runs: Vec::new(), merge: Vec::new() }
     }
+}
 
-    /// Adds a row with the values of all targets.
-    pub(crate) fn push(&mut self, row: Vec<Datum>, run: &Run<'_>) -> Result<(), Stop> {
-        // A top-N sort buffers about twice `keep` rows, so only the first `keep` are accounted for, at double size.
-        if self.keep.is_none_or(|keep| self.rows.len() < keep) {
-            run.hold(2 * bytes_of(&row))?;
+impl<T> Sorter<T> {
+    pub(crate) fn push(&mut self, row: T, compare: &impl Fn(&T, &T) -> Ordering) {
+        self.unsorted.push(row);
+        if self.unsorted.len() == RUN_ROWS {
+            self.end_run(compare);
         }
-        self.rows.push(row);
-        match self.keep {
-            Some(keep) if self.rows.len() >= keep.saturating_mul(2).max(256) => self.cut(keep),
-            _ => {}
+    }
+
+    /// Returns the next row in order. No row may be pushed until all have been returned.
+    pub(crate) fn pop(&mut self, compare: &impl Fn(&T, &T) -> Ordering) -> Option<T> {
+        if !self.unsorted.is_empty() {
+            self.end_run(compare);
         }
-        Ok(())
+        let Some(run) = self.merge.pop() else {
+            self.runs.clear();
+            return None;
+        };
+        let row = self.runs[run].next();
+        self.enqueue(run, compare);
+        row
     }
 
-    /// Returns the sorted rows and the comparator.
-    pub(crate) fn finish(mut self) -> (Vec<Vec<Datum>>, SortOrder<'p>) {
-        let order = self.order;
-        self.rows.sort_by(|a, b| order.compare(a, b));
-        (self.rows, order)
+    fn end_run(&mut self, compare: &impl Fn(&T, &T) -> Ordering) {
+        self.unsorted.sort_by(compare);
+        self.runs.push(std::mem::take(&mut self.unsorted).into_iter());
+        self.enqueue(self.runs.len() - 1, compare);
     }
 
-    fn cut(&mut self, keep: usize) {
-        let order = self.order;
-        self.rows.sort_by(|a, b| order.compare(a, b));
-        self.rows.truncate(keep);
-    }
-}
-
-impl SortOrder<'_> {
-    /// Compares two rows.
-    pub(crate) fn compare(&self, a: &[Datum], b: &[Datum]) -> Ordering {
-        let columns = self.0.iter().map(|spec| spec.compare(&a[spec.target], &b[spec.target]));
-        columns.into_iter().find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
-    }
-
-    /// Returns whether two rows have equal sort keys.
-    pub(crate) fn ties(&self, a: &[Datum], b: &[Datum]) -> bool {
-        self.compare(a, b).is_eq()
+    fn enqueue(&mut self, run: usize, compare: &impl Fn(&T, &T) -> Ordering) {
+        let Some(head) = self.runs[run].as_slice().first() else { return };
+        let comes_later = |other: &usize| compare(&self.runs[*other].as_slice()[0], head).then(other.cmp(&run)).is_gt();
+        self.merge.insert(self.merge.partition_point(comes_later), run);
     }
 }
 
-impl SortSpec {
-    fn compare(&self, a: &Datum, b: &Datum) -> Ordering {
-        let order = KeyOrder { descending: self.descending, nulls_first: self.nulls_first };
-        compare_ordered(self.ty, order, a, b)
+/// The plan of a [`Sort`].
+pub(crate) struct SortPlan {
+    /// The registers that make up a row. The first has the keys.
+    pub(crate) registers: Box<[RegisterId]>,
+    pub(crate) keys: Arc<[SortColumn]>,
+    /// The number of leading keys by which the input is sorted.
+    pub(crate) presorted: usize,
+}
+
+/// Sorts its input.
+pub(crate) struct Sort {
+    input: Box<dyn Operator>,
+    plan: Arc<SortPlan>,
+    sorter: Sorter<SavedRow>,
+    phase: Phase,
+    /// The number of rows that the consumer reads, if top-N applies.
+    bound: Option<usize>,
+    /// Whether the buffer starts with the best `bound` rows in order.
+    is_cut: bool,
+    /// The keys of the current group's first row, for an incremental sort.
+    group: Option<Vec<Datum>>,
+    memory: Memory,
+}
+
+enum Phase {
+    Reading,
+    /// Returning a group. Holds the first row of the next one, unless the input has ended.
+    Returning(Option<SavedRow>),
+}
+
+impl Sort {
+    pub(crate) fn plan(input: Node, plan: SortPlan) -> Node {
+        let plan = Arc::new(plan);
+        Node::new(move || Self {
+            input: input.start(),
+            plan: plan.clone(),
+            sorter: Sorter::default(),
+            phase: Phase::Reading,
+            bound: None,
+            is_cut: false,
+            group: None,
+            memory: Memory::default(),
+        })
+    }
+
+    /// Adds the row in the registers. Returns `false` instead if it begins the next group.
+    fn add(&mut self, cx: &Context<'_, '_>) -> Result<bool, Stop> {
+        let SortPlan { registers, keys, presorted } = &*self.plan;
+        let values = cx.state.registers[registers[0]].values();
+        if *presorted > 0
+            && compare_rows(&keys[..*presorted], self.group.get_or_insert_with(|| values.to_vec()), values).is_ne()
+        {
+            return Ok(false);
+        }
+        let compare = |a: &SavedRow, b: &SavedRow| compare_rows(keys, a.first_values(), b.first_values());
+        let rows = &mut self.sorter.unsorted;
+        if let Some(bound) = self.bound {
+            if rows.len() >= (2 * bound).max(64) {
+                rows.sort_by(compare);
+                rows.truncate(bound);
+                self.is_cut = true;
+            }
+            if self.is_cut && compare_rows(keys, values, rows[bound - 1].first_values()).is_ge() {
+                return Ok(true);
+            }
+        }
+        let row = SavedRow::of(&cx.state.registers, registers);
+        if !self.is_cut {
+            self.memory.charge(cx, row.bytes())?;
+        }
+        self.sorter.push(row, &compare);
+        Ok(true)
+    }
+
+    fn clear(&mut self) {
+        (self.sorter, self.phase, self.is_cut, self.group) = (Sorter::default(), Phase::Reading, false, None);
+        self.memory.release();
+    }
+}
+
+impl Operator for Sort {
+    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        loop {
+            let Phase::Returning(following) = &self.phase else {
+                if !self.input.next(cx)? {
+                    self.phase = Phase::Returning(None);
+                } else if !self.add(cx)? {
+                    self.phase = Phase::Returning(Some(SavedRow::of(&cx.state.registers, &self.plan.registers)));
+                }
+                continue;
+            };
+            cx.work.count(1)?;
+            let SortPlan { registers, keys, .. } = &*self.plan;
+            let compare = |a: &SavedRow, b: &SavedRow| compare_rows(keys, a.first_values(), b.first_values());
+            if let Some(row) = self.sorter.pop(&compare) {
+                row.restore(&mut cx.state.registers, registers);
+                return Ok(true);
+            }
+            let Some(following) = following else { return Ok(false) };
+            // The input continues from the registers as it left them.
+            following.restore(&mut cx.state.registers, registers);
+            self.clear();
+            self.add(cx)?;
+        }
+    }
+
+    fn rewind(&mut self) {
+        self.input.rewind();
+        self.clear();
+        self.bound = None;
+    }
+
+    fn set_bound(&mut self, rows: u64) {
+        self.bound = usize::try_from(rows).ok().filter(|rows| (1..RUN_ROWS / 2).contains(rows));
     }
 }

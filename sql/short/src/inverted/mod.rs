@@ -13,14 +13,9 @@
 //! A search returns a superset of the matching rows. The caller reads each row and rechecks all conditions.
 
 mod entries;
-#[allow(dead_code, reason = "the planner does not call it yet")]
 mod postings;
-#[allow(dead_code, reason = "the planner does not call it yet")]
 mod search;
 
 pub(crate) use entries::InvertedIndex;
-#[allow(unused_imports, reason = "the planner does not call it yet")]
-pub(crate) use {
-    postings::Postings,
-    search::{Search, find_search},
-};
+pub(crate) use postings::Postings;
+pub(crate) use search::{Search, find_search};

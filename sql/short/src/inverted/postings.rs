@@ -14,7 +14,7 @@ use cairn_base::key::prefix_end;
 use cairn_txn::{Direction, KeyRange, Shard, Txn};
 
 use super::entries::{PREFIX_BYTES, Prefix};
-use crate::api::{ExecContext, Stop};
+use crate::api::Stop;
 
 /// The smallest and largest number of keys in a batch.
 const BATCH_KEYS: (usize, usize) = (4, 128);
@@ -151,12 +151,7 @@ impl Postings {
     }
 
     /// Replaces `key` with the next primary key, or returns `false` at the end. After a [`Stop`], the next call
-    /// continues without losing or repeating a key.
-    pub(crate) fn next(&mut self, exec: &mut ExecContext<'_>, key: &mut Vec<u8>) -> Result<bool, Stop> {
-        self.advance(exec.shard, exec.txn, &mut || Ok(()), key)
-    }
-
-    /// Like [`Self::next`], and calls `count_work` after each seek or skip.
+    /// continues without losing or repeating a key. It calls `count_work` after each seek or skip.
     pub(crate) fn advance(
         &mut self,
         shard: &Shard,

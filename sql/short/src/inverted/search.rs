@@ -69,11 +69,6 @@ pub(crate) fn find_search(
 }
 
 impl Search {
-    /// Returns the first searched index.
-    pub(crate) fn index(&self) -> &Index {
-        &self.indexes[0]
-    }
-
     /// Returns all searched indexes.
     pub(crate) fn indexes(&self) -> &[Arc<Index>] {
         &self.indexes

@@ -1,306 +1,344 @@
-//! Access path selection: chooses the index for one table and the conditions that the index enforces.
+//! Access paths: the ways to read the rows of one table that satisfy some conjuncts.
 //!
 //! ```text
 //!   index (a, b, c)     a = $1 AND b > 5 AND d = 2
 //!                       equal: [a]  range: b    residual filter: d = 2
 //! ```
-//! The order of preference is a full match of a unique key, the longest equality prefix, a range on the next column,
-//! and an index that provides the requested order. There are no statistics; [`crate::Limits::rows_visited_max`] stops a
-//! scan that turns out to be large.
+//! Plans do not depend on parameter values, and a value may be much rarer than the average. An index that bounds the
+//! scan is therefore always preferred to reading the whole table, unless that provides a requested order.
 //!
-//! A partial index is considered only if the conditions imply its predicate. An indexed expression is treated like a
-//! column, see [`terms`].
+//! A partial index is considered only if the conjuncts imply its predicate.
 
 use std::sync::Arc;
 
+use cairn_base::key::KeyOrder;
 use cairn_sql_binder::implies;
-use cairn_sql_binder::tree::{Expr, RelId};
-use cairn_txn::ColumnReadSet;
+use cairn_sql_binder::tree::{Expr, ExprSort, RelId};
+use cairn_sql_types::Datum;
+use cairn_sql_types::comparison::Comparison;
 
-use super::NotShort;
-use super::terms::{self, Term, Test};
-use crate::eval::{Code, Compiler};
-use crate::shape::{IndexRef, TableShape};
+use super::cost::{Cost, ENTRY, SEEK, UNKNOWN_ROWS};
+use super::terms::{Term, TermFinder, Test};
+use crate::exec::spans::{Bound, Equal, KeyCondition};
+use crate::inverted::{Search, find_search};
+use crate::shape::{IndexRef, KeyPart, TableShape};
+use crate::statistics::TableStatistics;
 
-/// An access path to the rows of one table.
+/// The assumed fraction of the entries in a range with one bound, and in one with two bounds or a prefix.
+pub(super) const OPEN_RANGE: f64 = 0.33;
+const CLOSED_RANGE: f64 = 0.01;
+
+/// The assumed fraction of the rows that a search of an inverted index returns.
+const INVERTED_SEARCH: f64 = 0.002;
+
+/// A way to read a table.
 pub(crate) struct Access {
-    pub(crate) which: IndexRef,
-    /// Equalities on the leading columns.
-    pub(crate) equal: Vec<Equal>,
-    /// A range on the next column.
-    pub(crate) range: Option<Range>,
-    /// Whether all columns of a unique key are constrained, so that each combination of values matches at most one row.
-    pub(crate) point: bool,
-    /// Whether to scan in reverse key order.
+    pub(crate) method: Method,
+    /// The positions of the conjuncts that bound the scan, and of those that it fully enforces.
+    pub(crate) used: Vec<usize>,
+    pub(super) enforced: Vec<usize>,
+    /// The number of leading keys of the requested order by which it returns the rows.
+    pub(super) sorted: usize,
+    pub(super) cost: Cost,
+}
+
+/// The kind of scan.
+pub(crate) enum Method {
+    Index(IndexScan),
+    /// One scan for each arm of an OR.
+    Union(Vec<IndexScan>),
+    /// A search of inverted indexes, and its operands.
+    Inverted(Arc<Search>, Vec<Expr>),
+}
+
+/// A scan of the primary key or a B-tree index.
+pub(crate) struct IndexScan {
+    pub(crate) index: IndexRef,
+    pub(crate) condition: KeyCondition,
+    pub(crate) operands: Vec<Expr>,
     pub(crate) backward: bool,
-    /// Whether the index key contains all used columns (an index-only scan).
-    pub(crate) covering: bool,
-    /// The columns of a looked-up row that enter the read set; `None` means the whole row.
-    pub(crate) sight: Option<Arc<dyn ColumnReadSet>>,
+}
+
+/// Finds the access paths to one table.
+pub(super) struct AccessPlanner<'a> {
+    shape: &'a TableShape,
+    rel: RelId,
+    statistics: &'a TableStatistics,
+    finder: TermFinder,
+}
+
+/// The conjuncts for which a path is sought.
+#[derive(Clone, Copy)]
+pub(super) struct Restrictions<'r, 'e> {
+    pub(super) conjuncts: &'r [&'e Expr],
+    /// For each conjunct, the estimated size of its array or subquery. The list may be shorter.
+    pub(super) set_sizes: &'r [f64],
 }
 
 impl Access {
-    /// Returns all expressions of the access path.
-    pub(crate) fn codes(&self) -> impl Iterator<Item = &Code> {
-        let equal = self.equal.iter().flat_map(|equal| match equal {
-            Equal::One(code) | Equal::Array(code) => std::slice::from_ref(code),
-            Equal::OneOf(codes) => codes,
-            Equal::Null => &[],
-        });
-        let ends = self.range.iter().flat_map(|range| range.lower.iter().chain(&range.upper));
-        equal.chain(ends.map(|(code, _)| code))
+    /// Returns whether it finds at most one row.
+    pub(super) fn is_single(&self) -> bool {
+        matches!(&self.method, Method::Index(scan) if scan.condition.is_single())
     }
 }
 
-/// The equality condition on one leading column.
-pub(crate) enum Equal {
-    One(Code),
-    OneOf(Box<[Code]>),
-    Array(Code),
-    Null,
-}
+impl<'a> AccessPlanner<'a> {
+    pub(super) fn new(shape: &'a TableShape, rel: RelId, statistics: &'a TableStatistics) -> Self {
+        Self { shape, rel, statistics, finder: TermFinder::new(shape, rel) }
+    }
 
-/// A range condition. Each bound has a flag for whether it is inclusive.
-#[derive(Default)]
-pub(crate) struct Range {
-    pub(crate) lower: Option<(Code, bool)>,
-    pub(crate) upper: Option<(Code, bool)>,
-}
-
-/// One requested sort key: (column, descending, nulls first).
-pub(crate) type OrderColumn = (usize, bool, bool);
-
-/// A candidate access path, before its expressions are compiled.
-struct Candidate<'e> {
-    which: IndexRef,
-    equal: Vec<Term<'e>>,
-    lower: Option<Term<'e>>,
-    upper: Option<Term<'e>>,
-    point: bool,
-    /// `Some(backward)` if scanning in that direction provides the requested order.
-    order: Option<bool>,
-    /// Whether the index is partial, with a predicate that the conditions imply.
-    partial: bool,
-}
-
-/// The inputs of access path selection for one table.
-pub(crate) struct Request<'r, 'e> {
-    pub(crate) shape: &'r TableShape,
-    pub(crate) rel: RelId,
-    pub(crate) conjuncts: &'r [&'e Expr],
-    /// The outer relations, whose columns are available as key values.
-    pub(crate) placed: &'r [RelId],
-    /// The requested order; empty if any order will do.
-    pub(crate) wanted: &'r [OrderColumn],
-    /// Whether the query stops early, in which case order is worth more than a range.
-    pub(crate) limited: bool,
-}
-
-/// The chosen access path and its properties.
-pub(crate) struct Chosen {
-    pub(crate) access: Access,
-    /// The positions of the conjuncts that the access path enforces.
-    pub(crate) answered: Vec<usize>,
-    /// Whether it returns rows in the requested order.
-    pub(crate) ordered: bool,
-    pub(crate) bound: Bound,
-}
-
-/// How much of a table an access path can read, from most to least.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Bound {
-    /// The whole table, or a range with one bound.
-    Unbounded,
-    /// A range with both bounds.
-    Range,
-    /// Rows with equal leading columns.
-    Prefix,
-    /// One row per combination of values.
-    Point,
-}
-
-/// Returns the bound of the best access path, without compiling it.
-pub(crate) fn bound(request: &Request<'_, '_>) -> Bound {
-    best(request).bound()
-}
-
-/// Chooses and compiles the best access.
-pub(crate) fn choose(request: &Request<'_, '_>, compiler: &mut Compiler<'_>) -> Result<Chosen, NotShort> {
-    best(request).compile(compiler)
-}
-
-fn best<'e>(request: &Request<'_, 'e>) -> Candidate<'e> {
-    let mut candidates =
-        std::iter::once(IndexRef::Primary).chain((0..request.shape.indexes.len()).map(IndexRef::Index));
-    let first = Candidate::new(request, candidates.next().expect("the primary space"));
-    // The primary key wins a tie, because its rows need no second lookup.
-    candidates.map(|which| Candidate::new(request, which)).fold(first, |best, other| {
-        match other.merit(request) > best.merit(request) {
-            true => other,
-            false => best,
+    /// Returns the best path, followed by the others that provide at least the first key of `order`.
+    pub(super) fn paths(&self, given: Restrictions<'_, '_>, order: &[ExprSort]) -> Vec<Access> {
+        let mut paths = self.index_paths(given, order);
+        if let Some(single) = paths.iter().position(Access::is_single) {
+            return vec![paths.swap_remove(single)];
         }
-    })
-}
+        let unions = (0..given.conjuncts.len()).filter(|at| paths.iter().all(|path| !path.enforced.contains(at)));
+        let unions: Vec<Access> = unions.filter_map(|at| self.union_path(given, at)).collect();
+        paths.extend(unions.into_iter().chain(self.inverted_path(given)));
+        let best = paths.remove(self.cheapest_bounded(&paths).unwrap_or(0));
+        paths.retain(|path| path.sorted > best.sorted);
+        paths.insert(0, best);
+        paths
+    }
 
-impl<'e> Candidate<'e> {
-    fn new(request: &Request<'_, 'e>, which: IndexRef) -> Self {
-        let partial = match covers(request, which) {
-            Some(partial) => partial,
-            None => return Self::unusable(which),
+    fn cheapest_bounded(&self, paths: &[Access]) -> Option<usize> {
+        let is_bounded = |path: &Access| match &path.method {
+            Method::Index(scan) => scan.condition.is_bounded() || !self.shape.is_total(scan.index),
+            Method::Union(_) | Method::Inverted(..) => true,
         };
-        let mut terms = terms::terms(request.conjuncts, request.rel, request.placed, request.shape);
-        let parts = request.shape.parts(which);
-        let mut equal: Vec<Term<'_>> = Vec::new();
-        for part in parts {
-            let fits = |test: &Test<'_>| equal.iter().all(|term| term.test.combines_with(test));
-            match take(&mut terms, part.column, |test| rank_equal(test, part.encoding.nullable).filter(|_| fits(test)))
-            {
-                Some(term) => equal.push(term),
-                None => break,
-            }
-        }
-        let next = parts.get(equal.len());
-        let mut side =
-            |wanted: fn(&Test<'_>) -> Option<u8>| next.and_then(|part| take(&mut terms, part.column, wanted));
-        let lower = side(|test| matches!(test, Test::Lower { .. }).then_some(0));
-        let upper = side(|test| matches!(test, Test::Upper { .. }).then_some(0));
-        let nulls = equal.iter().any(|term| matches!(term.test, Test::IsNull));
-        let point = !parts.is_empty()
-            && equal.len() == parts.len()
-            && (which == IndexRef::Primary || request.shape.is_unique(which))
-            && !nulls;
-        let mut candidate = Self { which, equal, lower, upper, point, order: None, partial };
-        candidate.order = candidate.order_given(request);
-        candidate
+        let bounded = (0..paths.len()).filter(|at| is_bounded(&paths[*at]));
+        bounded.min_by(|a, b| paths[*a].cost.total.total_cmp(&paths[*b].cost.total))
     }
 
-    /// Returns a candidate that never beats the primary key.
-    fn unusable(which: IndexRef) -> Self {
-        Self { which, equal: Vec::new(), lower: None, upper: None, point: false, order: None, partial: false }
+    /// Returns one path for each usable index. The first is that of the primary key.
+    fn index_paths(&self, given: Restrictions<'_, '_>, order: &[ExprSort]) -> Vec<Access> {
+        let terms = self.finder.terms(given.conjuncts);
+        let is_usable = |which: &IndexRef| {
+            self.shape.index(*which).is_none_or(|index| {
+                let is_implied =
+                    |predicate: &crate::index_expr::IndexExpr| implies(given.conjuncts, &predicate.over(self.rel));
+                index.exclusion.is_none() && index.predicate().is_none_or(is_implied)
+            })
+        };
+        self.shape.all_indexes().filter(is_usable).map(|which| self.index_path(which, &terms, given, order)).collect()
     }
 
-    fn bound(&self) -> Bound {
-        match (self.point, self.equal.is_empty()) {
-            (true, _) => Bound::Point,
-            (false, false) => Bound::Prefix,
-            (false, true) if self.lower.is_some() && self.upper.is_some() => Bound::Range,
-            (false, true) => Bound::Unbounded,
+    fn index_path(
+        &self,
+        index: IndexRef,
+        terms: &[Term<'_>],
+        given: Restrictions<'_, '_>,
+        order: &[ExprSort],
+    ) -> Access {
+        let parts = self.shape.parts(index);
+        let mut scan = IndexScan { index, ..IndexScan::whole() };
+        let equal = leading_equalities(parts, terms);
+        let probes: f64 = equal.iter().map(|term| scan.add_equality(term, given)).product();
+        scan.condition.is_point = equal.len() == parts.len()
+            && (index == IndexRef::Primary || self.shape.is_unique(index))
+            && !scan.condition.equal.contains(&Equal::Null);
+        let range = scan.add_range(&parts[equal.len()..], terms);
+        let fraction = match (scan.condition.lower, scan.condition.upper) {
+            _ if scan.condition.like => CLOSED_RANGE,
+            (Some(_), Some(_)) => CLOSED_RANGE,
+            (None, None) => 1.0,
+            _ => OPEN_RANGE,
+        };
+        let group = self.statistics.group_rows(self.shape.space(index), equal.len());
+        let rows = (probes * if scan.condition.is_point { 1.0 } else { group * fraction }).min(self.statistics.rows());
+        let per_row = if index == IndexRef::Primary { ENTRY } else { ENTRY + SEEK };
+        let (sorted, backward) = self.order_of(&scan, terms, order);
+        scan.backward = backward;
+        let used = equal.iter().chain(&range);
+        let is_exact = |term: &&&Term<'_>| !matches!(term.test, Test::RowRange(..) | Test::Like(_));
+        Access {
+            used: used.clone().map(|term| term.conjunct).collect(),
+            enforced: used.filter(is_exact).map(|term| term.conjunct).collect(),
+            method: Method::Index(scan),
+            sorted,
+            cost: Cost { rows, startup: SEEK, total: probes.max(1.0) * SEEK + rows * per_row, once: 0.0 },
         }
     }
 
-    /// Returns a rank; greater is better.
-    fn merit(&self, request: &Request<'_, '_>) -> (bool, usize, bool, usize, bool) {
-        let ends = usize::from(self.lower.is_some()) + usize::from(self.upper.is_some());
-        let ordered = self.order.is_some() && !request.wanted.is_empty();
-        let single = self.point && self.equal.iter().all(|term| matches!(term.test, Test::Equal(_)));
-        match request.limited {
-            true => (single, self.equal.len(), ordered, ends, self.partial),
-            false => (single, self.equal.len(), ends > 0, ends * 2 + usize::from(ordered), self.partial),
-        }
-    }
-
-    /// Returns `Some(backward)` if a scan in that direction provides the requested order.
-    fn order_given(&self, request: &Request<'_, '_>) -> Option<bool> {
-        let parts = request.shape.parts(self.which);
-        let is_one = |term: &Term<'_>| matches!(term.test, Test::Equal(_) | Test::IsNull);
-        let fixed: Vec<usize> = self.equal.iter().take_while(|term| is_one(term)).map(|term| term.column).collect();
-        if self.point && fixed.len() == parts.len() {
-            return Some(false);
-        }
+    /// Returns how many leading keys of `order` a scan provides, and whether it must run backward for that.
+    fn order_of(&self, scan: &IndexScan, terms: &[Term<'_>], order: &[ExprSort]) -> (usize, bool) {
+        let on = |column: usize| terms.iter().filter(move |term| term.column == column);
+        let is_fixed = |column: usize| on(column).any(|term| term.test.is_single());
+        let is_never_null = |part: &KeyPart| {
+            !part.encoding.nullable
+                || self.shape.table.columns.get(part.column).is_some_and(|column| column.not_null)
+                || on(part.column).any(|term| !matches!(term.test, Test::IsNull))
+        };
         // The entries of a non-unique index end in the primary key.
-        let tail = match self.which {
-            IndexRef::Index(index) if !request.shape.indexes[index].index.unique => request.shape.key.as_slice(),
-            _ => &[],
-        };
-        let mut sequence = parts[fixed.len()..].iter().chain(tail);
+        let tail = self.shape.index(scan.index).filter(|own| !own.index.unique).map_or(&[][..], |_| &self.shape.key);
+        let parts = self.shape.parts(scan.index);
+        let is_unique = !tail.is_empty() || self.shape.is_unique(scan.index) && parts.iter().all(is_never_null);
+        let mut sequence = parts.iter().chain(tail).filter(|part| !is_fixed(part.column));
         let mut backward = None;
-        for (column, descending, nulls_first) in request.wanted {
-            if fixed.contains(column) {
-                continue;
+        let provides = |key: &&ExprSort| {
+            let Some((column, _)) = self.finder.column(&key.expr) else { return false };
+            if is_fixed(column) {
+                return true;
             }
-            let Some(part) = sequence.next() else {
-                // The primary key is exhausted, so further sort keys cannot affect the order.
-                let unique =
-                    self.which == IndexRef::Primary && request.shape.is_unique(IndexRef::Primary) || !tail.is_empty();
-                return unique.then_some(backward.unwrap_or(false));
+            // After a unique key, further columns of the same row cannot affect the order.
+            let Some(part) = sequence.next() else { return is_unique };
+            let KeyOrder { descending, nulls_first } = part.encoding.order;
+            let against = descending != key.descending;
+            part.column == column
+                && (is_never_null(part) || (nulls_first != key.nulls_first) == against)
+                && *backward.get_or_insert(against) == against
+        };
+        (order.iter().take_while(provides).count(), backward.unwrap_or(false))
+    }
+
+    /// Returns a path for the conjunct at this position, if it is an OR whose every arm bounds an index scan.
+    fn union_path(&self, given: Restrictions<'_, '_>, at: usize) -> Option<Access> {
+        let Expr::Or(arms) = given.conjuncts[at] else { return None };
+        // Another conjunct becomes an operand of each arm's scan, so it must be cheap to repeat.
+        let shared: Vec<&Expr> = given
+            .conjuncts
+            .iter()
+            .copied()
+            .filter(|expr| super::conjunct::equality(expr).is_some() && !expr.any(Expr::needs_query))
+            .collect();
+        let (mut scans, mut cost) = (Vec::with_capacity(arms.len()), Cost::default());
+        for arm in arms {
+            let conjuncts = [shared.clone(), arm.conjuncts()].concat();
+            let mut paths = self.index_paths(Restrictions { conjuncts: &conjuncts, set_sizes: &[] }, &[]);
+            paths.retain(|path| path.used.iter().any(|used| *used >= shared.len()));
+            let best = paths.swap_remove(self.cheapest_bounded(&paths).filter(|_| !arm.any(Expr::needs_core))?);
+            let Method::Index(scan) = best.method else { return None };
+            scans.push(scan);
+            cost = cost.followed_by(best.cost);
+        }
+        Some(Access { method: Method::Union(scans), used: vec![at], enforced: Vec::new(), sorted: 0, cost })
+    }
+
+    fn inverted_path(&self, given: Restrictions<'_, '_>) -> Option<Access> {
+        let is_known = |operand: &Expr| self.finder.has_value(operand);
+        let (search, operands) = find_search(self.shape, self.rel, given.conjuncts, &is_known)?;
+        let (rows, used) = (self.statistics.rows() * INVERTED_SEARCH, search.conjuncts().to_vec());
+        let cost = Cost { rows, startup: 4.0 * SEEK, total: (4.0 + 2.0 * rows) * SEEK, once: 0.0 };
+        Some(Access {
+            method: Method::Inverted(Arc::new(search), operands),
+            used,
+            enforced: Vec::new(),
+            sorted: 0,
+            cost,
+        })
+    }
+
+    /// Returns the column of a conjunct that is a term, and the estimated fraction of the rows that satisfy it.
+    pub(super) fn term_fraction(&self, conjunct: &Expr, set_size: f64) -> Option<(usize, f64)> {
+        let Term { column, test, .. } = self.finder.terms(&[conjunct]).pop()?;
+        let equal = self.statistics.equal_fraction(self.shape, column);
+        let fraction = match test {
+            Test::Equal(_) => equal,
+            Test::IsNull => equal.max(0.1),
+            Test::OneOf(values) => equal * values.len() as f64,
+            Test::InArray(_) | Test::InRows(..) => equal * set_size,
+            Test::NotNull => 0.9,
+            Test::Range(..) | Test::RowRange(..) | Test::Like(_) => OPEN_RANGE,
+        };
+        Some((column, fraction.min(1.0)))
+    }
+}
+
+/// Returns the best equality for each leading column, as long as there is one.
+fn leading_equalities<'t, 'e>(parts: &[KeyPart], terms: &'t [Term<'e>]) -> Vec<&'t Term<'e>> {
+    let is_unbounded = |test: &Test<'_>| matches!(test, Test::InRows(..) | Test::InArray(Expr::ArraySubquery(..)));
+    let mut chosen: Vec<&Term<'_>> = Vec::new();
+    for part in parts {
+        // The size of a subquery is unknown, so its values are combined only with single values.
+        let combines = |test: &Test<'_>| {
+            let mut lists = chosen.iter().map(|term| &term.test).filter(|other| !other.is_single());
+            test.is_single() || lists.all(|other| !is_unbounded(test) && !is_unbounded(other))
+        };
+        let rank = |term: &Term<'_>| match term.test {
+            Test::Equal(_) => Some(0),
+            Test::IsNull if part.encoding.nullable => Some(1),
+            Test::OneOf(_) => Some(2),
+            Test::InArray(_) | Test::InRows(..) => Some(3 + u8::from(is_unbounded(&term.test))),
+            _ => None,
+        };
+        let usable = terms.iter().filter(|term| term.column == part.column && rank(term).is_some());
+        let Some(best) = usable.filter(|term| combines(&term.test)).min_by_key(|term| rank(term)) else { break };
+        chosen.push(best);
+    }
+    chosen
+}
+
+impl IndexScan {
+    /// Returns a scan of the whole table.
+    pub(crate) fn whole() -> Self {
+        Self { index: IndexRef::Primary, condition: KeyCondition::default(), operands: Vec::new(), backward: false }
+    }
+
+    /// Adds an equality on the next column, and returns its estimated number of values.
+    fn add_equality(&mut self, term: &Term<'_>, given: Restrictions<'_, '_>) -> f64 {
+        let set_size = given.set_sizes.get(term.conjunct).copied().unwrap_or(UNKNOWN_ROWS);
+        let list = |values: &[std::borrow::Cow<'_, Expr>]| {
+            (Equal::OneOf(values.len()), values.iter().map(|value| Expr::clone(value)).collect(), values.len() as f64)
+        };
+        let (equal, operands, values) = match &term.test {
+            Test::Equal(value) => list(std::slice::from_ref(value)),
+            Test::OneOf(values) => list(values),
+            Test::InArray(array @ Expr::Const(Datum::Array(known), _)) => {
+                (Equal::Array, vec![Expr::clone(array)], known.elements.len() as f64)
+            }
+            Test::InArray(array) => (Equal::Array, vec![Expr::clone(array)], set_size),
+            Test::InRows(subquery, ty) => {
+                (Equal::Array, vec![Expr::ArraySubquery(Box::new((*subquery).clone()), *ty)], set_size)
+            }
+            _ => (Equal::Null, Vec::new(), 1.0),
+        };
+        self.condition.equal.push(equal);
+        self.operands.extend(operands);
+        values
+    }
+
+    /// Adds the bounds on the first of the remaining columns, and returns their terms.
+    fn add_range<'t, 'e>(&mut self, parts: &[KeyPart], terms: &'t [Term<'e>]) -> Vec<&'t Term<'e>> {
+        let Some(next) = parts.first() else { return Vec::new() };
+        let own = || terms.iter().filter(|term| term.column == next.column);
+        let mut used = Vec::new();
+        for (strict, inclusive) in
+            [(Comparison::Greater, Comparison::GreaterEqual), (Comparison::Less, Comparison::LessEqual)]
+        {
+            let values = |term: &'t Term<'e>| match &term.test {
+                Test::Range(comparison, value) if [strict, inclusive].contains(comparison) => {
+                    Some((term, vec![*value], *comparison == inclusive))
+                }
+                Test::RowRange(comparison, bounds) if *comparison == strict => {
+                    let follows = |((column, _), part): &(&(usize, &Expr), &KeyPart)| {
+                        *column == part.column && part.encoding.order.descending == next.encoding.order.descending
+                    };
+                    Some((term, bounds.iter().zip(parts).take_while(follows).map(|(bound, _)| bound.1).collect(), true))
+                }
+                _ => None,
             };
-            let order = part.encoding.order;
-            let against = order.descending != *descending;
-            let without_null = request.shape.table.columns[*column].not_null || !part.encoding.nullable;
-            let nulls_fit = without_null || (order.nulls_first != *nulls_first) == against;
-            if part.column != *column || !nulls_fit || *backward.get_or_insert(against) != against {
-                return None;
-            }
+            let Some((term, values, inclusive)) =
+                own().filter_map(values).min_by_key(|found| usize::MAX - found.1.len())
+            else {
+                continue;
+            };
+            let end = if strict == Comparison::Greater { &mut self.condition.lower } else { &mut self.condition.upper };
+            *end = Some(Bound { operands: values.len(), inclusive });
+            self.operands.extend(values.into_iter().cloned());
+            used.push(term);
         }
-        Some(backward.unwrap_or(false))
-    }
-
-    fn compile(self, compiler: &mut Compiler<'_>) -> Result<Chosen, NotShort> {
-        let bound = self.bound();
-        let ordered = self.order.is_some();
-        let used = self.equal.iter().chain(&self.lower).chain(&self.upper);
-        let answered = used.map(|term| term.conjunct).collect();
-        let equal = self.equal.iter().map(|term| compile_equal(term, compiler)).collect::<Result<_, _>>()?;
-        let mut end = |term: &Option<Term<'_>>| match term.as_ref().map(|term| &term.test) {
-            Some(Test::Lower { value, inclusive } | Test::Upper { value, inclusive }) => {
-                Ok(Some((compiler.expr(value)?, *inclusive)))
-            }
-            _ => Ok(None),
-        };
-        let range = Range { lower: end(&self.lower)?, upper: end(&self.upper)? };
-        let range = (range.lower.is_some() || range.upper.is_some()).then_some(range);
-        let access = Access {
-            which: self.which,
-            equal,
-            range,
-            point: self.point,
-            backward: self.order.unwrap_or(false),
-            covering: false,
-            sight: None,
-        };
-        Ok(Chosen { access, answered, ordered, bound })
-    }
-}
-
-/// Returns `Some(is_partial)` if the index has an entry for every row that satisfies the conditions, and `None` if it
-/// is unusable.
-fn covers(request: &Request<'_, '_>, which: IndexRef) -> Option<bool> {
-    let IndexRef::Index(index) = which else { return Some(false) };
-    if request.shape.indexes[index].exclusion.is_some() {
-        return None;
-    }
-    let Some(predicate) = request.shape.indexes[index].predicate() else { return Some(false) };
-    implies(request.conjuncts, &predicate.over(request.rel)).then_some(true)
-}
-
-fn compile_equal(term: &Term<'_>, compiler: &mut Compiler<'_>) -> Result<Equal, NotShort> {
-    Ok(match &term.test {
-        Test::Equal(value) => Equal::One(compiler.expr(value)?),
-        Test::OneOf(values) => Equal::OneOf(values.iter().map(|value| compiler.expr(value)).collect::<Result<_, _>>()?),
-        Test::InArray(array) => Equal::Array(compiler.expr(array)?),
-        Test::InRows(subquery, ty) => {
-            Equal::Array(compiler.expr(&Expr::ArraySubquery(Box::new((*subquery).clone()), *ty))?)
+        let like =
+            own().find_map(|term| if let Test::Like(pattern) = term.test { Some((term, pattern)) } else { None });
+        if let Some((term, pattern)) = like.filter(|_| used.is_empty()) {
+            self.condition.like = true;
+            self.operands.push(pattern.clone());
+            used.push(term);
         }
-        Test::IsNull => Equal::Null,
-        Test::Lower { .. } | Test::Upper { .. } => return Err(NotShort("a range where an equality was expected")),
-    })
-}
-
-/// Ranks an equality test; lower is better, and a single value beats a list.
-fn rank_equal(test: &Test<'_>, nullable: bool) -> Option<u8> {
-    match test {
-        Test::Equal(_) => Some(0),
-        Test::IsNull if nullable => Some(1),
-        Test::OneOf(_) => Some(2),
-        Test::InArray(_) => Some(3),
-        Test::InRows(..) => Some(4),
-        Test::IsNull | Test::Lower { .. } | Test::Upper { .. } => None,
+        if let (true, Some(term)) = (used.is_empty(), own().find(|term| matches!(term.test, Test::NotNull))) {
+            self.condition.not_null = true;
+            used.push(term);
+        }
+        used
     }
-}
-
-/// Removes and returns the best-ranked term on a column.
-fn take<'e>(terms: &mut Vec<Term<'e>>, column: usize, rank: impl Fn(&Test<'_>) -> Option<u8>) -> Option<Term<'e>> {
-    let ranked = terms.iter().enumerate().filter(|(_, term)| term.column == column);
-    let best = ranked.filter_map(|(at, term)| Some((rank(&term.test)?, at))).min()?;
-    Some(terms.swap_remove(best.1))
 }

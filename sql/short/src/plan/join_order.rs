@@ -1,192 +1,266 @@
-//! Join ordering: greedily picks the table with the best access path, given the tables already joined.
+//! The join search. It builds a left-deep tree greedily from each possible first input, and keeps the cheapest.
+//!
+//! Each further input either runs again for every outer row, with the join conjuncts as its index condition, or is
+//! buffered once and looked up by hash keys. Both preserve the order of the first input.
 
-use cairn_sql_binder::tree::{Expr, RelId};
+use std::rc::Rc;
 
-use super::access::{self, Bound, OrderColumn, Request};
-use super::join::{Flat, Item};
-use super::query::{ExplainInfo, Step, StepKind, TABLES_MAX};
-use super::{NotShort, Planner, walk};
-use crate::eval::{Code, Compiler};
-use crate::shape::{IndexRef, TableShape};
+use cairn_sql_binder::tree::{ExprSort, FromItem, RelId};
+use rustc_hash::FxHashMap;
+
+use super::conjunct::{Conjunct, Conjuncts, equality, is_volatile, is_volatile_call};
+use super::cost::{BUFFER, Cost, ENTRY, LOOPS};
+use super::from::{Flat, Item};
+use super::input::{HashKey, Input, Source, filtered, in_test_order};
+use super::{NotShort, Planned, Planner};
+
+/// The maximum number of first inputs that are tried. A larger join tries those with the fewest rows.
+const STARTS_MAX: usize = 8;
+
+/// An estimate of few outer rows is unreliable, and repeating an expensive input for many would be ruinous. The choice
+/// of a join method therefore assumes at least this many.
+const OUTER_ROWS_MIN: f64 = 5.0;
+
+/// A set of items, by position.
+type ItemSet = u64;
+
+/// What the consumer of a join wants.
+#[derive(Clone, Copy)]
+pub(super) struct Goal<'g> {
+    /// The order that would save it a sort.
+    pub(super) order: &'g [ExprSort],
+    /// The rows after which it stops, if they come in that order.
+    pub(super) limit: Option<f64>,
+    /// The number of times that it runs the join.
+    pub(super) loops: f64,
+    /// The columns that the query level reads.
+    pub(super) columns: &'g [(RelId, usize)],
+}
+
+/// The plan of a FROM and its WHERE.
+pub(crate) struct JoinPath {
+    /// The conjuncts that read none of the items, which are tested once.
+    pub(crate) gate: Conjuncts,
+    pub(crate) steps: Vec<Step>,
+    /// The volatile conjuncts, which are tested once for each joined row.
+    pub(crate) last: Conjuncts,
+    pub(super) cost: Cost,
+    /// The number of leading keys of the requested order by which it returns its rows.
+    pub(crate) sorted: usize,
+    /// Whether it has at most one row.
+    pub(super) is_single: bool,
+}
+
+/// One input of a join.
+pub(crate) struct Step {
+    pub(crate) input: Rc<Input>,
+    /// If the input is buffered, its hash keys and the conjuncts that are tested on each match.
+    pub(crate) buffer: Option<(Vec<HashKey>, Conjuncts)>,
+    /// For a left join, the conjuncts that are tested after the null extension.
+    pub(crate) left: Option<Conjuncts>,
+    /// The cost for one outer row.
+    cost: Cost,
+}
+
+impl Goal<'_> {
+    /// Returns the goal of an input that is read completely.
+    pub(super) fn unordered(&self) -> Self {
+        Self { order: &[], limit: None, ..*self }
+    }
+}
 
 impl Planner<'_> {
-    /// Orders the tables and chooses an access path for each.
-    pub(crate) fn tables(
-        &self,
-        flat: &Flat<'_>,
-        required: &Requirements<'_>,
-        compiler: &mut Compiler<'_>,
-    ) -> Result<Tables, NotShort> {
-        if flat.items.len() > TABLES_MAX {
-            return Err(NotShort("more than three tables"));
+    /// Plans the join of `from` under these conjuncts.
+    pub(super) fn join(&self, from: &[FromItem], conjuncts: Conjuncts, goal: &Goal<'_>) -> Planned<JoinPath> {
+        let _level = self.descend()?;
+        let Flat { items, mut conjuncts } = self.flatten(from, conjuncts)?;
+        if items.len() > ItemSet::BITS as usize {
+            return Err(NotShort("a join of more than 64 relations"));
         }
-        let mut state =
-            JoinOrder { planner: self, flat, placed: Vec::new(), tested: vec![false; flat.conjuncts.len()] };
-        if let Some((rel, _)) = flat.listed {
-            compiler.map_relation(rel, 0);
-            state.placed.push(rel);
-            let one_time_filters = state.ready_conjuncts(compiler)?.0;
-            return Ok(Tables { one_time_filters, steps: Vec::new(), order: Vec::new(), ordered: false });
-        }
-        let one_time_filters = state.ready_conjuncts(compiler)?.0;
-        let mut tables = Tables { one_time_filters, steps: Vec::new(), order: Vec::new(), ordered: true };
-        while state.placed.len() < flat.items.len() {
-            let first = state.placed.is_empty();
-            let next = state.next(required)?;
-            let (step, ordered, bound) = state.place(next, required, compiler)?;
-            let stops_early = first && required.limited && (ordered || !required.sorts);
-            let unbounded = match first {
-                true => bound == Bound::Unbounded && !stops_early,
-                false => bound < Bound::Prefix,
-            };
-            if unbounded && !self.options.force {
-                self.walk(step.shape.space(IndexRef::Primary))?;
+        self.add_implied(&mut conjuncts)?;
+        let mut search = JoinSearch { planner: self, items, conjuncts: Vec::new(), goal, known: FxHashMap::default() };
+        let (mut gate, mut last) = (Vec::new(), Vec::new());
+        for conjunct in conjuncts {
+            match search.items_of(&conjunct.relations) {
+                _ if conjunct.is_volatile => last.push(conjunct),
+                0 => gate.push(conjunct),
+                reads => search.conjuncts.push((conjunct, reads)),
             }
-            if first {
-                tables.ordered = ordered && required.wanted.is_some();
-            }
-            tables.order.push(flat.items[next].rel);
-            tables.steps.push(step);
         }
-        Ok(tables)
+        let mut path = search.best()?;
+        path.cost = gate.iter().fold(filtered(path.cost, &last, 1.0), |cost, test| cost.after(test.cost, true));
+        Ok(JoinPath { gate: in_test_order(&gate), last, ..path })
     }
 }
 
-/// The ordering and limit that a query requires of its scans.
-pub(crate) struct Requirements<'w> {
-    /// The sort keys as columns, or `None` if one is an expression.
-    pub(crate) wanted: Option<&'w [(RelId, OrderColumn)]>,
-    /// Whether the query stops after some rows.
-    pub(crate) limited: bool,
-    /// Whether the query needs sorted rows.
-    pub(crate) sorts: bool,
+struct JoinSearch<'s, 'q> {
+    planner: &'s Planner<'s>,
+    items: Vec<Item<'q>>,
+    /// The conjuncts of WHERE and of inner joins, each with the items that it reads.
+    conjuncts: Vec<(Rc<Conjunct>, ItemSet)>,
+    goal: &'s Goal<'s>,
+    /// The cheapest input of each item under each list of conjuncts.
+    known: FxHashMap<(usize, Vec<*const Conjunct>), Rc<Input>>,
 }
 
-/// The planned nested loops.
-pub(crate) struct Tables {
-    pub(crate) one_time_filters: Box<[Code]>,
-    pub(crate) steps: Vec<Step>,
-    pub(crate) order: Vec<RelId>,
-    /// Whether they return rows in the requested order.
-    pub(crate) ordered: bool,
-}
+impl JoinSearch<'_, '_> {
+    fn items_of(&self, relations: &[RelId]) -> ItemSet {
+        let provides = |at: &usize| self.items[*at].provides.iter().any(|rel| relations.contains(rel));
+        (0..self.items.len()).filter(provides).map(|at| 1 << at).sum()
+    }
 
-/// The state of join ordering.
-struct JoinOrder<'p, 'e> {
-    planner: &'p Planner<'p>,
-    flat: &'p Flat<'e>,
-    placed: Vec<RelId>,
-    tested: Vec<bool>,
-}
-
-impl<'e> JoinOrder<'_, 'e> {
-    /// Returns the remaining table with the best access path.
-    fn next(&self, required: &Requirements<'_>) -> Result<usize, NotShort> {
-        let open = self.flat.items.iter().enumerate().filter(|(_, item)| {
-            let ready = item.left.as_ref().is_none_or(|left| left.after.iter().all(|rel| self.placed.contains(rel)));
-            !self.placed.contains(&item.rel) && ready
+    fn best(&mut self) -> Planned<JoinPath> {
+        let mut starts = Vec::new();
+        for at in (0..self.items.len()).filter(|at| self.is_ready(*at, 0)).collect::<Vec<_>>() {
+            starts.extend(self.first_steps(at)?.into_iter().map(|step| (at, step)));
+        }
+        starts.sort_by(|(_, a), (_, b)| {
+            (a.input.sorted == 0).cmp(&(b.input.sorted == 0)).then(a.cost.rows.total_cmp(&b.cost.rows))
         });
-        let merit = |item: &Item<'e>| {
-            let shape = self.planner.shape(item.table);
-            let wanted = self.wanted(item.rel, required);
-            let bound = access::bound(&self.request(item, &shape, &self.conditions(item), wanted.as_deref(), required));
-            (bound, wanted.is_some_and(|wanted| !wanted.is_empty()))
-        };
-        // Ties go to the table that comes first in FROM.
-        let best = open.map(|(at, item)| (merit(item), std::cmp::Reverse(at))).max();
-        best.map(|(_, at)| at.0).ok_or(NotShort("an outer join that needs a later table"))
-    }
-
-    /// Returns the conditions that an access path to the table may use.
-    fn conditions(&self, item: &Item<'e>) -> Vec<&'e Expr> {
-        match &item.left {
-            Some(left) => left.on.clone(),
-            None => self.flat.conjuncts.clone(),
-        }
-    }
-
-    /// Returns the requested order if the table is the outermost one and all sort keys are its columns.
-    fn wanted(&self, rel: RelId, required: &Requirements<'_>) -> Option<Vec<OrderColumn>> {
-        let wanted = required.wanted?;
-        let own = self.placed.is_empty() && wanted.iter().all(|(owner, _)| *owner == rel);
-        own.then(|| wanted.iter().map(|(_, wanted)| *wanted).collect())
-    }
-
-    fn request<'r>(
-        &'r self,
-        item: &Item<'e>,
-        shape: &'r TableShape,
-        conjuncts: &'r [&'e Expr],
-        wanted: Option<&'r [OrderColumn]>,
-        required: &Requirements<'_>,
-    ) -> Request<'r, 'e> {
-        Request {
-            shape,
-            rel: item.rel,
-            conjuncts,
-            placed: &self.placed,
-            wanted: wanted.unwrap_or_default(),
-            limited: required.limited && self.placed.is_empty(),
-        }
-    }
-
-    fn place(
-        &mut self,
-        next: usize,
-        required: &Requirements<'_>,
-        compiler: &mut Compiler<'_>,
-    ) -> Result<(Step, bool, Bound), NotShort> {
-        let item = &self.flat.items[next];
-        let shape = self.planner.shape(item.table);
-        let conditions = self.conditions(item);
-        let wanted = self.wanted(item.rel, required);
-        let request = self.request(item, &shape, &conditions, wanted.as_deref(), required);
-        let chosen = access::choose(&request, compiler)?;
-        let ordered = chosen.ordered && (wanted.is_some() || !required.sorts);
-        let mut shown = ExplainInfo { rel: item.rel.0, ..ExplainInfo::default() };
-        shown.index.extend(chosen.answered.iter().map(|conjunct| conditions[*conjunct].clone()));
-        compiler.map_relation(item.rel, self.placed.len());
-        self.placed.push(item.rel);
-        let mut rest = |conditions: &[&Expr], answered: &[usize]| {
-            let open = conditions.iter().enumerate().filter(|(at, _)| !answered.contains(at)).map(|(_, expr)| *expr);
-            let open: Vec<&Expr> = open.collect();
-            shown.filter.extend(open.iter().map(|expr| (*expr).clone()));
-            compiler.all(open)
-        };
-        let (kind, matches) = match &item.left {
-            Some(left) => (StepKind::Left, rest(&left.on, &chosen.answered)?),
-            None => {
-                chosen.answered.iter().for_each(|conjunct| self.tested[*conjunct] = true);
-                (StepKind::Inner, Box::default())
-            }
-        };
-        let (filter, exprs) = self.ready_conjuncts(compiler)?;
-        shown.filter.extend(exprs);
-        let (matches, filter) = match kind {
-            StepKind::Inner => (filter, Box::default()),
-            StepKind::Left => (matches, filter),
-        };
-        let alias = item.alias.clone();
-        let step = Step { shape, alias, access: chosen.access, kind, matches, filter, shown };
-        Ok((step, ordered, chosen.bound))
-    }
-
-    /// Compiles the conditions that have become evaluable and are not yet assigned to a step.
-    fn ready_conjuncts(&mut self, compiler: &mut Compiler<'_>) -> Result<(Box<[Code]>, Vec<Expr>), NotShort> {
-        let mut ready = Vec::new();
-        let all_placed = self.placed.len() == self.flat.items.len();
-        for (at, conjunct) in self.flat.conjuncts.iter().enumerate() {
-            let mut bound = true;
-            walk::relations(conjunct, &mut |rel| bound = bound && self.placed.contains(&rel));
-            // A volatile condition must be evaluated once per joined row, so it goes into the last step.
-            let bound = bound && (all_placed || !walk::is_volatile(conjunct));
-            if bound && !std::mem::replace(&mut self.tested[at], true) {
-                ready.push(*conjunct);
-            } else if all_placed && !self.tested[at] {
-                return Err(NotShort("a correlated subquery"));
+        let cost = Cost::of_rows(1.0);
+        let mut best =
+            JoinPath { gate: Vec::new(), steps: Vec::new(), last: Vec::new(), cost, sorted: 0, is_single: true };
+        for (at, first) in starts.into_iter().take(STARTS_MAX) {
+            let path = self.complete(at, first)?;
+            if best.steps.len() < path.steps.len() || self.weight(&path) < self.weight(&best) {
+                best = path;
             }
         }
-        let codes = compiler.all(ready.iter().copied())?;
-        Ok((codes, ready.into_iter().cloned().collect()))
+        if best.steps.len() < self.items.len() {
+            return Err(NotShort("a join without a valid order"));
+        }
+        best.sorted = if best.is_single { self.goal.order.len() } else { best.sorted };
+        Ok(best)
     }
+
+    /// Returns the time of a path, including the sort and the limit of its consumer.
+    fn weight(&self, path: &JoinPath) -> f64 {
+        path.cost.sorted(self.goal.order.len(), path.sorted).limited(self.goal.limit).per_loop(self.goal.loops)
+    }
+
+    /// Returns whether an item can be joined to those in `placed`.
+    fn is_ready(&self, at: usize, placed: ItemSet) -> bool {
+        let item = &self.items[at];
+        let on = item.on.iter().flatten().map(|conjunct| self.items_of(&conjunct.relations));
+        let needs = on.fold(self.items_of(&item.reads), |all, reads| all | reads) & !(1 << at);
+        placed & 1 << at == 0 && needs & !placed == 0 && (item.on.is_none() || placed != 0)
+    }
+
+    /// Returns the conjuncts that can first be tested when an item is joined to those in `placed`.
+    fn testable(&self, at: usize, placed: ItemSet) -> Conjuncts {
+        let is_ready = |(_, reads): &&(Rc<Conjunct>, ItemSet)| reads & !placed == 1 << at;
+        self.conjuncts.iter().filter(is_ready).map(|(conjunct, _)| conjunct.clone()).collect()
+    }
+
+    fn first_steps(&mut self, at: usize) -> Planned<Vec<Step>> {
+        let conjuncts = self.testable(at, 0);
+        let inputs = self.planner.inputs(&self.items[at], &conjuncts, self.goal)?;
+        // A correlated subquery may do better with a hash table that all of its executions share.
+        let is_repeated = self.goal.loops > 1.0 && !is_found_by_key(&inputs[0], &self.items[at]);
+        let buffered = if is_repeated { self.buffered_step(at, &conjuncts)? } else { None };
+        let direct = inputs.into_iter().map(|input| Step { cost: input.cost, input, buffer: None, left: None });
+        Ok(direct
+            .chain(buffered.filter(|step| step.buffer.as_ref().is_some_and(|(keys, _)| !keys.is_empty())))
+            .collect())
+    }
+
+    /// Joins the remaining items to a first one, always taking the one that adds the least work.
+    fn complete(&mut self, at: usize, first: Step) -> Planned<JoinPath> {
+        let (mut placed, cost, sorted, is_single) = (1 << at, first.cost, first.input.sorted, first.input.is_single());
+        let mut path = JoinPath { gate: Vec::new(), steps: vec![first], last: Vec::new(), cost, sorted, is_single };
+        loop {
+            let mut best: Option<(f64, usize, Step)> = None;
+            for at in (0..self.items.len()).filter(|at| self.is_ready(*at, placed)).collect::<Vec<_>>() {
+                let step = self.next_step(at, placed, &path)?;
+                let weight = path.cost.joined(step.cost).then(1.0, 1.0).per_loop(self.goal.loops);
+                if best.as_ref().is_none_or(|(least, ..)| weight < *least) {
+                    best = Some((weight, at, step));
+                }
+            }
+            let Some((_, at, step)) = best else { return Ok(path) };
+            placed |= 1 << at;
+            (path.cost, path.is_single) = (path.cost.joined(step.cost), path.is_single && step.input.is_single());
+            path.steps.push(step);
+        }
+    }
+
+    /// Chooses the join method for one item.
+    fn next_step(&mut self, at: usize, placed: ItemSet, outer: &JoinPath) -> Planned<Step> {
+        let (testable, on) = (self.testable(at, placed), self.items[at].on.clone());
+        let conjuncts = on.as_ref().unwrap_or(&testable);
+        let input = self.input(at, conjuncts)?;
+        let mut step = Step { cost: input.cost, input, buffer: None, left: None };
+        let rows = if outer.is_single { 1.0 } else { outer.cost.rows.max(OUTER_ROWS_MIN) };
+        let loops = self.goal.loops;
+        let weight = |step: &Step| step.cost.once / loops + rows * step.cost.total;
+        // An index join reads, and conflicts with, only the rows that it needs.
+        if !is_found_by_key(&step.input, &self.items[at]) && (!outer.is_single || loops > 1.0) {
+            let must_buffer = has_volatile_rows(self.items[at].from);
+            let buffered = self.buffered_step(at, conjuncts)?;
+            step = buffered.filter(|buffered| must_buffer || weight(buffered) < weight(&step)).unwrap_or(step);
+        }
+        if on.is_some() {
+            step.cost = filtered(Cost { rows: step.cost.rows.max(1.0), ..step.cost }, &testable, 1.0);
+            step.left = Some(in_test_order(&testable));
+        }
+        Ok(step)
+    }
+
+    /// Returns a step that buffers an item, unless the item reads other items of the join.
+    fn buffered_step(&mut self, at: usize, conjuncts: &[Rc<Conjunct>]) -> Planned<Option<Step>> {
+        let item = &self.items[at];
+        if self.items_of(&item.reads) != 0 {
+            return Ok(None);
+        }
+        let (mut own, mut keys, mut rest) = (Vec::new(), Vec::new(), Vec::new());
+        for conjunct in conjuncts {
+            match HashKey::of(conjunct, &item.provides) {
+                _ if !conjunct.is_volatile && conjunct.relations.iter().all(|rel| item.provides.contains(rel)) => {
+                    own.push(conjunct.clone());
+                }
+                Some(key) => keys.push(key),
+                None => rest.push(conjunct.clone()),
+            }
+        }
+        let is_correlated = !item.reads.is_empty() || self.planner.reads_working_table(item.from);
+        let input = self.input(at, &own)?;
+        let rows = match keys.is_empty() {
+            true => input.cost.rows,
+            false => self.input(at, conjuncts)?.cost.rows.min(input.cost.rows),
+        };
+        let probe = filtered(Cost { total: (rows + 2.0) * ENTRY, ..Cost::of_rows(rows) }, &rest, rows);
+        let fill = input.cost.then(BUFFER, 1.0);
+        // A correlated buffer is filled once for each execution of the join.
+        let fill = if is_correlated { Cost { total: fill.total * self.goal.loops, ..fill } } else { fill };
+        Ok(Some(Step { input, buffer: Some((keys, in_test_order(&rest))), left: None, cost: probe.after(fill, false) }))
+    }
+
+    fn input(&mut self, at: usize, conjuncts: &[Rc<Conjunct>]) -> Planned<Rc<Input>> {
+        let (item, key) = (&self.items[at], (at, conjuncts.iter().map(Rc::as_ptr).collect()));
+        if let Some(known) = self.known.get(&key) {
+            return Ok(known.clone());
+        }
+        let is_own = |conjunct: &Rc<Conjunct>| conjunct.relations.iter().all(|rel| item.provides.contains(rel));
+        let loops = if item.reads.is_empty() && conjuncts.iter().all(is_own) { 1.0 } else { LOOPS };
+        let input = self.planner.inputs(item, conjuncts, &Goal { loops, ..self.goal.unordered() })?.swap_remove(0);
+        self.known.insert(key, input.clone());
+        Ok(input)
+    }
+}
+
+/// Returns whether an input looks up its rows in an index by the values of other relations, or has a single row.
+fn is_found_by_key(input: &Input, item: &Item<'_>) -> bool {
+    let Source::Table(_, _, access, used) = &input.source else { return false };
+    let is_join = |conjunct: &Rc<Conjunct>| conjunct.relations.iter().any(|rel| !item.provides.contains(rel));
+    access.is_single() || used.iter().any(|conjunct| is_join(conjunct) && equality(&conjunct.expr).is_some())
+}
+
+/// Returns whether running an item again could return other rows or repeat a side effect.
+pub(crate) fn has_volatile_rows(from: &FromItem) -> bool {
+    let mut found = false;
+    from.walk(&mut |item| {
+        found |= item.exprs().iter().any(is_volatile)
+            || matches!(item, FromItem::Subquery { subquery, .. } if subquery.query.any_expr(&mut is_volatile_call));
+    });
+    found
 }

@@ -1,116 +1,106 @@
-//! The planner: turns a bound statement into a plan, or returns the reason why the analytics executor must run it.
+//! The planner. It estimates the alternatives for a bound statement and decides on access paths, join order and join
+//! methods; [`crate::build`] then turns the decisions into operators.
 //!
 //! A plan never depends on parameter values, so it can be cached by statement text.
 
-mod access;
-mod index_only;
-mod join;
-mod join_order;
-mod merge;
-mod min_max;
-mod query;
-mod read_set;
-mod references;
+pub(crate) mod access;
+pub(crate) mod conjunct;
+mod cost;
+pub(crate) mod cte;
+mod from;
+pub(crate) mod input;
+pub(crate) mod join_order;
+pub(crate) mod query;
+pub(crate) mod references;
+pub(crate) mod select;
+mod single_row;
 mod terms;
-mod used_columns;
-mod walk;
-mod write;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::sync::Arc;
 
 use cairn_base::SpaceId;
-use cairn_sql_binder::tree::{Insert, OutputColumn, Query, Statement};
+use cairn_sql_binder::tree::{Body, CteId, Expr, FromItem, Insert, OutputColumn, Query, Statement};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Oid, Table};
 use rustc_hash::FxHashMap;
 
 pub(crate) use crate::api::NotShort;
+use crate::build::{self, Built, Profile, Rows};
+use crate::exec::OperatorPlan;
+use crate::explain::{Explain, Names};
 use crate::shape::TableShape;
+use crate::statistics::{Statistics, TableStatistics};
 
-pub(crate) use access::{Access, Equal, Range};
-pub(crate) use merge::{MergeAction, MergePlan};
-pub(crate) use query::{
-    AggregatePlan, GroupingPlan, LockPlan, Locks, Ordering, QueryPlan, SessionScan, SortSpec, Step, StepKind,
-    TABLES_MAX,
-};
-pub(crate) use references::{ChildKey, ParentKey, WriteSchema, WriteTable};
-pub(crate) use walk::is_volatile;
-pub(crate) use write::{
-    Check, ConflictAction, ConflictPlan, DeletePlan, Find, InsertPlan, InsertRows, UpdatePlan, lock_for,
-};
+pub(crate) use conjunct::{is_volatile, is_volatile_call};
+pub(crate) use references::{Check, ChildKey, ParentKey, WriteSchema, WriteTable, lock_for};
+pub(crate) use single_row::{Lookup, SingleChange, SingleRead, SingleWrite};
+
+/// The maximum nesting of queries and joins, which bounds the stack of the planner and of the operators.
+const DEPTH_MAX: usize = 160;
+
+/// The maximum number of queries and joins that are planned for one statement, including discarded alternatives.
+const LEVELS_MAX: usize = 40_000;
+
+/// The total rows of completely scanned tables up to which they count as small.
+const WALKED_MAX: u64 = 10_000;
+
+/// A plan, or the construct that prevents one.
+pub(crate) type Planned<T> = Result<T, NotShort>;
 
 /// Planner options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PlanOptions {
-    /// Accept unbounded scans too. Tests use this to run one statement on both executors.
+    /// The statement must run on the core. The plan may then ask the session for the rows of system relations and files.
     pub force: bool,
     /// Let the analytics executor find the rows of a write even if the core could.
     pub away: bool,
-    /// The caller fires the triggers, so tables with triggers are accepted.
+    /// The caller fires the triggers, so the plan does not ask for them.
     pub triggers_called: bool,
 }
 
 /// A planned statement. It can be executed repeatedly with the catalog version that it was planned for.
 pub struct ShortPlan {
     pub(crate) kind: Kind,
-    pub(crate) columns: Vec<OutputColumn>,
-    pub(crate) tables: Vec<Oid>,
-    pub(crate) row_query: Option<Query>,
-    /// The tables that are scanned without a bound.
-    pub(crate) walked: Vec<SpaceId>,
+    columns: Vec<OutputColumn>,
+    tables: Vec<Oid>,
+    row_query: Option<Query>,
+    profile: Profile,
+    /// The statistics that it is based on.
+    statistics: Vec<(Arc<Table>, Arc<TableStatistics>)>,
+    pub(crate) explain: (Explain, Names),
 }
 
-/// Maximum total rows of tables that are scanned without a bound. Above it, the analytics executor is faster despite
-/// its startup cost.
-pub(crate) const WALKED_MAX: u64 = 2_000;
-
 pub(crate) enum Kind {
-    Query(QueryPlan),
-    Insert(InsertPlan),
-    Update(UpdatePlan),
-    Delete(DeletePlan),
-    Merge(MergePlan),
+    SingleRead(Box<SingleRead>),
+    SingleWrite(Box<SingleWrite>),
+    Operators(Box<OperatorPlan>),
+}
+
+/// Plans a statement as if its tables were small. See [`plan_with`].
+pub fn plan(statement: &Statement, catalog: &Catalog, options: PlanOptions) -> Result<ShortPlan, NotShort> {
+    Planner::new(catalog, options).statement(statement)
 }
 
 /// Plans a statement.
 ///
-/// For a query, `Err` names the construct that needs the analytics executor. A write is planned unless it uses an
-/// unsupported construct. If the analytics executor must find its rows, [`ShortPlan::row_query`] returns the query to
-/// run.
-pub fn plan(statement: &Statement, catalog: &Catalog, options: PlanOptions) -> Result<ShortPlan, NotShort> {
-    // A query without row locks can escalate, so it may scan without a bound.
-    let walks = matches!(statement, Statement::Query(query) if query.locking.is_empty());
-    let planner = Planner { walks, ..Planner::new(catalog, options) };
-    let (kind, columns, row_query) = match statement {
-        Statement::Query(query) => (Kind::Query(planner.query(query)?), query.columns.clone(), None),
-        Statement::Insert(insert) => {
-            let (plan, rows) = planner.insert(insert)?;
-            (Kind::Insert(plan), insert.returning_columns.clone(), rows)
-        }
-        Statement::Update(update) => {
-            let (plan, rows) = planner.update(update)?;
-            (Kind::Update(plan), update.returning_columns.clone(), rows)
-        }
-        Statement::Delete(delete) => {
-            let (plan, rows) = planner.delete(delete)?;
-            (Kind::Delete(plan), delete.returning_columns.clone(), rows)
-        }
-        Statement::Merge(merge) => (Kind::Merge(planner.merge(merge)?), Vec::new(), Some(merge.row_query())),
-        Statement::Ddl(_) => return Err(NotShort("data definition")),
-        Statement::Utility(_) => return Err(NotShort("a utility statement")),
-    };
-    let tables = planner.shapes.into_inner().into_keys().collect();
-    Ok(ShortPlan { kind, columns, tables, row_query, walked: planner.walked.into_inner() })
+/// For a query, `Err` names the construct that needs the analytics executor. If only the analytics executor can find the
+/// rows of a write, [`ShortPlan::row_query`] returns the query to run.
+pub fn plan_with(
+    statement: &Statement,
+    catalog: &Catalog,
+    options: PlanOptions,
+    statistics: &dyn Statistics,
+) -> Result<ShortPlan, NotShort> {
+    Planner { source: Some(statistics), ..Planner::new(catalog, options) }.statement(statement)
 }
 
 /// Plans an INSERT whose rows the caller supplies, ignoring the statement's own source.
-pub(crate) fn plan_given(insert: &Insert, catalog: &Catalog, options: PlanOptions) -> Result<ShortPlan, NotShort> {
-    let planner = Planner::new(catalog, options);
-    let kind = Kind::Insert(planner.insert_given(insert)?);
-    let tables = planner.shapes.into_inner().into_keys().collect();
-    Ok(ShortPlan { kind, columns: Vec::new(), tables, row_query: None, walked: Vec::new() })
+pub(crate) fn plan_given(insert: Insert, catalog: &Catalog, options: PlanOptions) -> Planned<ShortPlan> {
+    let (planner, statement) = (Planner::new(catalog, options), Statement::Insert(Box::new(insert)));
+    let built = build::statement(&planner, &statement, Rows::Given)?;
+    Ok(planner.finish(&statement, Built { row_query: None, ..built }))
 }
 
 impl ShortPlan {
@@ -126,46 +116,58 @@ impl ShortPlan {
 
     /// Returns the query that finds the rows of a write, if the analytics executor must run one. Run it in the
     /// statement's transaction and pass its rows to [`ShortPlan::execute_with_rows`].
+    #[inline]
     pub fn row_query(&self) -> Option<&Query> {
         self.row_query.as_ref()
     }
 
-    /// Returns whether the tables that are scanned without a bound are small. `rows` returns the row count of a space.
+    /// Returns whether the tables that are scanned completely are small. `rows` returns the row count of a space.
     pub fn is_small(&self, rows: impl Fn(SpaceId) -> u64) -> bool {
-        self.walked.iter().map(|space| rows(*space)).sum::<u64>() <= WALKED_MAX
+        self.profile.walked.iter().map(|space| rows(*space)).sum::<u64>() <= WALKED_MAX
+    }
+
+    /// Returns whether it reads or writes one row by its key. Such a plan is never suspended and needs no statistics.
+    #[inline]
+    pub fn is_single_row(&self) -> bool {
+        !matches!(self.kind, Kind::Operators(_))
+    }
+
+    /// Returns the estimated time of an execution, in microseconds.
+    pub fn estimated_micros(&self) -> f64 {
+        self.profile.micros
+    }
+
+    /// Returns the tables that it scans, each with the statistics that it is based on.
+    pub fn statistics(&self) -> &[(Arc<Table>, Arc<TableStatistics>)] {
+        &self.statistics
     }
 
     /// Returns whether every access is a lookup by a full unique key, so that no new index could improve the plan.
     pub fn finds_by_key(&self) -> bool {
-        let all = |steps: &[Step]| steps.iter().all(|step| step.access.point);
-        let here = |find: &Find| matches!(find, Find::OnCore { step, .. } if step.access.point);
-        match &self.kind {
-            Kind::Query(query) => all(&query.steps),
-            Kind::Insert(insert) => match &insert.rows {
-                InsertRows::Values(_) => true,
-                InsertRows::Query(query) => all(&query.steps),
-                InsertRows::Given => false,
-            },
-            Kind::Update(update) => here(&update.find),
-            Kind::Delete(delete) => here(&delete.find),
-            Kind::Merge(_) => false,
-        }
+        !self.profile.scans_ranges
     }
 
-    /// Returns whether the statement is a query without a locking clause.
+    /// Returns whether the statement neither writes nor locks rows.
+    #[inline]
     pub fn is_read_only(&self) -> bool {
-        matches!(&self.kind, Kind::Query(query) if query.locks.is_none())
+        !self.profile.locks && !self.profile.writes
     }
 
     /// Returns whether the analytics executor can run the statement, for example after
     /// [`Stop::Escalate`](crate::Stop::Escalate).
+    #[inline]
     pub fn can_escalate(&self) -> bool {
         self.is_read_only()
     }
 
+    /// Returns whether it is a write whose rows the analytics executor could find instead, and might find faster.
+    pub fn can_split(&self) -> bool {
+        self.profile.has_row_source && !self.profile.locks
+    }
+
     /// Returns whether an execution never restarts after its first output row, so that rows can be sent immediately.
     pub fn rows_are_final(&self) -> bool {
-        matches!(&self.kind, Kind::Query(query) if query.rows_are_final())
+        self.is_single_row() && self.is_read_only()
     }
 }
 
@@ -179,25 +181,70 @@ impl fmt::Debug for ShortPlan {
 pub(crate) struct Planner<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) options: PlanOptions,
+    source: Option<&'a dyn Statistics>,
     shapes: RefCell<FxHashMap<Oid, Arc<TableShape>>>,
-    /// Whether unbounded scans are allowed.
-    walks: bool,
-    /// The tables that are scanned without a bound.
-    walked: RefCell<Vec<SpaceId>>,
+    statistics: RefCell<Vec<(Arc<Table>, Arc<TableStatistics>)>>,
+    ctes: RefCell<FxHashMap<CteId, cte::CteUse>>,
+    depth: Cell<usize>,
+    levels: Cell<usize>,
+}
+
+/// One level of the planner's recursion.
+pub(crate) struct Level<'a>(&'a Cell<usize>);
+
+impl Drop for Level<'_> {
+    fn drop(&mut self) {
+        self.0.set(self.0.get() - 1);
+    }
 }
 
 impl<'a> Planner<'a> {
     pub(crate) fn new(catalog: &'a Catalog, options: PlanOptions) -> Self {
-        Self { catalog, options, shapes: RefCell::default(), walks: false, walked: RefCell::default() }
+        let (shapes, statistics, ctes) = Default::default();
+        Self { catalog, options, source: None, shapes, statistics, ctes, depth: Cell::new(0), levels: Cell::new(0) }
     }
 
-    /// Records an unbounded scan, or rejects it.
-    pub(crate) fn walk(&self, space: SpaceId) -> Result<(), NotShort> {
-        if !self.walks {
-            return Err(NotShort("no index bounds what is read"));
+    fn statement(self, statement: &Statement) -> Planned<ShortPlan> {
+        let mut names = Names::default();
+        let single = if self.options.away { None } else { self.single_row(statement, &mut names) };
+        let built = match (single, statement) {
+            (_, Statement::Ddl(_)) => return Err(NotShort("data definition")),
+            (_, Statement::Utility(_)) => return Err(NotShort("a utility statement")),
+            (Some((kind, explain)), _) => {
+                let locks = matches!(&kind, Kind::SingleRead(read) if read.lock.is_some());
+                let profile = Profile { locks, writes: matches!(kind, Kind::SingleWrite(_)), ..Profile::default() };
+                Built { kind, explain: (explain, names), profile, row_query: None }
+            }
+            (None, Statement::Query(_)) => build::statement(&self, statement, Rows::OnCore)?,
+            (None, _) if self.options.away => build::statement(&self, statement, Rows::Analytics)?,
+            (None, _) => build::statement(&self, statement, Rows::OnCore).or_else(|reason| {
+                build::statement(&self.restarted(), statement, Rows::Analytics).map_err(|_| reason)
+            })?,
+        };
+        Ok(self.finish(statement, built))
+    }
+
+    /// Resets the limits for another attempt.
+    fn restarted(&self) -> &Self {
+        self.levels.set(0);
+        self
+    }
+
+    fn finish(self, statement: &Statement, built: Built) -> ShortPlan {
+        let Built { kind, explain, profile, row_query } = built;
+        let columns = statement.returned_columns().unwrap_or_default().to_vec();
+        let (tables, statistics) = (self.shapes.into_inner().into_keys().collect(), self.statistics.into_inner());
+        ShortPlan { kind, columns, tables, row_query, profile, statistics, explain }
+    }
+
+    /// Enters a nested query or join.
+    pub(crate) fn descend(&self) -> Planned<Level<'_>> {
+        self.levels.set(self.levels.get() + 1);
+        if self.depth.get() == DEPTH_MAX || self.levels.get() > LEVELS_MAX {
+            return Err(NotShort("a statement with this many nested queries or joins"));
         }
-        self.walked.borrow_mut().push(space);
-        Ok(())
+        self.depth.set(self.depth.get() + 1);
+        Ok(Level(&self.depth))
     }
 
     /// Returns the shape of a table, which is built once per statement.
@@ -205,4 +252,31 @@ impl<'a> Planner<'a> {
         let mut shapes = self.shapes.borrow_mut();
         shapes.entry(table.oid).or_insert_with(|| Arc::new(TableShape::new(table, self.catalog))).clone()
     }
+
+    fn statistics(&self, table: &Arc<Table>) -> Arc<TableStatistics> {
+        let mut known = self.statistics.borrow_mut();
+        if let Some((_, statistics)) = known.iter().find(|(own, _)| own.oid == table.oid) {
+            return statistics.clone();
+        }
+        let statistics = self.source.map_or_else(Arc::default, |source| source.of(table));
+        known.push((table.clone(), statistics.clone()));
+        statistics
+    }
+}
+
+/// Calls `visit` for each FROM item of a query and of the queries nested in it.
+fn for_each_item<'q>(query: &'q Query, visit: &mut dyn FnMut(&'q FromItem)) {
+    query.for_each_query(&mut |inner| {
+        if let Body::Select(select) = &inner.body {
+            select.from.iter().for_each(|item| item.walk(visit));
+        }
+    });
+}
+
+/// Returns the values of an inserted row and the defaults of its other columns, in PostgreSQL's order of evaluation.
+pub(crate) fn inserted_values<'e>(insert: &'e Insert, row: &'e [Expr]) -> Vec<(usize, &'e Expr)> {
+    let defaults = insert.defaults.iter().map(|(column, default)| (*column, default));
+    let mut values: Vec<_> = insert.columns.iter().copied().zip(row).chain(defaults).collect();
+    values.sort_by_key(|(column, _)| *column);
+    values
 }

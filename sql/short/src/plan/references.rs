@@ -1,15 +1,16 @@
-//! Planning of the foreign keys from and to a written table. A *parent* is a referenced table and a *child* a
+//! Planning of the constraints of a written table and of the foreign keys to it. A *parent* is a referenced table and a *child* a
 //! referencing one.
 
 use std::sync::Arc;
 
+use cairn_sql_binder::tree::{BoundCheck, RelId};
 use cairn_sql_binder::{BindSettings, Binder};
 use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Oid, Table};
-use cairn_sql_catalog::trigger::Event;
+use cairn_txn::LockMode;
 
-use super::{Check, NotShort, Planner};
+use super::{NotShort, Planner};
 use crate::catalog_context;
-use crate::eval::{Code, Compiler};
+use crate::eval::{Code, compile};
 use crate::shape::{IndexRef, TableShape};
 
 /// The written table, followed by all tables that referential actions can modify.
@@ -30,6 +31,16 @@ pub(crate) struct WriteTable {
     pub(crate) checks: Vec<Check>,
     /// Generated columns. Source 0 is the new row.
     pub(crate) generated: Vec<(usize, Code)>,
+    /// Whether the table has triggers that the write must ask the session to fire.
+    pub(crate) fires_triggers: bool,
+}
+
+/// One CHECK constraint. Source 0 is the new row.
+pub(crate) struct Check {
+    pub(crate) name: Arc<str>,
+    /// Whether this is the WITH CHECK OPTION of the view `name`.
+    pub(crate) view: bool,
+    pub(crate) code: Code,
 }
 
 /// A foreign key, seen from the referencing table.
@@ -85,18 +96,11 @@ impl Planner<'_> {
             let follows = at > 1 || table.referenced_by.iter().any(|(child, _)| *child == table.oid);
             let checks = if removes && follows { self.table_checks(table)? } else { Vec::new() };
             let generated = self.generated(table)?;
-            schema.tables.push(WriteTable { shape: self.shape(table), parents, children, not_null, checks, generated });
+            let (shape, fires_triggers) =
+                (self.shape(table), !self.options.triggers_called && !table.triggers.is_empty());
+            schema.tables.push(WriteTable { shape, parents, children, not_null, checks, generated, fires_triggers });
         }
         Ok(schema)
-    }
-
-    /// Rejects a write that would fire triggers, unless the caller fires them.
-    pub(crate) fn check_triggers(&self, table: &Table, event: Event, changed: &[usize]) -> Result<(), NotShort> {
-        let calls = || table.calls_triggers(event) || !self.catalog.keys_to_triggers(table, event, changed).is_empty();
-        match !self.options.triggers_called && calls() {
-            true => Err(NotShort("this kind of statement on a table with triggers")),
-            false => Ok(()),
-        }
     }
 
     fn table(&self, oid: Oid) -> Result<&Arc<Table>, NotShort> {
@@ -105,7 +109,7 @@ impl Planner<'_> {
 
     pub(crate) fn parent(&self, key: &ForeignKey) -> Result<ParentKey, NotShort> {
         let parent = self.shape(self.table(key.target)?);
-        let unique = std::iter::once(IndexRef::Primary).chain((0..parent.indexes.len()).map(IndexRef::Index));
+        let unique = parent.all_indexes();
         let fits = |which: &IndexRef| {
             let parts = parent.parts(*which);
             parent.is_unique(*which)
@@ -129,9 +133,7 @@ impl Planner<'_> {
                 Binder::new(self.catalog, &settings, context, Vec::new()).table_check(table, check)
             });
             let (rel, bound) = bound.map_err(|_| NotShort("a CHECK constraint that cannot be bound"))?;
-            let mut compiler = Compiler::new(self);
-            compiler.map_relation(rel, 0);
-            Ok(Check { code: compiler.expr(&bound.expr)?, name: bound.name, view: false })
+            Ok(Check { code: compile(&bound.expr, Some(rel))?, name: bound.name, view: false })
         };
         let mut checks = table.checks.iter().map(bind).collect::<Result<Vec<_>, _>>()?;
         checks.sort_by(|a, b| a.name.cmp(&b.name));
@@ -141,16 +143,14 @@ impl Planner<'_> {
     /// Compiles the expressions of the table's generated columns.
     pub(crate) fn generated(&self, table: &Arc<Table>) -> Result<Vec<(usize, Code)>, NotShort> {
         let settings = BindSettings::default();
-        let compile = |(column, _)| {
+        let one = |(column, _)| {
             let bound = catalog_context::with(self.catalog, |context| {
                 Binder::new(self.catalog, &settings, context, Vec::new()).table_generated(table, column)
             });
             let (rel, value) = bound.map_err(|_| NotShort("a generated column that cannot be bound"))?;
-            let mut compiler = Compiler::new(self);
-            compiler.map_relation(rel, 0);
-            Ok((column, compiler.expr(&value)?))
+            Ok((column, compile(&value, Some(rel))?))
         };
-        table.live_columns().filter(|(_, column)| column.generated).map(compile).collect()
+        table.live_columns().filter(|(_, column)| column.generated).map(one).collect()
     }
 
     /// Compiles the defaults for a SET DEFAULT action.
@@ -165,7 +165,7 @@ impl Planner<'_> {
                 Binder::new(self.catalog, &settings, context, Vec::new()).table_default(child, *column)
             });
             if let Some(default) = bound.map_err(|_| NotShort("a default that cannot be bound"))? {
-                defaults.push((*column, Compiler::new(self).expr(&default)?));
+                defaults.push((*column, compile(&default, None)?));
             }
         }
         Ok(defaults)
@@ -206,11 +206,33 @@ fn child_index(shape: &TableShape, key: &ForeignKey) -> Option<ChildIndex> {
             && parts.len() >= count
             && parts[..count].iter().all(|part| key.columns.contains(&part.column))
     };
-    let which = std::iter::once(IndexRef::Primary).chain((0..shape.indexes.len()).map(IndexRef::Index)).find(fits)?;
+    let which = shape.all_indexes().find(fits)?;
     let referenced = |column: usize| {
         let at = key.columns.iter().position(|own| *own == column);
         key.target_columns[at.expect("the index's columns are the key's")]
     };
     let columns = shape.parts(which)[..count].iter().map(|part| referenced(part.column)).collect();
     Some(ChildIndex { which, columns })
+}
+
+/// Compiles CHECK constraints in PostgreSQL's order: the table's by name, then the check options of views.
+pub(crate) fn compile_checks(checks: &[BoundCheck], rel: RelId) -> Result<Vec<Check>, NotShort> {
+    let one = |check: &BoundCheck| {
+        Ok(Check { name: check.name.clone(), view: check.view, code: compile(&check.expr, Some(rel))? })
+    };
+    let mut compiled = checks.iter().map(one).collect::<Result<Vec<_>, NotShort>>()?;
+    compiled.sort_by(|a, b| (a.view, &a.name).cmp(&(b.view, &b.name)));
+    Ok(compiled)
+}
+
+/// Returns the row lock mode of an UPDATE. Changing a column that a foreign key could reference needs the strongest
+/// mode.
+pub(crate) fn lock_for(shape: &TableShape, changed: &[usize]) -> LockMode {
+    let unique = shape.indexes.iter().filter(|index| index.index.key().is_some()).flat_map(|index| &index.parts);
+    // A generated column may change whenever another column does.
+    let touched = |column: usize| changed.contains(&column) || shape.table.columns[column].generated;
+    match shape.key.iter().chain(unique).any(|part| touched(part.column)) {
+        true => LockMode::Update,
+        false => LockMode::NoKeyUpdate,
+    }
 }

@@ -1,115 +1,135 @@
-//! Extraction of index conditions on single columns from a list of conjuncts.
+//! Terms: the conditions on single columns that an index can enforce.
+
+use std::borrow::Cow;
 
 use cairn_sql_binder::quantified::{Compared, QuantifiedTest};
 use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Subquery};
-use cairn_sql_types::Type;
 use cairn_sql_types::comparison::{Comparison, comparable};
+use cairn_sql_types::{Datum, Type, TypeId};
 
-use super::walk;
+use super::conjunct::{equality, is_volatile, relations};
 use crate::shape::TableShape;
 
-/// A condition on one column that an index can enforce.
-pub(crate) struct Term<'e> {
+/// A condition on one column or indexed expression.
+pub(super) struct Term<'e> {
     /// The position of the condition among the conjuncts.
-    pub(crate) conjunct: usize,
-    pub(crate) column: usize,
-    pub(crate) test: Test<'e>,
+    pub(super) conjunct: usize,
+    pub(super) column: usize,
+    pub(super) test: Test<'e>,
 }
 
-/// The test that a term applies to its column.
-pub(crate) enum Test<'e> {
-    /// Equal to this value.
-    Equal(&'e Expr),
+/// The test that a term applies to its column. The values do not depend on the scanned row.
+pub(super) enum Test<'e> {
+    Equal(Cow<'e, Expr>),
     /// Equal to one of these values.
-    OneOf(Vec<&'e Expr>),
+    OneOf(Vec<Cow<'e, Expr>>),
     /// Equal to an element of this array.
     InArray(&'e Expr),
     /// Equal to a value of a one-column subquery, whose values are collected into an array of this type.
     InRows(&'e Subquery, Type),
     IsNull,
-    Lower {
-        value: &'e Expr,
-        inclusive: bool,
-    },
-    Upper {
-        value: &'e Expr,
-        inclusive: bool,
-    },
+    NotNull,
+    Range(Comparison, &'e Expr),
+    /// A row comparison: `Less` or `Greater`, and the columns with their values. The index enforces it only roughly.
+    RowRange(Comparison, Vec<(usize, &'e Expr)>),
+    /// Matches this LIKE pattern. The index enforces only its fixed prefix.
+    Like(&'e Expr),
 }
 
 impl Test<'_> {
-    /// Returns whether the cross product of both tests' values may be enumerated. The size of a subquery is unknown, so
-    /// it combines only with single values.
-    pub(crate) fn combines_with(&self, other: &Test<'_>) -> bool {
-        let is_one = |test: &Test<'_>| matches!(test, Test::Equal(_) | Test::IsNull);
-        is_one(self) || is_one(other) || ![self, other].iter().any(|test| matches!(test, Test::InRows(..)))
+    /// Returns whether the column can have only one value.
+    pub(super) fn is_single(&self) -> bool {
+        matches!(self, Test::Equal(_) | Test::IsNull)
     }
 }
 
-/// Returns the terms on `rel` whose values depend only on the relations in `placed`.
-pub(crate) fn terms<'e>(conjuncts: &[&'e Expr], rel: RelId, placed: &[RelId], shape: &TableShape) -> Vec<Term<'e>> {
-    let columns = shape.table.columns.len();
-    let indexed = shape.expressions.iter().enumerate().map(|(at, stored)| (columns + at, stored.over(rel)));
-    let finder = Finder { rel, placed, expressions: indexed.collect() };
-    let found =
-        |(conjunct, expr): (usize, &&'e Expr)| finder.find(expr).map(|(column, test)| Term { conjunct, column, test });
-    conjuncts.iter().enumerate().filter_map(found).collect()
-}
-
-struct Finder<'a> {
+/// Matches expressions to the columns of one table.
+pub(super) struct TermFinder {
     rel: RelId,
-    placed: &'a [RelId],
     /// Indexed expressions, with their column numbers in key parts.
     expressions: Vec<(usize, Expr)>,
 }
 
-impl Finder<'_> {
+impl TermFinder {
+    pub(super) fn new(shape: &TableShape, rel: RelId) -> Self {
+        let numbered = (shape.table.columns.len()..).zip(&shape.expressions);
+        Self { rel, expressions: numbered.map(|(column, stored)| (column, stored.over(rel))).collect() }
+    }
+
+    /// Returns the terms among the conjuncts.
+    pub(super) fn terms<'e>(&self, conjuncts: &[&'e Expr]) -> Vec<Term<'e>> {
+        let term = |(conjunct, expr): (usize, &&'e Expr)| {
+            self.find(expr).map(|(column, test)| Term { conjunct, column, test })
+        };
+        conjuncts.iter().enumerate().filter_map(term).collect()
+    }
+
     fn find<'e>(&self, expr: &'e Expr) -> Option<(usize, Test<'e>)> {
         match expr {
-            Expr::Call { function, args, .. } => {
-                let [left, right] = args.as_slice() else { return None };
-                let comparison = Comparison::of(function)?;
-                let (column, comparison, value) = match (self.column(left), self.column(right)) {
-                    (Some(column), None) => (column, comparison, right),
-                    (None, Some(column)) => (column, comparison.commuted(), left),
-                    _ => return None,
-                };
-                self.usable(column, value).then(|| (column.0, test(comparison, value)))
-            }
+            Expr::Call { function, args, .. } if function.name == "textlike" => self.like(args),
+            Expr::Call { .. } => match self.comparison(expr) {
+                Some((column, Comparison::Equal, value)) => Some((column, Test::Equal(Cow::Borrowed(value)))),
+                Some((column, comparison, value)) => Some((column, Test::Range(comparison, value))),
+                None => self.boolean(expr, true),
+            },
             Expr::InList { arg, list, equal, negated: false } => {
                 let column = self.column(arg)?;
                 let usable = Comparison::of(equal) == Some(Comparison::Equal)
                     && list.iter().all(|value| self.usable(column, value));
-                usable.then(|| (column.0, Test::OneOf(list.iter().collect())))
+                usable.then(|| (column.0, Test::OneOf(list.iter().map(Cow::Borrowed).collect())))
             }
             Expr::Quantified { array, test, all: false } => self.any_of(array, test),
-            Expr::QuantifiedSubquery { subquery, test, all: false } => self.among_rows(subquery, test),
-            Expr::IsNull { arg, negated: false } => Some((self.column(arg)?.0, Test::IsNull)),
-            Expr::Or(args) => self.alternatives(args),
-            _ => None,
+            Expr::QuantifiedSubquery { subquery, test, all: false } => self.among_rows(expr, subquery, test),
+            Expr::IsNull { arg, negated } => {
+                Some((self.column(arg)?.0, if *negated { Test::NotNull } else { Test::IsNull }))
+            }
+            Expr::Or(args) => self.alternatives(args).or_else(|| self.row_range(expr)),
+            Expr::Not(arg) => self.boolean(arg, false),
+            Expr::IsBool { arg, value: Some(value), negated: false } => self.boolean(arg, *value),
+            _ => self.boolean(expr, true),
         }
+    }
+
+    /// Matches a comparison of a column with a value, in either order.
+    fn comparison<'e>(&self, expr: &'e Expr) -> Option<(usize, Comparison, &'e Expr)> {
+        let Expr::Call { function, args, .. } = expr else { return None };
+        let ([left, right], comparison) = (args.as_slice(), Comparison::of(function)?) else { return None };
+        let (column, comparison, value) = match self.column(left) {
+            Some(column) => (column, comparison, right),
+            None => (self.column(right)?, comparison.commuted(), left),
+        };
+        self.usable(column, value).then_some((column.0, comparison, value))
+    }
+
+    fn boolean<'e>(&self, expr: &Expr, value: bool) -> Option<(usize, Test<'e>)> {
+        let value = Expr::Const(Datum::Bool(value), Type::plain(TypeId::BOOL));
+        Some((self.column(expr)?.0, Test::Equal(Cow::Owned(value))))
+    }
+
+    fn like<'e>(&self, args: &'e [Expr]) -> Option<(usize, Test<'e>)> {
+        let [subject, pattern] = args else { return None };
+        let column = self.column(subject).filter(|column| comparable(column.1, TypeId::TEXT))?;
+        let has_no_prefix = matches!(pattern, Expr::Const(Datum::Text(text), _) if text.starts_with(['%', '_']));
+        (self.usable(column, pattern) && !has_no_prefix).then_some((column.0, Test::Like(pattern)))
     }
 
     /// Matches `column = ANY (array)`.
     fn any_of<'e>(&self, array: &'e Expr, test: &'e Expr) -> Option<(usize, Test<'e>)> {
-        let Expr::Call { function, args, .. } = test else { return None };
-        let [left, right] = args.as_slice() else { return None };
+        let [left, right] = equality(test)?;
         let column = self.column(left)?;
-        let plain = matches!(right, Expr::Element(ty) if comparable(column.1, ty.id));
-        let usable = plain && Comparison::of(function) == Some(Comparison::Equal) && self.has_value(array);
-        usable.then_some((column.0, Test::InArray(array)))
+        let plain = matches!(without_relabel(right), Expr::Element(ty) if comparable(column.1, ty.id));
+        (plain && self.has_value(array)).then_some((column.0, Test::InArray(array)))
     }
 
     /// Matches `column IN (subquery)`.
-    fn among_rows<'e>(&self, subquery: &'e Subquery, test: &'e Expr) -> Option<(usize, Test<'e>)> {
+    fn among_rows<'e>(&self, expr: &Expr, subquery: &'e Subquery, test: &'e Expr) -> Option<(usize, Test<'e>)> {
         let Some(QuantifiedTest::Among(pairs)) = QuantifiedTest::of(test, false) else { return None };
         let [Compared { operand, member, .. }] = pairs[..] else { return None };
-        let column = self.column(operand)?;
-        let (Expr::SubColumn(_, ty) | Expr::Relabel(_, ty)) = member else { return None };
-        let own = subquery.query.columns[0].ty.id;
-        let is_as_it_is = !member.any(|part| !matches!(part, Expr::SubColumn(..) | Expr::Relabel(..)));
-        let usable =
-            is_as_it_is && subquery.outer.is_empty() && [ty.id, own].iter().all(|ty| comparable(column.1, *ty));
+        let (column, own) = (self.column(operand)?, subquery.query.columns[0].ty.id);
+        let usable = matches!(without_relabel(member), Expr::SubColumn(..))
+            && [member.ty().id, own].iter().all(|ty| comparable(column.1, *ty))
+            && subquery.outer.iter().all(|(rel, ..)| *rel != self.rel)
+            && !is_volatile(expr);
         Some((column.0, Test::InRows(subquery, Type::plain(own.array().filter(|_| usable && !own.nests())?))))
     }
 
@@ -119,10 +139,8 @@ impl Finder<'_> {
         let mut values = Vec::with_capacity(args.len());
         for arg in args {
             let (found, test) = self.find(arg)?;
-            if *column.get_or_insert(found) != found {
-                return None;
-            }
             match test {
+                _ if *column.get_or_insert(found) != found => return None,
                 Test::Equal(value) => values.push(value),
                 Test::OneOf(more) => values.extend(more),
                 _ => return None,
@@ -131,38 +149,62 @@ impl Finder<'_> {
         Some((column?, Test::OneOf(values)))
     }
 
+    /// Matches `a > x OR (a = x AND b > y)`, which is also what the binder makes of `(a, b) > (x, y)`.
+    fn row_range<'e>(&self, expr: &'e Expr) -> Option<(usize, Test<'e>)> {
+        let strict = |comparison| match comparison {
+            Comparison::LessEqual => Comparison::Less,
+            Comparison::GreaterEqual => Comparison::Greater,
+            other => other,
+        };
+        let Expr::Or(arms) = expr else {
+            let (column, comparison, value) = self.comparison(expr).filter(|found| found.1 != Comparison::Equal)?;
+            return Some((column, Test::RowRange(strict(comparison), vec![(column, value)])));
+        };
+        let [beyond, Expr::And(tie)] = arms.as_slice() else { return None };
+        let ((column, direction, value), [equal, rest]) = (self.comparison(beyond)?, tie.as_slice()) else {
+            return None;
+        };
+        let (tied, Comparison::Equal, same) = self.comparison(equal)? else { return None };
+        if direction == Comparison::Equal || tied != column || !same.is_same(value) {
+            return None;
+        }
+        let mut bounds = vec![(column, value)];
+        // After a comparison that includes equality, later columns do not narrow the range.
+        if let Some((_, Test::RowRange(further, more))) = self.row_range(rest)
+            && further == direction
+        {
+            bounds.extend(more);
+        }
+        Some((column, Test::RowRange(strict(direction), bounds)))
+    }
+
     /// Returns the position and type of the column or indexed expression that `expr` is, ignoring binary-compatible
     /// casts.
-    fn column(&self, expr: &Expr) -> Option<(usize, cairn_sql_types::TypeId)> {
+    pub(super) fn column(&self, expr: &Expr) -> Option<(usize, TypeId)> {
         if let Some((column, _)) = self.expressions.iter().find(|(_, indexed)| indexed.is_same(expr)) {
             return Some((*column, expr.ty().id));
         }
         match expr {
             Expr::Column(rel, column, ty) if *rel == self.rel => Some((*column, ty.id)),
-            Expr::RowId(rel) if *rel == self.rel => Some((ROW_ID_COLUMN, cairn_sql_types::TypeId::INT8)),
+            Expr::RowId(rel) if *rel == self.rel => Some((ROW_ID_COLUMN, TypeId::INT8)),
             Expr::Relabel(arg, ty) => self.column(arg).filter(|(_, own)| comparable(*own, ty.id)),
             _ => None,
         }
     }
 
-    fn usable(&self, column: (usize, cairn_sql_types::TypeId), value: &Expr) -> bool {
+    fn usable(&self, column: (usize, TypeId), value: &Expr) -> bool {
         comparable(column.1, value.ty().id) && self.has_value(value)
     }
 
     /// Returns whether the value is known before the scan starts and stays constant during it.
-    fn has_value(&self, value: &Expr) -> bool {
-        let mut known = true;
-        walk::relations(value, &mut |rel| known = known && self.placed.contains(&rel));
-        known && !walk::is_volatile(value)
+    pub(super) fn has_value(&self, value: &Expr) -> bool {
+        !relations(value).contains(&self.rel) && !is_volatile(value)
     }
 }
 
-fn test(comparison: Comparison, value: &Expr) -> Test<'_> {
-    match comparison {
-        Comparison::Equal => Test::Equal(value),
-        Comparison::Greater => Test::Lower { value, inclusive: false },
-        Comparison::GreaterEqual => Test::Lower { value, inclusive: true },
-        Comparison::Less => Test::Upper { value, inclusive: false },
-        Comparison::LessEqual => Test::Upper { value, inclusive: true },
+fn without_relabel(expr: &Expr) -> &Expr {
+    match expr {
+        Expr::Relabel(arg, ty) if comparable(arg.ty().id, ty.id) => without_relabel(arg),
+        expr => expr,
     }
 }

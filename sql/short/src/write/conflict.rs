@@ -4,115 +4,67 @@
 //! locks first, because it typically updates a contended row such as a counter.
 
 use cairn_sql_types::{Datum, SqlError, SqlState};
-use cairn_txn::LockMode;
+use cairn_txn::{LockMode, ReadView};
 
+use super::operator::WritePlan;
 use super::rows::Writer;
-use super::turns::KeySet;
 use crate::api::Stop;
-use crate::eval::{Code, Frame, Source, SubqueryResults};
+use crate::eval::Source;
 use crate::exclusion::EXCLUSION_VIOLATION;
-use crate::plan::{Check, ConflictAction, ConflictPlan};
 use crate::scratch::WriteBuffers;
 use crate::shape::{Entry, IndexRef};
 
 /// The outcome for a proposed row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Outcome {
-    /// There is no conflict, so the caller inserts the row.
+    /// There is no conflict, so the row is inserted.
     Free,
-    /// The row is skipped.
+    /// DO NOTHING skips the row.
     Skipped,
-    /// The existing row was updated. Its new version is in `buffers.new`.
-    Updated,
+    /// DO UPDATE applies to the locked row in `buffers.old`, whose key is `buffers.key`.
+    Conflicts,
 }
 
-/// The keys of the rows that this command has inserted or updated.
-#[derive(Default)]
-pub(super) struct Conflicts {
-    pub(super) touched: KeySet,
+/// Looks for a row that conflicts with the proposed one. `view` is the view at the start of the statement.
+pub(super) fn find_conflict(
+    plan: &WritePlan,
+    view: ReadView,
+    writer: &mut Writer<'_>,
+    values: &[Datum],
+    buffers: &mut WriteBuffers,
+) -> Result<Outcome, Stop> {
+    let Some(conflict) = &plan.conflict else { return Ok(Outcome::Free) };
+    for which in &conflict.arbiters {
+        if !encode(writer, *which, values, &mut buffers.entry)? {
+            continue;
+        }
+        match &conflict.update {
+            None if look(writer, *which, buffers)? => return Ok(Outcome::Skipped),
+            Some(update) if lock_and_look(writer, *which, plan.actions[update.action].lock, buffers)? => {
+                let is_own = writer.txn.has_written_since(&view, writer.shape(0).table.space, &buffers.key);
+                return if is_own { Err(affected_twice().into()) } else { Ok(Outcome::Conflicts) };
+            }
+            _ => {}
+        }
+    }
+    for index in &conflict.exclusions {
+        let row = Source::Values(values);
+        buffers.entry.clear();
+        // The proposed row has no key yet. The empty key matches no existing row.
+        if writer.shape(0).indexes[*index].entry(&row, &[], writer.context, &mut buffers.entry)? == Entry::None {
+            continue;
+        }
+        match writer.exclude_now(0, *index, &row, &[]) {
+            Err(Stop::Error(error)) if error.state() == EXCLUSION_VIOLATION => return Ok(Outcome::Skipped),
+            checked => checked?,
+        }
+    }
+    Ok(Outcome::Free)
 }
 
-impl Conflicts {
-    /// Records that the command wrote this row.
-    pub(super) fn touched(&mut self, key: &[u8]) {
-        self.touched.insert(key);
-    }
-
-    /// Looks for a conflicting row and applies the conflict action.
-    pub(super) fn resolve(
-        &mut self,
-        plan: &ConflictPlan,
-        checks: &[Check],
-        writer: &mut Writer<'_>,
-        values: &[Datum],
-        subs: &SubqueryResults,
-        buffers: &mut WriteBuffers,
-    ) -> Result<Outcome, Stop> {
-        for which in &plan.arbiters {
-            if !encode(writer, *which, values, &mut buffers.entry)? {
-                continue;
-            }
-            let exists = match &plan.action {
-                ConflictAction::Nothing => look(writer, *which, buffers)?,
-                ConflictAction::Update { lock, .. } => lock_and_look(writer, *which, *lock, buffers)?,
-            };
-            match &plan.action {
-                ConflictAction::Nothing if exists => return Ok(Outcome::Skipped),
-                ConflictAction::Update { assignments, filter, .. } if exists => {
-                    let action = (assignments.as_slice(), filter.as_ref());
-                    return self.update(action, checks, writer, values, subs, buffers);
-                }
-                _ => {}
-            }
-        }
-        for index in &plan.exclusions {
-            let row = Source::Values(values);
-            buffers.entry.clear();
-            // The proposed row has no key yet. The empty key matches no existing row.
-            if writer.shape(0).indexes[*index].entry(&row, &[], writer.context, &mut buffers.entry)? == Entry::None {
-                continue;
-            }
-            match writer.exclude_now(0, *index, &row, &[]) {
-                Err(Stop::Error(error)) if error.state() == EXCLUSION_VIOLATION => return Ok(Outcome::Skipped),
-                checked => checked?,
-            }
-        }
-        Ok(Outcome::Free)
-    }
-
-    /// Updates the locked row whose key is in `buffers.key`.
-    fn update(
-        &mut self,
-        (assignments, filter): (&[(usize, Code)], Option<&Code>),
-        checks: &[Check],
-        writer: &mut Writer<'_>,
-        values: &[Datum],
-        subs: &SubqueryResults,
-        buffers: &mut WriteBuffers,
-    ) -> Result<Outcome, Stop> {
-        if self.touched.contains(&buffers.key) {
-            let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
-            let hint =
-                "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.";
-            return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message).hint(hint).into());
-        }
-        let shape = writer.shape(0);
-        let mut changes = Vec::with_capacity(assignments.len());
-        {
-            let existing = Source::Row { layout: &shape.layout, key: &buffers.key, row: &buffers.old };
-            let sources = [existing, Source::Values(values)];
-            let frame = Frame::new(writer.context, writer.params, Some(subs)).with_sources(&sources);
-            if filter.map_or(Ok(true), |filter| filter.test(&frame)).map(|holds| !holds)? {
-                return Ok(Outcome::Skipped);
-            }
-            for (column, value) in assignments {
-                changes.push((*column, value.eval(&frame)?));
-            }
-        }
-        writer.update_row(0, &changes, checks, buffers)?;
-        self.touched(&buffers.key);
-        Ok(Outcome::Updated)
-    }
+fn affected_twice() -> SqlError {
+    SqlError::new(SqlState::CARDINALITY_VIOLATION, "ON CONFLICT DO UPDATE command cannot affect row a second time")
+        .hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
 }
 
 /// Encodes the arbiter key of a proposed row into `out`. Returns `false` if the row cannot conflict, because the key

@@ -1,38 +1,59 @@
 //! Execution of INSERT, UPDATE, DELETE and MERGE.
 //!
 //! ```text
-//!   find keys -> lock row -> read newest -> new values -> NOT NULL, CHECK -> unique keys -> row and index entries
-//!                                                                                 |
-//!                            end of statement: foreign keys, in row order   <-- events
+//!   input row -> new values -> BEFORE triggers -> lock, NOT NULL, CHECK, unique keys -> row and index entries
+//!                                                                                          |
+//!          end of statement, in row order: foreign keys, referential actions, AFTER triggers  <-- events
 //! ```
 //!
-//! *Halloween problem.* The keys of all target rows are collected before the first is changed, so a row that moves
-//! within the scanned index is not visited twice.
+//! *Halloween problem.* The input is read through the statement's view, which hides the statement's own writes. A row
+//! that moves within the scanned index is therefore not visited twice.
 //!
-//! *Turns.* A large write runs in turns, time slices of about a millisecond. The session yields the core between them,
-//! and a read from disk repeats only the current turn. The foreign key checks at the end also run in turns.
+//! *Steps.* Each row is written in one atomic step. If the step must wait for a lock, a fetch or a function, it is
+//! undone and repeated, and the rows before it remain written.
 //!
-//! *Lock before read.* If the key is known, the row is locked before it is read, so a writer that waited reads the
+//! *Lock before read.* The single-row fast path locks the row before it reads it, so a writer that waited reads the
 //! newest version. If a scan found the row, locking it detects a concurrent change and restarts the statement.
 //!
 //! *Unique keys* are checked immediately for each row, as in PostgreSQL, under a lock on the key. The check reads the
 //! newest version at every isolation level and holds until the transaction ends.
 
+mod actions;
+mod change;
 mod conflict;
 mod deferrable_keys;
 mod deferred;
-mod find;
-mod insert;
-mod merge;
 pub(crate) mod messages;
+pub(crate) mod operator;
 mod references;
+mod row_writer;
 mod rows;
-mod turns;
-mod update;
+mod single_row;
+mod triggers;
+
+use cairn_base::key::KeyWriter;
+use cairn_sql_types::comparison::KeyValue;
+use cairn_sql_types::{Datum, SqlError};
+
+use crate::row_ids;
+use crate::shape::TableShape;
 
 pub use deferred::DueCheck;
-pub(crate) use find::encode_given;
-pub(crate) use insert::insert;
-pub(crate) use merge::merge;
-pub(crate) use turns::Turns;
-pub(crate) use update::{delete, update};
+pub(crate) use row_writer::RowWriter;
+pub(crate) use single_row::single_row;
+
+/// Appends the key encoded from the leading values of an input row.
+pub(crate) fn encode_given(shape: &TableShape, row: &[Datum], out: &mut Vec<u8>) -> Result<(), SqlError> {
+    let missing = || SqlError::internal("input row does not start with the key of the target table");
+    if shape.has_row_id() {
+        let Some(Datum::Int8(id)) = row.first() else { return Err(missing()) };
+        row_ids::encode(*id, out);
+        return Ok(());
+    }
+    for (at, part) in shape.key.iter().enumerate() {
+        let value = row.get(at).ok_or_else(missing)?;
+        let KeyValue::Exact(value) = KeyValue::of(value.clone(), part.encoding.ty) else { return Err(missing()) };
+        part.encoding.encode(&value, &mut KeyWriter::new(out))?;
+    }
+    Ok(())
+}

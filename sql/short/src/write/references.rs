@@ -1,4 +1,4 @@
-//! Foreign key checks and referential actions. As in PostgreSQL, they run in row order after the statement has written
+//! Foreign key checks. As in PostgreSQL, they run in row order after the statement has written
 //! all rows, so rows of one statement may reference each other.
 //!
 //! ```text
@@ -23,33 +23,36 @@ use super::rows::Writer;
 use crate::api::Stop;
 use crate::deferral::{Due, DueReason};
 use crate::eval::Source;
-use crate::plan::{ChildKey, lock_for};
+use crate::plan::ChildKey;
+use crate::request::TriggerEvent;
 use crate::scratch::WriteBuffers;
 use crate::shape::{IndexRef, TableShape};
 
-/// A check that is queued until the statement has written its rows.
+/// Work that is queued until the statement has written its rows.
 pub(crate) enum Event {
     /// A written row references this parent key.
     Parent { table: usize, parent: usize, key: Vec<u8>, values: Vec<Datum> },
     /// A referenced key was deleted or changed.
-    Child { table: usize, child: usize, old: Vec<Datum>, new: Option<Vec<Datum>> },
+    Child(RemovedKey),
     /// These values were added to a deferrable unique or exclusion constraint.
     Deferrable { table: usize, index: usize, values: Vec<u8> },
-    /// A placeholder for an event that is being processed or has been freed.
+    /// AFTER triggers must fire.
+    Triggers(Box<TriggerEvent>),
+    /// An event that has been taken or cancelled.
     Placeholder,
 }
 
-/// Maximum referencing rows that are collected before the action is applied to them.
-const CHILDREN_AT_ONCE: usize = 256;
-
-/// The progress through a statement's event queue.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct EventProgress {
-    /// The number of completed events.
-    pub(crate) events: usize,
-    /// For the next event, the index key of the last processed child row.
-    pub(crate) children: Option<Vec<u8>>,
+/// A key that may be referenced, and was deleted or changed.
+pub(crate) struct RemovedKey {
+    pub(super) table: usize,
+    /// The position of the foreign key among those that reference the table.
+    pub(super) child: usize,
+    pub(super) old: Vec<Datum>,
+    pub(super) new: Option<Vec<Datum>>,
 }
+
+/// The maximum number of rows that one search for referencing rows visits.
+const CHILDREN_AT_ONCE: usize = 256;
 
 impl Writer<'_> {
     /// Queues the foreign key checks of an inserted or updated row. `before` is its old version.
@@ -144,60 +147,24 @@ impl Writer<'_> {
                 self.defer_check(table, key.oid, key.deferral, DueReason::IsReferred);
                 continue;
             }
-            self.events.push(Event::Child { table, child, old, new });
+            self.events.push(Event::Child(RemovedKey { table, child, old, new }));
         }
         Ok(())
     }
 
-    /// Processes all queued events, including those that referential actions add.
-    pub(super) fn process_events(&mut self, buffers: &mut WriteBuffers) -> Result<(), Stop> {
-        self.process_events_from(EventProgress::default(), buffers, &|| false).map(drop)
-    }
-
-    /// Processes events from `settled` on until `is_over` returns true, and returns the new progress.
-    pub(super) fn process_events_from(
-        &mut self,
-        mut settled: EventProgress,
-        buffers: &mut WriteBuffers,
-        is_over: &dyn Fn() -> bool,
-    ) -> Result<EventProgress, Stop> {
-        let mut goes_on = true;
-        while goes_on && settled.events < self.events.len() {
-            // Take the event out of the queue, because an action may append further events.
-            let event = std::mem::replace(self.events.get_mut(settled.events), Event::Placeholder);
-            let done = self.process_event(&event, &mut settled.children, buffers, is_over);
-            *self.events.get_mut(settled.events) = event;
-            if done? {
-                settled = EventProgress { events: settled.events + 1, children: None };
-            }
-            goes_on = !is_over();
-        }
-        Ok(settled)
-    }
-
-    /// Processes one event. Returns `false` if more child rows remain after `children`.
-    fn process_event(
-        &mut self,
-        event: &Event,
-        children: &mut Option<Vec<u8>>,
-        buffers: &mut WriteBuffers,
-        is_over: &dyn Fn() -> bool,
-    ) -> Result<bool, Stop> {
+    /// Runs a queued check.
+    pub(super) fn check(&mut self, event: &Event, buffers: &mut WriteBuffers) -> Result<(), Stop> {
         match event {
             Event::Parent { table, parent, key, values } => {
                 let reference = &self.schema.tables[*table].parents[*parent];
                 match self.parent_exists(&reference.parent, reference.which, key, buffers)? {
-                    true => Ok(true),
+                    true => Ok(()),
                     false => Err(self.no_parent(*table, *parent, values).into()),
                 }
             }
-            Event::Child { table, child, old, new } => {
-                self.apply_referential_action((*table, *child), old, new.clone(), children, buffers, is_over)
-            }
-            Event::Deferrable { table, index, values } => {
-                self.check_deferrable_key(*table, *index, values, buffers).map(|()| true)
-            }
-            Event::Placeholder => Ok(true),
+            Event::Deferrable { table, index, values } => self.check_deferrable_key(*table, *index, values, buffers),
+            Event::Placeholder => Ok(()),
+            Event::Child(_) | Event::Triggers(_) => Err(SqlError::internal("queued event is not a check").into()),
         }
     }
 
@@ -221,135 +188,10 @@ impl Writer<'_> {
         messages::no_parent(self.error_context(), own, &key.name, &key.columns, values, &reference.parent.table.name)
     }
 
-    /// Applies the referential action to the rows that reference a removed key, resuming after `children`. There may be
-    /// many rows or no index, so it returns `false` when the turn ends first.
-    fn apply_referential_action(
-        &mut self,
-        (table, child): (usize, usize),
-        old: &[Datum],
-        new: Option<Vec<Datum>>,
-        children: &mut Option<Vec<u8>>,
-        buffers: &mut WriteBuffers,
-        is_over: &dyn Fn() -> bool,
-    ) -> Result<bool, Stop> {
-        let reference = &self.schema.tables[table].children[child];
-        let action = if new.is_some() { reference.key.on_update } else { reference.key.on_delete };
-        let refuses = matches!(action, ForeignAction::NoAction | ForeignAction::Restrict);
-        let mut changes = None;
-        loop {
-            let Referring { keys, last } =
-                self.referring_after(reference, old, refuses, children.as_deref(), is_over)?;
-            if refuses && !keys.is_empty() {
-                return match action {
-                    ForeignAction::NoAction if self.key_exists_again(table, reference, old, buffers)? => Ok(true),
-                    _ => Err(self.still_referenced(table, reference, old).into()),
-                };
-            }
-            if changes.is_none() && !keys.is_empty() {
-                changes = Some(self.child_changes(reference, action, new.clone())?);
-            }
-            if let Some(changes) = &changes {
-                keys.iter()
-                    .try_for_each(|key| self.apply_to_child(reference.child, key, changes.as_deref(), buffers))?;
-            }
-            if last.is_none() {
-                let followed = children.is_some() || !keys.is_empty();
-                if action == ForeignAction::SetDefault && followed {
-                    self.check_default_refers(table, reference, old, buffers)?;
-                }
-                return Ok(true);
-            }
-            *children = last;
-            if is_over() {
-                return Ok(false);
-            }
-        }
-    }
-
-    /// Raises 23503 if SET DEFAULT left rows referencing the removed key, because the default equals that key.
-    fn check_default_refers(
-        &mut self,
-        table: usize,
-        reference: &ChildKey,
-        old: &[Datum],
-        buffers: &mut WriteBuffers,
-    ) -> Result<(), Stop> {
-        if !self.is_referred(reference, old)? || self.key_exists_again(table, reference, old, buffers)? {
-            return Ok(());
-        }
-        Err(self.still_referenced(table, reference, old).into())
-    }
-
     pub(super) fn still_referenced(&self, table: usize, reference: &ChildKey, old: &[Datum]) -> SqlError {
         let (own, key) = (&self.shape(table).table, &reference.key);
         let child = &self.shape(reference.child).table;
         messages::still_referenced(self.error_context(), own, &key.target_columns, old, child, &key.name)
-    }
-
-    /// Returns the new values of the referencing columns, or `None` if the action deletes the row.
-    fn child_changes(
-        &self,
-        reference: &ChildKey,
-        action: ForeignAction,
-        new: Option<Vec<Datum>>,
-    ) -> Result<Option<Vec<(usize, Datum)>>, SqlError> {
-        let columns = match (&new, reference.key.set_on_delete.as_slice()) {
-            (None, [_, ..]) => &reference.key.set_on_delete,
-            _ => &reference.key.columns,
-        };
-        let child = &self.shape(reference.child).table;
-        Ok(match (action, new) {
-            (ForeignAction::Cascade, None) => None,
-            (ForeignAction::Cascade, Some(new)) => {
-                let convert = |(column, value): (&usize, Datum)| match KeyValue::of(value, child.columns[*column].ty.id)
-                {
-                    KeyValue::Exact(value) => Ok((*column, value)),
-                    KeyValue::Null => Ok((*column, Datum::Null)),
-                    KeyValue::Below | KeyValue::Above => Err(SqlError::new(
-                        cairn_sql_types::SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-                        "value out of range for the referencing column",
-                    )),
-                };
-                Some(columns.iter().zip(new).map(convert).collect::<Result<_, _>>()?)
-            }
-            (ForeignAction::SetDefault, _) => Some(self.child_defaults(reference, columns)?),
-            _ => Some(columns.iter().map(|column| (*column, Datum::Null)).collect()),
-        })
-    }
-
-    fn child_defaults(&self, reference: &ChildKey, columns: &[usize]) -> Result<Vec<(usize, Datum)>, SqlError> {
-        let frame = crate::eval::Frame::new(self.context, self.params, None);
-        let default = |column: &usize| {
-            let code = reference.defaults.iter().find(|(of, _)| of == column).map(|(_, code)| code);
-            Ok((*column, code.map_or(Ok(Datum::Null), |code| code.eval(&frame))?))
-        };
-        columns.iter().map(default).collect()
-    }
-
-    /// Updates or deletes one referencing row.
-    fn apply_to_child(
-        &mut self,
-        table: usize,
-        key: &[u8],
-        changes: Option<&[(usize, Datum)]>,
-        buffers: &mut WriteBuffers,
-    ) -> Result<(), Stop> {
-        let shape = self.shape(table);
-        let mode = match changes {
-            None => LockMode::Update,
-            Some(changes) => lock_for(shape, &changes.iter().map(|(column, _)| *column).collect::<Vec<_>>()),
-        };
-        self.lock_row(shape.table.space, key, mode)?;
-        buffers.key.clear();
-        buffers.key.extend_from_slice(key);
-        buffers.old.clear();
-        if !self.shard.get_locked(self.txn, shape.table.space, key, &mut buffers.old)? {
-            return Ok(());
-        }
-        match changes {
-            None => self.delete_row(table, buffers),
-            Some(changes) => self.update_row(table, changes, &self.schema.tables[table].checks, buffers),
-        }
     }
 
     /// Returns whether the old key exists again, because another written row now has it.
@@ -362,7 +204,7 @@ impl Writer<'_> {
     ) -> Result<bool, Stop> {
         let shape = self.shape(table);
         let columns = &reference.key.target_columns;
-        let unique = std::iter::once(IndexRef::Primary).chain((0..shape.indexes.len()).map(IndexRef::Index));
+        let unique = shape.all_indexes();
         let fits = |which: &IndexRef| {
             let parts = shape.parts(*which);
             let same = parts.len() == columns.len() && parts.iter().all(|part| columns.contains(&part.column));
@@ -380,17 +222,20 @@ impl Writer<'_> {
 
     /// Returns whether any row references these values.
     pub(super) fn is_referred(&self, reference: &ChildKey, old: &[Datum]) -> Result<bool, Stop> {
-        Ok(!self.referring_after(reference, old, true, None, &|| false)?.keys.is_empty())
+        let mut batch = self.referring_after(reference, old, true, None)?;
+        while let (true, Some(last)) = (batch.keys.is_empty(), &batch.last) {
+            batch = self.referring_after(reference, old, true, Some(last))?;
+        }
+        Ok(!batch.keys.is_empty())
     }
 
-    /// Returns the next referencing rows after the index key `after`: at most one if `one` is set, otherwise a batch.
-    fn referring_after(
+    /// Searches one batch of rows after the index key `after` for referencing rows. `one` stops at the first.
+    pub(super) fn referring_after(
         &self,
         reference: &ChildKey,
         old: &[Datum],
         one: bool,
         after: Option<&[u8]>,
-        is_over: &dyn Fn() -> bool,
     ) -> Result<Referring, Stop> {
         let child = self.shape(reference.child);
         let value_of = |column: usize| {
@@ -409,7 +254,7 @@ impl Writer<'_> {
                     keys.push(entry.key.to_vec());
                 }
                 visited += 1;
-                if keys.len() == most || (visited % CHILDREN_AT_ONCE == 0 && is_over()) {
+                if keys.len() == most || visited == CHILDREN_AT_ONCE {
                     return Ok(Referring { keys, last: Some(entry.key.to_vec()) });
                 }
             }
@@ -442,11 +287,11 @@ impl Writer<'_> {
 }
 
 /// A batch of rows that reference a key.
-struct Referring {
+pub(super) struct Referring {
     /// Their primary keys.
-    keys: Vec<Vec<u8>>,
+    pub(super) keys: Vec<Vec<u8>>,
     /// The index key after which to continue, or `None` if the scan is complete.
-    last: Option<Vec<u8>>,
+    pub(super) last: Option<Vec<u8>>,
 }
 
 /// Returns the values of a foreign key's columns, or `None` if one is NULL. Such a row references nothing (MATCH

@@ -3,6 +3,7 @@
 use cairn_base::SpaceId;
 use cairn_base::limits::ROW_BYTES_MAX;
 use cairn_sql_catalog::Catalog;
+use cairn_sql_eval::SubqueryResults;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{Blocks, Lock, LockMode, Shard, Txn, Wait};
@@ -24,6 +25,8 @@ pub(crate) struct Writer<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) context: &'a EvalContext<'a>,
     pub(crate) params: &'a [Datum],
+    /// The execution's call log, if the write can be resumed.
+    pub(crate) subs: Option<&'a SubqueryResults>,
     pub(crate) row_ids: &'a mut RowIds,
     pub(crate) schema: &'a WriteSchema,
     /// Whether foreign keys are skipped because `session_replication_role` is `replica`.
@@ -43,6 +46,7 @@ impl<'a> Writer<'a> {
             catalog: context.catalog,
             context: context.eval,
             params: context.params,
+            subs: None,
             row_ids: context.row_ids,
             schema,
             replica: context.replica,
@@ -72,7 +76,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Checks NOT NULL on `columns`, and the CHECK constraints.
-    pub(crate) fn constraints(
+    fn constraints(
         &self,
         table: usize,
         columns: impl Iterator<Item = usize>,
@@ -89,7 +93,7 @@ impl<'a> Writer<'a> {
             return Ok(());
         }
         let sources = [row];
-        let frame = Frame::new(self.context, self.params, None).with_sources(&sources);
+        let frame = Frame::new(self.context, self.params, self.subs).with_sources(&sources);
         for check in checks {
             if matches!(check.code.eval(&frame)?, Datum::Bool(false)) {
                 return Err(match check.view {
@@ -101,15 +105,15 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Computes the generated columns of a new row.
-    pub(crate) fn generate(&self, table: usize, values: &mut [Datum]) -> Result<(), SqlError> {
+    /// Computes the generated columns of a new row of the target table, and checks NOT NULL and CHECK constraints.
+    pub(crate) fn prepare_row(&self, values: &mut [Datum], checks: &[Check]) -> Result<(), SqlError> {
+        let target = &self.schema.tables[0];
         // Generated columns cannot refer to each other, so their order does not matter.
-        for (column, code) in &self.schema.tables[table].generated {
+        for (column, code) in &target.generated {
             let sources = [Source::Values(values)];
-            let value = code.eval(&Frame::new(self.context, self.params, None).with_sources(&sources))?;
-            values[*column] = value;
+            values[*column] = code.eval(&Frame::new(self.context, self.params, self.subs).with_sources(&sources))?;
         }
-        Ok(())
+        self.constraints(0, target.not_null.iter().copied(), checks, Source::Values(values))
     }
 
     /// Returns `changes` with the recomputed generated columns added.
@@ -125,7 +129,7 @@ impl<'a> Writer<'a> {
         let mut row = Vec::new();
         shape.layout.patch(old, &all, &mut row).map_err(SqlError::from)?;
         let sources = [Source::Row { layout: &shape.layout, key: &[], row: &row }];
-        let frame = Frame::new(self.context, self.params, None).with_sources(&sources);
+        let frame = Frame::new(self.context, self.params, self.subs).with_sources(&sources);
         for (column, code) in generated {
             all.push((*column, code.eval(&frame)?));
         }

@@ -22,7 +22,6 @@ use self::setop::bind_set_operation;
 use self::values::bind_values;
 use super::expr::bind_expr;
 use super::expr::coerce::coerce_to_bigint;
-use super::rewrite::late_calls::with_late_calls;
 use super::{Binder, Clause, error_at};
 use crate::tree::{Body, Expr, FromItem, OutputColumn, Query, RelId, Subquery, Target};
 use cairn_sql_parser::ast::{self, ExprKind, LockWait};
@@ -57,8 +56,6 @@ pub(super) fn bind_subquery(
     let bound = binder.in_new_level(|binder| bind_query_in_level(binder, syntax, mode));
     binder.clause = clause;
     let (query, outer) = bound?;
-    // Calls are not postponed in a correlated subquery.
-    let query = if outer.is_empty() { with_late_calls(binder, query)? } else { query };
     Ok(Subquery { query, outer })
 }
 

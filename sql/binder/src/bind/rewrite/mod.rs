@@ -1,9 +1,5 @@
-//! Rewrites of the bound tree that control when calls with side effects are evaluated.
-//!
-//! The analytics executor skips unread columns and cannot call functions that need the shard's core. These rewrites
-//! arrange a query so that such calls still run, for the same rows as in PostgreSQL.
+//! Rewrites that move calls with side effects from the query of a write to the step that writes each row. The query can
+//! then run on either executor.
 
-mod hand_down;
-pub(super) mod inner_calls;
 pub(super) mod late_calls;
 pub(super) mod late_numbers;

@@ -6,7 +6,6 @@
 
 pub(super) mod aggregate;
 pub(super) mod body;
-pub(super) mod effects;
 pub(super) mod inline;
 pub(super) mod resolve;
 pub(super) mod result;

@@ -1,0 +1,360 @@
+//! The driver of a plan on the core. It runs one time slice after another, and between them does whatever the statement
+//! has stopped for: it yields, waits, fetches, runs a routine or a trigger, or asks the analytics executor for rows.
+//!
+//! The statement then resumes where it stopped. It restarts only if a row that it locks has changed since its snapshot.
+//! The restart undoes the writes, notices, notifications and settings of its routines and triggers too.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cairn_sql_catalog::Catalog;
+use cairn_sql_short::{Answer, Done, ExecContext, Limits, Request, ShortPlan, Stop};
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError, SqlState};
+
+use crate::backend::Backend;
+use crate::client::Client;
+use crate::execute::modify::{self, InputRows};
+use crate::execute::sinks::{ClientOutput, CollectSink};
+use crate::execute::suspended::PendingRows;
+use crate::execute::{nested_calls, offload, routing, select};
+use crate::failure::Failure;
+use crate::plan::prepared::Prepared;
+use crate::plan::revalidate;
+use crate::settings::{Executor, SettingsMark, assign};
+use crate::transaction::locks;
+use crate::transaction::notify::NotificationMark;
+
+/// The time after which a statement yields the core between nested statements.
+const SLICE: Duration = Duration::from_millis(1);
+
+/// The units of work after which a time slice ends, whatever the clock says.
+pub(crate) const UNITS_PER_SLICE: usize = 16_384;
+
+/// The time limit on a reader core, where a statement cannot be suspended.
+const READER_TIME_MAX: Duration = Duration::from_millis(5);
+
+/// The memory for buffered rows of a statement that cannot move to the analytics executor.
+const CORE_ONLY_BYTES_MAX: usize = 2 << 30;
+
+/// The number of fetches after which a query moves to the analytics executor, which reads ahead.
+const FETCHES_MAX: u32 = 16;
+
+/// The number of times that a statement restarts because one of its nested statements had a conflict.
+const CONFLICT_RESTARTS_MAX: u32 = 64;
+
+/// One execution of a plan.
+#[derive(Clone, Copy)]
+pub struct Run<'a> {
+    /// The plan.
+    pub plan: &'a ShortPlan,
+    /// The statement that it belongs to.
+    pub prepared: &'a Prepared,
+    /// The parameter values.
+    pub params: &'a [Datum],
+    /// The end of `statement_timeout`.
+    pub deadline: Option<Instant>,
+    /// Whether the analytics executor can take over if the statement is too large.
+    pub can_escalate: bool,
+}
+
+/// What the driver remembers between the stops of one statement.
+struct Progress {
+    last_yield: Instant,
+    fetches: u32,
+    conflicts: u32,
+    /// The session's state before the first nested statement.
+    before_nested: Option<SessionMark>,
+}
+
+/// The session state that nested statements can change, apart from the transaction's writes.
+struct SessionMark {
+    catalog: Arc<Catalog>,
+    notices: usize,
+    notifications: NotificationMark,
+    settings: SettingsMark,
+}
+
+/// What follows a stop.
+enum Next {
+    Resume,
+    Restart,
+    Escalate,
+}
+
+impl Run<'_> {
+    /// Returns the limits of its time slices.
+    #[inline]
+    pub fn limits(&self, backend: &Backend) -> Limits {
+        if self.plan.is_single_row() {
+            return Limits::default();
+        }
+        let (decoded, is_reader) = (backend.settings.decoded(), backend.core.is_reader());
+        let can_escalate = self.can_escalate && decoded.executor != Executor::Short;
+        Limits {
+            rows_visited_max: can_escalate.then(|| routing::budget(self.plan)),
+            rows_per_turn: (!is_reader).then_some(if decoded.is_stepwise { 1 } else { UNITS_PER_SLICE }),
+            time_max: is_reader.then_some(READER_TIME_MAX),
+            parts_escalate: can_escalate,
+            memory_bytes_max: if can_escalate { Limits::default().memory_bytes_max } else { CORE_ONLY_BYTES_MAX },
+        }
+    }
+
+    /// Runs the plan to its end. Returns `None` if it was rolled back and must move to the analytics executor.
+    ///
+    /// `attempt` executes one time slice with the input rows of a write. Unless `Scratch::can_resume` holds, it must
+    /// first discard the output of earlier attempts.
+    #[inline]
+    pub async fn drive<T>(
+        &self,
+        backend: &mut Backend,
+        mut input: InputRows,
+        mut attempt: impl FnMut(&mut Backend, &[Vec<Datum>]) -> Result<T, Stop>,
+    ) -> Result<Option<T>, Failure> {
+        let replays = backend.offloaded.calls.set_enabled(false);
+        let mut progress = None;
+        let done = loop {
+            match attempt(backend, &input.rows) {
+                Ok(done) => break Ok(Some(done)),
+                Err(stop) => match Box::pin(self.handle(backend, stop, &mut progress, &mut input)).await {
+                    Ok(true) => {}
+                    ended => break ended.map(|_| None),
+                },
+            }
+        };
+        if progress.is_some() {
+            backend.scratch.discard_progress();
+            backend.offloaded.clear();
+        }
+        input.discard(backend);
+        if self.can_escalate && matches!(done, Ok(Some(_))) {
+            self.prepared.escalation_backoff.succeed();
+        }
+        backend.offloaded.calls.set_enabled(replays);
+        done
+    }
+
+    /// Runs the plan to its end and sends its rows to the client. See [`Self::drive`].
+    #[inline]
+    pub(crate) async fn send(
+        &self,
+        backend: &mut Backend,
+        input: InputRows,
+        output: &mut ClientOutput<'_>,
+        client: &mut impl Client,
+    ) -> Result<Option<Done>, Failure> {
+        let limits = self.limits(backend);
+        let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
+            let slice = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
+                exec.limits = limits;
+                output.execute(self.plan, exec, rows, client)
+            };
+            backend.run_on_core(slice, self.params)
+        };
+        let done = self.drive(backend, input, attempt).await;
+        if !matches!(done, Ok(Some(_))) {
+            output.discard(client);
+        }
+        done
+    }
+
+    /// Runs the plan to its end and returns its row count and its rows. See [`Self::drive`].
+    pub async fn collect(
+        &self,
+        backend: &mut Backend,
+        input: InputRows,
+    ) -> Result<Option<(Done, PendingRows)>, Failure> {
+        let (mut sink, limits) = (CollectSink::default(), self.limits(backend));
+        let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
+            if !backend.scratch.can_resume() {
+                sink = CollectSink::default();
+            }
+            let slice = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
+                exec.limits = limits;
+                self.plan.execute_with_rows(exec, rows, &mut sink)
+            };
+            backend.run_on_core(slice, self.params)
+        };
+        Ok(self.drive(backend, input, attempt).await?.map(|done| (done, sink.pending)))
+    }
+
+    /// Does what a stop asks for. Returns `false` if the statement escalates.
+    async fn handle(
+        &self,
+        backend: &mut Backend,
+        stop: Stop,
+        progress: &mut Option<Progress>,
+        input: &mut InputRows,
+    ) -> Result<bool, Failure> {
+        let is_first = progress.is_none();
+        let progress = progress.get_or_insert_with(|| Progress {
+            last_yield: Instant::now(),
+            fetches: 0,
+            conflicts: 0,
+            before_nested: None,
+        });
+        let next = match stop {
+            Stop::Error(error) => return Err(error.into()),
+            Stop::Escalate => {
+                self.prepared.escalation_backoff.fail();
+                Next::Escalate
+            }
+            Stop::Slow => Next::Escalate,
+            _ if is_first && !self.holds_table_locks(backend) => Next::Escalate,
+            stop => self.resolve(backend, stop, progress).await?,
+        };
+        if matches!(next, Next::Resume) {
+            return Ok(true);
+        }
+        if let Some(mark) = progress.before_nested.take() {
+            mark.restore(backend)?;
+        }
+        backend.offloaded.calls.clear();
+        backend.restart_statement()?;
+        if matches!(next, Next::Escalate) {
+            return Ok(false);
+        }
+        if let Some(query) = self.plan.row_query().filter(|_| !input.is_current(backend)) {
+            *input = modify::find_input_rows(backend, query, self.prepared, self.params, self.deadline).await?;
+        }
+        Ok(true)
+    }
+
+    /// Takes the table locks that an autocommit read has skipped so far, because DDL can run while it is suspended.
+    /// Returns `false` if that would need a wait or a new plan.
+    fn holds_table_locks(&self, backend: &mut Backend) -> bool {
+        if !self.can_escalate || !backend.scratch.can_resume() || !self.plan.is_read_only() {
+            return true;
+        }
+        matches!(locks::try_lock_statement_tables(backend, self.prepared), Ok(None))
+            && revalidate::is_plan_current(backend, self.prepared)
+    }
+
+    async fn resolve(&self, backend: &mut Backend, stop: Stop, progress: &mut Progress) -> Result<Next, Failure> {
+        progress.fetches += u32::from(matches!(stop, Stop::Fetch(_)));
+        let may_leave = self.can_escalate && self.plan.is_read_only();
+        let can_resume = backend.scratch.can_resume();
+        let request = backend.scratch.execution.as_mut().and_then(|execution| execution.take_request());
+        match stop {
+            Stop::Aside if may_leave && request.is_none() => return Ok(Next::Escalate),
+            Stop::Fetch(_) if may_leave && progress.fetches > FETCHES_MAX => return Ok(Next::Escalate),
+            Stop::Aside if can_resume => match self.serve(backend, request, progress).await {
+                Err(Failure::Sql(error)) if is_conflict(&error) && progress.can_restart(backend) => {
+                    progress.conflicts += 1;
+                    backend.with_txn(|_, txn| txn.mark_stale());
+                    return Ok(Next::Restart);
+                }
+                served => served?,
+            },
+            Stop::Pause => {
+                backend.yield_and_check(self.deadline).await?;
+                progress.last_yield = Instant::now();
+            }
+            stop => backend.resolve_stop(stop, self.deadline).await?,
+        }
+        if progress.last_yield.elapsed() > SLICE {
+            backend.yield_and_check(self.deadline).await?;
+            progress.last_yield = Instant::now();
+        }
+        Ok(if can_resume { Next::Resume } else { Next::Restart })
+    }
+
+    /// Answers the request of a suspended execution, or makes the call that it has left with the host.
+    async fn serve(
+        &self,
+        backend: &mut Backend,
+        request: Option<Request>,
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
+        let Self { plan, prepared, params, deadline, .. } = *self;
+        let answer = match request {
+            Some(Request::Rows(query)) => {
+                Answer::Rows(select::collect_external(backend, &query, prepared, params, deadline).await?)
+            }
+            None if !backend.offloaded.calls.has_pending() => {
+                backend.offloaded.discard_unused();
+                return Ok(offload::run_offloaded_call(backend, deadline).await?);
+            }
+            request => {
+                let before = progress.before_nested.get_or_insert_with(|| SessionMark::of(backend));
+                let answer = match request {
+                    Some(Request::Triggers(event)) => {
+                        let outer = nested_calls::suspend_execution(backend, false)?;
+                        let row = backend.dispatcher.fire_triggers(backend, event, deadline).await;
+                        outer.resume(backend);
+                        Some(Answer::Row(row?))
+                    }
+                    Some(other) => return Err(SqlError::internal(format!("unexpected request: {other:?}")).into()),
+                    None => nested_calls::answer_pending_call(backend, deadline).await.map(|()| None)?,
+                };
+                check_tables_unchanged(plan, &before.catalog, &backend.catalog())?;
+                let Some(answer) = answer else { return Ok(()) };
+                answer
+            }
+        };
+        backend.scratch.execution.iter_mut().zip([answer]).for_each(|(execution, answer)| execution.answer(answer));
+        Ok(())
+    }
+}
+
+impl Progress {
+    fn can_restart(&self, backend: &Backend) -> bool {
+        self.conflicts < CONFLICT_RESTARTS_MAX
+            && backend.state.active_ref().is_some()
+            && self.before_nested.as_ref().is_some_and(|mark| mark.can_restore(backend))
+    }
+}
+
+/// Returns whether the transaction layer raised this error for a conflict, as opposed to RAISE.
+fn is_conflict(error: &SqlError) -> bool {
+    error.state() == SqlState::SERIALIZATION_FAILURE && error.fields().hint.is_some()
+}
+
+impl SessionMark {
+    fn of(backend: &Backend) -> Self {
+        Self {
+            catalog: backend.catalog(),
+            notices: backend.deferred_notices.len(),
+            notifications: backend.pending_notifications.mark(),
+            settings: backend.settings.mark(),
+        }
+    }
+
+    /// Returns whether the nested statements can be undone. Their DDL and their work on other replica sets cannot.
+    fn can_restore(&self, backend: &Backend) -> bool {
+        let has_ddl = backend.has_private_catalog() && !Arc::ptr_eq(&self.catalog, &backend.catalog());
+        !has_ddl && !(backend.core.has_remote_tiers() && backend.remote.has_participants(backend))
+    }
+
+    fn restore(self, backend: &mut Backend) -> Result<(), SqlError> {
+        if !self.can_restore(backend) {
+            return Err(nested_calls::replay_diverged_error());
+        }
+        backend.deferred_notices.truncate(self.notices);
+        backend.pending_notifications.rollback_to(self.notifications);
+        for (name, _) in backend.settings.rollback_to(self.settings) {
+            assign::defer_parameter_status(backend, name);
+        }
+        Ok(())
+    }
+}
+
+/// Raises 55006 if a nested statement has changed the storage of a table that the plan uses.
+fn check_tables_unchanged(plan: &ShortPlan, before: &Arc<Catalog>, now: &Arc<Catalog>) -> Result<(), SqlError> {
+    if Arc::ptr_eq(before, now) {
+        return Ok(());
+    }
+    for table in plan.tables().iter().filter_map(|oid| before.table(*oid)) {
+        let command = match now.table(table.oid) {
+            None => "DROP TABLE",
+            Some(new) if new.columns.len() != table.columns.len() => "ALTER TABLE",
+            Some(new) if new.space != table.space => "TRUNCATE",
+            Some(new) if !new.spaces().eq(table.spaces()) => "ALTER TABLE",
+            Some(_) => continue,
+        };
+        let message =
+            format!("cannot {command} \"{}\" because it is being used by active queries in this session", table.name);
+        return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
+    }
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! The choice of executor for a statement.
+//!
+//! A statement with row locks or side effects always runs on the core. Any other one runs there if its estimated time is
+//! below that of the analytics executor, which starts slowly and then reads tables fast. Estimates can be wrong, so the
+//! statement gets a budget of work, and moves to the analytics executor if it exceeds that.
+
+use std::rc::Rc;
+
+use cairn_sql_short::ShortPlan;
+use cairn_sql_types::SqlError;
+
+use crate::backend::Backend;
+use crate::plan::prepare;
+use crate::plan::prepared::Prepared;
+use crate::settings::Executor;
+
+/// The time of the analytics executor in microseconds: to start, for each row of the tables, and the most that the core
+/// should spend to save it.
+const ANALYTICS_START: f64 = 1_500.0;
+const ANALYTICS_ROW: f64 = 0.03;
+const ANALYTICS_MAX: f64 = 40_000.0;
+
+/// The microseconds of one unit of work on the core.
+const UNIT: f64 = 0.12;
+
+/// The least budget of a statement that is expected to finish on the core.
+const BUDGET_MIN: u64 = 20_000;
+
+/// The budget of a statement that is expected to be too large, but may be small for its parameter values.
+const TRIAL_BUDGET: u64 = 4_000;
+
+/// The executor chosen for a query.
+pub enum Route {
+    /// The short executor, which runs this plan on the core.
+    Short(Rc<ShortPlan>),
+    /// The analytics executor, which runs on the worker pool.
+    Analytics,
+}
+
+/// Chooses the executor for a query.
+pub fn choose_executor(backend: &mut Backend, prepared: &Prepared) -> Result<Route, SqlError> {
+    let executor = backend.settings.decoded().executor;
+    let locking = prepared.query().is_some_and(|query| !query.locking.is_empty());
+    if executor == Executor::Analytics && !(prepared.locks() || prepared.calls_on_core()) {
+        return Ok(Route::Analytics);
+    }
+    // A fragment may contain the rows of remote tables, which the analytics executor reads best.
+    let forced = executor == Executor::Short && !prepared.is_fragment || locking;
+    match prepare::short_plan(backend, prepared, forced) {
+        Ok(plan) if forced || needs_core(prepared, &plan) || tries_core(prepared, &plan) => Ok(Route::Short(plan)),
+        Err(reason) if forced => {
+            let what = if locking { "FOR UPDATE/SHARE in this query" } else { "this query on the short executor" };
+            Err(SqlError::unsupported(what).detail(format!("The short executor cannot run the query: {}.", reason.0)))
+        }
+        _ => Ok(Route::Analytics),
+    }
+}
+
+/// Returns whether the query locks rows or has side effects, so that it cannot move to the analytics executor.
+#[inline]
+pub fn needs_core(prepared: &Prepared, plan: &ShortPlan) -> bool {
+    !plan.can_escalate() || prepared.has_side_effects()
+}
+
+/// Returns whether a plan that the analytics executor could replace should start on the core.
+pub(crate) fn tries_core(prepared: &Prepared, plan: &ShortPlan) -> bool {
+    let rows = |space| {
+        let table = plan.statistics().iter().find(|(table, _)| table.space == space);
+        table.map_or(0, |(_, statistics)| statistics.row_count())
+    };
+    plan.is_single_row()
+        || !prepared.escalation_backoff.consume()
+            && (plan.estimated_micros() <= analytics_micros(plan) || plan.is_small(rows))
+}
+
+/// Returns the units of work after which a plan moves to the analytics executor.
+pub(crate) fn budget(plan: &ShortPlan) -> u64 {
+    match analytics_micros(plan) {
+        analytics if plan.estimated_micros() <= analytics => BUDGET_MIN.max((analytics / UNIT) as u64),
+        _ => TRIAL_BUDGET,
+    }
+}
+
+fn analytics_micros(plan: &ShortPlan) -> f64 {
+    let rows: u64 = plan.statistics().iter().map(|(_, statistics)| statistics.row_count()).sum();
+    (ANALYTICS_START + ANALYTICS_ROW * rows as f64).min(ANALYTICS_MAX)
+}

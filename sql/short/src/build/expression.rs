@@ -1,0 +1,72 @@
+//! Compilation of expressions over registers, and of their subqueries as subplans.
+
+use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Subquery};
+use cairn_sql_eval::{Code, Scope, SubqueryKind, Unsupported};
+use cairn_sql_types::kernel::Body;
+use cairn_sql_types::{Type, TypeId};
+
+use super::Builder;
+use crate::eval::column_code;
+use crate::exec::evaluator::{Expression, Expressions, Subplan};
+use crate::exec::register::RegisterId;
+use crate::plan::{NotShort, Planned, is_volatile_call};
+
+/// The relation that denotes register 0. It is above all relations of a bound statement.
+const FIRST_REGISTER: u32 = 3 << 30;
+
+/// Returns the expression that reads a column of a register.
+pub(super) fn register_column(register: RegisterId, column: usize, ty: Type) -> Expr {
+    Expr::Column(RelId(FIRST_REGISTER + register as u32), column, ty)
+}
+
+impl Builder<'_> {
+    pub(super) fn expressions<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>) -> Planned<Expressions> {
+        exprs.into_iter().map(|expr| self.expression(expr)).collect()
+    }
+
+    fn expression(&mut self, expr: &Expr) -> Planned<Expression> {
+        let outer = std::mem::take(&mut self.own_subplans);
+        let code = cairn_sql_eval::compile(expr, self).map_err(|reason| NotShort(reason.0))?;
+        let subplans = std::mem::replace(&mut self.own_subplans, outer).into();
+        let is_host_call =
+            |part: &Expr| matches!(part, Expr::Call { function, .. } if matches!(function.body, Body::Host));
+        let has_calls = expr.any(|part| is_volatile_call(part) || is_host_call(part));
+        self.effects += usize::from(has_calls);
+        self.may_nest |= has_calls && expr.any(|part| part.needs_query() && !part.is_subquery());
+        Ok(Expression { code, subplans, has_calls })
+    }
+
+    fn subplan(&mut self, subquery: &Subquery, kind: SubqueryKind) -> Planned<usize> {
+        let path = self.planner.subquery(subquery, kind == SubqueryKind::Exists)?;
+        let (mark, epoch) = (self.mark(), self.new_register());
+        let (outer_epoch, nodes) = (self.epoch.replace(epoch), std::mem::take(&mut self.subplan_nodes));
+        let stream = self.query(&subquery.query, &path)?;
+        (self.epoch, self.subplan_nodes) = (outer_epoch, nodes);
+        let (depends, output) = (self.outer_registers(mark), stream.output());
+        let title = format!("{} {}", if depends.is_empty() { "InitPlan" } else { "SubPlan" }, self.subplans.len() + 1);
+        self.subplan_nodes.push(stream.explain.titled(title));
+        let always_runs = !subquery.outer.is_empty() && subquery.query.any_expr(&mut is_volatile_call);
+        let width = subquery.query.columns.len();
+        self.subplans.push(Subplan { node: stream.node, kind, output, width, depends, always_runs, epoch });
+        self.own_subplans.push(self.subplans.len() - 1);
+        Ok(self.subplans.len() - 1)
+    }
+}
+
+impl Scope for Builder<'_> {
+    fn column(&self, rel: RelId, column: usize, ty: TypeId) -> Result<Code, Unsupported> {
+        let alias = self.aliases.iter().rev().find(|(of, _)| *of == (rel, column)).map(|(_, place)| *place);
+        let own = rel.0.checked_sub(FIRST_REGISTER).map(|id| id as usize).or_else(|| self.relations.get(&rel).copied());
+        let (register, column) = alias.or(own.map(|id| (id, column))).ok_or(Unsupported("this outer reference"))?;
+        self.reads.borrow_mut().push((register, column));
+        Ok(column_code(register, column, ty))
+    }
+
+    fn row_id(&self, rel: RelId) -> Result<Code, Unsupported> {
+        self.column(rel, ROW_ID_COLUMN, TypeId::INT8)
+    }
+
+    fn subquery(&mut self, subquery: &Subquery, kind: SubqueryKind) -> Result<usize, Unsupported> {
+        self.subplan(subquery, kind).map_err(|reason| Unsupported(reason.0))
+    }
+}

@@ -1,0 +1,223 @@
+//! Turns the planner's decisions into operators: assigns registers, compiles expressions and describes each node for
+//! EXPLAIN.
+//!
+//! Registers are numbered in the order in which they are built, and an operator reads only registers that exist by then.
+//! The outer registers of a part of the plan are therefore those that it reads and that precede its own.
+
+mod expression;
+mod from;
+mod grouping;
+mod query;
+mod select;
+mod table;
+mod write;
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use cairn_base::SpaceId;
+use cairn_sql_binder::tree::{CteId, Expr, Query, RelId, Statement};
+use cairn_sql_types::row::RowLayout;
+use rustc_hash::FxHashMap;
+
+use crate::exec::basic::{Filter, Project, Values};
+use crate::exec::cte::CtePlan;
+use crate::exec::evaluator::Subplan;
+use crate::exec::register::RegisterId;
+use crate::exec::{Node, OperatorPlan};
+use crate::explain::{Explain, Names};
+use crate::plan::query::Demand;
+use crate::plan::{Kind, NotShort, Planned, Planner};
+
+pub(crate) use select::row_locks;
+pub(crate) use table::column_read_set;
+
+/// Who finds the rows of a write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rows {
+    OnCore,
+    /// The analytics executor runs the row query, unless the rows are a plain VALUES list.
+    Analytics,
+    /// The caller has them.
+    Given,
+}
+
+/// A built statement.
+pub(crate) struct Built {
+    pub(crate) kind: Kind,
+    pub(crate) explain: (Explain, Names),
+    pub(crate) profile: Profile,
+    pub(crate) row_query: Option<Query>,
+}
+
+/// The properties of a plan by which the session chooses an executor.
+#[derive(Default)]
+pub(crate) struct Profile {
+    pub(crate) locks: bool,
+    pub(crate) writes: bool,
+    /// Whether it is a single write whose rows come from a query over other rows than its own.
+    pub(crate) has_row_source: bool,
+    /// Whether any scan is more than a lookup by unique keys.
+    pub(crate) scans_ranges: bool,
+    /// The tables that are scanned completely.
+    pub(crate) walked: Vec<SpaceId>,
+    pub(crate) micros: f64,
+}
+
+/// An operator under construction.
+struct Stream {
+    node: Node,
+    explain: Explain,
+    /// The registers that make up its row.
+    registers: Vec<RegisterId>,
+}
+
+/// The state of building one statement.
+struct Builder<'p> {
+    planner: &'p Planner<'p>,
+    /// The row layout of each register that holds table rows.
+    registers: Vec<Option<Arc<RowLayout>>>,
+    relations: FxHashMap<RelId, RegisterId>,
+    /// Single columns that are read from another place than their relation, such as group keys. Later entries win.
+    aliases: Vec<((RelId, usize), (RegisterId, usize))>,
+    /// Every column that has been compiled so far, in order.
+    reads: RefCell<Vec<(RegisterId, usize)>>,
+    subplans: Vec<Subplan>,
+    /// The subplans of the expression that is being compiled.
+    own_subplans: Vec<usize>,
+    /// The descriptions of subplans that no node has taken yet.
+    subplan_nodes: Vec<Explain>,
+    /// The register that changes whenever the innermost subplan starts.
+    epoch: Option<RegisterId>,
+    ctes: Vec<CtePlan>,
+    cte_slots: FxHashMap<CteId, (usize, Arc<str>)>,
+    tables: Vec<table::ScannedTable>,
+    /// The number of built parts that have side effects or need the session. Rows are not read ahead through them.
+    effects: usize,
+    may_nest: bool,
+    names: Names,
+    profile: Profile,
+}
+
+/// A point in the building, for finding the outer registers of what was built after it.
+#[derive(Clone, Copy)]
+struct Mark {
+    registers: usize,
+    reads: usize,
+}
+
+/// Plans and builds a query or a write.
+pub(crate) fn statement(planner: &Planner<'_>, statement: &Statement, rows: Rows) -> Planned<Built> {
+    let mut builder = Builder {
+        planner,
+        registers: Vec::new(),
+        relations: FxHashMap::default(),
+        aliases: Vec::new(),
+        reads: RefCell::default(),
+        subplans: Vec::new(),
+        own_subplans: Vec::new(),
+        subplan_nodes: Vec::new(),
+        epoch: None,
+        ctes: Vec::new(),
+        cte_slots: FxHashMap::default(),
+        tables: Vec::new(),
+        effects: 0,
+        may_nest: false,
+        names: Names::default(),
+        profile: Profile::default(),
+    };
+    let (root, row_query) = match statement {
+        Statement::Query(query) => (builder.top_query(query)?, None),
+        write => builder.write(write, rows)?,
+    };
+    if builder.registers.len() > usize::from(u16::MAX) {
+        return Err(NotShort("a statement with this many relations"));
+    }
+    let is_index_only = builder.set_row_usage();
+    let width = statement.returned_columns().map(<[_]>::len).or(matches!(statement, Statement::Query(_)).then_some(0));
+    let Builder { registers, subplans, ctes, may_nest, names, mut profile, .. } = builder;
+    profile.has_row_source &= !matches!(statement, Statement::Query(_)) && !ctes.iter().any(|cte| cte.writes);
+    let output = root.registers.first().copied().zip(width);
+    let plan = OperatorPlan { root: root.node, output, registers, subplans, ctes, writes: profile.writes, may_nest };
+    let explain = (root.explain.with_index_only(&is_index_only), names);
+    Ok(Built { kind: Kind::Operators(Box::new(plan)), explain, profile, row_query })
+}
+
+impl Stream {
+    /// Returns the register of a query's result.
+    fn output(&self) -> RegisterId {
+        self.registers[0]
+    }
+
+    /// Puts an operator with the same row on top. Without a title, EXPLAIN does not show it.
+    fn wrap(self, title: Option<&str>, operator: impl FnOnce(Node) -> Node) -> Self {
+        let explain = match title {
+            Some(title) => Explain::new(title).over(self.explain),
+            None => self.explain,
+        };
+        Self { node: operator(self.node), explain, registers: self.registers }
+    }
+}
+
+impl Builder<'_> {
+    /// Plans and builds a query that is not nested in an expression or in FROM.
+    fn top_query(&mut self, query: &Query) -> Planned<Stream> {
+        let path = self.planner.query(query, &Demand::all(false))?;
+        self.profile.micros += path.cost.per_loop(1.0);
+        self.query(query, &path)
+    }
+
+    fn new_register(&mut self) -> RegisterId {
+        self.registers.push(None);
+        self.registers.len() - 1
+    }
+
+    fn mark(&self) -> Mark {
+        Mark { registers: self.registers.len(), reads: self.reads.borrow().len() }
+    }
+
+    /// Returns the outer registers of what has been built since `mark`.
+    fn outer_registers(&self, mark: Mark) -> Box<[RegisterId]> {
+        let reads = self.reads.borrow();
+        let mut outer: Vec<_> =
+            reads[mark.reads..].iter().map(|(id, _)| *id).filter(|id| *id < mark.registers).collect();
+        outer.sort_unstable();
+        outer.dedup();
+        outer.into()
+    }
+
+    /// Shows the subplans that were compiled last below a node.
+    fn with_subplans(&mut self, stream: Stream) -> Stream {
+        Stream { explain: self.subplan_nodes.drain(..).fold(stream.explain, Explain::over), ..stream }
+    }
+
+    /// Builds a source of `rows` rows from their concatenated expressions.
+    fn values<'e>(&mut self, cells: impl IntoIterator<Item = &'e Expr>, rows: usize, title: &str) -> Planned<Stream> {
+        let (cells, output) = (self.expressions(cells)?, self.new_register());
+        let node = Values::plan(cells, rows, output);
+        Ok(self.with_subplans(Stream { node, explain: Explain::new(title), registers: vec![output] }))
+    }
+
+    fn filter<'e>(
+        &mut self,
+        input: Stream,
+        label: &'static str,
+        conditions: impl IntoIterator<Item = &'e Expr, IntoIter: Clone>,
+    ) -> Planned<Stream> {
+        let conditions = conditions.into_iter();
+        let compiled = self.expressions(conditions.clone())?;
+        if compiled.is_empty() {
+            return Ok(input);
+        }
+        let stream = Stream { explain: input.explain.with(label, conditions), ..input };
+        Ok(self.with_subplans(stream.wrap(None, |input| Filter::plan(input, compiled))))
+    }
+
+    /// Evaluates expressions into a new register, which becomes the first of the row.
+    fn project<'e>(&mut self, input: Stream, exprs: impl IntoIterator<Item = &'e Expr>) -> Planned<Stream> {
+        let (targets, output) = (self.expressions(exprs)?, self.new_register());
+        let mut stream = input.wrap(None, |input| Project::plan(input, targets, output));
+        stream.registers.insert(0, output);
+        Ok(self.with_subplans(stream))
+    }
+}

@@ -1,0 +1,133 @@
+//! Table scans, and what the whole plan needs from their rows.
+
+use std::sync::{Arc, OnceLock};
+
+use cairn_sql_binder::tree::{LockWait, ROW_ID_COLUMN, RelId};
+use cairn_sql_types::row::RowLayout;
+use cairn_txn::ColumnReadSet;
+
+use super::{Builder, Stream};
+use crate::exec::Node;
+use crate::exec::register::RegisterId;
+use crate::exec::scan::{InvertedPlan, InvertedScan, RowUsage, Scan, ScanPlan, ScanTarget, ScanUnion};
+use crate::explain::Explain;
+use crate::plan::Planned;
+use crate::plan::access::{IndexScan, Method};
+use crate::plan::conjunct::Conjuncts;
+use crate::shape::{IndexRef, TableShape, is_lossless};
+
+/// A table that the plan reads.
+pub(super) struct ScannedTable {
+    pub(super) target: Arc<ScanTarget>,
+    /// The index, if one scan reads the table.
+    index: Option<IndexRef>,
+    /// The wait policy, if its rows are locked.
+    pub(super) lock: Option<LockWait>,
+}
+
+/// A set of columns of a row. A query depends only on the columns that it uses of a looked-up row, so a concurrent
+/// change of other columns is not a conflict. For example, TPC-C's New-Order reads a warehouse's tax rate while every
+/// Payment updates the same row's year-to-date total.
+#[derive(Debug)]
+struct Columns {
+    layout: Arc<RowLayout>,
+    columns: Box<[usize]>,
+}
+
+impl ColumnReadSet for Columns {
+    fn same(&self, then: &[u8], now: &[u8]) -> bool {
+        self.columns.iter().all(|column| self.layout.same_bytes(then, now, *column).unwrap_or(false))
+    }
+}
+
+/// Returns the read set of these columns, or `None` if they are the whole row.
+pub(crate) fn column_read_set(shape: &TableShape, read: impl Iterator<Item = usize>) -> Option<Arc<dyn ColumnReadSet>> {
+    let mut columns: Vec<usize> = read.filter(|column| *column != ROW_ID_COLUMN).collect();
+    columns.sort_unstable();
+    columns.dedup();
+    (columns.len() < shape.layout.len())
+        .then(|| Arc::new(Columns { layout: shape.layout.clone(), columns: columns.into() }) as _)
+}
+
+impl Builder<'_> {
+    /// Builds the scan of a table. `used` are the conjuncts that bound it.
+    pub(super) fn table(
+        &mut self,
+        (rel, alias, shape): (RelId, &Arc<str>, &Arc<TableShape>),
+        (method, used): (&Method, &Conjuncts),
+        may_stop: bool,
+    ) -> Planned<Stream> {
+        let output = self.table_register(shape);
+        let target = Arc::new(ScanTarget { shape: shape.clone(), output, usage: OnceLock::new() });
+        let (node, explain, index) = match method {
+            Method::Index(scan) => {
+                if scan.condition.is_whole() && shape.is_total(scan.index) && !may_stop {
+                    self.profile.walked.push(shape.table.space);
+                }
+                let explain = Explain::scan(shape, alias, scan).of_register(output);
+                (self.scan(&target, scan, may_stop)?, explain, Some(scan.index))
+            }
+            Method::Union(scans) => {
+                let nodes = scans.iter().map(|scan| self.scan(&target, scan, may_stop)).collect::<Planned<_>>()?;
+                let indexes = scans.iter().map(|scan| shape.name(scan.index));
+                (ScanUnion::plan(nodes, output), Explain::multi_scan("Index Union Scan", indexes, shape, alias), None)
+            }
+            Method::Inverted(search, operands) => {
+                let (operands, fallback) =
+                    (self.expressions(operands)?, self.scan(&target, &IndexScan::whole(), may_stop)?);
+                let node = InvertedScan::plan(InvertedPlan {
+                    target: target.clone(),
+                    search: search.clone(),
+                    operands,
+                    fallback,
+                });
+                let indexes = search.indexes().iter().map(|index| &*index.name);
+                (node, Explain::multi_scan("Inverted Index Scan", indexes, shape, alias), None)
+            }
+        };
+        self.relations.insert(rel, output);
+        self.names.add_table(rel, alias, &shape.table);
+        self.tables.push(ScannedTable { target, index, lock: None });
+        let explain = explain.with("Index Cond", used.iter().map(|conjunct| &conjunct.expr));
+        Ok(self.with_subplans(Stream { node, explain, registers: vec![output] }))
+    }
+
+    /// Adds a register for the rows of a table.
+    pub(super) fn table_register(&mut self, shape: &TableShape) -> RegisterId {
+        self.registers.push(Some(shape.layout.clone()));
+        self.registers.len() - 1
+    }
+
+    fn scan(&mut self, target: &Arc<ScanTarget>, scan: &IndexScan, may_stop: bool) -> Planned<Node> {
+        let IndexScan { index, condition, operands, backward } = scan;
+        self.profile.scans_ranges |= !condition.is_point;
+        let (target, condition, operands) = (target.clone(), condition.clone(), self.expressions(operands)?);
+        Ok(Scan::plan(ScanPlan { target, index: *index, condition, operands, backward: *backward, may_stop }))
+    }
+
+    /// Tells each scan how the finished plan uses its rows. Returns the registers of the index-only scans.
+    pub(super) fn set_row_usage(&mut self) -> Vec<RegisterId> {
+        let mut columns = vec![Vec::new(); self.registers.len()];
+        self.reads.get_mut().iter().for_each(|(register, column)| columns[*register].push(*column));
+        let mut index_only = Vec::new();
+        for ScannedTable { target, index, lock } in &self.tables {
+            let (shape, read) = (&*target.shape, &columns[target.output]);
+            let is_index_only = lock.is_none() && index.is_some_and(|index| covers(shape, index, read));
+            index_only.extend(is_index_only.then_some(target.output));
+            target.usage.get_or_init(|| RowUsage {
+                is_index_only,
+                columns: column_read_set(shape, read.iter().copied()).filter(|_| lock.is_none()),
+                skips_locked: *lock == Some(LockWait::SkipLocked),
+            });
+        }
+        index_only
+    }
+}
+
+/// Returns whether these columns can be decoded from the entries of a secondary index.
+fn covers(shape: &TableShape, index: IndexRef, read: &[usize]) -> bool {
+    shape.index(index).is_some_and(|index| {
+        let kept = || index.parts.iter().chain(&shape.key).filter(|part| is_lossless(part.encoding.ty));
+        index.is_decodable() && read.iter().all(|column| kept().any(|part| part.column == *column))
+    })
+}

@@ -1,0 +1,228 @@
+//! INSERT, UPDATE, DELETE and MERGE. A write reads the rows of a query, which runs on the core or, as the plan's *row
+//! query*, in the analytics executor:
+//!
+//! ```text
+//!   UPDATE t SET a = u.x FROM u WHERE ...     SELECT t.key, u.x, <u's columns in RETURNING> FROM t, u WHERE ...
+//! ```
+
+use std::sync::Arc;
+
+use cairn_sql_binder::KeyQuery;
+use cairn_sql_binder::merge::{Merge, MergeAction};
+use cairn_sql_binder::tree::{
+    Body, BoundCheck, ConflictAction, Expr, Insert, InsertSource, OnConflict, OutputColumn, Query, RelId, Statement,
+    Target,
+};
+use cairn_sql_catalog::schema::{Oid, Table, TableKey};
+use cairn_sql_catalog::trigger::Event;
+use cairn_txn::LockMode;
+
+use super::expression::register_column;
+use super::{Builder, Rows, Stream};
+use crate::exec::external::ExternalRows;
+use crate::exec::register::RegisterId;
+use crate::explain::Explain;
+use crate::plan::references::compile_checks;
+use crate::plan::{NotShort, Planned, inserted_values, lock_for};
+use crate::shape::{IndexRef, TableShape};
+use crate::write::operator::{Action, Conflict, ConflictUpdate, Write, WritePlan};
+
+/// A write that lacks only its constraints and RETURNING.
+struct Draft<'s> {
+    input: Stream,
+    row_query: Option<Query>,
+    table: &'s Arc<Table>,
+    rel: RelId,
+    target: RegisterId,
+    actions: Vec<Action>,
+    merge: Option<RegisterId>,
+    conflict: Option<Conflict>,
+}
+
+impl Builder<'_> {
+    /// Builds a write. Its row is that of RETURNING. Also returns the row query, if the core does not find the rows.
+    pub(super) fn write(&mut self, statement: &Statement, rows: Rows) -> Planned<(Stream, Option<Query>)> {
+        let aliases = self.aliases.len();
+        let (draft, checks, returning): (_, &[BoundCheck], &[Target]) = match statement {
+            Statement::Insert(insert) => (self.insert(insert, rows)?, &insert.checks, &insert.returning),
+            Statement::Update(update) => {
+                let draft = self.change((&update.table, update.rel), Event::Update, update.key_query(), rows)?;
+                (draft, &update.checks, &update.returning)
+            }
+            Statement::Delete(delete) => (
+                self.change((&delete.table, delete.rel), Event::Delete, delete.key_query(), rows)?,
+                &[],
+                &delete.returning,
+            ),
+            Statement::Merge(merge) => (self.merge(merge, rows)?, &merge.checks, &[]),
+            _ => return Err(NotShort("this statement in WITH")),
+        };
+        let Draft { input, row_query, table, rel, target, actions, merge, conflict } = draft;
+        let schema = self.planner.write_schema(table, actions.iter().any(|action| action.event != Event::Insert))?;
+        self.may_nest |= schema.tables.iter().any(|own| own.fires_triggers)
+            || checks.iter().any(|check| check.expr.any(Expr::needs_query));
+        (self.profile.writes, self.effects) = (true, self.effects + 1);
+        let mut explain = Explain::write(statement.writes().filter(|_| merge.is_none()).map(|(_, event)| event), table);
+        if conflict.is_some() {
+            explain = explain.with_text("Conflict Resolution");
+        }
+        let checks = compile_checks(checks, rel)?;
+        let plan = WritePlan { schema, checks, input: input.output(), target, actions, merge, conflict };
+        let stream = Stream {
+            node: Write::plan(input.node, plan),
+            explain: explain.over(input.explain),
+            registers: vec![target],
+        };
+        let mut stream = self.with_subplans(stream);
+        if !returning.is_empty() {
+            self.relations.insert(rel, target);
+            stream = self.project(stream, returning.iter().map(|target| &target.expr))?;
+        }
+        self.aliases.truncate(aliases);
+        Ok((stream, row_query))
+    }
+
+    /// Starts a write with the rows of a query.
+    fn draft<'s>(&mut self, (table, rel): (&'s Arc<Table>, RelId), query: &Query, rows: Rows) -> Planned<Draft<'s>> {
+        let (input, row_query) = match rows {
+            Rows::OnCore => (self.top_query(query)?, None),
+            _ => (self.given_rows(), Some(query.clone())),
+        };
+        Ok(Draft { row_query, ..self.draft_over((table, rel), input) })
+    }
+
+    fn given_rows(&mut self) -> Stream {
+        self.profile.scans_ranges = true;
+        self.external(ExternalRows::Given, "Rows from analytics".into())
+    }
+
+    fn draft_over<'s>(&mut self, (table, rel): (&'s Arc<Table>, RelId), input: Stream) -> Draft<'s> {
+        let target = self.table_register(&self.planner.shape(table));
+        Draft { input, row_query: None, table, rel, target, actions: Vec::new(), merge: None, conflict: None }
+    }
+
+    fn action<'e>(
+        &mut self,
+        table: &Arc<Table>,
+        event: Event,
+        values: impl IntoIterator<Item = (usize, &'e Expr)>,
+    ) -> Planned<Action> {
+        let (columns, values): (Vec<usize>, Vec<&Expr>) = values.into_iter().unzip();
+        let lock =
+            if event == Event::Update { lock_for(&self.planner.shape(table), &columns) } else { LockMode::Update };
+        Ok(Action { clause: 0, event, columns: columns.into(), values: self.expressions(values)?, lock })
+    }
+
+    fn insert<'s>(&mut self, insert: &'s Insert, rows: Rows) -> Planned<Draft<'s>> {
+        let written = (&insert.table, insert.rel);
+        let has_query = |values: &[Vec<Expr>]| values.iter().flatten().any(|value| value.any(Expr::is_subquery));
+        let (mut draft, row) = match &insert.source {
+            _ if rows == Rows::Given => {
+                let input = self.given_rows();
+                (self.draft_over(written, input), None)
+            }
+            InsertSource::Values(values) if rows == Rows::Analytics && has_query(values) => {
+                (self.draft(written, &values_query(values), rows)?, None)
+            }
+            InsertSource::Values(values) => {
+                let (input, row) = match values.as_slice() {
+                    [row] => (self.values([], 1, "Result")?, Some(row.clone())),
+                    _ => (self.values(values.iter().flatten(), values.len(), "Values Scan on \"*VALUES*\"")?, None),
+                };
+                self.profile.has_row_source = has_query(values);
+                (self.draft_over(written, input), row)
+            }
+            InsertSource::Query(query) => {
+                self.profile.has_row_source = true;
+                (self.draft(written, query, rows)?, None)
+            }
+        };
+        let input =
+            |(at, column): (usize, &usize)| register_column(draft.input.output(), at, insert.table.columns[*column].ty);
+        let row = row.unwrap_or_else(|| insert.columns.iter().enumerate().map(input).collect());
+        draft.actions.push(self.action(&insert.table, Event::Insert, inserted_values(insert, &row))?);
+        if let Some(on) = &insert.on_conflict {
+            draft.conflict = Some(self.conflict(on, &mut draft)?);
+        }
+        Ok(draft)
+    }
+
+    fn conflict(&mut self, on: &OnConflict, draft: &mut Draft<'_>) -> Planned<Conflict> {
+        let (arbiters, exclusions) = arbiters(&self.planner.shape(draft.table), on.arbiter);
+        let ConflictAction::Update { excluded: proposed, assignments, filter } = &on.action else {
+            return Ok(Conflict { arbiters, exclusions, update: None });
+        };
+        let excluded = self.new_register();
+        self.relations.extend([(draft.rel, draft.target), (*proposed, excluded)]);
+        draft.actions.push(self.action(draft.table, Event::Update, pairs(assignments))?);
+        let update = ConflictUpdate { action: draft.actions.len() - 1, filter: self.expressions(filter)?, excluded };
+        Ok(Conflict { arbiters, exclusions, update: Some(update) })
+    }
+
+    fn change<'s>(
+        &mut self,
+        written: (&'s Arc<Table>, RelId),
+        event: Event,
+        found: KeyQuery,
+        rows: Rows,
+    ) -> Planned<Draft<'s>> {
+        let (KeyQuery { query, key_columns, assigned, others }, tables) = (found, self.tables.len());
+        let mut draft = self.draft(written, &query, rows)?;
+        // The core must read the rows of the target table anyway, to lock and write them.
+        self.profile.has_row_source = self.tables.len() > tables + 1;
+        let (input, first_other) = (draft.input.output(), key_columns + assigned.len());
+        let values: Vec<Expr> =
+            (key_columns..first_other).map(|at| register_column(input, at, query.columns[at].ty)).collect();
+        draft.actions.push(self.action(draft.table, event, assigned.into_iter().zip(&values))?);
+        self.aliases
+            .extend(others.iter().zip(first_other..).map(|((rel, column, _), at)| ((*rel, *column), (input, at))));
+        Ok(draft)
+    }
+
+    fn merge<'s>(&mut self, merge: &'s Merge, rows: Rows) -> Planned<Draft<'s>> {
+        let mut draft = self.draft((&merge.table, merge.rel), &merge.row_query(), rows)?;
+        let inputs = self.new_register();
+        (draft.merge, self.profile.has_row_source) = (Some(inputs), true);
+        for (number, clause) in merge.clauses.iter().enumerate() {
+            let (event, values, defaults) = match &clause.action {
+                MergeAction::Nothing => continue,
+                MergeAction::Delete => (Event::Delete, None, &[][..]),
+                MergeAction::Update(values) => (Event::Update, Some(values), &[][..]),
+                MergeAction::Insert { values, defaults } => (Event::Insert, Some(values), &defaults[..]),
+            };
+            self.relations.extend(values.map(|values| (values.rel, inputs)));
+            let mut all: Vec<_> =
+                values.into_iter().flat_map(|values| pairs(&values.columns)).chain(pairs(defaults)).collect();
+            all.sort_by_key(|(column, _)| *column);
+            draft.actions.push(Action { clause: number, ..self.action(&merge.table, event, all)? });
+        }
+        Ok(draft)
+    }
+}
+
+fn pairs(values: &[(usize, Expr)]) -> impl Iterator<Item = (usize, &Expr)> {
+    values.iter().map(|(column, value)| (*column, value))
+}
+
+/// Returns the unique keys and the exclusion constraints whose conflicts are handled.
+fn arbiters(shape: &TableShape, arbiter: Option<Oid>) -> (Vec<IndexRef>, Vec<usize>) {
+    let is_chosen = |which: IndexRef| {
+        arbiter.is_none_or(|arbiter| match (shape.index(which), &shape.table.key) {
+            (Some(own), _) => own.index.oid == arbiter,
+            (None, key) => matches!(key, TableKey::Primary { oid, .. } if *oid == arbiter),
+        })
+    };
+    let excludes = |at: &usize| shape.indexes[*at].exclusion.is_some() && is_chosen(IndexRef::Index(*at));
+    let unique = shape.all_indexes().filter(|which| shape.is_unique(*which) && is_chosen(*which));
+    (unique.collect(), (0..shape.indexes.len()).filter(excludes).collect())
+}
+
+/// Wraps VALUES in a query.
+fn values_query(rows: &[Vec<Expr>]) -> Query {
+    let column = |(at, value): (usize, &Expr)| OutputColumn {
+        name: format!("column{}", at + 1).into(),
+        ty: value.ty(),
+        source: None,
+    };
+    Query::of(Body::Values(rows.to_vec()), rows.first().into_iter().flatten().enumerate().map(column).collect())
+}

@@ -1,0 +1,198 @@
+//! Operators that buffer no rows: Values, Filter, Project and Limit.
+
+use std::sync::Arc;
+
+use cairn_base::SpaceId;
+use cairn_sql_types::{Datum, SqlError, SqlState};
+
+use super::evaluator::{Evaluator, Expressions};
+use super::register::RegisterId;
+use super::sort::{SortColumn, compare_rows};
+use super::{Context, Node, Operator};
+use crate::api::Stop;
+
+/// Produces rows from lists of expressions. One row without columns is the input of a query without FROM.
+pub(crate) struct Values {
+    /// The expressions of all rows.
+    cells: Evaluator,
+    rows: usize,
+    output: RegisterId,
+    next: usize,
+    /// Whether the work of the next row has been counted.
+    is_counted: bool,
+}
+
+impl Values {
+    pub(crate) fn plan(cells: Expressions, rows: usize, output: RegisterId) -> Node {
+        Node::new(move || Self { cells: Evaluator::new(&cells), rows, output, next: 0, is_counted: false })
+    }
+}
+
+impl Operator for Values {
+    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        if self.next == self.rows {
+            return Ok(false);
+        }
+        if !self.is_counted {
+            cx.work.count(1)?;
+            // The statement's text bounds this work.
+            cx.work.allow(1);
+            self.is_counted = true;
+        }
+        let width = self.cells.len() / self.rows;
+        let values = self.cells.values_of(self.next * width..(self.next + 1) * width, cx)?;
+        std::mem::swap(cx.register(self.output).values_mut(), values);
+        (self.next, self.is_counted) = (self.next + 1, false);
+        Ok(true)
+    }
+
+    fn rewind(&mut self) {
+        self.next = 0;
+    }
+}
+
+/// Returns the rows for which all conditions are true.
+pub(crate) struct Filter {
+    input: Box<dyn Operator>,
+    conditions: Evaluator,
+    has_row: bool,
+}
+
+impl Filter {
+    pub(crate) fn plan(input: Node, conditions: Expressions) -> Node {
+        Node::new(move || Self { input: input.start(), conditions: Evaluator::new(&conditions), has_row: false })
+    }
+}
+
+impl Operator for Filter {
+    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        while self.has_row || self.input.next(cx)? {
+            self.has_row = true;
+            let holds = self.conditions.holds(cx)?;
+            self.has_row = false;
+            if holds {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn rewind(&mut self) {
+        self.input.rewind();
+    }
+
+    fn lookup_key(&self, cx: &Context<'_, '_>) -> Option<(SpaceId, Vec<u8>)> {
+        self.input.lookup_key(cx)
+    }
+}
+
+/// Evaluates expressions for each input row.
+pub(crate) struct Project {
+    input: Box<dyn Operator>,
+    targets: Evaluator,
+    output: RegisterId,
+    has_row: bool,
+}
+
+impl Project {
+    pub(crate) fn plan(input: Node, targets: Expressions, output: RegisterId) -> Node {
+        Node::new(move || Self { input: input.start(), targets: Evaluator::new(&targets), output, has_row: false })
+    }
+}
+
+impl Operator for Project {
+    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        if !self.has_row && !self.input.next(cx)? {
+            return Ok(false);
+        }
+        self.has_row = true;
+        self.targets.store(self.output, cx)?;
+        self.has_row = false;
+        Ok(true)
+    }
+
+    fn rewind(&mut self) {
+        self.input.rewind();
+    }
+
+    fn set_bound(&mut self, rows: u64) {
+        self.input.set_bound(rows);
+    }
+}
+
+/// LIMIT and OFFSET.
+pub(crate) struct Limit {
+    input: Box<dyn Operator>,
+    /// The expressions of LIMIT and OFFSET. An absent clause is NULL.
+    counts: Evaluator,
+    /// For WITH TIES, the register with the sort keys and their order.
+    ties: Option<(RegisterId, Arc<[SortColumn]>)>,
+    /// The rows that remain to be skipped and returned, once the expressions have been evaluated.
+    remaining: Option<(u64, u64)>,
+    /// For WITH TIES, the last row within the limit.
+    last: Option<Vec<Datum>>,
+}
+
+impl Limit {
+    pub(crate) fn plan(input: Node, counts: Expressions, ties: Option<(RegisterId, Arc<[SortColumn]>)>) -> Node {
+        Node::new(move || {
+            let counts = Evaluator::new(&counts);
+            Self { input: input.start(), counts, ties: ties.clone(), remaining: None, last: None }
+        })
+    }
+
+    fn start(&mut self, cx: &mut Context<'_, '_>) -> Result<(u64, u64), Stop> {
+        let counts = self.counts.values(cx)?;
+        let skip = row_count(&counts[1], "OFFSET", SqlState::INVALID_ROW_COUNT_IN_OFFSET)?.unwrap_or(0);
+        let limit = limit_of(&counts[0])?;
+        counts.clear();
+        if let (Some(limit), None) = (limit, &self.ties) {
+            self.input.set_bound(limit.saturating_add(skip));
+        }
+        Ok((skip, limit.unwrap_or(u64::MAX)))
+    }
+}
+
+/// Converts the value of LIMIT. NULL means no limit.
+pub(crate) fn limit_of(value: &Datum) -> Result<Option<u64>, SqlError> {
+    row_count(value, "LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT)
+}
+
+fn row_count(value: &Datum, clause: &str, state: SqlState) -> Result<Option<u64>, SqlError> {
+    let negative = |_| SqlError::new(state, format!("{clause} must not be negative"));
+    match value {
+        Datum::Int8(count) => u64::try_from(*count).map(Some).map_err(negative),
+        Datum::Null => Ok(None),
+        _ => Err(SqlError::internal("LIMIT or OFFSET is not of type bigint")),
+    }
+}
+
+impl Operator for Limit {
+    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        if self.remaining.is_none() {
+            self.remaining = Some(self.start(cx)?);
+        }
+        let Some((skip, left)) = &mut self.remaining else { return Ok(false) };
+        if *left == 0 {
+            let (Some((keys, order)), Some(last)) = (&self.ties, &self.last) else { return Ok(false) };
+            return Ok(self.input.next(cx)? && compare_rows(order, last, cx.register(*keys).values()).is_eq());
+        }
+        while self.input.next(cx)? {
+            if *skip > 0 {
+                *skip -= 1;
+                continue;
+            }
+            *left -= 1;
+            if let (0, Some((keys, _))) = (*left, &self.ties) {
+                self.last = Some(cx.register(*keys).values().to_vec());
+            }
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    fn rewind(&mut self) {
+        self.input.rewind();
+        (self.remaining, self.last) = (None, None);
+    }
+}

@@ -1,0 +1,205 @@
+//! Resumable evaluation of expressions, and the subplans that compute their subqueries.
+//!
+//! The evaluation of one expression is synchronous. When it needs a subquery or a routine, the [`Evaluator`] obtains
+//! the result and evaluates that expression again. Results of earlier expressions for the same row are retained.
+
+use std::sync::Arc;
+
+use cairn_sql_eval::{CallLog, Code, SubqueryKind, SubqueryResult};
+use cairn_sql_types::{Array, Datum, SqlError, SqlState};
+
+use super::register::{RegisterId, bytes_of, version_of};
+use super::{Context, Memory, Node, Operator};
+use crate::api::Stop;
+
+/// A compiled expression over registers.
+pub(crate) struct Expression {
+    pub(crate) code: Code,
+    /// The subplans that it may request.
+    pub(crate) subplans: Box<[usize]>,
+    /// Whether it has volatile or host calls, which must not be repeated.
+    pub(crate) has_calls: bool,
+}
+
+/// A list of expressions that one operator evaluates.
+pub(crate) type Expressions = Arc<[Expression]>;
+
+/// The plan of a subquery in an expression.
+pub(crate) struct Subplan {
+    pub(crate) node: Node,
+    pub(crate) kind: SubqueryKind,
+    pub(crate) output: RegisterId,
+    pub(crate) width: usize,
+    /// The outer registers that it reads. Its result is reused until one of them changes.
+    pub(crate) depends: Box<[RegisterId]>,
+    /// Whether it is correlated and volatile, so that it runs for every evaluation.
+    pub(crate) always_runs: bool,
+    /// A register that changes whenever it starts, which invalidates the volatile results buffered inside it.
+    pub(crate) epoch: RegisterId,
+}
+
+/// The state of a subplan in one execution.
+#[derive(Default)]
+pub(crate) struct SubplanState {
+    /// The operator, unless it has not started or is in use.
+    operator: Option<Box<dyn Operator>>,
+    rows: Vec<Vec<Datum>>,
+    /// The version of the outer registers when it last started.
+    version: u64,
+    memory: Memory,
+}
+
+/// Evaluates one operator's expressions.
+pub(crate) struct Evaluator {
+    expressions: Expressions,
+    /// The results for the current row so far.
+    values: Vec<Datum>,
+    /// The number of conditions that hold for the current row so far.
+    passed: usize,
+    /// Whether the evaluation of an expression has begun and not finished.
+    is_started: bool,
+    /// The subplan that it waits for.
+    running: Option<usize>,
+    log: CallLog,
+}
+
+impl Evaluator {
+    pub(crate) fn new(expressions: &Expressions) -> Self {
+        let (values, log) = (Vec::new(), CallLog::default());
+        Self { expressions: expressions.clone(), values, passed: 0, is_started: false, running: None, log }
+    }
+
+    /// Returns the number of expressions.
+    pub(crate) fn len(&self) -> usize {
+        self.expressions.len()
+    }
+
+    /// Evaluates all expressions. The caller must drain the result.
+    #[inline]
+    pub(crate) fn values(&mut self, cx: &mut Context<'_, '_>) -> Result<&mut Vec<Datum>, Stop> {
+        self.values_of(0..self.expressions.len(), cx)
+    }
+
+    /// Evaluates a range of the expressions. The caller must drain the result.
+    #[inline]
+    pub(crate) fn values_of(
+        &mut self,
+        range: std::ops::Range<usize>,
+        cx: &mut Context<'_, '_>,
+    ) -> Result<&mut Vec<Datum>, Stop> {
+        for at in range.start + self.values.len()..range.end {
+            let value = self.value(at, cx)?;
+            self.values.push(value);
+        }
+        Ok(&mut self.values)
+    }
+
+    /// Evaluates all expressions into a register.
+    #[inline]
+    pub(crate) fn store(&mut self, output: RegisterId, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+        let values = self.values(cx)?;
+        std::mem::swap(cx.register(output).values_mut(), values);
+        Ok(())
+    }
+
+    /// Returns whether all expressions are true.
+    #[inline]
+    pub(crate) fn holds(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        while self.passed < self.expressions.len() && matches!(self.value(self.passed, cx)?, Datum::Bool(true)) {
+            self.passed += 1;
+        }
+        Ok(std::mem::take(&mut self.passed) == self.expressions.len())
+    }
+
+    #[inline]
+    fn value(&mut self, at: usize, cx: &mut Context<'_, '_>) -> Result<Datum, Stop> {
+        let expression = &self.expressions[at];
+        match expression.has_calls || !expression.subplans.is_empty() {
+            true => self.value_with_requests(at, cx),
+            false => Ok(expression.code.eval(&cx.frame())?),
+        }
+    }
+
+    fn value_with_requests(&mut self, at: usize, cx: &mut Context<'_, '_>) -> Result<Datum, Stop> {
+        let expression = &self.expressions[at];
+        if !std::mem::replace(&mut self.is_started, true) {
+            expression.subplans.iter().for_each(|sub| expire(*sub, cx));
+        }
+        loop {
+            if let Some(sub) = self.running {
+                run_subplan(sub, cx)?;
+                self.running = None;
+            }
+            let evaluate = || expression.code.eval(&cx.frame());
+            let result =
+                if expression.has_calls { cx.state.results.with_log(&mut self.log, evaluate) } else { evaluate() };
+            let Some(sub) = cx.state.results.take_request() else {
+                let value = result?;
+                self.log.clear();
+                self.is_started = false;
+                return Ok(value);
+            };
+            start_subplan(sub, cx);
+            self.running = Some(sub);
+        }
+    }
+}
+
+/// Discards the result of a subplan if it does not apply to the current outer rows.
+fn expire(sub: usize, cx: &mut Context<'_, '_>) {
+    let (plan, state) = (&cx.plan.subplans[sub], &mut *cx.state);
+    if plan.always_runs || state.subplans[sub].version != version_of(&state.registers, &plan.depends) {
+        state.results.set(sub, None);
+    }
+}
+
+fn start_subplan(sub: usize, cx: &mut Context<'_, '_>) {
+    let plan = &cx.plan.subplans[sub];
+    cx.state.registers[plan.epoch].clear();
+    let state = &mut cx.state.subplans[sub];
+    state.version = version_of(&cx.state.registers, &plan.depends);
+    state.memory.release();
+    let operator = state.operator.get_or_insert_with(|| plan.node.start());
+    operator.rewind();
+    if plan.kind == SubqueryKind::Exists {
+        operator.set_bound(1);
+    }
+}
+
+/// Runs a started subplan to its end and stores its result.
+fn run_subplan(sub: usize, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+    let (plan, mut state) = (&cx.plan.subplans[sub], std::mem::take(&mut cx.state.subplans[sub]));
+    let result = state.collect(plan, cx);
+    cx.state.subplans[sub] = state;
+    cx.state.results.set(sub, Some(result?));
+    Ok(())
+}
+
+impl SubplanState {
+    fn collect(&mut self, plan: &Subplan, cx: &mut Context<'_, '_>) -> Result<SubqueryResult, Stop> {
+        let operator = self.operator.as_mut().ok_or_else(|| SqlError::internal("subplan has not started"))?;
+        while operator.next(cx)? {
+            match plan.kind {
+                SubqueryKind::Exists => return Ok(SubqueryResult::Exists(true)),
+                SubqueryKind::Value if !self.rows.is_empty() => {
+                    let message = "more than one row returned by a subquery used as an expression";
+                    return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message).into());
+                }
+                _ => {}
+            }
+            let row = cx.state.registers[plan.output].values()[..plan.width].to_vec();
+            self.memory.charge(cx, bytes_of(&row))?;
+            self.rows.push(row);
+        }
+        let first = |row: Vec<Datum>| row.into_iter().next().unwrap_or(Datum::Null);
+        Ok(match plan.kind {
+            SubqueryKind::Exists => SubqueryResult::Exists(false),
+            SubqueryKind::Rows => SubqueryResult::Rows(std::mem::take(&mut self.rows)),
+            SubqueryKind::Value => SubqueryResult::Value(self.rows.pop().map_or(Datum::Null, first)),
+            SubqueryKind::Array(element) => {
+                let elements = self.rows.drain(..).map(first).collect();
+                SubqueryResult::Value(Datum::Array(Arc::new(Array::from_elements(element, elements))))
+            }
+        })
+    }
+}

@@ -1,0 +1,160 @@
+//! Row locks for `SELECT ... FOR UPDATE` and the weaker modes. Rows are locked in result order, and no more of them
+//! than LIMIT needs.
+//!
+//! The scan below SKIP LOCKED does not enter the read set; only the rows that are locked do. Any row that a concurrent
+//! transaction writes is one that it could have skipped, so workers that share a queue do not conflict.
+
+use std::sync::Arc;
+
+use cairn_base::SpaceId;
+use cairn_sql_binder::NamedLock;
+use cairn_sql_binder::tree::{LockStrength, LockWait};
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_types::Datum;
+use cairn_txn::{Lock, LockMode, ReadView, Shard, Txn, TxnError, Wait};
+
+use super::register::RegisterId;
+use super::{Context, Node, Operator};
+use crate::api::{ExecContext, Stop, sql_error};
+use crate::eval::Source;
+use crate::shape::TableShape;
+use crate::write::encode_given;
+
+/// The lock to take on a table's rows.
+#[derive(Clone)]
+pub(crate) struct RowLock {
+    pub(crate) table: Arc<Table>,
+    pub(crate) strength: LockStrength,
+    pub(crate) wait: LockWait,
+}
+
+impl RowLock {
+    /// Locks a row. Returns `false` if SKIP LOCKED skipped it.
+    #[inline]
+    pub(crate) fn acquire(&self, shard: &mut Shard, txn: &mut Txn, key: &[u8]) -> Result<bool, Stop> {
+        let mode = match self.strength {
+            LockStrength::KeyShare => LockMode::KeyShare,
+            LockStrength::Share => LockMode::Share,
+            LockStrength::NoKeyUpdate => LockMode::NoKeyUpdate,
+            LockStrength::Update => LockMode::Update,
+        };
+        let wait = match self.wait {
+            LockWait::Wait => Wait::Wait,
+            LockWait::NoWait => Wait::NoWait,
+            LockWait::SkipLocked => Wait::SkipLocked,
+        };
+        match shard.lock(txn, self.table.space, key, mode, wait) {
+            Ok(Lock::Granted) => Ok(true),
+            Ok(Lock::Skipped) => Ok(false),
+            Ok(Lock::Queued(ticket)) => Err(Stop::Wait(ticket)),
+            Err(error @ TxnError::LockNotAvailable) => {
+                let mut error = sql_error(&error);
+                error.fields_mut().message =
+                    format!("could not obtain lock on row in relation \"{}\"", self.table.name);
+                Err(error.into())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Locks the rows whose keys a query returned. Returns `true` for each row that is now locked, and `false` for each
+/// that SKIP LOCKED skipped.
+pub fn lock_named(locks: &[NamedLock], rows: &[Vec<Datum>], context: &mut ExecContext<'_>) -> Result<Vec<bool>, Stop> {
+    let plan = |lock: &NamedLock| {
+        let row_lock = RowLock { table: lock.table.clone(), strength: lock.strength, wait: lock.wait };
+        (row_lock, TableShape::new(&lock.table, context.catalog), lock.at)
+    };
+    let locks: Vec<_> = locks.iter().map(plan).collect();
+    let mut key = Vec::new();
+    let mut one = |row: &Vec<Datum>| {
+        for (lock, shape, at) in &locks {
+            key.clear();
+            encode_given(shape, row.get(*at..).unwrap_or_default(), &mut key)?;
+            if !lock.acquire(context.shard, context.txn, &key)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    };
+    rows.iter().map(&mut one).collect()
+}
+
+/// Reads a row through a view. Returns `None` if it does not exist.
+pub(crate) fn read_in_view(
+    (shard, txn): (&Shard, &mut Txn),
+    view: ReadView,
+    space: SpaceId,
+    key: &[u8],
+) -> Result<Option<Vec<u8>>, Stop> {
+    let (outer, mut row) = (txn.set_view(Some(view)), Vec::new());
+    let found = shard.get(txn, space, key, &mut row);
+    txn.set_view(outer);
+    Ok(found?.then_some(row))
+}
+
+/// Restarts the statement if another transaction has changed a locked row since the statement read it as `seen`. The
+/// lock itself detects this only if the transaction's snapshot has not advanced in between.
+pub(crate) fn check_unchanged(
+    (shard, txn): (&Shard, &mut Txn),
+    view: ReadView,
+    (space, key): (SpaceId, &[u8]),
+    seen: Option<&[u8]>,
+) -> Result<(), Stop> {
+    if read_in_view((shard, txn), view.at_current_snapshot(), space, key)?.as_deref() == seen {
+        return Ok(());
+    }
+    txn.mark_stale();
+    Err(Stop::Restart)
+}
+
+/// Locks the table rows of each input row.
+pub(crate) struct LockRows {
+    input: Box<dyn Operator>,
+    locks: Arc<[(RegisterId, RowLock)]>,
+    /// The next lock to take for the current row, if there is one.
+    next: Option<usize>,
+}
+
+impl LockRows {
+    pub(crate) fn plan(input: Node, locks: Arc<[(RegisterId, RowLock)]>) -> Node {
+        Node::new(move || Self { input: input.start(), locks: locks.clone(), next: None })
+    }
+}
+
+impl Operator for LockRows {
+    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        loop {
+            if self.next.is_none() && !self.input.next(cx)? {
+                return Ok(false);
+            }
+            let at = *self.next.get_or_insert(0);
+            let Some((register, lock)) = self.locks.get(at) else {
+                self.next = None;
+                return Ok(true);
+            };
+            if let Source::Row { key, row, .. } = cx.state.registers[*register].source() {
+                if !lock.acquire(cx.exec.shard, cx.exec.txn, key)? {
+                    self.next = None;
+                    continue;
+                }
+                if lock.wait == LockWait::SkipLocked || cx.exec.txn.is_ahead_of(&cx.state.view) {
+                    check_unchanged((cx.exec.shard, cx.exec.txn), cx.state.view, (lock.table.space, key), Some(row))?;
+                }
+                // Locking takes the core for each row anyway.
+                cx.work.allow(8);
+            }
+            self.next = Some(at + 1);
+        }
+    }
+
+    fn rewind(&mut self) {
+        self.input.rewind();
+    }
+
+    fn set_bound(&mut self, rows: u64) {
+        if self.locks.iter().all(|(_, lock)| lock.wait != LockWait::SkipLocked) {
+            self.input.set_bound(rows);
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Registers. Each holds the current row of one relation of the plan: a table, a subquery or an operator's result.
+
+use std::sync::Arc;
+
+use cairn_sql_eval::RowSource;
+use cairn_sql_types::row::RowLayout;
+use cairn_sql_types::{Datum, SqlError};
+use smallvec::SmallVec;
+
+use crate::eval::Source;
+
+/// The position of a register in an execution.
+pub(crate) type RegisterId = usize;
+
+/// An evaluation frame over registers.
+pub(crate) type RegisterFrame<'a> = cairn_sql_eval::Frame<'a, Register>;
+
+/// The current row of one relation.
+#[derive(Default)]
+pub(crate) struct Register {
+    content: Content,
+    /// The layout of stored rows, if the relation is a table.
+    layout: Option<Arc<RowLayout>>,
+    key: Vec<u8>,
+    row: Vec<u8>,
+    values: Vec<Datum>,
+    /// The number of changes so far. A result that depends on the register is valid until it increases.
+    version: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum Content {
+    /// No row: every column is NULL.
+    #[default]
+    Empty,
+    Stored,
+    Values,
+}
+
+/// A copy of one register.
+enum SavedRegister {
+    Empty,
+    /// The key followed by the row, and the key's length.
+    Stored(Vec<u8>, usize),
+    Values(Vec<Datum>),
+}
+
+/// Copies of several registers, for operators that buffer rows.
+pub(crate) struct SavedRow(SmallVec<[SavedRegister; 1]>);
+
+impl Register {
+    pub(crate) fn new(layout: Option<Arc<RowLayout>>) -> Self {
+        Self { layout, ..Self::default() }
+    }
+
+    /// Returns the row.
+    #[inline]
+    pub(crate) fn source(&self) -> Source<'_> {
+        match (self.content, &self.layout) {
+            (Content::Stored, Some(layout)) => Source::Row { layout, key: &self.key, row: &self.row },
+            (Content::Values, _) => Source::Values(&self.values),
+            _ => Source::Empty,
+        }
+    }
+
+    /// Returns the values that were last stored with [`Self::values_mut`].
+    #[inline]
+    pub(crate) fn values(&self) -> &[Datum] {
+        &self.values
+    }
+
+    /// Makes the register hold values, and returns the cleared buffer for them.
+    #[inline]
+    pub(crate) fn values_mut(&mut self) -> &mut Vec<Datum> {
+        self.change(Content::Values);
+        self.values.clear();
+        &mut self.values
+    }
+
+    /// Stores a copy of a table row.
+    #[inline]
+    pub(crate) fn set_stored(&mut self, key: &[u8], row: &[u8]) {
+        self.change(Content::Stored);
+        self.key.clear();
+        self.key.extend_from_slice(key);
+        self.row.clear();
+        self.row.extend_from_slice(row);
+    }
+
+    /// Makes every column NULL, as on the nullable side of an outer join.
+    pub(crate) fn clear(&mut self) {
+        self.change(Content::Empty);
+    }
+
+    #[inline]
+    fn change(&mut self, content: Content) {
+        self.content = content;
+        self.version += 1;
+    }
+}
+
+impl RowSource for Register {
+    const OFFLOADS_LARGE_CALLS: bool = true;
+
+    #[inline]
+    fn column(&self, column: usize) -> Result<Datum, SqlError> {
+        self.source().column(column)
+    }
+
+    fn row_id(&self) -> Result<Datum, SqlError> {
+        self.source().row_id()
+    }
+}
+
+/// Returns a number that increases whenever one of these registers changes.
+pub(crate) fn version_of(registers: &[Register], ids: &[RegisterId]) -> u64 {
+    ids.iter().map(|id| registers[*id].version).sum()
+}
+
+impl SavedRow {
+    /// Copies these registers.
+    pub(crate) fn of(registers: &[Register], ids: &[RegisterId]) -> Self {
+        let save = |register: &Register| match register.content {
+            Content::Empty => SavedRegister::Empty,
+            Content::Stored => SavedRegister::Stored([&register.key[..], &register.row].concat(), register.key.len()),
+            Content::Values => SavedRegister::Values(register.values.clone()),
+        };
+        Self(ids.iter().map(|id| save(&registers[*id])).collect())
+    }
+
+    /// Copies the row back to the registers that it came from.
+    pub(crate) fn restore(&self, registers: &mut [Register], ids: &[RegisterId]) {
+        for (saved, id) in self.0.iter().zip(ids) {
+            let register = &mut registers[*id];
+            match saved {
+                SavedRegister::Empty => register.clear(),
+                SavedRegister::Stored(bytes, key) => register.set_stored(&bytes[..*key], &bytes[*key..]),
+                SavedRegister::Values(values) => register.values_mut().extend_from_slice(values),
+            }
+        }
+    }
+
+    /// Returns the values of the first register.
+    #[inline]
+    pub(crate) fn first_values(&self) -> &[Datum] {
+        match self.0.first() {
+            Some(SavedRegister::Values(values)) => values,
+            _ => &[],
+        }
+    }
+
+    /// Estimates the memory used.
+    pub(crate) fn bytes(&self) -> usize {
+        let bytes = |saved: &SavedRegister| match saved {
+            SavedRegister::Empty => 0,
+            SavedRegister::Stored(bytes, _) => bytes.len(),
+            SavedRegister::Values(values) => bytes_of(values),
+        };
+        self.0.iter().map(|saved| size_of::<SavedRegister>() + bytes(saved)).sum()
+    }
+}
+
+/// Estimates the memory used by a row of values.
+pub(crate) fn bytes_of(values: &[Datum]) -> usize {
+    let own = |value: &Datum| match value {
+        Datum::Text(text) => text.len(),
+        Datum::Bytea(bytes) => bytes.len(),
+        Datum::Array(array) => 64 + array.elements.len() * size_of::<Datum>(),
+        _ => 0,
+    };
+    size_of::<Vec<Datum>>() + values.iter().map(|value| size_of::<Datum>() + own(value)).sum::<usize>()
+}

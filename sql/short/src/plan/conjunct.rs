@@ -1,0 +1,169 @@
+//! Conjuncts: the operands of a condition's top-level AND, and further conjuncts that they imply.
+
+use std::rc::Rc;
+
+use cairn_sql_binder::tree::{Body, Distinct, Expr, OutputColumn, Query, RelId, Subquery, Target};
+use cairn_sql_types::comparison::{Comparison, comparable};
+use cairn_sql_types::kernel::Volatility;
+use cairn_sql_types::members::Members;
+use cairn_sql_types::{Type, TypeId, operators};
+
+use super::cost::{Cost, EXPRESSION, ROUTINE, UNKNOWN_ROWS};
+use super::{Planned, Planner};
+
+/// The maximum number of equalities from which others are derived. The work is quadratic in it.
+const EQUALITIES_MAX: usize = 24;
+
+/// A list of conjuncts, which alternative plans share.
+pub(crate) type Conjuncts = Vec<Rc<Conjunct>>;
+
+/// One condition and its properties.
+pub(crate) struct Conjunct {
+    pub(crate) expr: Expr,
+    /// The relations that it reads.
+    pub(super) relations: Vec<RelId>,
+    pub(super) is_volatile: bool,
+    /// Whether other conjuncts imply it. It then serves only to find rows, and need not be tested.
+    pub(super) is_implied: bool,
+    /// The cost of one evaluation. `rows` is the size of its subquery's result.
+    pub(super) cost: Cost,
+}
+
+impl Planner<'_> {
+    /// Splits conditions into their conjuncts.
+    pub(super) fn conjuncts<'e>(&self, conditions: impl IntoIterator<Item = &'e Expr>) -> Planned<Conjuncts> {
+        conditions.into_iter().flat_map(Expr::conjuncts).map(|expr| self.conjunct(expr.clone(), false)).collect()
+    }
+
+    fn conjunct(&self, expr: Expr, is_implied: bool) -> Planned<Rc<Conjunct>> {
+        let (relations, cost) = (relations(&expr), self.expression_cost(&expr)?);
+        Ok(Rc::new(Conjunct { is_volatile: is_volatile(&expr), expr, relations, is_implied, cost }))
+    }
+
+    /// Estimates one evaluation of an expression, including its subqueries.
+    pub(super) fn expression_cost(&self, expr: &Expr) -> Planned<Cost> {
+        let (mut cost, mut subqueries) =
+            (Cost { rows: UNKNOWN_ROWS, total: EXPRESSION, ..Cost::default() }, Vec::new());
+        expr.walk(&mut |part| match part.subquery() {
+            Some(subquery) => subqueries.push((subquery, matches!(part, Expr::Exists { .. }))),
+            None if part.needs_query() => cost.total += ROUTINE,
+            None => {}
+        });
+        for (subquery, is_exists) in subqueries {
+            let inner = self.subquery(subquery, is_exists)?.cost;
+            cost = Cost { rows: inner.rows, ..cost.after(inner, !subquery.outer.is_empty()) };
+        }
+        Ok(cost)
+    }
+
+    /// Adds implied conjuncts that give the join search more ways to reach a table by an index.
+    pub(super) fn add_implied(&self, conjuncts: &mut Conjuncts) -> Planned<()> {
+        let steady = conjuncts.iter().filter(|conjunct| !conjunct.is_volatile).map(|conjunct| &conjunct.expr);
+        let mut implied = transitive_equalities(steady.clone());
+        implied.extend(steady.filter_map(semi_join_keys));
+        for expr in implied {
+            conjuncts.push(self.conjunct(expr, true)?);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the relations that an expression reads, including the outer references of its subqueries.
+pub(super) fn relations(expr: &Expr) -> Vec<RelId> {
+    let mut relations = Vec::new();
+    expr.walk(&mut |part| match part {
+        Expr::Column(rel, ..) | Expr::RowId(rel) => relations.push(*rel),
+        _ => relations.extend(part.subquery().into_iter().flat_map(|subquery| &subquery.outer).map(|(rel, ..)| *rel)),
+    });
+    relations.sort_unstable();
+    relations.dedup();
+    relations
+}
+
+/// Returns whether this node calls a volatile function.
+pub(crate) fn is_volatile_call(node: &Expr) -> bool {
+    matches!(node, Expr::Call { function, .. } | Expr::SetCall { function, .. }
+        if function.volatility == Volatility::Volatile)
+}
+
+/// Returns whether two evaluations of an expression for the same row may differ. An uncorrelated subquery runs once.
+pub(crate) fn is_volatile(expr: &Expr) -> bool {
+    let is_repeated =
+        |subquery: &Subquery| !subquery.outer.is_empty() && subquery.query.any_expr(&mut is_volatile_call);
+    expr.any(|part| is_volatile_call(part) || part.subquery().is_some_and(is_repeated))
+}
+
+/// Returns whether an expression may be copied, and evaluated for other rows than those it was written for.
+pub(super) fn is_movable(expr: &Expr) -> bool {
+    !expr.any(|part| is_volatile_call(part) || part.needs_query() || matches!(part, Expr::SetCall { .. }))
+}
+
+/// Returns the operands of a comparison with `=`.
+pub(super) fn equality(expr: &Expr) -> Option<[&Expr; 2]> {
+    let Expr::Call { function, args, .. } = expr else { return None };
+    let [left, right] = args.as_slice() else { return None };
+    (Comparison::of(function) == Some(Comparison::Equal)).then_some([left, right])
+}
+
+fn equal(left: &Expr, right: &Expr) -> Option<Expr> {
+    let function = operators::exact("=", Some(left.ty().id), right.ty().id)?.function;
+    Some(Expr::Call { function, args: vec![left.clone(), right.clone()], ty: Type::plain(TypeId::BOOL) })
+}
+
+/// Derives `a = c` from `a = b` and `b = c`.
+fn transitive_equalities<'e>(conjuncts: impl Iterator<Item = &'e Expr>) -> Vec<Expr> {
+    let is_simple = |side: &&Expr| {
+        !side.any(|part| !matches!(part, Expr::Column(..) | Expr::Relabel(..) | Expr::Const(..) | Expr::Param(..)))
+    };
+    let is_usable =
+        |[a, b]: &[&Expr; 2]| Members::kind(a.ty().id, b.ty().id).is_some() && [*a, *b].iter().all(is_simple);
+    let known: Vec<[&Expr; 2]> = conjuncts.filter_map(equality).filter(is_usable).take(EQUALITIES_MAX).collect();
+    let mut classes: Vec<Vec<&Expr>> = Vec::new();
+    for pair in &known {
+        let has = |class: &[&Expr], side: &Expr| class.iter().any(|member| member.is_same(side));
+        let mut class =
+            classes.extract_if(.., |class| pair.iter().any(|side| has(class, side))).collect::<Vec<_>>().concat();
+        class.extend(pair.iter().filter(|side| !has(&class, side)).collect::<Vec<_>>());
+        classes.push(class);
+    }
+    let mut derived = Vec::new();
+    for class in classes.iter().filter(|class| class.len() > 2) {
+        for (at, a) in class.iter().enumerate() {
+            let is_known =
+                |b: &Expr| known.iter().any(|[x, y]| x.is_same(a) && y.is_same(b) || x.is_same(b) && y.is_same(a));
+            let others = class[at + 1..].iter().filter(|b| relations(a) != relations(b) && !is_known(b));
+            derived.extend(others.filter_map(|b| equal(a, b)));
+        }
+    }
+    derived
+}
+
+/// Derives `a.x = ANY (ARRAY(SELECT b.y FROM b WHERE ...))` from `EXISTS (SELECT FROM b WHERE b.y = a.x AND ...)`, so
+/// that a selective subquery can drive the scan of `a`.
+fn semi_join_keys(expr: &Expr) -> Option<Expr> {
+    let Expr::Exists { subquery, negated: false } = expr else { return None };
+    let (query, [(outer, ..)]) = (&subquery.query, subquery.outer.as_slice()) else { return None };
+    let Body::Select(select) = &query.body else { return None };
+    let is_plain =
+        select.grouping.is_none() && query.limit.is_none() && query.offset.is_none() && query.locking.is_empty();
+    let mut rest = select.filter.as_ref().filter(|_| is_plain)?.conjuncts();
+    let link = rest.remove(rest.iter().position(|conjunct| relations(conjunct).contains(outer))?);
+    let [left, right] = equality(link)?;
+    let (own, key) = if relations(left) == [*outer] { (left, right) } else { (right, left) };
+    let (ty, array) = (key.ty(), key.ty().id.array().filter(|_| !key.ty().id.nests())?);
+    let filter = rest.into_iter().cloned().reduce(|all, next| Expr::And(vec![all, next]))?;
+    let mut select = select.clone();
+    (select.filter, select.distinct) = (Some(filter), Distinct::No);
+    (select.targets, select.windows) = (vec![Target { expr: key.clone(), hidden: false }], Vec::new());
+    let columns = vec![OutputColumn { name: "key".into(), ty, source: None }];
+    let query = Query { with: query.with.clone(), ..Query::of(Body::Select(select), columns) };
+    let mut is_unsafe = query.any_expr(&mut |part| {
+        is_volatile_call(part) || part.needs_core() || matches!(part, Expr::Column(rel, ..) if rel == outer)
+    });
+    super::for_each_item(&query, &mut |item| is_unsafe |= item.outer_columns().iter().any(|(rel, ..)| rel == outer));
+    if is_unsafe || !is_movable(own) || !comparable(own.ty().id, ty.id) {
+        return None;
+    }
+    let array = Expr::ArraySubquery(Box::new(Subquery { query, outer: Vec::new() }), Type::plain(array));
+    Some(Expr::Quantified { array: Box::new(array), test: Box::new(equal(own, &Expr::Element(ty))?), all: false })
+}

@@ -1,0 +1,227 @@
+//! Planning of SELECT: which conditions go below grouping and windows, which targets are computed, and which order the
+//! join should provide.
+
+use cairn_sql_binder::tree::{
+    AggregateCall, Body, Distinct, Expr, ExprSort, FromItem, Grouping, OutputColumn, Query, RelId, Select, Subquery,
+    Target, WindowCall,
+};
+use cairn_sql_types::{Datum, Type, TypeId};
+
+use super::conjunct::{is_movable, is_volatile_call};
+use super::cost::{BUFFER, Cost, EXPRESSION};
+use super::input::result_rows;
+use super::join_order::{Goal, JoinPath};
+use super::query::{BodyPath, Demand, QueryPath};
+use super::{Planned, Planner};
+
+/// The assumed number of rows in a group.
+const GROUP_ROWS: f64 = 10.0;
+
+/// The decisions for a SELECT.
+pub(crate) struct SelectPath {
+    pub(crate) join: JoinPath,
+    /// For `min` and `max` that indexes provide, one subquery for each. They replace the join and the aggregation.
+    pub(crate) extremes: Option<Vec<Expr>>,
+    /// The group keys by which the join is sorted.
+    pub(crate) sorted_keys: Vec<usize>,
+    /// The targets. Those that nothing reads are NULL.
+    pub(crate) targets: Vec<Expr>,
+    /// The number of leading ORDER BY keys that need no sort.
+    pub(crate) sorted: usize,
+    /// Whether the join may not be read to its end.
+    pub(crate) may_stop: bool,
+}
+
+impl Planner<'_> {
+    pub(super) fn select(&self, select: &Select, demand: &Demand) -> Planned<QueryPath> {
+        let targets = needed_targets(select, demand);
+        let (mut pushed, mut withheld) = (Vec::new(), Vec::new());
+        for condition in &demand.conditions {
+            match below_select(condition.clone(), demand.rel, select) {
+                Some(condition) => pushed.push(condition),
+                None => withheld.push(condition.clone()),
+            }
+        }
+        let key = |key: &cairn_sql_binder::tree::SortKey| ExprSort {
+            expr: targets[key.target].clone(),
+            descending: key.descending,
+            nulls_first: key.nulls_first,
+        };
+        let wanted: Vec<ExprSort> = demand.order.iter().map(key).collect();
+        let (order, group_keys) = join_order(select, &wanted);
+        let is_blocking = !select.windows.is_empty() || select.grouping.is_some() && order.is_empty();
+        let rows_per_result = if select.grouping.is_some() { GROUP_ROWS } else { 1.0 };
+        let limit = demand.limit.filter(|_| !is_blocking).map(|limit| limit * rows_per_result);
+        let columns = columns_read(select, &targets, &pushed);
+        let goal = Goal { order: &order, limit, loops: demand.loops, columns: &columns };
+        let join = self.join(&select.from, self.conjuncts(select.filter.iter().chain(&pushed))?, &goal)?;
+
+        let is_one_group = select.grouping.as_ref().is_some_and(|all| all.keys.is_empty() && all.sets.len() == 1);
+        let is_single =
+            (is_one_group || join.is_single && select.grouping.is_none()) && !targets.iter().any(Expr::returns_set);
+        let sorted_keys = group_keys[..join.sorted.min(group_keys.len())].to_vec();
+        let is_in_order =
+            |(key, own): &(&ExprSort, &usize)| matches!(key.expr, Expr::Group(group, _) if group == **own);
+        let sorted = match &select.grouping {
+            _ if is_single => wanted.len(),
+            _ if !select.windows.is_empty() => 0,
+            Some(_) => wanted.iter().zip(&sorted_keys).take_while(is_in_order).count(),
+            // A set-returning sort key has several values for one joined row.
+            None => wanted[..join.sorted].iter().take_while(|key| !key.expr.returns_set()).count(),
+        };
+        let (mut cost, mut extremes) = (self.cost_above_join(select, &targets, &join)?, None);
+        if let Some(subqueries) = self::extremes(select).filter(|_| is_one_group) {
+            let each = subqueries.iter().map(|subquery| self.expression_cost(subquery)).collect::<Planned<Vec<_>>>()?;
+            let all = each.into_iter().fold(Cost::of_rows(1.0), |all, one| all.after(one, true));
+            if all.per_loop(demand.loops) < cost.per_loop(demand.loops) {
+                (cost, extremes) = (all, Some(subqueries));
+            }
+        }
+        let may_stop = limit.is_some() && (order.is_empty() || join.sorted > 0);
+        let body = BodyPath::Select(Box::new(SelectPath { join, extremes, sorted_keys, targets, sorted, may_stop }));
+        Ok(QueryPath { body, filter: (demand.rel, withheld), cost, sorted, is_single })
+    }
+
+    fn cost_above_join(&self, select: &Select, targets: &[Expr], join: &JoinPath) -> Planned<Cost> {
+        let evaluate = |cost: Cost, expr: &Expr| Ok(cost.evaluating(self.expression_cost(expr)?));
+        let mut cost = join.cost;
+        if let Some(Grouping { keys, sets, aggregates, .. }) = &select.grouping {
+            cost = keys.iter().chain(aggregates.iter().flat_map(|call| &call.args)).try_fold(cost, evaluate)?;
+            let buffered = aggregates.iter().filter(|call| call.distinct || !call.order_by.is_empty()).count();
+            let time = EXPRESSION * (aggregates.len() + 2 * keys.len()) as f64 + 2.0 * BUFFER * buffered as f64;
+            cost = cost.then(time * sets.len() as f64, if keys.is_empty() { 0.0 } else { 1.0 / GROUP_ROWS });
+            cost = if join.sorted > 0 && !keys.is_empty() { cost } else { cost.blocking() };
+            cost = select.having.iter().try_fold(cost, evaluate)?;
+        }
+        for _ in &select.windows {
+            cost = cost.sorted(1, 0).then(BUFFER, 1.0).blocking();
+        }
+        cost = targets.iter().try_fold(cost, evaluate)?.then(0.0, targets.iter().map(result_rows).fold(1.0, f64::max));
+        Ok(if select.distinct == Distinct::No { cost } else { cost.then(BUFFER, 0.5) })
+    }
+}
+
+/// Returns the targets, with NULL in place of those that are not read and have no side effect.
+fn needed_targets(select: &Select, demand: &Demand) -> Vec<Expr> {
+    let is_volatile = |part: &Expr| {
+        is_volatile_call(part) || part.subquery().is_some_and(|inner| inner.query.any_expr(&mut is_volatile_call))
+    };
+    let target = |(at, Target { expr, .. }): (usize, &Target)| {
+        let is_unread = demand.needed.as_ref().is_some_and(|needed| !needed.contains(&at))
+            && select.distinct == Distinct::No
+            && !expr.returns_set()
+            && (demand.is_exists || !expr.any(is_volatile));
+        if is_unread { Expr::Const(Datum::Null, expr.ty()) } else { expr.clone() }
+    };
+    select.targets.iter().enumerate().map(target).collect()
+}
+
+/// Returns the columns of FROM that a SELECT reads.
+fn columns_read(select: &Select, targets: &[Expr], pushed: &[Expr]) -> Vec<(RelId, usize)> {
+    let mut columns: Vec<_> = targets.iter().chain(pushed).flat_map(Expr::columns).collect();
+    select.for_each_clause(&mut |expr| columns.extend(expr.columns()));
+    select.from.iter().for_each(|item| item.walk(&mut |item| columns.extend(item.outer_columns())));
+    columns.into_iter().map(|(rel, column, _)| (rel, column)).collect()
+}
+
+/// Rewrites a condition on the SELECT's columns as one on its FROM. Returns `None` if filtering early would change the
+/// result: it must keep or remove each group, partition and set of duplicates as a whole.
+fn below_select(condition: Expr, rel: RelId, select: &Select) -> Option<Expr> {
+    // In a level without group keys, the condition must not remove the input of the only group.
+    if select.grouping.as_ref().is_some_and(|grouping| grouping.sets.iter().any(Vec::is_empty)) {
+        return None;
+    }
+    replace(condition, &mut |part| {
+        let Expr::Column(of, at, ty) = *part else { return Some(None) };
+        if of != rel {
+            return Some(None);
+        }
+        let target = &select.targets[at].expr;
+        let partitions = |call: &WindowCall| call.partition_by.iter().any(|key| key.is_same(target));
+        let is_kept_whole = select.windows.iter().all(partitions)
+            && match &select.distinct {
+                Distinct::On(keys) => keys.contains(&at),
+                Distinct::No | Distinct::All => true,
+            };
+        let value = below_grouping(target.clone(), select).filter(|value| is_kept_whole && is_movable(value))?;
+        Some(Some(if value.ty().id == ty.id { value } else { Expr::Relabel(Box::new(value), ty) }))
+    })
+}
+
+/// Rewrites an expression over group keys as one over FROM.
+fn below_grouping(expr: Expr, select: &Select) -> Option<Expr> {
+    replace(expr, &mut |part| match (part, &select.grouping) {
+        (Expr::Group(key, _), Some(grouping)) if grouping.sets.iter().all(|set| set.contains(key)) => {
+            Some(Some(grouping.keys[*key].clone()))
+        }
+        (Expr::Group(..) | Expr::Aggregate(..) | Expr::GroupingId(_) | Expr::Window(..), _) => None,
+        _ => Some(None),
+    })
+}
+
+/// Replaces the nodes for which `with` returns an expression. Returns `None` as soon as `with` does.
+pub(crate) fn replace(expr: Expr, with: &mut dyn FnMut(&Expr) -> Option<Option<Expr>>) -> Option<Expr> {
+    match with(&expr)? {
+        Some(new) => Some(new),
+        None => {
+            let stop = || cairn_sql_types::SqlError::internal("expression cannot be rewritten");
+            expr.map_children(&mut |child| replace(child, with).ok_or_else(stop)).ok()
+        }
+    }
+}
+
+/// Returns the order that the join should provide. For a grouped query, also returns the group key of each sort key.
+fn join_order(select: &Select, wanted: &[ExprSort]) -> (Vec<ExprSort>, Vec<usize>) {
+    let Some(grouping) = &select.grouping else {
+        return (select.windows.first().map_or_else(|| wanted.to_vec(), window_order), Vec::new());
+    };
+    if grouping.sets.len() > 1 || grouping.keys.iter().any(Expr::returns_set) {
+        return (Vec::new(), Vec::new());
+    }
+    let group_key = |key: &ExprSort| match key.expr {
+        Expr::Group(group, _) => Some((ExprSort { expr: grouping.keys[group].clone(), ..*key }, group)),
+        _ => None,
+    };
+    wanted.iter().map_while(group_key).unzip()
+}
+
+/// Returns the order in which a window reads its rows.
+pub(crate) fn window_order(call: &WindowCall) -> Vec<ExprSort> {
+    let ascending = |expr: &Expr| ExprSort { expr: expr.clone(), descending: false, nulls_first: false };
+    call.partition_by.iter().map(ascending).chain(call.order_by.iter().cloned()).collect()
+}
+
+/// Rewrites each aggregate as `(SELECT x FROM t WHERE ... AND x IS NOT NULL ORDER BY x LIMIT 1)`, if all are `min` or
+/// `max` over one table.
+fn extremes(select: &Select) -> Option<Vec<Expr>> {
+    let (grouping, [FromItem::Table { rel, .. }]) = (select.grouping.as_ref()?, select.from.as_slice()) else {
+        return None;
+    };
+    let subquery = |call: &AggregateCall| {
+        let descending = [("min", false), ("max", true)].iter().find(|(name, _)| *name == call.aggregate.name)?.1;
+        let [arg] = call.args.as_slice() else { return None };
+        if call.filter.is_some() || !is_movable(arg) || !select.filter.as_ref().is_none_or(is_movable) {
+            return None;
+        }
+        let not_null = Expr::IsNull { arg: Box::new(arg.clone()), negated: true };
+        let filter = Expr::And(select.filter.iter().cloned().chain([not_null]).collect());
+        let outer = filter.columns().into_iter().filter(|(of, ..)| of != rel).collect();
+        let body = Select {
+            from: select.from.clone(),
+            filter: Some(filter),
+            grouping: None,
+            having: None,
+            windows: Vec::new(),
+            targets: vec![Target { expr: arg.clone(), hidden: false }],
+            distinct: Distinct::No,
+        };
+        let columns = vec![OutputColumn { name: call.aggregate.name.into(), ty: call.ty, source: None }];
+        let query = Query {
+            order_by: vec![cairn_sql_binder::tree::SortKey { target: 0, descending, nulls_first: descending }],
+            limit: Some(Expr::Const(Datum::Int8(1), Type::plain(TypeId::INT8))),
+            ..Query::of(Body::Select(Box::new(body)), columns)
+        };
+        Some(Expr::Scalar(Box::new(Subquery { query, outer }), call.ty))
+    };
+    grouping.aggregates.iter().map(subquery).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())
+}

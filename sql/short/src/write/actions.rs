@@ -1,0 +1,148 @@
+//! Referential actions: what happens to the rows that reference a deleted or changed key.
+
+use std::sync::Arc;
+
+use cairn_sql_catalog::schema::ForeignAction;
+use cairn_sql_catalog::trigger::Event;
+use cairn_sql_types::comparison::KeyValue;
+use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::LockMode;
+
+use super::change::{Change, Origin};
+use super::references::{Referring, RemovedKey};
+use super::row_writer::RowWriter;
+use super::rows::Writer;
+use crate::api::Stop;
+use crate::eval::Frame;
+use crate::exec::Context;
+use crate::plan::{ChildKey, lock_for};
+use crate::scratch::WriteBuffers;
+
+/// The action for one removed key. The referencing rows are found in batches, because there may be many or no index.
+pub(super) struct Cascade {
+    removed: RemovedKey,
+    /// The keys of the current batch that remain to be changed.
+    keys: std::vec::IntoIter<Vec<u8>>,
+    /// The index key after which the next batch starts.
+    after: Option<Vec<u8>>,
+    is_last_batch: bool,
+    /// The new values of the referencing columns, once a row has needed them.
+    values: Option<Vec<(usize, Datum)>>,
+    current: Option<Change>,
+}
+
+impl Cascade {
+    pub(super) fn new(removed: RemovedKey) -> Self {
+        Self { removed, keys: Vec::new().into_iter(), after: None, is_last_batch: false, values: None, current: None }
+    }
+
+    /// Runs the action, or resumes it.
+    pub(super) fn run(&mut self, writer: &mut RowWriter, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+        let plan = writer.plan.clone();
+        let reference = &plan.schema.tables[self.removed.table].children[self.removed.child];
+        let (key, is_update) = (&reference.key, self.removed.new.is_some());
+        let action = if is_update { key.on_update } else { key.on_delete };
+        if matches!(action, ForeignAction::NoAction | ForeignAction::Restrict) {
+            return self.check_unreferenced(reference, action, writer, cx);
+        }
+        let event = if action == ForeignAction::Cascade && !is_update { Event::Delete } else { Event::Update };
+        let columns = if is_update || key.set_on_delete.is_empty() { &key.columns } else { &key.set_on_delete };
+        let columns: Arc<[usize]> = columns[..].into();
+        let shape = &plan.schema.tables[reference.child].shape;
+        let lock = if event == Event::Update { lock_for(shape, &columns) } else { LockMode::Update };
+        writer.fire_before_statement(reference.child, event, &columns, cx)?;
+        loop {
+            if let Some(change) = &mut self.current {
+                writer.change(change, cx)?;
+            }
+            let change = |key| Change::new(reference.child, key, self.values.clone(), (&columns, lock), Origin::Action);
+            self.current = self.keys.next().map(change);
+            if self.current.is_some() {
+                continue;
+            }
+            if self.is_last_batch {
+                break;
+            }
+            let batch = writer.step(cx, |_, writer, _| {
+                let batch = writer.referring_after(reference, &self.removed.old, false, self.after.as_deref())?;
+                if event == Event::Update && self.values.is_none() && !batch.keys.is_empty() {
+                    self.values = Some(self.new_values(reference, action, &columns, writer)?);
+                }
+                Ok(batch)
+            })?;
+            (self.keys, self.is_last_batch, self.after) = (batch.keys.into_iter(), batch.last.is_none(), batch.last);
+        }
+        // The default may equal the removed key.
+        if action == ForeignAction::SetDefault && self.values.is_some() {
+            writer.step(cx, |_, writer, buffers| match writer.is_referred(reference, &self.removed.old)? {
+                true => self.refuse(reference, ForeignAction::NoAction, writer, buffers),
+                false => Ok(()),
+            })?;
+        }
+        writer.queue_after_statement(reference.child, event, &columns, cx.exec.replica);
+        Ok(())
+    }
+
+    fn check_unreferenced(
+        &mut self,
+        reference: &ChildKey,
+        action: ForeignAction,
+        writer: &mut RowWriter,
+        cx: &mut Context<'_, '_>,
+    ) -> Result<(), Stop> {
+        loop {
+            self.after = writer.step(cx, |_, writer, buffers| {
+                match writer.referring_after(reference, &self.removed.old, true, self.after.as_deref())? {
+                    Referring { keys, last } if keys.is_empty() => Ok(last),
+                    _ => self.refuse(reference, action, writer, buffers).map(|()| None),
+                }
+            })?;
+            if self.after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Raises 23503 for a key that is still referenced. NO ACTION accepts it if another row now has that key.
+    fn refuse(
+        &self,
+        reference: &ChildKey,
+        action: ForeignAction,
+        writer: &mut Writer<'_>,
+        buffers: &mut WriteBuffers,
+    ) -> Result<(), Stop> {
+        let RemovedKey { table, old, .. } = &self.removed;
+        match action == ForeignAction::NoAction && writer.key_exists_again(*table, reference, old, buffers)? {
+            true => Ok(()),
+            false => Err(writer.still_referenced(*table, reference, old).into()),
+        }
+    }
+
+    /// Computes the new values of the referencing columns.
+    fn new_values(
+        &self,
+        reference: &ChildKey,
+        action: ForeignAction,
+        columns: &[usize],
+        writer: &Writer<'_>,
+    ) -> Result<Vec<(usize, Datum)>, SqlError> {
+        let (child, frame) =
+            (&writer.shape(reference.child).table, Frame::new(writer.context, writer.params, writer.subs));
+        let value = |at: usize, column: usize| match (action, &self.removed.new) {
+            (ForeignAction::Cascade, Some(new)) => match KeyValue::of(new[at].clone(), child.columns[column].ty.id) {
+                KeyValue::Exact(value) => Ok(value),
+                KeyValue::Null => Ok(Datum::Null),
+                KeyValue::Below | KeyValue::Above => Err(SqlError::new(
+                    SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+                    "value out of range for the referencing column",
+                )),
+            },
+            (ForeignAction::SetDefault, _) => {
+                let default = reference.defaults.iter().find(|(of, _)| *of == column);
+                default.map_or(Ok(Datum::Null), |(_, code)| code.eval(&frame))
+            }
+            _ => Ok(Datum::Null),
+        };
+        columns.iter().enumerate().map(|(at, column)| Ok((*column, value(at, *column)?))).collect()
+    }
+}

@@ -1,0 +1,188 @@
+//! The update or deletion of one existing row, with its row triggers.
+
+use std::sync::Arc;
+
+use cairn_sql_catalog::trigger::Event;
+use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::LockMode;
+
+use super::row_writer::RowWriter;
+use super::rows::Writer;
+use super::triggers::{Timing, live_values};
+use crate::api::Stop;
+use crate::exec::Context;
+use crate::exec::lock::{check_unchanged, read_in_view};
+use crate::plan::lock_for;
+use crate::request::Answer;
+use crate::scratch::WriteBuffers;
+
+/// A change in progress.
+pub(super) struct Change {
+    /// The position of the table in the write's schema.
+    table: usize,
+    key: Vec<u8>,
+    /// The new values, or `None` for a deletion.
+    values: Option<Vec<(usize, Datum)>>,
+    assigned: Arc<[usize]>,
+    lock: LockMode,
+    origin: Origin,
+    stage: Stage,
+}
+
+/// How the row was found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// By the scan of an UPDATE or DELETE, in the statement's view.
+    Scan,
+    /// By the join of a MERGE, in the statement's view.
+    Merge,
+    /// By ON CONFLICT, which has locked it.
+    Conflict,
+    /// By a referential action, which sees the newest rows.
+    Action,
+}
+
+enum Stage {
+    Start,
+    /// Waiting for the BEFORE triggers of the locked row, which has these live values.
+    Triggers(Vec<Datum>),
+    Apply,
+}
+
+impl Change {
+    pub(super) fn new(
+        table: usize,
+        key: Vec<u8>,
+        values: Option<Vec<(usize, Datum)>>,
+        (assigned, lock): (&Arc<[usize]>, LockMode),
+        origin: Origin,
+    ) -> Self {
+        Self { table, key, values, assigned: assigned.clone(), lock, origin, stage: Stage::Start }
+    }
+
+    fn event(&self) -> Event {
+        if self.values.is_some() { Event::Update } else { Event::Delete }
+    }
+
+    /// Locks the row and reads it into the buffers. Returns `false` if it no longer exists.
+    fn lock_and_read(&self, writer: &mut Writer<'_>, buffers: &mut WriteBuffers) -> Result<bool, Stop> {
+        let space = writer.shape(self.table).table.space;
+        writer.lock_row(space, &self.key, self.lock)?;
+        buffers.key.clone_from(&self.key);
+        buffers.old.clear();
+        Ok(match self.origin {
+            Origin::Action => writer.shard.get_locked(writer.txn, space, &self.key, &mut buffers.old)?,
+            _ => writer.shard.get(writer.txn, space, &self.key, &mut buffers.old)?,
+        })
+    }
+}
+
+impl RowWriter {
+    /// Applies a change. Returns `false` if the row was skipped. Otherwise the target register has the row, unless a
+    /// referential action changed it.
+    pub(super) fn change(&mut self, change: &mut Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        if !self.fire_before_change(change, cx)? || !self.is_unmodified(change, cx)? {
+            return Ok(false);
+        }
+        let is_found = self.step(cx, |plan, writer, buffers| {
+            if !change.lock_and_read(writer, buffers)? {
+                return Ok(false);
+            }
+            let checks =
+                if change.origin == Origin::Action { &plan.schema.tables[change.table].checks } else { &plan.checks };
+            match &change.values {
+                Some(values) => writer.update_row(change.table, values, checks, buffers).map(|()| true),
+                None => writer.delete_row(change.table, buffers).map(|()| true),
+            }
+        })?;
+        if !is_found {
+            return Ok(false);
+        }
+        let (shape, buffers) = (&self.plan.schema.tables[change.table].shape, &cx.exec.scratch.write);
+        if change.origin != Origin::Action {
+            let row = if change.values.is_some() { &buffers.new } else { &buffers.old };
+            cx.state.registers[self.plan.target].set_stored(&buffers.key, row);
+            if cx.plan.may_nest {
+                cx.state.changed.insert((shape.table.space, std::mem::take(&mut change.key)));
+            }
+        }
+        let timing = Timing::after_row(change.event(), &change.assigned);
+        if timing.has_triggers(&self.plan.schema.tables[change.table], cx.exec.replica) {
+            let new = change.values.as_ref().map(|_| live_values(shape, &buffers.new)).transpose()?;
+            let event = timing.event(&shape.table, Some(live_values(shape, &buffers.old)?), new);
+            self.queue_triggers(event);
+        }
+        Ok(true)
+    }
+
+    /// Fires the BEFORE ROW triggers, if there are any. Returns `false` if the row is skipped.
+    fn fire_before_change(&mut self, change: &mut Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        let timing = Timing::before_row(change.event(), &change.assigned);
+        if matches!(change.stage, Stage::Apply)
+            || !timing.has_triggers(&self.plan.schema.tables[change.table], cx.exec.replica)
+        {
+            return Ok(true);
+        }
+        let shape = self.plan.schema.tables[change.table].shape.clone();
+        if matches!(change.stage, Stage::Start) {
+            if !self.is_unmodified(change, cx)?
+                || !self.step(cx, |_, writer, buffers| change.lock_and_read(writer, buffers))?
+            {
+                return Ok(false);
+            }
+            change.stage = Stage::Triggers(live_values(&shape, &cx.exec.scratch.write.old)?);
+        }
+        let Stage::Triggers(old) = &change.stage else { return Ok(true) };
+        let columns = || shape.table.live_columns().map(|(column, _)| column);
+        let proposed = |values: &Vec<(usize, Datum)>| {
+            let value = |(column, old): (usize, &Datum)| match values.iter().find(|(own, _)| *own == column) {
+                _ if shape.table.columns[column].generated => Datum::Null,
+                Some((_, new)) => new.clone(),
+                None => old.clone(),
+            };
+            columns().zip(old).map(value).collect()
+        };
+        let request = || timing.request(&shape.table, Some(old.clone()), change.values.as_ref().map(proposed));
+        let Answer::Row(Some(new)) = cx.ask(request)? else { return Ok(false) };
+        if let Some(values) = &mut change.values {
+            let differs = |((column, new), old): &((usize, Datum), &Datum)| {
+                !shape.table.columns[*column].generated && (change.assigned.contains(column) || !new.is_same_as(old))
+            };
+            *values = columns().zip(new).zip(old).filter(differs).map(|(value, _)| value).collect();
+            change.lock = lock_for(&shape, &values.iter().map(|(column, _)| *column).collect::<Vec<_>>());
+        }
+        change.stage = Stage::Apply;
+        Ok(true)
+    }
+
+    /// Returns whether the row is still as the statement found it. As in PostgreSQL, a row that the statement itself has
+    /// changed is skipped, and one that its functions or triggers have changed is an error.
+    fn is_unmodified(&self, change: &Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        let (space, view) = (self.plan.schema.tables[change.table].shape.table.space, cx.state.view);
+        if change.origin == Origin::Action {
+            return Ok(true);
+        }
+        if !cx.exec.txn.has_written_since(&view, space, &change.key) {
+            if change.origin != Origin::Conflict && cx.exec.txn.is_ahead_of(&view) {
+                let seen = read_in_view((cx.exec.shard, cx.exec.txn), view, space, &change.key)?;
+                check_unchanged((cx.exec.shard, cx.exec.txn), view, (space, &change.key), seen.as_deref())?;
+            }
+            return Ok(true);
+        }
+        if cx.state.has_nested && !cx.state.changed.contains(&(space, change.key.clone())) {
+            // After a BEFORE trigger, PostgreSQL reports a deletion as an update too.
+            let verb =
+                if change.values.is_none() && matches!(change.stage, Stage::Start) { "deleted" } else { "updated" };
+            let verb = if change.origin == Origin::Merge { "updated or deleted" } else { verb };
+            let message =
+                format!("tuple to be {verb} was already modified by an operation triggered by the current command");
+            let hint =
+                "Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.";
+            return Err(SqlError::new(SqlState::of(b"27000"), message).hint(hint).into());
+        }
+        match change.origin {
+            Origin::Merge => Err(crate::distributed::merged_twice().into()),
+            _ => Ok(false),
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! The Write operator. It applies an action to each input row, and returns the rows that it has written.
+
+use std::sync::Arc;
+
+use cairn_sql_catalog::trigger::Event;
+use cairn_sql_types::{Datum, SqlError};
+use cairn_txn::LockMode;
+
+use super::change::{Change, Origin};
+use super::conflict::Outcome;
+use super::encode_given;
+use super::row_writer::RowWriter;
+use crate::api::Stop;
+use crate::exec::evaluator::{Evaluator, Expressions};
+use crate::exec::register::RegisterId;
+use crate::exec::{Context, Node, Operator};
+use crate::plan::{Check, WriteSchema};
+use crate::shape::IndexRef;
+
+/// The plan of a [`Write`].
+pub(crate) struct WritePlan {
+    pub(crate) schema: WriteSchema,
+    pub(crate) checks: Vec<Check>,
+    /// The input row. For an update or a deletion, it starts with the key of the target row.
+    pub(crate) input: RegisterId,
+    /// Receives the written row, or the deleted one.
+    pub(crate) target: RegisterId,
+    /// The only action, or one for each WHEN clause of MERGE.
+    pub(crate) actions: Vec<Action>,
+    /// For MERGE, receives the fields of the input's last column: a record with the clause's position and its inputs.
+    pub(crate) merge: Option<RegisterId>,
+    pub(crate) conflict: Option<Conflict>,
+}
+
+/// What happens to one input row.
+pub(crate) struct Action {
+    /// The position of its WHEN clause in a MERGE.
+    pub(crate) clause: usize,
+    pub(crate) event: Event,
+    /// The columns that receive `values`.
+    pub(crate) columns: Arc<[usize]>,
+    pub(crate) values: Expressions,
+    /// The lock on the existing row.
+    pub(crate) lock: LockMode,
+}
+
+/// The plan of ON CONFLICT.
+pub(crate) struct Conflict {
+    /// The unique keys whose conflicts are handled.
+    pub(crate) arbiters: Vec<IndexRef>,
+    /// The index positions of the exclusion constraints whose conflicts are handled.
+    pub(crate) exclusions: Vec<usize>,
+    /// `None` for DO NOTHING.
+    pub(crate) update: Option<ConflictUpdate>,
+}
+
+/// The plan of DO UPDATE.
+pub(crate) struct ConflictUpdate {
+    /// The position of the update among the actions.
+    pub(crate) action: usize,
+    pub(crate) filter: Expressions,
+    /// Receives the proposed row, and after the write the value of `xmax`.
+    pub(crate) excluded: RegisterId,
+}
+
+/// Inserts, updates or deletes rows.
+pub(crate) struct Write {
+    plan: Arc<WritePlan>,
+    input: Box<dyn Operator>,
+    /// The writer, until the input ends and the execution takes it over.
+    writer: Option<Box<RowWriter>>,
+    values: Vec<Evaluator>,
+    conflict_filter: Option<Evaluator>,
+    step: Step,
+}
+
+/// The next step for the current row.
+enum Step {
+    /// Firing the BEFORE STATEMENT triggers, from this action on.
+    Start(usize),
+    Fetch,
+    /// Evaluating the values of this action.
+    Evaluate(usize),
+    BeforeInsert(Vec<Datum>),
+    Insert(Vec<Datum>),
+    /// Testing the WHERE clause of DO UPDATE.
+    Conflict,
+    Change(Change),
+}
+
+impl Write {
+    pub(crate) fn plan(input: Node, plan: WritePlan) -> Node {
+        let plan = Arc::new(plan);
+        Node::new(move || Self {
+            input: input.start(),
+            writer: Some(Box::new(RowWriter::new(plan.clone()))),
+            values: plan.actions.iter().map(|action| Evaluator::new(&action.values)).collect(),
+            conflict_filter: plan.conflict_update().map(|update| Evaluator::new(&update.filter)),
+            step: Step::Start(0),
+            plan: plan.clone(),
+        })
+    }
+}
+
+impl WritePlan {
+    pub(super) fn conflict_update(&self) -> Option<&ConflictUpdate> {
+        self.conflict.as_ref()?.update.as_ref()
+    }
+
+    /// Returns the action for the input row, or `None` if MERGE leaves it alone.
+    fn select_action(&self, cx: &mut Context<'_, '_>) -> Result<Option<usize>, SqlError> {
+        let Some(inputs) = self.merge else { return Ok(Some(0)) };
+        let Some(Datum::Record(fields)) = cx.register(self.input).values().last().cloned() else { return Ok(None) };
+        let Some((Datum::Int4(clause), values)) = fields.split_first() else {
+            return Err(SqlError::internal("input row of MERGE has no clause number"));
+        };
+        cx.register(inputs).values_mut().extend_from_slice(values);
+        Ok(self.actions.iter().position(|action| action.clause == *clause as usize))
+    }
+
+    /// Returns the step that applies an action with these values.
+    fn begin(&self, action: &Action, values: &mut Vec<Datum>, cx: &Context<'_, '_>) -> Result<Step, SqlError> {
+        let (shape, values) = (&self.schema.tables[0].shape, action.columns.iter().copied().zip(values.drain(..)));
+        if action.event == Event::Insert {
+            let mut row = vec![Datum::Null; shape.table.columns.len()];
+            values.for_each(|(column, value)| row[column] = value);
+            return Ok(Step::BeforeInsert(row));
+        }
+        let mut key = Vec::new();
+        match cx.state.registers[self.target].source().key().filter(|_| self.conflict.is_some()) {
+            Some(conflicting) => key.extend_from_slice(conflicting),
+            None => encode_given(shape, cx.state.registers[self.input].values(), &mut key)?,
+        }
+        let origin = match (&self.conflict, self.merge) {
+            (Some(_), _) => Origin::Conflict,
+            (None, Some(_)) => Origin::Merge,
+            (None, None) => Origin::Scan,
+        };
+        let changes = (action.event == Event::Update).then(|| values.collect());
+        Ok(Step::Change(Change::new(0, key, changes, (&action.columns, action.lock), origin)))
+    }
+
+    /// Stores `xmax` for RETURNING, which is zero unless ON CONFLICT updated the row.
+    fn set_xmax(&self, is_update: bool, cx: &mut Context<'_, '_>) {
+        if let Some(update) = self.conflict_update() {
+            cx.register(update.excluded).values_mut().push(Datum::Oid(is_update.into()));
+        }
+    }
+}
+
+impl Operator for Write {
+    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        let (plan, Some(writer)) = (&*self.plan, &mut self.writer) else { return Ok(false) };
+        loop {
+            let mut is_written = false;
+            self.step = match &mut self.step {
+                Step::Start(at) => match writer.statement_events().get(*at) {
+                    Some((event, assigned)) => {
+                        writer.fire_before_statement(0, *event, assigned, cx)?;
+                        Step::Start(*at + 1)
+                    }
+                    None => Step::Fetch,
+                },
+                Step::Fetch if self.input.next(cx)? => plan.select_action(cx)?.map_or(Step::Fetch, Step::Evaluate),
+                Step::Fetch => break,
+                Step::Evaluate(action) => plan.begin(&plan.actions[*action], self.values[*action].values(cx)?, cx)?,
+                Step::BeforeInsert(row) => match writer.fire_before_insert(row, cx)? {
+                    true => Step::Insert(std::mem::take(row)),
+                    false => Step::Fetch,
+                },
+                Step::Insert(row) => match (writer.insert(row, cx)?, plan.conflict_update()) {
+                    (Outcome::Conflicts, Some(update)) => {
+                        cx.register(update.excluded).values_mut().append(row);
+                        Step::Conflict
+                    }
+                    (outcome, _) => {
+                        is_written = outcome == Outcome::Free;
+                        plan.set_xmax(false, cx);
+                        Step::Fetch
+                    }
+                },
+                Step::Conflict => match self.conflict_filter.as_mut().zip(plan.conflict_update()) {
+                    Some((filter, update)) => filter.holds(cx)?.then_some(update.action),
+                    None => None,
+                }
+                .map_or(Step::Fetch, Step::Evaluate),
+                Step::Change(change) => {
+                    is_written = writer.change(change, cx)?;
+                    plan.set_xmax(true, cx);
+                    Step::Fetch
+                }
+            };
+            if is_written {
+                return Ok(true);
+            }
+        }
+        for (event, assigned) in writer.statement_events().iter().rev() {
+            writer.queue_after_statement(0, *event, assigned, cx.exec.replica);
+        }
+        cx.state.unfinished_writes.extend(self.writer.take());
+        Ok(false)
+    }
+
+    /// A write is never the inner side of a join, and a data-modifying CTE is not correlated.
+    fn rewind(&mut self) {}
+}

@@ -1,0 +1,136 @@
+//! The resumable state of one write: its atomic steps, and the events that it has queued for the end of the statement.
+
+use std::sync::Arc;
+
+use cairn_sql_eval::CallLog;
+use cairn_sql_types::Datum;
+use cairn_txn::Blocks;
+
+use super::actions::Cascade;
+use super::conflict::{Outcome, find_conflict};
+use super::operator::WritePlan;
+use super::references::Event;
+use super::rows::Writer;
+use super::triggers::StatementTriggers;
+use crate::api::Stop;
+use crate::exec::Context;
+use crate::request::Request;
+use crate::scratch::WriteBuffers;
+
+/// The units of work of one step.
+const STEP_UNITS: u64 = 4;
+
+/// The units of work that a step allows for finding its row, which is cheap compared with writing it.
+const CREDIT_UNITS: u64 = 16;
+
+/// Writes rows one step at a time.
+pub(crate) struct RowWriter {
+    pub(super) plan: Arc<WritePlan>,
+    /// The checks, referential actions and AFTER triggers, in the order in which they run.
+    pub(super) events: Blocks<Event>,
+    /// The number of events that have been taken from the queue, and the one in progress.
+    pub(super) taken: usize,
+    current: Option<Pending>,
+    pub(super) statement_triggers: StatementTriggers,
+    /// The calls that the current step has made, for example in a CHECK constraint.
+    log: CallLog,
+}
+
+/// An event in progress.
+enum Pending {
+    Check(Event),
+    Action(Box<Cascade>),
+    Triggers(Option<Request>),
+}
+
+impl RowWriter {
+    pub(super) fn new(plan: Arc<WritePlan>) -> Self {
+        let (events, statement_triggers) = (Blocks::default(), StatementTriggers::default());
+        Self { plan, events, taken: 0, current: None, statement_triggers, log: CallLog::default() }
+    }
+
+    /// Runs a step that sees all of the transaction's writes. If it stops, its writes and events are undone, so that it
+    /// can run again.
+    pub(super) fn step<T>(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        work: impl FnOnce(&WritePlan, &mut Writer<'_>, &mut WriteBuffers) -> Result<T, Stop>,
+    ) -> Result<T, Stop> {
+        cx.work.count(STEP_UNITS)?;
+        cx.work.allow(STEP_UNITS + CREDIT_UNITS);
+        let (exec, can_resume, queued) = (&mut *cx.exec, cx.work.can_resume(), self.events.len());
+        if can_resume {
+            exec.shard.keep_progress(exec.txn);
+        }
+        let (view, mut buffers) = (exec.txn.set_view(None), std::mem::take(&mut exec.scratch.write));
+        let mut writer = Writer::new(exec, &self.plan.schema);
+        (writer.subs, writer.events) = (Some(&cx.state.results), std::mem::take(&mut self.events));
+        let result = cx.state.results.with_log(&mut self.log, || work(&self.plan, &mut writer, &mut buffers));
+        self.events = writer.events;
+        exec.scratch.write = buffers;
+        exec.txn.set_view(view);
+        match &result {
+            Ok(_) => self.log.clear(),
+            Err(stop) if can_resume && stop.is_suspension() => {
+                self.events.truncate(queued);
+                if !exec.shard.resume_statement(exec.txn)? {
+                    return Err(Stop::Restart);
+                }
+            }
+            Err(_) => {}
+        }
+        result
+    }
+
+    /// Inserts a row into the target table unless it conflicts. The target register receives the inserted or the
+    /// conflicting row.
+    pub(super) fn insert(&mut self, row: &mut [Datum], cx: &mut Context<'_, '_>) -> Result<Outcome, Stop> {
+        let view = cx.state.view;
+        let outcome = self.step(cx, |plan, writer, buffers| {
+            writer.prepare_row(row, &plan.checks)?;
+            let outcome = find_conflict(plan, view, writer, row, buffers)?;
+            if outcome == Outcome::Free {
+                writer.insert_row(0, row, buffers)?;
+            }
+            Ok(outcome)
+        })?;
+        let (buffers, target) = (&cx.exec.scratch.write, &mut cx.state.registers[self.plan.target]);
+        match outcome {
+            Outcome::Free => {
+                target.set_stored(&buffers.key, &buffers.new);
+                self.queue_after_insert(row, cx.exec.replica);
+            }
+            Outcome::Conflicts => target.set_stored(&buffers.key, &buffers.old),
+            Outcome::Skipped => {}
+        }
+        Ok(outcome)
+    }
+
+    /// Processes the queued events, including those that referential actions add.
+    pub(crate) fn finish(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+        while let Some(mut pending) = self.current.take().or_else(|| self.take_event()) {
+            let done = match &mut pending {
+                Pending::Check(event) => self.step(cx, |_, writer, buffers| writer.check(event, buffers)),
+                Pending::Action(cascade) => cascade.run(self, cx),
+                Pending::Triggers(request) => cx.ask(|| request.take().expect("it is asked once")).map(drop),
+            };
+            if done.is_err() {
+                self.current = Some(pending);
+                return done;
+            }
+        }
+        Ok(())
+    }
+
+    fn take_event(&mut self) -> Option<Pending> {
+        if self.taken == self.events.len() {
+            return None;
+        }
+        self.taken += 1;
+        Some(match std::mem::replace(self.events.get_mut(self.taken - 1), Event::Placeholder) {
+            Event::Child(removed) => Pending::Action(Box::new(Cascade::new(removed))),
+            Event::Triggers(event) => Pending::Triggers(Some(Request::Triggers(*event))),
+            check => Pending::Check(check),
+        })
+    }
+}
