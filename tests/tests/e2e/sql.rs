@@ -2,8 +2,8 @@
 //! recorded from PostgreSQL 15.
 //!
 //! `make record` runs the statements on PostgreSQL and writes `.out` files with the notices, column names and type
-//! OIDs, rows and tag, or with the error's SQLSTATE, position, message, detail and hint. A forced executor may return
-//! 0A000, because neither executor supports every statement. A last pass uses the extended protocol.
+//! OIDs, rows and tag, or with the error's SQLSTATE, position, message, detail and hint. The analytics executor may return
+//! 0A000 when it is forced. `CAIRN_CORPUS_MODE` selects one mode. A last pass uses the extended protocol.
 
 use std::fmt::Write;
 
@@ -16,7 +16,7 @@ fn answers_are_those_of_postgresql() {
         return record(port.parse().expect("CAIRN_RECORD_PORT is a port"));
     }
     let server = Server::start(&[]);
-    compare(|| server.connect(), &["auto", "short", "analytics", "extended"]);
+    compare(|| server.connect(), &["auto", STEPWISE, "analytics", "extended"]);
 }
 
 #[test]
@@ -46,6 +46,9 @@ fn answers_are_the_same_where_each_core_has_a_shard() {
     compare(|| server.connect(), &[CORES]);
 }
 
+/// The mode in which the short executor runs every statement and is suspended at every opportunity.
+const STEPWISE: &str = "stepwise";
+
 /// The names of the sharded modes, which are also their tiers.
 const SHARDED: &str = "hot";
 const CORES: &str = "cores";
@@ -64,6 +67,9 @@ fn compare(connect: impl Fn() -> Client, modes: &[&str]) {
         assert_eq!(statements.len(), expected.len(), "{name}: run `make record` again");
         for engine in ENGINES {
             for mode in modes.iter().filter(|mode| !is_sharded(mode) || engine == ENGINES[0]) {
+                if std::env::var("CAIRN_CORPUS_MODE").is_ok_and(|only| only != *mode) {
+                    continue;
+                }
                 let mut run = Run::new(connect(), engine, mode);
                 for (statement, expected) in statements.iter().zip(&expected) {
                     let answer = run.answer(statement);
@@ -117,16 +123,22 @@ impl<'a> Run<'a> {
         Self { client, mode }
     }
 
-    /// Returns the result as text. The executor is forced only outside transaction blocks, and a statement that it
+    /// Returns the result as text. The analytics executor is forced only outside transaction blocks, and a statement that it
     /// rejects is run again unforced, so that later statements see the same data in every mode.
     fn answer(&mut self, statement: &Statement) -> String {
         if self.mode == "extended" {
             return answer(&mut self.client, statement, !has_parameter(statement));
         }
-        if ["auto", SHARDED, CORES].contains(&self.mode) || self.client.status != b'I' || is_begin(statement) {
+        if ["auto", SHARDED, CORES].contains(&self.mode)
+            || self.client.status != b'I'
+            || is_begin(statement) && self.mode != STEPWISE
+        {
             return answer(&mut self.client, statement, false);
         }
         self.force(self.mode);
+        if self.mode == STEPWISE {
+            return answer(&mut self.client, statement, false);
+        }
         let forced = answer(&mut self.client, statement, false);
         self.force("auto");
         if forced.starts_with("ERROR 0A000") { answer(&mut self.client, statement, false) } else { forced }
