@@ -160,6 +160,8 @@ impl Tables {
         for index in INDEXES {
             tables.indexed.ok(&format!("create index concurrently on t using {index}"));
         }
+        let plan = tables.indexed.ok("explain select id from t where tags @> '{a}' order by id").text();
+        assert!(plan.contains("Inverted Index Scan") || clauses.contains("tier"), "{plan}");
         tables.compare("create index");
         tables
     }
@@ -173,7 +175,8 @@ impl Tables {
     fn compare(&mut self, after: &str) {
         for _ in 0..number("CAIRN_INVERTED_QUERIES", 25) {
             let condition = self.generator.condition();
-            let query = |table| format!("select id from {table} where {condition} order by id");
+            let order = self.generator.pick(&["id", "id desc", "id limit 3"]);
+            let query = |table| format!("select id from {table} where {condition} order by {order}");
             let found = self.indexed.ok(&query("t")).text();
             assert_eq!(found, self.plain.ok(&query("plain")).text(), "{condition}, after {after}");
             self.selected += u64::from(!found.is_empty());
@@ -208,6 +211,9 @@ fn searches_match_scans_after_every_kind_of_write() {
         let mut server = Server::start(&[]);
         let mut tables = Tables::create(&server, &format!("using {engine}"));
         tables.change_rows();
+        tables.indexed.ok("set cairn.executor = stepwise");
+        tables.compare("a suspension at every opportunity");
+        tables.indexed.ok("reset cairn.executor");
         tables.change(
             "merge into {t} a using (select id + 1 id, tags, title from {t} where id < 60) b on a.id = b.id
              when matched and a.id % 3 = 0 then delete when matched then update set tags = b.tags, title = b.title
@@ -282,6 +288,8 @@ fn explain_names_the_searched_indexes() {
     create_items(&mut client, "memtx");
     for (statement, indexes) in [
         ("select id from item where tags @> '{t20}'", &["tags"][..]),
+        ("select id from item where tags @> '{t20}' order by id limit 5", &["tags"]),
+        ("select id from item where title like '%w420%' order by id desc limit 5", &["title"]),
         ("select count(*) from item where doc ? 'k20' or title ilike '%w420%'", &["doc", "title"]),
         ("select b.id from item a join item b on b.doc @> a.doc where a.id = 20", &["doc"]),
         ("update item set n = 1 where title % 'w4200'", &["title"]),
@@ -323,6 +331,28 @@ fn a_concurrent_write_conflicts_if_it_could_change_the_result() {
             assert_eq!(failure, conflicts.then_some(true), "{engine}: {condition}; {write}");
             reader.ok("rollback");
         }
+    }
+}
+
+#[test]
+fn a_search_resumes_after_reads_from_disk() {
+    let mut server = Server::start(&["instance.vinyl.cache=1M"]);
+    server.connect().ok(
+        "create table t (id int primary key, nums int[], pad text) using vinyl; create index on t using gin (nums);
+         insert into t select i, array[i % 2, 10 + i % 3, 100 + i], repeat(md5(i::text), 30)
+         from generate_series(1, 3000) i",
+    );
+    server.connect().ok("checkpoint");
+    for (statement, expected) in [
+        ("select count(*), sum(id) from t where nums @> '{0,10}'", "500,751500"),
+        ("select id from t where nums && '{3100,1600,107}' order by id limit 2", "7;1500"),
+        ("with gone as (delete from t where nums @> '{1,11}' returning id) select count(*) from gone", "500"),
+        ("select count(*) from t where nums && '{11}'", "500"),
+    ] {
+        server.restart().expect("the server starts with an empty cache");
+        let mut client = server.connect();
+        client.ok("set cairn.executor = short");
+        assert_eq!(client.ok(statement).text(), expected, "{statement}");
     }
 }
 

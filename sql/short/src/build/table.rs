@@ -80,6 +80,7 @@ impl Builder<'_> {
                     search: search.clone(),
                     operands,
                     fallback,
+                    may_stop,
                 });
                 let indexes = search.indexes().iter().map(|index| &*index.name);
                 (node, Explain::multi_scan("Inverted Index Scan", indexes, shape, alias), None)

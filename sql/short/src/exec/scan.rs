@@ -430,6 +430,8 @@ pub(crate) struct InvertedPlan {
     pub(crate) operands: Expressions,
     /// A scan of the whole table, for operands that exclude no row.
     pub(crate) fallback: Node,
+    /// Whether the consumer may stop early, which limits prefetching.
+    pub(crate) may_stop: bool,
 }
 
 /// Reads the candidate rows that inverted indexes return. A filter above it rechecks them.
@@ -480,7 +482,19 @@ impl Operator for InvertedScan {
         cx.work.count(SEEK_UNITS)?;
         let ScanTarget { shape, output, usage } = &*self.plan.target;
         let columns = usage.get().and_then(|usage| usage.columns.as_ref());
-        read_row((cx.exec.shard, cx.exec.txn), shape, columns, &self.key, &mut self.row)?;
+        match read_row((cx.exec.shard, cx.exec.txn), shape, columns, &self.key, &mut self.row) {
+            Err(Stop::Fetch(task)) => {
+                // The following rows are probably not in memory either. Looking ahead must not enter the read set.
+                let view = cx.exec.txn.set_view(None);
+                cx.exec.txn.set_view(view.map(|view| view.unrecorded()));
+                let most = if self.plan.may_stop { BATCH_ENTRIES_MAX } else { PREFETCH_KEYS_MAX };
+                let mut keys = postings.peek(cx.exec.shard, cx.exec.txn, most);
+                cx.exec.txn.set_view(view);
+                keys.push(self.key.clone());
+                return Err(fetch_together(task, keys, cx.exec));
+            }
+            read => read?,
+        }
         cx.register(*output).set_stored(&self.key, &self.row);
         self.has_key = false;
         Ok(true)

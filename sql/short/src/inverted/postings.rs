@@ -33,7 +33,7 @@ enum Verdict<'a> {
 }
 
 /// A combination of posting lists.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Node {
     /// The keys of the list at this position.
     List(usize),
@@ -64,7 +64,7 @@ impl Node {
 }
 
 /// A position in the entries of one token.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct PostingList {
     space: SpaceId,
     prefix: Prefix,
@@ -136,7 +136,7 @@ impl PostingList {
 }
 
 /// A running search. It returns primary keys in ascending order, without duplicates.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Postings {
     root: Node,
     lists: Vec<PostingList>,
@@ -186,6 +186,18 @@ impl Postings {
                 }
             }
         }
+    }
+
+    /// Returns up to `most` of the following keys, for prefetching their rows. It does a bounded amount of work and
+    /// does not move the scan.
+    pub(crate) fn peek(&self, shard: &Shard, txn: &Txn, most: usize) -> Vec<Vec<u8>> {
+        let (mut ahead, mut keys, mut key) = (self.clone(), Vec::new(), Vec::new());
+        let mut steps = 0..2 * most;
+        let count_work = &mut || steps.next().map(drop).ok_or(Stop::Pause);
+        while keys.len() < most && matches!(ahead.advance(shard, txn, count_work, &mut key), Ok(true)) {
+            keys.push(key.clone());
+        }
+        keys
     }
 
     fn skip_lists(&mut self) {

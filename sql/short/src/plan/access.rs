@@ -29,7 +29,7 @@ pub(super) const OPEN_RANGE: f64 = 0.33;
 const CLOSED_RANGE: f64 = 0.01;
 
 /// The assumed fraction of the rows that a search of an inverted index returns.
-const INVERTED_SEARCH: f64 = 0.002;
+pub(super) const INVERTED_SEARCH: f64 = 0.002;
 
 /// A way to read a table.
 pub(crate) struct Access {
@@ -95,7 +95,7 @@ impl<'a> AccessPlanner<'a> {
         }
         let unions = (0..given.conjuncts.len()).filter(|at| paths.iter().all(|path| !path.enforced.contains(at)));
         let unions: Vec<Access> = unions.filter_map(|at| self.union_path(given, at)).collect();
-        paths.extend(unions.into_iter().chain(self.inverted_path(given)));
+        paths.extend(unions.into_iter().chain(self.inverted_path(given, order)));
         let best = paths.remove(self.cheapest_bounded(&paths).unwrap_or(0));
         paths.retain(|path| path.sorted > best.sorted);
         paths.insert(0, best);
@@ -215,18 +215,20 @@ impl<'a> AccessPlanner<'a> {
         Some(Access { method: Method::Union(scans), used: vec![at], enforced: Vec::new(), sorted: 0, cost })
     }
 
-    fn inverted_path(&self, given: Restrictions<'_, '_>) -> Option<Access> {
+    /// Returns a search of inverted indexes. It returns rows in ascending primary key order.
+    fn inverted_path(&self, given: Restrictions<'_, '_>, order: &[ExprSort]) -> Option<Access> {
         let is_known = |operand: &Expr| self.finder.has_value(operand);
         let (search, operands) = find_search(self.shape, self.rel, given.conjuncts, &is_known)?;
         let (rows, used) = (self.statistics.rows() * INVERTED_SEARCH, search.conjuncts().to_vec());
         let cost = Cost { rows, startup: 4.0 * SEEK, total: (4.0 + 2.0 * rows) * SEEK, once: 0.0 };
-        Some(Access {
-            method: Method::Inverted(Arc::new(search), operands),
-            used,
-            enforced: Vec::new(),
-            sorted: 0,
-            cost,
-        })
+        let (sorted, backward) = self.order_of(&IndexScan::whole(), &self.finder.terms(given.conjuncts), order);
+        let (method, sorted) = (Method::Inverted(Arc::new(search), operands), if backward { 0 } else { sorted });
+        Some(Access { method, used, enforced: Vec::new(), sorted, cost })
+    }
+
+    /// Returns whether an inverted index supports the conjunct.
+    pub(super) fn is_searchable(&self, conjunct: &Expr) -> bool {
+        find_search(self.shape, self.rel, &[conjunct], &|operand| self.finder.has_value(operand)).is_some()
     }
 
     /// Returns the column of a conjunct that is a term, and the estimated fraction of the rows that satisfy it.

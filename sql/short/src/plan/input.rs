@@ -9,7 +9,7 @@ use cairn_sql_catalog::system::activity::shows_sessions;
 use cairn_sql_types::members::Members;
 use cairn_sql_types::{Datum, TypeId};
 
-use super::access::{Access, AccessPlanner, OPEN_RANGE, Restrictions};
+use super::access::{Access, AccessPlanner, INVERTED_SEARCH, OPEN_RANGE, Restrictions};
 use super::conjunct::{Conjunct, Conjuncts, equality, is_movable, relations};
 use super::cost::{BUFFER, Cost, UNKNOWN_ROWS};
 use super::from::{Item, provided_by};
@@ -266,6 +266,8 @@ fn table_input(
     let mut fixed: Vec<usize> = used.iter().filter_map(|conjunct| Some(fraction(conjunct)?.0)).collect();
     for conjunct in filter.iter().filter(|conjunct| !used.iter().any(|own| Rc::ptr_eq(own, conjunct))) {
         let fraction = match fraction(conjunct) {
+            // All paths must agree on this estimate, or an ordered scan under LIMIT would seem to find its rows early.
+            _ if equality(&conjunct.expr).is_none() && planner.is_searchable(&conjunct.expr) => INVERTED_SEARCH,
             Some((column, _)) if fixed.contains(&column) && equality(&conjunct.expr).is_some() => 1.0,
             Some((column, fraction)) => {
                 fixed.push(column);
