@@ -28,8 +28,10 @@ fn recursion_is_limited_by_the_stack() {
             as 'select 1; select case when n = 0 then 0 else 1 + by_sql(n - 1) end';
         create function by_plpgsql(n int) returns int language plpgsql
             as 'begin perform from t; if n = 0 then return 0; end if; return 1 + by_plpgsql(n - 1); end'");
+    // An unoptimized build uses about 200 KB of stack per call.
+    let depth = if cfg!(debug_assertions) { "100" } else { "500" };
     for function in ["by_sql", "by_plpgsql"] {
-        assert_eq!(client.ok(&format!("select {function}(500)")).text(), "500");
+        assert_eq!(client.ok(&format!("select {function}({depth})")).text(), depth);
         assert_eq!(client.err(&format!("select {function}(-1)")), "54001");
         assert_eq!(client.ok(&format!("select {function}(3)")).text(), "3");
     }
