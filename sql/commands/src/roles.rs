@@ -418,7 +418,7 @@ fn drop_owned_steps(catalog: &Catalog, roles: &[Oid], cascade: bool) -> Vec<Step
             let types = routine.signature().iter().map(named).collect::<Vec<_>>().join(", ");
             found.push((
                 4,
-                "FUNCTION",
+                "ROUTINE",
                 format!("{}.{}({types})", schema(Oid(routine.schema)), quote_ident(&routine.name)),
             ));
         } else if of == class::COLLATION {
