@@ -57,3 +57,4 @@ drop function next_number, allowed, thrice, doubled cascade;
 insert into score (id, n, e) values (99, 5000, 3) returning *;
 select indexname from pg_indexes where tablename = 'score';
 select to_regclass('doubled'), to_regproc('needs');
+drop schema app, lib cascade;

@@ -100,3 +100,5 @@ create table typed (c varchar(5));
 create function typed_as(x typed.c%type) returns typed.c%type language sql as 'select x';
 select pg_get_function_arguments(oid), pg_get_function_identity_arguments(oid), pg_get_function_result(oid), provariadic, proargmodes from pg_proc where pronamespace = 'results'::regnamespace and proname in ('typed_as', 'total', 'split', 'tab', 'last_of') order by proname;
 select results.nosuch(1);
+set client_min_messages = warning;
+drop schema results cascade;

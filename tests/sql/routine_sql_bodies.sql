@@ -76,3 +76,5 @@ drop function shop.gross;
 create function poly(a anyelement) returns int return 1;
 drop table shop.item cascade;
 select proname from pg_proc where pronamespace = 'shop'::regnamespace;
+set client_min_messages = warning;
+drop schema shop cascade;
