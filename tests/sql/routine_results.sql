@@ -102,3 +102,6 @@ select pg_get_function_arguments(oid), pg_get_function_identity_arguments(oid), 
 select results.nosuch(1);
 set client_min_messages = warning;
 drop schema results cascade;
+set search_path = corpus;
+create type visible_pair as (a int, b int);
+select pg_table_is_visible(oid) from pg_class where relname = 'visible_pair' and relnamespace = current_schema::regnamespace;

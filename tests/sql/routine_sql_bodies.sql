@@ -62,6 +62,12 @@ select loud(p), louder(p), p.loud, (p).louder, copy_of(p), aged(p), aged(p.*) fr
 select louder(p) from (select pet.* from pet) p order by 1;
 select loud(row(1, 'ann', 2)), loud(null), aged(null);
 select p.missing from pet p;
+-- A STABLE function can write through a volatile one.
+create table visit (n int);
+create function record_visit() returns int language sql as 'insert into visit values (1) returning n';
+create function visited() returns int language sql stable as 'select 0; select record_visit()';
+select visited();
+select count(*) from visit;
 -- SQL-standard bodies.
 create schema shop;
 create table shop.item (id int primary key, price numeric);

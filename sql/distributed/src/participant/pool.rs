@@ -102,6 +102,7 @@ pub(crate) struct SavedStatementState {
     relocating_table: Option<Oid>,
     captures_locally: bool,
     reserved_keys: BTreeMap<Oid, BTreeSet<Vec<u8>>>,
+    catalog_before_ddl: Option<Arc<Catalog>>,
 }
 
 /// A remote session, with the state that the coordinator tracks for it.
@@ -176,6 +177,7 @@ impl DistributedState {
             relocating_table: self.relocating_table.take(),
             captures_locally: std::mem::take(&mut self.captures_locally),
             reserved_keys: std::mem::take(&mut self.reserved_keys),
+            catalog_before_ddl: self.catalog_before_ddl.take(),
         }
     }
 
@@ -189,11 +191,12 @@ impl DistributedState {
             relocating_table,
             captures_locally,
             reserved_keys,
+            catalog_before_ddl,
         } = statement;
         (self.accessed_rows, self.change_reports, self.relocating_table) =
             (accessed_rows, change_reports, relocating_table);
         (self.captures_locally, self.reserved_keys) = (captures_locally, reserved_keys);
-        self.capture.mark = capture_mark;
+        (self.capture.mark, self.catalog_before_ddl) = (capture_mark, catalog_before_ddl);
     }
 
     /// Discards the pending row-change reports and key reservations.

@@ -218,9 +218,11 @@ pub fn leave_snapshot_open(backend: &mut Backend) {
     }
 }
 
-/// Returns whether the statement is a SELECT without row locks or volatile functions.
+/// Returns whether the statement is a SELECT without row locks, volatile functions or nested statements. Even a STABLE
+/// function can write, by calling a volatile one.
 #[inline]
 pub fn is_plain_read(prepared: &Prepared) -> bool {
     prepared.query().is_some()
         && prepared.bound.as_ref().is_some_and(|bound| !bound.flags.volatile && !bound.flags.locking)
+        && !prepared.calls_procedures()
 }
