@@ -83,7 +83,15 @@ reset pg_trgm.similarity_threshold;
 alter table word alter t type int using 0;
 alter table word alter g type text;
 select id from word where g like '%ell%' order by 1;
-drop table doc, list, word;
+create extension citext;
+create table person (id int primary key, name citext);
+create index on person using gin (name gin_trgm_ops);
+insert into person values (1, 'Alice'), (2, 'MALICE'), (3, 'Bob');
+select id from person where name like '%LIC%' order by 1;
+select id from person where name::text like '%LIC%' order by 1;
+select id from person where name = 'BOB' order by 1;
+drop table doc, list, word, person;
+drop extension citext;
 drop extension pg_trgm;
 -- Partial and expression indexes follow a change of type.
 create table w (a int, b text);

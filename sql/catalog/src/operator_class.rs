@@ -29,7 +29,8 @@ pub struct OperatorClass {
 impl OperatorClass {
     /// Returns whether the class accepts this type without a conversion.
     pub fn takes(&self, ty: TypeId) -> bool {
-        self.input == ty || self.input == taken_as(ty)
+        // Trigrams ignore case, so they also suit `citext`.
+        self.input == ty || self.input == taken_as(ty) || ty == TypeId::CITEXT && self.name.ends_with("_trgm_ops")
     }
 }
 

@@ -105,6 +105,28 @@ fn read_only_transactions_keep_their_snapshot_while_rows_move() {
 
 /// The old placement must not be applied to rows that DDL has rewritten.
 #[test]
+fn inverted_index_entries_move_with_their_rows_and_are_backed_up() {
+    let cluster = cluster_with(2);
+    let mut admin = cluster.connect(0);
+    admin.ok("create table item (id int primary key, nums int[]) distributed by (id) in tier hot");
+    admin.ok("create index on item using gin (nums)");
+    admin.ok("insert into item select i, array[i % 10, -i] from generate_series(1, 600) i");
+    let search = "select count(*), sum(id) from item where nums @> '{0}'";
+    for (weight, buckets) in [(5, "2500 500"), (1, "1500 1500")] {
+        set_weight(&cluster, "hot/1", weight);
+        until(&mut admin, BUCKETS, buckets);
+        assert_eq!(admin.ok(search).text(), "60,18300");
+    }
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let backup = directory.path().join("backup");
+    cluster.command(&["backup", backup.to_str().expect("a UTF-8 path")]).expect("a backup");
+    let mut restored = Server::prepare(&[]);
+    restored.take_copy(&backup);
+    restored.restart().expect("the backup opens");
+    until(&mut restored.connect(), search, "60,18300");
+}
+
+#[test]
 fn a_table_that_was_resharded_by_ddl_still_fails_an_older_snapshot() {
     let cluster = cluster_with(2);
     let [mut admin, mut reader] = [(); 2].map(|()| cluster.connect(0));
