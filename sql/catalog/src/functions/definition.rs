@@ -117,7 +117,7 @@ impl Call<'_> {
     }
 
     /// Returns whether a type is the first of its name on the search path.
-    fn is_visible_type(&self, ty: TypeId) -> Datum {
+    pub(super) fn is_visible_type(&self, ty: TypeId) -> Datum {
         if !ty.is_user_defined() && ty.extension().is_none() {
             return visible(ty.internal_name().is_some());
         }

@@ -215,7 +215,12 @@ impl Call<'_> {
 
     /// Returns whether a relation is the first of its name on the search path.
     fn is_visible(&self, oid: Oid) -> Option<bool> {
-        let (_, name, _) = self.catalog.relation_by_oid(oid)?.identity();
+        let Some(relation) = self.catalog.relation_by_oid(oid) else {
+            // A composite type has an entry in pg_class.
+            let ty = self.catalog.user_types().find(|ty| ty.attributes().is_some() && ty.id.object() == Some(oid.0))?;
+            return Some(matches!(self.is_visible_type(ty.id), Datum::Bool(true)));
+        };
+        let (_, name, _) = relation.identity();
         let found = self.catalog.resolve(&self.facts.search_path, &name).map(Relation::identity);
         Some(found.is_some_and(|(_, _, found)| found == oid))
     }
