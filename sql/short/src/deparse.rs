@@ -3,7 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use cairn_sql_binder::tree::{Expr, RelId, Subquery};
-use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::routine::stored_qualifier;
+use cairn_sql_catalog::schema::{Oid, Table};
+use cairn_sql_types::functions::procedure;
 use cairn_sql_types::kernel::Function;
 use cairn_sql_types::{Datum, TypeId, casts, operators};
 use rustc_hash::FxHashMap;
@@ -100,6 +102,15 @@ impl Names {
             (Some(name), [left, right]) => format!("({} {name} {})", self.expr(left), self.expr(right)),
             (Some(name), [arg]) => format!("({name} {})", self.expr(arg)),
             (_, [arg]) if is_cast(function) => format!("({})::{}", self.expr(arg), function.result.sql_name()),
+            (_, [Expr::Const(Datum::Oid(oid), _), args @ ..]) if procedure::is_call(function.name) => {
+                // A polymorphic call ends with its argument types.
+                let args = match args {
+                    [args @ .., Expr::Const(_, ty)] if ty.id.element() == Some(TypeId::OID) => args,
+                    _ => args,
+                };
+                // The session replaces this reference with the function's name.
+                format!("{}.function({})", stored_qualifier(Oid(*oid)), self.list(args, ", "))
+            }
             _ => format!("{}({})", function.name, self.list(args, ", ")),
         }
     }

@@ -14,6 +14,7 @@ fn a_call_that_is_not_volatile_can_be_an_index_key() {
              as 'select nextval(''calls''); select n + 1'; alter sequence calls restart"
         ));
         assert_eq!(client.ok("select id from t where id = f(5)").text(), "6");
+        assert!(client.ok("explain select id from t where id = f(5)").text().contains("(id = f(5))"));
         let calls: u32 = client.ok("select last_value from calls").value().parse().expect("a number");
         assert!(calls <= calls_max && (calls == 200) == (volatility == "volatile"), "{volatility}: {calls} calls");
     }
