@@ -65,6 +65,7 @@ pub struct Connection {
     settings: HashMap<String, String>,
     notifications: VecDeque<Notification>,
     notice_handler: Option<Box<dyn FnMut(Diagnostic) + Send>>,
+    wait_handler: Option<(Duration, Box<dyn FnMut() + Send>)>,
     parameter_types: HashMap<String, Vec<Type>>,
     prepared: u64,
     dropped: Dropped,
@@ -91,6 +92,7 @@ impl Connection {
             settings: HashMap::new(),
             notifications: VecDeque::new(),
             notice_handler: None,
+            wait_handler: None,
             parameter_types: HashMap::new(),
             prepared: 0,
             dropped: Dropped::default(),
@@ -297,10 +299,16 @@ impl Connection {
         self.notice_handler = Some(Box::new(handler));
     }
 
+    /// Calls `handler` before each read of a reply, and after each `interval` without one. It may cancel the statement.
+    pub fn set_wait_handler(&mut self, interval: Duration, handler: impl FnMut() + Send + 'static) -> Result<()> {
+        self.wait_handler = Some((interval, Box::new(handler)));
+        self.on_transport(|transport| transport.set_read_timeout(Some(interval)))
+    }
+
     /// Returns the next notification, and waits up to `timeout` for one.
     pub fn next_notification(&mut self, timeout: Duration) -> Result<Option<Notification>> {
         self.check_process()?;
-        let start = Instant::now();
+        let (start, interval) = (Instant::now(), self.wait_handler.as_ref().map(|(interval, _)| *interval));
         loop {
             while let Some(message) = self.next_buffered()? {
                 if let Message::NoticeResponse(body) = message {
@@ -314,8 +322,8 @@ impl Connection {
             self.on_transport(|transport| {
                 transport.set_read_timeout(Some(left))?;
                 let received = transport.receive();
-                transport.set_read_timeout(None)?;
-                received.or_else(|error| if error.kind() == ErrorKind::WouldBlock { Ok(()) } else { Err(error) })
+                transport.set_read_timeout(interval)?;
+                ignore_timeout(received)
             })?;
         }
     }
@@ -399,7 +407,13 @@ impl Connection {
         loop {
             match self.next_buffered()? {
                 Some(message) => return Ok(message),
-                None => self.on_transport(Transport::receive)?,
+                None => match &mut self.wait_handler {
+                    None => self.on_transport(Transport::receive)?,
+                    Some((_, handler)) => {
+                        handler();
+                        self.on_transport(|transport| ignore_timeout(transport.receive()))?;
+                    }
+                },
             }
         }
     }
@@ -471,6 +485,10 @@ impl Connection {
         self.transport = None;
         Err(error)
     }
+}
+
+fn ignore_timeout(received: io::Result<()>) -> io::Result<()> {
+    received.or_else(|error| if error.kind() == ErrorKind::WouldBlock { Ok(()) } else { Err(error) })
 }
 
 fn closed() -> Error {

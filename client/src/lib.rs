@@ -28,12 +28,13 @@
 //! ## Reading order
 //!
 //! `connection` and `response` (requests), `statement` (parameters), `row`, `error`, `config`, `login`, `transport`,
-//! `tls`, `cancel`, `sql_text` (placeholders and quoting).
+//! `tls`, `cancel`, `sql_text` (placeholders and quoting), `json`.
 
 mod cancel;
 mod config;
 mod connection;
 mod error;
+pub mod json;
 mod login;
 mod response;
 mod row;
@@ -50,6 +51,6 @@ pub use postgres_types as types;
 pub use postgres_types::{FromSql, ToSql, Type};
 pub use response::{CommandTag, Event, QueryResult, Response, Rows};
 pub use row::{Column, ColumnIndex, Row};
-pub use sql_text::{number_placeholders, quote_identifier, quote_literal, split_statements};
+pub use sql_text::{number_named_placeholders, number_placeholders, quote_identifier, quote_literal, split_statements};
 pub use statement::{Params, Statement};
 pub use transport::{connect_unix, with_short_path};

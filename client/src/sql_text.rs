@@ -2,6 +2,7 @@
 //! assumes `standard_conforming_strings = on`.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::ops::Range;
 
 /// Quotes a name for use in SQL.
@@ -34,6 +35,32 @@ pub fn number_placeholders(sql: &str) -> Cow<'_, str> {
         }
     }
     rewritten.into()
+}
+
+/// Replaces each `:name`, `@name` and `$name` with `$n` if `is_parameter` accepts the name. Returns the new text and
+/// the names in the order of their numbers.
+pub fn number_named_placeholders(sql: &str, is_parameter: impl Fn(&str) -> bool) -> (String, Vec<&str>) {
+    let (mut rewritten, mut names) = (String::with_capacity(sql.len()), Vec::new());
+    let (mut numbers, mut previous) = (HashMap::new(), "");
+    for (token, range) in tokens(sql) {
+        let (before, text) = (&sql[..range.start], &sql[range]);
+        // In `::name`, `<@name`, `@@name` and `^@name`, the sign belongs to an operator.
+        let has_sign = matches!(previous, ":" | "@" | "$");
+        let is_operator = ["::", "<@", "@@", "^@"].iter().any(|operator| before.ends_with(operator));
+        if token == Token::Other && has_sign && !is_operator && is_parameter(text) {
+            let number = *numbers.entry(text).or_insert_with(|| {
+                names.push(text);
+                names.len()
+            });
+            rewritten.pop();
+            let space = if rewritten.bytes().next_back().is_some_and(is_word_byte) { " " } else { "" };
+            rewritten.push_str(&format!("{space}${number}"));
+        } else {
+            rewritten.push_str(text);
+        }
+        previous = text;
+    }
+    (rewritten, names)
 }
 
 /// Splits `sql` at every semicolon outside strings and comments. Each statement comes without the comments and the

@@ -158,6 +158,17 @@ enum Command {
         #[command(subcommand)]
         command: ConfigCommand,
     },
+    /// Prints the completion script for a shell.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
+    /// Writes the manual pages of all commands.
+    #[command(hide = true)]
+    ManPages {
+        /// An existing directory.
+        directory: PathBuf,
+    },
 }
 
 #[derive(Subcommand)]
@@ -399,9 +410,14 @@ fn environment() -> Result<Vec<(String, String)>, String> {
 /// The exit code is 0 on success, 1 after an error, which is printed on standard error, and 2 for an invalid command
 /// line. `cairn status --check` also uses 3 (degraded) and 4 (unavailable).
 pub fn main(engines: &[Registration]) -> ! {
+    main_with_arguments(std::env::args_os().collect(), engines)
+}
+
+/// Like [`main`], for a process whose own command line is that of an interpreter. The first argument is the program.
+pub fn main_with_arguments(arguments: Vec<std::ffi::OsString>, engines: &[Registration]) -> ! {
     process::create_private_files();
     process::ignore_file_size_signal();
-    let matches = Cli::command().get_matches();
+    let matches = Cli::command().get_matches_from(arguments);
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let code = match execute(cli.command, matches.subcommand().map_or(&matches, |(_, own)| own), engines) {
         Ok(()) => libc::EXIT_SUCCESS,
@@ -427,6 +443,13 @@ fn execute(command: Command, matches: &ArgMatches, engines: &[Registration]) -> 
             print!("{}", config::default_yaml());
             return Ok(());
         }
+        Command::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "cairn", &mut script);
+            process::print(String::from_utf8(script)?.trim_end());
+            return Ok(());
+        }
+        Command::ManPages { directory } => return Ok(clap_mangen::generate_to(Cli::command(), directory)?),
         Command::Status { target: Some(target), .. } => return dump::status(&target, engines),
         Command::Status { peer, json, check, .. } => return peer.status(json, check),
         Command::TransferLeadership { peer, instance, replicaset } => {

@@ -50,6 +50,6 @@ pub use cairn_client as client;
 pub use cairn_client::{Connection, Error, FromSql, Result, Row, Statement, ToSql};
 pub use cairn_config::Durability;
 pub use cairn_node::{EngineLocation, Registration};
-pub use cli::main;
+pub use cli::{main, main_with_arguments};
 pub use compat::*;
 pub use embedded::{Database, EmbeddedDatabase, Options, Server};

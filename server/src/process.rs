@@ -15,11 +15,10 @@ pub(crate) fn exit(code: libc::c_int) -> ! {
 /// Replaces the process with a new run of the same command line. Returns only if that fails.
 pub(crate) fn restart() -> std::io::Error {
     let mut arguments = std::env::args_os();
-    let invoked_as = arguments.next().map(Into::into);
-    match std::env::current_exe().ok().or(invoked_as) {
-        Some(program) => std::process::Command::new(program).args(arguments).exec(),
-        None => std::io::Error::other("the path of the program is unknown"),
-    }
+    let Some(invoked_as) = arguments.next() else { return std::io::Error::other("the command line is unknown") };
+    let program = std::env::current_exe().unwrap_or_else(|_| invoked_as.clone().into());
+    // Python finds its virtual environment by the name under which it was invoked.
+    std::process::Command::new(program).arg0(invoked_as).args(arguments).exec()
 }
 
 /// Makes every file and directory that this process creates private to its user. The umask also covers the files of

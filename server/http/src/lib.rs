@@ -22,7 +22,7 @@
 //!
 //! ## Reading order
 //!
-//! `router`, `listener`, `origin`, `health`, then `query` with `query_body` (input), `sessions` and `values` (output).
+//! `router`, `listener`, `origin`, `health`, then `query` with `query_body` and `sessions`.
 
 mod health;
 mod listener;
@@ -31,7 +31,6 @@ mod query;
 mod query_body;
 mod router;
 mod sessions;
-mod values;
 
 pub use health::{Health, add_health_routes};
 pub use hyper::{Method, StatusCode, header};

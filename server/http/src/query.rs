@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
+use cairn_client::json::{Encoding, UserTypes, error_fields, parameter_text, write_string};
 use cairn_client::{
     CancelHandle, Column, CommandTag, Config, Connection, Error, Event, Result, Row, number_placeholders,
 };
@@ -10,10 +11,8 @@ use hyper::header::{HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Method, StatusCode};
 use tokio::sync::Semaphore;
 
-use crate::query_body::{Query, Statement, parameter_text};
-use crate::router::error_fields;
+use crate::query_body::{Query, Statement};
 use crate::sessions::{Credentials, Sessions};
-use crate::values::{Encoding, UserTypes, write_string};
 use crate::{Request, Response, Router, error_response, json_response};
 
 /// Further requests wait.

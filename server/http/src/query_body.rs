@@ -1,6 +1,6 @@
-//! The JSON body of `POST /v1/query`, and the conversion of its parameters to PostgreSQL's text.
+//! The JSON body of `POST /v1/query`.
 
-use cairn_client::{Error, Result, Type, split_statements};
+use cairn_client::{Error, Result, split_statements};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -98,45 +98,4 @@ fn count_values(json: &[u8]) -> usize {
         }
     }
     count
-}
-
-/// Returns a parameter as text. `None` is NULL. A JSON array becomes a SQL array if the parameter's type is one.
-pub(crate) fn parameter_text(value: &Value, is_array: bool, data_type: &Type) -> Option<String> {
-    match value {
-        Value::Null => None,
-        Value::String(text) => Some(text.clone()),
-        Value::Array(elements) if is_array => {
-            let mut text = String::new();
-            write_array(elements, [Type::JSON_ARRAY, Type::JSONB_ARRAY].contains(data_type), &mut text);
-            Some(text)
-        }
-        _ => Some(value.to_string()),
-    }
-}
-
-fn write_array(elements: &[Value], holds_json: bool, text: &mut String) {
-    text.push('{');
-    for (position, element) in elements.iter().enumerate() {
-        if position > 0 {
-            text.push(',');
-        }
-        match element {
-            Value::Null => text.push_str("NULL"),
-            Value::Array(inner) if !holds_json => write_array(inner, false, text),
-            Value::String(string) if !holds_json => write_quoted(string, text),
-            _ => write_quoted(&element.to_string(), text),
-        }
-    }
-    text.push('}');
-}
-
-fn write_quoted(element: &str, text: &mut String) {
-    text.push('"');
-    for character in element.chars() {
-        if matches!(character, '"' | '\\') {
-            text.push('\\');
-        }
-        text.push(character);
-    }
-    text.push('"');
 }

@@ -3,9 +3,10 @@
 use std::pin::Pin;
 
 use cairn_client::Error;
+use cairn_client::json::error_fields;
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, StatusCode};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 /// A request with its complete body.
 pub type Request = hyper::Request<Vec<u8>>;
@@ -69,17 +70,4 @@ pub fn json_response(status: StatusCode, json: impl Into<Vec<u8>>) -> Response {
 /// Returns `{"error": ..., "code": ...}`, with the further fields that `error` has.
 pub fn error_response(status: StatusCode, error: &Error) -> Response {
     json_response(status, Value::Object(error_fields(error)).to_string())
-}
-
-pub(crate) fn error_fields(error: &Error) -> Map<String, Value> {
-    let diagnostic = error.diagnostic();
-    let fields = [
-        ("error", Some(Value::from(error.message()))),
-        ("code", Some(Value::from(error.code()))),
-        ("detail", diagnostic.detail.as_deref().map(Value::from)),
-        ("hint", diagnostic.hint.as_deref().map(Value::from)),
-        ("position", diagnostic.position.map(Value::from)),
-        ("constraint", diagnostic.constraint.as_deref().map(Value::from)),
-    ];
-    fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
 }

@@ -68,6 +68,8 @@ const ALLOWED: &[(&str, &str)] = &[
          vinyl wal",
     ),
     ("cairn", "backup client cluster config congee dump http node redb shell sql-session"),
+    // The C library sees only the Rust library.
+    ("cairn-c", "cairn"),
     // The tools are ordinary clients.
     ("cairn-dump", "client"),
     ("cairn-shell", "client dump"),
@@ -121,7 +123,7 @@ fn crates_depend_only_on_lower_layers() {
         };
         for dependency in package.dependencies.iter().filter(|dependency| dependency.kind == DependencyKind::Normal) {
             let to = dependency.name.as_str();
-            let is_allowed = |target: &str| target == "*" || to.strip_prefix("cairn-") == Some(target);
+            let is_allowed = |target: &str| target == "*" || to.strip_prefix("cairn-").unwrap_or(to) == target;
             if members.contains(to) && !targets.split(' ').any(is_allowed) {
                 wrong.push(format!("{name} -> {to}"));
             }

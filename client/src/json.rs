@@ -1,17 +1,19 @@
-//! The conversion of result values from PostgreSQL's text to JSON. A number that a JavaScript client would round
-//! becomes a string.
+//! The JSON form of results, parameters and errors, which the HTTP listener and the C library share. A number that a
+//! JavaScript client would round becomes a string.
 
 use std::collections::HashMap;
 
-use cairn_client::types::Kind;
-use cairn_client::{Connection, Result, Type};
+use postgres_types::Kind;
+use serde_json::{Map, Value};
+
+use crate::{Connection, Error, Result, Type};
 
 /// The greatest integer up to which a double holds every integer.
 const EXACT_INTEGER_MAX: u64 = 1 << 53;
 
 /// How the values of a type are written.
 #[derive(Clone, Copy)]
-pub(crate) struct Encoding {
+pub struct Encoding {
     element: Scalar,
     /// The separator of the elements, if the type is an array.
     delimiter: Option<char>,
@@ -28,15 +30,11 @@ enum Scalar {
 
 /// The names of the user-defined types that a request uses, and whether each is an array.
 #[derive(Default)]
-pub(crate) struct UserTypes(HashMap<u32, (String, bool)>);
+pub struct UserTypes(HashMap<u32, (String, bool)>);
 
 impl UserTypes {
     /// Reads the types that are neither built in nor known from the catalog.
-    pub(crate) fn load<'a>(
-        &mut self,
-        connection: &mut Connection,
-        types: impl Iterator<Item = &'a Type>,
-    ) -> Result<()> {
+    pub fn load<'a>(&mut self, connection: &mut Connection, types: impl Iterator<Item = &'a Type>) -> Result<()> {
         const SQL: &str = "SELECT typname, typcategory FROM pg_catalog.pg_type WHERE oid = $1";
         for oid in types.map(Type::oid) {
             if Type::from_oid(oid).is_none() && !self.0.contains_key(&oid) {
@@ -48,11 +46,13 @@ impl UserTypes {
         Ok(())
     }
 
-    pub(crate) fn name<'a>(&'a self, data_type: &'a Type) -> &'a str {
+    /// Returns the name of a type.
+    pub fn name<'a>(&'a self, data_type: &'a Type) -> &'a str {
         self.0.get(&data_type.oid()).map_or(data_type.name(), |(name, _)| name.as_str())
     }
 
-    pub(crate) fn encoding(&self, data_type: &Type) -> Encoding {
+    /// Returns how the values of a type are written.
+    pub fn encoding(&self, data_type: &Type) -> Encoding {
         let is_vector = [Type::INT2_VECTOR, Type::OID_VECTOR].contains(data_type);
         let (element, is_array) = match data_type.kind() {
             Kind::Array(element) if !is_vector => (element, true),
@@ -72,12 +72,13 @@ impl UserTypes {
 }
 
 impl Encoding {
-    pub(crate) fn is_array(self) -> bool {
+    /// Returns whether the type is an array.
+    pub fn is_array(self) -> bool {
         self.delimiter.is_some()
     }
 
     /// Appends a value, which is NULL if `text` is `None`.
-    pub(crate) fn write(self, text: Option<&str>, output: &mut Vec<u8>) {
+    pub fn write(self, text: Option<&str>, output: &mut Vec<u8>) {
         match (text, self.delimiter) {
             (None, _) => output.extend_from_slice(b"null"),
             (Some(text), Some(delimiter)) => write_array(text, self.element, delimiter, output),
@@ -86,7 +87,8 @@ impl Encoding {
     }
 }
 
-pub(crate) fn write_string(text: &str, output: &mut Vec<u8>) {
+/// Appends a JSON string.
+pub fn write_string(text: &str, output: &mut Vec<u8>) {
     serde_json::to_writer(output, text).expect("a vector accepts any string");
 }
 
@@ -126,4 +128,59 @@ fn write_array(text: &str, scalar: Scalar, delimiter: char, output: &mut Vec<u8>
             }
         }
     }
+}
+
+/// Returns a parameter as text. `None` is NULL. A JSON array becomes a SQL array if the parameter's type is one.
+pub fn parameter_text(value: &Value, is_array: bool, data_type: &Type) -> Option<String> {
+    match value {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        Value::Array(elements) if is_array => {
+            let mut text = String::new();
+            write_array_literal(elements, [Type::JSON_ARRAY, Type::JSONB_ARRAY].contains(data_type), &mut text);
+            Some(text)
+        }
+        _ => Some(value.to_string()),
+    }
+}
+
+fn write_array_literal(elements: &[Value], holds_json: bool, text: &mut String) {
+    text.push('{');
+    for (position, element) in elements.iter().enumerate() {
+        if position > 0 {
+            text.push(',');
+        }
+        match element {
+            Value::Null => text.push_str("NULL"),
+            Value::Array(inner) if !holds_json => write_array_literal(inner, false, text),
+            Value::String(string) if !holds_json => write_quoted(string, text),
+            _ => write_quoted(&element.to_string(), text),
+        }
+    }
+    text.push('}');
+}
+
+fn write_quoted(element: &str, text: &mut String) {
+    text.push('"');
+    for character in element.chars() {
+        if matches!(character, '"' | '\\') {
+            text.push('\\');
+        }
+        text.push(character);
+    }
+    text.push('"');
+}
+
+/// Returns the members of an error object.
+pub fn error_fields(error: &Error) -> Map<String, Value> {
+    let diagnostic = error.diagnostic();
+    let fields = [
+        ("error", Some(Value::from(error.message()))),
+        ("code", Some(Value::from(error.code()))),
+        ("detail", diagnostic.detail.as_deref().map(Value::from)),
+        ("hint", diagnostic.hint.as_deref().map(Value::from)),
+        ("position", diagnostic.position.map(Value::from)),
+        ("constraint", diagnostic.constraint.as_deref().map(Value::from)),
+    ];
+    fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
 }
