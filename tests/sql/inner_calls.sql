@@ -141,6 +141,5 @@ select * from kept order by 1;
 do $$ begin execute 'explain analyze with gone as (delete from kept returning *) select count(*) from gone, loud'; end $$;
 select count(*) from kept;
 select taken();
--- Where nobody knows how many rows are needed.
--- refused
+-- A call in FROM that depends on the rows to its left.
 select count(*) from n, logged(n.id);

@@ -21,8 +21,9 @@ use crate::columns::{Batch, Program};
 use crate::context::Run;
 use crate::error::wrap;
 use crate::lower::is_volatile;
-use crate::sortable::{self, RecordTypeCheck};
+use crate::sortable;
 use crate::value::{self, arrow_type};
+use cairn_sql_types::compare::RecordTypeCheck;
 
 /// A DataFusion function that evaluates one expression tree.
 #[derive(Debug)]

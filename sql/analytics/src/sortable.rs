@@ -4,9 +4,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cairn_base::key::{KeyOrder, KeyWriter};
-use cairn_sql_types::compare::try_compare;
-use cairn_sql_types::kernel::{EvalContext, EvalSettings, NoCatalogHost};
-use cairn_sql_types::{Array, Datum, Numeric, Record, SqlError, TypeId};
+use cairn_sql_types::compare::RecordTypeCheck;
+use cairn_sql_types::{Array, Datum, Numeric, SqlError, TypeId};
 use datafusion::arrow::array::{Array as _, ArrayRef, AsArray, BinaryBuilder, Int64Array};
 use datafusion::arrow::buffer::ScalarBuffer;
 use datafusion::arrow::datatypes::DataType;
@@ -193,22 +192,4 @@ fn encode_elements<'e>(elements: impl Iterator<Item = (TypeId, &'e Datum)>, out:
     }
     out.push(0);
     Ok(())
-}
-
-/// Checks that sorted or grouped records have comparable field types, which their sort keys do not reveal. A record
-/// whose types differ from the first record's is compared with it, which may raise 42804.
-#[derive(Debug, Default)]
-pub(crate) struct RecordTypeCheck(Option<Arc<Record>>);
-
-impl RecordTypeCheck {
-    pub(crate) fn check(&mut self, value: &Datum) -> Result<(), SqlError> {
-        let Datum::Record(record) = value else { return Ok(()) };
-        let first = self.0.get_or_insert_with(|| record.clone());
-        if first.types != record.types {
-            let first = Datum::Record(first.clone());
-            let context = EvalContext { settings: &EvalSettings::default(), host: &NoCatalogHost };
-            try_compare(&context, [TypeId::RECORD; 2], &first, value)?;
-        }
-        Ok(())
-    }
 }

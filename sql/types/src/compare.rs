@@ -6,13 +6,14 @@
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 
 use cairn_base::key::KeyOrder;
 
 use crate::datum::{Array, Datum, Interval, Record};
 use crate::error::{SqlError, SqlState};
 use crate::functions::lower;
-use crate::kernel::EvalContext;
+use crate::kernel::{EvalContext, EvalSettings, NoCatalogHost};
 use crate::ty::TypeId;
 
 /// Compares two values using the direction and NULL placement of a sort key or index column.
@@ -273,5 +274,24 @@ impl Datum {
     /// DISTINCT FROM.
     pub fn same(&self, ty: TypeId, other: &Datum) -> bool {
         compare(ty, self, other).is_eq()
+    }
+}
+
+/// Checks that sorted or grouped records have comparable field types, which their sort keys do not reveal. A record
+/// whose types differ from the first record's is compared with it, which may raise 42804.
+#[derive(Debug, Default)]
+pub struct RecordTypeCheck(Option<Arc<Record>>);
+
+impl RecordTypeCheck {
+    /// Checks the next value of the column.
+    pub fn check(&mut self, value: &Datum) -> Result<(), SqlError> {
+        let Datum::Record(record) = value else { return Ok(()) };
+        let first = self.0.get_or_insert_with(|| record.clone());
+        if first.types != record.types {
+            let first = Datum::Record(first.clone());
+            let context = EvalContext { settings: &EvalSettings::default(), host: &NoCatalogHost };
+            try_compare(&context, [TypeId::RECORD; 2], &first, value)?;
+        }
+        Ok(())
     }
 }

@@ -1,8 +1,8 @@
 //! Estimates for EXPLAIN: rows, width and cost in PostgreSQL's units. They serve readers and programs that compare
 //! plans, such as `postgres_fdw` with `use_remote_estimate`.
 //!
-//! The engines provide row counts but no value statistics, so conditions use PostgreSQL's default selectivities. The
-//! planner does not use these figures.
+//! They are computed from the plan's text, the tables' row counts and PostgreSQL's default selectivities, in the same
+//! way for both executors. The planners have their own cost models and do not use these figures.
 
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_types::info::TypeInfo;
@@ -109,15 +109,15 @@ pub(crate) fn estimates(lines: &[String], known: &EstimateInputs) -> Estimates {
 /// Estimates a subtree. `returned` means that its rows are the statement's result.
 fn estimate(node: &Node, known: &EstimateInputs, returned: bool, all: &mut Estimates) -> Estimate {
     let (kind, details) = parse_title(&node.title);
-    let passes = matches!(kind, "Limit" | "LockRows" | "Sort" | "Filter" | "Unique");
-    let inputs: Vec<Estimate> =
-        node.children.iter().map(|child| estimate(child, known, returned && passes, all)).collect();
+    let passes = matches!(kind, "Limit" | "LockRows" | "Sort" | "Incremental Sort" | "Filter" | "Unique");
+    let (subplans, inputs): (Vec<&Node>, Vec<&Node>) = node.children.iter().partition(|child| child.subplan.is_some());
+    let inputs: Vec<Estimate> = inputs.iter().map(|child| estimate(child, known, returned && passes, all)).collect();
     let detail = |name: &str| {
         let found = details.iter().find(|(detail, _)| *detail == name);
         found.and_then(|(_, value)| value.text()).unwrap_or_default()
     };
     let mut result = match kind {
-        "Seq Scan" | "Index Scan" | "Index Only Scan" => {
+        "Seq Scan" | "Index Scan" | "Index Only Scan" | "Index Union Scan" | "Inverted Index Scan" => {
             let table = known.tables.iter().find(|table| table.name == detail("Relation Name"));
             scan(node, table, detail("Index Name"))
         }
@@ -140,7 +140,7 @@ fn estimate(node: &Node, known: &EstimateInputs, returned: bool, all: &mut Estim
         }
         "Aggregate" => {
             let below = sum(&inputs);
-            let rows = if detail("Strategy") == "Hashed" { below.rows.min(DEFAULT_NUM_DISTINCT) } else { 1.0 };
+            let rows = if detail("Strategy") == "Plain" { 1.0 } else { below.rows.min(DEFAULT_NUM_DISTINCT) };
             let startup = below.total + CPU_OPERATOR_COST * below.rows;
             Estimate { startup, total: startup + CPU_TUPLE_COST * rows, rows, width: below.width }
         }
@@ -151,6 +151,7 @@ fn estimate(node: &Node, known: &EstimateInputs, returned: bool, all: &mut Estim
             Estimate { total: below.total + CPU_TUPLE_COST * below.rows, ..below }
         }
     };
+    result.total += subplans.iter().map(|subplan| estimate(subplan, known, false, all).total).sum::<f64>();
     result.rows = if kind == "ModifyTable" { result.rows } else { result.rows.round().max(1.0) };
     if returned && let Some(width) = known.width {
         result.width = width;

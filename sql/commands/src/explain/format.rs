@@ -6,6 +6,9 @@ use cairn_sql_binder::utility::ExplainFormat;
 use crate::explain::estimate::Estimates;
 use crate::explain::tree::{Node, tree};
 
+/// The properties of a node that hold a condition.
+const CONDITIONS: [&str; 5] = ["Index Cond", "Hash Cond", "Join Filter", "One-Time Filter", "Filter"];
+
 /// A value of a plan's property.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Value {
@@ -91,6 +94,7 @@ impl Node {
             properties.push(details.remove(strategy));
         }
         properties.extend(relationship.map(|side| ("Parent Relationship", text(side))));
+        properties.extend(self.subplan.as_deref().map(|name| ("Subplan Name", text(name))));
         properties.push(("Parallel Aware", Value::Bool(false)));
         properties.push(("Async Capable", Value::Bool(false)));
         properties.extend(details);
@@ -102,12 +106,7 @@ impl Node {
         }
         for property in &self.properties {
             let Some((name, value)) = property.split_once(": ") else { continue };
-            let name = match name {
-                "Index Cond" => "Index Cond",
-                "Filter" => "Filter",
-                _ => continue,
-            };
-            properties.push((name, text(value)));
+            properties.extend(CONDITIONS.into_iter().find(|known| *known == name).map(|name| (name, text(value))));
         }
         let actual = measured.and_then(|measured| measured.nodes.iter().find(|(line, _)| *line == self.line));
         if let Some((_, actual)) = actual {
@@ -117,12 +116,16 @@ impl Node {
             properties.push(("Actual Loops", Value::Integer(actual.loops as i64)));
         }
         if !self.children.is_empty() {
-            let side = |number: usize| if number == 0 { "Outer" } else { "Inner" };
-            let children = self
-                .children
-                .iter()
-                .enumerate()
-                .map(|(number, child)| child.object(estimates, measured, Some(side(number))));
+            let mut sides = ["Outer"].into_iter();
+            let children = self.children.iter().map(|child| {
+                let relationship = match &child.subplan {
+                    Some(name) if name.starts_with("SubPlan") => "SubPlan",
+                    Some(_) => "InitPlan",
+                    None if matches!(kind, "Append" | "Merge Append") => "Member",
+                    None => sides.next().unwrap_or("Inner"),
+                };
+                child.object(estimates, measured, Some(relationship))
+            });
             properties.push(("Plans", Value::List(children.collect())));
         }
         Value::Object(properties)
@@ -137,7 +140,7 @@ pub(crate) fn parse_title(title: &str) -> (&str, Vec<(&'static str, Value)>) {
         vec![("Relation Name", text(name)), ("Alias", text(alias))]
     };
     if let Some((how, on)) = title.split_once(" on ") {
-        if matches!(how, "Insert" | "Update" | "Delete") {
+        if matches!(how, "Insert" | "Update" | "Delete" | "Merge") {
             let mut details = vec![("Operation", text(how))];
             details.extend(relation(on));
             return ("ModifyTable", details);
@@ -160,7 +163,7 @@ pub(crate) fn parse_title(title: &str) -> (&str, Vec<(&'static str, Value)>) {
     };
     for (prefix, kind) in [("Nested Loop", "Nested Loop"), ("Hash", "Hash Join")] {
         if let Some(rest) = title.strip_prefix(prefix)
-            && (rest.is_empty() || rest.ends_with(" Join"))
+            && (title == "Nested Loop" || rest.ends_with(" Join"))
         {
             return (kind, join(rest.trim_end_matches(" Join").trim()));
         }
@@ -172,6 +175,7 @@ pub(crate) fn parse_title(title: &str) -> (&str, Vec<(&'static str, Value)>) {
     let strategy = match whole {
         "Aggregate" => "Plain",
         "HashAggregate" => "Hashed",
+        "GroupAggregate" => "Sorted",
         _ => return (title, Vec::new()),
     };
     let stage = stage.map(|stage| ("Partial Mode", text(stage)));
@@ -297,6 +301,22 @@ mod tests {
         ] {
             assert!(text.contains(key), "{key} is missing in {text}");
         }
+    }
+
+    #[test]
+    fn a_subplan_is_a_child_of_the_node_that_evaluates_it() {
+        let lines = [
+            "Hash Join",
+            "  ->  Seq Scan on t",
+            "  ->  Hash",
+            "        ->  Seq Scan on u",
+            "  SubPlan 1",
+            "    ->  Result",
+        ];
+        let roots = tree(&lines.map(str::to_owned));
+        let children: Vec<_> =
+            roots[0].children.iter().map(|child| (parse_title(&child.title).0, child.subplan.as_deref())).collect();
+        assert_eq!(children, [("Seq Scan", None), ("Hash", None), ("Result", Some("SubPlan 1"))]);
     }
 
     #[test]

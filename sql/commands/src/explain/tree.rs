@@ -6,6 +6,8 @@ pub(crate) struct Node {
     pub(crate) title: String,
     /// Its line number in the plan.
     pub(crate) line: usize,
+    /// The heading of a subplan, such as `SubPlan 1` or `CTE totals`.
+    pub(crate) subplan: Option<String>,
     pub(crate) properties: Vec<String>,
     pub(crate) children: Vec<Node>,
 }
@@ -24,18 +26,24 @@ pub(crate) fn tree(lines: &[String]) -> Vec<Node> {
             }
         }
     };
+    let mut heading: Option<(usize, String)> = None;
     for (number, line) in lines.iter().enumerate() {
         let text = line.trim_start();
         let indent = line.len() - text.len();
         match text.strip_prefix("->  ") {
+            None if indent > 0 && ["SubPlan ", "InitPlan ", "CTE "].iter().any(|kind| text.starts_with(kind)) => {
+                heading = Some((indent, text.to_owned()));
+            }
             None if indent > 0 => {
                 if let Some((_, node)) = open.last_mut() {
                     node.properties.push(text.to_owned());
                 }
             }
             title => {
+                let (indent, subplan) = heading.take().map_or((indent, None), |(indent, name)| (indent, Some(name)));
                 close(&mut open, &mut roots, indent);
-                open.push((indent, Node { title: title.unwrap_or(text).to_owned(), line: number, ..Node::default() }));
+                let title = title.unwrap_or(text).to_owned();
+                open.push((indent, Node { title, line: number, subplan, ..Node::default() }));
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Aggregation and window functions. Their results get registers, and later expressions are rewritten to read those.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use cairn_base::key::KeyOrder;
@@ -57,7 +58,7 @@ fn sort_column(column: usize, key: &ExprSort) -> SortColumn {
 }
 
 /// Appends expressions to a row of inputs and returns their positions.
-fn append<'e>(inputs: &mut Vec<Expr>, exprs: impl IntoIterator<Item = &'e Expr>) -> std::ops::Range<usize> {
+fn append<'e>(inputs: &mut Vec<Expr>, exprs: impl IntoIterator<Item = &'e Expr>) -> Range<usize> {
     let start = inputs.len();
     inputs.extend(exprs.into_iter().cloned());
     start..inputs.len()
@@ -96,11 +97,12 @@ impl Builder<'_> {
         }
         let mut presorted = if select.grouping.is_none() { path.join.sorted } else { 0 };
         let mut places = vec![None; select.windows.len()];
-        while let Some(first) = places.iter().position(Option::is_none) {
+        // As in PostgreSQL, the first window sorts last, so a query without ORDER BY returns its rows in that order.
+        while let Some(last) = places.iter().rposition(Option::is_none) {
             let shares = |at: &usize| {
-                places[*at].is_none() && (*at == first || is_same_window(&select.windows[first], &select.windows[*at]))
+                places[*at].is_none() && (*at == last || is_same_window(&select.windows[last], &select.windows[*at]))
             };
-            let shared: Vec<usize> = (first..places.len()).filter(shares).collect();
+            let shared: Vec<usize> = (0..=last).filter(shares).collect();
             let calls: Vec<&WindowCall> = shared.iter().map(|at| &select.windows[*at]).collect();
             stream = self.window(stream, &calls, std::mem::take(&mut presorted), &computed)?;
             shared.iter().enumerate().for_each(|(column, at)| places[*at] = Some((stream.output(), column)));
@@ -129,8 +131,14 @@ impl Builder<'_> {
     ) -> Planned<Stream> {
         let mut inputs = grouping.keys.clone();
         let input = self.expand_sets(input, &mut inputs)?;
-        let calls = grouping.aggregates.iter().map(|call| call_plan(call, &mut inputs)).collect();
-        let input = self.project(input, &inputs)?;
+        let calls: Vec<CallPlan> = grouping.aggregates.iter().map(|call| call_plan(call, &mut inputs)).collect();
+        let input = self.apply_filters(input, &mut inputs, calls.iter().map(|call| (call.filter, &call.columns)))?;
+        let compared = calls.iter().flat_map(|call| {
+            let distinct = call.distinct.iter().flat_map(|columns| columns.iter()).map(|(at, _)| *at);
+            distinct.chain(call.order.iter().map(|key| key.column)).map(|at| call.columns.start + at)
+        });
+        let compared = (0..grouping.keys.len()).chain(compared).map(|at| (at, inputs[at].ty().id));
+        let input = self.project(input, &inputs)?.check_records(compared);
         let typed = |keys: &[usize]| keys.iter().map(|key| (*key, inputs[*key].ty().id)).collect();
         let set = |set: &Vec<usize>| {
             let id =
@@ -143,7 +151,7 @@ impl Builder<'_> {
             output,
             keys: grouping.keys.len(),
             sets,
-            calls,
+            calls: calls.into(),
             presorted: typed(sorted),
         };
         let title = match sorted {
@@ -153,6 +161,28 @@ impl Builder<'_> {
         };
         let Stream { node, explain, .. } = input.wrap(Some(title), |input| Aggregate::plan(input, plan));
         Ok(Stream { node, explain: explain.with_list("Group Key", &grouping.keys), registers: vec![output] })
+    }
+
+    /// Makes the arguments of calls with FILTER NULL for the rows that the filter rejects, without evaluating them.
+    /// `calls` has the positions of each call's filter and arguments in `inputs`.
+    fn apply_filters<'c>(
+        &mut self,
+        mut stream: Stream,
+        inputs: &mut [Expr],
+        calls: impl Iterator<Item = (Option<usize>, &'c Range<usize>)>,
+    ) -> Planned<Stream> {
+        let is_computed = |arg: &Expr| !matches!(arg, Expr::Column(..) | Expr::Const(..));
+        for (filter, args) in calls {
+            let Some(filter) = filter.filter(|_| inputs[args.clone()].iter().any(is_computed)) else { continue };
+            stream = self.project(stream, [&inputs[filter]])?;
+            let passes = register_column(stream.output(), 0, inputs[filter].ty());
+            for arg in inputs[args.clone()].iter_mut().filter(|arg| is_computed(arg)) {
+                let (ty, branches) = (arg.ty(), vec![(passes.clone(), arg.clone())]);
+                *arg = Expr::Case { branches, otherwise: Box::new(Expr::Const(Datum::Null, ty)), ty };
+            }
+            inputs[filter] = passes;
+        }
+        Ok(stream)
     }
 
     /// Builds the calls that share one window. Their results become the first register of the row.
@@ -176,6 +206,7 @@ impl Builder<'_> {
         let keys: Arc<[SortColumn]> = order.iter().enumerate().map(|(at, key)| sort_column(at, key)).collect();
         let spec = Arc::new(WindowSpec { partition: keys[..partition].to_vec(), order: partition..keys.len(), calls });
         let input = self.expand_sets(input, &mut inputs)?;
+        let input = self.apply_filters(input, &mut inputs, spec.calls.iter().map(|call| (call.filter, &call.args)))?;
         let (sorted, output) = (self.project(input, &inputs)?.sort(keys, presorted), self.new_register());
         let plan = WindowPlan { registers: sorted.registers[..].into(), output, spec };
         let mut stream = sorted.wrap(Some("WindowAgg"), |input| Window::plan(input, plan));

@@ -7,6 +7,7 @@ use cairn_sql_binder::tree::{Body, Cte, CteId, Expr, Query, SetKind, SortKey};
 use cairn_sql_types::{Datum, Type, TypeId};
 
 use super::{Builder, Rows, Stream};
+use crate::exec::basic::CheckRecords;
 use crate::exec::basic::Limit;
 use crate::exec::cte::{CtePlan, Recursive, RecursivePlan};
 use crate::exec::external::ExternalRows;
@@ -37,14 +38,22 @@ impl Stream {
         if presorted >= keys.len() {
             return self;
         }
-        let plan = SortPlan { registers: self.registers[..].into(), keys, presorted };
-        self.wrap(Some(if presorted > 0 { "Incremental Sort" } else { "Sort" }), |input| Sort::plan(input, plan))
+        let checked = self.check_records(keys.iter().map(|key| (key.column, key.ty)));
+        let plan = SortPlan { registers: checked.registers[..].into(), keys, presorted };
+        checked.wrap(Some(if presorted > 0 { "Incremental Sort" } else { "Sort" }), |input| Sort::plan(input, plan))
     }
 
     /// Removes the rows that equal an earlier one in these columns of the first register.
     pub(super) fn distinct(self, title: &str, columns: KeyColumns) -> Self {
         let row = self.output();
-        self.wrap(Some(title), |input| Distinct::plan(input, row, columns))
+        self.check_records(columns.iter().copied()).wrap(Some(title), |input| Distinct::plan(input, row, columns))
+    }
+
+    /// Checks that the values in these key columns of the first register can be compared with each other.
+    pub(super) fn check_records(self, keys: impl IntoIterator<Item = (usize, TypeId)>) -> Self {
+        let records: Vec<usize> = keys.into_iter().filter(|(_, ty)| *ty == TypeId::RECORD).map(|(at, _)| at).collect();
+        let row = self.output();
+        if records.is_empty() { self } else { self.wrap(None, |input| CheckRecords::plan(input, row, records)) }
     }
 }
 

@@ -43,19 +43,28 @@ impl Builder<'_> {
         let (mut stream, mut targets) = self.group_and_window(select, path)?;
         let order = sort_columns(&query.order_by, |target| targets[target].ty().id);
         let mut presorted = path.sorted;
-        if presorted < order.len() && sorts_first(query, select, &targets) {
-            stream = self.project(stream, order.iter().map(|key| &targets[key.column]))?;
-            for (at, key) in order.iter().enumerate() {
-                targets[key.column] = register_column(stream.output(), at, targets[key.column].ty());
+        let mut distinct = &select.distinct;
+        if sorts_first(query, select, &targets) && (presorted < order.len() || *distinct != Distinct::No) {
+            let unique = if let Distinct::On(keys) = distinct { &keys[..] } else { &[] };
+            let unsorted = unique.iter().copied().filter(|at| !order.iter().any(|key| key.column == *at));
+            let early: Vec<usize> = order.iter().map(|key| key.column).chain(unsorted).collect();
+            stream = self.project(stream, early.iter().map(|at| &targets[*at]))?;
+            for (column, at) in early.iter().enumerate() {
+                targets[*at] = register_column(stream.output(), column, targets[*at].ty());
             }
             let keys = order.iter().enumerate().map(|(column, key)| SortColumn { column, ..*key }).collect();
             (stream, presorted) = (stream.sort(keys, presorted), order.len());
+            if !unique.is_empty() {
+                let keys = early.iter().enumerate().filter(|(_, at)| unique.contains(at));
+                stream = stream.distinct("Unique", keys.map(|(column, at)| (column, targets[*at].ty().id)).collect());
+                distinct = &Distinct::No;
+            }
         }
         stream = self.expand_sets(stream, &mut targets)?;
         stream = self.project(stream, &targets)?;
         stream.registers.truncate(1);
         let typed = |column: usize| (column, targets[column].ty().id);
-        stream = match &select.distinct {
+        stream = match distinct {
             Distinct::No => stream.sort(order.clone(), presorted),
             Distinct::All => stream
                 .distinct("HashAggregate", (0..query.columns.len()).map(typed).collect())
@@ -110,7 +119,16 @@ impl Builder<'_> {
 /// calls then run in result order, and expensive targets only for the rows that LIMIT needs.
 fn sorts_first(query: &Query, select: &Select, targets: &[Expr]) -> bool {
     let is_late = |part: &Expr| is_volatile_call(part) || part.needs_query() || matches!(part, Expr::SetCall { .. });
-    select.distinct == Distinct::No
-        && !query.order_by.iter().any(|key| targets[key.target].returns_set())
-        && (query.limit.is_some() || !query.locking.is_empty() || targets.iter().any(|target| target.any(is_late)))
+    let is_better = match &select.distinct {
+        Distinct::No => {
+            query.limit.is_some() || !query.locking.is_empty() || targets.iter().any(|target| target.any(is_late))
+        }
+        Distinct::On(keys) => {
+            !query.order_by.is_empty()
+                && targets.iter().any(Expr::returns_set)
+                && !keys.iter().any(|key| targets[*key].returns_set())
+        }
+        Distinct::All => false,
+    };
+    is_better && !query.order_by.iter().any(|key| targets[key.target].returns_set())
 }

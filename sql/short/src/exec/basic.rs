@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cairn_base::SpaceId;
+use cairn_sql_types::compare::RecordTypeCheck;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use super::evaluator::{Evaluator, Expressions};
@@ -117,6 +118,36 @@ impl Operator for Project {
 
     fn set_bound(&mut self, rows: u64) {
         self.input.set_bound(rows);
+    }
+}
+
+/// Raises 42804 if the anonymous records in a key column have field types that cannot be compared.
+pub(crate) struct CheckRecords {
+    input: Box<dyn Operator>,
+    row: RegisterId,
+    columns: Vec<(usize, RecordTypeCheck)>,
+}
+
+impl CheckRecords {
+    pub(crate) fn plan(input: Node, row: RegisterId, columns: Vec<usize>) -> Node {
+        let unchecked = |column: &usize| (*column, RecordTypeCheck::default());
+        Node::new(move || Self { input: input.start(), row, columns: columns.iter().map(unchecked).collect() })
+    }
+}
+
+impl Operator for CheckRecords {
+    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        if !self.input.next(cx)? {
+            return Ok(false);
+        }
+        let values = cx.state.registers[self.row].values();
+        self.columns.iter_mut().try_for_each(|(column, types)| types.check(&values[*column]))?;
+        Ok(true)
+    }
+
+    fn rewind(&mut self) {
+        self.input.rewind();
+        self.columns.iter_mut().for_each(|(_, types)| *types = RecordTypeCheck::default());
     }
 }
 

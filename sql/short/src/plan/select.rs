@@ -173,7 +173,7 @@ pub(crate) fn replace(expr: Expr, with: &mut dyn FnMut(&Expr) -> Option<Option<E
 /// Returns the order that the join should provide. For a grouped query, also returns the group key of each sort key.
 fn join_order(select: &Select, wanted: &[ExprSort]) -> (Vec<ExprSort>, Vec<usize>) {
     let Some(grouping) = &select.grouping else {
-        return (select.windows.first().map_or_else(|| wanted.to_vec(), window_order), Vec::new());
+        return (select.windows.last().map_or_else(|| wanted.to_vec(), window_order), Vec::new());
     };
     if grouping.sets.len() > 1 || grouping.keys.iter().any(Expr::returns_set) {
         return (Vec::new(), Vec::new());
