@@ -120,10 +120,9 @@ fn inverted_index_entries_move_with_their_rows_and_are_backed_up() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let backup = directory.path().join("backup");
     cluster.command(&["backup", backup.to_str().expect("a UTF-8 path")]).expect("a backup");
-    let mut restored = Server::prepare(&[]);
-    restored.take_copy(&backup);
-    restored.restart().expect("the backup opens");
-    until(&mut restored.connect(), search, "60,18300");
+    drop(cluster);
+    let restored = Cluster::from_backup(&backup, 2);
+    assert_eq!(restored.connect(0).ok(search).text(), "60,18300");
 }
 
 #[test]
