@@ -168,8 +168,8 @@ fn a_terminal_completes_cancels_and_remembers() {
         .arg(binary())
         .args(["sql", "--memory", "-At"]);
     let child = python.env("HOME", directory.path()).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-    let mut child = child.expect("Python is installed");
-    let (mut keys, output) = (child.stdin.take().expect("a pipe"), child.stdout.take().expect("a pipe"));
+    let mut child = KillOnDrop(child.expect("Python is installed"));
+    let (mut keys, output) = (child.0.stdin.take().expect("a pipe"), child.0.stdout.take().expect("a pipe"));
     let screen = Arc::new(Mutex::new(Vec::new()));
     let shared = screen.clone();
     std::thread::spawn(move || {
@@ -181,6 +181,10 @@ fn a_terminal_completes_cancels_and_remembers() {
         keys.write_all(typed.as_bytes()).expect("the shell reads");
         eventually(60, expected, || {
             let shown = String::from_utf8_lossy(&screen.lock().unwrap()).into_owned();
+            // A cancel request that arrives before its statement has no effect.
+            if typed == "\x03" && !shown.contains(expected) {
+                keys.write_all(typed.as_bytes()).expect("the shell reads");
+            }
             shown.split_once(expected).is_some_and(|(_, rest)| is_running || rest.contains("postgres=# "))
         });
     };
@@ -188,11 +192,12 @@ fn a_terminal_completes_cancels_and_remembers() {
     press("create table customer as\r\tselect 40 + 2 as balance;\r", "SELECT 1", false);
     press("sele\t bala\t * 2 from cust\t;\r", "\n84", false);
     press("\x1b[A\r", "\n84", false);
-    press("do 'begin raise notice ''%'', 6 * 7; perform pg_sleep(600); end';\r", "NOTICE:  42", true);
-    press("\x03", "canceling statement", false);
+    // The result of the first statement appears when the shell starts the second.
+    press("select 6 * 7; select pg_sleep(600);\r", "\n42", true);
+    press("\x03", "cancel", false);
     press("create role r password 'secret';\r", "CREATE ROLE", false);
     press("\x04", "bytes of changes are in no dump", true);
-    assert!(child.wait().expect("it is our child").success());
+    assert!(child.0.wait().expect("it is our child").success());
     let history = fs::read_to_string(directory.path().join(".cairn_history")).expect("the history");
     assert!(history.contains("select balance * 2 from customer;") && !history.contains("secret"), "{history}");
 }

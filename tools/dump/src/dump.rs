@@ -70,7 +70,6 @@ pub enum Scope {
 }
 
 /// A request for a dump.
-#[derive(Clone, Copy)]
 pub struct Dump<'a> {
     /// How to connect.
     pub config: &'a Config,
@@ -254,7 +253,7 @@ impl Dump<'_> {
     fn write_rows(&self, connection: &mut Connection, tables: &[Row], writer: &mut Writer<'_>) -> Result<()> {
         let total = select(connection, "SELECT sum(n_live_tup) FROM pg_stat_user_tables")?;
         let total: u64 = total.first().and_then(|row| row.text(0)?.parse().ok()).unwrap_or(0);
-        let mut done = 0;
+        let mut done = 0_u64;
         for table in tables {
             let name = table.text(0).unwrap_or_default();
             let subject = table.text(1).map_or(name.to_owned(), |columns| format!("{name} ({columns})"));
@@ -269,7 +268,7 @@ impl Dump<'_> {
                     if let Event::CopyData(line) = event {
                         output.write_all(&line).map_err(write_error)?;
                         done += 1;
-                        if done % 1024 == 0 {
+                        if done.is_multiple_of(1024) {
                             (self.progress)(done, total.max(done))?;
                         }
                     }

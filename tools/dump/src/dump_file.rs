@@ -41,7 +41,7 @@ pub struct DumpFile {
 }
 
 impl DumpFile {
-    /// Restores `path` into an empty server. If it `will_save`, the file may be missing, but must be writable.
+    /// Restores `path` into an empty server. If it `will_save`, the file may be missing or empty, but must be writable.
     pub fn load(
         config: &Config,
         path: &Path,
@@ -58,8 +58,9 @@ impl DumpFile {
             return Err(Error::new("58030", format!("\"{}\" is not a regular file", path.display())));
         }
         let lock = will_save.then(|| LockedFile::beside(&resolved, "lock")).transpose()?;
-        // Another process may have written the file before it released the lock.
-        if !is_new || path.exists() {
+        // The file is examined again under the lock. An empty one, as `mktemp` creates, has nothing to lose.
+        let is_empty = path.metadata().map_or(is_new, |metadata| metadata.len() == 0);
+        if !(will_save && is_empty) {
             restore(config, TextLines::open(path)?, progress, warn)?;
         }
         Connection::connect(config)?

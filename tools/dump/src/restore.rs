@@ -56,7 +56,9 @@ struct Restore<'a> {
 
 impl Restore<'_> {
     fn run(&mut self, mut script: Script<TextLines>, depth: usize) -> Result<()> {
+        let mut is_empty = true;
         while let Some(item) = script.next_item()? {
+            is_empty = false;
             let (done, sql) = match &item {
                 Item::Statement(sql) => (self.statement(sql, &mut script), sql.as_str()),
                 Item::Command { name, arguments } if matches!(name.as_str(), "i" | "ir" | "include_relative") => {
@@ -74,6 +76,10 @@ impl Restore<'_> {
                 let origin = (script.lines.name(), script.item_line());
                 Error::new(error.code(), format_diagnostic(error.diagnostic(), sql, Some(origin)))
             })?;
+        }
+        // A failed export leaves an empty file or pipe.
+        if is_empty && depth == 0 {
+            return Err(Error::new("22000", format!("\"{}\" contains no statements", script.lines.name())));
         }
         Ok(())
     }

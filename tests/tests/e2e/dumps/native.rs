@@ -147,6 +147,13 @@ fn a_failed_dump_keeps_the_previous_one() {
         assert!(error.contains("permission denied for table secret"), "{error}");
         assert_eq!(fs::read(at.join(script)).expect("the dump"), before);
     }
+    // A write that fails halfway, as on a full disk.
+    from.connect().ok("insert into a select generate_series(1, 1000)");
+    let before = fs::read(at.join("a.sql")).expect("the dump");
+    let mut limited = from.client_command(command(Path::new("sh")));
+    limited.args(["-c", "ulimit -f 2 && exec \"$0\" dump --output \"$1\""]).arg(binary()).arg(at.join("a.sql"));
+    assert!(refused(&mut limited).contains("File too large"));
+    assert_eq!(fs::read(at.join("a.sql")).expect("the dump"), before);
     assert_eq!([at, &at.join("d")].map(|path| fs::read_dir(path).expect("a directory").count()), [2, 2]);
     fs::create_dir(at.join("tables")).expect("a new directory");
     assert!(refused(&mut cairn(&from, &["dump", "--directory", &file(at, "")])).contains("did not write"));
@@ -162,6 +169,7 @@ fn a_failed_restore_changes_nothing() {
     client.ok("drop table t");
     let cut = |marker: &str| text[..text.find(marker).expect("the marker is in the dump")].to_owned();
     for (script, cause) in [
+        (cut(" dump"), "contains no statements"),
         (cut("345"), "the dump is incomplete"),
         (cut("\\.\n"), "the dump is incomplete"),
         (cut("CREATE INDEX"), "the dump is incomplete"),
