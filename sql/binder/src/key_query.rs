@@ -1,4 +1,4 @@
-//! Key queries for complex UPDATE and DELETE statements. The analytics executor finds the keys of the affected rows and
+//! Key queries for large UPDATE and DELETE statements. The analytics executor finds the keys of the affected rows and
 //! computes their new values. The short executor then locks and writes those rows.
 //!
 //! ```text

@@ -29,8 +29,8 @@
 //! **Reading order**
 //! 1. [`tree`], [`ddl`] and [`utility`] define the output, and [`BindSettings`] the input.
 //! 2. `bind/` contains the binder itself.
-//! 3. [`KeyQuery`], [`LockQuery`], [`merge`] and [`stages`] split writes and locking reads into a query and a step that
-//!    runs on the core, the thread that owns the shard.
+//! 3. [`KeyQuery`], [`LockQuery`], [`merge`] and [`stages`] split large or remote writes and locking reads into a query
+//!    and a step that runs on the core, the thread that owns the shard.
 //! 4. [`remote`] and [`partial_aggregate`] analyze and rewrite statements for tables on other replica sets.
 //! 5. `deparse` and [`view_text`] turn expressions and views back into SQL.
 //! 6. [`plpgsql`] compiles PL/pgSQL bodies and binds their expressions.

@@ -1,5 +1,5 @@
-//! Lock queries for a SELECT ... FOR UPDATE that the short executor cannot run. The analytics executor finds the rows
-//! and their keys, and the core locks them.
+//! Lock queries for a SELECT ... FOR UPDATE on remote tables. A query finds the rows and their keys, and the coordinator
+//! then locks them.
 //!
 //! ```text
 //! SELECT t.b, u.x FROM t JOIN u ON ... FOR UPDATE OF t       (t's key is a)

@@ -12,8 +12,8 @@
 //! FROM s LEFT JOIN t ON t.k = s.k
 //! ```
 //!
-//! The analytics executor runs this query. The short executor then locks and writes each row, given its key, the
-//! clause's number and the values.
+//! Either executor can run this query. The short executor then locks and writes each row, given its key, the clause's
+//! number and the values.
 
 use std::sync::Arc;
 

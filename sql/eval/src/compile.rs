@@ -57,6 +57,8 @@ pub enum SubqueryKind {
     Rows,
     /// The first column as an array of this element type.
     Array(TypeId),
+    /// The arrays in the first column as an array of this element type with one more dimension.
+    NestedArray(TypeId),
 }
 
 /// Compiles an expression, using `scope` to resolve its columns and subqueries.
@@ -152,10 +154,9 @@ impl Compiler<'_> {
             Expr::Scalar(subquery, _) => Code::SubValue(self.scope.subquery(subquery, SubqueryKind::Value)?),
             Expr::ArraySubquery(subquery, ty) => {
                 let element = ty.id.element().ok_or(Unsupported("ARRAY of a non-array type"))?;
-                if subquery.query.columns.first().is_some_and(|column| column.ty.id == ty.id) {
-                    return Err(Unsupported("an array of arrays"));
-                }
-                Code::SubValue(self.scope.subquery(subquery, SubqueryKind::Array(element))?)
+                let is_nested = subquery.query.columns.first().is_some_and(|column| column.ty.id == ty.id);
+                let kind = if is_nested { SubqueryKind::NestedArray(element) } else { SubqueryKind::Array(element) };
+                Code::SubValue(self.scope.subquery(subquery, kind)?)
             }
             Expr::Exists { subquery, negated } => {
                 Code::SubExists { sub: self.scope.subquery(subquery, SubqueryKind::Exists)?, negated: *negated }

@@ -2,7 +2,7 @@
 //!
 //! A [`Backend`](backend::Backend) is the execution state of one connection: its transaction, settings and locks. A
 //! [`Core`](core::Core) is the state that the backends of one thread share: the shard, the catalogs and the plan cache.
-//! This crate prepares statements, locks their tables, runs them on the short executor or on analytics, restarts them
+//! This crate prepares statements, locks their tables, runs them on the short executor or on analytics, resumes them
 //! after a wait, and commits. The higher crates are functions over a backend.
 //!
 //! ```text
@@ -16,14 +16,14 @@
 //! **Invariants**
 //! - Nothing blocks the thread. A backend awaits locks, the log, the reader pool and analytics. Between two awaits it
 //!   has the core to itself, which makes the work of the short executor atomic.
-//! - A statement that must wait is undone and restarted, and none of its output has left the server. The
+//! - A statement that must wait is suspended. If it has to restart, none of its output has left the server: the
 //!   [`Client`](client::Client) buffers output so that it can be rewound.
 //! - A commit is acknowledged only after the log has reported it durable.
 //! - This crate reaches tables on other replica sets only through [`Remote`](remote::Remote).
 //!
 //! **Reading order:** `backend`, `core`, `plan::prepare`, `transaction::locks`, `execute::statements`, `execute::step`,
-//! `execute::select`, `execute::modify`, `transaction::control`. Then `layers`, `dispatcher` and `remote` for the calls
-//! to the higher crates.
+//! `execute::routing`, `execute::driver`, `execute::select`, `execute::modify`, `transaction::control`. Then `layers`,
+//! `dispatcher` and `remote` for the calls to the higher crates.
 
 pub mod auth;
 pub mod backend;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use cairn_sql_eval::{CallLog, Code, SubqueryKind, SubqueryResult};
+use cairn_sql_types::aggregates::stack_arrays;
 use cairn_sql_types::{Array, Datum, SqlError, SqlState};
 
 use super::register::{RegisterId, bytes_of, version_of};
@@ -199,6 +200,9 @@ impl SubplanState {
             SubqueryKind::Array(element) => {
                 let elements = self.rows.drain(..).map(first).collect();
                 SubqueryResult::Value(Datum::Array(Arc::new(Array::from_elements(element, elements))))
+            }
+            SubqueryKind::NestedArray(element) => {
+                SubqueryResult::Value(stack_arrays(element, self.rows.drain(..).map(first))?)
             }
         })
     }

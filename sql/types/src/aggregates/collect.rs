@@ -137,14 +137,33 @@ impl Slices {
         self.arrays.push(array);
         Ok(())
     }
+
+    fn push_value(&mut self, value: &Datum) -> Result<(), SqlError> {
+        match value {
+            Datum::Array(array) => self.push(array.clone()),
+            _ => Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "cannot accumulate null arrays")),
+        }
+    }
+
+    fn stacked(&self) -> Option<Array> {
+        let first = self.arrays.first()?;
+        let mut dimensions = vec![(self.arrays.len() as i32, 1)];
+        dimensions.extend(&first.dimensions);
+        let elements = self.arrays.iter().flat_map(|array| array.elements.iter().cloned()).collect();
+        Some(Array { element: first.element, dimensions, elements })
+    }
+}
+
+/// Joins arrays of equal dimensions into one with an additional dimension, as `ARRAY(SELECT ...)` does.
+pub fn stack_arrays(element: TypeId, arrays: impl IntoIterator<Item = Datum>) -> Result<Datum, SqlError> {
+    let mut slices = Slices { ty: TypeId::UNKNOWN, arrays: Vec::new() };
+    arrays.into_iter().try_for_each(|array| slices.push_value(&array))?;
+    Ok(Datum::Array(Arc::new(slices.stacked().unwrap_or_else(|| Array::from_elements(element, Vec::new())))))
 }
 
 impl Accumulator for Slices {
     fn update(&mut self, _: &EvalContext<'_>, args: &[Datum]) -> Result<(), SqlError> {
-        match args.first() {
-            Some(Datum::Array(array)) => self.push(array.clone()),
-            _ => Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "cannot accumulate null arrays")),
-        }
+        self.push_value(args.first().unwrap_or(&Datum::Null))
     }
 
     fn merge(&mut self, other: Self) -> Result<(), SqlError> {
@@ -152,17 +171,14 @@ impl Accumulator for Slices {
     }
 
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {
-        let Some(first) = self.arrays.first() else { return Ok(Datum::Null) };
+        let Some(stacked) = self.stacked() else { return Ok(Datum::Null) };
         // `int2vector` and `oidvector` have exactly one dimension. (`ARRAY(SELECT ...)` builds an array of vectors
         // instead.)
         if self.ty.is_vector() {
             let message = format!("array is not a valid {}", self.ty.sql_name());
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
-        let mut dimensions = vec![(self.arrays.len() as i32, 1)];
-        dimensions.extend(&first.dimensions);
-        let elements = self.arrays.iter().flat_map(|array| array.elements.iter().cloned()).collect();
-        Ok(Datum::Array(Arc::new(Array { element: first.element, dimensions, elements })))
+        Ok(Datum::Array(Arc::new(stacked)))
     }
 
     fn heap_bytes(&self) -> usize {

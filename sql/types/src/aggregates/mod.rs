@@ -33,6 +33,7 @@ use rustc_hash::FxHashMap;
 
 use crate::kernel::Aggregate;
 
+pub use collect::stack_arrays;
 pub use single::{ANY_FIRST, SINGLE_ROW};
 pub use variance::exact_variance_state;
 pub use youngs_cramer::FloatStats;
