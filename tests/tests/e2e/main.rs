@@ -44,6 +44,7 @@ mod histories;
 mod http;
 mod inverted_indexes;
 mod isolation;
+mod job_queues;
 mod known_failure_modes;
 mod large_commits;
 mod large_loads;

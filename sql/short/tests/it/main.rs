@@ -9,4 +9,5 @@ mod queries;
 mod read_set;
 mod sql;
 mod trees;
+mod work;
 mod writes;

@@ -68,11 +68,11 @@ fn lists_and_ranges_and_their_order() {
 
     let far = select(vec![item(T, &t)], Some(op("<", id(), big(1 << 40))), vec![id()]);
     assert_eq!(world.run(&statement(far.clone())).unwrap().rows.len(), 20);
-    let whole = plan(&statement(far.clone()), &world.catalog, world.options).expect("short");
-    assert!(whole.is_small(|_| 2_000) && !whole.is_small(|_| 2_001));
-    // A locking query cannot escalate, so its scan must be bounded.
+    let whole = select(vec![item(T, &t)], None, vec![id()]);
+    let whole = plan(&statement(whole), &world.catalog, world.options).expect("short");
+    assert!(whole.is_small(|_| 10_000) && !whole.is_small(|_| 10_001));
     let locked = locking(far, LockStrength::Update, LockWait::Wait);
-    assert_eq!(world.not_short(&statement(locked)), "no index bounds what is read");
+    assert!(!plan(&statement(locked), &world.catalog, world.options).expect("short").can_escalate());
 }
 
 #[test]

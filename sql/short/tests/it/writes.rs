@@ -377,6 +377,7 @@ fn rows_from_analytics_are_written_on_the_core() {
     let mut change = update(&t, vec![(2, col(U, &t, "v"))], Some(op("=", col(T, &t, "id"), col(U, &t, "k"))));
     change.from = vec![item(U, &t)];
     (change.returning, change.returning_columns) = returning(vec![col(T, &t, "v"), col(U, &t, "id")]);
+    world.options.away = true;
     let plan = plan(&update_stmt(change), &world.catalog, world.options).unwrap();
     let query = plan.row_query().expect("analytics finds the rows");
     assert_eq!(query.columns.len(), 3);

@@ -26,7 +26,7 @@ type Way = (&'static str, &'static str);
 
 #[test]
 fn random_queries_agree_across_engines_and_executors() {
-    let ways = [(ENGINES[0], "auto"), (ENGINES[0], "short"), (ENGINES[1], "analytics")];
+    let ways = [(ENGINES[0], "auto"), (ENGINES[0], "stepwise"), (ENGINES[1], "analytics")];
     compare_many(&Server::start(&[]), &ways, number("CAIRN_QUERIES", 1500));
 }
 
