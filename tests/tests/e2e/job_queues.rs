@@ -66,7 +66,8 @@ fn each_job_is_taken_once_without_a_serialization_failure() {
             client.ok(&format!("create trigger log {time} update on job for each row execute function log_change()"));
         }
         for (take, in_block) in TAKE.into_iter().flat_map(|take| [(take, false), (take, true)]) {
-            client.ok(&format!("truncate event, job; insert into job select n, n % 7 from generate_series(1, {JOBS}) n"));
+            client
+                .ok(&format!("truncate event, job; insert into job select n, n % 7 from generate_series(1, {JOBS}) n"));
             let workers = [(); WORKERS].map(|()| server.connect());
             let workers = workers.map(|worker| thread::spawn(move || work(worker, take, in_block)));
             let taken: usize = workers.into_iter().map(|worker| worker.join().expect(take)).sum();
@@ -75,4 +76,20 @@ fn each_job_is_taken_once_without_a_serialization_failure() {
             assert_eq!((taken, counts), (JOBS, format!("{JOBS},{events}")), "{engine}, {trigger:?}: {take}");
         }
     }
+}
+
+#[test]
+fn upserts_of_one_row_with_a_trigger_queue_instead_of_failing() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table hits (id int primary key, n int, doubled int);
+         create function double() returns trigger language plpgsql as $$ begin new.doubled = 2 * new.n; return new; end $$;
+         create trigger double before insert or update on hits for each row execute function double()");
+    let upsert = "insert into hits values (1, 1) on conflict (id) do update set n = hits.n + 1";
+    thread::scope(|scope| {
+        for mut worker in [(); WORKERS].map(|()| server.connect()) {
+            scope.spawn(move || (0..50).for_each(|_| drop(worker.ok(upsert))));
+        }
+    });
+    assert_eq!(client.ok("select n, doubled from hits").text(), "200,400");
 }

@@ -183,5 +183,8 @@ fn small_tables_are_grouped_sorted_and_joined_on_the_core() {
         world.rows("select a.name, b.name from acc a join acc b on a.branch = b.branch and a.name < b.name"),
         ["ann|bob"]
     );
-    assert_eq!(world.rows("select branch, count(*) from acc group by rollup (branch) order by 1"), ["1|2", "2|1", "-|3"]);
+    assert_eq!(
+        world.rows("select branch, count(*) from acc group by rollup (branch) order by 1"),
+        ["1|2", "2|1", "-|3"]
+    );
 }

@@ -33,7 +33,10 @@ const STATEMENTS: [(&str, u64); 16] = [
     ),
     ("select * from orders a join orders b on b.placed between a.placed and a.placed + 4 where a.id = 20", 5),
     ("select * from (select customer, count(*) from orders group by customer) totals where customer = 7", 1),
-    ("select * from (select customer, rank() over (partition by customer order by id) from orders) r where customer = 7", 5),
+    (
+        "select * from (select customer, rank() over (partition by customer order by id) from orders) r where customer = 7",
+        5,
+    ),
     ("with every as (select id from orders union all select id from line) select * from every where id = 5", 2),
     (
         "with recursive up as (select id, parent from customer where id = 100 \
