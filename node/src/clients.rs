@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use cairn_cluster::{Endpoint, Replica};
+use cairn_sql_session::Core;
 use cairn_sql_wire::{Admission, Auth, Stream, TcpTransport, Verifier};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -45,6 +46,14 @@ impl Clients {
 
     pub(crate) fn replicated(replica: Rc<Replica>, name: MemberName) -> Self {
         Self(Route::Replicated(replica, name))
+    }
+
+    /// Returns the primary core of a standalone node.
+    pub(crate) fn local_core(&self) -> Option<&Core> {
+        match &self.0 {
+            Route::Local(endpoint) => Some(endpoint.core()),
+            Route::Replicated(..) => None,
+        }
     }
 
     /// Returns the node's identity in its cluster, or `None` for a standalone node.

@@ -36,9 +36,11 @@ pub(crate) struct Context {
     /// The registry of the primary core's sessions.
     pub(crate) cancels: CancelRegistry,
     pub(crate) resources: Resources,
+    /// Whether the engines are those of a baked file.
+    pub(crate) is_baked: bool,
 }
 
-/// A core that accepts writes.
+/// The core that owns the shard. It accepts writes, unless it serves a baked file.
 pub(crate) struct Primary {
     pub(crate) core: Rc<Core>,
     pub(crate) services: Rc<NodeServices>,
@@ -47,7 +49,7 @@ pub(crate) struct Primary {
 }
 
 impl Context {
-    /// Loads the catalog from `shard` and opens the database for writing. `view` supplies the system views.
+    /// Loads the catalog from `shard` and opens the database. `view` supplies the system views.
     pub(crate) fn open_primary(
         &self,
         shard: Shard,
@@ -56,7 +58,8 @@ impl Context {
     ) -> Result<Primary, Error> {
         let (config, services) = (self.core_config(), self.services(view, lease));
         let (analytics, clock) = (self.analytics.clone(), Rc::new(self.storage.clock));
-        let core = Core::open(config.clone(), shard, analytics, clock, services.clone(), rand::random());
+        let open = if self.is_baked { Core::open_baked } else { Core::open };
+        let core = open(config.clone(), shard, analytics, clock, services.clone(), rand::random());
         let core = core.map_err(Error::OpenDatabase)?;
         for (database, command) in core.unbuilt_indexes() {
             tracing::warn!(%database, %command, "queries cannot use an index until it is rebuilt");

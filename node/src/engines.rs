@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cairn_baked::BakedFile;
 use cairn_base::EngineCode;
 use cairn_base::seam::{Disk, RealDisk, SystemClock};
 use cairn_cluster::{BoxError, LocalStorage};
@@ -55,19 +56,24 @@ pub struct Engines {
     config: Config,
     registrations: Vec<Registration>,
     pub(crate) progress: Progress,
+    /// The file that replaces all engines, if the node serves one.
+    pub(crate) baked: Option<BakedFile>,
 }
 
 impl Engines {
     /// Collects the engines that a node with these options has.
     pub fn new(options: &Options) -> Self {
         let registrations = BUILT_IN.iter().chain(&options.engines).copied().collect();
-        Self { config: options.config.clone(), registrations, progress: options.progress }
+        Self { config: options.config.clone(), registrations, progress: options.progress, baked: options.baked.clone() }
     }
 
     /// Opens all engines in subdirectories of `directory`, with the memory limits of `config`.
     pub(crate) fn open(&self, config: &Config, directory: &Path, persistent: bool) -> Result<Vec<Registered>, Error> {
         let open = |registration: &Registration| -> Result<Registered, Error> {
             let Registration { name, code, open } = *registration;
+            if let Some(file) = &self.baked {
+                return Ok(Registered { name, code, engine: file.engine(code) });
+            }
             let (disk, directory) = (Arc::new(RealDisk), directory.join(name));
             let location = EngineLocation { disk, directory, persistent, config, progress: self.progress };
             let engine = open(&location).map_err(|source| Error::OpenEngine { engine: name, source })?;

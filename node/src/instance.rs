@@ -79,6 +79,7 @@ impl Instance {
             shards,
             cancels: CancelRegistry::new(config.pg_connections_max),
             resources: resources.clone(),
+            is_baked: engines.baked.is_some(),
             storage,
             config,
         });

@@ -39,7 +39,7 @@
 //!
 //! ## Reading order
 //!
-//! 1. The API: `background`, `handle`, `options`, `clients`, `admin_socket`, `error`.
+//! 1. The API: `background`, `handle`, `options`, `clients`, `admin_socket`, `bake`, `error`.
 //! 2. Startup and shutdown: `lifecycle`, `location`, `instance`, `recovery`, `context`, `resources`.
 //! 3. Background work: `log_driver`, `applier`, `maintenance`, `checkpoint`, `readers`, `services`.
 //! 4. More cores: `cores`, `reader_cores`, `io_offload`, `busy_poll`, `shards`, `shard`.
@@ -48,6 +48,7 @@
 mod admin_socket;
 mod applier;
 mod background;
+mod bake;
 mod busy_poll;
 mod checkpoint;
 mod clients;
@@ -79,6 +80,7 @@ mod tiers;
 mod validation;
 
 pub use background::Node;
+pub use cairn_baked::{BakedFile, OpenError as BakedFileError};
 pub use cairn_cluster::BoxError;
 pub use cairn_config::Config;
 pub use cairn_storage::DataDirError;

@@ -2,8 +2,10 @@
 
 use std::net::SocketAddr;
 
+use cairn_baked::BakedFile;
 use cairn_config::Config;
 
+use crate::Error;
 use crate::engines::Registration;
 
 /// Called with a description when a long step of recovery starts. The function that it returns receives the work done
@@ -27,12 +29,29 @@ pub struct Options {
     pub leak_on_stop: bool,
     /// Whether the node refuses to be a cluster member, by its configuration or by its data directory.
     pub is_standalone: bool,
+    pub(crate) baked: Option<BakedFile>,
 }
 
 impl Options {
     /// Returns options with the built-in engines, no client address and no progress reports.
     pub fn new(config: Config) -> Self {
         let progress: Progress = |_| Box::new(|_, _| {});
-        Self { config, engines: Vec::new(), client_address: None, progress, leak_on_stop: false, is_standalone: false }
+        let (engines, leak_on_stop, is_standalone) = (Vec::new(), false, false);
+        Self { config, engines, client_address: None, progress, leak_on_stop, is_standalone, baked: None }
+    }
+
+    /// Makes the node serve a baked file, read-only and without a data directory.
+    ///
+    /// The file's functions may come from a stranger, so SQL cannot open files unless the configuration allows it.
+    pub fn serve_baked(&mut self, file: BakedFile) -> Result<(), Error> {
+        let config = &mut self.config;
+        if config.shard_per_core == Some(true) || config.wants_cluster() {
+            return Err(Error::Config("a baked file cannot be served with shards or by a cluster member".to_owned()));
+        }
+        config.memory = true;
+        config.pg_files.get_or_insert(false);
+        config.settings.push(("default_transaction_read_only".to_owned(), "on".to_owned()));
+        self.baked = Some(file);
+        Ok(())
     }
 }

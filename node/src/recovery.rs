@@ -80,8 +80,11 @@ fn local(
 ) -> Result<(Storage, Reports, Replayed), Error> {
     let (storage, reports) = Storage::start(engines.open(config, location.path(), location.data_dir().is_some())?)?;
     let adapter = LogAdapter::new(storage.log.clone());
-    let log: Box<dyn CommitLog> =
-        if config.memory { Box::new(CountingLog(adapter, resources.dirty_bytes())) } else { Box::new(adapter) };
+    let log: Box<dyn CommitLog> = match engines.baked {
+        Some(_) => Box::new(NoLog("a baked database is read-only")),
+        None if config.memory => Box::new(CountingLog(adapter, resources.dirty_bytes())),
+        None => Box::new(adapter),
+    };
     let mut shard = storage.open_shard(config, log, kept_by_all(&storage.engines));
     let note = match location.data_dir() {
         Some(dir) => replay(config, dir, &storage.engines, &mut shard, &storage.log, engines.progress)?,

@@ -1,5 +1,6 @@
 //! The command line. The doc comments of the argument types are the text of `--help`.
 
+mod bake;
 mod dump;
 mod sql;
 mod target;
@@ -13,7 +14,7 @@ use cairn_backup::{ArchiveOptions, Event};
 use cairn_cluster::handshake::{TierRequest, Transfer, with_peer_hint};
 use cairn_cluster::{self as cluster, Health};
 use cairn_config::{self as config, Assignment, Config};
-use cairn_node::{BoxError, Engines, Registration};
+use cairn_node::{BakedFile, BoxError, Engines, Registration};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
@@ -48,6 +49,8 @@ enum Command {
     Admin(sql::Admin),
     /// Writes a database as a SQL script.
     Dump(dump::Dump),
+    /// Writes a database as one immutable, compressed file that `cairn sql` can query.
+    Bake(bake::Bake),
     /// Shows the instances and the health of a cluster.
     Status {
         /// A URL or a data directory. Shows instead whether that server has changes that no dump contains.
@@ -267,6 +270,9 @@ struct Run {
     /// Keep all data in memory. It is lost when the server stops.
     #[arg(long)]
     memory: bool,
+    /// Serve a baked file, read-only, instead of a data directory.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["data_dir", "memory", "dump_file", "dump_on_shutdown"])]
+    baked: Option<PathBuf>,
     #[command(flatten)]
     dump: DumpOptions,
     /// Address for PostgreSQL clients (default 127.0.0.1:4327).
@@ -433,11 +439,16 @@ fn execute(command: Command, matches: &ArgMatches, engines: &[Registration]) -> 
     let storage = |config: &Config| Rc::new(Engines::new(&run::options(config.clone(), engines)));
     let summary = match command {
         Command::Run(run) => {
-            return run::run(run::options(run.sources.configure(run.assignments())?, engines), run.dump);
+            let mut options = run::options(run.sources.configure(run.assignments())?, engines);
+            if let Some(path) = &run.baked {
+                options.serve_baked(BakedFile::open(path)?)?;
+            }
+            return run::run(options, run.dump);
         }
         Command::Start(start) => return run::run(run::options(start.configure()?, engines), start.dump),
         Command::Sql(sql) => return sql.run(matches, engines),
         Command::Admin(admin) => return admin.run(matches),
+        Command::Bake(bake) => return bake.run(engines),
         Command::Dump(dump) => return dump.run(engines),
         Command::Config { command: ConfigCommand::Default } => {
             print!("{}", config::default_yaml());

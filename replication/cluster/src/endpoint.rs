@@ -36,7 +36,7 @@ impl Endpoint {
     }
 
     /// Returns the core on which its sessions run.
-    pub(crate) fn core(&self) -> &Core {
+    pub fn core(&self) -> &Core {
         &self.reception.core
     }
 

@@ -14,7 +14,7 @@ use crate::process;
 
 #[derive(Args)]
 pub(super) struct Dump {
-    /// A URL or a data directory. By default PGHOST and PGPORT, or 127.0.0.1:4327.
+    /// A URL, a data directory or a baked file. By default PGHOST and PGPORT, or 127.0.0.1:4327.
     target: Option<PathBuf>,
     /// The file to create or replace. By default, or with -, standard output.
     #[arg(short = 'o', long, value_name = "FILE")]

@@ -13,7 +13,8 @@ use crate::process;
 
 #[derive(Args)]
 pub(super) struct Sql {
-    /// A URL (postgres://USER@HOST:PORT/DATABASE) or a data directory. By default PGHOST and PGPORT, or 127.0.0.1:4327.
+    /// A URL (postgres://USER@HOST:PORT/DATABASE), a data directory or a baked file. By default PGHOST and PGPORT, or
+    /// 127.0.0.1:4327.
     #[arg(conflicts_with_all = ["memory", "dump_file", "dump_on_shutdown"])]
     target: Option<PathBuf>,
     /// Use a new in-memory database.

@@ -1,4 +1,4 @@
-//! The database on which a client command works: a server, a data directory or memory.
+//! The database on which a client command works: a server, a data directory, a baked file or memory.
 
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
@@ -7,6 +7,7 @@ use cairn_client::{Config, Host};
 use cairn_node::{BoxError, Registration};
 use clap::Args;
 
+use crate::embedded::is_baked_path;
 use crate::{Database, Options, process};
 
 /// libpq's environment variables, with the connection options that they set.
@@ -55,7 +56,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Opens a URL, a data directory or an admin socket. Without a target, uses libpq's environment variables.
+    /// Opens a URL, a data directory, a baked file or an admin socket. Without a target, uses libpq's variables.
     pub(super) fn open(target: Option<&Path>, missing: IfMissing, engines: &[Registration]) -> Result<Self, BoxError> {
         let url = target.and_then(Path::to_str).filter(|text| Config::is_url(text));
         let Some(path) = target.filter(|_| url.is_none()) else {
@@ -71,8 +72,8 @@ impl Target {
         let name = path.display();
         if path.metadata().is_ok_and(|metadata| metadata.file_type().is_socket()) {
             return Ok(Self::admin(path.to_owned()));
-        } else if path.is_file() {
-            return Err(format!("\"{name}\" is a file, not a data directory or a URL").into());
+        } else if is_baked_path(path) {
+            return Ok(Self::embedded(Options::new().engines(engines).open(path)?));
         } else if path.to_string_lossy().contains("://") || !path.exists() && path.to_string_lossy().contains('=') {
             // The text may contain a password, so the message does not repeat it.
             return Err("the target is neither a data directory nor a URL that starts with postgres://".into());

@@ -2,8 +2,11 @@
 //!
 //! [`Database`] pools connections. `source` opens their streams, either to its own node or to the admin socket of the
 //! process that holds the data directory. `at_exit` closes the nodes that are still open when the process exits.
+//! `bake` and `new_file` write baked files.
 
 mod at_exit;
+pub(crate) mod bake;
+pub(crate) mod new_file;
 mod options;
 mod server;
 mod source;
@@ -13,7 +16,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_client::{Connection, Error, Params, Result, Row, TransactionStatus};
 
+use self::new_file::NewFile;
 pub use self::options::Options;
+pub(crate) use self::options::is_baked_path;
 pub use self::server::Server;
 use self::source::Source;
 pub(crate) use self::source::node_error;
@@ -41,8 +46,15 @@ struct Shared {
 
 impl Database {
     /// Opens or creates the database in a directory. If another process has it open, attaches to that process.
-    pub fn open(directory: impl AsRef<Path>) -> Result<Self> {
-        Options::new().open(directory)
+    ///
+    /// If `path` is a regular file, opens it as a [baked file](Self::bake), which is read-only.
+    pub fn open(path: impl AsRef<Path>) -> Result<Self> {
+        Options::new().open(path)
+    }
+
+    /// Opens the contents of a baked file, read-only.
+    pub fn open_bytes(bytes: Vec<u8>) -> Result<Self> {
+        Options::new().open_bytes(bytes)
     }
 
     /// Creates an empty database whose data is lost when it closes.
@@ -126,6 +138,25 @@ impl Database {
         // A connection takes over the directory if its owner has exited.
         self.with_connection(|_| Ok(()))?;
         Server::start(self.0.source.clone(), address)
+    }
+
+    /// Writes a snapshot of the database as one immutable, compressed file, which [`Self::open`] can query.
+    ///
+    /// Fails with 58P02 if `path` exists. The file appears only when it is complete and synced.
+    pub fn bake(&self, path: impl AsRef<Path>) -> Result<()> {
+        let mut file = NewFile::create(path.as_ref())?;
+        self.bake_into(file.writer())?;
+        file.publish().map(drop)
+    }
+
+    /// Returns the contents of a baked file, for [`Self::open_bytes`].
+    pub fn bake_to_bytes(&self) -> Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.bake_into(&mut bytes).map(|()| bytes)
+    }
+
+    fn bake_into(&self, output: &mut dyn std::io::Write) -> Result<()> {
+        bake::bake(&self.0.client, self.0.source.engines(), output, |_| Box::new(|_, _| {}))
     }
 
     /// Closes the database for all clones and connections. Running statements fail with 57P01. When this returns, the

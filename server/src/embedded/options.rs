@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use cairn_client::{Error, Host, Policy, Result};
 use cairn_config::{Assignment, Config, Durability};
-use cairn_node::Registration;
+use cairn_node::{BakedFile, BakedFileError, Registration};
 
 use super::Database;
-use super::source::Source;
+use super::source::{Source, node_error};
 use crate::run::check_setting;
 
 /// The keys whose defaults differ from the server's. Polling would use the application's processors, and the server's
@@ -63,24 +63,39 @@ impl Options {
         self
     }
 
-    /// Opens the database in a directory, as [`Database::open`] does.
-    pub fn open(&self, directory: impl AsRef<Path>) -> Result<Database> {
+    /// Opens the database in a directory or a baked file, as [`Database::open`] does.
+    pub fn open(&self, path: impl AsRef<Path>) -> Result<Database> {
+        let path = path.as_ref();
+        if is_baked_path(path) {
+            return self.open_baked(BakedFile::open(path));
+        }
         // The application may change its working directory later.
-        let data_dir = std::path::absolute(directory)
+        let data_dir = std::path::absolute(path)
             .map_err(|error| Error::new("22023", format!("invalid data directory: {error}")).with_cause(error))?;
-        self.start(Config { data_dir, ..self.config(false)? })
+        self.start(Config { data_dir, ..self.config(false)? }, None)
+    }
+
+    /// Opens the contents of a baked file, as [`Database::open_bytes`] does.
+    pub fn open_bytes(&self, bytes: Vec<u8>) -> Result<Database> {
+        self.open_baked(BakedFile::from_bytes(bytes))
+    }
+
+    fn open_baked(&self, file: Result<BakedFile, BakedFileError>) -> Result<Database> {
+        let file = file.map_err(|error| Error::new(error.code, error.to_string()).with_cause(error))?;
+        self.start(self.config(true)?, Some(file))
     }
 
     /// Creates an in-memory database, as [`Database::open_memory`] does.
     pub fn open_memory(&self) -> Result<Database> {
-        self.start(self.config(true)?)
+        self.start(self.config(true)?, None)
     }
 
-    fn start(&self, config: Config) -> Result<Database> {
+    fn start(&self, config: Config, baked: Option<BakedFile>) -> Result<Database> {
         let user = config.pg_user.clone();
         let mut options = cairn_node::Options::new(config);
         options.engines = [crate::engines::OPTIONAL, self.engines.as_slice()].concat();
         options.is_standalone = true;
+        baked.map_or(Ok(()), |file| options.serve_baked(file)).map_err(node_error)?;
         let source = Source::new(options);
         let mut client = cairn_client::Config::new(Host::Connector(source.clone()));
         client.user = user;
@@ -104,6 +119,13 @@ impl Options {
             None => Ok(config),
         }
     }
+}
+
+/// Returns whether `path` names a baked file. A mistyped `NAME.cairn` counts as one, so that it does not become a new
+/// data directory.
+pub(crate) fn is_baked_path(path: &Path) -> bool {
+    let is_named_so = || path.to_str().is_some_and(|text| text.ends_with(".cairn") && !text.contains("://"));
+    path.is_file() || !path.exists() && is_named_so()
 }
 
 /// Returns a key that is set but would have no effect.

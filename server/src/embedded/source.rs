@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use cairn_client::{Connection, Connector, Error, Result, connect_unix};
 use cairn_config::Config;
-use cairn_node::{DataDirError, Handle, Node};
+use cairn_node::{DataDirError, Handle, Node, Registration};
 
 use super::at_exit;
 
@@ -46,6 +46,11 @@ impl Source {
 
     pub(super) fn config(&self) -> &Config {
         &self.options.config
+    }
+
+    /// Returns the engines in addition to the built-in ones.
+    pub(super) fn engines(&self) -> &[Registration] {
+        &self.options.engines
     }
 
     pub(super) fn is_attached(&self) -> bool {

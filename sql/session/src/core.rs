@@ -1,16 +1,17 @@
 //! A core with all SQL layers installed, and the administrative operations on its tiers and replica sets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use cairn_base::seam::Clock;
-use cairn_base::{CommitOutcome, LogIndex};
+use cairn_base::{CommitOutcome, LogIndex, SpaceId};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_catalog::access::AccessRecord;
 use cairn_sql_catalog::replica_sets::ReplicaSet;
 use cairn_sql_catalog::replica_sets::{JoiningInstance, Release, SetAssignment};
+use cairn_sql_catalog::spaces::{COUNTERS, SEQUENCES};
 use cairn_sql_catalog::system::cluster::Rebalancing;
 use cairn_sql_catalog::system::cluster::ReplicaSetContents;
 use cairn_sql_catalog::system::unbuilt_indexes::reindex_commands;
@@ -25,6 +26,7 @@ use cairn_sql_exec::core::{Core as ExecCore, CoreConfig};
 use cairn_sql_exec::layers::Layers;
 use cairn_sql_types::SqlError;
 use cairn_sql_types::password;
+use cairn_sql_types::row::RowLayout;
 use cairn_txn::Shard;
 use cairn_txn::SnapshotGuard;
 
@@ -61,6 +63,18 @@ impl Core {
         seed: u64,
     ) -> Result<Rc<Self>, Box<OpenFollowerError>> {
         ExecCore::open_follower(config, shard, analytics, clock, runtime(services), LAYERS, seed).map(Self::wrap)
+    }
+
+    /// Opens a read-only core on the shard of a baked file.
+    pub fn open_baked(
+        config: CoreConfig,
+        shard: Shard,
+        analytics: Arc<Analytics>,
+        clock: Rc<dyn Clock>,
+        services: Rc<dyn Services>,
+        seed: u64,
+    ) -> Result<Rc<Self>, SqlError> {
+        ExecCore::open_baked(config, shard, analytics, clock, runtime(services), LAYERS, seed).map(Self::wrap)
     }
 
     /// Opens a reader core. `shard` must use the engines of the primary core that published `snapshot`.
@@ -118,6 +132,19 @@ impl Core {
             all.extend(reindex_commands(&database.catalog()).into_iter().map(|command| (name.to_owned(), command)));
         }
         all
+    }
+
+    /// Returns the spaces of all catalogs, tables and indexes. That of a table comes with the layout of its rows.
+    pub fn spaces(&self) -> BTreeMap<SpaceId, Option<Arc<RowLayout>>> {
+        let mut spaces = BTreeMap::from([(SEQUENCES, None), (COUNTERS, None)]);
+        for database in self.inner.databases.borrow().values() {
+            spaces.insert(database.catalog_spaces.objects, None);
+            for table in database.catalog().tables() {
+                spaces.extend(table.spaces().map(|space| (space, None)));
+                spaces.insert(table.space, Some(table.layout.clone()));
+            }
+        }
+        spaces
     }
 
     /// Returns this replica set's row count and prepared transactions.

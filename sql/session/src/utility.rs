@@ -174,8 +174,7 @@ pub(crate) async fn run_utility(
             databases::alter_stored_defaults(backend, database.as_deref(), role.as_deref(), change, deadline).await?
         }
         Utility::Listen(_) if backend.core.is_read_only => {
-            let message = "cannot execute LISTEN during recovery";
-            return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message).into());
+            return Err(backend.core.read_only_error("execute LISTEN", SqlState::READ_ONLY_SQL_TRANSACTION).into());
         }
         Utility::Listen(channel) => {
             notify::queue_listen_action(backend, ListenAction::Listen(channel.clone()))?;

@@ -10,6 +10,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("cairn-engine-api", "base"),
     // An engine depends only on the engine contract, so a new engine is one crate.
     ("cairn-memtx", "base engine-api"),
+    ("cairn-baked", "base engine-api"),
     ("cairn-vinyl", "engine-api"),
     ("cairn-redb", "engine-api"),
     ("cairn-congee", "base engine-api"),
@@ -64,8 +65,8 @@ const ALLOWED: &[(&str, &str)] = &[
     // The only crate that knows the built-in engines.
     (
         "cairn-node",
-        "base client cluster config engine-api memtx sql-analytics sql-session sql-types sql-wire storage txn \
-         vinyl wal",
+        "baked base client cluster config engine-api memtx sql-analytics sql-session sql-types sql-wire storage \
+         txn vinyl wal",
     ),
     ("cairn", "backup client cluster config congee dump http node redb shell sql-session"),
     // The C library sees only the Rust library.

@@ -15,6 +15,9 @@ use crate::schema::{self, Entry, select};
 pub(crate) const FIRST_LINE: &str = "-- Cairn dump";
 pub(crate) const LAST_LINE: &str = "-- End of Cairn dump";
 
+/// The `application_name` with which a dump omits the tiers and distribution of tables, so that one node can load it.
+pub const BAKE_APPLICATION: &str = "cairn bake";
+
 /// The settings under which a dump is both written and loaded.
 const SETTINGS: &str = "SET client_encoding = 'UTF8';
 SET standard_conforming_strings = on;
@@ -125,7 +128,9 @@ impl Dump<'_> {
         let mut config = self.config.clone();
         config.database = database.map(str::to_owned).or(config.database.take());
         // The server shows this client a table's storage clauses as the name of its access method.
-        config.set("application_name", "cairn dump")?;
+        if !config.parameters.iter().any(|(name, value)| name == "application_name" && value == BAKE_APPLICATION) {
+            config.set("application_name", "cairn dump")?;
+        }
         let mut connection = Connection::connect(&config)?;
         connection.execute(SETTINGS)?;
         connection.execute("SET extra_float_digits = 3; SET bytea_output = hex; SET idle_session_timeout = 0")?;

@@ -186,7 +186,7 @@ pub struct Core {
     pub(crate) replica_sets: RefCell<Topology>,
     /// Whether other replica sets exist or may join.
     pub(crate) has_remote_tiers: Cell<bool>,
-    /// Whether this core is read-only: on a follower, or a reader core.
+    /// Whether this core is read-only: on a follower, on a baked file, or a reader core.
     pub is_read_only: bool,
     /// The state of a reader core. `None` on the primary core.
     pub reader: Option<FastPathState>,

@@ -1,4 +1,4 @@
-//! Read-only sessions on a follower.
+//! Read-only sessions on a follower or a baked file.
 //!
 //! The catalog is reloaded when a replicated record changes its rows. Each query reads one snapshot of the latest
 //! replicated state.
@@ -86,6 +86,35 @@ impl Core {
         Ok(Rc::new(Self { is_read_only: true, ..core }))
     }
 
+    /// Opens a read-only core on the shard of a baked file.
+    pub fn open_baked(
+        config: CoreConfig,
+        mut shard: Shard,
+        analytics: Arc<Analytics>,
+        clock: Rc<dyn cairn_base::seam::Clock>,
+        services: Rc<dyn Runtime>,
+        layers: Layers,
+        seed: u64,
+    ) -> Result<Rc<Self>, SqlError> {
+        let (loaded, settings) = (LoadedMetadata::read_latest(&config, &mut shard)?, initial_settings(&config)?);
+        let core = Self::assemble(config, settings, loaded, shard, analytics, clock, services, layers, seed);
+        Ok(Rc::new(Self { is_read_only: true, ..core }))
+    }
+
+    /// Returns the error for an action that this read-only core refuses. A follower words it as PostgreSQL does.
+    pub fn read_only_error(&self, action: &str, follower_state: SqlState) -> SqlError {
+        match self.is_baked() {
+            true => SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, format!("cannot {action} in a baked database"))
+                .hint("A baked file is read-only. For a writable copy, use `cairn dump` and `cairn restore`."),
+            false => SqlError::new(follower_state, format!("cannot {action} during recovery")),
+        }
+    }
+
+    /// Returns whether this is the primary core of a baked file.
+    pub(crate) fn is_baked(&self) -> bool {
+        self.is_read_only && !self.is_reader() && self.settings.get("in_hot_standby").is_ok_and(|value| value == "off")
+    }
+
     /// Reloads the catalogs if replicated records have changed them.
     pub fn refresh(&self) -> Result<(), SqlError> {
         let changed = self.with_shard(|shard| shard.take_followed());
@@ -128,11 +157,10 @@ impl Core {
         shard
     }
 
-    /// Fails with 0A000 if a READ WRITE transaction is requested on a read-only core.
+    /// Fails if a READ WRITE transaction is requested on a read-only core.
     pub(crate) fn check_access(&self, read_only: Option<bool>) -> Result<(), SqlError> {
         if self.is_read_only && read_only == Some(false) {
-            let message = "cannot set transaction read-write mode during recovery";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            return Err(self.read_only_error("set transaction read-write mode", SqlState::FEATURE_NOT_SUPPORTED));
         }
         Ok(())
     }

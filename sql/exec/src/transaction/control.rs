@@ -575,6 +575,9 @@ impl Backend {
     #[inline]
     pub fn check_writable(&self, command: &str) -> Result<(), SqlError> {
         match self.state.active_ref() {
+            Some(active) if active.access == Access::ReadOnly && self.core.is_baked() => {
+                Err(self.core.read_only_error(&format!("execute {command}"), SqlState::READ_ONLY_SQL_TRANSACTION))
+            }
             Some(active) if active.access == Access::ReadOnly => Err(SqlError::new(
                 SqlState::READ_ONLY_SQL_TRANSACTION,
                 format!("cannot execute {command} in a read-only transaction"),

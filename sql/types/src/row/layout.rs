@@ -90,6 +90,11 @@ impl RowLayout {
         self.slots.is_empty()
     }
 
+    /// Returns the width of each column in bytes, or 0 if it is variable.
+    pub fn widths(&self) -> Vec<u8> {
+        self.slots.iter().map(|slot| slot.width as u8).collect()
+    }
+
     /// Appends an encoded row. `row` must have one value per column. On an error, `out` is unchanged.
     pub fn encode(&self, row: &[Datum], out: &mut Vec<u8>) -> Result<(), RowError> {
         if row.len() != self.len() {
