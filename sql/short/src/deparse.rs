@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use cairn_sql_binder::tree::{Expr, RelId, Subquery};
+use cairn_sql_binder::tree::{Cte, CteId, Expr, RelId, Subquery};
 use cairn_sql_catalog::routine::stored_qualifier;
 use cairn_sql_catalog::schema::{Oid, Table};
 use cairn_sql_types::functions::procedure;
@@ -14,6 +14,7 @@ use rustc_hash::FxHashMap;
 #[derive(Default)]
 pub(crate) struct Names {
     relations: FxHashMap<RelId, (Arc<str>, Vec<Arc<str>>)>,
+    ctes: FxHashMap<CteId, Vec<Arc<str>>>,
 }
 
 impl Names {
@@ -23,6 +24,14 @@ impl Names {
 
     pub(crate) fn add_table(&mut self, rel: RelId, alias: &Arc<str>, table: &Table) {
         self.add(rel, alias, table.columns.iter().map(|column| column.name.clone()));
+    }
+
+    pub(crate) fn add_cte(&mut self, cte: &Cte) {
+        self.ctes.insert(cte.id, cte.query.columns.iter().map(|column| column.name.clone()).collect());
+    }
+
+    pub(crate) fn add_cte_scan(&mut self, rel: RelId, name: &Arc<str>, cte: CteId) {
+        self.relations.insert(rel, (name.clone(), self.ctes.get(&cte).cloned().unwrap_or_default()));
     }
 
     /// Formats a column. It is qualified if the plan has several relations.

@@ -94,5 +94,6 @@ mod tiers;
 mod tokio_driver;
 mod troubled_histories;
 mod two_phase;
+mod unindexed_foreign_keys;
 mod walk;
 mod workload_isolation;

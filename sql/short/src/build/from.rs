@@ -147,8 +147,9 @@ impl Builder<'_> {
     fn plain_item(&mut self, item: &FromItem) -> Planned<Stream> {
         let typed = |(name, ty): &(&str, TypeId)| (Arc::from(*name), Type::plain(*ty));
         let (rel, name, columns): (_, &str, Vec<(Arc<str>, Type)>) = match item {
-            FromItem::Cte { cte, .. } => {
+            FromItem::Cte { rel, cte, .. } => {
                 let ((slot, name), output) = (self.cte_slot(*cte)?, self.new_register());
+                self.names.add_cte_scan(*rel, &name, *cte);
                 self.reads.get_mut().extend(self.ctes[slot].depends.iter().map(|register| (*register, 0)));
                 self.effects += 1;
                 let explain = Explain::new(format!("CTE Scan on {name}"));

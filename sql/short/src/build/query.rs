@@ -138,6 +138,7 @@ impl Builder<'_> {
         let mut nodes = Vec::new();
         for cte in with {
             self.cte_slots.insert(cte.id, (usize::MAX, cte.name.clone()));
+            self.names.add_cte(cte);
             if is_inlined(cte) || cte.references == 0 && cte.write.is_none() {
                 continue;
             }

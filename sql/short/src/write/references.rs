@@ -12,6 +12,7 @@
 
 use std::ops::Bound;
 
+use cairn_base::SpaceId;
 use cairn_base::key::{KeyWriter, prefix_end};
 use cairn_sql_catalog::schema::{Deferral, ForeignAction, ForeignKey, Oid};
 use cairn_sql_types::comparison::KeyValue;
@@ -32,6 +33,8 @@ use crate::shape::{IndexRef, TableShape};
 pub(crate) enum Event {
     /// A written row references this parent key.
     Parent { table: usize, parent: usize, key: Vec<u8>, values: Vec<Datum> },
+    /// A row that references this parent key has a new primary key. It must not pass a concurrent search for children.
+    MovedChild { space: SpaceId, key: Vec<u8> },
     /// A referenced key was deleted or changed.
     Child(RemovedKey),
     /// These values were added to a deferrable unique or exclusion constraint.
@@ -55,12 +58,13 @@ pub(crate) struct RemovedKey {
 const CHILDREN_AT_ONCE: usize = 256;
 
 impl Writer<'_> {
-    /// Queues the foreign key checks of an inserted or updated row. `before` is its old version.
+    /// Queues the foreign key checks of an inserted or updated row. `before` is its old version, with whether its
+    /// primary key has changed.
     pub(super) fn queue_parent_checks(
         &mut self,
         table: usize,
         row: &Source<'_>,
-        before: Option<&Source<'_>>,
+        before: Option<(&Source<'_>, bool)>,
     ) -> Result<(), SqlError> {
         if self.replica {
             return Ok(());
@@ -68,10 +72,14 @@ impl Writer<'_> {
         for (parent, reference) in self.schema.tables[table].parents.iter().enumerate() {
             let key = &reference.key;
             let Some(values) = self.referring(table, key, row)? else { continue };
-            if let Some(before) = before
+            if let Some((before, has_moved)) = before
                 && let Some(old) = values_of(before, &key.columns)?
                 && same(self.shape(table), &key.columns, &old, &values)
             {
+                let mut key = Vec::new();
+                if has_moved && reference.parent.key_from(reference.which, &reference.columns, row, &mut key)? {
+                    self.events.push(Event::MovedChild { space: reference.parent.space(reference.which), key });
+                }
                 continue;
             }
             if self.deferrals.is_deferred(key.oid, key.deferral) {
@@ -162,6 +170,7 @@ impl Writer<'_> {
                     false => Err(self.no_parent(*table, *parent, values).into()),
                 }
             }
+            Event::MovedChild { space, key } => self.lock_check(*space, key, LockMode::KeyShare),
             Event::Deferrable { table, index, values } => self.check_deferrable_key(*table, *index, values, buffers),
             Event::Placeholder => Ok(()),
             Event::Child(_) | Event::Triggers(_) => Err(SqlError::internal("queued event is not a check").into()),
@@ -246,11 +255,14 @@ impl Writer<'_> {
         let mut keys = Vec::new();
         let Some(index) = &reference.index else {
             let range = KeyRange { start: after.map_or(Bound::Unbounded, Bound::Excluded), end: Bound::Unbounded };
-            let mut cursor = self.shard.constraint_scan(self.txn, child.table.space, range, Direction::Forward)?;
+            // The lock on the parent's key keeps new children out, so only the rows that are found are validated.
+            // Validating the scan would conflict with every write to the table.
+            let mut cursor = self.shard.scan_locked(self.txn, child.table.space, range, Direction::Forward)?;
             let mut visited = 0;
             while let Some(entry) = cursor.next()? {
                 let row = Source::Row { layout: &child.layout, key: entry.key, row: entry.value };
                 if refers(&row, reference, child, old)? {
+                    self.shard.constraint_get(self.txn, child.table.space, entry.key, &mut Vec::new())?;
                     keys.push(entry.key.to_vec());
                 }
                 visited += 1;

@@ -273,7 +273,7 @@ impl<'a> Writer<'a> {
                 )?;
             }
         }
-        self.queue_parent_checks(table, &after, Some(&before))?;
+        self.queue_parent_checks(table, &after, Some((&before, moved)))?;
         self.queue_child_actions(table, &before, Some(&after))?;
         if moved {
             *key = moved_key;
