@@ -8,6 +8,8 @@ export PATH := $(PATH):$(TOOLS)/bin
 
 # The release build.
 CAIRN := $(CARGO_TARGET_DIR)/release/cairn
+# The file name of the C library, which Cargo puts beside the server.
+LIBRARY := libcairn_c.so
 
 # The test build (.cargo/fast.toml) shares dependencies with the release build but has its own output directory.
 # The deliberate bugs are compiled in but disabled, so that their tests need no second build.
@@ -16,6 +18,7 @@ FAST_OPTIONS := --config .cargo/fast.toml --release --workspace \
 	--features cairn-negative/deliberate-bugs,cairn-sim-tiers/deliberate-bugs
 FAST_CAIRN := $(CARGO_TARGET_DIR)/fast/release/cairn
 NEXTEST := CAIRN_BIN=$(FAST_CAIRN) $(FAST) nextest run $(FAST_OPTIONS)
+TEST_BINDINGS := scripts/install-tools bindings && scripts/test-bindings $(FAST_CAIRN) $(dir $(FAST_CAIRN))$(LIBRARY)
 
 # Runs end-to-end tests against the release build, for long runs. Append a filter and test harness options.
 E2E := CAIRN_BIN=$(CAIRN) cargo test --release --workspace --test e2e --
@@ -26,6 +29,7 @@ export ROCKSDB_LIB_DIR ?= $(HOME)/.cache/cairn/rocksdb
 export ROCKSDB_STATIC ?= 1
 endif
 
+.PHONY: bindings test-bindings bench-library
 .PHONY: help run cluster build dist check test smoke record compare crash faults troubles fixture clients sim \
 	sim-cluster sim-cluster-campaign sim-tiers sim-tiers-campaign sim-tiers-negative sim-shrink sim-campaign \
 	negative model tsan asan miri races churn fmt clippy doc tools test-tools torture fuzz fuzz-all corpus \
@@ -38,7 +42,8 @@ help:
 	@echo "  run                           build and start a single node (connect with psql -p 4327)"
 	@echo "  cluster                       build and start three replicas on this machine"
 	@echo "  build                         build the server: $(CAIRN)"
-	@echo "  dist                          build it with profile-guided optimization: $(CARGO_TARGET_DIR)/dist/cairn"
+	@echo "  bindings                      build the tarball, the Debian package, the wheel and the npm package in dist/"
+	@echo "  dist                          the same, with profile-guided optimization"
 	@echo "  doc                           build the documentation of all crates"
 	@echo
 	@echo "Test"
@@ -46,6 +51,7 @@ help:
 	@echo "  test                          run all tests"
 	@echo "  test T=crash::                run the tests whose names contain this text"
 	@echo "  test SQL=joins                run only tests/sql/joins.sql"
+	@echo "  test-bindings [PARTS=python]  check and test the packages only: c, go, python, node, deb"
 	@echo "  record SQL=joins              record PostgreSQL's output for that file"
 	@echo "  smoke                         run a few end-to-end tests against the release build"
 	@echo "  fmt, clippy                   check the formatting; run the linter"
@@ -81,6 +87,7 @@ help:
 	@echo "  bench-tpch, bench-tpcds       compare analytical queries with PostgreSQL and DuckDB; also bench-clickbench"
 	@echo "  bench-recovery                measure crash recovery"
 	@echo "  bench-keyvalue                compare single-row operations with Redis, Tarantool and SQLite"
+	@echo "  bench-library                 compare the C library with SQLite, and its startup with PostgreSQL's"
 	@echo "  bench-engines                 compare memtx, vinyl, redb and congee, directly and through SQL"
 	@echo "  bench-engine, bench-index     compare memtx with other stores, and its tree with other indexes"
 	@echo "  bench-log                     compare the WAL with a bare loop of write and sync"
@@ -114,13 +121,19 @@ T_MODULE = $(if $(findstring ::,$(T)),tests/tests/e2e/$(firstword $(subst ::, ,$
 TEST_TARGETS = $(if $(and $(T_MODULE),$(wildcard $(T_MODULE).rs $(T_MODULE)/mod.rs)),--test e2e,--tests)
 
 test: test-tools
-	$(FAST) build $(FAST_OPTIONS) --bin cairn $(TEST_TARGETS)
+	$(FAST) build $(FAST_OPTIONS) --bin cairn $(TEST_TARGETS) $(if $(T),,--lib)
 ifdef T
 	$(NEXTEST) $(TEST_TARGETS) -- $(T)
 else
 	$(NEXTEST) $(TEST_TARGETS) --final-status-level skip
 	$(FAST) test $(FAST_OPTIONS) --doc --quiet
+	$(TEST_BINDINGS)
 endif
+
+# With an end-to-end test among the targets, Cargo selects the same features as for `make test`.
+test-bindings: tools
+	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e --lib
+	$(TEST_BINDINGS) $(PARTS)
 
 check: test-tools fmt clippy
 	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
@@ -265,6 +278,15 @@ bench-engine: bench-peers
 bench-keyvalue: bench-build bench-peers
 	CAIRN_BIN=$(CAIRN) $(PEERS) keyvalue $(OPTIONS)
 
+# The program finds the library under the name that the packages give it.
+bench-library: tools
+	@scripts/install-tools sqlite
+	cargo build --release -p cairn -p cairn-c
+	ln -sf $(LIBRARY) $(dir $(CAIRN))libcairn.so
+	gcc -O2 -Wall -Wextra -pthread -Ibindings/c/include bench-suite/library/main.c -o $(dir $(CAIRN))bench-library \
+		-L$(dir $(CAIRN)) -Wl,-rpath,'$$ORIGIN' -lcairn -lsqlite3
+	PG_BIN=$(or $(PG_BIN),/usr/lib/postgresql/15/bin) $(dir $(CAIRN))bench-library $(OPTIONS)
+
 bench-log: bench-build
 	$(SUITE) log $(OPTIONS)
 
@@ -322,7 +344,14 @@ bench-index: bench-peers
 # The release build with profile-guided optimization; see docs/decisions.md.
 dist: bench-build $(CARGO_TARGET_DIR)/tpch-0.01/lineitem
 	@scripts/install-tools dist
+	@scripts/install-tools bindings
 	@scripts/dist
+	@scripts/package $(CARGO_TARGET_DIR)/dist/cairn $(CARGO_TARGET_DIR)/dist/$(LIBRARY) dist
+
+bindings: tools
+	@scripts/install-tools bindings
+	cargo build --release -p cairn -p cairn-c
+	@scripts/package $(CAIRN) $(dir $(CAIRN))$(LIBRARY) dist
 
 bench-pgbench: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) pgbench $(OPTIONS)

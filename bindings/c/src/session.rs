@@ -100,9 +100,10 @@ impl Session {
 
     pub(crate) fn status(&self) -> Result<TransactionStatus> {
         self.check_process()?;
-        let state = lock(&self.state);
-        let open = state.as_ref().filter(|(connection, _)| !connection.is_closed());
-        open.map(|(connection, _)| connection.transaction_status()).ok_or_else(closed)
+        let mut state = lock(&self.state);
+        let (connection, _) = state.as_mut().ok_or_else(closed)?;
+        // A pool learns here that the server has ended an idle session.
+        if connection.is_alive() { Ok(connection.transaction_status()) } else { Err(closed()) }
     }
 
     fn check_process(&self) -> Result<()> {

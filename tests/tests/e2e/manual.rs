@@ -7,6 +7,7 @@
 //! | `output` | The last lines that the preceding command or SQL line prints. |
 //! | `yaml` | Must be a valid configuration, and is saved as `cairn.yaml`. |
 //! | `rust`, `shell`, `text` | Not run: library calls, Cargo, Docker and syntax summaries. |
+//! | `c`, `go`, `js`, `python` | Run by `scripts/test-bindings` instead. |
 //!
 //! The documented ports and `/tmp/` are replaced by free ports and the page's directory. A command is repeated until it
 //! succeeds and prints the documented output, because clusters converge asynchronously. Of the `make` commands, only
@@ -23,9 +24,10 @@ use cairn_tests::server::{binary, command, free_port};
 use cairn_tests::tools::{program, require_program};
 
 /// Each page, with the minimum number of `sh` and `sql` blocks that it must have.
-const PAGES: [(&str, usize); 13] = [
+const PAGES: [(&str, usize); 14] = [
     ("README.md", 2),
     ("docs/user/backup.md", 2),
+    ("docs/user/bindings.md", 0),
     ("docs/user/compatibility.md", 1),
     ("docs/user/configuration.md", 1),
     ("docs/user/embedded.md", 0),
@@ -252,7 +254,7 @@ fn run_page(page: &str) {
             "sql" => terminal.run_sql(block, expected),
             "yaml" => terminal.check_yaml(block),
             "output" => assert!(matches!(blocks[index - 1].0, "sh" | "sql"), "{page}: output without a command"),
-            "rust" | "shell" | "text" => {}
+            "rust" | "shell" | "text" | "c" | "go" | "js" | "python" => {}
             _ => panic!("{page}: unknown fence language \"{language}\""),
         }
         executed += usize::from(matches!(language, "sh" | "sql"));

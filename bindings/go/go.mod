@@ -1,0 +1,3 @@
+module cairn-embedded
+
+go 1.19

@@ -1,0 +1,226 @@
+// The asynchronous interface. Each running query has its own thread, so none blocks the event loop or another query.
+
+import { setTimeout } from "node:timers/promises";
+
+import { CairnError } from "./error.js";
+import { NativeDatabase, type Session } from "./native.js";
+import { type Options, type Parameters, type RawResult, type Row, decode, encode, toObject } from "./values.js";
+
+export { CairnError, type Options, type Parameters, type Row };
+
+/** Further calls of a database wait for a connection. */
+const POOL_SIZE = 32;
+const TRANSACTION_ATTEMPTS = 100;
+/** A cancel request has no effect before its statement has started, so it is repeated at this interval. */
+const CANCEL_INTERVAL_MS = 50;
+
+export interface Result<R = Row> {
+  rows: R[];
+  columns: string[];
+  /** PostgreSQL's names of the column types. */
+  types: string[];
+  command: string;
+  /** The number of rows returned or affected. */
+  rowCount: number;
+  notices: string[];
+}
+
+export interface QueryOptions {
+  /** Cancels the statement, which then fails with 57014. */
+  signal?: AbortSignal;
+}
+
+/** A listener for PostgreSQL drivers. It does not keep the process alive. */
+export interface Server {
+  /** The superuser's URL, with the password. */
+  readonly url: string;
+  /** Closes the port. Open sessions continue. */
+  close(): void;
+}
+
+function toResult<R>(raw: RawResult): Result<R> {
+  const { columns, types, command, row_count: rowCount, notices = [] } = raw;
+  return { rows: decode(raw).map((row) => toObject(columns, row) as R), columns, types, command, rowCount, notices };
+}
+
+/** A session. Its calls run in the order in which they are made. */
+export class Connection {
+  readonly #session: Session;
+  readonly #release: () => void;
+  #last: Promise<unknown> = Promise.resolve();
+  #closed: Promise<void> | undefined;
+  #isInTransactionFunction = false;
+
+  /** @internal */
+  constructor(session: Session, release: () => void) {
+    this.#session = session;
+    this.#release = release;
+  }
+
+  /** Runs one statement. */
+  async query<R = Row>(sql: string, parameters: Parameters = [], options: QueryOptions = {}): Promise<Result<R>> {
+    return toResult(await this.#send(sql, encode(parameters), options));
+  }
+
+  /** Runs one or more statements without parameters, and returns the result of the last. */
+  async exec<R = Row>(sql: string, options: QueryOptions = {}): Promise<Result<R>> {
+    return toResult(await this.#send(sql, null, options));
+  }
+
+  /** Commits if `work` succeeds, and otherwise rolls back. After 40001 or 40P01 it calls `work` again. */
+  async transaction<T>(work: (connection: Connection) => Promise<T>): Promise<T> {
+    const inProgress = () => new CairnError({ error: "there is already a transaction in progress", code: "25001" });
+    if (this.#isInTransactionFunction) throw inProgress();
+    this.#isInTransactionFunction = true;
+    try {
+      if (await this.#isInTransaction()) throw inProgress();
+      for (let attempt = 1; ; attempt++) {
+        try {
+          return await this.#attempt(work);
+        } catch (error) {
+          const mayRepeat = error instanceof CairnError && ["40001", "40P01"].includes(error.code);
+          if (!mayRepeat || attempt === TRANSACTION_ATTEMPTS) throw error;
+          await setTimeout(Math.random() * Math.min(2 ** attempt, 100));
+        }
+      }
+    } finally {
+      this.#isInTransactionFunction = false;
+    }
+  }
+
+  /** Waits for the earlier calls, then ends the session, which rolls back an open transaction. */
+  close(): Promise<void> {
+    return (this.#closed ??= this.#enqueue(this.#release));
+  }
+
+  async #attempt<T>(work: (connection: Connection) => Promise<T>): Promise<T> {
+    await this.exec("BEGIN");
+    try {
+      const result = await work(this);
+      if ((await this.exec("COMMIT")).command !== "COMMIT") {
+        throw new CairnError({ error: "the transaction was rolled back after an error", code: "25P02" });
+      }
+      return result;
+    } catch (error) {
+      if (await this.#isInTransaction()) await this.exec("ROLLBACK");
+      throw error;
+    }
+  }
+
+  #isInTransaction(): Promise<boolean> {
+    return this.#enqueue(() => ["open", "failed"].includes(this.#session.status));
+  }
+
+  #enqueue<T>(call: () => T | Promise<T>): Promise<T> {
+    if (this.#closed) return Promise.reject(new CairnError({ error: "the connection is closed", code: "08003" }));
+    const result = this.#last.then(call);
+    this.#last = result.catch(() => undefined);
+    return result;
+  }
+
+  #send(sql: string, parameters: string | null, { signal }: QueryOptions): Promise<RawResult> {
+    return this.#enqueue(async () => {
+      if (signal?.aborted) throw new CairnError({ error: "canceling statement due to user request", code: "57014" });
+      let isRunning = true;
+      let cancelling: Promise<void> | undefined;
+      const cancel = async () => {
+        while (isRunning) await Promise.allSettled([this.#session.cancel(), setTimeout(CANCEL_INTERVAL_MS)]);
+      };
+      const onAbort = () => void (cancelling = cancel());
+      signal?.addEventListener("abort", onAbort);
+      try {
+        return await this.#session.queryAsync(sql, parameters);
+      } finally {
+        isRunning = false;
+        signal?.removeEventListener("abort", onAbort);
+        // A request that is still on its way must not hit the next statement.
+        await cancelling;
+      }
+    });
+  }
+}
+
+/** A database. Each call borrows a pooled connection; use `connect` for session state. */
+export class Database {
+  readonly #native: NativeDatabase;
+  readonly #idle: Session[] = [];
+  readonly #waiting: (() => void)[] = [];
+  #borrowed = 0;
+
+  /** @internal */
+  constructor(native: NativeDatabase) {
+    this.#native = native;
+  }
+
+  /** Runs one statement. */
+  async query<R = Row>(sql: string, parameters?: Parameters, options?: QueryOptions): Promise<Result<R>> {
+    // The caller may change the parameters while this call waits for a connection.
+    const copy = parameters && (JSON.parse(encode(parameters)) as Parameters);
+    return this.#borrow((connection) => connection.query<R>(sql, copy, options));
+  }
+
+  /** Runs one or more statements without parameters, and returns the result of the last. */
+  exec<R = Row>(sql: string, options?: QueryOptions): Promise<Result<R>> {
+    return this.#borrow((connection) => connection.exec<R>(sql, options));
+  }
+
+  /** Commits if `work` succeeds, and otherwise rolls back. After 40001 or 40P01 it calls `work` again. */
+  transaction<T>(work: (connection: Connection) => Promise<T>): Promise<T> {
+    return this.#borrow((connection) => connection.transaction(work));
+  }
+
+  /** Opens a dedicated connection. */
+  async connect(): Promise<Connection> {
+    const session = await this.#native.connectAsync();
+    return new Connection(session, () => session.close());
+  }
+
+  /** Accepts PostgreSQL clients on `host:port`, by default on a free loopback port. */
+  serve(address?: string): Promise<Server> {
+    return new Promise((resolve) => resolve(this.#native.serve(address)));
+  }
+
+  /** Ends the sessions of an embedded database and unlocks its directory, unless the process has it open twice. */
+  async close(): Promise<void> {
+    for (const session of this.#idle.splice(0)) session.close();
+    await this.#native.closeAsync();
+  }
+
+  async #borrow<T>(work: (connection: Connection) => Promise<T>): Promise<T> {
+    if (this.#borrowed < POOL_SIZE) this.#borrowed++;
+    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    try {
+      const session = this.#takeIdle() ?? (await this.#native.connectAsync());
+      let isLeftOpen = false;
+      // Closing this object keeps a caller that has stored it away from the session's next user.
+      const connection = new Connection(session, () => {
+        const status = session.status;
+        isLeftOpen = status === "open";
+        if (status === "idle" && this.#native.isOpen) this.#idle.push(session);
+        else session.close();
+      });
+      const result = await work(connection).finally(() => connection.close());
+      if (isLeftOpen) {
+        const error = "the call left a transaction open, so it was rolled back; use transaction() or connect()";
+        throw new CairnError({ error, code: "25001" });
+      }
+      return result;
+    } finally {
+      const next = this.#waiting.shift();
+      if (next) next();
+      else this.#borrowed--;
+    }
+  }
+
+  #takeIdle(): Session | undefined {
+    for (let session; (session = this.#idle.pop()); session.close()) {
+      if (session.status === "idle") return session;
+    }
+    return undefined;
+  }
+}
+
+/** Opens a data directory, `:memory:` or a URL. `options` are configuration keys. */
+export async function open(target = ":memory:", options: Options = {}): Promise<Database> {
+  return new Database(await NativeDatabase.openAsync(target, options));
+}

@@ -1,0 +1,221 @@
+// The C library, through koffi.
+
+import { Socket } from "node:net";
+import { buffer } from "node:stream/consumers";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+import koffi, { type KoffiFunc } from "koffi";
+
+import { CairnError, type ErrorFields } from "./error.js";
+import type { Options, RawResult } from "./values.js";
+
+type Pointer = bigint;
+type Output = [Pointer | null];
+type Fallible<Arguments extends unknown[], Result> = KoffiFunc<(...all: [...Arguments, Output]) => Result>;
+type Query = Fallible<[Pointer, string, string | null], number>;
+
+const library = koffi.load(fileURLToPath(new URL("../libcairn.so", import.meta.url)));
+
+function bind<F>(signature: string): F {
+  return library.func(signature) as F;
+}
+
+const c = {
+  open: bind<Fallible<[string, string], Pointer>>("void *cairn_open(str, str, _Out_ void **)"),
+  close: bind<Fallible<[Pointer], number>>("int cairn_close(void *, _Out_ void **)"),
+  connect: bind<Fallible<[Pointer], Pointer>>("void *cairn_connect(void *, _Out_ void **)"),
+  disconnect: bind<(session: Pointer) => void>("void cairn_disconnect(void *)"),
+  query: bind<Query>("int cairn_query(void *, str, str, _Out_ void **)"),
+  queryAsync: bind<Query>("int cairn_query_async(void *, str, str, _Out_ void **)"),
+  cancel: bind<Fallible<[Pointer], number>>("int cairn_cancel(void *, _Out_ void **)"),
+  status: bind<(session: Pointer) => number>("int cairn_status(void *)"),
+  serve: bind<Fallible<[Pointer, string | null], Pointer>>("void *cairn_serve(void *, str, _Out_ void **)"),
+  serverUrl: bind<(server: Pointer) => string>("str cairn_server_url(void *)"),
+  serverClose: bind<(server: Pointer) => void>("void cairn_server_close(void *)"),
+  free: bind<(text: Pointer) => void>("void cairn_free(void *)"),
+};
+
+/** Runs the `cairn` command, which exits the process. */
+export const main = bind<(count: number, all: string[]) => never>("void cairn_main(int, const char **)");
+
+/** Checks an argument. C would silently cut it at a zero character. */
+function text(value: string): string {
+  if (typeof value !== "string") throw new TypeError(`expected a string, got ${typeof value}`);
+  if (/[\0\p{Surrogate}]/u.test(value)) {
+    throw new CairnError({ error: "the text contains a zero character or a lone surrogate", code: "22021" });
+  }
+  return value;
+}
+
+/** Parses a result, or throws the error that it is. */
+function parse(json: string): RawResult {
+  const value = JSON.parse(json) as RawResult | ErrorFields;
+  if ("error" in value) throw new CairnError(value);
+  return value;
+}
+
+function take([pointer]: Output): RawResult | undefined {
+  if (pointer === null) return undefined;
+  try {
+    return parse(koffi.decode.string(pointer));
+  } finally {
+    c.free(pointer);
+  }
+}
+
+function call<A extends unknown[], R>(target: Fallible<A, R>, ...all: A): R {
+  const error: Output = [null];
+  const result = target(...all, error);
+  take(error);
+  return result;
+}
+
+/** Calls on libuv's thread pool, which is small. A call that waits for a lock must not run there. */
+async function callAsync<A extends unknown[], R>(target: Fallible<A, R>, ...all: A): Promise<R> {
+  const error: Output = [null];
+  const result = await (promisify(target.async) as (...all: unknown[]) => Promise<R>)(...all, error);
+  take(error);
+  return result;
+}
+
+const unreachable = new FinalizationRegistry<() => void>((release) => release());
+
+/** Owns a C handle, and releases it when it is garbage-collected unless `detach` came first. */
+class Handle {
+  #pointer: Pointer | null;
+  readonly #kind: string;
+  readonly #calls = new Set<Promise<unknown>>();
+
+  constructor(pointer: Pointer, kind: string, release?: (pointer: Pointer) => void) {
+    this.#pointer = pointer;
+    this.#kind = kind;
+    if (release) unreachable.register(this, release.bind(null, pointer), this);
+  }
+
+  get isOpen(): boolean {
+    return this.#pointer !== null;
+  }
+
+  protected get pointer(): Pointer {
+    if (this.#pointer === null) throw new CairnError({ error: `the ${this.#kind} is closed`, code: "08003" });
+    return this.#pointer;
+  }
+
+  /** Makes an asynchronous call for which `detachAsync` waits. */
+  protected async use<T>(work: (pointer: Pointer) => Promise<T>): Promise<T> {
+    const running = work(this.pointer);
+    this.#calls.add(running);
+    try {
+      return await running;
+    } finally {
+      this.#calls.delete(running);
+    }
+  }
+
+  /** Returns the pointer for its release, or null if it has been released. */
+  protected detach(): Pointer | null {
+    const pointer = this.#pointer;
+    this.#pointer = null;
+    unreachable.unregister(this);
+    return pointer;
+  }
+
+  protected async detachAsync(): Promise<Pointer | null> {
+    const pointer = this.detach();
+    await Promise.allSettled(this.#calls);
+    return pointer;
+  }
+}
+
+/** A `cairn_db`. Its sessions and listeners refer to it, which keeps it from the garbage collector. */
+export class NativeDatabase extends Handle {
+  private constructor(pointer: Pointer) {
+    super(pointer, "database", (lost) => c.close(lost, null as unknown as Output));
+  }
+
+  static open(target: string, options: Options): NativeDatabase {
+    return new NativeDatabase(call(c.open, text(target), JSON.stringify(options)));
+  }
+
+  static async openAsync(target: string, options: Options): Promise<NativeDatabase> {
+    return new NativeDatabase(await callAsync(c.open, text(target), JSON.stringify(options)));
+  }
+
+  connect(): Session {
+    return new Session(call(c.connect, this.pointer), this);
+  }
+
+  async connectAsync(): Promise<Session> {
+    return new Session(await this.use((pointer) => callAsync(c.connect, pointer)), this);
+  }
+
+  serve(address?: string): Listener {
+    return new Listener(call(c.serve, this.pointer, address === undefined ? null : text(address)), this);
+  }
+
+  close(): void {
+    const pointer = this.detach();
+    if (pointer !== null) call(c.close, pointer);
+  }
+
+  async closeAsync(): Promise<void> {
+    const pointer = await this.detachAsync();
+    if (pointer !== null) await callAsync(c.close, pointer);
+  }
+}
+
+/** A `cairn_server`. Like a `net.Server`, it stays open until it is closed. */
+export class Listener extends Handle {
+  static readonly #open = new Set<Listener>();
+  readonly url = c.serverUrl(this.pointer);
+
+  constructor(
+    pointer: Pointer,
+    readonly database: NativeDatabase,
+  ) {
+    super(pointer, "server");
+    Listener.#open.add(this);
+  }
+
+  close(): void {
+    const pointer = this.detach();
+    if (pointer !== null) c.serverClose(pointer);
+    Listener.#open.delete(this);
+  }
+}
+
+/** A `cairn_conn`. The caller must not overlap its queries. */
+export class Session extends Handle {
+  constructor(
+    pointer: Pointer,
+    readonly database: NativeDatabase,
+  ) {
+    super(pointer, "connection", c.disconnect);
+  }
+
+  get status(): "closed" | "idle" | "open" | "failed" {
+    return (this.isOpen && (["idle", "open", "failed"] as const)[c.status(this.pointer)]) || "closed";
+  }
+
+  query(sql: string, parameters: string | null): RawResult {
+    const json: Output = [null];
+    c.query(this.pointer, text(sql), parameters, json);
+    return take(json) as RawResult;
+  }
+
+  async queryAsync(sql: string, parameters: string | null): Promise<RawResult> {
+    const fd = call(c.queryAsync, this.pointer, text(sql), parameters);
+    return parse((await buffer(new Socket({ fd, readable: true, writable: false }))).toString());
+  }
+
+  async cancel(): Promise<void> {
+    await this.use((pointer) => callAsync(c.cancel, pointer));
+  }
+
+  /** No `cancel` may be running. */
+  close(): void {
+    const pointer = this.detach();
+    if (pointer !== null) c.disconnect(pointer);
+  }
+}

@@ -1,0 +1,69 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { after, test } from "node:test";
+
+import { open } from "cairn-embedded";
+
+const db = await open();
+after(() => db.close());
+
+void test("results and errors", async () => {
+  assert.deepEqual(await db.query("SELECT ? + 1 AS n", [1]), {
+    rows: [{ n: 2 }],
+    columns: ["n"],
+    types: ["int4"],
+    command: "SELECT",
+    rowCount: 1,
+    notices: [],
+  });
+  const { rows } = await db.query<{ text: string }>("SELECT repeat(:text, 300000) AS text", { text: "é" });
+  assert.equal(rows[0]?.text, "é".repeat(300000));
+  await assert.rejects(db.query("SELECT 1 / 0"), { code: "22012" });
+  await assert.rejects(db.exec("BEGIN"), { code: "25001" });
+  await assert.rejects(open(":memory:", { nonsense: 1 }), { code: "22023" });
+});
+
+void test("transactions that wait for one lock outnumber the threads and the connections", async () => {
+  await db.exec("CREATE TABLE m (n int) USING memtx; CREATE TABLE v (n int PRIMARY KEY) USING vinyl");
+  await db.exec("INSERT INTO m VALUES (0)");
+  const increment = () =>
+    db.transaction(async (tx) => {
+      const { rows } = await tx.query<{ n: number }>("UPDATE m SET n = n + 1 RETURNING n");
+      await tx.query("INSERT INTO v VALUES ($1)", [rows[0]?.n]);
+    });
+  await Promise.all(Array.from({ length: 40 }, increment));
+  assert.deepEqual((await db.query("SELECT m.n, count(*) FROM m, v GROUP BY 1")).rows, [{ n: 40, count: 40 }]);
+});
+
+void test("a serialization failure repeats the transaction", async () => {
+  await db.exec("CREATE TABLE t (n int); INSERT INTO t VALUES (0)");
+  let attempts = 0;
+  const leaked = await db.transaction(async (tx) => {
+    await tx.exec("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t");
+    if (++attempts === 1) await db.exec("UPDATE t SET n = 1");
+    await tx.exec("UPDATE t SET n = n + 10");
+    return tx;
+  });
+  assert.deepEqual([attempts, (await db.exec("SELECT * FROM t")).rows], [2, [{ n: 11 }]]);
+  await assert.rejects(leaked.exec("SELECT 1"), { code: "08003" });
+});
+
+void test("a signal cancels only its statement", async () => {
+  const connection = await db.connect();
+  const sleeping = connection.exec("SELECT pg_sleep(600)", { signal: AbortSignal.timeout(20) });
+  const next = connection.exec("SELECT pg_sleep(0.1)");
+  await assert.rejects(sleeping, { code: "57014" });
+  assert.equal((await next).rowCount, 1);
+  await connection.close();
+});
+
+void test("a server accepts psql, and closing the database ends its queries", async () => {
+  const own = await open();
+  const server = await own.serve();
+  assert.equal(execFileSync("psql", ["-XAt", server.url, "-c", "SELECT 7"]).toString(), "7\n");
+  server.close();
+  const sleeping = assert.rejects((await own.connect()).exec("SELECT pg_sleep(600)"), { code: "57P01" });
+  await own.close();
+  await sleeping;
+  await assert.rejects(own.exec("SELECT 1"), { code: "08003" });
+});

@@ -1,0 +1,72 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdtempSync } from "node:fs";
+import { test } from "node:test";
+
+import Database from "cairn-embedded/sqlite";
+
+void test("statements", () => {
+  const db = new Database(":memory:").exec("CREATE TABLE t (id int PRIMARY KEY, name text)");
+  assert.deepEqual(db.prepare("INSERT INTO t VALUES (?, ?), (?, ?)").run(1, "'; --", [2, null]), { changes: 2 });
+  db.prepare("INSERT INTO t VALUES (@id, :name)").run({ id: 3, name: "c", unused: undefined });
+  const select = db.prepare<{ id: number; name: string | null }>("SELECT * FROM t WHERE id >= ? ORDER BY id");
+  assert.equal(select.get(1)?.name, "'; --");
+  assert.equal(select.get(9), undefined);
+  assert.deepEqual([...select.iterate(3)], [{ id: 3, name: "c" }]);
+  assert.deepEqual(select.raw().all(2), [[2, null], [3, "c"]]);
+  assert.deepEqual(select.pluck().safeIntegers().bind(2).all(), [2n, 3n]);
+  assert.deepEqual(Object.keys(db.prepare('SELECT 1 AS "__proto__"').get() ?? {}), ["__proto__"]);
+  assert.throws(() => db.exec("INSERT INTO t VALUES (1)"), { name: "CairnError", code: "23505", constraint: "t_pkey" });
+  assert.throws(() => db.exec("DELETE FROM t\0 WHERE false"), { code: "22021" });
+  for (const bad of [undefined, Symbol(), new Map()]) assert.throws(() => db.prepare("SELECT ?").get(bad), TypeError);
+  assert.equal(db.close().close().open, false);
+  assert.throws(() => select.all(), { code: "08003" });
+  assert.throws(() => new Database(":memory:", { readonly: true }), /readonly/);
+});
+
+void test("values return unchanged", () => {
+  const db = new Database().exec("SET TimeZone = 'Asia/Kolkata'");
+  const values: [string, unknown][] = [
+    ["bool", true],
+    ["int8", 2 ** 53],
+    ["int8", 2n ** 53n + 1n],
+    ["float8", NaN],
+    ["float8", 0.1 + 0.2],
+    ["numeric", "1.10"],
+    ["text", "\u{1f600}\\"],
+    ["bytea", Buffer.from([0, 255])],
+    ["timestamptz", new Date("2026-01-02T03:04:05.678Z")],
+    ["timestamptz", new Date("1850-01-02T03:04:05Z")],
+    ["timestamptz", "infinity"],
+    ["jsonb", { a: [1, null] }],
+    ["int8[]", [1, null, 2n ** 60n]],
+  ];
+  for (const [type, value] of values) assert.deepEqual(db.prepare(`SELECT ?::${type}`).pluck().get([value]), value);
+  db.close();
+});
+
+void test("transactions across both engines survive an exit without close", () => {
+  const directory = mkdtempSync("shop-");
+  const db = new Database(directory);
+  db.exec("CREATE TABLE m (n int PRIMARY KEY) USING memtx; CREATE TABLE v (n int PRIMARY KEY) USING vinyl");
+  const insert = db.transaction((m: number, v: number) => {
+    db.prepare("INSERT INTO m VALUES (?)").run(m);
+    db.prepare("INSERT INTO v VALUES (?)").run(v);
+  });
+  db.transaction(() => {
+    insert(1, 1);
+    assert.throws(() => insert(2, 1), { code: "23505" });
+  })();
+  assert.throws(() => insert.immediate(3, 1), { code: "23505" });
+  const swallow = db.transaction(() => assert.throws(() => db.exec("INSERT INTO m VALUES (4); SELECT 1 / 0")));
+  assert.throws(swallow, { code: "25P02" });
+  assert.throws(db.transaction(() => Promise.resolve()), TypeError);
+  assert.equal(db.inTransaction, false);
+  db.close();
+
+  const program = `import Database from "cairn-embedded/sqlite"; new Database("${directory}").exec("UPDATE v SET n = 5")`;
+  execFileSync(process.execPath, ["--input-type=module", "-e", program]);
+  const reopened = new Database(directory);
+  assert.deepEqual(reopened.prepare("SELECT * FROM m, v").raw().all(), [[1, 5]]);
+  reopened.close();
+});

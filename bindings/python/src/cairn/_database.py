@@ -1,0 +1,69 @@
+"""A database and its listeners."""
+
+import functools
+import json
+import os
+from collections.abc import Mapping
+from typing import Self
+
+from ._connection import Connection
+from ._native import Handle, c_string, call, library
+
+Target = str | os.PathLike[str]
+Options = Mapping[str, str | int | float | bool]
+
+
+class Server:
+    """A listener for PostgreSQL drivers. It stays open until it is closed or garbage-collected."""
+
+    url: str
+    """The superuser's URL, with the password."""
+
+    def __init__(self, database: "Database", pointer: int) -> None:
+        self._database = database
+        self._handle = Handle(pointer, library().cairn_server_close, "server")
+        self.url = library().cairn_server_url(pointer).decode()
+
+    def close(self) -> None:
+        """Closes the port. Open sessions continue."""
+        self._handle.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class Database:
+    """An open database. Threads may share it, and its connections and servers keep it alive."""
+
+    def __init__(self, target: Target = ":memory:", options: Options | None = None) -> None:
+        settings = json.dumps(dict(options or {})).encode()
+        pointer = call(library().cairn_open, c_string(os.fspath(target)), settings)
+        self._handle = Handle(pointer, functools.partial(call, library().cairn_close), "database")
+
+    def connect(self, *, autocommit: bool = False) -> Connection:
+        """Opens a DB-API connection."""
+        with self._handle as pointer:
+            return Connection(call(library().cairn_connect, pointer), self._handle, autocommit)
+
+    def serve(self, address: str | None = None) -> Server:
+        """Accepts PostgreSQL clients on `host:port`, by default on a free loopback port."""
+        with self._handle as pointer:
+            return Server(self, call(library().cairn_serve, pointer, None if address is None else c_string(address)))
+
+    def close(self) -> None:
+        """Ends the sessions of an embedded database and unlocks its directory, unless the process has it open twice."""
+        self._handle.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+def open(target: Target = ":memory:", options: Options | None = None) -> Database:
+    """Opens a data directory, `:memory:` or a URL. `options` are configuration keys."""
+    return Database(target, options)
