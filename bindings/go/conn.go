@@ -85,10 +85,8 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 	return &rows{answer}, nil
 }
 
-func (c *conn) CheckNamedValue(arg *driver.NamedValue) (err error) {
-	arg.Value, err = parameter(arg.Value)
-	return err
-}
+// CheckNamedValue leaves the conversion to encode, because database/sql would refuse slices.
+func (c *conn) CheckNamedValue(*driver.NamedValue) error { return nil }
 
 func (c *conn) Ping(ctx context.Context) error {
 	_, err := c.run(ctx, "", nil)

@@ -15,7 +15,7 @@ import (
 	"unicode/utf8"
 )
 
-// parameter converts an argument to a value whose JSON the library accepts. A converted value stays as it is.
+// parameter converts an argument to a value whose JSON the library accepts.
 func parameter(value any) (any, error) {
 	if raw, isJSON := value.(json.RawMessage); isJSON && raw != nil {
 		value = string(raw)

@@ -14,7 +14,7 @@ Options = Mapping[str, str | int | float | bool]
 
 
 class Server:
-    """A listener for PostgreSQL drivers. It stays open until it is closed or garbage-collected."""
+    """A listener for PostgreSQL drivers. It stays open until it is closed, even if only its URL is kept."""
 
     url: str
     """The superuser's URL, with the password."""
@@ -23,16 +23,21 @@ class Server:
         self._database = database
         self._handle = Handle(pointer, library().cairn_server_close, "server")
         self.url = library().cairn_server_url(pointer).decode()
+        _open_servers.add(self)
 
     def close(self) -> None:
         """Closes the port. Open sessions continue."""
         self._handle.close()
+        _open_servers.discard(self)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+_open_servers: set[Server] = set()
 
 
 class Database:
