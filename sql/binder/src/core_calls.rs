@@ -85,6 +85,7 @@ impl Query {
 pub(crate) fn is_core_function(function: &str) -> bool {
     matches!(function, "nextval" | "setval" | "currval" | "lastval")
         || matches!(function, "pg_stat_get_dirty_bytes" | "cairn_committed_bytes" | "cairn_mark_dumped")
+        || function == procedure::TRANSITION_ROWS.name
         || runs_statements(function)
 }
 

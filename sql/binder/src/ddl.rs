@@ -445,7 +445,7 @@ pub enum TablePart {
 /// A change of one trigger.
 #[derive(Clone, Debug)]
 pub struct TriggerChange {
-    /// Its table.
+    /// Its table, or its view as `View::as_table` describes it.
     pub table: Arc<Table>,
     /// The trigger to drop or replace.
     pub before: Option<Oid>,

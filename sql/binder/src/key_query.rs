@@ -17,6 +17,7 @@ pub struct KeyQuery {
     /// The query. If it returns a key more than once, the first row is used, as in PostgreSQL.
     pub query: Query,
     /// The number of leading columns that form the key: the primary key columns in key order, or the hidden row id.
+    /// For a view with INSTEAD OF triggers, which is in FROM already, they are the whole old row.
     pub key_columns: usize,
     /// The assigned columns, in the order in which their values follow the key. Empty for DELETE.
     pub assigned: Vec<usize>,
@@ -71,7 +72,11 @@ struct Source<'a> {
 
 impl Source<'_> {
     fn key_query(&self, values: Vec<Expr>, assigned: Vec<usize>) -> KeyQuery {
-        let mut targets = key_of(self.table, self.rel);
+        let is_view = self.table.has_instead_triggers();
+        let mut targets = match is_view {
+            true => self.table.live_columns().map(|(at, column)| Expr::Column(self.rel, at, column.ty)).collect(),
+            false => key_of(self.table, self.rel),
+        };
         let key_columns = targets.len();
         targets.extend(values);
         let others = self.others();
@@ -86,7 +91,7 @@ impl Source<'_> {
             .collect();
         let target = FromItem::Table { rel: self.rel, table: self.table.clone(), alias: self.alias.clone() };
         let select = Select {
-            from: std::iter::once(target).chain(self.from.iter().cloned()).collect(),
+            from: (!is_view).then_some(target).into_iter().chain(self.from.iter().cloned()).collect(),
             filter: self.filter.cloned(),
             grouping: None,
             having: None,

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::functions::OWNER;
 use cairn_sql_catalog::role::Identity;
-use cairn_sql_catalog::schema::Oid;
+use cairn_sql_catalog::schema::{Oid, Table};
 use cairn_sql_catalog::shared::Shared;
+use cairn_sql_catalog::trigger::Trigger;
 use cairn_sql_parser::Notice;
 use cairn_sql_parser::files::Files;
 use cairn_sql_types::Type;
@@ -77,6 +78,8 @@ pub struct BindSettings {
     pub check_bodies: bool,
     /// Access to server files. `None` on a thread that must not block.
     pub files: Option<Arc<dyn Files>>,
+    /// The running trigger and its table, if the statement can read the trigger's transition tables.
+    pub transition_tables: Option<(Arc<Trigger>, Arc<Table>)>,
 }
 
 impl Default for BindSettings {
@@ -97,6 +100,7 @@ impl Default for BindSettings {
             temporary: Oid::temporary_schema(1),
             check_bodies: true,
             files: None,
+            transition_tables: None,
         }
     }
 }

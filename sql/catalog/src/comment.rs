@@ -15,6 +15,7 @@ use crate::snapshot::Catalog;
 use crate::spaces::comment_key;
 use crate::stored::{self, StoredComments};
 use crate::system::primary_constraint;
+use crate::trigger::Trigger;
 use cairn_sql_types::user::UserType;
 
 /// The OIDs of PostgreSQL's system catalogs, which identify classes of objects.
@@ -161,6 +162,17 @@ impl Edit<'_> {
         Ok(())
     }
 
+    /// Deletes the comments on a view's triggers, except those on the triggers in `kept`.
+    pub(crate) fn delete_metadata_of_view_triggers(
+        &mut self,
+        view: Oid,
+        kept: &[Arc<Trigger>],
+    ) -> Result<(), CatalogError> {
+        let before = self.catalog.view(view).map(|view| view.triggers.clone()).unwrap_or_default();
+        let mut dropped = before.iter().filter(|old| kept.iter().all(|own| own.oid != old.oid));
+        dropped.try_for_each(|old| self.delete_object_metadata(class::TRIGGER, old.oid()))
+    }
+
     /// Deletes the comments on the columns, indexes and constraints that a table has lost. `after` is `None` if the
     /// table was dropped.
     pub(crate) fn delete_metadata_of_dropped_parts(
@@ -230,5 +242,6 @@ fn parts(table: &Table) -> Vec<(Oid, Oid)> {
     parts.extend(constraints.map(|oid| (class::CONSTRAINT, oid)));
     parts.extend(table.statistics.iter().map(|own| (class::STATISTICS, Oid(own.oid))));
     parts.extend(table.triggers.iter().map(|own| (class::TRIGGER, own.oid())));
+    parts.extend(table.triggers.iter().filter_map(|own| Some((class::CONSTRAINT, Oid(own.constraint.as_ref()?.oid)))));
     parts
 }

@@ -198,6 +198,7 @@ impl<'a> Edit<'a> {
         if self.catalog.relation_by_oid(view.oid).is_none() {
             self.record_owner(AclKind::Relation, view.schema, view.oid)?;
         }
+        self.delete_metadata_of_view_triggers(view.oid, &view.triggers)?;
         let view = Arc::new(view);
         self.catalog.remove(view.oid);
         self.catalog.add(Relation::View(view.clone()));
@@ -275,6 +276,7 @@ impl<'a> Edit<'a> {
     /// Removes a table with its indexes and spaces, a sequence or a view. The caller must remove owned sequences, and
     /// must remove sequence positions after the commit.
     pub fn remove(&mut self, oid: Oid) -> Result<(), CatalogError> {
+        self.delete_metadata_of_view_triggers(oid, &[])?;
         match self.catalog.table(oid).cloned() {
             Some(table) => self.delete_metadata_of_dropped_parts(&table, None)?,
             None => self.delete_object_metadata(class::RELATION, oid)?,

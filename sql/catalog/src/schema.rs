@@ -446,6 +446,8 @@ pub struct View {
     pub defaults: Vec<(usize, Arc<str>)>,
     /// The updatable columns, or `None` if the view is not updatable.
     pub writable: Option<Vec<usize>>,
+    /// The triggers, sorted by name.
+    pub triggers: Vec<Arc<Trigger>>,
 }
 
 /// A view's text with the resolution of its names. A view tracks its dependencies by OID, so renaming relations or

@@ -224,6 +224,8 @@ pub(crate) struct StoredView {
     /// The domains and collations of columns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     said: Vec<StoredAnnotations>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    triggers: Vec<Trigger>,
 }
 
 /// The domain and the collation of a view's column.
@@ -570,6 +572,7 @@ impl From<&View> for StoredView {
             options: view.options.clone(),
             defaults: view.defaults.iter().map(|(column, text)| (*column, text.to_string())).collect(),
             writable: view.writable.clone(),
+            triggers: view.triggers.iter().map(|own| (**own).clone()).collect(),
             said: view
                 .columns
                 .iter()
@@ -629,6 +632,7 @@ impl From<StoredView> for View {
             options: stored.options,
             defaults: stored.defaults.into_iter().map(|(column, text)| (column, text.into())).collect(),
             writable: stored.writable,
+            triggers: stored.triggers.into_iter().map(Arc::new).collect(),
         }
     }
 }

@@ -3,15 +3,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cairn_base::{SpaceId, Timestamp};
+use cairn_sql_types::Type;
 use cairn_sql_types::functions::quote_ident;
 use serde::{Deserialize, Serialize};
 
 use crate::check_text::renamed;
 use crate::functions::index_definition::is_wrapped;
-use crate::schema::{ForeignAction, ForeignKey, Oid, Table};
+use crate::notes::{ColumnNotes, ReplicaIdentity};
+use crate::schema::{
+    Column, Deferral, Distribution, ForeignAction, ForeignKey, Oid, Relation, Table, TableKey, TableKind, View,
+};
 use crate::snapshot::Catalog;
 
-/// One trigger of a table.
+/// One trigger of a table or view.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Trigger {
@@ -19,8 +24,11 @@ pub struct Trigger {
     pub oid: u32,
     /// The name. Triggers with the same timing fire in the order of their names.
     pub name: String,
-    /// True for BEFORE, false for AFTER.
+    /// True for BEFORE and INSTEAD OF, false for AFTER.
     pub before: bool,
+    /// True for INSTEAD OF, which only a view has.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub instead: bool,
     /// True for FOR EACH ROW, false for FOR EACH STATEMENT.
     pub row: bool,
     /// The events that fire it.
@@ -38,6 +46,40 @@ pub struct Trigger {
     pub args: Vec<String>,
     /// `pg_trigger.tgenabled`
     pub enabled: char,
+    /// The constraint of a constraint trigger.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub constraint: Option<TriggerConstraint>,
+    /// REFERENCING OLD TABLE
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_table: Option<String>,
+    /// REFERENCING NEW TABLE
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new_table: Option<String>,
+}
+
+/// The `pg_constraint` entry of a constraint trigger.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TriggerConstraint {
+    /// The OID.
+    pub oid: u32,
+    /// The name, which ALTER TRIGGER does not change.
+    pub name: String,
+    /// DEFERRABLE
+    pub deferrable: bool,
+    /// INITIALLY DEFERRED
+    pub deferred: bool,
+}
+
+impl TriggerConstraint {
+    /// Returns the declared mode.
+    pub fn deferral(&self) -> Deferral {
+        match (self.deferrable, self.deferred) {
+            (_, true) => Deferral::Deferred,
+            (true, false) => Deferral::Immediate,
+            (false, false) => Deferral::Never,
+        }
+    }
 }
 
 /// A set of trigger events.
@@ -53,6 +95,9 @@ pub struct Events {
     /// DELETE
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub delete: bool,
+    /// TRUNCATE
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub truncate: bool,
 }
 
 /// A trigger event.
@@ -64,10 +109,12 @@ pub enum Event {
     Update,
     /// DELETE
     Delete,
+    /// TRUNCATE
+    Truncate,
 }
 
 impl Event {
-    /// All events, in PostgreSQL's order.
+    /// The events that change single rows, in PostgreSQL's order.
     pub const ALL: [Self; 3] = [Self::Insert, Self::Delete, Self::Update];
 
     /// Returns the event's SQL keyword.
@@ -76,6 +123,7 @@ impl Event {
             Self::Insert => "INSERT",
             Self::Update => "UPDATE",
             Self::Delete => "DELETE",
+            Self::Truncate => "TRUNCATE",
         }
     }
 }
@@ -87,6 +135,7 @@ impl Events {
             Event::Insert => self.insert,
             Event::Update => self.update,
             Event::Delete => self.delete,
+            Event::Truncate => self.truncate,
         }
     }
 }
@@ -108,16 +157,48 @@ impl Trigger {
         enabled && self.events.has(event)
     }
 
+    /// Returns whether an UPDATE that assigns these columns matches the trigger's UPDATE OF list. A generated column
+    /// counts as assigned if it depends on an assigned column, or if a BEFORE ROW trigger may change the row.
+    pub fn watches(&self, table: &Table, assigned: &[usize]) -> bool {
+        let is_recomputed = |column: &Column| {
+            let is_used = |at: &usize| {
+                column.default.as_deref().is_some_and(|text| crate::check_text::uses(text, &table.columns[*at].name))
+            };
+            column.generated
+                && (assigned.iter().any(is_used)
+                    || table.triggers.iter().any(|other| other.before && other.row && other.events.update))
+        };
+        self.columns.is_empty()
+            || self.columns.iter().any(|at| assigned.contains(at) || is_recomputed(&table.columns[*at]))
+    }
+
+    /// Returns whether the trigger has a REFERENCING clause.
+    pub fn has_transition_tables(&self) -> bool {
+        self.old_table.is_some() || self.new_table.is_some()
+    }
+
     /// Returns the value of `pg_trigger.tgtype`.
     pub fn bits(&self) -> i32 {
         let events = self.events;
-        let bits = [self.row, self.before, events.insert, events.delete, events.update];
+        let bits = [
+            self.row,
+            self.before && !self.instead,
+            events.insert,
+            events.delete,
+            events.update,
+            events.truncate,
+            self.instead,
+        ];
         bits.iter().enumerate().map(|(at, bit)| i32::from(*bit) << at).sum()
     }
 
-    /// Returns `BEFORE` or `AFTER`.
+    /// Returns `BEFORE`, `AFTER` or `INSTEAD OF`.
     pub fn timing(&self) -> &'static str {
-        if self.before { "BEFORE" } else { "AFTER" }
+        match (self.instead, self.before) {
+            (true, _) => "INSTEAD OF",
+            (false, true) => "BEFORE",
+            (false, false) => "AFTER",
+        }
     }
 
     /// Returns `ROW` or `STATEMENT`.
@@ -154,17 +235,37 @@ impl Trigger {
             }
             event => event.word().to_owned(),
         };
-        let events: Vec<String> = Event::ALL.iter().filter(|own| self.events.has(**own)).map(event).collect();
+        let events: Vec<String> =
+            Event::ALL.iter().chain(&[Event::Truncate]).filter(|own| self.events.has(**own)).map(event).collect();
         let condition = self.condition.as_ref().map(|text| format!("WHEN {} ", in_parentheses(text, is_pretty)));
         let condition = condition.unwrap_or_default();
+        let mut clauses = String::from(match self.constraint.as_ref().map(TriggerConstraint::deferral) {
+            Some(Deferral::Never) => "NOT DEFERRABLE INITIALLY IMMEDIATE ",
+            Some(Deferral::Immediate) => "DEFERRABLE INITIALLY IMMEDIATE ",
+            Some(Deferral::Deferred) => "DEFERRABLE INITIALLY DEFERRED ",
+            None if self.has_transition_tables() => "REFERENCING ",
+            None => "",
+        });
+        for (word, name) in [("OLD", &self.old_table), ("NEW", &self.new_table)] {
+            clauses.extend(name.as_ref().map(|name| format!("{word} TABLE AS {} ", quote_ident(name))));
+        }
         format!(
-            "CREATE TRIGGER {} {} {} ON {table_name} FOR EACH {} {condition}EXECUTE FUNCTION {}",
+            "CREATE {}TRIGGER {} {} {} ON {table_name} {clauses}FOR EACH {} {condition}EXECUTE FUNCTION {}",
+            if self.constraint.is_some() { "CONSTRAINT " } else { "" },
             quote_ident(&self.name),
             self.timing(),
             events.join(" OR "),
             self.level(),
             self.call(function)
         )
+    }
+}
+
+fn as_table(relation: &Relation) -> Option<Arc<Table>> {
+    match relation {
+        Relation::Table(table) => Some(table.clone()),
+        Relation::View(view) => Some(view.as_table()),
+        _ => None,
     }
 }
 
@@ -178,9 +279,89 @@ impl Table {
     pub fn calls_triggers(&self, event: Event) -> bool {
         self.triggers.iter().any(|own| own.enabled != 'D' && own.events.has(event))
     }
+
+    /// Returns whether this is a view with INSTEAD OF triggers, as [`View::as_table`] describes it.
+    pub fn has_instead_triggers(&self) -> bool {
+        self.triggers.iter().any(|own| own.instead)
+    }
+}
+
+impl View {
+    /// Returns whether the view has an INSTEAD OF trigger for this event.
+    pub fn has_instead_trigger(&self, event: Event) -> bool {
+        self.triggers.iter().any(|own| own.instead && own.events.has(event))
+    }
+
+    /// Describes the view's columns, defaults and triggers as a table. The table has no storage and is not in the catalog.
+    pub fn as_table(&self) -> Arc<Table> {
+        let column = |(at, (name, ty)): (usize, &(Arc<str>, Type))| Column {
+            name: name.clone(),
+            ty: Type::new(ty.id, ty.modifier),
+            domain: ty.said.domain,
+            not_null: false,
+            default: self.default_of(at).cloned(),
+            missing: None,
+            identity: None,
+            generated: false,
+            dropped: false,
+            notes: ColumnNotes::default(),
+        };
+        let columns: Vec<Column> = self.columns.iter().enumerate().map(column).collect();
+        Arc::new(Table {
+            oid: self.oid,
+            schema: self.schema,
+            name: self.name.clone(),
+            layout: Table::layout_of(&columns),
+            columns,
+            space: SpaceId(u32::MAX),
+            key: TableKey::RowId,
+            indexes: Vec::new(),
+            checks: Vec::new(),
+            foreign_keys: Vec::new(),
+            referenced_by: Vec::new(),
+            engine: Arc::default(),
+            distribution: Distribution::By(Vec::new()),
+            tier: None,
+            clusters: Vec::new(),
+            spread: None,
+            copies: Vec::new(),
+            options: Vec::new(),
+            clustered_on: None,
+            replica_identity: ReplicaIdentity::default(),
+            statistics: Vec::new(),
+            triggers: self.triggers.clone(),
+            references_off: false,
+            rewritten_at: Timestamp::ZERO,
+            kind: TableKind::Plain,
+        })
+    }
+}
+
+impl Relation {
+    /// Returns the triggers of a table or view.
+    pub fn triggers(&self) -> &[Arc<Trigger>] {
+        match self {
+            Relation::Table(table) => &table.triggers,
+            Relation::View(view) => &view.triggers,
+            _ => &[],
+        }
+    }
 }
 
 impl Catalog {
+    /// Returns the tables and views that have triggers. Views are described by [`View::as_table`].
+    pub fn relations_with_triggers(&self) -> impl Iterator<Item = Arc<Table>> {
+        self.relations().filter(|relation| !relation.triggers().is_empty()).filter_map(as_table)
+    }
+
+    /// Returns the trigger with this OID, and its table or view.
+    pub fn find_trigger(&self, oid: Oid) -> Option<(Arc<Table>, &Arc<Trigger>)> {
+        self.relations().find_map(|relation| {
+            let trigger = relation.triggers().iter().find(|own| own.oid() == oid)?;
+            Some((as_table(relation)?, trigger))
+        })
+    }
+
     /// Returns the trigger with this OID, and its table.
     pub fn trigger(&self, oid: Oid) -> Option<(&Arc<Table>, &Arc<Trigger>)> {
         let of = |table| move |own| (table, own);
@@ -238,7 +419,7 @@ impl Catalog {
             let action = match event {
                 Event::Delete => key.on_delete,
                 Event::Update if key.target_columns.iter().any(|column| changed.contains(column)) => key.on_update,
-                Event::Update | Event::Insert => return None,
+                Event::Update | Event::Insert | Event::Truncate => return None,
             };
             match action {
                 ForeignAction::NoAction | ForeignAction::Restrict => None,

@@ -177,6 +177,7 @@ impl Backend {
             remote_blockers: RefCell::default(),
             wait_event: Cell::default(),
             trigger_depth: Cell::default(),
+            transition_tables: RefCell::default(),
             offloaded: RefCell::default(),
         });
         let who = compute_identity(&settings, &activity, &core.shared.borrow(), &core.config.owner);

@@ -114,6 +114,14 @@ pub trait Dispatcher {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<Option<Vec<Datum>>, Failure>>;
 
+    /// Tests the WHEN conditions of an event's triggers. Returns the OIDs of the triggers that are to fire.
+    fn select_triggers<'a>(
+        &self,
+        backend: &'a mut Backend,
+        event: TriggerEvent,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Vec<u32>, Failure>>;
+
     /// Runs a write that fires triggers as a stage of a larger statement. Returns the RETURNING rows.
     fn stage_with_triggers<'a>(
         &self,
@@ -123,7 +131,7 @@ pub trait Dispatcher {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<Vec<Vec<Datum>>, Failure>>;
 
-    /// Inserts COPY rows into `columns`. Returns the number of rows that the triggers did not skip.
+    /// Inserts COPY rows into `columns` of a remote table. Returns the number of rows that the triggers did not skip.
     fn insert_with_triggers<'a>(
         &self,
         backend: &'a mut Backend,

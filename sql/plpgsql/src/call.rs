@@ -20,9 +20,10 @@ use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions};
 use cairn_sql_exec::execute::{sinks, stages};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::functions::side_effects;
+use cairn_sql_exec::functions::transition_tables::TransitionTables;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
-use cairn_sql_exec::settings::assign;
+use cairn_sql_exec::settings::{SettingsMark, assign};
 use cairn_sql_parser::stack::StackGuard;
 use cairn_sql_types::functions::procedure::decode_types;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
@@ -104,6 +105,30 @@ pub(crate) async fn call_routine(
     if routine.strict && args.iter().any(Datum::is_null) {
         return Ok(Datum::Null);
     }
+    let may_commit = may_commit && !routine.definer && routine.config.is_empty();
+    let call = enter_routine(backend, routine, deadline).await?;
+    let result = match routine.language {
+        Language::Sql => Box::pin(run_sql_body(backend, routine, args)).await,
+        Language::Plpgsql => Box::pin(run_plpgsql(backend, routine, args, may_commit, deadline)).await,
+    };
+    call.leave(backend, routine);
+    result
+}
+
+/// The caller's state that a running routine has replaced.
+#[must_use = "leave the routine with it"]
+pub(crate) struct RoutineCall {
+    _definer: Option<RoleSwitch>,
+    settings: SettingsMark,
+    transition_tables: Option<Box<TransitionTables>>,
+}
+
+/// Checks the depth limit, applies SECURITY DEFINER and the SET clauses, and hides the caller's transition tables.
+pub(crate) async fn enter_routine(
+    backend: &mut Backend,
+    routine: &Routine,
+    deadline: Option<Instant>,
+) -> Result<RoutineCall, Failure> {
     if backend.routine_cache.calls().depth >= DEPTH_MAX || StackGuard::new().check().is_err() {
         let hint = "Check the functions for infinite recursion.";
         return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(hint).into());
@@ -114,20 +139,28 @@ pub(crate) async fn call_routine(
     defer_frame_messages(backend, &mut output);
     applied?;
     let owner = routine.definer.then(|| backend.catalog().owner(class::FUNCTION, routine.oid()));
-    let _definer = owner.map(|owner| RoleSwitch::definer(backend, owner));
-    let mark = backend.settings.mark();
-    let may_commit = may_commit && !routine.definer && routine.config.is_empty();
-    backend.routine_cache.calls().depth += 1;
-    let result = match (apply_config(backend, routine), routine.language) {
-        (Err(error), _) => Err(error.into()),
-        (Ok(()), Language::Sql) => Box::pin(run_sql_body(backend, routine, args)).await,
-        (Ok(()), Language::Plpgsql) => Box::pin(run_plpgsql(backend, routine, args, may_commit, deadline)).await,
+    let call = RoutineCall {
+        _definer: owner.map(|owner| RoleSwitch::definer(backend, owner)),
+        settings: backend.settings.mark(),
+        transition_tables: backend.activity.transition_tables.take(),
     };
-    backend.routine_cache.calls().depth -= 1;
-    if !routine.config.is_empty() {
-        assign::restore_routine_settings(backend, mark, &routine.config);
+    backend.routine_cache.calls().depth += 1;
+    if let Err(error) = apply_config(backend, routine) {
+        call.leave(backend, routine);
+        return Err(error.into());
     }
-    result
+    Ok(call)
+}
+
+impl RoutineCall {
+    /// Restores the caller's state.
+    pub(crate) fn leave(self, backend: &mut Backend, routine: &Routine) {
+        backend.routine_cache.calls().depth -= 1;
+        backend.activity.transition_tables.replace(self.transition_tables);
+        if !routine.config.is_empty() {
+            assign::restore_routine_settings(backend, self.settings, &routine.config);
+        }
+    }
 }
 
 fn apply_config(backend: &mut Backend, routine: &Routine) -> Result<(), SqlError> {

@@ -9,8 +9,8 @@
 //! the results of the statements in place of the client. Pure routines do not come here; the executors call them
 //! directly.
 //!
-//! The trigger driver splits a write into steps: it finds and locks the rows, fires BEFORE triggers, writes the rows
-//! and fires AFTER triggers.
+//! A local write suspends itself for each trigger event, and `triggers` fires the event's triggers. A write that involves
+//! remote tables cannot be suspended, so `remote_writes` splits it into steps and fires the events between them.
 //!
 //! **Invariants**
 //! - A body runs in its caller's transaction, unless a top-level CALL or DO allows it to commit.
@@ -21,7 +21,7 @@
 //! - Calls and triggers that nest too deeply fail with 54001.
 //!
 //! **Reading order:** `call`, `interpreter`, `cache`, `statements`, `cursors`, `sql`, `frame`, `trigger_call`,
-//! `triggers`. `sql_body` and `aggregate` run SQL-language routines and user-defined aggregates.
+//! `triggers`, `remote_writes`. `sql_body` and `aggregate` run SQL-language routines and user-defined aggregates.
 
 mod aggregate;
 pub mod cache;
@@ -29,6 +29,7 @@ pub mod call;
 mod cursors;
 mod frame;
 pub mod interpreter;
+pub mod remote_writes;
 mod sql;
 mod sql_body;
 mod statements;

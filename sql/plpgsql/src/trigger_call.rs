@@ -1,124 +1,67 @@
 //! Calls of trigger functions. The session caches the compiled function and WHEN condition of each trigger.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::plpgsql::{Shape, Signature};
 use cairn_sql_catalog::Oid;
-use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::routine::Routine;
+use cairn_sql_catalog::schema::{Column, Table};
 use cairn_sql_catalog::trigger::Trigger;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::functions::transition_tables::TransitionTables;
 use cairn_sql_parser::plpgsql::{Block, Step};
+use cairn_sql_short::TriggerEvent;
 use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId};
 
 use crate::cache::{self, Body, ENTRIES_MAX};
+use crate::call::enter_routine;
 use crate::frame::Frame;
 use crate::interpreter::Driver;
-
-/// One firing of a trigger.
-#[derive(Clone, Copy)]
-pub(crate) struct TriggerCall<'a> {
-    pub(crate) trigger: &'a Arc<Trigger>,
-    pub(crate) table: &'a Arc<Table>,
-    /// `TG_OP`
-    pub(crate) operation: &'a str,
-    /// `TG_WHEN`
-    pub(crate) timing: &'a str,
-    /// `TG_LEVEL`
-    pub(crate) level: &'a str,
-    /// The values of the live columns.
-    pub(crate) old: Option<&'a [Datum]>,
-    pub(crate) new: Option<&'a [Datum]>,
-}
 
 /// A trigger's function and condition, compiled for its table.
 pub(crate) struct CompiledTrigger {
     trigger: Arc<Trigger>,
     table: Arc<Table>,
-    function: Rc<Body>,
-    condition: Option<Rc<Body>>,
+    /// The version of the catalog that it was built from.
+    version: u64,
+    routine: Arc<Routine>,
+    /// The bodies are compiled on first use, because the function may run with another role and search path.
+    function: RefCell<Option<Rc<Body>>>,
+    condition: RefCell<Option<Rc<Body>>>,
     /// The shape of NEW and OLD.
     row: Arc<Shape>,
-    /// `TG_NAME` and the variables after it, which are the same for every firing.
+    /// `TG_WHEN` and the variables after it, which are the same for every firing.
     fixed: Vec<Datum>,
 }
 
-/// Fires a trigger if its WHEN condition holds. Returns the row that the function returned, or the unchanged row if
-/// the condition does not hold. The results of AFTER and statement-level triggers are ignored.
-pub(crate) async fn fire_trigger(
-    backend: &mut Backend,
-    call: TriggerCall<'_>,
-    deadline: Option<Instant>,
-    frame: &mut Frame,
-) -> Result<Option<Vec<Datum>>, Failure> {
-    let compiled = compiled_trigger(backend, call, deadline).await?;
-    if let Some(condition) = &compiled.condition
-        && !matches!(compiled.run(backend, condition, call, deadline, frame).await?, Datum::Bool(true))
-    {
-        return Ok(call.new.or(call.old).map(<[Datum]>::to_vec));
-    }
-    let depth = backend.activity.trigger_depth.get();
-    backend.activity.trigger_depth.set(depth + 1);
-    let result = compiled.run(backend, &compiled.function, call, deadline, frame).await;
-    backend.activity.trigger_depth.set(depth);
-    match result? {
-        Datum::Record(row) if call.level == "ROW" && call.timing != "AFTER" => {
-            compiled.check_returned_row(row.typed())?;
-            Ok(Some(row.to_vec()))
-        }
-        _ => Ok(None),
-    }
-}
-
-async fn compiled_trigger(
-    backend: &Backend,
-    call: TriggerCall<'_>,
-    deadline: Option<Instant>,
-) -> Result<Rc<CompiledTrigger>, SqlError> {
-    let (triggers, key) = (&cache::routines(backend).triggers, (call.table.oid.0, call.trigger.oid));
-    let known = triggers.borrow().get(&key).cloned().filter(|known| {
-        Arc::ptr_eq(&known.trigger, call.trigger)
-            && Arc::ptr_eq(&known.table, call.table)
-            && known.function.is_current(backend)
-    });
-    if let Some(known) = known {
-        return Ok(known);
-    }
-    let compiled = Rc::new(Box::pin(CompiledTrigger::new(backend, call.trigger, call.table, deadline)).await?);
-    let mut triggers = triggers.borrow_mut();
-    if triggers.len() >= ENTRIES_MAX {
-        triggers.clear();
-    }
-    triggers.insert(key, compiled.clone());
-    Ok(compiled)
-}
-
 impl CompiledTrigger {
-    async fn new(
-        backend: &Backend,
-        trigger: &Arc<Trigger>,
-        table: &Arc<Table>,
-        deadline: Option<Instant>,
-    ) -> Result<Self, SqlError> {
-        let catalog = backend.catalog();
+    /// Returns the session's cached form of a trigger.
+    pub(crate) fn get(backend: &Backend, trigger: &Arc<Trigger>, table: &Arc<Table>) -> Result<Rc<Self>, SqlError> {
+        let (mut triggers, key) = (cache::routines(backend).triggers.borrow_mut(), (table.oid.0, trigger.oid));
+        let (catalog, version) = (backend.catalog(), backend.catalog().version);
         let routine = catalog.routine(Oid(trigger.routine));
         let routine = routine.ok_or_else(|| SqlError::internal("trigger function is missing from the catalog"))?;
-        let function = Body::of_routine(backend, routine, deadline).await?;
-        let mut condition = None;
-        if let Some(text) = &trigger.condition {
-            let block = Block { steps: vec![Step::Return(Some(text.clone()))], ..Block::default() };
-            let signature = Signature { result: TypeId::BOOL, ..Signature::inline("").with_trigger_variables() };
-            condition = Some(Body::new(backend, &block, signature, false, deadline).await?);
+        let is_current = |known: &&Rc<Self>| {
+            Arc::ptr_eq(&known.trigger, trigger)
+                && Arc::ptr_eq(&known.routine, routine)
+                && known.version == version
+                && is_same_relation(&known.table, table)
+        };
+        if let Some(known) = triggers.get(&key).filter(is_current) {
+            return Ok(known.clone());
         }
         let fields = table.live_columns().map(|(_, column)| (column.name.clone(), column.ty.of_domain(column.domain)));
-        let row = Shape::new(table.row_type().into(), fields.collect());
         let elements: Vec<Datum> = trigger.args.iter().map(|arg| Datum::text(arg.as_str())).collect();
         let count = elements.len() as i32;
         // `TG_ARGV` is indexed from 0, and is NULL without arguments.
         let args = Array { element: TypeId::TEXT, dimensions: vec![(count, 0)], elements };
         let fixed = vec![
+            Datum::text(trigger.timing()),
+            Datum::text(trigger.level()),
             Datum::text(trigger.name.as_str()),
             Datum::Oid(table.oid.0),
             Datum::text(&*table.name),
@@ -127,24 +70,105 @@ impl CompiledTrigger {
             Datum::Int4(count),
             if count > 0 { Datum::Array(Arc::new(args)) } else { Datum::Null },
         ];
-        Ok(Self { trigger: trigger.clone(), table: table.clone(), function, condition, row, fixed })
+        let compiled = Rc::new(Self {
+            trigger: trigger.clone(),
+            table: table.clone(),
+            version,
+            routine: routine.clone(),
+            function: RefCell::default(),
+            condition: RefCell::default(),
+            row: Shape::new(table.row_type().into(), fields.collect()),
+            fixed,
+        });
+        if triggers.len() >= ENTRIES_MAX {
+            triggers.clear();
+        }
+        triggers.insert(key, compiled.clone());
+        Ok(compiled)
+    }
+
+    /// Returns whether the WHEN condition holds for an event, or there is none.
+    pub(crate) async fn holds(
+        &self,
+        backend: &mut Backend,
+        event: &TriggerEvent,
+        deadline: Option<Instant>,
+        frame: &mut Frame,
+    ) -> Result<bool, Failure> {
+        let Some(text) = &self.trigger.condition else { return Ok(true) };
+        let known = self.condition.borrow().clone().filter(|body| body.is_current(backend));
+        let body = match known {
+            Some(body) => body,
+            None => {
+                let block = Block { steps: vec![Step::Return(Some(text.clone()))], ..Block::default() };
+                let signature = Signature { result: TypeId::BOOL, ..Signature::inline("").with_trigger_variables() };
+                let body = Box::pin(Body::new(backend, &block, signature, false, deadline)).await?;
+                self.condition.borrow_mut().insert(body).clone()
+            }
+        };
+        Ok(matches!(self.run(backend, &body, event, deadline, frame).await?, Datum::Bool(true)))
+    }
+
+    /// Calls the function. Returns the row that a BEFORE ROW or INSTEAD OF trigger returned. The results of other
+    /// triggers are ignored.
+    pub(crate) async fn call(
+        &self,
+        backend: &mut Backend,
+        event: &TriggerEvent,
+        deadline: Option<Instant>,
+        frame: &mut Frame,
+    ) -> Result<Option<Vec<Datum>>, Failure> {
+        let call = enter_routine(backend, &self.routine, deadline).await?;
+        let rows = event.transition_rows.as_ref().filter(|_| self.trigger.has_transition_tables()).cloned();
+        let visible =
+            |rows| Box::new(TransitionTables { trigger: self.trigger.clone(), table: self.table.clone(), rows });
+        backend.activity.transition_tables.replace(rows.map(visible));
+        let depth = backend.activity.trigger_depth.get();
+        backend.activity.trigger_depth.set(depth + 1);
+        let result = self.run_function(backend, event, deadline, frame).await;
+        backend.activity.trigger_depth.set(depth);
+        call.leave(backend, &self.routine);
+        result
+    }
+
+    async fn run_function(
+        &self,
+        backend: &mut Backend,
+        event: &TriggerEvent,
+        deadline: Option<Instant>,
+        frame: &mut Frame,
+    ) -> Result<Option<Vec<Datum>>, Failure> {
+        let known = self.function.borrow().clone().filter(|body| body.is_current(backend));
+        let body = match known {
+            Some(body) => body,
+            None => {
+                let body = Box::pin(Body::of_routine(backend, &self.routine, deadline)).await?;
+                self.function.borrow_mut().insert(body).clone()
+            }
+        };
+        match self.run(backend, &body, event, deadline, frame).await? {
+            Datum::Record(row) if event.row && event.before => {
+                self.check_returned_row(&body, row.typed())?;
+                Ok(Some(row.to_vec()))
+            }
+            _ => Ok(None),
+        }
     }
 
     async fn run(
         &self,
         backend: &mut Backend,
         body: &Rc<Body>,
-        call: TriggerCall<'_>,
+        event: &TriggerEvent,
         deadline: Option<Instant>,
         frame: &mut Frame,
     ) -> Result<Datum, Failure> {
         let mut driver = Driver::new(backend, body, &[], deadline, frame);
-        for (variable, row) in [call.new, call.old].into_iter().enumerate() {
-            let value = row.map_or(Datum::Null, |row| Datum::record(self.row.field_types.clone(), row.to_vec()));
+        for (variable, row) in [&event.new, &event.old].into_iter().enumerate() {
+            let value = row.clone().map_or(Datum::Null, |row| Datum::record(self.row.field_types.clone(), row));
             driver.machine.store(variable, value, &self.row);
         }
-        let others =
-            [call.operation, call.timing, call.level].map(Datum::text).into_iter().chain(self.fixed.iter().cloned());
+        let others = std::iter::once(Datum::text(event.event.word())).chain(self.fixed.iter().cloned());
         driver.machine.values.iter_mut().skip(2).zip(others).for_each(|(variable, value)| *variable = value);
         driver.run(backend).await.map(|()| driver.machine.into_result())
     }
@@ -152,6 +176,7 @@ impl CompiledTrigger {
     /// Fails with 42804 unless the fields match the table's columns.
     fn check_returned_row<'d>(
         &self,
+        function: &Body,
         fields: impl ExactSizeIterator<Item = (TypeId, &'d Datum)>,
     ) -> Result<(), SqlError> {
         let (given, wanted) = (fields.len(), &self.row.field_types);
@@ -167,8 +192,18 @@ impl CompiledTrigger {
             }
         };
         let message = "returned row structure does not match the structure of the triggering table";
-        let name = &self.function.program.signature.shown_name;
+        let name = &function.program.signature.shown_name;
         let error = SqlError::new(SqlState::DATATYPE_MISMATCH, message).detail(detail);
         Err(error.context(|| format!("PL/pgSQL function {name} during function exit")))
     }
+}
+
+/// Returns whether two definitions are the same. Each plan has its own description of a view, so those are compared by
+/// value.
+fn is_same_relation(a: &Arc<Table>, b: &Arc<Table>) -> bool {
+    let same = |(a, b): (&Column, &Column)| (&a.name, a.ty, a.domain) == (&b.name, b.ty, b.domain);
+    Arc::ptr_eq(a, b)
+        || a.has_instead_triggers()
+            && (a.schema, &a.name, a.columns.len()) == (b.schema, &b.name, b.columns.len())
+            && a.columns.iter().zip(&b.columns).all(same)
 }

@@ -22,7 +22,7 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::transaction::state::{self, TransactionState};
 use cairn_sql_exec::transaction::{in_doubt, locks};
-use cairn_sql_plpgsql::triggers;
+use cairn_sql_plpgsql::remote_writes;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::Access;
 
@@ -51,12 +51,9 @@ pub(crate) async fn run_statement(
     authorize(backend, statement)?;
     let done = match statement {
         Statement::Utility(_) => utility::run_utility(backend, prepared.clone(), params, options, client).await,
-        _ => {
-            let done = run_data_statement(backend, prepared.clone(), params, options, client).await;
-            statements::send_deferred_notices(backend, client);
-            done
-        }
+        _ => run_data_statement(backend, prepared.clone(), params, options, client).await,
     };
+    statements::send_deferred_notices(backend, client);
     done.map_err(|failure| redact(backend, Some(&prepared), failure))
 }
 
@@ -152,7 +149,7 @@ async fn run_data_statement(
             Box::pin(ddl::run_ddl_statement(backend, prepared, params, options.alone, deadline, client)).await?
         }
         Some(_) if locality::needs_trigger_steps(backend, &prepared) => {
-            Box::pin(triggers::write_with_triggers(backend, &prepared, params, options, deadline, client)).await?
+            Box::pin(remote_writes::write_with_triggers(backend, &prepared, params, options, deadline, client)).await?
         }
         Some(_) => match modify::run_write(backend, prepared.clone(), params, options, deadline, client).await {
             Ok(Completed::Tag(tag)) if tag.parts().1 != Some(0) => Completed::Tag(tag),

@@ -17,7 +17,7 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::layers::{BoxFuture, RoutineSlot, SessionSlot, Slot};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_parser::plpgsql::Block;
-use cairn_sql_plpgsql::{call, interpreter, triggers};
+use cairn_sql_plpgsql::{call, interpreter, remote_writes, triggers};
 use cairn_sql_short::TriggerEvent;
 use cairn_sql_types::functions::row_address::CURSOR_PLACES;
 use cairn_sql_types::{Datum, TypeId};
@@ -142,6 +142,15 @@ impl Dispatcher for SessionDispatcher {
         Box::pin(triggers::fire_triggers(backend, event, deadline))
     }
 
+    fn select_triggers<'a>(
+        &self,
+        backend: &'a mut Backend,
+        event: TriggerEvent,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Vec<u32>, Failure>> {
+        Box::pin(triggers::select_triggers(backend, event, deadline))
+    }
+
     fn stage_with_triggers<'a>(
         &self,
         backend: &'a mut Backend,
@@ -149,7 +158,7 @@ impl Dispatcher for SessionDispatcher {
         params: &'a [Datum],
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<Vec<Vec<Datum>>, Failure>> {
-        Box::pin(triggers::stage_with_triggers(backend, prepared, params, deadline))
+        Box::pin(remote_writes::stage_with_triggers(backend, prepared, params, deadline))
     }
 
     fn insert_with_triggers<'a>(
@@ -160,7 +169,7 @@ impl Dispatcher for SessionDispatcher {
         rows: &'a [Vec<Datum>],
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<usize, Failure>> {
-        Box::pin(triggers::insert_with_triggers(backend, table, columns, rows, deadline))
+        Box::pin(remote_writes::insert_with_triggers(backend, table, columns, rows, deadline))
     }
 
     fn close_transaction_cursors(&self, backend: &mut Backend, committed: bool) {

@@ -14,7 +14,7 @@ use cairn_sql_exec::plan::prepare::{self, ParameterizedStatement};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::tag::Tag;
 use cairn_sql_exec::transaction::state::TransactionState;
-use cairn_sql_exec::transaction::{control, deferred};
+use cairn_sql_exec::transaction::{control, deferred, deferred_triggers};
 use cairn_sql_parser::parse;
 use cairn_sql_types::Datum;
 
@@ -139,6 +139,12 @@ pub(crate) async fn run_simple(
         },
     };
     // A violation of a deferred constraint must not discard the notices that the statement has sent.
+    if alone
+        && deferred_triggers::has_deferred_triggers(backend)
+        && matches!(backend.state, TransactionState::Implicit(_))
+    {
+        Box::pin(deferred_triggers::fire_before_commit(backend, client)).await?;
+    }
     if alone
         && matches!(&backend.state, TransactionState::Implicit(active) if active.deferrals.next_due(true).is_some())
     {

@@ -11,6 +11,7 @@ use cairn_sql_types::{Datum, SqlError};
 
 use crate::api::{Done, ExecContext, Flow, NotShort, RowSink, RowView, Stop};
 use crate::eval::{Code, Frame, Source, compile};
+use crate::exec::register::bytes_of;
 use crate::plan::{PlanOptions, ShortPlan, plan_given};
 
 /// The plan of a COPY FROM, shared by all of its batches.
@@ -22,6 +23,7 @@ pub struct CopyPlan {
     defaults: Vec<Code>,
     /// The WHERE condition and the number of columns of the table.
     filter: Option<(Code, usize)>,
+    calls_routines: bool,
 }
 
 impl std::fmt::Debug for CopyPlan {
@@ -55,13 +57,14 @@ impl CopyPlan {
             }
         }
         let insert = Binder::new(catalog, settings, context, Vec::new()).table_insert(table, &columns)?;
-        // For a table with triggers, the session inserts the rows with INSERT statements instead of this plan.
-        let options = PlanOptions { triggers_called: true, ..PlanOptions::default() };
-        let plan = plan_given(insert, catalog, options);
+        let calls = |expr: &Expr| expr.any(Expr::needs_query);
+        let calls_routines = insert.defaults.iter().any(|(_, default)| calls(default))
+            || insert.checks.iter().any(|check| calls(&check.expr));
+        let plan = plan_given(insert, catalog, PlanOptions::default());
         let plan = plan.map_err(|reason| SqlError::unsupported(format_args!("COPY: {}", reason.0)))?;
         let one = |(rel, filter): &(RelId, Expr)| Ok((compile(filter, Some(*rel))?, table.columns.len()));
         let filter = filter.map(one).transpose().map_err(refused)?;
-        Ok(Self { plan, columns, defaults, filter })
+        Ok(Self { plan, columns, defaults, filter, calls_routines })
     }
 
     /// Returns whether a row passes WHERE. Appends the defaults that WHERE reads to the row.
@@ -83,7 +86,22 @@ impl CopyPlan {
         &self.columns
     }
 
-    /// Inserts a batch. After a [`Stop`] other than an error, the caller waits and inserts the whole batch again.
+    /// Returns whether the table's defaults or checks call routines that run statements.
+    pub fn calls_routines(&self) -> bool {
+        self.calls_routines
+    }
+
+    /// Estimates the memory of input rows.
+    pub fn bytes_of(rows: &[Vec<Datum>]) -> usize {
+        rows.iter().map(|row| bytes_of(row)).sum()
+    }
+
+    /// Returns the plan of the insertion, for a caller that can serve routine calls and triggers.
+    pub fn insertion(&self) -> &ShortPlan {
+        &self.plan
+    }
+
+    /// Inserts a batch that fires no trigger and calls no routine. After a [`Stop`] other than an error, the caller waits and inserts the whole batch again.
     pub fn insert(&self, context: &mut ExecContext<'_>, rows: &[Vec<Datum>]) -> Result<Done, Stop> {
         self.plan.execute_with_rows(context, rows, &mut NoRows)
     }

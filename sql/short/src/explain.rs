@@ -52,7 +52,7 @@ impl Explain {
         let verb = match event {
             Some(Event::Insert) => "Insert",
             Some(Event::Update) => "Update",
-            Some(Event::Delete) => "Delete",
+            Some(Event::Delete | Event::Truncate) => "Delete",
             None => "Merge",
         };
         Self::new(format!("{verb} on {}", table.name))

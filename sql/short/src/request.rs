@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::Query;
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_catalog::trigger::Event;
+use cairn_sql_catalog::trigger::{Event, Trigger};
 use cairn_sql_types::Datum;
+
+use crate::write::triggers::Timing;
 
 /// What a suspended [`Execution`](crate::Execution) needs.
 #[derive(Debug)]
@@ -16,6 +18,9 @@ pub enum Request {
     Rows(Arc<Query>),
     /// The triggers of one event. The answer is [`Answer::Row`].
     Triggers(TriggerEvent),
+    /// The AFTER ROW triggers whose WHEN conditions hold for a row that has just been written. The answer is
+    /// [`Answer::Triggers`].
+    Conditions(TriggerEvent),
 }
 
 /// The session's answer to a [`Request`].
@@ -26,18 +31,20 @@ pub enum Answer {
     Rows(Vec<Vec<Datum>>),
     /// The row that BEFORE ROW triggers returned, or `None` if the row is skipped. Other triggers' results are ignored.
     Row(Option<Vec<Datum>>),
+    /// The OIDs of the triggers that will fire.
+    Triggers(Vec<u32>),
 }
 
 /// An event that may fire triggers. The session selects them by their `UPDATE OF` list, WHEN condition and replication
 /// role, and fires them in the order of their names.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TriggerEvent {
     /// The written table, which differs from the statement's target in a referential action.
     pub table: Arc<Table>,
     /// The operation.
     pub event: Event,
-    /// True for BEFORE, false for AFTER.
+    /// True for BEFORE and INSTEAD OF, false for AFTER.
     pub before: bool,
     /// True for FOR EACH ROW, false for FOR EACH STATEMENT.
     pub row: bool,
@@ -47,4 +54,34 @@ pub struct TriggerEvent {
     pub old: Option<Vec<Datum>>,
     /// The live columns of the new row, for row triggers on INSERT and UPDATE.
     pub new: Option<Vec<Datum>>,
+    /// The OIDs of the triggers to fire, if they were selected when the event was queued.
+    pub selected: Option<Vec<u32>>,
+    /// Whether the event has been deferred and is now due.
+    pub is_due: bool,
+    /// The old and the new transition table, each as an array of records, if a trigger reads them.
+    pub transition_rows: Option<[Datum; 2]>,
+}
+
+impl TriggerEvent {
+    /// Returns the event of a statement's triggers.
+    pub fn of_statement(table: Arc<Table>, event: Event, before: bool, assigned: Arc<[usize]>) -> Self {
+        let (old, new, selected, transition_rows) = (None, None, None, None);
+        Self { table, event, before, row: false, assigned, old, new, selected, is_due: false, transition_rows }
+    }
+
+    /// Turns a statement's event into that of one of its rows.
+    #[must_use]
+    pub fn for_row(self, old: Option<Vec<Datum>>, new: Option<Vec<Datum>>) -> Self {
+        Self { row: true, old, new, ..self }
+    }
+
+    /// Returns the triggers that the event may fire, in firing order. Unless they are `selected`, their WHEN conditions
+    /// remain to be tested.
+    pub fn triggers(&self, replica: bool) -> impl Iterator<Item = &Arc<Trigger>> {
+        let timing = Timing { event: self.event, before: self.before, row: self.row, assigned: &self.assigned };
+        self.table.triggers.iter().filter(move |trigger| match &self.selected {
+            Some(selected) => selected.contains(&trigger.oid),
+            None => timing.matches(&self.table, trigger, replica),
+        })
+    }
 }

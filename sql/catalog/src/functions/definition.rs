@@ -11,6 +11,7 @@ use super::names::{find_relation, relation_name, split_name};
 use super::{Answer, Call};
 use crate::check_text;
 use crate::schema::{Check, Deferral, ForeignAction, ForeignKey, Index, Oid, Relation, Table, TableKey};
+use crate::trigger::Event;
 
 impl Call<'_> {
     /// Returns a type's name as definitions show it.
@@ -41,7 +42,9 @@ impl Call<'_> {
             "pg_relation_is_updatable" => {
                 // The bit mask for INSERT, UPDATE and DELETE.
                 let writable = self.writable(self.oid(0));
-                Datum::Int4(if writable.is_some() { 8 + 4 + 16 } else { 0 })
+                let events = [(Event::Update, 4), (Event::Insert, 8), (Event::Delete, 16)].into_iter();
+                let allowed = events.filter(|(event, _)| writable.is_some() || self.is_trigger_updatable(*event, 1));
+                Datum::Int4(allowed.map(|(_, bit)| bit).sum())
             }
             "pg_column_is_updatable" => {
                 let column = match self.args.get(1) {
@@ -49,7 +52,9 @@ impl Call<'_> {
                     _ => None,
                 };
                 let writable = self.writable(self.oid(0)).unwrap_or_default();
-                Datum::Bool(column.is_some_and(|column| writable.contains(&column)))
+                let by_triggers =
+                    [Event::Update, Event::Delete].iter().all(|event| self.is_trigger_updatable(*event, 2));
+                Datum::Bool(column.is_some_and(|column| by_triggers || writable.contains(&column)))
             }
             "pg_get_serial_sequence" => return Some(self.serial_sequence()),
             "pg_table_is_visible" => self.is_visible(self.oid(0)).map_or(Datum::Null, Datum::Bool),
@@ -176,6 +181,10 @@ impl Call<'_> {
             {
                 return Some(format!("PRIMARY KEY ({})", column_list(table, columns)));
             }
+            let mut of_triggers = table.triggers.iter().filter_map(|trigger| trigger.constraint.as_ref());
+            if let Some(own) = of_triggers.find(|own| own.oid == oid.0) {
+                return Some(format!("TRIGGER{}", deferral_words(own.deferral())));
+            }
             let unique = table.indexes.iter().find(|index| index.constraint == Some(oid));
             if let Some(index) = unique {
                 return Some(match index.is_exclusion() {
@@ -224,6 +233,11 @@ impl Call<'_> {
             Relation::View(view) => view.writable.clone(),
             _ => None,
         }
+    }
+
+    /// Returns whether the relation has an INSTEAD OF trigger, and the argument at `flag` asks to include triggers.
+    fn is_trigger_updatable(&self, event: Event, flag: usize) -> bool {
+        self.boolean(flag) && self.catalog.view(self.oid(0)).is_some_and(|view| view.has_instead_trigger(event))
     }
 
     fn view_definition(&self) -> Result<Datum, SqlError> {

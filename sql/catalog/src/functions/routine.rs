@@ -42,7 +42,7 @@ impl Call<'_> {
 
     /// Implements `pg_get_triggerdef`. The table is always schema-qualified, except in pretty mode.
     fn trigger_definition(&self) -> Option<String> {
-        let (table, trigger) = self.catalog.trigger(self.oid(0))?;
+        let (table, trigger) = self.catalog.find_trigger(self.oid(0))?;
         let routine = self.catalog.routine(Oid(trigger.routine))?;
         let in_schema = |schema: Oid, name: &str| {
             let schema = self.catalog.schema_by_oid(schema).map(|schema| quote_ident(&schema.name));
@@ -59,7 +59,7 @@ impl Call<'_> {
             true => relation_name(self.catalog, self.facts, table.oid)?,
             false => in_schema(table.schema, &table.name),
         };
-        Some(self.shown_text(&trigger.definition(table, (&name, &function), is_pretty)))
+        Some(self.shown_text(&trigger.definition(&table, (&name, &function), is_pretty)))
     }
 
     /// Implements `pg_get_ruledef` for the `_RETURN` rule of a view.

@@ -66,6 +66,7 @@ fn described(catalog: &Catalog, relation: &Relation, methods: &Methods, facts: &
             .set("relkind", "v")
             .set("relnatts", view.columns.len() as i32)
             .set("relhasrules", true)
+            .set("relhastriggers", !view.triggers.is_empty())
             .set("relpersistence", if view.schema.is_temporary_schema() { "t" } else { "p" })
             .set("reloptions", options(&view.options)),
         Relation::Sequence(sequence) => {

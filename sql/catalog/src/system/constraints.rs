@@ -45,6 +45,9 @@ pub(super) fn constraints(catalog: &Catalog) -> Vec<Vec<Datum>> {
         for key in &table.foreign_keys {
             rows.push(foreign(catalog, table, key).done());
         }
+        for own in table.triggers.iter().filter_map(|trigger| trigger.constraint.as_ref()) {
+            rows.push(deferral(constraint(table, Oid(own.oid), &own.name, "t"), own.deferral()).done());
+        }
     }
     super::user_types::constraints(catalog, &mut rows);
     rows

@@ -16,6 +16,7 @@ use crate::schema::{
     Check, Deferral, ForeignAction, ForeignKey, Identity, Index, Oid, Relation, Sequence, Table, TableKey, View,
 };
 use crate::snapshot::Catalog;
+use crate::trigger::Event;
 
 pub(super) fn schema_name(catalog: &Catalog, oid: Oid) -> String {
     catalog.schema_by_oid(oid).map(|schema| schema.name.to_string()).unwrap_or_default()
@@ -528,6 +529,9 @@ pub(super) fn views(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
                 .set("check_option", check_option(view))
                 .set("is_updatable", yes(view.writable.is_some()))
                 .set("is_insertable_into", yes(view.writable.is_some()))
+                .set("is_trigger_updatable", yes(view.has_instead_trigger(Event::Update)))
+                .set("is_trigger_deletable", yes(view.has_instead_trigger(Event::Delete)))
+                .set("is_trigger_insertable_into", yes(view.has_instead_trigger(Event::Insert)))
                 .done(),
         ),
         _ => None,

@@ -14,6 +14,7 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Vec<Datum>> {
     let row = |table: &Table, own: &Trigger| {
         // `tgargs` is a sequence of NUL-terminated strings.
         let args: Vec<u8> = own.args.iter().flat_map(|arg| arg.bytes().chain([0])).collect();
+        let constraint = own.constraint.as_ref();
         Row::of(&c::PG_TRIGGER)
             .set("oid", own.oid())
             .set("tgrelid", table.oid)
@@ -22,20 +23,25 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Vec<Datum>> {
             .set("tgtype", own.bits())
             .set("tgenabled", own.enabled.to_string())
             .set("tgisinternal", false)
+            .set("tgconstraint", Oid(constraint.map_or(0, |constraint| constraint.oid)))
+            .set("tgdeferrable", constraint.is_some_and(|constraint| constraint.deferrable))
+            .set("tginitdeferred", constraint.is_some_and(|constraint| constraint.deferred))
+            .set("tgoldtable", text_or_null(own.old_table.as_deref()))
+            .set("tgnewtable", text_or_null(own.new_table.as_deref()))
             .set("tgnargs", own.args.len() as i32)
             .set("tgattr", attribute_numbers(own.columns.iter().copied()))
             .set("tgargs", Datum::Bytea(args.into()))
-            .set("tgqual", own.condition.as_ref().map_or(Datum::Null, |text| Datum::text(text.as_str())))
+            .set("tgqual", text_or_null(own.condition.as_deref()))
             .done()
     };
-    let of_table = |table: &std::sync::Arc<Table>| table.triggers.iter().map(|own| row(table, own)).collect::<Vec<_>>();
-    catalog.tables().flat_map(of_table).collect()
+    let of_table = |table: std::sync::Arc<Table>| table.triggers.iter().map(|own| row(&table, own)).collect::<Vec<_>>();
+    catalog.relations_with_triggers().flat_map(of_table).collect()
 }
 
-/// information_schema.triggers: one row for each event.
+/// information_schema.triggers: one row for each event except TRUNCATE.
 pub(super) fn in_standard(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
-    for table in catalog.tables() {
+    for table in catalog.relations_with_triggers() {
         for own in &table.triggers {
             let schema = schema_name(catalog, table.schema);
             let function = catalog.routine(Oid(own.routine));
@@ -60,6 +66,8 @@ pub(super) fn in_standard(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
                         "action_statement",
                         format!("EXECUTE FUNCTION {}", own.call(&function.clone().unwrap_or_default())),
                     )
+                    .set("action_reference_old_table", text_or_null(own.old_table.as_deref()))
+                    .set("action_reference_new_table", text_or_null(own.new_table.as_deref()))
                     .set("action_orientation", own.level())
                     .set("action_timing", own.timing());
                 rows.push(row.done());
@@ -72,7 +80,7 @@ pub(super) fn in_standard(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
 /// information_schema.triggered_update_columns
 pub(super) fn columns_in_standard(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
-    for table in catalog.tables() {
+    for table in catalog.relations_with_triggers() {
         let schema = schema_name(catalog, table.schema);
         for (own, column) in table.triggers.iter().flat_map(|own| own.columns.iter().map(move |column| (own, column))) {
             let row = Row::of(&c::INFO_TRIGGERED_COLUMNS)
@@ -87,6 +95,10 @@ pub(super) fn columns_in_standard(catalog: &Catalog, facts: &Facts) -> Vec<Vec<D
         }
     }
     rows
+}
+
+fn text_or_null(text: Option<&str>) -> Datum {
+    text.map_or(Datum::Null, Datum::text)
 }
 
 fn schema_name(catalog: &Catalog, schema: Oid) -> String {

@@ -3,13 +3,14 @@
 use std::ops::Range;
 use std::time::Instant;
 
-use cairn_sql_catalog::trigger::Event;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::bulk_load;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::tag::Tag;
 use cairn_sql_short::Stop;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
+use crate::copy::nested::{self, Insertion};
 use crate::copy::{CopyTarget, excerpt, spaces};
 
 /// Rows that are inserted together, with the number and byte range of each input line.
@@ -31,15 +32,10 @@ pub(crate) async fn insert_batch(
     if batch.rows.is_empty() {
         return Ok(());
     }
-    backend.begin_statement()?;
-    if target.table.calls_triggers(Event::Insert) {
-        let written = backend
-            .dispatcher
-            .insert_with_triggers(backend, &target.table, target.plan.columns(), &batch.rows, deadline)
-            .await?;
-        target.skipped += (batch.rows.len() - written) as u64;
-        return Ok(());
+    if !matches!(target.insertion, Insertion::Direct) {
+        return Box::pin(nested::insert_batch(backend, target, &batch.rows, deadline)).await;
     }
+    backend.begin_statement()?;
     if backend
         .remote
         .insert_copied_rows_remotely(backend, &target.table, target.plan.columns(), &batch.rows, deadline)
@@ -57,6 +53,20 @@ pub(crate) async fn insert_batch(
     }
     spaces::maybe_switch_spaces(backend, target, deadline).await?;
     Ok(bulk_load::maybe_flush_bulk_load(backend, deadline).await?)
+}
+
+/// Completes a COPY FROM whose input has ended after `copied` rows, and returns its command tag.
+pub(crate) async fn finish_copy(
+    backend: &mut Backend,
+    target: &mut CopyTarget,
+    copied: u64,
+    deadline: Option<Instant>,
+) -> Result<Tag, Failure> {
+    if let Insertion::AtEnd { rows, .. } = &mut target.insertion {
+        let rows = std::mem::take(rows);
+        Box::pin(nested::run_insertion(backend, target, rows, deadline)).await?;
+    }
+    Ok(Tag::rows("COPY", copied - target.skipped))
 }
 
 /// Adds the offending input line to a constraint error. Finds it by inserting the batch again, row by row.

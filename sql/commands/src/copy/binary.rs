@@ -63,7 +63,7 @@ pub(crate) async fn copy_in_binary(
             }
         }
         if last {
-            return Ok(Tag::rows("COPY", copied - target.skipped));
+            return batch::finish_copy(backend, target, copied, deadline).await;
         }
     }
 }

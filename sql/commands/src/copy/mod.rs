@@ -3,6 +3,7 @@
 pub(crate) mod batch;
 pub(crate) mod binary;
 pub(crate) mod file;
+pub(crate) mod nested;
 pub(crate) mod out;
 pub(crate) mod parquet;
 pub(crate) mod spaces;
@@ -16,11 +17,10 @@ use cairn_sql_binder::tree::{Expr, RelId, Statement};
 use cairn_sql_binder::utility::{Copy, CopyFormat, CopySource, Utility};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Column, Table};
-use cairn_sql_catalog::trigger::Event;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, CopyInput, Format};
 use cairn_sql_exec::client_ref::ClientRef;
-use cairn_sql_exec::execute::statements::{self, Completed};
+use cairn_sql_exec::execute::statements::Completed;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::tag::Tag;
@@ -34,6 +34,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type};
 
 use crate::copy::batch::Batch;
 use crate::copy::file::FileClient;
+use crate::copy::nested::Insertion;
 use crate::copy::spaces::BulkLoad;
 
 /// The number of rows inserted before the session yields the core.
@@ -76,7 +77,7 @@ pub async fn run_copy(
     }
     let tag = match &copy.file {
         Some(path) if copy.from && copy.format.parquet => {
-            parquet::copy_in_parquet(backend, copy, path, deadline, client).await?
+            parquet::copy_in_parquet(backend, copy, &prepared, path, deadline, client).await?
         }
         Some(path) => {
             let mut end = FileClient::open(backend, path, copy.from, client).await?;
@@ -91,7 +92,6 @@ pub async fn run_copy(
         }
     };
     backend.end_statement(deadline, client).await?;
-    statements::send_deferred_notices(backend, client);
     Ok(Completed::Tag(tag))
 }
 
@@ -109,7 +109,7 @@ async fn copy_with_client(
     let format = CopyFormat { encoding: copy.format.encoding.or(encoding), ..copy.format.clone() };
     match &copy.source {
         CopySource::Table(table, columns) if copy.from => {
-            let mut target = copy_target(backend, table, columns, copy.filter.as_ref())?;
+            let mut target = copy_target(backend, prepared, table, columns, copy.filter.as_ref())?;
             let tag = copy_in(backend, &mut target, &format, deadline, client).await?;
             spaces::record_new_spaces(backend, &target, deadline, client).await?;
             Ok(tag)
@@ -147,7 +147,7 @@ async fn copy_in(
         // After an error the client keeps sending until it receives the error. The connection discards that data.
         copied += copy_lines(backend, &mut reader, last, &mut header, target, format, deadline).await?;
         if last {
-            return Ok(Tag::rows("COPY", copied - target.skipped));
+            return batch::finish_copy(backend, target, copied, deadline).await;
         }
     }
 }
@@ -246,6 +246,9 @@ pub(crate) struct CopyTarget {
     columns: Vec<usize>,
     filter: Option<(RelId, Expr)>,
     bulk_load: BulkLoad,
+    /// The COPY statement.
+    prepared: Rc<Prepared>,
+    insertion: Insertion,
     /// The number of rows that triggers have skipped.
     skipped: u64,
 }
@@ -267,21 +270,26 @@ impl CopyTarget {
 
 pub(crate) fn copy_target(
     backend: &mut Backend,
+    prepared: &Rc<Prepared>,
     table: &Arc<Table>,
     columns: &[usize],
     filter: Option<&(RelId, Expr)>,
 ) -> Result<CopyTarget, SqlError> {
-    if table
-        .triggers
-        .iter()
-        .any(|trigger| !trigger.row && trigger.fires(Event::Insert, backend.settings.decoded().replica))
-    {
-        return Err(SqlError::unsupported("COPY into a table with triggers FOR EACH STATEMENT"));
-    }
     let plan = copy_plan(backend, table, columns, filter, &backend.catalog())?;
+    let (prepared, insertion) = (prepared.clone(), Insertion::choose(backend, table, &plan)?);
     let types = columns.iter().map(|column| table.columns[*column].ty).collect();
     let (table, columns, filter) = (table.clone(), columns.to_vec(), filter.cloned());
-    Ok(CopyTarget { table, types, plan, columns, filter, bulk_load: BulkLoad::default(), skipped: 0 })
+    Ok(CopyTarget {
+        table,
+        types,
+        plan,
+        columns,
+        filter,
+        bulk_load: BulkLoad::default(),
+        prepared,
+        insertion,
+        skipped: 0,
+    })
 }
 
 pub(crate) fn copy_plan(

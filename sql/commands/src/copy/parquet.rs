@@ -1,5 +1,6 @@
 //! COPY in Parquet format. The worker pool encodes and decodes the files, so the core handles only datums.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -12,6 +13,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Format};
 use cairn_sql_exec::execute::select::SEND_BATCH_ROWS;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::tag::Tag;
 use cairn_sql_files::{ParquetColumns, ParquetReader, ParquetWriter};
 use cairn_sql_types::casts::coerce_length;
@@ -79,6 +81,7 @@ async fn send_copy_chunks(
 pub(crate) async fn copy_in_parquet(
     backend: &mut Backend,
     copy: &Copy,
+    prepared: &Rc<Prepared>,
     path: &str,
     deadline: Option<Instant>,
     client: &mut impl Client,
@@ -95,7 +98,7 @@ pub(crate) async fn copy_in_parquet(
     let (places, columns): (Vec<usize>, Vec<usize>) = matched.into_iter().unzip();
     let types: Vec<Type> = places.iter().map(|place| reader.columns()[*place].1).collect();
     reader.want(&places)?;
-    let mut target = copy::copy_target(backend, table, &columns, copy.filter.as_ref())?;
+    let mut target = copy::copy_target(backend, prepared, table, &columns, copy.filter.as_ref())?;
     check_intervals(&types, &target, path)?;
     let (mut read, mut copied) = (0, 0);
     loop {
@@ -106,8 +109,9 @@ pub(crate) async fn copy_in_parquet(
         let rows;
         (reader, rows) = backend.interruptible(deadline, next).await??;
         let Some(rows) = rows? else {
+            let tag = batch::finish_copy(backend, &mut target, copied, deadline).await?;
             spaces::record_new_spaces(backend, &target, deadline, client).await?;
-            return Ok(Tag::rows("COPY", copied - target.skipped));
+            return Ok(tag);
         };
         for rows in rows.chunks(BATCH_ROWS) {
             let mut batch = Batch::default();

@@ -249,12 +249,12 @@ impl DdlContext<'_> {
                 self.edit.new_oid().map_err(stop_from_catalog_error)?
             }
         };
-        // CREATE OR REPLACE VIEW preserves the column defaults set by ALTER VIEW.
-        let defaults = match self.catalog().relation_by_oid(oid) {
-            Some(Relation::View(old)) => old.defaults.clone(),
-            _ => Vec::new(),
+        // CREATE OR REPLACE VIEW preserves the triggers, and the column defaults set by ALTER VIEW.
+        let (defaults, triggers) = match self.catalog().relation_by_oid(oid) {
+            Some(Relation::View(old)) => (old.defaults.clone(), old.triggers.clone()),
+            _ => (Vec::new(), Vec::new()),
         };
-        self.edit.put_view(View { oid, defaults, ..view.clone() }).map_err(stop_from_catalog_error)?;
+        self.edit.put_view(View { oid, defaults, triggers, ..view.clone() }).map_err(stop_from_catalog_error)?;
         Ok("CREATE VIEW".to_owned())
     }
 

@@ -106,14 +106,16 @@ pub async fn run_ddl_statement(
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).into());
     }
     let locked = lock_catalog_and_rebind(backend, prepared, deadline).await?;
-    let completed = run_local_ddl(backend, &locked, params, alone, deadline, client).await?;
     let ddl = ddl_of(&locked.prepared)?;
+    Box::pin(trigger::fire_truncate_triggers(backend, ddl, true, deadline)).await?;
+    let completed = run_local_ddl(backend, &locked, params, alone, deadline, client).await?;
     backend.remote.propagate_ddl(backend, ddl, deadline).await?;
     if let Ddl::SetTier(new) = ddl {
         backend.remote.wait_for_table_move(backend, new, deadline, ClientRef::new(client)).await?;
     }
     // Reset row-change capture, because rewritten rows are not changes.
     backend.remote.begin_change_capture(backend);
+    Box::pin(trigger::fire_truncate_triggers(backend, ddl, false, deadline)).await?;
     Ok(completed)
 }
 
@@ -306,7 +308,7 @@ pub fn tables_to_lock(backend: &Backend, ddl: &Ddl) -> Vec<Arc<Table>> {
             tables
         }
         Ddl::Statistics { changes, .. } => changes.iter().map(|change| change.table.clone()).collect(),
-        Ddl::Triggers { changes, .. } => changes.iter().map(|change| change.table.clone()).collect(),
+        Ddl::Triggers { changes, .. } => changes.iter().filter_map(|change| of(&change.table.oid)).collect(),
         Ddl::Type(ddl) => user_types::tables_touched(&catalog, ddl),
         Ddl::Collation(CollationDdl::Drop { collations, cascade: true }) => {
             collation::tables_with(&catalog, collations)

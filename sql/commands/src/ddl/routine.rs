@@ -78,6 +78,9 @@ impl DdlContext<'_> {
         for table in tables {
             self.add_table_callers(table, oid, &object, found);
         }
+        for view in with.stored_queries().filter(|view| !view.triggers.is_empty()) {
+            self.add_table_triggers(&view.as_table(), oid, &object, found);
+        }
         // A view may also call the routine by name: in the notation `row.function`, or if an older release stored it.
         let without = LazyCell::new(|| with.without_routines(&[oid]));
         let name = with.routine(oid).map(|routine| routine.name.to_lowercase()).unwrap_or_default();
@@ -117,6 +120,12 @@ impl DdlContext<'_> {
                 found.push(Dependent::Index(table.oid, index.oid), subject, object);
             }
         }
+        self.add_table_triggers(table, oid, object, found);
+    }
+
+    /// Adds the triggers of a table or view that call a routine.
+    fn add_table_triggers(&self, table: &Table, oid: Oid, object: &str, found: &mut Dependents) {
+        let calls = |text: &str| called_routines(text).any(|called| called == oid);
         self.add_triggers(table, object, found, |trigger| {
             trigger.routine == oid.0 || trigger.condition.as_deref().is_some_and(calls)
         });

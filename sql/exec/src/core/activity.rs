@@ -26,6 +26,7 @@ use crate::cancel::CancelFlag;
 use crate::core::Core;
 use crate::core::database::Database;
 use crate::core::reader::OffloadedActivity;
+use crate::functions::transition_tables::TransitionTables;
 use crate::plan::prepared::Prepared;
 use crate::transaction::state::TransactionState;
 
@@ -108,6 +109,8 @@ pub struct SessionActivity {
     pub wait_event: Cell<Option<(&'static str, &'static str, i64)>>,
     /// The nesting depth of triggers.
     pub trigger_depth: Cell<i32>,
+    /// The transition tables that statements can read.
+    pub transition_tables: RefCell<Option<Box<TransitionTables>>>,
     /// The session's activity on a reader core, while it is offloaded.
     pub(crate) offloaded: RefCell<Option<Arc<OffloadedActivity>>>,
 }

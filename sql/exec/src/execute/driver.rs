@@ -2,7 +2,7 @@
 //! has stopped for: it yields, waits, fetches, runs a routine or a trigger, or asks the analytics executor for rows.
 //!
 //! The statement then resumes where it stopped. It restarts only if a row that it locks has changed since its snapshot.
-//! The restart undoes the writes, notices, notifications and settings of its routines and triggers too.
+//! The restart undoes the writes, notices, notifications, settings and deferred triggers of its routines and triggers too.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,6 +22,7 @@ use crate::failure::Failure;
 use crate::plan::prepared::Prepared;
 use crate::plan::revalidate;
 use crate::settings::{Executor, SettingsMark, assign};
+use crate::transaction::deferred_triggers::DeferredTriggerMark;
 use crate::transaction::locks;
 use crate::transaction::notify::NotificationMark;
 
@@ -73,6 +74,7 @@ struct SessionMark {
     notices: usize,
     notifications: NotificationMark,
     settings: SettingsMark,
+    deferred_triggers: DeferredTriggerMark,
 }
 
 /// What follows a stop.
@@ -284,6 +286,12 @@ impl Run<'_> {
                         outer.resume(backend);
                         Some(Answer::Row(row?))
                     }
+                    Some(Request::Conditions(event)) => {
+                        let outer = nested_calls::suspend_execution(backend, false)?;
+                        let selected = backend.dispatcher.select_triggers(backend, event, deadline).await;
+                        outer.resume(backend);
+                        Some(Answer::Triggers(selected?))
+                    }
                     Some(other) => return Err(SqlError::internal(format!("unexpected request: {other:?}")).into()),
                     None => nested_calls::answer_pending_call(backend, deadline).await.map(|()| None)?,
                 };
@@ -317,6 +325,11 @@ impl SessionMark {
             notices: backend.deferred_notices.len(),
             notifications: backend.pending_notifications.mark(),
             settings: backend.settings.mark(),
+            deferred_triggers: backend
+                .state
+                .active_ref()
+                .map(|active| active.deferred_triggers.mark())
+                .unwrap_or_default(),
         }
     }
 
@@ -329,6 +342,9 @@ impl SessionMark {
     fn restore(self, backend: &mut Backend) -> Result<(), SqlError> {
         if !self.can_restore(backend) {
             return Err(nested_calls::replay_diverged_error());
+        }
+        if let Some(active) = backend.state.active() {
+            active.deferred_triggers.rollback_to(self.deferred_triggers);
         }
         backend.deferred_notices.truncate(self.notices);
         backend.pending_notifications.rollback_to(self.notifications);

@@ -84,7 +84,11 @@ pub(crate) fn stays_on_shard(backend: &Backend, prepared: &Prepared) -> bool {
 }
 
 /// Returns whether a write fires triggers and involves remote tables, so that the coordinator must run it in steps.
+/// A view's INSTEAD OF triggers need no steps, because only their own statements write rows.
 #[inline]
 pub fn needs_trigger_steps(backend: &Backend, prepared: &Prepared) -> bool {
-    backend.core.has_remote_tiers() && modify::fires_triggers(backend, prepared) && !stays_on_shard(backend, prepared)
+    backend.core.has_remote_tiers()
+        && modify::fires_triggers(backend, prepared)
+        && !stays_on_shard(backend, prepared)
+        && prepared.statement().and_then(Statement::target).is_some_and(|table| !table.has_instead_triggers())
 }

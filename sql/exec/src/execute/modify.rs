@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_base::Timestamp;
+use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_binder::plan_constants;
 use cairn_sql_binder::tree::{ConflictAction, Expr, Query, Statement};
 use cairn_sql_catalog::trigger::Event;
@@ -297,10 +298,14 @@ pub fn check_constant_errors(
     }
 }
 
-/// Returns whether a write fires triggers, on its target or through foreign key actions.
+/// Returns whether a write fires triggers, on its target or through foreign key actions. For TRUNCATE, returns
+/// whether any table has a TRUNCATE trigger.
 pub fn fires_triggers(backend: &Backend, prepared: &Prepared) -> bool {
     let Some(statement) = prepared.statement() else { return false };
-    let Some(table) = statement.target() else { return false };
+    let Some(table) = statement.target() else {
+        return matches!(statement, Statement::Ddl(ddl) if matches!(**ddl, Ddl::Truncate { .. }))
+            && backend.catalog().tables().any(|table| table.calls_triggers(Event::Truncate));
+    };
     if table.triggers.is_empty() && table.referenced_by.is_empty() {
         return false;
     }

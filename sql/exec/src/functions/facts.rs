@@ -22,7 +22,7 @@ pub struct LazyFacts<'a> {
     core: &'a Core,
     catalog: &'a Catalog,
     settings: &'a Settings,
-    activity: &'a SessionActivity,
+    pub(crate) activity: &'a SessionActivity,
     modes: Modes,
     uncommitted_shared: UncommittedShared,
     facts: OnceCell<Arc<Facts>>,

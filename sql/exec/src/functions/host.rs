@@ -148,6 +148,7 @@ impl SessionHost<'_> {
             "lastval" => self.last_value(caller),
             "setval" => self.set_value(caller, args),
             "set_config" => self.set_config(caller, args),
+            "transition_rows" => self.facts.activity.transition_rows(args),
             "pg_stat_reset" => {
                 self.facts.reset_counters();
                 Ok(Datum::text(""))

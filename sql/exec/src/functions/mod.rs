@@ -5,3 +5,4 @@ pub mod facts;
 pub(crate) mod host;
 pub(crate) mod set_config;
 pub mod side_effects;
+pub mod transition_tables;

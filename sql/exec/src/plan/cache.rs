@@ -9,10 +9,11 @@
 //! | `search_path`, the current and the session role, the default engine | `Stamps::binding` |
 //! | the privileges of the current role | `privileges_stamp` |
 //! | memberships of other roles, such as the owner of a view | `roles_stamp` |
+//! | the transition tables of the running trigger | `transition_stamp` |
 //! | `TimeZone`, `DateStyle` and the other formats of literals | `Stamps::formats` |
 //! | the current time, files, the session's temporary schema | such statements are not shared |
 //!
-//! The first four rows make up `Prepared::catalog_version`, which every holder of a plan compares before it runs the
+//! The first five rows make up `Prepared::catalog_version`, which every holder of a plan compares before it runs the
 //! plan: this cache, prepared statements, and PL/pgSQL. Short and analytical plans are stored inside `Prepared`, so
 //! they are discarded with it.
 

@@ -186,6 +186,12 @@ impl Backend {
             heap_engine: self.core.settings.decoded().engine.clone(),
             check_bodies: self.settings.get("check_function_bodies").is_ok_and(|checks| checks == "on"),
             files: None,
+            transition_tables: self
+                .activity
+                .transition_tables
+                .borrow()
+                .as_ref()
+                .map(|own| (own.trigger.clone(), own.table.clone())),
         }
     }
 }
@@ -234,7 +240,10 @@ pub(crate) fn binding_stamp(backend: &Backend) -> u64 {
         Some(uncommitted) => roles_stamp(&uncommitted),
         None => backend.core.plans.borrow_mut().roles_stamp(&backend.core.shared.borrow()),
     };
-    backend.settings.decoded().stamps.binding() ^ current_role::privileges_stamp(backend) ^ roles
+    backend.settings.decoded().stamps.binding()
+        ^ current_role::privileges_stamp(backend)
+        ^ roles
+        ^ backend.activity.transition_stamp()
 }
 
 fn plan_cache_key(backend: &Backend, text: &str, types: &[TypeId], literals: &str) -> PlanKey {
@@ -255,7 +264,7 @@ fn settings_fingerprint(backend: &Backend) -> u64 {
     if decoded.search_path.iter().any(|name| name == "$user") {
         current_user(&backend.settings, &backend.activity).hash(&mut hasher);
     }
-    current_role::privileges_stamp(backend).hash(&mut hasher);
+    (current_role::privileges_stamp(backend) ^ backend.activity.transition_stamp()).hash(&mut hasher);
     if let Some(temporary) = &backend.temporary.committed {
         temporary.stamp.hash(&mut hasher);
     }

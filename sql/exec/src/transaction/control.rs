@@ -19,6 +19,7 @@ use crate::execute::statements::ResultOptions;
 use crate::failure::{Failure, catalog_error, serialization_failure, txn_error};
 use crate::functions::side_effects;
 use crate::settings::assign;
+use crate::transaction::deferred_triggers::{DeferredTriggers, fire_before_commit, has_deferred_triggers};
 use crate::transaction::notify::{self, PendingNotifications};
 use crate::transaction::state::{ActiveTransaction, Characteristics, TransactionState, isolation_of};
 use crate::transaction::{deferred, two_phase};
@@ -107,6 +108,7 @@ fn begin_transaction(
         savepoints: Vec::new(),
         suspended_reads: Vec::new(),
         deferrals: Deferrals::default(),
+        deferred_triggers: DeferredTriggers::default(),
         durable_index: LogIndex::ZERO,
     })
 }
@@ -275,6 +277,12 @@ impl Backend {
 
 /// Commits the running transaction, if any, and waits until it is durable.
 pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
+    if has_deferred_triggers(backend)
+        && let Err(error) = Box::pin(fire_before_commit(backend, client)).await
+    {
+        abort_transaction(backend, client);
+        return Err(error);
+    }
     match backend.core.has_remote_tiers() {
         true => backend.remote.commit_with_participants(backend, ClientRef::new(client)).await,
         false => commit_local(backend, client).await,

@@ -15,6 +15,7 @@ use cairn_sql_types::{SqlError, SqlState};
 use crate::backend::Backend;
 use crate::failure::Failure;
 use crate::functions::facts::search_path;
+use crate::transaction::deferred_triggers::fire_due_triggers;
 
 /// Executes SET CONSTRAINTS. Constraints that become immediate are checked at once for the transaction's earlier
 /// writes.
@@ -30,6 +31,7 @@ pub async fn set_constraints(
     if deferred {
         return Ok(());
     }
+    fire_due_triggers(backend, false, deadline).await?;
     check_pending_constraints(backend, false, deadline).await?;
     backend.remote.run_deferred_cross_shard_checks(backend, false, deadline).await
 }
@@ -78,7 +80,9 @@ async fn try_check_constraint(backend: &mut Backend, due: &Due, deadline: Option
 pub fn check_no_pending_constraints(backend: &Backend, command: &str, table: &Table) -> Result<(), SqlError> {
     match backend.state.active_ref() {
         Some(active)
-            if active.deferrals.has_pending(table.oid) || backend.remote.has_deferred_checks(backend, table) =>
+            if active.deferrals.has_pending(table.oid)
+                || active.deferred_triggers.has_pending(table.oid)
+                || backend.remote.has_deferred_checks(backend, table) =>
         {
             Err(SqlError::new(
                 SqlState::OBJECT_IN_USE,
@@ -137,5 +141,7 @@ fn constraints_of(table: &Table, name: &str) -> Vec<(Oid, Deferral)> {
     let unique = unique.filter_map(|index| Some((index.constraint?, index.deferral)));
     let check = table.checks.iter().filter(|check| *check.name == *name).map(|check| (check.oid, Deferral::Never));
     let foreign = table.foreign_keys.iter().filter(|key| *key.name == *name).map(|key| (key.oid, key.deferral));
-    primary.into_iter().chain(unique).chain(check).chain(foreign).collect()
+    let triggers = table.triggers.iter().filter_map(|trigger| trigger.constraint.as_ref());
+    let triggers = triggers.filter(|own| own.name == name).map(|own| (Oid(own.oid), own.deferral()));
+    primary.into_iter().chain(unique).chain(check).chain(foreign).chain(triggers).collect()
 }

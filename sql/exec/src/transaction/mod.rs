@@ -3,6 +3,7 @@
 pub mod advisory;
 pub mod control;
 pub mod deferred;
+pub mod deferred_triggers;
 pub mod descriptors;
 pub mod in_doubt;
 pub mod locks;

@@ -30,6 +30,7 @@ pub fn define_savepoint(backend: &mut Backend, name: String) -> Result<(), SqlEr
         access: active.access,
         temporary: active.temporary.clone(),
         deferrals: active.deferrals.clone(),
+        deferred_triggers: active.deferred_triggers.mark(),
         notifications: pending,
         locks,
     });
@@ -82,6 +83,7 @@ pub fn rollback_to_savepoint(backend: &mut Backend, name: &str, client: &mut imp
     let result = backend.core.with_shard(|shard| shard.rollback_to(&mut active.txn, id)).map_err(txn_error);
     (active.catalog, active.temporary) = (catalog, temporary);
     active.deferrals = active.savepoints[at].deferrals.clone();
+    active.deferred_triggers.rollback_to(active.savepoints[at].deferred_triggers);
     backend.state = TransactionState::Block(active);
     backend.large_objects.roll_back(at);
     backend.dispatcher.roll_back_cursors(backend, at);

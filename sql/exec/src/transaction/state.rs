@@ -19,6 +19,7 @@ use cairn_txn::{Access, ExportedSnapshot, Isolation, ReadLog, SavepointId, Txn};
 
 use crate::core::database::SharedChange;
 use crate::settings::{Decoded, SettingsMark};
+use crate::transaction::deferred_triggers::{DeferredTriggerMark, DeferredTriggers};
 use crate::transaction::notify::NotificationMark;
 use crate::transaction::temp_objects::TemporarySet;
 
@@ -71,6 +72,7 @@ pub struct ActiveTransaction {
     pub suspended_reads: Vec<Arc<ReadLog>>,
     /// The constraint modes and the pending checks of deferrable constraints.
     pub deferrals: Deferrals,
+    pub(crate) deferred_triggers: DeferredTriggers,
     /// The log index of sequence updates that must be durable before the commit is acknowledged.
     pub(crate) durable_index: LogIndex,
 }
@@ -117,6 +119,7 @@ pub struct Savepoint {
     pub(crate) temporary: Option<TemporarySet>,
     /// The constraint modes and pending checks at the savepoint.
     pub(crate) deferrals: Deferrals,
+    pub(crate) deferred_triggers: DeferredTriggerMark,
     pub(crate) notifications: NotificationMark,
     /// The number of advisory locks that the transaction held.
     pub(crate) locks: usize,

@@ -233,6 +233,7 @@ pub async fn prepare_transaction(
 }
 
 async fn try_prepare_transaction(backend: &mut Backend, gid: &str, client: &mut impl Client) -> Result<(), SqlError> {
+    Box::pin(super::deferred_triggers::fire_before_commit(backend, client)).await?;
     check_deferred_constraints(backend).await?;
     check_preparable(backend, is_distributed_gid(gid))?;
     let handle = prepare_local(backend, gid, Vec::new()).await?;

@@ -1,5 +1,6 @@
 //! The syntax tree of CREATE TRIGGER.
 
+use cairn_sql_catalog::schema::Deferral;
 use cairn_sql_catalog::trigger::Events;
 
 use super::{Expr, Name, ObjectName};
@@ -9,7 +10,13 @@ use super::{Expr, Name, ObjectName};
 pub struct CreateTrigger {
     pub or_replace: bool,
     pub name: Name,
+    /// BEFORE or INSTEAD OF
     pub before: bool,
+    pub instead: bool,
+    /// The mode of a constraint trigger.
+    pub constraint: Option<Deferral>,
+    /// REFERENCING
+    pub transition_tables: Vec<TransitionTable>,
     pub events: Events,
     /// UPDATE OF
     pub columns: Vec<Name>,
@@ -20,4 +27,11 @@ pub struct CreateTrigger {
     pub condition: Option<Expr>,
     pub function: ObjectName,
     pub args: Vec<String>,
+}
+
+/// `OLD TABLE AS name` or `NEW TABLE AS name`.
+#[derive(Clone, Debug)]
+pub struct TransitionTable {
+    pub is_new: bool,
+    pub name: Name,
 }

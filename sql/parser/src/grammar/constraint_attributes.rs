@@ -67,6 +67,29 @@ pub(super) fn column_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Pa
 
 /// Parses the attributes of a table constraint or of ALTER CONSTRAINT.
 pub(super) fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parsed<Attributes> {
+    let attributes = attribute_list(p)?;
+    let refused = match kind {
+        _ if attributes.deferral.is_deferrable() && !is_deferrable_kind(kind) => "DEFERRABLE",
+        ConstraintKind::Check(_) => return Ok(attributes),
+        _ if attributes.no_inherit => "NO INHERIT",
+        ConstraintKind::Foreign(_) => return Ok(attributes),
+        _ if attributes.not_valid => "NOT VALID",
+        _ => return Ok(attributes),
+    };
+    Err(SqlError::unsupported_message(format!("{} constraints cannot be marked {refused}", kind_words(kind))))
+}
+
+/// Parses the attributes of a constraint trigger.
+pub(super) fn trigger_deferral(p: &mut Parser<'_>) -> Parsed<Deferral> {
+    let refused = match attribute_list(p)? {
+        Attributes { not_valid: true, .. } => "NOT VALID",
+        Attributes { no_inherit: true, .. } => "NO INHERIT",
+        attributes => return Ok(attributes.deferral),
+    };
+    Err(SqlError::unsupported_message(format!("TRIGGER constraints cannot be marked {refused}")))
+}
+
+fn attribute_list(p: &mut Parser<'_>) -> Parsed<Attributes> {
     let (mut deferrable, mut deferred) = (None, None);
     let mut attributes = Attributes::default();
     loop {
@@ -94,15 +117,7 @@ pub(super) fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Par
         }
     }
     attributes.deferral = deferral(deferrable, deferred);
-    let refused = match kind {
-        _ if attributes.deferral.is_deferrable() && !is_deferrable_kind(kind) => "DEFERRABLE",
-        ConstraintKind::Check(_) => return Ok(attributes),
-        _ if attributes.no_inherit => "NO INHERIT",
-        ConstraintKind::Foreign(_) => return Ok(attributes),
-        _ if attributes.not_valid => "NOT VALID",
-        _ => return Ok(attributes),
-    };
-    Err(SqlError::unsupported_message(format!("{} constraints cannot be marked {refused}", kind_words(kind))))
+    Ok(attributes)
 }
 
 fn syntax(message: &str, pos: Pos) -> SqlError {

@@ -97,7 +97,10 @@ impl Builder<'_> {
     }
 
     fn draft_over<'s>(&mut self, (table, rel): (&'s Arc<Table>, RelId), input: Stream) -> Draft<'s> {
-        let target = self.table_register(&self.planner.shape(table));
+        let target = match table.has_instead_triggers() {
+            true => self.new_register(),
+            false => self.table_register(&self.planner.shape(table)),
+        };
         Draft { input, row_query: None, table, rel, target, actions: Vec::new(), merge: None, conflict: None }
     }
 

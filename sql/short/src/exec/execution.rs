@@ -21,6 +21,7 @@ use super::{Node, Operator};
 use crate::api::{Done, ExecContext, Flow, Limits, RowSink, RowView, Stop};
 use crate::request::{Answer, Request};
 use crate::write::RowWriter;
+use crate::write::statement_events::StatementEvents;
 
 /// The length of a time slice.
 const SLICE: Duration = Duration::from_millis(1);
@@ -72,6 +73,8 @@ pub(crate) struct State {
     pub(crate) ctes: Vec<CteState>,
     /// The writers whose input has ended and whose events remain to be processed.
     pub(crate) unfinished_writes: VecDeque<Box<RowWriter>>,
+    /// The statement triggers and transition tables of its writes.
+    pub(crate) statement_events: StatementEvents,
     /// The rows that it has updated or deleted, if they must be told from those that nested statements change.
     pub(crate) changed: FxHashSet<(SpaceId, Vec<u8>)>,
     /// What its scans see.
@@ -145,6 +148,7 @@ impl Execution {
             subplans: plan.subplans.iter().map(|_| SubplanState::default()).collect(),
             ctes: plan.ctes.iter().map(|_| CteState::default()).collect(),
             unfinished_writes: VecDeque::new(),
+            statement_events: StatementEvents::default(),
             changed: FxHashSet::default(),
             view,
             has_nested: false,

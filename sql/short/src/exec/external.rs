@@ -43,7 +43,7 @@ impl Operator for ExternalScan {
             (ExternalRows::Session(name), none) => none.insert(cx.exec.eval.host.session_rows(name)),
             (ExternalRows::Analytics(query), none) => match cx.ask(|| Request::Rows(query.clone()))? {
                 Answer::Rows(rows) => none.insert(rows),
-                Answer::Row(_) => return Err(SqlError::internal("unexpected answer to a request for rows").into()),
+                _ => return Err(SqlError::internal("unexpected answer to a request for rows").into()),
             },
         };
         let Some(row) = rows.get(self.next) else { return Ok(false) };

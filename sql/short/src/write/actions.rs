@@ -54,7 +54,9 @@ impl Cascade {
         loop {
             if let Some(change) = &mut self.current {
                 writer.change(change, cx)?;
+                self.current = None;
             }
+            writer.test_conditions(cx)?;
             let change = |key| Change::new(reference.child, key, self.values.clone(), (&columns, lock), Origin::Action);
             self.current = self.keys.next().map(change);
             if self.current.is_some() {
@@ -79,7 +81,7 @@ impl Cascade {
                 false => Ok(()),
             })?;
         }
-        writer.queue_after_statement(reference.child, event, &columns, cx.exec.replica);
+        writer.queue_after_statement(reference.child, event, &columns, cx);
         Ok(())
     }
 

@@ -107,10 +107,10 @@ impl RowWriter {
             }
         }
         let timing = Timing::after_row(change.event(), &change.assigned);
-        if timing.has_triggers(&self.plan.schema.tables[change.table], cx.exec.replica) {
+        if timing.needs_row(&self.plan.schema.tables[change.table], cx.exec.replica) {
             let new = change.values.as_ref().map(|_| live_values(shape, &buffers.new)).transpose()?;
-            let event = timing.event(&shape.table, Some(live_values(shape, &buffers.old)?), new);
-            self.queue_triggers(event);
+            let old = live_values(shape, &buffers.old)?;
+            self.queue_after_row(change.table, timing, [Some(old), new], cx);
         }
         Ok(true)
     }

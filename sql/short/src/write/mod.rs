@@ -29,7 +29,8 @@ mod references;
 mod row_writer;
 mod rows;
 mod single_row;
-mod triggers;
+pub(crate) mod statement_events;
+pub(crate) mod triggers;
 
 use cairn_base::key::KeyWriter;
 use cairn_sql_types::comparison::KeyValue;

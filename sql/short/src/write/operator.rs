@@ -10,6 +10,7 @@ use super::change::{Change, Origin};
 use super::conflict::Outcome;
 use super::encode_given;
 use super::row_writer::RowWriter;
+use super::triggers::ViewRow;
 use crate::api::Stop;
 use crate::exec::evaluator::{Evaluator, Expressions};
 use crate::exec::register::RegisterId;
@@ -86,6 +87,7 @@ enum Step {
     /// Testing the WHERE clause of DO UPDATE.
     Conflict,
     Change(Change),
+    Instead(ViewRow),
 }
 
 impl Write {
@@ -121,6 +123,15 @@ impl WritePlan {
     /// Returns the step that applies an action with these values.
     fn begin(&self, action: &Action, values: &mut Vec<Datum>, cx: &Context<'_, '_>) -> Result<Step, SqlError> {
         let (shape, values) = (&self.schema.tables[0].shape, action.columns.iter().copied().zip(values.drain(..)));
+        if shape.table.has_instead_triggers() {
+            let (event, width) = (action.event, shape.table.columns.len());
+            let old = (event != Event::Insert).then(|| cx.state.registers[self.input].values()[..width].to_vec());
+            let mut new = (event != Event::Delete).then(|| old.clone().unwrap_or_else(|| vec![Datum::Null; width]));
+            if let Some(new) = &mut new {
+                values.for_each(|(column, value)| new[column] = value);
+            }
+            return Ok(Step::Instead(ViewRow { event, old, new, has_fired: false }));
+        }
         if action.event == Event::Insert {
             let mut row = vec![Datum::Null; shape.table.columns.len()];
             values.for_each(|(column, value)| row[column] = value);
@@ -151,6 +162,7 @@ impl WritePlan {
 impl Operator for Write {
     fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         let (plan, Some(writer)) = (&*self.plan, &mut self.writer) else { return Ok(false) };
+        writer.test_conditions(cx)?;
         loop {
             let mut is_written = false;
             self.step = match &mut self.step {
@@ -184,6 +196,10 @@ impl Operator for Write {
                     None => None,
                 }
                 .map_or(Step::Fetch, Step::Evaluate),
+                Step::Instead(row) => {
+                    is_written = writer.fire_instead(row, cx)?;
+                    Step::Fetch
+                }
                 Step::Change(change) => {
                     is_written = writer.change(change, cx)?;
                     plan.set_xmax(true, cx);
@@ -195,7 +211,7 @@ impl Operator for Write {
             }
         }
         for (event, assigned) in writer.statement_events().iter().rev() {
-            writer.queue_after_statement(0, *event, assigned, cx.exec.replica);
+            writer.queue_after_statement(0, *event, assigned, cx);
         }
         cx.state.unfinished_writes.extend(self.writer.take());
         Ok(false)

@@ -21,11 +21,11 @@ use cairn_txn::{Direction, KeyRange, LockMode};
 
 use super::messages;
 use super::rows::Writer;
+use super::triggers::QueuedTriggers;
 use crate::api::Stop;
 use crate::deferral::{Due, DueReason};
 use crate::eval::Source;
 use crate::plan::ChildKey;
-use crate::request::TriggerEvent;
 use crate::scratch::WriteBuffers;
 use crate::shape::{IndexRef, TableShape};
 
@@ -40,8 +40,8 @@ pub(crate) enum Event {
     /// These values were added to a deferrable unique or exclusion constraint.
     Deferrable { table: usize, index: usize, values: Vec<u8> },
     /// AFTER triggers must fire.
-    Triggers(Box<TriggerEvent>),
-    /// An event that has been taken or cancelled.
+    Triggers(Box<QueuedTriggers>),
+    /// An event that has been taken.
     Placeholder,
 }
 

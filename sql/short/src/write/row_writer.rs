@@ -11,7 +11,7 @@ use super::conflict::{Outcome, find_conflict};
 use super::operator::WritePlan;
 use super::references::Event;
 use super::rows::Writer;
-use super::triggers::StatementTriggers;
+use super::triggers::QueuedTriggers;
 use crate::api::Stop;
 use crate::exec::Context;
 use crate::request::Request;
@@ -31,7 +31,8 @@ pub(crate) struct RowWriter {
     /// The number of events that have been taken from the queue, and the one in progress.
     pub(super) taken: usize,
     current: Option<Pending>,
-    pub(super) statement_triggers: StatementTriggers,
+    /// The AFTER ROW event of the last written row, until its WHEN conditions have been tested.
+    pub(super) untested: Option<Box<QueuedTriggers>>,
     /// The calls that the current step has made, for example in a CHECK constraint.
     log: CallLog,
 }
@@ -45,8 +46,7 @@ enum Pending {
 
 impl RowWriter {
     pub(super) fn new(plan: Arc<WritePlan>) -> Self {
-        let (events, statement_triggers) = (Blocks::default(), StatementTriggers::default());
-        Self { plan, events, taken: 0, current: None, statement_triggers, log: CallLog::default() }
+        Self { plan, events: Blocks::default(), taken: 0, current: None, untested: None, log: CallLog::default() }
     }
 
     /// Runs a step that sees all of the transaction's writes. If it stops, its writes and events are undone, so that it
@@ -98,7 +98,7 @@ impl RowWriter {
         match outcome {
             Outcome::Free => {
                 target.set_stored(&buffers.key, &buffers.new);
-                self.queue_after_insert(row, cx.exec.replica);
+                self.queue_after_insert(row, cx);
             }
             Outcome::Conflicts => target.set_stored(&buffers.key, &buffers.old),
             Outcome::Skipped => {}
@@ -108,7 +108,7 @@ impl RowWriter {
 
     /// Processes the queued events, including those that referential actions add.
     pub(crate) fn finish(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
-        while let Some(mut pending) = self.current.take().or_else(|| self.take_event()) {
+        while let Some(mut pending) = self.current.take().or_else(|| self.take_event(cx)) {
             let done = match &mut pending {
                 Pending::Check(event) => self.step(cx, |_, writer, buffers| writer.check(event, buffers)),
                 Pending::Action(cascade) => cascade.run(self, cx),
@@ -122,15 +122,18 @@ impl RowWriter {
         Ok(())
     }
 
-    fn take_event(&mut self) -> Option<Pending> {
-        if self.taken == self.events.len() {
-            return None;
+    fn take_event(&mut self, cx: &mut Context<'_, '_>) -> Option<Pending> {
+        while self.taken < self.events.len() {
+            self.taken += 1;
+            return Some(match std::mem::replace(self.events.get_mut(self.taken - 1), Event::Placeholder) {
+                Event::Child(removed) => Pending::Action(Box::new(Cascade::new(removed))),
+                Event::Triggers(queued) => match queued.into_request(cx) {
+                    Some(request) => Pending::Triggers(Some(request)),
+                    None => continue,
+                },
+                check => Pending::Check(check),
+            });
         }
-        self.taken += 1;
-        Some(match std::mem::replace(self.events.get_mut(self.taken - 1), Event::Placeholder) {
-            Event::Child(removed) => Pending::Action(Box::new(Cascade::new(removed))),
-            Event::Triggers(event) => Pending::Triggers(Some(Request::Triggers(*event))),
-            check => Pending::Check(check),
-        })
+        None
     }
 }

@@ -16,20 +16,27 @@ use crate::shape::TableShape;
 
 /// A point at which triggers may fire.
 #[derive(Clone, Copy)]
-pub(super) struct Timing<'a> {
-    event: Event,
-    before: bool,
-    row: bool,
-    assigned: &'a [usize],
+pub(crate) struct Timing<'a> {
+    pub(crate) event: Event,
+    pub(crate) before: bool,
+    pub(crate) row: bool,
+    pub(crate) assigned: &'a [usize],
 }
 
-/// The statement triggers of a write. They fire once for each table and event, however many referential actions run.
-#[derive(Default)]
-pub(super) struct StatementTriggers {
-    /// The tables and events whose BEFORE triggers have fired.
-    fired: Vec<(usize, Event)>,
-    /// The position in the queue of the last AFTER event of each table and event.
-    queued: Vec<((usize, Event), usize)>,
+/// An event of AFTER triggers in a writer's queue.
+pub(crate) struct QueuedTriggers {
+    event: TriggerEvent,
+    /// The position of its group: see [`super::statement_events`].
+    group: usize,
+}
+
+/// A row of a view whose INSTEAD OF triggers replace the write.
+pub(super) struct ViewRow {
+    pub(super) event: Event,
+    pub(super) old: Option<Vec<Datum>>,
+    pub(super) new: Option<Vec<Datum>>,
+    /// Whether `new` is the result of the triggers.
+    pub(super) has_fired: bool,
 }
 
 impl<'a> Timing<'a> {
@@ -41,29 +48,52 @@ impl<'a> Timing<'a> {
         Self { event, before: false, row: true, assigned }
     }
 
-    /// Returns whether the table has a trigger that fires at this point, unless its WHEN condition prevents it.
+    /// Returns whether a trigger fires at this point, unless its WHEN condition prevents it.
+    pub(crate) fn matches(self, table: &Table, trigger: &Trigger, replica: bool) -> bool {
+        (trigger.before, trigger.row) == (self.before, self.row)
+            && trigger.fires(self.event, replica)
+            && (self.event != Event::Update || trigger.watches(table, self.assigned))
+    }
+
+    /// Returns whether any trigger of the table [`matches`](Self::matches).
     #[inline]
     pub(super) fn has_triggers(self, target: &WriteTable, replica: bool) -> bool {
         let table = &*target.shape.table;
-        let is_assigned = |column: &usize| self.assigned.contains(column) || table.columns[*column].generated;
-        let watches = |trigger: &Trigger| {
-            self.event != Event::Update || trigger.columns.is_empty() || trigger.columns.iter().any(is_assigned)
-        };
-        target.fires_triggers
-            && table.triggers.iter().any(|trigger| {
-                (trigger.before, trigger.row) == (self.before, self.row)
-                    && trigger.fires(self.event, replica)
-                    && watches(trigger)
-            })
+        target.fires_triggers && table.triggers.iter().any(|trigger| self.matches(table, trigger, replica))
     }
 
-    pub(super) fn event(self, table: &Arc<Table>, old: Option<Vec<Datum>>, new: Option<Vec<Datum>>) -> TriggerEvent {
-        let Self { event, before, row, assigned } = self;
-        TriggerEvent { table: table.clone(), event, before, row, assigned: assigned.into(), old, new }
+    /// Returns whether AFTER ROW triggers or transition tables need the written row.
+    #[inline]
+    pub(super) fn needs_row(self, target: &WriteTable, replica: bool) -> bool {
+        let captures = |trigger: &Arc<Trigger>| trigger.has_transition_tables() && trigger.fires(self.event, replica);
+        self.has_triggers(target, replica) || target.fires_triggers && target.shape.table.triggers.iter().any(captures)
+    }
+
+    fn event(self, table: &Arc<Table>, old: Option<Vec<Datum>>, new: Option<Vec<Datum>>) -> TriggerEvent {
+        let event = TriggerEvent::of_statement(table.clone(), self.event, self.before, self.assigned.into());
+        if self.row { event.for_row(old, new) } else { event }
     }
 
     pub(super) fn request(self, table: &Arc<Table>, old: Option<Vec<Datum>>, new: Option<Vec<Datum>>) -> Request {
         Request::Triggers(self.event(table, old, new))
+    }
+}
+
+impl QueuedTriggers {
+    /// Returns the request that fires the triggers, or `None` if a later AFTER STATEMENT event replaces this one.
+    pub(super) fn into_request(self, cx: &mut Context<'_, '_>) -> Option<Request> {
+        let (Self { mut event, group }, groups) = (self, &mut cx.state.statement_events);
+        if !event.row {
+            let queued = &mut groups.group(group).queued_after;
+            *queued -= 1;
+            if *queued > 0 {
+                return None;
+            }
+        }
+        if event.triggers(cx.exec.replica).any(|trigger| trigger.has_transition_tables()) {
+            event.transition_rows = Some(groups.close(group));
+        }
+        Some(Request::Triggers(event))
     }
 }
 
@@ -90,34 +120,41 @@ impl RowWriter {
         [Event::Insert, Event::Update, Event::Delete].into_iter().filter_map(with_columns).collect()
     }
 
+    /// Fires the BEFORE STATEMENT triggers, unless an earlier write of the statement has fired them.
     pub(super) fn fire_before_statement(
-        &mut self,
+        &self,
         table: usize,
         event: Event,
         assigned: &[usize],
         cx: &mut Context<'_, '_>,
     ) -> Result<(), Stop> {
-        let timing = Timing { event, before: true, row: false, assigned };
-        let (own, fired) = (&self.plan.schema.tables[table].shape.table, &mut self.statement_triggers.fired);
-        if timing.has_triggers(&self.plan.schema.tables[table], cx.exec.replica) && !fired.contains(&(table, event)) {
-            cx.ask(|| timing.request(own, None, None))?;
-            fired.push((table, event));
+        let (timing, target) = (Timing { event, before: true, row: false, assigned }, &self.plan.schema.tables[table]);
+        if !timing.has_triggers(target, cx.exec.replica) {
+            return Ok(());
+        }
+        let group = cx.state.statement_events.open(target.shape.table.oid, event);
+        if !cx.state.statement_events.group(group).has_fired_before {
+            cx.ask(|| timing.request(&target.shape.table, None, None))?;
+            cx.state.statement_events.group(group).has_fired_before = true;
         }
         Ok(())
     }
 
-    /// Queues the AFTER STATEMENT triggers, and cancels them if they are already waiting earlier in the queue.
-    pub(super) fn queue_after_statement(&mut self, table: usize, event: Event, assigned: &[usize], replica: bool) {
-        let timing = Timing { event, before: false, row: false, assigned };
-        let (own, queued) = (&self.plan.schema.tables[table].shape.table, &mut self.statement_triggers.queued);
-        if !timing.has_triggers(&self.plan.schema.tables[table], replica) {
-            return;
+    /// Queues the AFTER STATEMENT triggers.
+    pub(super) fn queue_after_statement(
+        &mut self,
+        table: usize,
+        event: Event,
+        assigned: &[usize],
+        cx: &mut Context<'_, '_>,
+    ) {
+        let (timing, target) = (Timing { event, before: false, row: false, assigned }, &self.plan.schema.tables[table]);
+        if timing.has_triggers(target, cx.exec.replica) {
+            let group = cx.state.statement_events.open(target.shape.table.oid, event);
+            cx.state.statement_events.group(group).queued_after += 1;
+            let event = timing.event(&target.shape.table, None, None);
+            self.events.push(Queued::Triggers(Box::new(QueuedTriggers { event, group })));
         }
-        for (_, earlier) in queued.extract_if(.., |(of, _)| *of == (table, event)) {
-            *self.events.get_mut(earlier) = Queued::Placeholder;
-        }
-        queued.push(((table, event), self.events.len()));
-        self.queue_triggers(timing.event(own, None, None));
     }
 
     /// Fires the BEFORE ROW triggers of a proposed row, which they may change. Returns `false` if they skip it.
@@ -133,14 +170,73 @@ impl RowWriter {
         Ok(true)
     }
 
-    pub(super) fn queue_after_insert(&mut self, row: &[Datum], replica: bool) {
-        let (timing, table) = (Timing::after_row(Event::Insert, &[]), &self.plan.schema.tables[0].shape.table);
-        if timing.has_triggers(&self.plan.schema.tables[0], replica) {
-            self.queue_triggers(timing.event(table, None, Some(live_part(table, row))));
+    /// Fires the INSTEAD OF triggers of a view's row. Returns `false` if they skip it. Otherwise the target register has
+    /// the row that they returned, or the old row of a deletion.
+    pub(super) fn fire_instead(&mut self, row: &mut ViewRow, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        if !row.has_fired {
+            let (timing, view) = (Timing::before_row(row.event, &[]), &self.plan.schema.tables[0].shape.table);
+            let Answer::Row(Some(returned)) = cx.ask(|| timing.request(view, row.old.clone(), row.new.take()))? else {
+                return Ok(false);
+            };
+            (row.new, row.has_fired) = ((row.event != Event::Delete).then_some(returned), true);
+        }
+        if let Some(new) = &mut row.new {
+            self.step(cx, |plan, writer, _| Ok(writer.prepare_row(new, &plan.checks)?))?;
+        }
+        *cx.register(self.plan.target).values_mut() = row.new.take().or(row.old.take()).unwrap_or_default();
+        Ok(true)
+    }
+
+    pub(super) fn queue_after_insert(&mut self, row: &[Datum], cx: &mut Context<'_, '_>) {
+        let (timing, target) = (Timing::after_row(Event::Insert, &[]), &self.plan.schema.tables[0]);
+        if timing.needs_row(target, cx.exec.replica) {
+            let new = live_part(&target.shape.table, row);
+            self.queue_after_row(0, timing, [None, Some(new)], cx);
         }
     }
 
-    pub(super) fn queue_triggers(&mut self, event: TriggerEvent) {
-        self.events.push(Queued::Triggers(Box::new(event)));
+    /// Adds the old and the new version of a row to the transition tables, and queues its AFTER ROW triggers.
+    pub(super) fn queue_after_row(
+        &mut self,
+        table: usize,
+        timing: Timing<'_>,
+        [old, new]: [Option<Vec<Datum>>; 2],
+        cx: &mut Context<'_, '_>,
+    ) {
+        let (target, replica, groups) =
+            (&self.plan.schema.tables[table], cx.exec.replica, &mut cx.state.statement_events);
+        let table = &target.shape.table;
+        let group = groups.open(table.oid, timing.event);
+        let firing = || table.triggers.iter().filter(|trigger| trigger.fires(timing.event, replica));
+        if let Some(old) = old.as_ref().filter(|_| firing().any(|trigger| trigger.old_table.is_some())) {
+            groups.group(group).capture(table, false, old);
+        }
+        if let Some(new) = new.as_ref().filter(|_| firing().any(|trigger| trigger.new_table.is_some())) {
+            groups.group(group).capture(table, true, new);
+        }
+        if !timing.has_triggers(target, replica) {
+            return;
+        }
+        let queued = Box::new(QueuedTriggers { event: timing.event(table, old, new), group });
+        if queued.event.triggers(replica).any(|trigger| trigger.condition.is_some()) {
+            self.untested = Some(queued);
+        } else {
+            self.events.push(Queued::Triggers(queued));
+        }
+    }
+
+    /// Tests the WHEN conditions of the last row's AFTER triggers, and queues its event if any trigger remains. This must
+    /// precede the next write, which a condition must not see.
+    #[inline]
+    pub(super) fn test_conditions(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+        let Some(queued) = &self.untested else { return Ok(()) };
+        let answer = cx.ask(|| Request::Conditions(queued.event.clone()))?;
+        if let (Some(mut queued), Answer::Triggers(selected)) = (self.untested.take(), answer)
+            && !selected.is_empty()
+        {
+            queued.event.selected = Some(selected);
+            self.events.push(Queued::Triggers(queued));
+        }
+        Ok(())
     }
 }

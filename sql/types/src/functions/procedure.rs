@@ -18,6 +18,14 @@ pub static CALL_STABLE: Function = call(1, Volatility::Stable);
 /// Like [`CALL`], for an IMMUTABLE routine. It may run statements, so the binder does not fold it.
 pub static CALL_IMMUTABLE: Function = call(2, Volatility::Immutable);
 
+/// `(is_new)`: the running trigger's OLD TABLE or NEW TABLE, in the form that a set-returning routine returns.
+pub static TRANSITION_ROWS: Function = Function {
+    args: &[TypeId::BOOL],
+    result: TypeId::ANY,
+    volatility: Volatility::Stable,
+    ..kernel("transition_rows", Body::Host)
+};
+
 /// `(rows [, column types])`: the rows of a set-returning routine, each as one record.
 pub static RESULT_ROWS: Function =
     Function { optional: 1, ..kernel("routine_rows", Body::Set(result_rows, &[("routine_rows", TypeId::RECORD)])) };

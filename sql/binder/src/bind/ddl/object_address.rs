@@ -4,7 +4,7 @@
 
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::routine::Routine;
-use cairn_sql_catalog::schema::{Oid, Relation};
+use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::functions::{self, quote_ident};
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId, aggregates};
 
@@ -14,7 +14,7 @@ use crate::bind::namespace::{find_relation, find_schema, missing_relation};
 use crate::bind::routine::find_routines;
 use crate::bind::types::{resolve_argument_type, resolve_type};
 use crate::bind::{Binder, type_name};
-use crate::ddl::{CollationDdl, Ddl, RoutineDdl, StatisticsChange, TriggerChange};
+use crate::ddl::{CollationDdl, Ddl, RoutineDdl, StatisticsChange};
 use cairn_sql_parser::ast::object::ObjectSpec;
 use cairn_sql_parser::ast::{ObjectName, TypeName};
 
@@ -66,10 +66,8 @@ pub(super) fn drop_objects(
                 }
                 routines.push(oid);
             }
-            Ok((class::TRIGGER, oid)) if let Some((table, own)) = binder.catalog.trigger(oid) => {
-                let (table, before) = (table.clone(), Some(own.oid()));
-                binder.record_table_use(table.oid, true);
-                triggers.push(TriggerChange { table, before, after: None });
+            Ok((class::TRIGGER, oid)) if let Some((table, _)) = binder.catalog.find_trigger(oid) => {
+                triggers.push(super::trigger::trigger_change(binder, table, Some(oid), None));
             }
             Ok((class::COLLATION, oid)) if oid >= Oid::FIRST_USER => collations.push(oid),
             Ok(_) => {
@@ -114,9 +112,9 @@ pub(crate) fn find_object(binder: &mut Binder<'_>, spec: &ObjectSpec) -> Result<
                 error: cairn_sql_parser::position::strip(missing_relation(table)),
                 notice: format!("relation \"{}\" does not exist", table.display()),
             }),
-            Some(Relation::Table(table))
+            Some(relation)
                 if *kind == "trigger"
-                    && let Some(own) = table.triggers.iter().find(|own| *own.name == *name.text) =>
+                    && let Some(own) = relation.triggers().iter().find(|own| *own.name == *name.text) =>
             {
                 Ok((class::TRIGGER, own.oid()))
             }

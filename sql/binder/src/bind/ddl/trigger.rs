@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::schema::{Relation, Table};
-use cairn_sql_catalog::trigger::{Event, Trigger};
+use cairn_sql_catalog::schema::{Deferral, Oid, Relation, Table};
+use cairn_sql_catalog::trigger::{Event, Trigger, TriggerConstraint};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
@@ -23,10 +23,17 @@ const INVALID: SqlState = SqlState::of(b"42P17");
 
 pub(super) fn create_trigger(binder: &mut Binder<'_>, syntax: &CreateTrigger) -> Result<Ddl, SqlError> {
     let table = trigger_table(binder, &syntax.table)?;
+    let is_view = binder.catalog.view(table.oid).is_some();
+    check_trigger_kind(&table, is_view, syntax)?;
+    let [old_table, new_table] = transition_table_names(&table, is_view, syntax)?;
     let name = &syntax.name.text;
     let before = table.triggers.iter().find(|own| *own.name == **name);
     if before.is_some() && !syntax.or_replace {
         let message = format!("trigger \"{name}\" for relation \"{}\" already exists", table.name);
+        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+    }
+    if before.is_some_and(|own| own.constraint.is_some()) {
+        let message = format!("trigger \"{name}\" for relation \"{}\" is a constraint trigger", table.name);
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
     }
     let mut columns = Vec::with_capacity(syntax.columns.len());
@@ -56,23 +63,106 @@ pub(super) fn create_trigger(binder: &mut Binder<'_>, syntax: &CreateTrigger) ->
         routine: trigger_function(binder, &syntax.function)?,
         args: syntax.args.clone(),
         enabled: 'O',
+        instead: syntax.instead,
+        constraint: syntax.constraint.map(|deferral| TriggerConstraint {
+            oid: 0,
+            name: name.to_string(),
+            deferrable: deferral.is_deferrable(),
+            deferred: deferral == Deferral::Deferred,
+        }),
+        old_table,
+        new_table,
     };
     let before = before.map(|own| own.oid());
-    binder.record_table_use(table.oid, true);
-    Ok(Ddl::Triggers { changes: vec![TriggerChange { table, before, after: Some(after) }], tag: "CREATE TRIGGER" })
+    Ok(Ddl::Triggers { changes: vec![trigger_change(binder, table, before, Some(after))], tag: "CREATE TRIGGER" })
 }
 
+/// Builds the change of one trigger, and records the use of its relation if that is a table.
+pub(super) fn trigger_change(
+    binder: &mut Binder<'_>,
+    table: Arc<Table>,
+    before: Option<Oid>,
+    after: Option<Trigger>,
+) -> TriggerChange {
+    if binder.catalog.table(table.oid).is_some() {
+        binder.record_table_use(table.oid, true);
+    }
+    TriggerChange { table, before, after }
+}
+
+/// Resolves the table or view of a trigger.
 fn trigger_table(binder: &Binder<'_>, name: &ObjectName) -> Result<Arc<Table>, SqlError> {
-    let wrong = |message: String| SqlError::new(SqlState::WRONG_OBJECT_TYPE, message);
     match resolve_relation(binder, name).map_err(cairn_sql_parser::position::strip)? {
         Relation::Table(table) if table.materialized().is_none() => Ok(table.clone()),
         Relation::System(relation) => Err(system_catalog_denied(relation.name)),
-        Relation::View(_) => {
-            let detail = "Views cannot have row-level BEFORE or AFTER triggers.";
-            Err(wrong(format!("\"{}\" is a view", name.last())).detail(detail))
-        }
-        _ => Err(wrong(format!("relation \"{}\" cannot have triggers", name.last()))),
+        Relation::View(view) => Ok(view.as_table()),
+        _ => Err(SqlError::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("relation \"{}\" cannot have triggers", name.last()),
+        )),
     }
+}
+
+fn wrong_kind(table: &Table, kind: &str, detail: &str) -> SqlError {
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is a {kind}", table.name)).detail(detail)
+}
+
+/// Checks that the timing, level and events suit each other and the kind of relation.
+fn check_trigger_kind(table: &Table, is_view: bool, syntax: &CreateTrigger) -> Result<(), SqlError> {
+    let CreateTrigger { instead, row, events, .. } = *syntax;
+    let refused = SqlError::unsupported_message;
+    Err(match is_view {
+        false if instead => wrong_kind(table, "table", "Tables cannot have INSTEAD OF triggers."),
+        true if row && !instead => wrong_kind(table, "view", "Views cannot have row-level BEFORE or AFTER triggers."),
+        true if events.truncate => wrong_kind(table, "view", "Views cannot have TRUNCATE triggers."),
+        _ if row && events.truncate => refused("TRUNCATE FOR EACH ROW triggers are not supported"),
+        _ if !instead => return Ok(()),
+        _ if !row => refused("INSTEAD OF triggers must be FOR EACH ROW"),
+        _ if syntax.condition.is_some() => refused("INSTEAD OF triggers cannot have WHEN conditions"),
+        _ if !syntax.columns.is_empty() => refused("INSTEAD OF triggers cannot have column lists"),
+        _ => return Ok(()),
+    })
+}
+
+/// Checks REFERENCING, and returns the names of the old and the new table.
+fn transition_table_names(
+    table: &Table,
+    is_view: bool,
+    syntax: &CreateTrigger,
+) -> Result<[Option<String>; 2], SqlError> {
+    let (mut names, events) = ([None, None], syntax.events);
+    if syntax.transition_tables.is_empty() {
+        return Ok(names);
+    }
+    let refuse = |message: &str| Err(SqlError::unsupported_message(message));
+    let invalid = |message: &str| Err(SqlError::new(INVALID, message));
+    if is_view {
+        return Err(wrong_kind(table, "view", "Triggers on views cannot have transition tables."));
+    } else if syntax.before {
+        return invalid("transition table name can only be specified for an AFTER trigger");
+    } else if events.truncate {
+        return refuse("TRUNCATE triggers with transition tables are not supported");
+    } else if Event::ALL.iter().filter(|event| events.has(**event)).count() > 1 {
+        return refuse("transition tables cannot be specified for triggers with more than one event");
+    } else if !syntax.columns.is_empty() {
+        return refuse("transition tables cannot be specified for triggers with column lists");
+    } else if !table.clusters.is_empty() {
+        return Err(SqlError::unsupported("a trigger with transition tables on a remote table"));
+    }
+    for given in &syntax.transition_tables {
+        let (word, other, events_text) =
+            if given.is_new { ("NEW", events.insert, "an INSERT") } else { ("OLD", events.delete, "a DELETE") };
+        if !other && !events.update {
+            return invalid(&format!("{word} TABLE can only be specified for {events_text} or UPDATE trigger"));
+        }
+        if names[usize::from(given.is_new)].replace(given.name.text.to_string()).is_some() {
+            return invalid(&format!("{word} TABLE cannot be specified multiple times"));
+        }
+    }
+    if names[0] == names[1] {
+        return invalid("OLD TABLE name and NEW TABLE name cannot be the same");
+    }
+    Ok(names)
 }
 
 fn trigger_function(binder: &Binder<'_>, name: &ObjectName) -> Result<u32, SqlError> {
@@ -133,8 +223,7 @@ pub(super) fn rename_trigger(
     }
     let after = Trigger { name: to.text.to_string(), ..(**own).clone() };
     let before = Some(own.oid());
-    binder.record_table_use(table.oid, true);
-    Ok(Ddl::Triggers { changes: vec![TriggerChange { table, before, after: Some(after) }], tag: "ALTER TRIGGER" })
+    Ok(Ddl::Triggers { changes: vec![trigger_change(binder, table, before, Some(after))], tag: "ALTER TRIGGER" })
 }
 
 /// Returns the table's triggers after ENABLE or DISABLE TRIGGER. `letter` is the new value of `tgenabled`.

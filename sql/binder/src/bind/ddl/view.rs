@@ -79,6 +79,7 @@ pub(super) fn create_view(binder: &mut Binder<'_>, syntax: &CreateViewSyntax) ->
         options,
         defaults: Vec::new(),
         writable: writable.ok(),
+        triggers: Vec::new(),
     };
     let replaces = match binder.catalog.relation(schema, name.last()) {
         None => None,
@@ -168,6 +169,7 @@ pub(super) fn create_materialized_view(
         options: Vec::new(),
         defaults: Vec::new(),
         writable: None,
+        triggers: Vec::new(),
     };
     table.kind = TableKind::Materialized(Arc::new(Materialized { view: Arc::new(view), populated: with_data }));
     Ok(Ddl::CreateTableAs { table, query: with_data.then(|| Box::new(bound)) })

@@ -21,7 +21,7 @@ pub(crate) struct TargetRows {
     pub(crate) written: WriteTarget,
     /// The target's alias, or its name.
     pub(crate) alias: Arc<str>,
-    /// FROM of an UPDATE, USING of a DELETE.
+    /// FROM of an UPDATE, USING of a DELETE. For a view with an INSTEAD OF trigger, the view itself comes first.
     pub(crate) others: Vec<FromItem>,
     /// The WHERE condition, combined with those of any views.
     pub(crate) filter: Option<Expr>,
@@ -36,11 +36,11 @@ pub(super) fn bind_target_rows(
     others: &[TableRef],
     filter: Option<&ast::Expr>,
 ) -> Result<TargetRows, SqlError> {
-    let written = resolve_write_target(binder, name, verb)?;
+    let mut written = resolve_write_target(binder, name, verb)?;
     let alias = alias.map(|name| Alias { name: name.clone(), columns: Vec::new() });
     let target = written.scope(binder, alias.as_ref())?;
     let alias = target.name.clone().unwrap_or_else(|| written.table.name.clone());
-    let others = bind_from(binder, others)?;
+    let mut others = bind_from(binder, others)?;
     check_duplicate_names(std::slice::from_ref(&target), &binder.level().items)?;
     binder.level().items.insert(0, target);
     let filter = match filter {
@@ -48,5 +48,6 @@ pub(super) fn bind_target_rows(
         None => None,
     };
     let filter = written.filter(filter);
+    others.splice(..0, written.view.as_mut().and_then(|view| view.old_rows.take()));
     Ok(TargetRows { table: written.table.clone(), rel: written.rel, written, alias, others, filter })
 }

@@ -5,18 +5,23 @@
 //!
 //!   UPDATE v SET x = 5 WHERE y = 2   ->   UPDATE t SET a = 5 WHERE a > 0 AND b + 1 = 2
 //! ```
+//!
+//! The rewrite stops at a view with an INSTEAD OF trigger for the command. That view takes the place of the base table,
+//! and UPDATE and DELETE read their old rows from its query.
 
 use std::sync::Arc;
 
 use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::schema::{Column, Oid, Relation, Table, View, ViewSource};
+use cairn_sql_catalog::trigger::Event;
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::insert::generated_column;
 use super::resolve_target_table;
 use crate::bind::Binder;
 use crate::bind::access::check_access;
-use crate::bind::from::view::bind_view_query;
+use crate::bind::from::transition_table::find_transition_table;
+use crate::bind::from::view::{bind_view_item, bind_view_query};
 use crate::bind::from::{make_scope_item, table_scope};
 use crate::bind::namespace::resolve_relation;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
@@ -45,6 +50,8 @@ pub(crate) struct UpdatableView {
     filter: Option<Expr>,
     /// The conditions of WITH CHECK OPTION.
     pub(crate) checks: Vec<BoundCheck>,
+    /// The old rows of an UPDATE or DELETE, if the base relation is a view with an INSTEAD OF trigger.
+    pub(crate) old_rows: Option<FromItem>,
 }
 
 struct ViewColumn {
@@ -71,6 +78,10 @@ pub(super) fn resolve_write_target(
     name: &ObjectName,
     verb: &str,
 ) -> Result<WriteTarget, SqlError> {
+    if find_transition_table(binder, name).is_some() {
+        let message = format!("relation \"{}\" cannot be the target of a modifying statement", name.last());
+        return Err(SqlError::unsupported_message(message));
+    }
     let relation = resolve_relation(binder, name)?.clone();
     check_access(binder, &relation, privilege_for_verb(verb))?;
     let Relation::View(view) = &relation else {
@@ -78,8 +89,10 @@ pub(super) fn resolve_write_target(
         return Ok(WriteTarget { names: table.clone(), table, rel: binder.new_rel(), view: None });
     };
     let view = view.clone();
-    let (table, rel, through) = binder.in_view(&view, |binder| expand_updatable_view(binder, &view, verb, false))?;
-    binder.record_table_use(table.oid, true);
+    let (table, rel, through) = expand_view(binder, &view, verb, false)?;
+    if !table.has_instead_triggers() {
+        binder.record_table_use(table.oid, true);
+    }
     binder.flags.through_view = true;
     let mut names = (*table).clone();
     names.name = view.name.clone();
@@ -98,6 +111,39 @@ pub(super) fn resolve_write_target(
         written.check_defaults(&view)?;
     }
     Ok(written)
+}
+
+/// Returns the base relation of a write to a view, the relation of its changed row, and the view's form over it.
+fn expand_view(
+    binder: &mut Binder<'_>,
+    view: &Arc<View>,
+    verb: &str,
+    checked: bool,
+) -> Result<(Arc<Table>, RelId, UpdatableView), SqlError> {
+    let event = match verb {
+        "insert into" => Event::Insert,
+        "update" => Event::Update,
+        _ => Event::Delete,
+    };
+    if !view.has_instead_trigger(event) {
+        return binder.in_view(view, |binder| expand_updatable_view(binder, view, verb, checked));
+    }
+    let old_rows = (event != Event::Insert).then(|| bind_view_item(binder, view, None)).transpose()?;
+    let rel = old_rows.as_ref().and_then(|(_, scope)| scope.rel).unwrap_or_else(|| binder.new_rel());
+    let columns = view.columns.iter().enumerate().map(|(at, (name, ty))| ViewColumn {
+        name: name.clone(),
+        value: Expr::Column(rel, at, *ty),
+        source: (view.oid, at as i16 + 1),
+    });
+    let through = UpdatableView {
+        name: view.name.clone(),
+        schema: view.schema,
+        columns: columns.collect(),
+        filter: None,
+        checks: Vec::new(),
+        old_rows: old_rows.map(|(item, _)| item),
+    };
+    Ok((view.as_table(), rel, through))
 }
 
 fn expand_updatable_view(
@@ -132,8 +178,7 @@ fn expand_updatable_view(
         FromItem::Subquery { rel, .. } => {
             let below = view_below(binder, view).ok_or_else(|| refuse(single))?;
             check_access(binder, &Relation::View(below.clone()), privilege_for_verb(verb))?;
-            let (table, below_rel, through) =
-                binder.in_view(&below, |binder| expand_updatable_view(binder, &below, verb, inner_checked))?;
+            let (table, below_rel, through) = expand_view(binder, &below, verb, inner_checked)?;
             (table, below_rel, Some((rel, through)))
         }
         _ => return Err(refuse(single)),
@@ -147,9 +192,9 @@ fn expand_updatable_view(
     for (at, (value, (name, _))) in targets.into_iter().zip(&view.columns).enumerate() {
         columns.push(ViewColumn { name: name.clone(), value: moved(value)?, source: (view.oid, at as i16 + 1) });
     }
-    let (mut checks, below) = match inner {
-        None => (Vec::new(), None),
-        Some((_, through)) => (through.checks, through.filter),
+    let (mut checks, below, old_rows) = match inner {
+        None => (Vec::new(), None, None),
+        Some((_, through)) => (through.checks, through.filter, through.old_rows),
     };
     if let Some(filter) = filter.as_ref().filter(|_| checked || option.is_some()) {
         let arg = Box::new(filter.clone());
@@ -157,7 +202,7 @@ fn expand_updatable_view(
         checks.push(BoundCheck { name: view.name.clone(), expr, view: true });
     }
     let filter = conjunction(below, filter);
-    Ok((table, rel, UpdatableView { name: view.name.clone(), schema: view.schema, columns, filter, checks }))
+    Ok((table, rel, UpdatableView { name: view.name.clone(), schema: view.schema, columns, filter, checks, old_rows }))
 }
 
 /// Returns the updatable columns of a new view, or the reason why it is not updatable.

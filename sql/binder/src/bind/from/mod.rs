@@ -8,6 +8,7 @@ mod function;
 mod join;
 pub(super) mod nullable_rows;
 mod sample;
+pub(super) mod transition_table;
 pub(super) mod view;
 
 use std::sync::Arc;
@@ -102,6 +103,9 @@ fn bind_named_item(
     if name.parts.len() == 1
         && let Some(found) = bind_cte_item(binder, name, alias)?
     {
+        return Ok(found);
+    }
+    if let Some(found) = transition_table::bind_transition_table(binder, name, alias)? {
         return Ok(found);
     }
     if let Some(read) = find_view_dependency(binder, name) {

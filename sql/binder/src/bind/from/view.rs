@@ -104,7 +104,7 @@ pub(crate) fn bind_view_query(binder: &mut Binder<'_>, view: &View) -> Result<Qu
 }
 
 /// Binds a view as a subquery. The enclosing query is not visible to it.
-pub(super) fn bind_view_item(
+pub(crate) fn bind_view_item(
     binder: &mut Binder<'_>,
     view: &Arc<View>,
     alias: Option<&Alias>,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::role::{READ_SERVER_FILES, WRITE_SERVER_FILES};
 use cairn_sql_catalog::schema::{Column, Relation, Table};
+use cairn_sql_catalog::trigger::Event;
 use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -29,6 +30,14 @@ pub(super) fn bind_copy(binder: &mut Binder<'_>, syntax: &CopySyntax) -> Result<
     let source = match (&syntax.table, &syntax.query) {
         (Some(name), _) => {
             let table = match syntax.from {
+                true if let Some(relation @ Relation::View(view)) = find_relation(binder, name)?
+                    && view.has_instead_trigger(Event::Insert) =>
+                {
+                    check_access(binder, relation, Privileges::INSERT)?;
+                    let table = view.as_table();
+                    binder.flags.read_only = false;
+                    table
+                }
                 true => {
                     binder.flags.read_only = false;
                     if let Some(relation) = find_relation(binder, name)? {

@@ -1,0 +1,96 @@
+//! COPY FROM into a relation whose triggers, defaults or checks run nested statements. The rows go through the same
+//! resumable driver as those of INSERT.
+
+use std::time::Instant;
+
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::trigger::Event;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::execute::bulk_load;
+use cairn_sql_exec::execute::modify::{self, InputRows};
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_short::CopyPlan;
+use cairn_sql_types::{Datum, SqlError, SqlState};
+
+use crate::copy::CopyTarget;
+
+/// The maximum memory of the collected rows.
+const COLLECTED_BYTES_MAX: usize = 2 << 30;
+
+/// How COPY FROM inserts its rows.
+pub(crate) enum Insertion {
+    /// No nested statement runs, so this module is not involved.
+    Direct,
+    /// Each batch is one execution. Only routine calls and BEFORE ROW or INSTEAD OF triggers run.
+    ByBatch,
+    /// The rows are collected and inserted by one execution, because AFTER and statement triggers fire once for the
+    /// whole input.
+    AtEnd { rows: Vec<Vec<Datum>>, bytes: usize },
+    /// The coordinator fires the row triggers of a remote table for each batch.
+    Remote,
+}
+
+impl Insertion {
+    pub(crate) fn choose(backend: &Backend, table: &Table, plan: &CopyPlan) -> Result<Self, SqlError> {
+        let replica = backend.settings.decoded().replica;
+        let triggers: Vec<_> = table.triggers.iter().filter(|trigger| trigger.fires(Event::Insert, replica)).collect();
+        Ok(match table.clusters.is_empty() {
+            true if triggers.iter().any(|trigger| !(trigger.before && trigger.row)) => {
+                Self::AtEnd { rows: Vec::new(), bytes: 0 }
+            }
+            true if !triggers.is_empty() || table.has_instead_triggers() || plan.calls_routines() => Self::ByBatch,
+            false if triggers.iter().any(|trigger| !trigger.row) => {
+                return Err(SqlError::unsupported("COPY into a remote table with triggers FOR EACH STATEMENT"));
+            }
+            false if !triggers.is_empty() => Self::Remote,
+            _ => Self::Direct,
+        })
+    }
+}
+
+/// Inserts or collects a batch.
+pub(super) async fn insert_batch(
+    backend: &mut Backend,
+    target: &mut CopyTarget,
+    batch: &[Vec<Datum>],
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    match &mut target.insertion {
+        Insertion::AtEnd { rows, bytes } => {
+            *bytes += CopyPlan::bytes_of(batch);
+            if *bytes > COLLECTED_BYTES_MAX {
+                let message = "COPY input is too large for a table with AFTER or statement triggers";
+                let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+                    .detail(format!("Its rows need more than {COLLECTED_BYTES_MAX} bytes of memory."));
+                return Err(error.hint("Split the input, or disable the triggers.").into());
+            }
+            rows.extend_from_slice(batch);
+        }
+        Insertion::Remote => {
+            backend.begin_statement()?;
+            let (table, columns) = (&target.table, target.plan.columns());
+            let written = backend.dispatcher.insert_with_triggers(backend, table, columns, batch, deadline).await?;
+            target.skipped += (batch.len() - written) as u64;
+        }
+        Insertion::Direct | Insertion::ByBatch => {
+            run_insertion(backend, target, batch.to_vec(), deadline).await?;
+            bulk_load::maybe_flush_bulk_load(backend, deadline).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Inserts rows as one statement of the transaction.
+pub(super) async fn run_insertion(
+    backend: &mut Backend,
+    target: &mut CopyTarget,
+    rows: Vec<Vec<Datum>>,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    backend.begin_statement()?;
+    let (count, input) = (rows.len() as u64, Some(InputRows::from_rows(rows)));
+    let written =
+        modify::collect_write(backend, target.plan.insertion(), &target.prepared, &[], input, deadline).await?;
+    target.skipped += count - written.count;
+    Ok(())
+}
