@@ -1,0 +1,36 @@
+-- TRUNCATE triggers.
+create table log (n serial primary key, line text);
+create function note() returns trigger language plpgsql as $$ begin
+  insert into log (line) values (concat_ws(' ', tg_name, tg_when, tg_level, tg_op, tg_table_name, old::text, new::text)); if tg_op = 'DELETE' then return old; end if; return new; end $$;
+create table job (id int primary key);
+create table step (id int primary key, job int references job);
+create function count_jobs() returns trigger language plpgsql as $$ begin insert into log (line) select tg_when || ' ' || count(*) from job; return null; end $$;
+create trigger a after insert or truncate on job execute function note();
+create trigger b before truncate on job execute function count_jobs();
+create trigger c after truncate on job execute function count_jobs();
+create trigger d before truncate on step for each statement execute function note();
+create trigger e after truncate on step when (false) execute function note();
+create trigger wrong after truncate on job for each row execute function note();
+select pg_get_triggerdef(oid, true), tgtype from pg_trigger where tgrelid = 'job'::regclass and not tgisinternal order by tgname;
+select trigger_name, event_manipulation from information_schema.triggers where trigger_schema = current_schema order by 1, 2;
+insert into job values (1), (2);
+truncate job;
+with taken as (delete from log returning *) select line from taken order by n;
+truncate job cascade;
+with taken as (delete from log returning *) select line from taken order by n;
+insert into job values (3);
+begin;
+truncate step, job;
+select line from log order by n;
+rollback;
+with taken as (delete from log returning *) select line from taken order by n;
+create function refuse() returns trigger language plpgsql as $$ begin raise 'no %', tg_op; end $$;
+create trigger z after truncate on job execute function refuse();
+truncate job, step;
+select * from job;
+alter table job disable trigger z;
+create function refill() returns trigger language plpgsql as $$ begin insert into job values (0); return null; end $$;
+create trigger y after truncate on job execute function refill();
+do $$ begin truncate job, step; end $$;
+select * from job;
+with taken as (delete from log returning *) select line from taken order by n;
