@@ -5,11 +5,13 @@
 //! notes DIRECTORY list                 prints the current version of each note
 //! notes DIRECTORY history TITLE        prints all versions of one note
 //! notes DIRECTORY revert TITLE N       makes version N the current text again
+//! notes DIRECTORY bake FILE            writes all notes as one read-only file
 //! ```
 //!
 //! Current notes are in memory and their history is on disk; one transaction changes both. If another process has
-//! the directory open, the program attaches to it.
+//! the directory open, the program attaches to it. `list` and `history` also accept a baked file as DIRECTORY.
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use cairn::{Connection, Database, Error, Result};
@@ -33,14 +35,17 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &[&str]) -> Result<()> {
-    let usage =
-        || Error::new("22023", "usage: notes DIRECTORY write TITLE TEXT | list | history TITLE | revert TITLE N");
+    let commands = "write TITLE TEXT | list | history TITLE | revert TITLE N | bake FILE";
+    let usage = || Error::new("22023", format!("usage: notes DIRECTORY {commands}"));
     let (directory, command) = arguments.split_first().ok_or_else(usage)?;
     let db = Database::open(directory)?;
-    db.transaction(|tx| tx.execute(SCHEMA))?;
+    if Path::new(directory).is_dir() {
+        db.transaction(|tx| tx.execute(SCHEMA))?;
+    }
     match *command {
         ["write", title, body] => println!("saved version {}", db.transaction(|tx| write(tx, title, body))?),
         ["revert", title, version] => println!("saved version {}", db.transaction(|tx| revert(tx, title, version))?),
+        ["bake", file] => db.bake(file)?,
         ["list"] => {
             for note in db.query("SELECT title, body FROM note ORDER BY title", &[])? {
                 println!("{}: {}", note.get::<&str>("title"), note.get::<&str>("body"));

@@ -133,7 +133,7 @@ enum Command {
     },
     /// Loads a dump in one transaction, or restores a data directory from an archive, up to a point in time.
     Restore {
-        /// A SQL script, - for standard input, or the directory of a dump or of an archive.
+        /// A SQL script, - for standard input, a baked file, or the directory of a dump or of an archive.
         source: PathBuf,
         /// For a dump, a URL or a data directory; by default PGHOST and PGPORT, or 127.0.0.1:4327. For an archive, the
         /// output directory, which must be empty or not exist.

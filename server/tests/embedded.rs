@@ -21,6 +21,7 @@ const TESTS: &[(&str, fn(&Path))] = &tests![
     options_are_checked_and_applied,
     serving_requires_the_generated_password,
     closing_ends_running_calls,
+    baked_files_and_bytes_open_read_only,
     cycles_return_threads_descriptors_and_memory,
     exit_without_close_loses_nothing,
     a_thread_local_database_closes_with_its_thread,
@@ -65,6 +66,23 @@ const SLEEP: &str = "SELECT pg_sleep(600)";
 
 fn wait_until_sleeping(db: &Database) {
     wait_until("the call runs", || count(db, &format!("pg_stat_activity WHERE query = '{SLEEP}'")) == 1);
+}
+
+fn baked_files_and_bytes_open_read_only(directory: &Path) {
+    let (db, path) = (Database::open_memory().expect("a database"), directory.with_extension("cairn"));
+    fill_both_engines(&db);
+    assert_eq!(code(Database::open(&path)), "58030");
+    db.bake(&path).expect("a new file");
+    assert_eq!(code(db.bake(&path)), "58P02");
+    let bytes = db.bake_to_bytes().expect("the bytes");
+    assert!(std::fs::read(&path).expect("the file") == bytes);
+    assert_eq!(code(Database::open_bytes(bytes[..bytes.len() - 1].to_vec())), "XX001");
+    for baked in [Database::open(&path), Database::open_bytes(bytes)] {
+        let baked = baked.expect("a baked database");
+        assert_eq!((count(&baked, "memtx_t"), count(&baked, "vinyl_t")), (100, 100));
+        assert_eq!(code(baked.execute("DELETE FROM memtx_t")), "25006");
+        baked.close().expect("it closes");
+    }
 }
 
 fn fill_both_engines(db: &Database) {

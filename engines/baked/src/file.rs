@@ -1,6 +1,7 @@
 //! An open baked file: its mapping, its directory and the cache of its groups.
 
 use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -81,6 +82,12 @@ impl Storage {
 }
 
 impl BakedFile {
+    /// Returns whether `path` is a regular file that starts like a baked one.
+    pub fn has_magic(path: &Path) -> bool {
+        let mut start = [0; MAGIC.len()];
+        path.is_file() && File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == MAGIC
+    }
+
     /// Maps a file and reads its directory.
     pub fn open(path: &Path) -> Result<Self, OpenError> {
         let name = format!("file \"{}\"", path.display());

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 
 use cairn_client::Config;
 use cairn_dump::{Contents, Scope, TextLines, script_of_directory};
-use cairn_node::{BoxError, Registration};
+use cairn_node::{BakedFile, BoxError, Registration};
 use cairn_shell::progress_bar;
 use clap::Args;
 
 use super::target::{IfMissing, Login, Target};
-use crate::process;
+use crate::embedded::bake::copy;
+use crate::{Options, process};
 
 #[derive(Args)]
 pub(super) struct Dump {
@@ -74,13 +75,18 @@ pub(super) fn is_archive(source: &Path, target: &Path) -> bool {
     !is_script && !target.to_str().is_some_and(Config::is_url)
 }
 
-/// Restores a script. It is opened first, so that a mistyped name creates no data directory.
+/// Restores a script or a baked file. It is opened first, so that a mistyped name creates no data directory.
 pub(super) fn restore(
     source: &Path,
     target: Option<&Path>,
     login: &Login,
     engines: &[Registration],
 ) -> Result<(), BoxError> {
+    if BakedFile::has_magic(source) {
+        let baked = Options::new().engines(engines).open(source)?;
+        return Target::open(target, IfMissing::Create, engines)?
+            .run(login, |config| copy(&baked.client_config(), config, &progress_bar("restoring")));
+    }
     let lines = match script_of_directory(source) {
         Some(script) => TextLines::open(&script)?,
         None if source.as_os_str() == "-" => TextLines::new("stdin", std::io::stdin()),

@@ -6,18 +6,15 @@
 use std::io::{BufWriter, Write};
 use std::os::unix::net::UnixStream;
 
-use cairn_client::{Config, Connection, Error, Result, quote_identifier};
+use cairn_client::{Config, Connection, Error, Result};
 use cairn_dump::{BAKE_APPLICATION, Contents, Dump, Scope, TextLines};
 use cairn_node::{Progress, Registration};
 
 use super::{Database, Options, node_error};
 use crate::engines::OPTIONAL;
 
-/// The default settings of the current database, such as its search path.
-const SETTINGS_QUERY: &str = "SELECT split_part(setting, '=', 1), substr(setting, strpos(setting, '=') + 1)
-    FROM pg_catalog.pg_db_role_setting s JOIN pg_catalog.pg_database d ON d.oid = s.setdatabase,
-        unnest(s.setconfig) AS setting
-    WHERE s.setrole = 0 AND d.datname = current_database()";
+/// The name under which clients reach the database of a baked file.
+pub(super) const DATABASE: &str = "postgres";
 
 /// Writes the database that `source` connects to as a baked file. `engines` are those that its tables may use in
 /// addition to the built-in ones.
@@ -30,17 +27,19 @@ pub(crate) fn bake(source: &Config, engines: &[Registration], output: &mut dyn W
     let engines: Vec<Registration> = engines.iter().filter(is_added).copied().collect();
     // The dump may come from a baked file of a stranger, and loading it runs that file's functions.
     let scratch = Options::new().engines(&engines).set("instance.pg.files", "off").open_memory()?;
+    let mut target = scratch.client_config();
+    target.database = Some(DATABASE.to_owned());
 
     let mut properties = Connection::connect(&source)?;
-    let query = "SELECT FROM pg_catalog.pg_database WHERE datname = current_database() AND datctype = 'C'";
-    if properties.execute(query)? > 0 {
-        return Err(Error::new("0A000", "baking a database whose LC_CTYPE is \"C\" is not supported"));
+    let is_ascii = "SELECT FROM pg_catalog.pg_database WHERE datname = current_database() AND datctype = 'C'";
+    if properties.execute(is_ascii)? > 0 {
+        create_ascii_database(&scratch, &target)?;
     }
-    let settings = properties.query(SETTINGS_QUERY, &[])?;
+    let settings = cairn_dump::database_settings(&mut properties)?;
     drop(properties);
-    copy(&source, &scratch.client_config(), &bar("reading"))?;
-    for setting in settings {
-        set_default(&scratch, setting.try_get(0)?, setting.try_get(1)?)?;
+    copy(&source, &target, &bar("reading"))?;
+    for assignment in settings {
+        Connection::connect(&target)?.execute(&format!("ALTER DATABASE {DATABASE} SET {assignment}"))?;
     }
 
     let node = scratch.0.source.handle().ok_or(cairn_node::Error::Stopped).map_err(node_error)?;
@@ -49,13 +48,13 @@ pub(crate) fn bake(source: &Config, engines: &[Registration], output: &mut dyn W
 }
 
 /// Streams a dump of `source` into `target`.
-fn copy(source: &Config, target: &Config, bar: &dyn Fn(u64, u64)) -> Result<()> {
-    let failed = |cause: std::io::Error| Error::new("58000", format!("cannot start baking: {cause}")).with_cause(cause);
+pub(crate) fn copy(source: &Config, target: &Config, bar: &dyn Fn(u64, u64)) -> Result<()> {
+    let failed = |cause: std::io::Error| Error::new("58000", format!("cannot start the copy: {cause}")).with_cause(cause);
     let (sender, receiver) = UnixStream::pair().map_err(failed)?;
     std::thread::scope(|scope| {
         // The source has already shown its users the warnings that its definitions cause.
         let load = move || cairn_dump::restore(target, TextLines::new("dump", receiver), &|_, _| Ok(()), &|_| {});
-        let loader = std::thread::Builder::new().name("bake".to_owned()).spawn_scoped(scope, load).map_err(failed)?;
+        let loader = std::thread::Builder::new().name("restore".to_owned()).spawn_scoped(scope, load).map_err(failed)?;
         let progress = |done: u64, total: u64| -> Result<()> {
             bar(done, total);
             Ok(())
@@ -66,16 +65,21 @@ fn copy(source: &Config, target: &Config, bar: &dyn Fn(u64, u64)) -> Result<()> 
         // A failure of either side closes the stream, which makes the other side fail too.
         match (dumped, loaded) {
             (Err(error), _) if error.is_from_server() || error.code() != "58030" => Err(error),
-            (_, Err(error)) => Err(Error::new(error.code(), format!("cannot copy the database for baking: {error}"))),
+            (_, Err(error)) => Err(Error::new(error.code(), format!("cannot copy the database: {error}"))),
             (dumped, Ok(())) => dumped,
         }
     })
 }
 
-/// Makes a setting a default of the scratch database. `FROM CURRENT` keeps a list from becoming one quoted name.
-fn set_default(scratch: &Database, name: &str, value: &str) -> Result<()> {
-    scratch.transaction(|transaction| {
-        transaction.query("SELECT pg_catalog.set_config($1, $2, true)", &[&name, &value])?;
-        transaction.execute(&format!("ALTER DATABASE cairn SET {} FROM CURRENT", quote_identifier(name))).map(drop)
-    })
+/// Makes `target` a database whose LC_CTYPE is "C". The first database cannot be one, so it gives up its name.
+fn create_ascii_database(scratch: &Database, target: &Config) -> Result<()> {
+    scratch.execute("CREATE DATABASE staging")?;
+    scratch.idle().clear();
+    let mut staging = target.clone();
+    staging.database = Some("staging".to_owned());
+    let mut connection = Connection::connect(&staging)?;
+    connection.execute("ALTER DATABASE cairn RENAME TO initial")?;
+    connection.execute(&format!("CREATE DATABASE {DATABASE} TEMPLATE template0 LC_CTYPE 'C'"))?;
+    drop(connection);
+    Connection::connect(target)?.execute("DROP DATABASE staging").map(drop)
 }

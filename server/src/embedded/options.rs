@@ -95,10 +95,11 @@ impl Options {
         let mut options = cairn_node::Options::new(config);
         options.engines = [crate::engines::OPTIONAL, self.engines.as_slice()].concat();
         options.is_standalone = true;
+        let database = baked.is_some().then(|| super::bake::DATABASE.to_owned());
         baked.map_or(Ok(()), |file| options.serve_baked(file)).map_err(node_error)?;
         let source = Source::new(options);
         let mut client = cairn_client::Config::new(Host::Connector(source.clone()));
-        client.user = user;
+        (client.user, client.database) = (user, database);
         client.policy = self.policy.clone();
         client.connect_timeout = Some(super::source::ATTACH_TIMEOUT);
         Database::start(source, client)

@@ -300,6 +300,14 @@ impl Dump<'_> {
     }
 }
 
+/// Returns the default settings of the connection's database, each as `name = value` for `ALTER DATABASE ... SET`.
+pub fn database_settings(connection: &mut Connection) -> Result<Vec<String>> {
+    connection.execute(SETTINGS)?;
+    let query = "SELECT s.assignment FROM SETTINGS s JOIN pg_database d ON d.oid = s.setdatabase
+        WHERE s.setrole = 0 AND d.datname = current_database() ORDER BY s.n";
+    Ok(select(connection, &expand(query))?.iter().filter_map(|row| row.text(0).map(str::to_owned)).collect())
+}
+
 /// Unquotes and percent-encodes both parts of a qualified name.
 fn file_name(qualified: &str) -> String {
     let parts = tokens(qualified).map(|(_, _, text)| match text.starts_with('"') {

@@ -37,7 +37,7 @@ mod script;
 use std::fmt::Display;
 
 pub use arguments::{CopyCommand, connect_arguments, split_arguments};
-pub use dump::{BAKE_APPLICATION, Contents, Dump, Progress, Scope};
+pub use dump::{BAKE_APPLICATION, Contents, Dump, Progress, Scope, database_settings};
 pub use dump_file::{DumpFile, Saved, dirty_bytes};
 pub use lines::{Lines, Pending, TextLines};
 pub use output::script_of_directory;

@@ -105,7 +105,7 @@ impl Core {
     pub fn read_only_error(&self, action: &str, follower_state: SqlState) -> SqlError {
         match self.is_baked() {
             true => SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, format!("cannot {action} in a baked database"))
-                .hint("A baked file is read-only. For a writable copy, use `cairn dump` and `cairn restore`."),
+                .hint("A baked file is read-only. `cairn restore FILE DIRECTORY` makes a writable copy."),
             false => SqlError::new(follower_state, format!("cannot {action} during recovery")),
         }
     }
