@@ -34,7 +34,7 @@ endif
 	sim-cluster sim-cluster-campaign sim-tiers sim-tiers-campaign sim-tiers-negative sim-shrink sim-campaign \
 	negative model tsan asan miri races churn fmt clippy doc tools test-tools torture fuzz fuzz-all corpus \
 	bench-build bench-peers bench-pgbench bench-index bench-log bench-engines bench-engine bench-keyvalue \
-	bench-app bench-everyday \
+	bench-app bench-everyday bench-baked \
 	bench-tools bench-tpcc bench-tpch bench-tpcds bench-clickbench bench-recovery bench-quick bench-full bench-micro
 
 help:
@@ -85,6 +85,7 @@ help:
 	@echo "  bench-app                     compare a web shop's statements with PostgreSQL"
 	@echo "  bench-everyday                compare everyday analytical queries with PostgreSQL and DuckDB"
 	@echo "  bench-tpch, bench-tpcds       compare analytical queries with PostgreSQL and DuckDB; also bench-clickbench"
+	@echo "  bench-baked                   compare the size of a baked TPC-H database with DuckDB's file"
 	@echo "  bench-recovery                measure crash recovery"
 	@echo "  bench-keyvalue                compare single-row operations with Redis, Tarantool and SQLite"
 	@echo "  bench-library                 compare the C library with SQLite, and its startup with PostgreSQL's"
@@ -308,6 +309,9 @@ $(CARGO_TARGET_DIR)/tpch-%/lineitem: | bench-build
 
 bench-tpch: bench-build $(TPCH_DATA)/lineitem
 	CAIRN_BIN=$(CAIRN) $(SUITE) tpch --data $(TPCH_DATA) $(OPTIONS)
+
+bench-baked: bench-tools bench-build $(TPCH_DATA)/lineitem
+	$(TOOLS)/bench-python/bin/python bench-suite/src/tpch/baked.py $(CAIRN) $(TPCH_DATA)
 
 # TPC-DS takes the same options as TPC-H.
 TPCDS_SCALE ?= 1

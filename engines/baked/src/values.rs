@@ -24,7 +24,7 @@ const SCALE_END: u8 = 0x20;
 /// variable width.
 pub(crate) fn encode(cells: &[Option<&[u8]>], width: u8, out: &mut Vec<u8>) {
     let plain = plain(cells.iter().map(|cell| cell.unwrap_or_default()));
-    // A NULL repeats its neighbour, which widens no range and breaks no run.
+    // A NULL repeats an adjacent value, which widens no range and breaks no run.
     let mut last = cells.iter().find_map(|cell| *cell).unwrap_or_default();
     let mut filled = Vec::with_capacity(cells.len());
     for cell in cells {

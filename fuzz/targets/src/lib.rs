@@ -18,6 +18,7 @@
 //! **Not covered.** RocksDB, sockets, races between threads, and DataFusion, whose instrumented build takes longer than
 //! all fuzzing runs. `make torture` sends generated SQL through the whole server instead.
 
+pub mod baked;
 pub mod config;
 mod damage;
 pub mod engine;
@@ -46,6 +47,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "sql", run: sql::run },
     Target { name: "log", run: log::run },
     Target { name: "image", run: image::run },
+    Target { name: "baked", run: baked::run },
     Target { name: "engine", run: engine::run },
     Target { name: "config", run: config::run },
 ];

@@ -55,6 +55,11 @@ fn image() {
 }
 
 #[test]
+fn baked() {
+    check("baked");
+}
+
+#[test]
 fn engine() {
     check("engine");
 }

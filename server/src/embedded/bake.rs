@@ -49,12 +49,14 @@ pub(crate) fn bake(source: &Config, engines: &[Registration], output: &mut dyn W
 
 /// Streams a dump of `source` into `target`.
 pub(crate) fn copy(source: &Config, target: &Config, bar: &dyn Fn(u64, u64)) -> Result<()> {
-    let failed = |cause: std::io::Error| Error::new("58000", format!("cannot start the copy: {cause}")).with_cause(cause);
+    let failed =
+        |cause: std::io::Error| Error::new("58000", format!("cannot start the copy: {cause}")).with_cause(cause);
     let (sender, receiver) = UnixStream::pair().map_err(failed)?;
     std::thread::scope(|scope| {
         // The source has already shown its users the warnings that its definitions cause.
         let load = move || cairn_dump::restore(target, TextLines::new("dump", receiver), &|_, _| Ok(()), &|_| {});
-        let loader = std::thread::Builder::new().name("restore".to_owned()).spawn_scoped(scope, load).map_err(failed)?;
+        let loader =
+            std::thread::Builder::new().name("restore".to_owned()).spawn_scoped(scope, load).map_err(failed)?;
         let progress = |done: u64, total: u64| -> Result<()> {
             bar(done, total);
             Ok(())

@@ -89,7 +89,7 @@ const ALLOWED: &[(&str, &str)] = &[
     // Fuzzers avoid DataFusion and RocksDB, whose instrumented builds take too long.
     (
         "cairn-fuzz-targets",
-        "base config engine-api engine-testkit memtx sql-binder sql-catalog sql-parser sql-protocol \
+        "baked base config engine-api engine-testkit memtx sql-binder sql-catalog sql-parser sql-protocol \
          sql-short sql-testkit sql-types txn wal",
     ),
     // End-to-end tests see the server only as a client does.

@@ -3,6 +3,7 @@
 //! All modules share one test binary, so an edit costs one link. `make test T=MODULE::` runs one of them.
 
 mod access_rule;
+mod baked;
 mod benchmarks;
 mod between_sessions;
 mod blocked_by_ddl;

@@ -24,10 +24,11 @@ use cairn_tests::server::{binary, command, free_port};
 use cairn_tests::tools::{program, require_program};
 
 /// Each page, with the minimum number of `sh` and `sql` blocks that it must have.
-const PAGES: [(&str, usize); 14] = [
+const PAGES: [(&str, usize); 15] = [
     ("README.md", 2),
     ("docs/user/backup.md", 2),
     ("docs/user/bindings.md", 0),
+    ("docs/user/baked.md", 2),
     ("docs/user/compatibility.md", 1),
     ("docs/user/configuration.md", 1),
     ("docs/user/embedded.md", 0),

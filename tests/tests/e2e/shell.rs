@@ -11,33 +11,33 @@ use cairn_tests::{Client, Server, eventually};
 
 const SAVED: [&str; 5] = ["sql", "--memory", "--dump-on-shutdown", "--dump-file", "db.sql"];
 
-fn directory() -> tempfile::TempDir {
+pub(crate) fn directory() -> tempfile::TempDir {
     tempfile::tempdir().expect("a temporary directory")
 }
 
 /// Returns a command whose working, home and temporary directory is `at`.
-fn cairn(at: &Path, arguments: &[&str]) -> Command {
+pub(crate) fn cairn(at: &Path, arguments: &[&str]) -> Command {
     let mut command = command(&binary());
     command.args(arguments).current_dir(at).env("HOME", at).env("TMPDIR", at).stdin(Stdio::null());
     command
 }
 
 /// Returns the exit code, standard output and standard error.
-fn outcome(command: &mut Command) -> (i32, String, String) {
+pub(crate) fn outcome(command: &mut Command) -> (i32, String, String) {
     let output = command.output().expect("the program can be run");
     let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
     (output.status.code().expect("no signal killed it"), text(output.stdout), text(output.stderr))
 }
 
 #[track_caller]
-fn succeeds(command: &mut Command) -> String {
+pub(crate) fn succeeds(command: &mut Command) -> String {
     let (code, output, errors) = outcome(command);
     assert_eq!(code, 0, "{command:?}: {errors}");
     output
 }
 
 #[track_caller]
-fn fails(command: &mut Command, cause: &str) -> String {
+pub(crate) fn fails(command: &mut Command, cause: &str) -> String {
     let (code, output, errors) = outcome(command);
     assert!(code == 1 && errors.contains(cause), "{command:?}: {code}: {errors}");
     output

@@ -40,6 +40,23 @@ fn every_schema_in_tests_dumps_round_trips() {
 }
 
 #[test]
+fn every_schema_in_tests_dumps_survives_baking() {
+    for entry in fs::read_dir("dumps").expect("the schemas") {
+        let (from, path) = (server(), entry.expect("an entry").path().display().to_string());
+        load(&from, &path);
+        // A baked file keeps no distribution clauses.
+        let plain = |server: &Server| {
+            let text = run(server.client_program("pg_dump").arg("--no-table-access-method"));
+            text.lines().filter(|line| !line.contains("restrict ")).collect::<Vec<_>>().join("\n")
+        };
+        let (to, directory) = (server(), tempfile::tempdir().expect("a temporary directory"));
+        run(&mut cairn(&from, &["bake", "--output", &file(directory.path(), "all.cairn")]));
+        run(&mut cairn(&to, &["restore", &file(directory.path(), "all.cairn")]));
+        assert_eq!(plain(&from), plain(&to), "{path}");
+    }
+}
+
+#[test]
 fn generated_schemas_round_trip() {
     let mut rng = StdRng::seed_from_u64(seed());
     for _ in 0..number("CAIRN_DUMPS", 2) {
