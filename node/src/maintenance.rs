@@ -35,6 +35,8 @@ const CHECKPOINT_RETRY: Duration = Duration::from_secs(1);
 pub(crate) trait ShardOwner {
     /// Runs `work` on the shard. Does nothing during a change of role.
     fn on_shard(&self, work: &mut dyn FnMut(&mut Shard));
+    /// Returns the core that accepts writes, unless this instance is a follower.
+    fn primary(&self) -> Option<Rc<Core>>;
     /// Reads the clock that the shard's deadlines refer to.
     fn monotonic_nanos(&self) -> u64;
     /// Makes all acknowledged commits durable, and hands them to the engines.
@@ -61,6 +63,10 @@ impl ShardOwner for LocalShard {
         self.core.with_shard(work);
     }
 
+    fn primary(&self) -> Option<Rc<Core>> {
+        Some(self.core.clone())
+    }
+
     fn monotonic_nanos(&self) -> u64 {
         self.core.monotonic_nanos()
     }
@@ -82,6 +88,10 @@ pub(crate) struct ReplicatedShard(pub(crate) Rc<Replica>);
 impl ShardOwner for ReplicatedShard {
     fn on_shard(&self, work: &mut dyn FnMut(&mut Shard)) {
         self.0.with_shard(work);
+    }
+
+    fn primary(&self) -> Option<Rc<Core>> {
+        self.0.core()
     }
 
     fn monotonic_nanos(&self) -> u64 {
@@ -164,6 +174,9 @@ impl Maintenance {
             tokio::select! {
                 () = self.ticker.next() => {
                     self.owner.on_shard(&mut Shard::tick);
+                    if let Some(Err(error)) = self.owner.primary().map(|core| core.drop_expired_spaces()) {
+                        tracing::debug!(%error, "cannot remove dropped tables from the history yet");
+                    }
                     self.collect_on_appliers();
                     garbage = self.collect_on_core();
                     if last_note.0.elapsed() >= NOTE_EVERY {

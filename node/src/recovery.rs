@@ -8,7 +8,7 @@ use cairn_cluster::{Membership, Recovered};
 use cairn_config::{Config, Durability};
 use cairn_engine_api::Persisted;
 use cairn_storage::{DataDir, Log, LogAdapter, LogHome, LogNote, Noted, Registered, kept_by_all, recover};
-use cairn_txn::{CommitLog, LogIndex, Shard};
+use cairn_txn::{CommitLog, History, LogIndex, Shard};
 use cairn_wal::{Place, Wal};
 use tokio::sync::{Notify, mpsc};
 
@@ -17,7 +17,7 @@ use crate::engines::Engines;
 use crate::location::Location;
 use crate::log_driver::{self, CountingLog, NoLog};
 use crate::resources::Resources;
-use crate::settings::shard_config;
+use crate::settings::{history, shard_config};
 use crate::{Error, Progress};
 
 /// The engines of an instance with their applier threads, and its WAL.
@@ -28,6 +28,7 @@ pub(crate) struct Storage {
     /// Wakes the log driver.
     pub(crate) kick: Rc<Notify>,
     pub(crate) clock: SystemClock,
+    history: Rc<History>,
 }
 
 /// The channel on which the applier threads report.
@@ -41,18 +42,21 @@ pub(crate) enum Replayed {
 }
 
 impl Storage {
-    fn start(engines: Vec<Registered>) -> Result<(Self, Reports), Error> {
+    fn start(config: &Config, engines: Vec<Registered>) -> Result<(Self, Reports), Error> {
         let started = Appliers::start(&engines);
         let (appliers, reports) = started.map_err(|error| Error::io("cannot start an applier thread", error))?;
         let (log, kick) = log_driver::new_log();
         let (engines, appliers) = (Rc::new(engines), Rc::new(appliers));
-        Ok((Self { engines, appliers, log, kick, clock: SystemClock::new() }, reports))
+        Ok((Self { engines, appliers, log, kick, clock: SystemClock::new(), history: history(config) }, reports))
     }
 
     /// Opens a shard over the engines, which contain all commits up to `start`.
     pub(crate) fn open_shard(&self, config: &Config, log: Box<dyn CommitLog>, start: Persisted) -> Shard {
         let engines = cairn_txn::Engines::new(self.engines.iter().map(|it| (it.code, it.engine.clone())));
-        Shard::new(shard_config(config), engines, log, Box::new(self.appliers.handle()), Rc::new(self.clock), start)
+        let (applier, clock) = (Box::new(self.appliers.handle()), Rc::new(self.clock));
+        let mut shard = Shard::new(shard_config(config), engines, log, applier, clock, start);
+        shard.retain_history(self.history.clone());
+        shard
     }
 }
 
@@ -78,7 +82,8 @@ fn local(
     location: &Location,
     resources: &Resources,
 ) -> Result<(Storage, Reports, Replayed), Error> {
-    let (storage, reports) = Storage::start(engines.open(config, location.path(), location.data_dir().is_some())?)?;
+    let (storage, reports) =
+        Storage::start(config, engines.open(config, location.path(), location.data_dir().is_some())?)?;
     let adapter = LogAdapter::new(storage.log.clone());
     let log: Box<dyn CommitLog> = match engines.baked {
         Some(_) => Box::new(NoLog("a baked database is read-only")),
@@ -104,7 +109,7 @@ async fn replicated(
 ) -> Result<(Storage, Reports, Replayed), Error> {
     let membership = Membership::establish(config, dir, engines, client_address.to_owned()).await?;
     let attempt = || -> Result<Option<(Storage, Reports, Recovered)>, Error> {
-        let (storage, reports) = Storage::start(membership.open_engines(dir, engines)?)?;
+        let (storage, reports) = Storage::start(config, membership.open_engines(dir, engines)?)?;
         let log = Box::new(NoLog("the instance is starting"));
         let mut shard = storage.open_shard(config, log, kept_by_all(&storage.engines));
         let recovered = membership.recover(config, dir, &storage.log, &mut shard, &storage.engines)?;

@@ -1,6 +1,7 @@
 //! Translation of the configuration into the settings of the transaction, analytics and SQL layers.
 
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_base::seam::Clock;
@@ -9,9 +10,9 @@ use cairn_config::{self as config, Config};
 use cairn_sql_analytics::{Analytics, AnalyticsConfig, ColumnCacheLimits, Threads};
 use cairn_sql_session::{CoreConfig, EngineEntry};
 use cairn_storage::Registered;
-use cairn_txn::ShardConfig;
+use cairn_txn::{History, Retention, ShardConfig};
 
-use crate::engines::LARGE_OBJECTS;
+use crate::engines::{LARGE_OBJECTS, memtx_limit};
 use crate::validation::validator;
 use crate::{Error, machine, tiers};
 
@@ -28,6 +29,15 @@ pub(crate) fn shard_config(config: &Config) -> ShardConfig {
         batch_bytes_max: usize::try_from(config.transaction_memory).unwrap_or(usize::MAX),
         ..ShardConfig::default()
     }
+}
+
+/// Creates the history of an instance's engines.
+pub(crate) fn history(config: &Config) -> Rc<History> {
+    let bytes = match config.history_memory {
+        0 => memtx_limit(config).map_or(1 << 30, |limit| limit / 10),
+        bytes => bytes,
+    };
+    History::new(Retention { micros: config.history_seconds * 1_000_000, bytes }, cairn_sql_session::HISTORY_SETTINGS)
 }
 
 /// Starts the analytics pool, with an empty spill directory inside `directory`.

@@ -124,9 +124,9 @@ pub use ports::{Applier, CommitLog, CommitLogError, NoApplier};
 pub use read_watermark::{ReadWatermark, SnapshotGuard};
 pub use readset::Read;
 pub use shard::{
-    BulkLoadBatch, BulkLoadDraft, Commit, Decision, Draft, Encoded, ExportedSnapshot, LargeRecordFile, PrepareDraft,
-    PreparedAt, Proposal, ReadView, ReplayError, ReplicatedRecord, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats,
-    SuspendedStatement, Unfinished,
+    BulkLoadBatch, BulkLoadDraft, Commit, Decision, Draft, Encoded, ExportedSnapshot, History, HistoryError,
+    HistoryStatus, LargeRecordFile, PrepareDraft, PreparedAt, Proposal, ReadView, ReplayError, ReplicatedRecord,
+    Retention, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats, SuspendedStatement, TimestampFloor, Unfinished,
 };
 pub use subscription::ChangeSubscription;
 pub use txn::{SavepointId, Txn};

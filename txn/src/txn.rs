@@ -71,6 +71,8 @@ pub(crate) enum Registered {
     Tracked,
     /// Taken at the durable timestamp.
     Plain,
+    /// Taken in the past, and pinned. It never changes.
+    Past,
 }
 
 #[derive(Debug)]

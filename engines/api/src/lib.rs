@@ -89,6 +89,21 @@ pub trait Engine: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Returns the oldest timestamp at which the engine could be read when it was opened. The default suits an engine
+    /// that persists only the newest versions.
+    fn history_start(&self) -> Timestamp {
+        self.persisted().at
+    }
+
+    /// Asks later checkpoints to preserve what snapshots from `horizon` on can see. [`Timestamp::MAX`] means no history.
+    /// No watermark so far has exceeded `horizon`.
+    fn retain_history(&self, _horizon: Timestamp) {}
+
+    /// Returns a running total of the memory that writes have added to the history. Must not block.
+    fn history_bytes(&self) -> u64 {
+        0
+    }
+
     /// Returns the optional features of this engine.
     fn capabilities(&self) -> Capabilities<'_>;
 }

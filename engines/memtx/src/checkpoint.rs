@@ -55,11 +55,12 @@ impl Checkpoints {
         if covered.index <= store.newest().index {
             return Ok(store.newest());
         }
-        let is_unchanged = applied.index <= store.newest().index;
+        let horizon = pinned.snapshot.horizon;
+        let is_unchanged = applied.index <= store.newest().index && horizon.is_some() == store.has_history();
         let written = match is_unchanged.then(|| store.extend_cover(covered)) {
             Some(Ok(true)) => Ok(()),
             Some(Err(error)) => Err(error),
-            Some(Ok(false)) | None => store.write(covered, applied.at, &pinned.snapshot.spaces, progress),
+            Some(Ok(false)) | None => store.write(covered, applied.at, horizon, &pinned.snapshot.spaces, progress),
         };
         *lock(&self.done) = Done::of(&store);
         written.map(|()| covered)

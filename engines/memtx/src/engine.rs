@@ -15,6 +15,7 @@ use crate::config::MemtxConfig;
 use crate::cursor::SpaceCursor;
 use crate::directory::Directory;
 use crate::ledger::Ledger;
+use crate::retention::Retention;
 use crate::space::Space;
 use crate::sync::{Arc, Mutex, lock, pin};
 use crate::writer::Writer;
@@ -31,6 +32,9 @@ pub struct Memtx {
     writer: Mutex<Writer>,
     /// The checkpoint files, or `None` for a memory-only engine.
     checkpoints: Option<Checkpoints>,
+    retention: std::sync::Arc<Retention>,
+    /// The oldest timestamp that the loaded checkpoint makes readable.
+    history_start: Timestamp,
 }
 
 impl Engine for Memtx {
@@ -101,6 +105,18 @@ impl Engine for Memtx {
         Some(spaces.iter().map(|space| (space.id, space.options.clone())).collect())
     }
 
+    fn history_start(&self) -> Timestamp {
+        self.history_start
+    }
+
+    fn retain_history(&self, horizon: Timestamp) {
+        self.retention.set_horizon(horizon);
+    }
+
+    fn history_bytes(&self) -> u64 {
+        self.retention.bytes()
+    }
+
     fn capabilities(&self) -> Capabilities<'_> {
         Capabilities { admission: Some(self), ..Capabilities::default() }
     }
@@ -132,16 +148,20 @@ impl Memtx {
             )));
         }
         let ledger = Arc::new(Ledger::default());
+        let writer = Writer::new(Arc::clone(&ledger));
         let mut engine = Self {
+            retention: writer.retention.clone(),
+            history_start: Timestamp::ZERO,
             config,
             directory: Directory::new(),
-            writer: Mutex::new(Writer::new(Arc::clone(&ledger))),
+            writer: Mutex::new(writer),
             ledger,
             checkpoints: None,
         };
         if let Some((disk, dir)) = home {
             let (store, loaded) = CheckpointStore::open(disk, dir, &engine.ledger, progress)?;
-            lock(&engine.writer).start_from(loaded, &engine.directory);
+            let history_start = lock(&engine.writer).start_from(loaded, &engine.directory)?;
+            engine.history_start = history_start;
             engine.checkpoints = Some(Checkpoints::new(store));
         }
         Ok(engine)

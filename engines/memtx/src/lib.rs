@@ -46,6 +46,7 @@ pub mod measure;
 #[cfg(all(test, cairn_loom))]
 mod model;
 mod recent_batches;
+mod retention;
 mod space;
 mod sweep;
 mod sync;

@@ -3,12 +3,13 @@
 use cairn_base::fault;
 use cairn_engine_api::{EngineError, Op, Persisted, SpaceId, Stamp, Timestamp};
 
-use crate::art::{Garbage, History, LENGTH_MAX, RetireList, WriteHandle};
-use crate::checkpoint_file::{Loaded, Windows};
+use crate::art::{Garbage, History, LENGTH_MAX, RetireList, VersionRef, WriteHandle};
+use crate::checkpoint_file::{HistoryFile, Loaded, PastRow, Versions, Windows};
 use crate::directory::Directory;
 use crate::dropped_spaces::DroppedSpaces;
 use crate::ledger::Ledger;
 use crate::recent_batches::RecentBatches;
+use crate::retention::Retention;
 use crate::space::Space;
 use crate::sweep::DirtyQueue;
 use crate::sync::{Arc, Guard, pin};
@@ -43,12 +44,16 @@ pub(crate) struct Writer {
     /// The mapped windows of the loaded checkpoint.
     windows: Option<Windows>,
     ledger: Arc<Ledger>,
+    /// The history horizon, which the engine shares.
+    pub(crate) retention: std::sync::Arc<Retention>,
 }
 
 /// The snapshot that a checkpoint writes.
 pub(crate) struct Snapshot {
     /// The last batch that the snapshot includes.
     pub(crate) applied: Persisted,
+    /// The start of the history that it includes, if any.
+    pub(crate) horizon: Option<Timestamp>,
     /// The spaces, sorted by id.
     pub(crate) spaces: Vec<Arc<Space>>,
 }
@@ -66,23 +71,77 @@ impl Writer {
             recent_batches: RecentBatches::default(),
             windows: None,
             ledger,
+            retention: std::sync::Arc::new(Retention::new()),
         }
     }
 
-    /// Installs the contents of a loaded checkpoint. Called once, before any other method.
-    pub(crate) fn start_from(&mut self, loaded: Loaded, directory: &Directory) {
+    /// Installs the contents of a loaded checkpoint. Called once, before any other method. Returns the oldest
+    /// readable timestamp.
+    pub(crate) fn start_from(&mut self, loaded: Loaded, directory: &Directory) -> Result<Timestamp, EngineError> {
         for space in loaded.spaces {
             self.publish(space, directory);
         }
         self.applied = loaded.covered;
         self.windows = loaded.windows;
+        let Some((file, horizon)) = loaded.history else { return Ok(loaded.covered.at) };
+        self.restore_history(&file, horizon, directory).ok_or_else(|| {
+            let remedy = "Remove it to start with all current rows and without the history";
+            EngineError::Corrupt(format!("memtx's *.history file does not match its checkpoint. {remedy}"))
+        })?;
+        Ok(horizon)
+    }
+
+    /// Replaces the loaded row of each key that changed after `horizon` with its versions.
+    fn restore_history(&mut self, file: &HistoryFile, horizon: Timestamp, directory: &Directory) -> Option<()> {
+        let restore = |id: SpaceId, key: &[u8], versions: &Versions<'_>| {
+            let guard = pin();
+            let space = directory.find(id, &guard)?;
+            let newest = space.tree.find(key, &guard).and_then(VersionRef::row).map(<[u8]>::to_vec);
+            let mut handle =
+                WriteHandle { guard: &guard, counts: &space.counts, retire_list: &mut self.retire_list, history: None };
+            space.tree.delete(key, horizon, horizon, &mut handle);
+            space.tree.sweep(key, horizon, &mut handle);
+            for (at, row) in versions {
+                let row = match row {
+                    PastRow::Deleted => None,
+                    PastRow::Stored(row) => Some(*row),
+                    PastRow::InCheckpoint => Some(newest.as_deref()?),
+                };
+                self.count_history(space, key, &guard);
+                self.write(id, key, row, *at, horizon, directory, &guard);
+            }
+            self.retire_list.empty_when_full(&guard);
+            drop(guard);
+            self.retire_list.free_some(FREE_STEPS_PER_BATCH);
+            Some(())
+        };
+        file.read(restore)
+    }
+
+    /// Counts the history that a write of `key` creates.
+    fn count_history(&self, space: &Space, key: &[u8], guard: &Guard) {
+        self.retention.count(key, space.tree.find(key, guard).and_then(VersionRef::row).map_or(0, <[u8]>::len));
+    }
+
+    /// Counts the history that some operations create, before they are applied.
+    #[cold]
+    fn count_batch(&self, ops: &[Op<'_>], directory: &Directory, guard: &Guard) {
+        for op in ops {
+            if let Op::Put { space, key, .. } | Op::Delete { space, key } = *op {
+                match directory.find(space, guard) {
+                    Some(space) => self.count_history(space, key, guard),
+                    None => self.retention.count(key, 0),
+                }
+            }
+        }
     }
 
     /// Starts a checkpoint of everything applied, and protects its versions until [`Self::end_checkpoint`].
     pub(crate) fn begin_checkpoint(&mut self, directory: &Directory) -> Snapshot {
         debug_assert!(self.checkpoint_at.is_none(), "checkpoints run one after the other");
-        self.checkpoint_at = Some(self.applied.at);
-        Snapshot { applied: self.applied, spaces: directory.share_all(&pin()) }
+        let horizon = self.retention.horizon().map(|horizon| horizon.min(self.applied.at));
+        self.checkpoint_at = Some(horizon.unwrap_or(self.applied.at));
+        Snapshot { applied: self.applied, horizon, spaces: directory.share_all(&pin()) }
     }
 
     /// Releases the checkpoint's snapshot.
@@ -99,6 +158,9 @@ impl Writer {
         check(ops, directory, &guard)?;
         let watermark = self.watermark(stamp.watermark);
         for ops in ops.chunks(OPS_PER_PIN) {
+            if self.retention.horizon().is_some() {
+                self.count_batch(ops, directory, &guard);
+            }
             for op in ops {
                 self.perform(op, stamp.at, watermark, directory, &guard);
             }

@@ -211,6 +211,10 @@ impl Engine for Vinyl {
         Ok(persisted)
     }
 
+    fn history_start(&self) -> Timestamp {
+        self.store.floor()
+    }
+
     fn collect(&self, watermark: Timestamp) -> Result<bool, EngineError> {
         self.collector.collect(watermark)
     }

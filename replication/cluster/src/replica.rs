@@ -183,7 +183,7 @@ impl Replica {
     }
 
     /// Returns the primary core while this instance serves as leader.
-    pub(crate) fn core(&self) -> Option<Rc<Core>> {
+    pub fn core(&self) -> Option<Rc<Core>> {
         match &*self.stage.borrow() {
             Stage::Leader(core) => Some(core.clone()),
             _ => None,

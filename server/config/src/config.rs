@@ -94,6 +94,10 @@ pub struct Config {
     pub checkpoint_log_bytes: u64,
     /// The maximum time between checkpoints, in seconds. 0 disables this trigger.
     pub checkpoint_seconds: u64,
+    /// How far back time travel can read, in seconds. 0 turns history off.
+    pub history_seconds: u64,
+    /// The memory limit of history, in bytes. 0 means a tenth of memtx's limit.
+    pub history_memory: u64,
     /// The maximum size of one transaction's buffered writes, in bytes.
     pub transaction_memory: u64,
     /// The memory limit of memtx tables, in bytes. 0 means half of the machine's memory.
@@ -303,6 +307,8 @@ impl Config {
             log_device: LogDevice::Auto,
             checkpoint_log_bytes: 0,
             checkpoint_seconds: 0,
+            history_seconds: 0,
+            history_memory: 0,
             transaction_memory: 0,
             memtx_memory: 0,
             vinyl_cache: 0,

@@ -523,6 +523,20 @@ pub(crate) const KEYS: &[Key] = &[
         |config, text| number(text, 0, 7 * 86_400).map(|number| config.checkpoint_seconds = number),
     ),
     key(
+        "instance.history.seconds",
+        "CAIRN_HISTORY_SECONDS",
+        "0",
+        "How far back time travel can read, in seconds. 0 turns history off.",
+        |config, text| number(text, 0, 36_500 * 86_400).map(|number| config.history_seconds = number),
+    ),
+    key(
+        "instance.history.memory",
+        "CAIRN_HISTORY_MEMORY",
+        "0",
+        "Memory for the history of memtx tables. 0: a tenth of instance.memtx.memory.",
+        |config, text| bytes(text, 0).map(|bytes| config.history_memory = bytes),
+    ),
+    key(
         "instance.transaction.memory",
         "CAIRN_TRANSACTION_MEMORY",
         "1G",

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 
 use crate::query_body::{Query, Statement};
 use crate::sessions::{Credentials, Sessions};
-use crate::{Request, Response, Router, error_response, json_response};
+use crate::{Request, Response, Router, json_response};
 
 /// Further requests wait.
 const RUNNING_MAX: usize = 32;
@@ -28,24 +28,27 @@ struct Api {
     cleanup: Once,
 }
 
-/// Adds `POST /v1/query`. `anonymous` says how to reach the database, and as whom if a request has no credentials.
+/// Adds `POST /v1/query` and `GET /v1/tx`. `anonymous` says how to reach the database, and as whom if a request has no
+/// credentials.
 pub fn add_query_routes(router: &mut Router, anonymous: Config) {
     let slots = Arc::new(Semaphore::new(RUNNING_MAX));
     let api = Arc::new(Api { sessions: Sessions::new(anonymous), slots, cleanup: Once::new() });
-    router.add(Method::POST, "/v1/query", move |request| handle(api.clone(), request));
-    router.add(Method::GET, "/v1/tx", |_| async {
-        error_response(StatusCode::NOT_IMPLEMENTED, &Error::new("0A000", "time travel is not supported"))
-    });
+    let for_tx = api.clone();
+    router.add(Method::POST, "/v1/query", move |request| handle(api.clone(), request, run_body));
+    router.add(Method::GET, "/v1/tx", move |request| handle(for_tx.clone(), request, run_tx));
 }
 
-async fn handle(api: Arc<Api>, request: Request) -> Response {
+/// Produces the JSON of a response, or the error and the position of the failed statement.
+type Route = fn(&Sessions, &Request, &Running, &mut Option<usize>) -> Result<Vec<u8>>;
+
+async fn handle(api: Arc<Api>, request: Request, route: Route) -> Response {
     api.cleanup.call_once(|| drop(tokio::spawn(close_unused_sessions(api.clone()))));
     let slot = api.slots.clone().acquire_owned().await;
     let running = Arc::new(Running::default());
     let _guard = CancelOnDrop(running.clone());
     let work = tokio::task::spawn_blocking(move || {
         let (_slot, mut failed_at) = (slot, None);
-        match run(&api.sessions, &request, &running, &mut failed_at) {
+        match route(&api.sessions, &request, &running, &mut failed_at) {
             Ok(json) => json_response(StatusCode::OK, json),
             Err(error) => failure(&error, failed_at),
         }
@@ -125,7 +128,20 @@ impl Drop for CancelOnDrop {
     }
 }
 
-fn run(sessions: &Sessions, request: &Request, running: &Running, failed_at: &mut Option<usize>) -> Result<Vec<u8>> {
+fn run_tx(sessions: &Sessions, request: &Request, _: &Running, _: &mut Option<usize>) -> Result<Vec<u8>> {
+    let mut session = sessions.take(Credentials::of(request.headers())?, None)?;
+    let rows = session.connection.query("SELECT pg_catalog.cairn_tx() AS tx", &[]);
+    sessions.put_back(session);
+    let id: i64 = rows?.first().ok_or_else(|| Error::new("XX000", "cairn_tx() returned no row"))?.get("tx");
+    Ok(format!("{{\"tx\":\"{id}\"}}").into_bytes())
+}
+
+fn run_body(
+    sessions: &Sessions,
+    request: &Request,
+    running: &Running,
+    failed_at: &mut Option<usize>,
+) -> Result<Vec<u8>> {
     let credentials = Credentials::of(request.headers())?;
     let query = Query::parse(request.body())?;
     let mut session = sessions.take(credentials, query.database.clone())?;
@@ -143,7 +159,7 @@ fn run(sessions: &Sessions, request: &Request, running: &Running, failed_at: &mu
         writer.push(if query.is_batch { "]}" } else { "" });
         Ok(writer.json)
     };
-    let result = match query.begin {
+    let result = match &query.begin {
         Some(begin) => session.connection.transaction_with(begin, attempt),
         None => attempt(&mut session.connection),
     };

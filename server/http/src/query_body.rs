@@ -1,6 +1,6 @@
 //! The JSON body of `POST /v1/query`.
 
-use cairn_client::{Error, Result, split_statements};
+use cairn_client::{Error, Result, quote_literal, split_statements};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -33,7 +33,7 @@ pub(crate) struct Query {
     pub(crate) is_batch: bool,
     pub(crate) database: Option<String>,
     /// The statement that starts the request's transaction block, if it needs one.
-    pub(crate) begin: Option<&'static str>,
+    pub(crate) begin: Option<String>,
 }
 
 impl Query {
@@ -42,9 +42,6 @@ impl Query {
             return Err(Error::new("54000", format!("the request has more than {VALUES_MAX} JSON values")));
         }
         let body: Body = serde_json::from_slice(json).map_err(|error| invalid(&error.to_string()))?;
-        if body.as_of.is_some() {
-            return Err(Error::new("0A000", "as_of is not supported"));
-        }
         let (statements, is_batch) = match (body.sql, body.params, body.statements) {
             (Some(sql), params, None) => (vec![Statement { sql, params: params.unwrap_or_default() }], false),
             (None, None, Some(statements)) => (statements, true),
@@ -61,7 +58,22 @@ impl Query {
             Some("serializable") => Some("BEGIN ISOLATION LEVEL SERIALIZABLE"),
             Some(_) => return Err(invalid("\"isolation\" must be read committed, repeatable read or serializable")),
         };
+        let begin = match &body.as_of {
+            Some(as_of) => Some(begin_in_past(as_of)?),
+            None => begin.map(str::to_owned),
+        };
         Ok(Self { statements, is_batch, database: body.database, begin })
+    }
+}
+
+/// Returns the statement that begins a transaction at `as_of`: a transaction id, a timestamp or an interval.
+fn begin_in_past(as_of: &Value) -> Result<String> {
+    let is_id = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    match as_of {
+        Value::Number(id) if id.is_u64() => Ok(format!("BEGIN BEFORE {id}")),
+        Value::String(id) if is_id(id) => Ok(format!("BEGIN BEFORE {id}")),
+        Value::String(time) if !time.contains('\0') => Ok(format!("BEGIN AS OF SYSTEM TIME {}", quote_literal(time))),
+        _ => Err(invalid("\"as_of\" must be a transaction id, a timestamp or an interval")),
     }
 }
 

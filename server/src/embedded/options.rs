@@ -12,8 +12,9 @@ use super::source::{Source, node_error};
 use crate::run::check_setting;
 
 /// The keys whose defaults differ from the server's. Polling would use the application's processors, and the server's
-/// WAL segments are large for a small database.
-const DEFAULTS: [(&str, &str); 2] = [("instance.pg.busy_poll", "0"), ("instance.wal.segment_bytes", "8M")];
+/// WAL segments are large for a small database. Time travel works without setup.
+const DEFAULTS: [(&str, &str); 3] =
+    [("instance.pg.busy_poll", "0"), ("instance.wal.segment_bytes", "8M"), ("instance.history.seconds", "3600")];
 
 /// How to open a [`Database`]. No environment variable or configuration file is read.
 ///

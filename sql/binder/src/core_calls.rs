@@ -84,7 +84,7 @@ impl Query {
 /// Returns whether only the core can execute the named function.
 pub(crate) fn is_core_function(function: &str) -> bool {
     matches!(function, "nextval" | "setval" | "currval" | "lastval")
-        || matches!(function, "pg_stat_get_dirty_bytes" | "cairn_committed_bytes" | "cairn_mark_dumped")
+        || matches!(function, "pg_stat_get_dirty_bytes" | "cairn_committed_bytes" | "cairn_mark_dumped" | "cairn_tx")
         || function == procedure::TRANSITION_ROWS.name
         || runs_statements(function)
 }

@@ -56,6 +56,7 @@ pub mod remote;
 pub mod run_as;
 mod settings;
 pub mod stages;
+pub mod time_travel;
 pub mod tree;
 mod triggered;
 pub mod utility;

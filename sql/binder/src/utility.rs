@@ -34,6 +34,8 @@ pub enum Utility {
     Do(Arc<Block>),
     /// CALL
     Call(Box<ProcedureCall>),
+    /// A statement that reads the past or configures history.
+    TimeTravel(crate::time_travel::TimeTravel),
     /// BEGIN, START TRANSACTION
     Begin {
         /// The transaction modes.

@@ -136,9 +136,9 @@ impl<'a> Edit<'a> {
         Ok(space)
     }
 
-    /// Drops a space and everything in it.
+    /// Drops a space and everything in it, once it has left the [history](crate::history).
     pub fn drop_space(&mut self, space: SpaceId) -> Result<(), CatalogError> {
-        Ok(self.shard.drop_space(self.txn, space)?)
+        Ok(crate::history::drop_or_retire(self.shard, self.txn, space)?)
     }
 
     /// Installs a table's [new spaces](fresh_spaces) and drops the old ones. The transaction must have held the table's
@@ -285,7 +285,7 @@ impl<'a> Edit<'a> {
             Some(Relation::Table(table)) => {
                 self.delete(if table.is_temporary() { Kind::Temporary } else { Kind::Table }, oid)?;
                 for space in table.spaces() {
-                    self.shard.drop_space(self.txn, space)?;
+                    self.drop_space(space)?;
                 }
                 self.catalog.remove_table(&table);
                 return Ok(());

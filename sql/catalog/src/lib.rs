@@ -49,6 +49,7 @@ pub mod error;
 pub mod extension;
 mod extension_classes;
 pub mod functions;
+pub mod history;
 mod index;
 pub mod large_objects;
 pub mod load;

@@ -225,7 +225,7 @@ impl Shared {
         let home = catalog.home;
         let tables = catalog.tables().flat_map(|table| table.spaces().collect::<Vec<_>>());
         for space in tables.chain([home.objects]) {
-            edit.drop_space(space)?;
+            edit.shard.drop_space(edit.txn, space)?;
         }
         put(edit.shard, edit.txn, &object_key(Kind::Database, home.database), None)?;
         self.databases.retain(|database| database.oid() != home.database);

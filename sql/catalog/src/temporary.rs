@@ -28,7 +28,7 @@ const FIRST_OID: u32 = 0x4000_0000;
 /// The first OID of a temporary schema.
 const FIRST_SCHEMA: u32 = 0x6000_0000;
 /// The first space number of a temporary table. They use the upper half of the range.
-const FIRST_SPACE: u32 = SpaceId::NUMBER_MAX.div_ceil(2);
+pub(crate) const FIRST_SPACE: u32 = SpaceId::NUMBER_MAX.div_ceil(2);
 
 impl Oid {
     /// Returns the OID of a session's temporary schema.

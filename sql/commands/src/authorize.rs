@@ -75,6 +75,8 @@ fn authorize_utility(backend: &Backend, utility: &Utility) -> Checked {
         Utility::CommitPrepared(_) | Utility::RollbackPrepared(_) => Ok(()),
         // Each inner statement is authorized when it executes.
         Utility::Do(_) | Utility::Execute { .. } | Utility::Explain { .. } => Ok(()),
+        // The binder checks past queries, and ALTER SYSTEM checks its user.
+        Utility::TimeTravel(_) => Ok(()),
         // The binder has checked these.
         Utility::Call(_)
         | Utility::Copy(_)

@@ -93,6 +93,8 @@ pub struct Backend {
     pub(crate) scratch: Scratch,
     /// The view of the statement that called the running STABLE or IMMUTABLE routine, which its statements share.
     pub(crate) inherited_view: Option<ReadView>,
+    /// The past queries of the running statement, if it has any.
+    pub(crate) past_queries: Option<Rc<crate::time_travel::PastQueries>>,
     /// The number of executions that are suspended while nested statements run.
     pub(crate) suspended_executions: usize,
     /// The running statement's offloaded and nested function calls, with their results.
@@ -212,6 +214,7 @@ impl Backend {
             notification_signal: None,
             scratch: Scratch::default(),
             inherited_view: None,
+            past_queries: None,
             suspended_executions: 0,
             offloaded: OffloadedCalls::default(),
             last_commit: LogIndex::ZERO,
@@ -386,7 +389,9 @@ impl Backend {
     /// Returns whether the next statement sees a catalog that other sessions do not share.
     #[inline]
     pub(crate) fn has_private_catalog(&self) -> bool {
-        self.state.active_ref().is_some_and(|active| active.catalog.is_some() || active.temporary.is_some())
+        self.state
+            .active_ref()
+            .is_some_and(|active| active.catalog.is_some() || active.temporary.is_some() || active.past.is_some())
             || self.snapshot_placement().is_some()
     }
 

@@ -43,4 +43,5 @@ pub mod plan;
 pub mod remote;
 pub mod settings;
 pub mod tag;
+pub mod time_travel;
 pub mod transaction;

@@ -218,6 +218,7 @@ impl Driver<'_> {
                 false => "unsupported transaction command in PL/pgSQL",
             }),
             Utility::Copy(_) => Err(SqlError::unsupported("COPY in PL/pgSQL")),
+            Utility::TimeTravel(_) => Err(SqlError::unsupported("time travel in PL/pgSQL")),
             _ => Ok(()),
         }
     }

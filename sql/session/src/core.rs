@@ -160,6 +160,11 @@ impl Core {
         self.inner.with_shard(work)
     }
 
+    /// Removes some dropped tables and indexes that have left the history. The server calls this periodically.
+    pub fn drop_expired_spaces(&self) -> Result<(), SqlError> {
+        self.inner.drop_expired_spaces()
+    }
+
     /// Returns the counter of responses to clients. Analytical queries yield when it rises quickly.
     #[inline]
     pub fn response_counter(&self) -> Arc<AtomicU64> {

@@ -66,3 +66,6 @@ pub use crate::long_messages::LONG_BYTES;
 pub use crate::services::Services;
 pub use crate::session::Session;
 pub use crate::transfer::SessionState;
+
+/// The space in which ALTER SYSTEM stores the settings of history.
+pub use cairn_sql_catalog::spaces::COUNTERS as HISTORY_SETTINGS;

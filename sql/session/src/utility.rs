@@ -19,6 +19,7 @@ use cairn_sql_exec::plan::{pool_bind, revalidate};
 use cairn_sql_exec::settings::assign::{self, join_set_values};
 use cairn_sql_exec::settings::table::Definition;
 use cairn_sql_exec::settings::value;
+use cairn_sql_exec::time_travel::run_time_travel;
 use cairn_sql_exec::transaction::notify::{self, ListenAction};
 use cairn_sql_exec::transaction::state::isolation_name;
 use cairn_sql_exec::transaction::{control, deferred, locks, savepoint, snapshot, temp_objects, two_phase};
@@ -52,6 +53,9 @@ pub(crate) async fn run_utility(
         Utility::Begin { modes, start } => {
             control::begin_block(backend, modes, client)?;
             if *start { "START TRANSACTION" } else { "BEGIN" }
+        }
+        Utility::TimeTravel(command) => {
+            return Box::pin(run_time_travel(backend, command, &prepared, params, options, client)).await;
         }
         Utility::Commit { chain } => control::commit_block(backend, *chain, client).await?,
         Utility::Rollback { chain } => control::rollback_block(backend, *chain, client)?,

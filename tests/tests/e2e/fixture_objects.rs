@@ -195,6 +195,21 @@ fn stored_routines_of_released_versions_run() {
 }
 
 #[test]
+fn the_history_of_released_versions_is_readable() {
+    for fixture in fixtures("history-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        server.restart().expect("the fixture opens");
+        let mut client = server.connect();
+        for (step, in_memtx, in_vinyl) in [(1, "1,10;2,20", "1,10;2,20"), (2, "1,11", "3,30")] {
+            let tx = client.ok(&format!("select tx from mark where step = {step}")).text();
+            let [m, v] = ["m", "v"].map(|table| format!("table {table} before {tx} order by id"));
+            assert_answers(&mut client, &[(&m, in_memtx), (&v, in_vinyl), ("table v", "3,31")]);
+        }
+    }
+}
+
+#[test]
 fn stored_tokens_of_released_versions_are_found() {
     for fixture in fixtures("inverted-").iter().filter(|fixture| !fixture.ends_with("inverted-1.tar.gz")) {
         let mut server = Server::prepare(&SMALL_FILES);

@@ -143,7 +143,9 @@ fn bad_requests_get_errors() {
         (r#"{"sql": "SELECT ?, ?", "params": [1]}"#, "400 08P01"),
         (r#"{"sql": "BEGIN"}"#, "400 25000"),
         (r#"{"sql": "COPY (SELECT 1) TO STDOUT"}"#, "400 0A000"),
-        (r#"{"sql": "SELECT 1", "as_of": "-1 h"}"#, "400 0A000"),
+        (r#"{"sql": "SELECT 1", "as_of": "-1 h"}"#, "400 72000"),
+        (r#"{"sql": "SELECT 1", "as_of": "'; SELECT '"}"#, "400 22007"),
+        (r#"{"sql": "SELECT 1", "as_of": true}"#, "400 22023"),
         (r#"{"sql": "SELECT 1", "isolation": "x; DROP TABLE t"}"#, "400 22023"),
         (r#"{"sql": "SELECT 1", "parms": []}"#, "400 22023"),
         (r#"{"sql": ""}"#, "200 ok"),
@@ -154,7 +156,7 @@ fn bad_requests_get_errors() {
     ] {
         assert_eq!(http.outcome("", body), expected, "{:.80}", body);
     }
-    assert_eq!((http.status("/nothing"), http.status("/v1/query"), http.status("/v1/tx")), (404, 405, 501));
+    assert_eq!((http.status("/nothing"), http.status("/v1/query"), http.status("/v1/tx")), (404, 405, 200));
 
     let own = format!("Origin: http://localhost:{}\r\n", http.0);
     for (headers, expected) in [

@@ -92,6 +92,7 @@ mod tier_changes;
 mod tier_leaders;
 mod tier_members;
 mod tiers;
+mod time_travel;
 mod tokio_driver;
 mod troubled_histories;
 mod two_phase;

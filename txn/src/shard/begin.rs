@@ -243,6 +243,9 @@ impl Shard {
 
     /// Replaces the transaction's snapshot with the newest one that it may use.
     pub(super) fn take_snapshot(&mut self, state: &mut State) {
+        if state.registered == Registered::Past {
+            return;
+        }
         // The catalog publishes a new space's id at commit, so the space must be visible even before it is durable.
         let seen = state.after.max(state.snapshot.index).max(self.spaces_changed);
         let plain = state.durable_reads && seen <= self.acknowledged.index;
@@ -260,7 +263,7 @@ impl Shard {
         self.close_snapshot(state);
         match registered {
             Registered::Plain => self.plain.add(snapshot.at),
-            Registered::Tracked | Registered::No => self.tracked.add(snapshot.at),
+            Registered::Tracked | Registered::No | Registered::Past => self.tracked.add(snapshot.at),
         }
         (state.snapshot, state.registered) = (snapshot, registered);
     }
@@ -269,6 +272,7 @@ impl Shard {
         match state.registered {
             Registered::No => {}
             Registered::Plain => self.plain.remove(state.snapshot.at),
+            Registered::Past => self.unpin(state.snapshot.at),
             Registered::Tracked => self.forget_tracked(state.snapshot.at),
         }
         state.registered = Registered::No;

@@ -95,7 +95,7 @@ impl Shard {
 
     /// Returns the next commit timestamp.
     pub(super) fn next_timestamp(&self) -> Timestamp {
-        let next = self.last.at.max(self.floor).advance(self.clock.wall_micros());
+        let next = self.last.at.max(self.floor.get()).advance(self.clock.wall_micros());
         if fault!(ReuseATimestamp) { self.last.at } else { next }
     }
 
@@ -166,6 +166,7 @@ impl Shard {
     /// Registers `record` as the newest commit.
     pub(super) fn append(&mut self, record: Rc<Record>) {
         self.last = Snapshot { at: record.at, index: record.index };
+        self.floor.raise(record.at);
         self.unstable.push_back(record);
     }
 

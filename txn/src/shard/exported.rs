@@ -58,7 +58,7 @@ impl Txn {
     pub fn exported(&self) -> Option<ExportedSnapshot> {
         let state = self.state();
         let tracked = match state.registered {
-            Registered::No => return None,
+            Registered::No | Registered::Past => return None,
             Registered::Tracked => true,
             Registered::Plain => false,
         };

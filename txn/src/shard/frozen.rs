@@ -29,7 +29,8 @@ impl Shard {
             at: state.view_snapshot(),
             own: Arc::new(own_writes(state, spaces)),
             reads: Arc::new(ReadLog::new(state.tracking, self.config.reads_bytes_max)),
-            feed,
+            // The column cache knows nothing of the past.
+            feed: feed.filter(|_| !txn.is_in_past()),
             feed_wanted,
         };
         Ok(Frozen { view, ready })

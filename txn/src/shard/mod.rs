@@ -32,6 +32,7 @@ mod commit;
 mod exported;
 mod follow;
 mod frozen;
+mod history;
 mod large;
 mod lock;
 mod lock_status;
@@ -50,6 +51,7 @@ pub use bulk_load::{BulkLoadBatch, BulkLoadDraft};
 pub use commit::Commit;
 pub use exported::ExportedSnapshot;
 pub use follow::ReplicatedRecord;
+pub use history::{History, HistoryError, HistoryStatus, Retention, TimestampFloor};
 pub use large::{Draft, Encoded, LargeRecordFile};
 pub use lock_status::{SeenLock, SeenLocks};
 pub use prepare::{Decision, PrepareDraft, PreparedAt, Proposal, Unfinished};
@@ -98,7 +100,9 @@ pub struct Shard {
     applier: Box<dyn Applier>,
     clock: Rc<dyn Clock>,
     /// Commits get timestamps above this: see [`Capabilities::floor`](cairn_engine_api::Capabilities::floor).
-    floor: Timestamp,
+    floor: TimestampFloor,
+    /// Set if snapshots in the past can be retained.
+    history: Option<Rc<History>>,
     /// Newest commit.
     last: Snapshot,
     /// Newest commit that may be acknowledged to its client under the log's durability mode.
@@ -200,7 +204,8 @@ impl Shard {
         config.batch_bytes_max = config.batch_bytes_max.min(BATCH_BYTES_MAX);
         let start_at = Snapshot { at: start.at, index: start.index };
         Self {
-            floor: engines.floor(),
+            floor: TimestampFloor::new(engines.floor()),
+            history: None,
             store: CommittedStore::new(engines, start, config.window_keys_max),
             config,
             log,
@@ -261,6 +266,7 @@ impl Shard {
             self.release_some(txn);
         }
         self.locks.shed();
+        self.advance_history();
         let now = self.clock.monotonic_nanos();
         self.locks.expire(now, &mut self.events);
         if self.busy_retry.get().is_some_and(|retry| retry <= now) {
@@ -299,7 +305,7 @@ impl Shard {
             return self.durable.at;
         }
         let open = [self.tracked.oldest(), self.plain.oldest(), self.pins.oldest()];
-        let oldest = open.into_iter().flatten().fold(self.durable.at, Timestamp::min);
+        let oldest = open.into_iter().flatten().fold(self.durable.at.min(self.horizon()), Timestamp::min);
         self.read_watermark.as_ref().map_or(oldest, |read_watermark| read_watermark.gc_watermark(oldest))
     }
 

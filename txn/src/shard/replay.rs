@@ -57,7 +57,7 @@ impl Shard {
             let last = self.durable_point();
             return Err(ReplayError::Order { index, at, last });
         }
-        let stamp = Stamp { at, index, watermark: self.last.at };
+        let stamp = Stamp { at, index, watermark: self.last.at.min(self.horizon()) };
         for (code, registered) in self.store.engines.slots() {
             if registered.engine.persisted().index < index {
                 record::apply(registered.engine.as_ref(), code, record, stamp).map_err(failed)?;
@@ -69,6 +69,7 @@ impl Shard {
             progress.applied = Persisted { index, at };
         }
         self.store.window = Window::new(at, self.config.window_keys_max);
+        self.advance_history();
         Ok(())
     }
 

@@ -14,6 +14,7 @@ mod block;
 mod cover;
 mod evacuation;
 mod footer;
+mod history;
 mod lanes;
 mod load;
 mod preamble;
@@ -25,6 +26,7 @@ mod window;
 mod write;
 
 pub(crate) use evacuation::Windows;
+pub(crate) use history::{HistoryFile, PastRow, Versions};
 pub(crate) use store::{CheckpointStore, Loaded};
 
 use std::fmt::Display;

@@ -37,7 +37,7 @@ pub(super) struct Preamble {
     pub(super) version: u32,
     /// The log position that the checkpoint covers. Recovery needs no log records up to it.
     pub(super) covered: Persisted,
-    /// The snapshot timestamp. The file holds the rows that are visible at it.
+    /// The timestamp that the rows get when they are loaded: that of the last batch, or the history horizon.
     pub(super) snapshot: Timestamp,
 }
 

@@ -8,6 +8,7 @@ use cairn_engine_api::{EngineError, LogIndex, Persisted, Timestamp};
 
 use super::cover::CoverNote;
 use super::evacuation::Windows;
+use super::history::{HistoryFile, write_history};
 use super::load::load_spaces;
 use super::preamble::{FORMAT_VERSION, Preamble};
 use super::read::CheckpointReader;
@@ -19,6 +20,7 @@ use crate::sync::Arc;
 
 const SUFFIX: &str = ".image";
 const COVER_SUFFIX: &str = ".cover";
+const HISTORY_SUFFIX: &str = ".history";
 const TEMPORARY_SUFFIX: &str = ".tmp";
 
 /// The checkpoint files of one engine.
@@ -32,6 +34,8 @@ pub(crate) struct CheckpointStore {
     newest: Persisted,
     /// The size of the newest file.
     bytes: u64,
+    /// Whether the newest file has a history file.
+    has_history: bool,
 }
 
 /// The engine state that is loaded at startup.
@@ -40,6 +44,8 @@ pub(crate) struct Loaded {
     pub(crate) covered: Persisted,
     /// The mapped windows, or `None` without a checkpoint.
     pub(crate) windows: Option<Windows>,
+    /// The versions that precede the checkpoint, and the oldest timestamp that they make readable.
+    pub(crate) history: Option<(HistoryFile, Timestamp)>,
 }
 
 impl CheckpointStore {
@@ -63,10 +69,16 @@ impl CheckpointStore {
             // durable now, because log truncation will rely on this checkpoint.
             disk.sync_dir(&dir).map_err(|error| EngineError::io(context("sync"), error))?;
         }
-        let mut store = Self { disk, dir, image: LogIndex::ZERO, newest: Persisted::default(), bytes: 0 };
-        let mut loaded = Loaded { spaces: Vec::new(), covered: Persisted::default(), windows: None };
+        let mut store =
+            Self { disk, dir, image: LogIndex::ZERO, newest: Persisted::default(), bytes: 0, has_history: false };
+        let mut loaded = Loaded { spaces: Vec::new(), covered: Persisted::default(), windows: None, history: None };
         if let Some(index) = newest {
-            loaded = store.load(index, ledger, progress)?;
+            loaded = store.load(
+                index,
+                names.iter().any(|name| index_of(name, HISTORY_SUFFIX) == Some(index)),
+                ledger,
+                progress,
+            )?;
             if names.iter().any(|name| index_of(name, COVER_SUFFIX) == Some(index)) {
                 loaded.covered = store.read_cover_note()?;
             }
@@ -87,6 +99,7 @@ impl CheckpointStore {
     fn load(
         &mut self,
         index: LogIndex,
+        has_history_file: bool,
         ledger: &Arc<Ledger>,
         progress: &dyn Fn(u64, u64),
     ) -> Result<Loaded, EngineError> {
@@ -99,7 +112,22 @@ impl CheckpointStore {
         self.image = index;
         self.newest = image.preamble.covered;
         self.bytes = image.bytes;
-        Ok(Loaded { spaces, covered: self.newest, windows: Some(windows) })
+        let history = if has_history_file { self.read_history(&image.preamble)? } else { None };
+        self.has_history = history.is_some();
+        let history = history.map(|file| (file, image.preamble.snapshot));
+        Ok(Loaded { spaces, covered: self.newest, windows: Some(windows), history })
+    }
+
+    fn read_history(&self, preamble: &Preamble) -> Result<Option<HistoryFile>, EngineError> {
+        let path = self.path(self.image, HISTORY_SUFFIX);
+        let bytes =
+            self.disk.read(&path).map_err(|error| EngineError::io(format!("read {}", path.display()), error))?;
+        HistoryFile::check(bytes, preamble, &path)
+    }
+
+    /// Returns whether the newest checkpoint has a history file.
+    pub(crate) fn has_history(&self) -> bool {
+        self.has_history
     }
 
     fn read_cover_note(&mut self) -> Result<Persisted, EngineError> {
@@ -115,17 +143,26 @@ impl CheckpointStore {
     }
 
     /// Writes a checkpoint of `spaces` at `snapshot` and replaces the previous one, which remains valid after an error.
+    /// With a `horizon`, it includes the history since then.
     pub(crate) fn write(
         &mut self,
         covered: Persisted,
         snapshot: Timestamp,
+        horizon: Option<Timestamp>,
         spaces: &[Arc<Space>],
         progress: &dyn Fn(u64),
     ) -> Result<(), EngineError> {
-        let preamble = Preamble { version: FORMAT_VERSION, covered, snapshot };
+        let preamble = Preamble { version: FORMAT_VERSION, covered, snapshot: horizon.unwrap_or(snapshot) };
+        if horizon.is_some() {
+            self.create(&self.path(covered.index, HISTORY_SUFFIX), |file, path| {
+                let error = |error| EngineError::io(format!("write {}", path.display()), error);
+                write_history(file, &preamble, snapshot, spaces).map_err(error)
+            })?;
+        }
         self.bytes = self.create(&self.path(covered.index, SUFFIX), |file, path| {
-            write_checkpoint(file, path, &preamble, spaces, progress)
+            write_checkpoint(file, path, &preamble, snapshot, spaces, progress)
         })?;
+        self.has_history = horizon.is_some();
         self.image = covered.index;
         self.newest = covered;
         self.remove_older_checkpoints()
@@ -177,7 +214,7 @@ impl CheckpointStore {
     fn remove_older_checkpoints(&self) -> Result<(), EngineError> {
         let error = |error| EngineError::io(format!("remove old checkpoint files in {}", self.dir.display()), error);
         for name in self.disk.list(&self.dir).map_err(error)? {
-            let index = index_of(&name, SUFFIX).or_else(|| index_of(&name, COVER_SUFFIX));
+            let index = [SUFFIX, COVER_SUFFIX, HISTORY_SUFFIX].into_iter().find_map(|suffix| index_of(&name, suffix));
             if index.is_some_and(|index| index < self.image) {
                 self.disk.remove(&self.dir.join(name)).map_err(error)?;
             }

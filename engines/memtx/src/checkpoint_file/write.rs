@@ -6,7 +6,7 @@ use std::path::Path;
 use cairn_base::fault;
 use cairn_base::frame::{self, FRAME_HEADER_BYTES, FrameSeed};
 use cairn_base::seam::DiskFile;
-use cairn_engine_api::{Cursor, Direction, EngineError, KeyRange};
+use cairn_engine_api::{Cursor, Direction, EngineError, KeyRange, Timestamp};
 
 use super::block::{RawBlock, Sealed};
 use super::footer::{BlockEntry, Footer, SpaceEntry};
@@ -38,12 +38,13 @@ struct CheckpointWriter<'a> {
     synced: u64,
 }
 
-/// Durably writes the rows of `spaces` that are visible at the preamble's snapshot, and returns the file's length. The
-/// caller must protect that snapshot from garbage collection.
+/// Durably writes the rows of `spaces` that are visible at `newest`, stamped with the preamble's snapshot. Returns the
+/// file's length. The caller must protect `newest` from garbage collection.
 pub(super) fn write_checkpoint(
     file: &dyn DiskFile,
     path: &Path,
     preamble: &Preamble,
+    newest: Timestamp,
     spaces: &[Arc<Space>],
     progress: &dyn Fn(u64),
 ) -> Result<u64, EngineError> {
@@ -61,7 +62,7 @@ pub(super) fn write_checkpoint(
         };
         let mut rows_before = 0;
         for space in spaces {
-            rows_before += image.write_space(space, preamble, &|rows| progress(rows_before + rows))?;
+            rows_before += image.write_space(space, preamble, newest, &|rows| progress(rows_before + rows))?;
         }
         progress(rows_before);
         image.finish()
@@ -74,12 +75,13 @@ impl CheckpointWriter<'_> {
         &mut self,
         space: &Arc<Space>,
         preamble: &Preamble,
+        newest: Timestamp,
         progress: &dyn Fn(u64),
     ) -> Result<u64, EngineError> {
         let place = self.footer.spaces.len();
         let entry = SpaceEntry { id: space.id, options: space.options.clone(), rows: 0, blocks: Vec::new() };
         self.footer.spaces.push(entry);
-        let mut cursor = SpaceCursor::new(Arc::clone(space), KeyRange::ALL, preamble.snapshot, Direction::Forward);
+        let mut cursor = SpaceCursor::new(Arc::clone(space), KeyRange::ALL, newest, Direction::Forward);
         let new_block = || RawBlock::new(space.id, preamble.snapshot);
         let mut block = new_block();
         let mut rows = 0;

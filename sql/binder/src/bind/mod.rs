@@ -32,6 +32,7 @@ mod rewrite;
 mod routine;
 mod scope;
 mod stored_text;
+mod time_travel;
 mod types;
 mod utility;
 
@@ -119,6 +120,7 @@ pub struct Binder<'a> {
     routines: routine::RoutineState,
     /// The pure routines whose bodies enclose the text being bound.
     pure_nesting: plpgsql::pure::PureNesting,
+    past: time_travel::PastQueries<'a>,
 }
 
 /// The clause that contains an expression, like PostgreSQL's `ParseExprKind`. It determines whether aggregates, window
@@ -154,6 +156,7 @@ pub(crate) enum Clause {
     Call,
     CopyWhere,
     TriggerCondition,
+    AsOf,
 }
 
 /// Returns an error positioned at a byte offset in the text.
@@ -199,6 +202,7 @@ impl<'a> Binder<'a> {
             variables: None,
             routines: routine::RoutineState::default(),
             pure_nesting: plpgsql::pure::PureNesting::default(),
+            past: time_travel::PastQueries::default(),
         }
     }
 
@@ -241,14 +245,15 @@ impl<'a> Binder<'a> {
             .map_err(|error| cairn_sql_parser::position::in_characters(error, &statement.source))?;
         let columns = result_columns(&tree);
         self.flags.activity_reader = activity_reader(self);
-        Ok(Bound {
+        let bound = Bound {
             statement: tree,
             params,
             columns,
             tables: std::mem::take(&mut self.tables),
             flags: self.flags,
             notices: std::mem::take(&mut self.notices),
-        })
+        };
+        Ok(time_travel::defer_if_pending(self, statement, bound))
     }
 
     fn new_rel(&mut self) -> RelId {
@@ -387,6 +392,7 @@ fn clause_name(clause: Clause) -> &'static str {
         Clause::IndexPredicate => "index predicates",
         Clause::Default => "DEFAULT expressions",
         Clause::Execute => "EXECUTE parameters",
+        Clause::AsOf => "AS OF SYSTEM TIME or BEFORE",
         Clause::Call => "CALL arguments",
         Clause::CopyWhere => "COPY FROM WHERE conditions",
     }

@@ -4,11 +4,11 @@
 use std::net::IpAddr;
 
 use cairn_sql_types::packed::network::Address;
-use cairn_sql_types::{Datum, TypeId};
+use cairn_sql_types::{Datum, Interval, TypeId};
 
 use super::columns::{
-    CAIRN_PROGRESS, PG_CURSORS, PG_FILE_SETTINGS, PG_LOCKS, PG_PREPARED_STATEMENTS, PG_STAT_ACTIVITY, PG_STAT_GSSAPI,
-    PG_STAT_SSL,
+    CAIRN_HISTORY, CAIRN_PROGRESS, PG_CURSORS, PG_FILE_SETTINGS, PG_LOCKS, PG_PREPARED_STATEMENTS, PG_STAT_ACTIVITY,
+    PG_STAT_GSSAPI, PG_STAT_SSL,
 };
 use super::row::{Row, array};
 use super::{cluster, none, relation, with_rows};
@@ -29,12 +29,15 @@ pub const STATEMENTS: &str = PG_PREPARED_STATEMENTS.name;
 
 /// The name of `cairn_progress`.
 pub const PROGRESS: &str = CAIRN_PROGRESS.name;
+/// The name of `cairn_history`.
+pub const HISTORY: &str = CAIRN_HISTORY.name;
 
 /// Replaces the text of a query that the reader may not see.
 pub const HIDDEN_QUERY: &str = "<insufficient privilege>";
 
 /// The relations of this module.
 pub(super) static RELATIONS: &[SystemRelation] = &[
+    with_rows(CAIRN_HISTORY, SystemRows::Session),
     with_rows(CAIRN_PROGRESS, SystemRows::Session),
     with_rows(PG_STAT_ACTIVITY, SystemRows::Session),
     with_rows(PG_STAT_SSL, SystemRows::Session),
@@ -47,6 +50,9 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
 
 /// Returns whether a relation shows the current activity of sessions or instances.
 pub fn shows_sessions(relation: &SystemRelation) -> bool {
+    if relation.name == HISTORY {
+        return true;
+    }
     let sessions = [ACTIVITY, TLS, GSS, LOCKS, CURSORS, STATEMENTS, PROGRESS].contains(&relation.name);
     sessions || cluster::RELATIONS.iter().any(|shown| shown.name == relation.name)
 }
@@ -79,6 +85,18 @@ pub fn progress(process: i32, read: u64, expected: u64, query: &str) -> Vec<Datu
         .set("rows_expected", count(expected))
         .set("percent", percent as i32)
         .set("query", query)
+        .done()
+}
+
+/// Builds the row of `cairn_history`. `oldest` is the oldest readable time and transaction id.
+pub fn history(retention_micros: u64, oldest: Option<(i64, i64)>, bytes: u64, bytes_max: u64) -> Vec<Datum> {
+    let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+    Row::of(&CAIRN_HISTORY)
+        .set("retention", Datum::Interval(Interval { months: 0, days: 0, micros: signed(retention_micros) }))
+        .set("oldest", time(oldest.map(|(at, _)| at)))
+        .set("oldest_tx", oldest.map_or(Datum::Null, |(_, id)| Datum::Int8(id)))
+        .set("bytes", signed(bytes))
+        .set("bytes_max", signed(bytes_max))
         .done()
 }
 

@@ -508,6 +508,7 @@ pub fn take_activity_snapshot(backend: &mut Backend, prepared: &Prepared) {
         flags.clusters.then_some(&backend.side_effects.replica_sets[..]),
     );
     backend.dispatcher.add_session_rows(backend, &mut snapshot);
+    snapshot.rows.insert(activity::HISTORY, vec![crate::time_travel::history_row(&backend.core)]);
     if flags.waits {
         backend
             .side_effects

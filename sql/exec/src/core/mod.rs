@@ -49,6 +49,7 @@ use crate::plan::cache::PlanCache;
 use crate::plan::statistics::StatisticsCache;
 use crate::settings::Settings;
 use crate::settings::value::show_duration_ms;
+use crate::time_travel::CoreHistory;
 use crate::transaction::advisory::AdvisoryLocks;
 use crate::transaction::in_doubt::InDoubtTransactions;
 use crate::transaction::locks::LockOrder;
@@ -170,6 +171,7 @@ pub struct Core {
     /// The plan cache.
     pub plans: RefCell<PlanCache>,
     pub(crate) domains: Arc<Domains>,
+    pub(crate) history: CoreHistory,
     /// The analytics executor and its worker pool.
     pub analytics: Arc<Analytics>,
     pub(crate) clock: Rc<dyn Clock>,
@@ -285,6 +287,7 @@ impl Core {
             config,
             settings,
             engines: shard.engines().clone(),
+            history: CoreHistory::new(&shard),
             shard: RefCell::new(shard),
             waits,
             databases: RefCell::new(loaded.databases),

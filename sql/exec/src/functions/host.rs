@@ -155,6 +155,7 @@ impl SessionHost<'_> {
             }
             "pg_stat_get_dirty_bytes" => Ok(self.count_bytes(DirtyBytes::get)),
             "cairn_committed_bytes" => Ok(self.count_bytes(DirtyBytes::committed)),
+            "cairn_tx" => Ok(Datum::Int8(self.core.transaction_boundary())),
             "cairn_mark_dumped" => self.mark_dumped(caller, args),
             "pg_export_snapshot" => Ok(self.facts.snapshot().map_or(Datum::Null, Datum::text)),
             "pg_sequence_last_value" => {

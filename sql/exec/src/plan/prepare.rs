@@ -21,6 +21,7 @@ use crate::backend::Backend;
 use crate::plan::cache::{PlanKey, roles_stamp};
 use crate::plan::prepared::{CachedPlan, Prepared, must_run_on_core};
 use crate::plan::revalidate::params_of;
+use crate::time_travel::StatementHistory;
 use crate::transaction::{in_doubt, temp_objects};
 
 /// A statement of a simple query, with the values of its parameterized literals.
@@ -118,7 +119,9 @@ fn prepare_parameterized(backend: &mut Backend, lifted: &Parameterized) -> Resul
     };
     let mut prepared = bind_with_params(backend, statement, &lifted.text, lifted.parameters())?;
     prepared.parameterized = Some(Rc::new(lifted.clone()));
-    prepared.needs_literals = needs_literals(backend, &prepared);
+    // A past query needs its time as a constant, to be bound against the catalog of that time.
+    let is_time_travel = matches!(prepared.statement(), Some(Statement::Utility(_)));
+    prepared.needs_literals = is_time_travel || needs_literals(backend, &prepared);
     let prepared = Rc::new(prepared);
     cache_plan(backend, key, &prepared);
     Ok(prepared)
@@ -130,7 +133,7 @@ pub fn cache_simple_query(backend: &Backend, text: &str, prepared: &Rc<Prepared>
 }
 
 /// Binds one parsed statement.
-fn bind_statement(
+pub(crate) fn bind_statement(
     backend: &mut Backend,
     statement: &ParsedStatement,
     text: &str,
@@ -147,7 +150,10 @@ fn bind_with_params(
 ) -> Result<Prepared, SqlError> {
     let catalog = backend.catalog();
     let settings = backend.bind_settings();
-    let bound = backend.with_fold_context(|context| Binder::new(&catalog, &settings, context, params).bind(statement));
+    let history = StatementHistory::new(backend, statement);
+    let bound = backend.with_fold_context(|context| {
+        Binder::new(&catalog, &settings, context, params).with_history(&history, statement).bind(statement)
+    });
     let bound = bound.map_err(|error| in_doubt::retry_if_ddl_in_doubt(backend, error))?;
     Ok(Prepared::new(text.into(), Some(bound), binding_version(backend, &catalog)).bound_under(&backend.settings))
 }
@@ -156,8 +162,10 @@ fn bind_with_params(
 pub(crate) fn bind_simple(backend: &mut Backend, statement: &ParsedStatement) -> Result<Rc<Prepared>, SqlError> {
     let catalog = backend.catalog();
     let settings = backend.bind_settings();
-    let bound = backend
-        .with_fold_context(|context| Binder::new(&catalog, &settings, context, Vec::new()).closed().bind(statement));
+    let history = StatementHistory::new(backend, statement);
+    let bound = backend.with_fold_context(|context| {
+        Binder::new(&catalog, &settings, context, Vec::new()).closed().with_history(&history, statement).bind(statement)
+    });
     let bound = bound.map_err(|error| in_doubt::retry_if_ddl_in_doubt(backend, error))?;
     Ok(Rc::new(Prepared::new(statement.text().into(), Some(bound), binding_version(backend, &catalog))))
 }

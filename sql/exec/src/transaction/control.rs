@@ -6,7 +6,6 @@ use cairn_base::{CommitOutcome, LogIndex};
 use cairn_sql_binder::TableUse;
 use cairn_sql_binder::utility::{IsolationLevel, TransactionModes};
 use cairn_sql_catalog::{Catalog, Oid};
-use cairn_sql_short::Deferrals;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Commit, Draft, Isolation, Shard, Txn};
 
@@ -19,7 +18,8 @@ use crate::execute::statements::ResultOptions;
 use crate::failure::{Failure, catalog_error, serialization_failure, txn_error};
 use crate::functions::side_effects;
 use crate::settings::assign;
-use crate::transaction::deferred_triggers::{DeferredTriggers, fire_before_commit, has_deferred_triggers};
+use crate::time_travel;
+use crate::transaction::deferred_triggers::{fire_before_commit, has_deferred_triggers};
 use crate::transaction::notify::{self, PendingNotifications};
 use crate::transaction::state::{ActiveTransaction, Characteristics, TransactionState, isolation_of};
 use crate::transaction::{deferred, two_phase};
@@ -87,30 +87,20 @@ fn begin_transaction(
     if timeout > 0 {
         txn.set_lock_timeout(Some(Duration::from_millis(timeout)));
     }
-    let began = backend.pipeline_start;
-    let eval = backend.settings.eval_mut();
-    eval.transaction_start = began.unwrap_or(eval.statement_start);
-    backend.activity.transaction_began.set(eval.transaction_start);
-    backend.activity.txn.set(txn.id());
-    Ok(ActiveTransaction {
-        txn,
-        isolation,
-        access,
-        has_forced_access: false,
-        deferrable: false,
-        chained: false,
-        is_plain_read: false,
-        has_run_statement: false,
-        catalog: None,
-        shared: None,
-        temporary: None,
-        sequences: Vec::new(),
-        savepoints: Vec::new(),
-        suspended_reads: Vec::new(),
-        deferrals: Deferrals::default(),
-        deferred_triggers: DeferredTriggers::default(),
-        durable_index: LogIndex::ZERO,
-    })
+    backend.register_transaction(txn.id());
+    Ok(ActiveTransaction::new(txn, isolation, access))
+}
+
+impl Backend {
+    /// Records the start time and the id of the session's new transaction.
+    #[inline]
+    pub(crate) fn register_transaction(&mut self, id: cairn_txn::TxnId) {
+        let began = self.pipeline_start;
+        let eval = self.settings.eval_mut();
+        eval.transaction_start = began.unwrap_or(eval.statement_start);
+        self.activity.transaction_began.set(eval.transaction_start);
+        self.activity.txn.set(id);
+    }
 }
 
 /// Executes BEGIN.
@@ -202,6 +192,7 @@ pub async fn commit_block(
     chain: bool,
     client: &mut impl Client,
 ) -> Result<&'static str, SqlError> {
+    time_travel::check_chain(backend, chain)?;
     match &backend.state {
         TransactionState::Block(active) => {
             let next = chain.then(|| active.characteristics());
@@ -223,6 +214,7 @@ pub async fn commit_block(
 
 /// Executes ROLLBACK and returns the command tag.
 pub fn rollback_block(backend: &mut Backend, chain: bool, client: &mut impl Client) -> Result<&'static str, SqlError> {
+    time_travel::check_chain(backend, chain)?;
     let next = match &backend.state {
         TransactionState::Block(active) | TransactionState::Failed(Some(active)) => Some(active.characteristics()),
         TransactionState::Failed(None) => {

@@ -22,6 +22,7 @@ use crate::execute::locality::{self, rows_moved_error};
 use crate::failure::{Failure, catalog_error, txn_error};
 use crate::plan::prepared::Prepared;
 use crate::plan::revalidate;
+use crate::time_travel;
 use crate::transaction::in_doubt;
 
 /// The order in which online table moves lock tables. An order opposite to the application's would deadlock on every
@@ -96,6 +97,9 @@ pub async fn lock_statement_tables(
 /// Requests the shared locks of a statement's tables. Returns the ticket of the first request that must wait, or `None`
 /// if all are granted.
 pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> Result<Option<Ticket>, SqlError> {
+    if backend.is_in_past() {
+        return time_travel::check_past_statement(backend, prepared).map(|()| None);
+    }
     let (core, objects) = (backend.core.clone(), backend.database.catalog_spaces.objects);
     let key_tables = prepared.foreign_key_tables(|| backend.catalog()).iter().copied();
     let placement = backend.snapshot_placement();
@@ -167,6 +171,12 @@ pub async fn lock_table_in_mode(
     deadline: Option<Instant>,
     begin_again: impl Fn(&mut Backend) -> Result<(), SqlError>,
 ) -> Result<(), Failure> {
+    if backend.is_in_past() {
+        if mode != LockMode::KeyShare {
+            backend.check_writable("LOCK TABLE")?;
+        }
+        return Ok(time_travel::check_past_table(backend, table)?);
+    }
     loop {
         match request_table_lock(backend, table, mode, wait).map_err(txn_error)? {
             Lock::Granted if mode == LockMode::Update => {

@@ -60,6 +60,8 @@ pub struct ActiveTransaction {
     pub(crate) has_run_statement: bool,
     /// The private catalog of a transaction with DDL.
     pub catalog: Option<Arc<Catalog>>,
+    /// The catalog of a [past transaction](crate::time_travel).
+    pub(crate) past: Option<Arc<Catalog>>,
     /// The transaction's uncommitted changes to the shared catalog.
     pub shared: Option<SharedChange>,
     /// The session's temporary objects, if this transaction has changed them.
@@ -187,6 +189,30 @@ impl TransactionState {
 }
 
 impl ActiveTransaction {
+    #[inline]
+    pub(crate) fn new(txn: Txn, isolation: IsolationLevel, access: Access) -> Self {
+        Self {
+            txn,
+            isolation,
+            access,
+            has_forced_access: false,
+            deferrable: false,
+            chained: false,
+            is_plain_read: false,
+            has_run_statement: false,
+            catalog: None,
+            past: None,
+            shared: None,
+            temporary: None,
+            sequences: Vec::new(),
+            savepoints: Vec::new(),
+            suspended_reads: Vec::new(),
+            deferrals: Deferrals::default(),
+            deferred_triggers: DeferredTriggers::default(),
+            durable_index: LogIndex::ZERO,
+        }
+    }
+
     pub(crate) fn characteristics(&self) -> Characteristics {
         Characteristics { isolation: self.isolation, access: self.access, deferrable: self.deferrable }
     }

@@ -14,6 +14,7 @@ use cairn_txn::{Access, Isolation};
 use crate::backend::Backend;
 use crate::failure::txn_error;
 use crate::plan::prepare;
+use crate::transaction::state::ActiveTransaction;
 
 /// Temporary objects, if there are any.
 pub type TemporarySet = Option<Arc<Temporary>>;
@@ -65,9 +66,11 @@ impl Backend {
     /// private catalog if there is one.
     #[inline]
     pub fn catalog(&self) -> Arc<Catalog> {
-        let base = match self.state.active_ref().and_then(|active| active.catalog.clone()) {
-            Some(private) => private,
-            None => self.snapshot_placement().map_or_else(|| self.database.catalog(), |old| old.catalog.clone()),
+        let base = match self.state.active_ref() {
+            // Temporary tables have no history.
+            Some(ActiveTransaction { past: Some(past), .. }) => return past.clone(),
+            Some(ActiveTransaction { catalog: Some(private), .. }) => private.clone(),
+            _ => self.snapshot_placement().map_or_else(|| self.database.catalog(), |old| old.catalog.clone()),
         };
         match self.temporary_objects() {
             None => base,

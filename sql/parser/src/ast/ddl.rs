@@ -585,6 +585,16 @@ pub enum Utility {
         modes: TransactionModes,
         start: bool,
     },
+    /// BEGIN AS OF SYSTEM TIME, BEGIN BEFORE
+    BeginInPast {
+        as_of: Box<super::AsOf>,
+        start: bool,
+    },
+    /// ALTER SYSTEM. Without a value it resets the setting.
+    SetHistory {
+        setting: crate::utility::HistorySetting,
+        value: Option<String>,
+    },
 }
 
 /// A COPY statement.

@@ -418,6 +418,16 @@ pub struct Select {
     pub group_distinct: bool,
     pub having: Option<Expr>,
     pub windows: Vec<(Name, WindowSpec)>,
+    pub as_of: Option<Box<AsOf>>,
+}
+
+/// `AS OF SYSTEM TIME value` or `BEFORE value`.
+#[derive(Clone, Debug)]
+pub struct AsOf {
+    pub value: Expr,
+    /// Whether the clause is BEFORE, whose value is a transaction id.
+    pub is_transaction: bool,
+    pub pos: Pos,
 }
 
 impl Select {
@@ -433,6 +443,7 @@ impl Select {
             group_distinct: false,
             having: None,
             windows: Vec::new(),
+            as_of: None,
         }
     }
 }

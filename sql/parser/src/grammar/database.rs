@@ -37,6 +37,9 @@ fn create_database(p: &mut Parser<'_>) -> Parsed<DatabaseCommand> {
     let (mut template, mut owner, mut options) = (None, None, DatabaseOptions::default());
     let mut seen: Vec<String> = Vec::new();
     while !p.at_end() && !p.is(';') {
+        if super::time_travel::starts_clause(p) {
+            return p.unsupported("CREATE DATABASE from a template in the past", p.pos());
+        }
         let (option, value) = database_option(p)?;
         let key = option.text.to_string();
         if seen.contains(&key) {

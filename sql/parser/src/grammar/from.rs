@@ -4,6 +4,7 @@ use super::call::function_call;
 use super::expr::expr;
 use super::primary::primary;
 use super::query::parenthesized_query;
+use super::time_travel::starts_clause;
 use super::types::type_name;
 use super::{Parsed, Parser};
 use crate::ast::{
@@ -73,7 +74,7 @@ fn join_condition(p: &mut Parser<'_>) -> Parsed<JoinCondition> {
     }
     p.expect_word("using")?;
     let columns = p.parenthesized(Parser::name)?;
-    let alias = if p.eat_word("as") { Some(p.name()?) } else { None };
+    let alias = if !starts_clause(p) && p.eat_word("as") { Some(p.name()?) } else { None };
     Ok(JoinCondition::Using(columns, alias))
 }
 
@@ -239,6 +240,9 @@ pub(super) fn table_alias(p: &mut Parser<'_>) -> Parsed<Option<Alias>> {
 
 /// `[AS] name`
 pub(super) fn alias_name(p: &mut Parser<'_>) -> Parsed<Option<Name>> {
+    if starts_clause(p) {
+        return Ok(None);
+    }
     if p.eat_word("as") {
         return p.name().map(Some);
     }

@@ -38,6 +38,7 @@ mod sequence;
 mod settings;
 mod statement;
 mod statistics;
+mod time_travel;
 mod transaction;
 mod trigger;
 mod types;

@@ -5,6 +5,7 @@ use super::ddl::persistence_clause;
 use super::expr::{expr, expr_at};
 use super::from::table_ref;
 use super::statement::with_statement;
+use super::time_travel::select_as_of;
 use super::{Parsed, Parser};
 use crate::ast::{
     Body, Cte, Cycle, Distinct, Expr, ExprKind, GroupItem, LockStrength, LockWait, Locking, Query, Search, Select,
@@ -210,7 +211,9 @@ fn table_query(p: &mut Parser<'_>) -> Parsed<Select> {
     p.eat_operator("*");
     let table = TableRef { pos: name.pos(), kind: TableRefKind::Table(name), alias: None, lateral: false };
     let star = Target { expr: Expr { kind: ExprKind::Star(Vec::new()), pos }, alias: None, label: (0, 0) };
-    Ok(Select { targets: vec![star], from: vec![table], ..Select::empty() })
+    let mut select = Select { targets: vec![star], from: vec![table], ..Select::empty() };
+    select_as_of(p, &mut select)?;
+    Ok(select)
 }
 
 fn select(p: &mut Parser<'_>) -> Parsed<Select> {
@@ -236,8 +239,10 @@ fn select(p: &mut Parser<'_>) -> Parsed<Select> {
     if p.eat_word("from") {
         select.from = p.list(table_ref)?;
     }
+    select_as_of(p, &mut select)?;
     if p.eat_word("where") {
         select.filter = Some(expr(p)?);
+        select_as_of(p, &mut select)?;
     }
     if p.eat_word("group") {
         p.expect_word("by")?;
@@ -257,6 +262,7 @@ fn select(p: &mut Parser<'_>) -> Parsed<Select> {
             Ok((name, window_spec(p)?))
         })?;
     }
+    select_as_of(p, &mut select)?;
     Ok(select)
 }
 

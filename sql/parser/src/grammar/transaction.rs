@@ -15,7 +15,12 @@ pub(super) fn begin(p: &mut Parser<'_>) -> Parsed<Utility> {
         transaction_word(p);
     }
     let modes = transaction_modes(p, false)?;
-    Ok(Utility::Begin { modes, start })
+    let Some(as_of) = super::time_travel::as_of_clause(p)? else { return Ok(Utility::Begin { modes, start }) };
+    // The state at one time satisfies every isolation level.
+    if modes.read_only == Some(false) {
+        return p.unsupported("a READ WRITE transaction in the past", as_of.pos);
+    }
+    Ok(Utility::BeginInPast { as_of, start })
 }
 
 fn transaction_word(p: &mut Parser<'_>) {

@@ -77,7 +77,7 @@ fn authorize_utility(binder: &mut Binder<'_>, utility: &Utility) -> Checked {
         // The inner statement is authorized when it is bound.
         Utility::Explain { .. } | Utility::Prepare { .. } | Utility::Execute { .. } => Ok(()),
         // Checked by the session at execution.
-        Utility::Plain(_) => Ok(()),
+        Utility::Plain(_) | Utility::SetHistory { .. } => Ok(()),
         // These affect only the session's own state.
         Utility::Fetch { .. }
         | Utility::Close(_)
@@ -86,6 +86,7 @@ fn authorize_utility(binder: &mut Binder<'_>, utility: &Utility) -> Checked {
         | Utility::Release(_)
         | Utility::Deallocate(_)
         | Utility::Discard(_)
+        | Utility::BeginInPast { .. }
         | Utility::Begin { .. } => Ok(()),
     }
 }

@@ -55,6 +55,7 @@ pub(crate) fn add_ctid_column(binder: &Binder<'_>, query: &Query) -> Option<(Que
     let plain = matches!(select.distinct, Distinct::No)
         && select.group_by.is_empty()
         && select.having.is_none()
+        && select.as_of.is_none()
         && select.into.is_none()
         && query.with.is_none()
         && !select.targets.iter().any(|target| cairn_sql_parser::ast::walk::calls_aggregate(&target.expr));

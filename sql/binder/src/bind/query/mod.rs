@@ -49,6 +49,11 @@ pub(super) fn bind_subquery(
         let pos = syntax.pos.saturating_sub(1);
         return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in DEFAULT expression", pos));
     }
+    if let ast::Body::Select(select) = &syntax.body
+        && let Some(as_of) = &select.as_of
+    {
+        return super::time_travel::bind_past_query(binder, syntax, as_of);
+    }
     let clause = std::mem::replace(&mut binder.clause, Clause::Targets);
     if let Some(level) = binder.levels.last_mut() {
         level.clause = Some(clause);

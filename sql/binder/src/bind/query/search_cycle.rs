@@ -207,6 +207,7 @@ impl Rewriter<'_> {
             group_distinct: false,
             having: None,
             windows: Vec::new(),
+            as_of: None,
         };
         Query {
             with: None,

@@ -15,6 +15,7 @@ use super::namespace::{resolve_relation, resolve_table, system_catalog_denied, w
 use super::query::bind_query;
 use super::types::resolve_type;
 use super::{Binder, Clause, bind_statement, error_at};
+use crate::time_travel::TimeTravel;
 use crate::tree::Utility;
 use cairn_sql_parser::ast::ddl::Utility as UtilitySyntax;
 use cairn_sql_parser::ast::{self, ObjectName};
@@ -23,6 +24,13 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
     Ok(match syntax {
         UtilitySyntax::Plain(utility) => Utility::from(utility),
         UtilitySyntax::Begin { modes, start } => Utility::Begin { modes: *modes, start: *start },
+        UtilitySyntax::BeginInPast { as_of, start } => Utility::TimeTravel(TimeTravel::Begin {
+            time: super::time_travel::bind_time(binder, as_of)?,
+            start: *start,
+        }),
+        UtilitySyntax::SetHistory { setting, value } => {
+            Utility::TimeTravel(TimeTravel::Configure { setting: *setting, value: value.clone() })
+        }
         UtilitySyntax::Savepoint(name) => Utility::Savepoint(name.text.to_string()),
         UtilitySyntax::RollbackTo(name) => Utility::RollbackTo(name.text.to_string()),
         UtilitySyntax::Release(name) => Utility::Release(name.text.to_string()),

@@ -66,6 +66,9 @@ definitions! {
     CAIRN_UNBUILT_INDEX = 16020, PG_CATALOG, "cairn_unbuilt_index", true => [
         ("schemaname", NAME), ("tablename", NAME), ("indexname", NAME), ("command", TEXT),
     ];
+    CAIRN_HISTORY = 16030, PG_CATALOG, "cairn_history", true => [
+        ("retention", INTERVAL), ("oldest", TIMESTAMPTZ), ("oldest_tx", INT8), ("bytes", INT8), ("bytes_max", INT8),
+    ];
     CAIRN_SHARE = 16005, PG_CATALOG, "cairn_share", true => [
         ("schemaname", NAME), ("tablename", NAME), ("cluster", TEXT), ("buckets", INT4), ("buckets_wanted", INT4),
         ("state", TEXT), ("rows_scanned", INT8), ("rows_expected", INT8), ("percent", INT4),

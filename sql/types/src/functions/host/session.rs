@@ -85,6 +85,7 @@ functions! {
     9000070 pg_stat_get_dirty_bytes() -> INT8 [volatile] = HOST;
     9000071 cairn_committed_bytes() -> INT8 [volatile] = HOST;
     9000072 cairn_mark_dumped(INT8) -> VOID [volatile] = HOST;
+    9000079 cairn_tx() -> INT8 [volatile] = HOST;
     3163 pg_trigger_depth() -> INT4 [stable] = HOST;
     3036 pg_notify(TEXT, TEXT) -> VOID [volatile, lax] = HOST;
     2621 pg_reload_conf() -> BOOL [volatile] = HOST;

@@ -1,0 +1,42 @@
+//! The engine's share of history retention, which the core reads and sets without waiting for the writer.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cairn_engine_api::Timestamp;
+
+/// The history horizon, and the running total of the bytes that have become history.
+#[derive(Debug)]
+pub(crate) struct Retention {
+    horizon: AtomicU64,
+    bytes: AtomicU64,
+}
+
+impl Retention {
+    /// Starts without history.
+    pub(crate) fn new() -> Self {
+        Self { horizon: AtomicU64::new(Timestamp::MAX.0), bytes: AtomicU64::new(0) }
+    }
+
+    /// Returns the horizon, or `None` if history is off.
+    #[inline]
+    pub(crate) fn horizon(&self) -> Option<Timestamp> {
+        Some(Timestamp(self.horizon.load(Ordering::Acquire))).filter(|horizon| *horizon != Timestamp::MAX)
+    }
+
+    /// Sets the horizon. [`Timestamp::MAX`] turns history off.
+    pub(crate) fn set_horizon(&self, horizon: Timestamp) {
+        self.horizon.store(horizon.0, Ordering::Release);
+    }
+
+    /// Counts a write that supersedes a row of `row_bytes`. The key and a version header count even for an insert,
+    /// which bounds the size of the history file.
+    pub(crate) fn count(&self, key: &[u8], row_bytes: usize) {
+        const HEADER_BYTES: usize = 32;
+        self.bytes.fetch_add((HEADER_BYTES + key.len() + row_bytes) as u64, Ordering::Relaxed);
+    }
+
+    /// Returns the running total.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+}

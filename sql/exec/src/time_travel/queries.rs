@@ -1,0 +1,194 @@
+//! Statements with past queries. Such a statement is bound three times: when it is prepared, to describe it; when it
+//! runs, to find its past queries and their times; and once more with their rows.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_base::Timestamp;
+use cairn_sql_binder::Bound;
+use cairn_sql_binder::time_travel::{History, PointInTime};
+use cairn_sql_binder::tree::{Expr, OutputColumn};
+use cairn_sql_catalog::Catalog;
+use cairn_sql_parser::{ParsedStatement, ast};
+use cairn_sql_types::{Datum, SqlError};
+
+use super::snapshot;
+use crate::backend::Backend;
+use crate::client::Client;
+use crate::client_ref::ClientRef;
+use crate::core::activity;
+use crate::execute::select;
+use crate::execute::statements::{self, Completed, ResultOptions};
+use crate::failure::Failure;
+use crate::plan::prepared::Prepared;
+use crate::plan::{prepare, revalidate};
+use crate::transaction::state::TransactionState;
+
+/// The maximum number of values that a past query may pass to the rest of its statement.
+const VALUES_MAX: usize = 2_000_000;
+
+/// The past queries of the running statement. They stay fixed if concurrent DDL causes it to be bound again.
+pub(crate) struct PastQueries {
+    text: Rc<str>,
+    params: Vec<Datum>,
+    by_clause: RefCell<BTreeMap<u32, PastQuery>>,
+}
+
+struct PastQuery {
+    at: Timestamp,
+    catalog: Arc<Catalog>,
+    bound: Option<Bound>,
+    rows: Option<Vec<Vec<Datum>>>,
+}
+
+/// The binder's access to the past for one statement.
+pub(crate) struct StatementHistory<'a> {
+    backend: &'a Backend,
+    /// `None` if the statement is only being described.
+    running: Option<&'a PastQueries>,
+}
+
+impl<'a> StatementHistory<'a> {
+    pub(crate) fn new(backend: &'a Backend, statement: &ParsedStatement) -> Self {
+        let is_this = |running: &&PastQueries| backend.call_depth() == 0 && *running.text == *statement.text();
+        Self { backend, running: backend.past_queries.as_deref().filter(is_this) }
+    }
+}
+
+impl History for StatementHistory<'_> {
+    fn catalog(&self, clause: u32, time: &PointInTime) -> Result<Arc<Catalog>, SqlError> {
+        let (backend, (PointInTime::SystemTime(expr) | PointInTime::Before(expr))) = (self.backend, time);
+        let Some(running) = self.running else {
+            return match expr.any(|part| matches!(part, Expr::Param(..))) {
+                true => Ok(backend.database.catalog()),
+                false => snapshot::catalog_at(backend, snapshot::resolve(backend, time, &[])?),
+            };
+        };
+        if let Some(known) = running.by_clause.borrow().get(&clause) {
+            return Ok(known.catalog.clone());
+        }
+        let at = snapshot::resolve(backend, time, &running.params)?;
+        let catalog = snapshot::catalog_at(backend, at)?;
+        let query = PastQuery { at, catalog: catalog.clone(), bound: None, rows: None };
+        running.by_clause.borrow_mut().insert(clause, query);
+        Ok(catalog)
+    }
+
+    fn rows(&self, clause: u32, query: Bound) -> Option<Vec<Vec<Datum>>> {
+        let mut all = self.running?.by_clause.borrow_mut();
+        let known = all.get_mut(&clause)?;
+        known.bound = Some(query);
+        known.rows.clone()
+    }
+}
+
+/// Runs a statement with past queries. `described` is the statement as it was prepared.
+pub(super) async fn run(
+    backend: &mut Backend,
+    statement: &ParsedStatement,
+    described: &Prepared,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    backend.ensure_transaction(None)?;
+    let (text, by_clause) = (statement.text().into(), RefCell::default());
+    let queries = Rc::new(PastQueries { text, params: params.to_vec(), by_clause });
+    let outer = backend.past_queries.replace(queries.clone());
+    let done = run_queries(backend, statement, described, &queries, options, client).await;
+    backend.past_queries = outer;
+    statements::send_deferred_notices(backend, client);
+    done
+}
+
+async fn run_queries(
+    backend: &mut Backend,
+    statement: &ParsedStatement,
+    described: &Prepared,
+    queries: &PastQueries,
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    let (types, params, deadline) = (revalidate::params_of(described), &queries.params, backend.statement_deadline());
+    let bind = |backend: &mut Backend| prepare::bind_statement(backend, statement, statement.text(), &types);
+    let found = bind(backend)?;
+    if !options.describe {
+        check_columns(found.columns(), described.columns())?;
+    }
+    // A portal that is suspended would outlive the past transaction.
+    let streams = is_past_query(&statement.tree) && options.rows_max.is_none();
+    let clauses: Vec<u32> = queries.by_clause.borrow().keys().copied().collect();
+    for clause in clauses {
+        let take = |query: &mut PastQuery| Some((query.at, query.catalog.clone(), query.bound.take()?));
+        let Some((at, catalog, bound)) = queries.by_clause.borrow_mut().get_mut(&clause).and_then(take) else {
+            return Err(SqlError::internal("a past query was not bound").into());
+        };
+        let version = prepare::binding_version(backend, &catalog);
+        let bound = Bound { params: found.params().to_vec(), ..bound };
+        let query = Rc::new(Prepared::new(queries.text.clone(), Some(bound), version));
+        let past = snapshot::begin_past(backend, at, catalog).await?;
+        let outer = std::mem::replace(&mut backend.state, TransactionState::Implicit(past));
+        if streams {
+            let done = match begin_query(backend, &query) {
+                Ok(()) => select::run_query(backend, query, params, options, deadline, client).await,
+                Err(error) => Err(error.into()),
+            };
+            return_to_present(backend, outer);
+            return done;
+        }
+        let rows = match begin_query(backend, &query) {
+            Ok(()) => select::collect_query(backend, &query, params, deadline).await,
+            Err(error) => Err(error.into()),
+        };
+        return_to_present(backend, outer);
+        let rows: Vec<Vec<Datum>> = rows?.rows.into();
+        if rows.len() * rows.first().map_or(0, Vec::len) > VALUES_MAX {
+            let message = format!("a past query inside another statement returned more than {VALUES_MAX} values");
+            let error = SqlError::new(cairn_sql_types::SqlState::PROGRAM_LIMIT_EXCEEDED, message);
+            return Err(error.hint("Run it in ranges of its key, or use BEGIN AS OF SYSTEM TIME.").into());
+        }
+        queries.by_clause.borrow_mut().entry(clause).and_modify(|query| query.rows = Some(rows));
+    }
+    let rest = bind(backend)?;
+    if !options.describe {
+        check_columns(rest.columns(), described.columns())?;
+    }
+    // Another replica set would receive the statement's text, and read its own history.
+    if backend.accesses_remote_tables(&rest) {
+        return Err(SqlError::unsupported("time travel in a statement on tables in another tier").into());
+    }
+    backend.dispatcher.run_statement(backend, rest, params, options, ClientRef::new(client)).await
+}
+
+/// Returns whether the whole statement is one past query.
+fn is_past_query(statement: &ast::Statement) -> bool {
+    let ast::Statement::Query(query) = statement else { return false };
+    matches!(&query.body, ast::Body::Select(select) if select.as_of.is_some() && select.into.is_none())
+}
+
+/// Checks that the result has the columns that the client was told.
+fn check_columns(found: Option<&[OutputColumn]>, described: Option<&[OutputColumn]>) -> Result<(), SqlError> {
+    if revalidate::same_columns(found, described) {
+        return Ok(());
+    }
+    Err(SqlError::unsupported_message("the result had other columns at the requested time than it was prepared with")
+        .hint("Write the time as a constant, or use BEGIN AS OF SYSTEM TIME."))
+}
+
+fn begin_query(backend: &mut Backend, query: &Prepared) -> Result<(), SqlError> {
+    backend.begin_statement()?;
+    snapshot::check_past_statement(backend, query)?;
+    activity::take_activity_snapshot(backend, query);
+    Ok(())
+}
+
+/// Ends the past transaction and continues the session's own.
+fn return_to_present(backend: &mut Backend, outer: TransactionState) {
+    backend.scratch.discard_progress();
+    if let Some(past) = std::mem::replace(&mut backend.state, outer).take() {
+        // It has written nothing, so a failure changes nothing.
+        let _ = backend.core.with_shard(|shard| shard.commit(past.txn));
+    }
+}

@@ -1,0 +1,162 @@
+//! Points in time, and the transactions and catalogs that belong to them.
+
+use std::sync::Arc;
+
+use cairn_base::{LogIndex, Timestamp};
+use cairn_sql_binder::time_travel::PointInTime;
+use cairn_sql_binder::tree::Expr;
+use cairn_sql_binder::utility::IsolationLevel;
+use cairn_sql_catalog::{Catalog, Oid, history};
+use cairn_sql_short::eval_constant;
+use cairn_sql_types::datetime::arith::timestamptz_plus;
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io};
+use cairn_txn::{Access, HistoryError, Txn};
+
+use crate::backend::Backend;
+use crate::core::reader::retry_on_primary_error;
+use crate::core::{from_postgres_micros, to_postgres_micros};
+use crate::failure::{catalog_error, txn_error};
+use crate::plan::prepared::Prepared;
+use crate::transaction::control;
+use crate::transaction::state::ActiveTransaction;
+
+const SNAPSHOT_TOO_OLD: SqlState = SqlState::of(b"72000");
+/// The number of past catalogs that a core caches.
+const CATALOGS_MAX: usize = 8;
+
+/// Transaction ids count from this timestamp, so that they fit `bigint`.
+fn first_transaction() -> Timestamp {
+    Timestamp::from_micros(from_postgres_micros(0))
+}
+
+/// Returns the transaction id of a commit timestamp.
+pub(super) fn transaction_id(at: Timestamp) -> i64 {
+    at.0.saturating_sub(first_transaction().0).cast_signed()
+}
+
+fn invalid(message: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+}
+
+/// Returns the timestamp of the snapshot at a point in time. An interval counts from the start of the statement.
+pub(super) fn resolve(backend: &Backend, time: &PointInTime, params: &[Datum]) -> Result<Timestamp, SqlError> {
+    if backend.core.is_reader() {
+        return Err(retry_on_primary_error());
+    }
+    let (PointInTime::SystemTime(expr) | PointInTime::Before(expr)) = time;
+    backend.with_eval_context(|context| {
+        let value = match eval_constant(expr, expr.ty(), params, context)? {
+            Datum::Text(text) => read_time(&text, context)?,
+            value => value,
+        };
+        let micros = match value {
+            Datum::Int8(id) => return Ok(Timestamp(first_transaction().0.saturating_add_signed(id).saturating_sub(1))),
+            Datum::Timestamptz(micros) => micros,
+            Datum::Interval(ago) => {
+                timestamptz_plus(context.settings.statement_start, ago, &context.settings.time_zone)?
+            }
+            _ => return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "the requested time must not be null")),
+        };
+        // The snapshot includes all commits of that microsecond.
+        Ok(Timestamp(Timestamp::from_micros(from_postgres_micros(micros) + 1).0 - 1))
+    })
+}
+
+/// Parses a timestamp or an interval.
+fn read_time(text: &str, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
+    let read = |ty| io::input(context, Type::plain(ty), text);
+    read(TypeId::TIMESTAMPTZ).or_else(|error| match read(TypeId::INTERVAL) {
+        Err(_) if !text.trim_start().starts_with('-') => Err(error),
+        interval => interval,
+    })
+}
+
+fn show_time(backend: &Backend, at: Timestamp) -> String {
+    let time = Expr::Const(Datum::Timestamptz(to_postgres_micros(at.micros())), Type::plain(TypeId::TIMESTAMPTZ));
+    match backend.with_eval_context(|context| eval_constant(&time, Type::plain(TypeId::TEXT), &[], context)) {
+        Ok(Datum::Text(text)) => text.to_string(),
+        _ => transaction_id(at).to_string(),
+    }
+}
+
+fn begin_at(backend: &Backend, at: Timestamp) -> Result<(Txn, LogIndex), SqlError> {
+    let core = &backend.core;
+    if core.is_read_only && core.with_shard(|shard| shard.has_history() && at > shard.newest()) {
+        let message = "the requested time is after the last commit that this read-only instance has";
+        let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+        return Err(error.hint("Ask for an earlier time, or connect to the leader."));
+    }
+    core.with_shard(|shard| shard.begin_at(at)).map_err(|error| match error {
+        HistoryError::Off => SqlError::new(SNAPSHOT_TOO_OLD, "cannot read the past because no history is retained")
+            .hint("Turn history on with ALTER SYSTEM SET cairn.history_retention = '1 hour'."),
+        HistoryError::Expired(horizon) => {
+            let (time, id) = (show_time(backend, horizon), transaction_id(horizon.next()));
+            SqlError::new(SNAPSHOT_TOO_OLD, "the requested time is before the retained history")
+                .detail(format!("The oldest readable time is {time} (BEFORE {id})."))
+                .hint("cairn.history_retention and cairn.history_memory limit the history. See the view cairn_history.")
+        }
+        HistoryError::Future => invalid("the requested time is in the future")
+            .hint("An interval must be negative, as in AS OF SYSTEM TIME '-10 min'."),
+        HistoryError::Txn(error) => txn_error(error),
+    })
+}
+
+/// Returns the catalog of the session's database at `at`, with the current privileges.
+pub(super) fn catalog_at(backend: &Backend, at: Timestamp) -> Result<Arc<Catalog>, SqlError> {
+    let ((txn, _), current) = (begin_at(backend, at)?, backend.database.catalog());
+    let mut cached = backend.core.history.catalogs.borrow_mut();
+    backend.core.with_shard(|shard| {
+        let mut load = || {
+            let Some(fingerprint) = history::fingerprint(shard, &txn, current.home).map_err(catalog_error)? else {
+                let message = format!("database \"{}\" did not exist at the requested time", backend.settings.database);
+                return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
+            };
+            let key = (current.home.database, current.version, fingerprint);
+            if let Some((_, catalog)) = cached.iter().find(|(known, _)| *known == key) {
+                return Ok(catalog.clone());
+            }
+            let catalog = Arc::new(history::load_past(shard, &txn, &current).map_err(catalog_error)?);
+            cached.truncate(CATALOGS_MAX - 1);
+            cached.push_front((key, catalog.clone()));
+            Ok(catalog)
+        };
+        let catalog = load();
+        shard.commit(txn).map_err(txn_error).and(catalog)
+    })
+}
+
+/// Begins a past transaction, once all commits that it sees are durable. `catalog` is the one at `at`.
+pub(super) async fn begin_past(
+    backend: &mut Backend,
+    at: Timestamp,
+    catalog: Arc<Catalog>,
+) -> Result<ActiveTransaction, SqlError> {
+    let (txn, newest) = begin_at(backend, at)?;
+    control::wait_durable(backend, newest).await?;
+    let active = ActiveTransaction::new(txn, IsolationLevel::RepeatableRead, Access::ReadOnly);
+    Ok(ActiveTransaction { past: Some(catalog), has_run_statement: true, ..active })
+}
+
+/// Checks that a past transaction can read everything that a statement uses.
+pub(crate) fn check_past_statement(backend: &Backend, prepared: &Prepared) -> Result<(), SqlError> {
+    if prepared.bound.as_ref().is_some_and(|bound| bound.flags.sequences) {
+        return Err(SqlError::unsupported("reading the state of a sequence in the past"));
+    }
+    prepared.tables().iter().try_for_each(|used| check_past_table(backend, used.table))
+}
+
+/// Checks that a past transaction can read a table.
+pub(crate) fn check_past_table(backend: &Backend, table: Oid) -> Result<(), SqlError> {
+    let catalog = backend.catalog();
+    let Some(table) = catalog.table(table) else { return Ok(()) };
+    if !table.clusters.is_empty() {
+        return Err(SqlError::unsupported(format!("time travel on table \"{}\" in another tier", table.name)));
+    }
+    // A leader with a shorter history may have removed it.
+    if backend.core.with_shard(|shard| table.spaces().any(|space| shard.is_dropped(space))) {
+        let message = format!("table \"{}\" at the requested time is no longer retained", table.name);
+        return Err(SqlError::new(SNAPSHOT_TOO_OLD, message));
+    }
+    Ok(())
+}

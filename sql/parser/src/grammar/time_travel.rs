@@ -1,0 +1,66 @@
+//! Time travel: `AS OF SYSTEM TIME`, `BEFORE`, and the settings of ALTER SYSTEM.
+
+use cairn_sql_types::{SqlError, SqlState};
+
+use super::expr::expr;
+use super::{Parsed, Parser};
+use crate::ast::ddl::Utility;
+use crate::ast::{AsOf, Select};
+use crate::lexer::token::TokenKind;
+use crate::utility::HistorySetting;
+
+const AS_OF: &[&str] = &["as", "of", "system", "time"];
+
+/// Returns whether a time travel clause starts where an alias could. `of` and `before` are valid aliases.
+pub(super) fn starts_clause(p: &Parser<'_>) -> bool {
+    let is_constant = matches!(p.ahead(1).kind, TokenKind::Integer(_) | TokenKind::Param(_) | TokenKind::Text(_));
+    p.are_words(AS_OF) || p.is_word("before") && (is_constant || p.word_ahead(1) == Some("cairn_tx"))
+}
+
+/// `[AS OF SYSTEM TIME time | BEFORE transaction]`
+pub(super) fn as_of_clause(p: &mut Parser<'_>) -> Parsed<Option<Box<AsOf>>> {
+    let (pos, is_transaction) = (p.pos(), p.eat_word("before"));
+    if !is_transaction && !p.eat_words(AS_OF) {
+        return Ok(None);
+    }
+    Ok(Some(Box::new(AsOf { value: expr(p)?, is_transaction, pos })))
+}
+
+/// Parses the optional clause of a SELECT that has a FROM list.
+pub(super) fn select_as_of(p: &mut Parser<'_>, select: &mut Select) -> Parsed<()> {
+    if select.from.is_empty() {
+        return Ok(());
+    }
+    match as_of_clause(p)? {
+        Some(again) if select.as_of.is_some() => {
+            let message = "multiple AS OF SYSTEM TIME or BEFORE clauses not allowed";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(again.pos + 1));
+        }
+        Some(clause) => select.as_of = Some(clause),
+        None => {}
+    }
+    Ok(())
+}
+
+/// `ALTER SYSTEM { SET name { = | TO } { value | DEFAULT } | RESET name }`, for the settings of history.
+pub(super) fn alter_system(p: &mut Parser<'_>) -> Parsed<Option<Utility>> {
+    let setting = match p.word_ahead(5) {
+        Some("history_retention") => HistorySetting::Retention,
+        Some("history_memory") => HistorySetting::Memory,
+        _ => return Ok(None),
+    };
+    let is_set = p.are_words(&["alter", "system", "set", "cairn"]);
+    if !(is_set || p.are_words(&["alter", "system", "reset", "cairn"])) || !p.is_ahead(4, '.') {
+        return Ok(None);
+    }
+    p.skip(6);
+    if is_set && !p.eat_word("to") {
+        p.expect_operator("=")?;
+    }
+    let value = match () {
+        () if !is_set || p.eat_word("default") => None,
+        () if p.is_number() => Some(p.signed_integer()?.to_string()),
+        () => Some(p.text_constant()?.into_string()),
+    };
+    Ok(Some(Utility::SetHistory { setting, value }))
+}

@@ -1,0 +1,273 @@
+//! History retention and snapshots in the past, for time travel.
+//!
+//! The *horizon* is the oldest timestamp at which a snapshot may be opened. The garbage collection watermark never
+//! exceeds it, and it only rises while history is on: with the clock, and faster when old versions take too much memory.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use cairn_base::{LogIndex, SpaceId, Timestamp};
+use cairn_engine_api::Admit;
+
+use super::Shard;
+use crate::engines::Engines;
+use crate::error::TxnError;
+use crate::mode::{Access, Isolation};
+use crate::snapshots::Snapshot;
+use crate::txn::{Registered, Txn};
+
+/// The number of steps in which the memory limit can shorten the history.
+const SAMPLES: u64 = 1_024;
+
+/// How much history is retained.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Retention {
+    /// The age of the oldest readable snapshot, in microseconds. Zero turns history off.
+    pub micros: u64,
+    /// The memory that history may take.
+    pub bytes: u64,
+}
+
+impl Retention {
+    /// The key of the row that overrides [`Self::micros`], as a big-endian `u64`.
+    pub const MICROS_KEY: &[u8] = b"history.retention";
+    /// The key of the row that overrides [`Self::bytes`].
+    pub const BYTES_KEY: &[u8] = b"history.memory";
+}
+
+/// The history of one set of engines. Successive shards over those engines share it, so a change of role loses none.
+#[derive(Debug)]
+pub struct History {
+    configured: Retention,
+    /// The space whose rows override the configured retention.
+    overrides: SpaceId,
+    /// [`Timestamp::MAX`] while history is off.
+    horizon: Cell<Timestamp>,
+    /// Whether a watermark may have reached the engines since they were opened.
+    is_started: Cell<bool>,
+    memory: RefCell<HistoryMemory>,
+}
+
+/// Estimates the memory that history takes, from a running total of the bytes that have become history.
+#[derive(Debug, Default)]
+struct HistoryMemory {
+    /// The bytes of the dropped spaces in the total.
+    retired: u64,
+    total: u64,
+    /// The total at the horizon.
+    expired: u64,
+    /// The totals at later timestamps.
+    samples: VecDeque<(Timestamp, u64)>,
+}
+
+/// The current extent of the history.
+#[derive(Clone, Copy, Debug)]
+pub struct HistoryStatus {
+    /// The limits in effect.
+    pub retention: Retention,
+    /// The oldest readable timestamp, or `None` if history is off.
+    pub horizon: Option<Timestamp>,
+    /// The estimated memory that it takes.
+    pub bytes: u64,
+}
+
+/// Why a snapshot in the past cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum HistoryError {
+    /// No history is retained.
+    #[error("history is off")]
+    Off,
+    /// The timestamp is below this horizon.
+    #[error("the timestamp is below the history horizon")]
+    Expired(Timestamp),
+    /// The timestamp is ahead of the clock.
+    #[error("the timestamp is in the future")]
+    Future,
+    /// The shard has stopped.
+    #[error(transparent)]
+    Txn(#[from] TxnError),
+}
+
+/// The timestamp that a shard's later commits exceed. It is usable while the shard is borrowed.
+#[derive(Clone, Debug)]
+pub struct TimestampFloor(Rc<Cell<Timestamp>>);
+
+impl TimestampFloor {
+    pub(super) fn new(floor: Timestamp) -> Self {
+        Self(Rc::new(Cell::new(floor)))
+    }
+
+    #[inline]
+    pub(super) fn get(&self) -> Timestamp {
+        self.0.get()
+    }
+
+    #[inline]
+    pub(super) fn raise(&self, to: Timestamp) {
+        self.0.set(self.get().max(to));
+    }
+
+    /// Returns a timestamp that is above every commit so far, at most that of every later one, and not before
+    /// `wall_micros`.
+    pub fn boundary(&self, wall_micros: u64) -> Timestamp {
+        let boundary = self.get().advance(wall_micros);
+        self.raise(Timestamp(boundary.0 - 1));
+        boundary
+    }
+}
+
+impl History {
+    /// Creates the history of engines that have just been opened. Rows of `overrides` replace the `configured` limits.
+    pub fn new(configured: Retention, overrides: SpaceId) -> Rc<Self> {
+        let horizon = Cell::new(Timestamp::MAX);
+        Rc::new(Self { configured, overrides, horizon, is_started: Cell::new(false), memory: RefCell::default() })
+    }
+
+    fn retention(&self, engines: &Engines) -> Retention {
+        let stored = |key| {
+            let mut row = Vec::new();
+            engines.get(self.overrides.engine())?.get(self.overrides, key, Timestamp::MAX, &mut row).ok()?;
+            Some(u64::from_be_bytes(row.try_into().ok()?))
+        };
+        Retention {
+            micros: stored(Retention::MICROS_KEY).unwrap_or(self.configured.micros),
+            bytes: stored(Retention::BYTES_KEY).unwrap_or(self.configured.bytes),
+        }
+    }
+}
+
+impl HistoryMemory {
+    /// Records the total at `newest`, and returns `horizon` raised until the history takes at most `limit` bytes. Under
+    /// memory pressure, each call discards half of it.
+    fn fit(&mut self, mut horizon: Timestamp, newest: Timestamp, limit: u64, is_pressed: bool) -> Timestamp {
+        let sampled = self.samples.back().map_or(self.expired, |(_, total)| *total);
+        if self.total - sampled > limit / SAMPLES {
+            self.samples.push_back((newest, self.total));
+        }
+        let limit = if is_pressed { limit.min((self.total - self.expired) / 2) } else { limit };
+        while let Some(&(at, total)) = self.samples.front()
+            && (at <= horizon || self.total - self.expired > limit)
+        {
+            self.samples.pop_front();
+            (horizon, self.expired) = (horizon.max(at), total);
+        }
+        if horizon >= newest || self.samples.is_empty() && is_pressed {
+            (horizon, self.expired) = (horizon.max(newest), self.total);
+            self.samples.clear();
+        }
+        horizon
+    }
+}
+
+/// Returns whether an in-memory engine is within a tenth of its limit of refusing writes.
+fn is_nearly_full(engines: &Engines) -> bool {
+    let fast = engines.slots().filter(|(_, registered)| !registered.slow_apply);
+    fast.filter_map(|(_, registered)| registered.engine.capabilities().admission).any(|admission| {
+        matches!(admission.admit(u64::MAX), Admit::Full { limit, .. } if admission.admit(limit / 10) != Admit::Yes)
+    })
+}
+
+impl Txn {
+    /// Returns whether [`Shard::begin_at`] began it. Such a transaction needs no locks.
+    #[inline]
+    pub fn is_in_past(&self) -> bool {
+        self.state().registered == Registered::Past
+    }
+}
+
+impl Shard {
+    /// Retains history from now on. Call it before recovery and before the first transaction.
+    pub fn retain_history(&mut self, history: Rc<History>) {
+        self.history = Some(history);
+        self.advance_history();
+    }
+
+    /// Returns the horizon, or [`Timestamp::MAX`] if history is off.
+    #[inline]
+    pub(super) fn horizon(&self) -> Timestamp {
+        self.history.as_ref().map_or(Timestamp::MAX, |history| history.horizon.get())
+    }
+
+    /// Reads the retention limits and moves the horizon accordingly. [`Self::tick`] calls it.
+    pub fn advance_history(&self) {
+        let Some(history) = &self.history else { return };
+        let engines = &self.store.engines;
+        let (retention, was_started) = (history.retention(engines), history.is_started.replace(true));
+        let start = match history.horizon.get() {
+            Timestamp::MAX if retention.micros == 0 => return,
+            _ if retention.micros == 0 => Timestamp::MAX,
+            Timestamp::MAX => {
+                let collected = if was_started { self.last.at } else { Timestamp::ZERO };
+                engines.iter().map(|(_, engine)| engine.history_start()).fold(collected, Timestamp::max)
+            }
+            horizon => horizon,
+        };
+        let by_age = Timestamp::from_micros(self.clock.wall_micros().saturating_sub(retention.micros));
+        let mut memory = history.memory.borrow_mut();
+        memory.total = memory.retired + engines.iter().map(|(_, engine)| engine.history_bytes()).sum::<u64>();
+        let horizon = memory.fit(start.max(by_age), self.durable.at, retention.bytes, is_nearly_full(engines));
+        // An engine learns of a horizon before any watermark that depends on it.
+        engines.iter().for_each(|(_, engine)| engine.retain_history(horizon));
+        history.horizon.set(horizon);
+    }
+
+    /// Returns whether history is on.
+    pub fn has_history(&self) -> bool {
+        self.horizon() != Timestamp::MAX
+    }
+
+    /// Counts the memory of a space that only snapshots in the past will read.
+    pub fn count_as_history(&self, space: SpaceId) {
+        if let (Some(history), Ok(registered)) = (&self.history, self.store.engines.of(space))
+            && !registered.slow_apply
+        {
+            history.memory.borrow_mut().retired += registered.engine.stats(Some(space)).memory_bytes;
+        }
+    }
+
+    /// Returns whether a commit since this shard was opened has dropped the space.
+    pub fn is_dropped(&self, space: SpaceId) -> bool {
+        self.store.dropped.contains(&space)
+    }
+
+    /// Returns the current extent of the history.
+    pub fn history_status(&self) -> HistoryStatus {
+        self.advance_history();
+        let Some(history) = &self.history else {
+            return HistoryStatus { retention: Retention { micros: 0, bytes: 0 }, horizon: None, bytes: 0 };
+        };
+        let (retention, memory) = (history.retention(&self.store.engines), history.memory.borrow());
+        let horizon = self.has_history().then(|| self.horizon());
+        HistoryStatus { retention, horizon, bytes: memory.total - memory.expired }
+    }
+
+    /// Returns a handle on the timestamp that later commits exceed.
+    pub fn timestamp_floor(&self) -> TimestampFloor {
+        self.floor.raise(self.last.at);
+        self.floor.clone()
+    }
+
+    /// Begins a read-only transaction that sees exactly the commits up to `at`, and its first statement. Later commits
+    /// get higher timestamps. Its results may be revealed once the returned index is durable.
+    pub fn begin_at(&mut self, at: Timestamp) -> Result<(Txn, LogIndex), HistoryError> {
+        let horizon = self.horizon();
+        if horizon == Timestamp::MAX {
+            return Err(HistoryError::Off);
+        }
+        if at < horizon {
+            return Err(HistoryError::Expired(horizon));
+        }
+        if at > self.last.at.max(self.floor.get()) && at.micros() > self.clock.wall_micros() {
+            return Err(HistoryError::Future);
+        }
+        let mut txn = self.begin(Isolation::RepeatableRead, Access::ReadOnly)?;
+        self.floor.raise(at);
+        self.pins.add(at);
+        let index = if at > self.acknowledged.at { self.last.index } else { self.acknowledged.index };
+        let state = txn.state_mut();
+        (state.snapshot, state.registered) = (Snapshot { at, index }, Registered::Past);
+        self.begin_statement(&mut txn)?;
+        Ok((txn, index))
+    }
+}
