@@ -16,7 +16,7 @@ insert into contact values (1, 'ann', '11'), (2, 'skip', '22'), (3, 'cy', defaul
 with taken as (delete from log returning *) select line from taken order by n;
 insert into contact (name, id) select 'p' || g, g from generate_series(4, 5) g;
 delete from log;
-update contact c set number = c.number || '!' where id = 1 returning c, number;
+update contact c set number = c.number || '!' where id = 1 returning c::text, number;
 with taken as (delete from log returning *) select line from taken order by n;
 update contact set name = s.name from (values (3, 'di'), (4, 'skip')) s (id, name) where s.id = contact.id returning contact.*, s.name;
 with taken as (delete from log returning *) select line from taken order by n;

@@ -114,5 +114,6 @@ create table deep (id int primary key, depth int);
 create function descend() returns trigger language plpgsql as $$ begin if new.id <> 10 then insert into deep values (new.id + 1, pg_trigger_depth()); end if; return null; end $$;
 create trigger descend after insert on deep for each row execute function descend();
 insert into deep values (1, 0);
-insert into deep values (11, 0);
+do $$ begin insert into deep values (11, 0); exception when statement_too_complex then insert into log (line) values (sqlerrm); end $$;
+select line from log;
 select count(*), max(depth) from deep;

@@ -60,7 +60,7 @@ create table total (v bigint);
 insert into total values (0);
 insert into big select g, 0 from generate_series(1, 2000) g;
 create function add_up() returns trigger language plpgsql as $$ begin
-  update total set v = v + (select sum(n.v - o.v) from fresh n join stale o on o.id = n.id join big b on b.id = n.id where n.id in (select id from stale)); return null; end $$;
+  update total set v = v + (select sum(n.v - o.v) from fresh n join stale o on o.id = n.id join big b on b.id = n.id where n.id in (select id from stale) and not exists (select from stale same where same.v = n.v)); return null; end $$;
 create trigger add_up after update on big referencing new table as fresh old table as stale execute function add_up();
 update big set v = id;
 select * from total;

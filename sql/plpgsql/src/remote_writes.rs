@@ -182,7 +182,7 @@ async fn write_rows_with_triggers(
     alone: bool,
     frame: &mut Frame,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
-    let parts = statement.triggered().ok_or_else(|| SqlError::unsupported("triggers for this statement"))?;
+    let parts = statement.triggered().ok_or_else(|| SqlError::unsupported("MERGE with triggers and remote tables"))?;
     let triggers = TriggerSet::new(backend, &parts)?;
     if alone {
         fire_in_frame(backend, triggers.of_statement(true), firing.deadline, frame).await?;

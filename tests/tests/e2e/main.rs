@@ -94,6 +94,7 @@ mod tier_members;
 mod tiers;
 mod time_travel;
 mod tokio_driver;
+mod triggers;
 mod troubled_histories;
 mod two_phase;
 mod unindexed_foreign_keys;

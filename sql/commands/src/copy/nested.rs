@@ -91,6 +91,9 @@ pub(super) async fn run_insertion(
     let (count, input) = (rows.len() as u64, Some(InputRows::from_rows(rows)));
     let written =
         modify::collect_write(backend, target.plan.insertion(), &target.prepared, &[], input, deadline).await?;
-    target.skipped += count - written.count;
+    // As in PostgreSQL, the tag includes the rows that INSTEAD OF triggers skip.
+    if !target.table.has_instead_triggers() {
+        target.skipped += count - written.count;
+    }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Subquery};
 use cairn_sql_eval::{Code, Scope, SubqueryKind, Unsupported};
+use cairn_sql_types::functions::procedure::TRANSITION_ROWS;
 use cairn_sql_types::kernel::Body;
 use cairn_sql_types::{Type, TypeId};
 
@@ -28,8 +29,11 @@ impl Builder<'_> {
         let outer = std::mem::take(&mut self.own_subplans);
         let code = cairn_sql_eval::compile(expr, self).map_err(|reason| NotShort(reason.0))?;
         let subplans = std::mem::replace(&mut self.own_subplans, outer).into();
-        let is_host_call =
-            |part: &Expr| matches!(part, Expr::Call { function, .. } if matches!(function.body, Body::Host));
+        // A transition table is constant during a statement, so the executions of a subplan can share a hash table of it.
+        let is_host_call = |part: &Expr| {
+            matches!(part, Expr::Call { function, .. }
+                if matches!(function.body, Body::Host) && function.name != TRANSITION_ROWS.name)
+        };
         let has_calls = expr.any(|part| is_volatile_call(part) || is_host_call(part));
         self.effects += usize::from(has_calls);
         self.may_nest |= has_calls && expr.any(|part| part.needs_query() && !part.is_subquery());

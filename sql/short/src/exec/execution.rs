@@ -232,9 +232,13 @@ fn send_rows(
 fn finish(cx: &mut Context<'_, '_>) -> Result<(), Stop> {
     cte::finish_writes(cx)?;
     while let Some(mut writer) = cx.state.unfinished_writes.pop_front() {
-        if let Err(stop) = writer.finish(cx) {
-            cx.state.unfinished_writes.push_front(writer);
-            return Err(stop);
+        match writer.finish(cx) {
+            Ok(true) => {}
+            Ok(false) => cx.state.unfinished_writes.push_back(writer),
+            Err(stop) => {
+                cx.state.unfinished_writes.push_front(writer);
+                return Err(stop);
+            }
         }
     }
     Ok(())

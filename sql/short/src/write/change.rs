@@ -170,9 +170,10 @@ impl RowWriter {
             return Ok(true);
         }
         if cx.state.has_nested && !cx.state.changed.contains(&(space, change.key.clone())) {
-            // After a BEFORE trigger, PostgreSQL reports a deletion as an update too.
-            let verb =
-                if change.values.is_none() && matches!(change.stage, Stage::Start) { "deleted" } else { "updated" };
+            // If the table has a BEFORE trigger, PostgreSQL reports a deletion as an update too.
+            let has_triggers = Timing::before_row(Event::Delete, &[])
+                .has_triggers(&self.plan.schema.tables[change.table], cx.exec.replica);
+            let verb = if change.values.is_none() && !has_triggers { "deleted" } else { "updated" };
             let verb = if change.origin == Origin::Merge { "updated or deleted" } else { verb };
             let message =
                 format!("tuple to be {verb} was already modified by an operation triggered by the current command");

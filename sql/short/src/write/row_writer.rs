@@ -106,24 +106,30 @@ impl RowWriter {
         Ok(outcome)
     }
 
-    /// Processes the queued events, including those that referential actions add.
-    pub(crate) fn finish(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+    /// Processes the queued events, including those that referential actions add. Returns `false` if events remain, because
+    /// another writer has triggers that must fire first.
+    pub(crate) fn finish(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         while let Some(mut pending) = self.current.take().or_else(|| self.take_event(cx)) {
             let done = match &mut pending {
                 Pending::Check(event) => self.step(cx, |_, writer, buffers| writer.check(event, buffers)),
                 Pending::Action(cascade) => cascade.run(self, cx),
                 Pending::Triggers(request) => cx.ask(|| request.take().expect("it is asked once")).map(drop),
             };
-            if done.is_err() {
+            if let Err(stop) = done {
                 self.current = Some(pending);
-                return done;
+                return Err(stop);
             }
         }
-        Ok(())
+        Ok(self.taken == self.events.len())
     }
 
     fn take_event(&mut self, cx: &mut Context<'_, '_>) -> Option<Pending> {
         while self.taken < self.events.len() {
+            if let Event::Triggers(queued) = self.events.get(self.taken)
+                && queued.sequence > cx.state.statement_events.taken
+            {
+                break;
+            }
             self.taken += 1;
             return Some(match std::mem::replace(self.events.get_mut(self.taken - 1), Event::Placeholder) {
                 Event::Child(removed) => Pending::Action(Box::new(Cascade::new(removed))),

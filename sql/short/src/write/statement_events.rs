@@ -16,6 +16,9 @@ pub(crate) struct StatementEvents {
     groups: Vec<Group>,
     /// The positions of the groups that are not closed.
     open: Vec<((Oid, Event), usize)>,
+    /// The numbers of AFTER events that have been queued and taken. They order the events of different writers.
+    pub(super) queued: u64,
+    pub(super) taken: u64,
 }
 
 /// The writes of one kind to one table.

@@ -28,6 +28,8 @@ pub(crate) struct QueuedTriggers {
     event: TriggerEvent,
     /// The position of its group: see [`super::statement_events`].
     group: usize,
+    /// The number of events that the execution's writers queued before it.
+    pub(super) sequence: u64,
 }
 
 /// A row of a view whose INSTEAD OF triggers replace the write.
@@ -82,7 +84,8 @@ impl<'a> Timing<'a> {
 impl QueuedTriggers {
     /// Returns the request that fires the triggers, or `None` if a later AFTER STATEMENT event replaces this one.
     pub(super) fn into_request(self, cx: &mut Context<'_, '_>) -> Option<Request> {
-        let (Self { mut event, group }, groups) = (self, &mut cx.state.statement_events);
+        let (Self { mut event, group, .. }, groups) = (self, &mut cx.state.statement_events);
+        groups.taken += 1;
         if !event.row {
             let queued = &mut groups.group(group).queued_after;
             *queued -= 1;
@@ -153,7 +156,7 @@ impl RowWriter {
             let group = cx.state.statement_events.open(target.shape.table.oid, event);
             cx.state.statement_events.group(group).queued_after += 1;
             let event = timing.event(&target.shape.table, None, None);
-            self.events.push(Queued::Triggers(Box::new(QueuedTriggers { event, group })));
+            self.queue_triggers(Box::new(QueuedTriggers { event, group, sequence: 0 }), cx);
         }
     }
 
@@ -217,12 +220,18 @@ impl RowWriter {
         if !timing.has_triggers(target, replica) {
             return;
         }
-        let queued = Box::new(QueuedTriggers { event: timing.event(table, old, new), group });
+        let queued = Box::new(QueuedTriggers { event: timing.event(table, old, new), group, sequence: 0 });
         if queued.event.triggers(replica).any(|trigger| trigger.condition.is_some()) {
             self.untested = Some(queued);
         } else {
-            self.events.push(Queued::Triggers(queued));
+            self.queue_triggers(queued, cx);
         }
+    }
+
+    fn queue_triggers(&mut self, mut queued: Box<QueuedTriggers>, cx: &mut Context<'_, '_>) {
+        queued.sequence = cx.state.statement_events.queued;
+        cx.state.statement_events.queued += 1;
+        self.events.push(Queued::Triggers(queued));
     }
 
     /// Tests the WHEN conditions of the last row's AFTER triggers, and queues its event if any trigger remains. This must
@@ -235,7 +244,7 @@ impl RowWriter {
             && !selected.is_empty()
         {
             queued.event.selected = Some(selected);
-            self.events.push(Queued::Triggers(queued));
+            self.queue_triggers(queued, cx);
         }
         Ok(())
     }

@@ -78,7 +78,7 @@ pub(super) fn create_view(binder: &mut Binder<'_>, syntax: &CreateViewSyntax) ->
         source: Some(source),
         options,
         defaults: Vec::new(),
-        writable: writable.ok(),
+        writable: writable.ok().filter(|columns| !columns.is_empty()),
         triggers: Vec::new(),
     };
     let replaces = match binder.catalog.relation(schema, name.last()) {

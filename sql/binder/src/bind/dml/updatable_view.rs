@@ -205,7 +205,8 @@ fn expand_updatable_view(
     Ok((table, rel, UpdatableView { name: view.name.clone(), schema: view.schema, columns, filter, checks, old_rows }))
 }
 
-/// Returns the updatable columns of a new view, or the reason why it is not updatable.
+/// Returns the updatable columns of a new view, or the reason why it is not updatable. The list is empty if
+/// the view is simple, but only INSTEAD OF triggers could make the view below it updatable.
 pub(crate) fn writable_columns(
     binder: &Binder<'_>,
     query: Query,
@@ -216,7 +217,8 @@ pub(crate) fn writable_columns(
         Some(FromItem::Table { table, .. }) if table.materialized().is_none() => None,
         Some(FromItem::Subquery { .. }) => {
             let view = view_read(binder, source).ok_or(NOT_SINGLE)?;
-            Some(view.writable.clone().ok_or(NOT_SINGLE)?)
+            let Some(writable) = &view.writable else { return Ok(Vec::new()) };
+            Some(writable.clone())
         }
         _ => return Err(NOT_SINGLE),
     };
