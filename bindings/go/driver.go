@@ -1,6 +1,6 @@
 // Package cairn is the database/sql driver of Cairn, a PostgreSQL-compatible database in your process.
 //
-//	db, err := sql.Open("cairn", "shop") // a data directory, ":memory:" or a URL
+//	db, err := sql.Open("cairn", "shop") // a data directory, a baked file, ":memory:" or a URL
 //
 // The connections of one sql.DB share one database, also in memory. Closing the sql.DB closes the database.
 package cairn
@@ -44,7 +44,7 @@ type Connector struct {
 	database database
 }
 
-// NewConnector opens a data directory, ":memory:" or a URL. The options are configuration keys.
+// NewConnector opens a data directory, a baked file, ":memory:" or a URL. The options are configuration keys.
 func NewConnector(target string, options map[string]string) (*Connector, error) {
 	var settings []byte
 	if options != nil {
@@ -79,6 +79,16 @@ func (c *Connector) Connect(ctx context.Context) (driver.Conn, error) {
 
 // Driver implements driver.Connector.
 func (*Connector) Driver() driver.Driver { return Driver{} }
+
+// Bake writes a snapshot as a new, immutable file, which sql.Open can query.
+func (c *Connector) Bake(path string) error {
+	c.mutex.RLock()
+	defer c.mutex.RUnlock()
+	if c.database == (database{}) {
+		return errClosed
+	}
+	return c.database.bake(path)
+}
 
 // Serve accepts PostgreSQL clients on "host:port", or on a free loopback port if address is empty.
 func (c *Connector) Serve(address string) (*Server, error) {

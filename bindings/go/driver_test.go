@@ -117,13 +117,17 @@ func TestAContextCancelsOnlyItsStatement(t *testing.T) {
 	must(conn.ExecContext(context.Background(), "SELECT pg_sleep(0.1)"))
 }
 
-func TestOptionsAndServe(t *testing.T) {
+func TestOptionsServeAndBake(t *testing.T) {
 	_, err := cairn.NewConnector(":memory:", map[string]string{"nonsense": "1"})
 	expectCode(t, err, "22023")
 	connector := must(cairn.NewConnector(":memory:", map[string]string{"settings.lock_timeout": "7s"}))
 	server := must(connector.Serve(""))
 	expectValue(t, open(t, server.URL).QueryRow("SHOW lock_timeout"), "7s")
+	must(open(t, server.URL).Exec("CREATE TABLE t AS SELECT 7 AS n"))
 	expectCode(t, server.Close(), "")
+	path := t.TempDir() + "/t.cairn"
+	expectCode(t, connector.Bake(path), "")
+	expectValue(t, open(t, path).QueryRow("SELECT n FROM t"), int64(7))
 	expectCode(t, sql.OpenDB(connector).Close(), "")
 	_, err = connector.Serve("")
 	expectCode(t, err, "08003")

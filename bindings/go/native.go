@@ -98,6 +98,14 @@ func (db database) connect() (session, error) {
 	return session{handle}, takeError(failure)
 }
 
+func (db database) bake(path string) error {
+	return withStrings(path, "", func(path, _ *C.char) error {
+		var failure *C.char
+		C.cairn_bake(db.handle, path, &failure)
+		return takeError(failure)
+	})
+}
+
 func (db database) serve(address string) (server listener, err error) {
 	err = withStrings("", address, func(_, address *C.char) error {
 		var failure *C.char

@@ -27,8 +27,8 @@ typedef struct cairn_server cairn_server;
 /* Returns the version, such as "0.1.0". Do not free it. */
 const char *cairn_version(void);
 
-/* Opens a data directory, which is created if it is missing, or ":memory:", or a postgres:// URL. A URL is not contacted
- * before cairn_connect. options_json is NULL or an object of configuration keys: {"instance.memtx.memory": "1G"}. */
+/* Opens a data directory, which is created if it is missing, a baked file, ":memory:" or a postgres:// URL. A URL is not
+ * contacted before cairn_connect. options_json is NULL or an object of configuration keys: {"instance.cores": 2}. */
 cairn_db *cairn_open(const char *target, const char *options_json, char **error);
 
 /* Releases the handle, even if it fails. The last handle of an embedded database closes it: the call ends its sessions,
@@ -66,6 +66,9 @@ int cairn_cancel(cairn_conn *conn, char **error);
 
 /* Returns the state of the session after its last query. It waits for a running one. */
 int cairn_status(cairn_conn *conn);
+
+/* Writes a snapshot of an embedded database as a new, immutable file, which cairn_open can query. */
+int cairn_bake(cairn_db *db, const char *path, char **error);
 
 /* Accepts PostgreSQL clients on "host:port", or on a free loopback port if address is NULL. */
 cairn_server *cairn_serve(cairn_db *db, const char *address, char **error);

@@ -1,4 +1,4 @@
-//! The target of `cairn_open`: a directory, a database in memory, or a server.
+//! The target of `cairn_open`: a directory, a baked file, a database in memory, or a server.
 //!
 //! Programs written for SQLite open one path many times. The handles of a directory therefore share one database, which
 //! closes with the last of them. Otherwise later handles would attach to the first, and lose their sessions with it.
@@ -22,7 +22,7 @@ pub(crate) enum Database {
 pub(crate) struct Embedded {
     database: cairn::Database,
     settings: Settings,
-    /// The canonical path. `None` for a database in memory.
+    /// The canonical path of the directory, if there is one. A baked file is not shared, because it may be replaced.
     path: Option<PathBuf>,
 }
 
@@ -52,7 +52,7 @@ impl Database {
             return Ok(Self::Embedded(Arc::new(Embedded { database: options.open_memory()?, settings, path: None })));
         }
         let mut directories = directories();
-        let canonical = || std::fs::canonicalize(target).ok();
+        let canonical = || std::fs::canonicalize(target).ok().filter(|path| path.is_dir());
         if let (Some(directories), Some(path)) = (&directories, canonical())
             && let Some(open) =
                 directories.iter().filter_map(Weak::upgrade).find(|open| open.path.as_ref() == Some(&path))

@@ -156,6 +156,17 @@ unsafe extern "C" fn cairn_status(session: *mut Arc<Session>) -> c_int {
 }
 
 #[unsafe(no_mangle)]
+unsafe extern "C" fn cairn_bake(database: *mut Database, path: *const c_char, error: *mut *mut c_char) -> c_int {
+    let baked = guard(|| {
+        // SAFETY: the handle is null or live, and the string is null or terminated.
+        let (database, path) = unsafe { (borrow(database, "db")?, text(path, "path")?) };
+        database.embedded("bake")?.bake(path)
+    });
+    // SAFETY: cairn.h requires `error` to be null or writable.
+    unsafe { report(baked, error) }.map_or(-1, |()| 0)
+}
+
+#[unsafe(no_mangle)]
 unsafe extern "C" fn cairn_serve(
     database: *mut Database,
     address: *const c_char,

@@ -125,7 +125,14 @@ static void handles_share_a_directory(void) {
     cairn_disconnect(conn);
 
     /* These handles stay open until the exit. */
-    QUERY(cairn_connect(cairn_open("shop", NULL, NULL), NULL), "SELECT m.n, v.n FROM m, v", NULL, "[[1,2]]");
+    first = cairn_open("shop", NULL, NULL);
+    CHECK(cairn_bake(first, "shop.cairn", NULL) == 0);
+    CHECK(cairn_bake(first, "shop.cairn", &error) == -1), HAS(error, "58P02");
+    QUERY(cairn_connect(cairn_open("shop.cairn", NULL, NULL), NULL), "SELECT m.n, v.n FROM m, v", NULL, "[[1,2]]");
+    /* A new file under the same name is opened afresh. */
+    QUERY(cairn_connect(first, NULL), "UPDATE v SET n = 3", NULL, "UPDATE");
+    CHECK(unlink("shop.cairn") == 0 && cairn_bake(first, "shop.cairn", NULL) == 0);
+    QUERY(cairn_connect(cairn_open("shop.cairn", NULL, NULL), NULL), "SELECT n FROM v", NULL, "[[3]]");
 }
 
 int main(void) {
@@ -136,6 +143,8 @@ int main(void) {
     bad_input(db, conn);
     cancellation(conn);
     serving(db);
+    /* The library keeps no session of its own. */
+    QUERY(conn, "CREATE DATABASE copy TEMPLATE postgres", NULL, "CREATE DATABASE");
     cairn_disconnect(conn);
     CHECK(cairn_close(db, NULL) == 0);
     handles_share_a_directory();

@@ -175,6 +175,11 @@ export class Database {
     return new Connection(session, () => session.close());
   }
 
+  /** Writes a snapshot as a new, immutable file, which `open` can query. */
+  bake(path: string): Promise<void> {
+    return this.#native.bake(path);
+  }
+
   /** Accepts PostgreSQL clients on `host:port`, by default on a free loopback port. */
   serve(address?: string): Promise<Server> {
     return new Promise((resolve) => resolve(this.#native.serve(address)));
@@ -220,7 +225,7 @@ export class Database {
   }
 }
 
-/** Opens a data directory, `:memory:` or a URL. `options` are configuration keys. */
+/** Opens a data directory, a baked file, `:memory:` or a URL. `options` are configuration keys. */
 export async function open(target = ":memory:", options: Options = {}): Promise<Database> {
   return new Database(await NativeDatabase.openAsync(target, options));
 }

@@ -30,6 +30,7 @@ const c = {
   queryAsync: bind<Query>("int cairn_query_async(void *, str, str, _Out_ void **)"),
   cancel: bind<Fallible<[Pointer], number>>("int cairn_cancel(void *, _Out_ void **)"),
   status: bind<(session: Pointer) => number>("int cairn_status(void *)"),
+  bake: bind<Fallible<[Pointer, string], number>>("int cairn_bake(void *, str, _Out_ void **)"),
   serve: bind<Fallible<[Pointer, string | null], Pointer>>("void *cairn_serve(void *, str, _Out_ void **)"),
   serverUrl: bind<(server: Pointer) => string>("str cairn_server_url(void *)"),
   serverClose: bind<(server: Pointer) => void>("void cairn_server_close(void *)"),
@@ -148,6 +149,10 @@ export class NativeDatabase extends Handle {
 
   async connectAsync(): Promise<Session> {
     return new Session(await this.use((pointer) => callAsync(c.connect, pointer)), this);
+  }
+
+  async bake(path: string): Promise<void> {
+    await this.use((pointer) => callAsync(c.bake, pointer, text(path)));
   }
 
   serve(address?: string): Listener {

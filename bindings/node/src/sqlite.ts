@@ -96,7 +96,7 @@ function encodeArguments(all: unknown[]): string {
 export class Database {
   readonly #session: Session;
 
-  /** Opens a data directory, `:memory:` or a URL. `options` are configuration keys. */
+  /** Opens a data directory, a baked file, `:memory:` or a URL. `options` are configuration keys. */
   constructor(
     readonly name = ":memory:",
     options: Options = {},

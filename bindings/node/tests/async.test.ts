@@ -48,6 +48,15 @@ void test("a serialization failure repeats the transaction", async () => {
   await assert.rejects(leaked.exec("SELECT 1"), { code: "08003" });
 });
 
+void test("a baked file can be queried", async () => {
+  await db.exec("CREATE TABLE baked AS SELECT 7 AS n");
+  await db.bake("async.cairn");
+  const baked = await open("async.cairn");
+  assert.deepEqual((await baked.query("SELECT n FROM baked")).rows, [{ n: 7 }]);
+  await assert.rejects(baked.exec("DELETE FROM baked"), { code: "25006" });
+  await baked.close();
+});
+
 void test("a signal cancels only its statement", async () => {
   const connection = await db.connect();
   const sleeping = connection.exec("SELECT pg_sleep(600)", { signal: AbortSignal.timeout(20) });

@@ -123,6 +123,13 @@ def test_transactions_across_both_engines_survive_a_reopen(tmp_path: Path) -> No
         assert database.connect().execute("SELECT * FROM m, v").fetchall() == [(1, 1)]
 
 
+def test_bake(tmp_path: Path) -> None:
+    with cairn.open() as database:
+        database.connect().executescript("CREATE TABLE t AS SELECT 7 AS n")
+        database.bake(tmp_path / "t.cairn")
+    assert dbapi2.connect(tmp_path / "t.cairn").execute("SELECT n FROM t").fetchall() == [(7,)]
+
+
 def test_threads_write_concurrently_and_can_be_interrupted() -> None:
     with cairn.open() as database, ThreadPoolExecutor(8) as pool:
         con = database.connect(autocommit=True)

@@ -69,7 +69,8 @@ impl Database {
 
     fn start(source: Arc<Source>, client: cairn_client::Config) -> Result<Self> {
         let database = Self(Arc::new(Shared { idle: Mutex::default(), client, source }));
-        database.with_connection(|_| Ok(()))?;
+        // This session is not pooled, because it would keep `connect`'s sessions from copying the database.
+        database.connect()?;
         Ok(database)
     }
 
@@ -136,7 +137,7 @@ impl Database {
     /// Like [`Self::serve`], on the given address.
     pub fn serve_on(&self, address: impl std::net::ToSocketAddrs) -> Result<Server> {
         // A connection takes over the directory if its owner has exited.
-        self.with_connection(|_| Ok(()))?;
+        self.connect()?;
         Server::start(self.0.source.clone(), address)
     }
 

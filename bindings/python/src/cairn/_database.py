@@ -53,6 +53,11 @@ class Database:
         with self._handle as pointer:
             return Connection(call(library().cairn_connect, pointer), self._handle, autocommit)
 
+    def bake(self, path: Target) -> None:
+        """Writes a snapshot as a new, immutable file, which `open` can query."""
+        with self._handle as pointer:
+            call(library().cairn_bake, pointer, c_string(os.fspath(path)))
+
     def serve(self, address: str | None = None) -> Server:
         """Accepts PostgreSQL clients on `host:port`, by default on a free loopback port."""
         with self._handle as pointer:
@@ -70,5 +75,5 @@ class Database:
 
 
 def open(target: Target = ":memory:", options: Options | None = None) -> Database:
-    """Opens a data directory, `:memory:` or a URL. `options` are configuration keys."""
+    """Opens a data directory, a baked file, `:memory:` or a URL. `options` are configuration keys."""
     return Database(target, options)

@@ -27,6 +27,7 @@ _SIGNATURES: dict[str, tuple[Any, list[Any]]] = {
     "cairn_query_interruptible": (c_int, [c_void_p, c_char_p, c_char_p, _Output, c_void_p, c_void_p]),
     "cairn_cancel": (c_int, [c_void_p, _Output]),
     "cairn_status": (c_int, [c_void_p]),
+    "cairn_bake": (c_int, [c_void_p, c_char_p, _Output]),
     "cairn_serve": (c_void_p, [c_void_p, c_char_p, _Output]),
     "cairn_server_url": (c_char_p, [c_void_p]),
     "cairn_server_close": (None, [c_void_p]),

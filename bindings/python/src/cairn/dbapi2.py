@@ -31,7 +31,7 @@ threadsafety = 2
 
 
 def connect(target: Target = ":memory:", *, autocommit: bool = False, options: Options | None = None) -> Connection:
-    """Connects to a data directory, to a new database in memory, or to a URL. `options` are configuration keys."""
+    """Connects to a data directory, a baked file, `:memory:` or a URL. `options` are configuration keys."""
     database = Database(target, options)
     try:
         connection = database.connect(autocommit=autocommit)
