@@ -96,7 +96,7 @@ fn blocked_parse_returns_the_new_columns() {
         for (begin, text) in [
             ("begin", "select * from t"),
             ("", "delete from t returning *"),
-            ("", "select * from t union select * from t"),
+            ("set cairn.executor = analytics", "select * from t union select * from t"),
         ] {
             one.ok("drop table if exists t; create table t (id int); insert into t values (1)");
             two.ok(begin);

@@ -9,21 +9,20 @@ use cairn_tests::{Client, ENGINES, LEVELS, Server};
 /// Long enough for a statement to reach the row that it waits for.
 const BLOCK_DELAY: Duration = Duration::from_millis(300);
 
-/// The window function forces the analytical executor.
 const UPDATE: &str = "update target set v = target.v + s.total \
     from (select id, sum(w) over () as total from source) s where s.id = target.id";
 
 #[test]
 fn rows_are_found_again_after_a_wait() {
     let server = Server::start(&[]);
-    for engine in ENGINES {
+    for (engine, executor) in ENGINES.into_iter().flat_map(|engine| [(engine, "short"), (engine, "analytics")]) {
         for level in LEVELS {
-            let mut first = server.connect();
+            let (mut first, mut second) = (server.connect(), server.connect());
             create(&mut first, engine);
-            let plan = first.ok(&format!("explain {UPDATE}")).text();
-            assert!(plan.contains("analytics"), "this test needs the analytical executor:\n{plan}");
+            second.ok(&format!("set cairn.executor = {executor}"));
+            let plan = second.ok(&format!("explain {UPDATE}")).text();
+            assert_eq!(plan.contains("analytics"), executor == "analytics", "{plan}");
             first.ok("begin; update target set v = v + 100 where id = 1; update source set w = 2 where id = 1");
-            let mut second = server.connect();
             second.ok(&format!("begin isolation level {level}"));
             let waiting = thread::spawn(move || {
                 let updated = second.query(UPDATE);
