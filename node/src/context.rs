@@ -15,6 +15,7 @@ use cairn_sql_wire::{Auth, CancelRegistry, LeaderLease, ListenerContext, ReaderC
 use cairn_txn::{CommitLog, Shard};
 use tokio::sync::mpsc;
 
+use crate::backup::Backups;
 use crate::cores::Cores;
 use crate::readers::Readers;
 use crate::recovery::Storage;
@@ -33,6 +34,7 @@ pub(crate) struct Context {
     pub(crate) requests: mpsc::UnboundedSender<Request>,
     pub(crate) remote: Rc<RemoteSets>,
     pub(crate) shards: Shards,
+    pub(crate) backups: Rc<Backups>,
     /// The registry of the primary core's sessions.
     pub(crate) cancels: CancelRegistry,
     pub(crate) resources: Resources,
@@ -121,6 +123,7 @@ impl Context {
             cluster: view,
             remote: self.remote.clone(),
             shards: self.shards.clone(),
+            backups: self.backups.clone(),
             lease,
             dirty_bytes: self.config.memory.then(|| self.resources.dirty_bytes()),
         })

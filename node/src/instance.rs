@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_local};
 
 use crate::applier::Report;
+use crate::backup::Backups;
 use crate::context::{Context, Primary};
 use crate::engines::Engines;
 use crate::location::Location;
@@ -76,6 +77,7 @@ impl Instance {
             readers: Rc::new(readers),
             requests: sender,
             remote: RemoteSets::new(&config, matches!(replayed, Replayed::Replicated(_)))?,
+            backups: Backups::new(&config, engines, storage.engines.clone(), shards.clone()),
             shards,
             cancels: CancelRegistry::new(config.pg_connections_max),
             resources: resources.clone(),

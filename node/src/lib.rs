@@ -48,6 +48,7 @@
 mod admin_socket;
 mod applier;
 mod background;
+mod backup;
 mod bake;
 mod busy_poll;
 mod checkpoint;

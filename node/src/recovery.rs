@@ -108,6 +108,7 @@ async fn replicated(
     client_address: &str,
 ) -> Result<(Storage, Reports, Replayed), Error> {
     let membership = Membership::establish(config, dir, engines, client_address.to_owned()).await?;
+    membership.instance_name().clone_into(&mut config.instance_name);
     let attempt = || -> Result<Option<(Storage, Reports, Recovered)>, Error> {
         let (storage, reports) = Storage::start(config, membership.open_engines(dir, engines)?)?;
         let log = Box::new(NoLog("the instance is starting"));

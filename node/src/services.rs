@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use cairn_cluster::{Lease, RemoteSets, remote_set_views};
 use cairn_engine_api::EngineError;
-use cairn_sql_session::{Core, DirtyBytes, LocalFuture, PeerConnection, ReplicaSetOverview, Services};
+use cairn_sql_session::{BackupRequest, Core, DirtyBytes, LocalFuture, PeerConnection, ReplicaSetOverview, Services};
+use cairn_sql_types::SqlError;
 use cairn_storage::Log;
 use cairn_txn::{Encoded, ReadTask};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::Error;
+use crate::backup::Backups;
 use crate::readers::Readers;
 use crate::shards::{Call, Reply, Shards};
 
@@ -37,6 +39,7 @@ pub(crate) struct NodeServices {
     pub(crate) remote: Rc<RemoteSets>,
     /// The per-core shards.
     pub(crate) shards: Shards,
+    pub(crate) backups: Rc<Backups>,
     /// The leader's lease. `None` on a standalone node and on a follower.
     pub(crate) lease: Option<Lease>,
     /// `None` if commits are durable.
@@ -102,6 +105,11 @@ impl Services for NodeServices {
 
     fn collect(&self) -> LocalFuture<Result<(), String>> {
         as_text(self.request(Request::Collect, Call::Collect))
+    }
+
+    fn backup(&self, core: Rc<Core>, request: BackupRequest) -> LocalFuture<Result<String, SqlError>> {
+        let (backups, is_member) = (self.backups.clone(), self.lease.is_some());
+        Box::pin(async move { backups.run(core, request, is_member).await })
     }
 
     fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {

@@ -81,7 +81,8 @@ pub(crate) fn core_config(config: &Config, engines: &[Registered], clock: &dyn C
         far_tiers: tiers::of(config),
         weights: config.weights.clone(),
         rows_moved: tiers::ROWS_MOVED,
-        settings: config.settings.clone(),
+        settings: [config.settings.clone(), vec![("cairn.instance_name".to_owned(), config.instance_name.clone())]]
+            .concat(),
         files: config.opens_files(),
         connections_max: config.pg_connections_max,
         authentication_timeout: config.pg_authentication_timeout,

@@ -79,6 +79,10 @@ pub(crate) async fn run(
             Call::Checkpoint(reply) => answer(reply, primary.services.request(Request::Checkpoint, Call::Checkpoint)),
             Call::Collect(reply) => answer(reply, primary.services.request(Request::Collect, Call::Collect)),
             Call::Describe(reply) => drop(reply.send(Ok(describe(&instance.context.config, primary)))),
+            Call::OpenSnapshot(snapshot, reply) => {
+                let (backups, core) = (instance.context.backups.clone(), primary.core.clone());
+                tokio::task::spawn_local(async move { drop(reply.send(backups.open_snapshot(core, snapshot).await)) });
+            }
             Call::Stop(reply) => {
                 let instance = instance.clone();
                 answer(reply, Box::pin(async move { instance.stop().await }));

@@ -12,9 +12,12 @@ use std::sync::Arc;
 use cairn_base::seam::{Disk, RealDisk};
 use cairn_config::{Config, Durability};
 use cairn_sql_session::{Core, LocalFuture, PeerConnection, RemoteTier, ReplicaSetOverview};
+use cairn_sql_types::SqlError;
+use cairn_txn::ExportedSnapshot;
 use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::backup::OpenSnapshot;
 use crate::context::Context;
 use crate::cores::Cores;
 use crate::engines::Engines;
@@ -39,6 +42,8 @@ pub(crate) enum Call {
     Collect(Reply<()>),
     /// Returns the shard's state for the system views, as soon as the shard is open.
     Describe(Reply<ReplicaSetOverview>),
+    /// Imports a snapshot of the shard, for a backup.
+    OpenSnapshot(ExportedSnapshot, oneshot::Sender<Result<OpenSnapshot, SqlError>>),
     Stop(Reply<()>),
 }
 
@@ -203,6 +208,18 @@ impl Shards {
         let (handle, (own, other)) = (self.handle(name)?, tokio::io::duplex(PIPE_BYTES));
         let sent = handle.calls.send(Call::Session(other));
         Some(sent.map(|()| Box::new(own) as Box<dyn PeerConnection>).map_err(|_| "the shard has stopped".to_owned()))
+    }
+
+    /// Imports a snapshot of the named shard. The outer error means that the shard has stopped.
+    pub(crate) async fn open_snapshot(
+        &self,
+        name: &str,
+        snapshot: ExportedSnapshot,
+    ) -> Result<Result<OpenSnapshot, SqlError>, Error> {
+        let (reply, answer) = oneshot::channel();
+        // A shard that has stopped drops the reply channel.
+        let _ = self.handle(name).ok_or(Error::Stopped)?.calls.send(Call::OpenSnapshot(snapshot, reply));
+        answer.await.map_err(|_| Error::Stopped)
     }
 
     /// Calls all shards in parallel. Waits for all replies, and then returns the first error if there is one.

@@ -79,8 +79,12 @@ enum Command {
     Expel {
         #[command(flatten)]
         peer: Peer,
-        /// The name of the instance, as `cairn status` shows it.
-        instance: String,
+        /// The name of the instance, as `cairn status` shows it, or its UUID.
+        #[arg(required_unless_present = "instance_uuid")]
+        instance: Option<String>,
+        /// The UUID of the instance, as the view cairn_instance shows it.
+        #[arg(long, value_name = "UUID", conflicts_with = "instance", value_parser = uuid)]
+        instance_uuid: Option<String>,
     },
     /// Sets the replication factor of the primary replica set. Additional instances become spares.
     #[command(alias = compat::COPIES)]
@@ -184,13 +188,21 @@ enum ConfigCommand {
 #[derive(Args)]
 struct Peer {
     /// The address of any instance of the cluster.
-    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:3301")]
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:3301", value_parser = address)]
     peer: String,
     /// The file with the cluster secret, if the cluster has one.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<String>,
     #[command(flatten)]
     sources: Sources,
+}
+
+fn address(text: &str) -> Result<String, std::convert::Infallible> {
+    Ok(config::with_default_host(text))
+}
+
+fn uuid(text: &str) -> Result<String, &'static str> {
+    if cluster::is_uuid(text) { Ok(text.to_owned()) } else { Err("must be a UUID, as in cairn_instance.uuid") }
 }
 
 impl Peer {
@@ -275,7 +287,7 @@ struct Run {
     baked: Option<PathBuf>,
     #[command(flatten)]
     dump: DumpOptions,
-    /// Address for PostgreSQL clients (default 127.0.0.1:4327).
+    /// Address for PostgreSQL clients (default 127.0.0.1:4327, or the next free port when joining a cluster).
     #[arg(long, value_name = "ADDRESS")]
     pg_listen: Option<String>,
     /// Address for other instances of a cluster (default 127.0.0.1:3301).
@@ -296,10 +308,13 @@ struct Run {
     /// Unix socket for logins without a password (default: admin.sock in the data directory).
     #[arg(long, value_name = "PATH")]
     admin_sock: Option<String>,
+    /// Directory for the BACKUP statement (default: backup in the data directory).
+    #[arg(long, value_name = "DIR")]
+    backup_dir: Option<String>,
     /// Address of an instance of the cluster to join. May be repeated.
     #[arg(long, value_name = "ADDRESS")]
     peer: Vec<String>,
-    /// Location of this instance, such as rack=1. May be repeated.
+    /// Location of this instance, such as rack=1 or {"rack": "1"}. May be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     failure_domain: Vec<String>,
     /// Replication factor of a new cluster. A value above 1 without --peer founds a cluster.
@@ -332,7 +347,7 @@ impl Run {
     /// Converts the options to assignments of configuration keys.
     fn assignments(&self) -> Vec<Assignment> {
         let listed = |list: &[String]| (!list.is_empty()).then(|| list.join(","));
-        let options: [(&str, &str, Option<String>); 19] = [
+        let options: [(&str, &str, Option<String>); 20] = [
             ("--data-dir", "instance.instance_dir", self.data_dir.clone()),
             ("--memory", "instance.memory", self.memory.then(|| "true".to_owned())),
             ("--pg-listen", "instance.pg.listen", self.pg_listen.clone()),
@@ -342,6 +357,7 @@ impl Run {
             ("--pg-advertise", "instance.pg.advertise", self.pg_advertise.clone()),
             ("--http-listen", "instance.http_listen", self.http_listen.clone()),
             ("--admin-sock", "instance.admin_socket", self.admin_sock.clone()),
+            ("--backup-dir", "instance.backup_dir", self.backup_dir.clone()),
             ("--peer", "instance.peer", listed(&self.peer)),
             ("--failure-domain", "instance.failure_domain", listed(&self.failure_domain)),
             ("--init-replication-factor", "cluster.default_replication_factor", self.init_replication_factor.clone()),
@@ -466,7 +482,9 @@ fn execute(command: Command, matches: &ArgMatches, engines: &[Registration]) -> 
         Command::TransferLeadership { peer, instance, replicaset } => {
             return peer.send(&cluster::Command::TransferLeadership(Transfer { instance, replicaset }));
         }
-        Command::Expel { peer, instance } => return peer.send(&cluster::Command::Expel(instance)),
+        Command::Expel { peer, instance, instance_uuid } => {
+            return peer.send(&cluster::Command::Expel(instance.or(instance_uuid).unwrap_or_default()));
+        }
         Command::ReplicationFactor { peer, factor } => return peer.send(&cluster::Command::ReplicationFactor(factor)),
         Command::Tier { peer, name, replication_factor, rows } => {
             let request = TierRequest { name, copies: replication_factor, keeps_rows: rows };

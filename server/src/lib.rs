@@ -35,6 +35,7 @@
 //! then `embedded` (the library).
 
 mod cli;
+mod client_port;
 mod compat;
 mod embedded;
 mod engines;

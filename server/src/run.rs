@@ -12,7 +12,7 @@ use cairn_sql_session::settings::Settings;
 use crate::embedded::node_error;
 use crate::listener::{self, Listeners};
 use crate::memory_dump::{DumpOptions, MemoryDump};
-use crate::{engines, http, process, signals, trace};
+use crate::{client_port, engines, http, process, signals, trace};
 
 /// Returns the options of a node in this process. `more` are the engines that the caller of `main` has added.
 pub(crate) fn options(config: Config, more: &[Registration]) -> Options {
@@ -37,11 +37,14 @@ pub(crate) fn run(mut options: Options, dump: DumpOptions) -> Result<(), BoxErro
     listener::warn_if_open(&config);
     process::raise_file_limit();
     process::check_limits(config.vinyl_cache.saturating_add(config.vinyl_write_buffer))?;
-    let tcp = listener::bind_tcp(config.pg_listen)?;
+    let (tcp, is_new_port) = client_port::bind(&config)?;
     options.client_address = Some(tcp.local_addr()?);
     let (node, inbox) = Handle::channel();
     let _http = http::start(&config, node)?;
     let frontend = move |clients: Clients| async move {
+        if is_new_port {
+            client_port::store(&config, tcp.local_addr()?.port())?;
+        }
         let (is_in_memory, user) = (config.memory, config.pg_user.clone());
         let serving = inbox.serve_until(clients.clone(), serve(config, tcp, clients.clone()));
         if is_in_memory { serve_in_memory(&dump, user, clients, serving).await } else { serving.await }

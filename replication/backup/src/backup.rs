@@ -24,13 +24,30 @@ use crate::staging::{Staging, cannot_write};
 
 /// Backs up the database that `peer` belongs to into the directory `into`. Returns a summary for the operator.
 pub fn backup(config: &Config, storage: Rc<dyn LocalStorage>, peer: &str, into: &Path) -> Result<String, Error> {
+    backup_until(config, storage, peer, into, std::future::pending())
+}
+
+/// Like [`backup`], but fails and leaves no files if `canceled` completes first.
+pub fn backup_until(
+    config: &Config,
+    storage: Rc<dyn LocalStorage>,
+    peer: &str,
+    into: &Path,
+    canceled: impl Future<Output = ()>,
+) -> Result<String, Error> {
     let staging = Staging::new(into)?;
     std::fs::create_dir_all(staging.path()).map_err(|error| cannot_write(into, error))?;
     let data = staging.path().join("data");
-    let held = block_on(async {
+    let copy = async {
         match from_snapshot(config, &*storage, peer, &data).await? {
             Some(held) => Ok(held),
             None => from_archive(config, storage.clone(), peer, &staging.path().join("archive"), &data).await,
+        }
+    };
+    let held = block_on(async {
+        tokio::select! {
+            held = copy => held,
+            () = canceled => Err(Error::Canceled),
         }
     })?;
     staging.publish(&data)?;

@@ -26,6 +26,9 @@ pub enum Error {
     /// The archive does not cover the recovery target.
     #[error("{0}")]
     Unreachable(String),
+    /// The caller canceled the backup.
+    #[error("the backup was canceled")]
+    Canceled,
     /// An operation on a named object failed.
     #[error("{context}: {source}")]
     Failed {

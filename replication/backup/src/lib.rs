@@ -1,7 +1,8 @@
 //! # cairn-backup: online backup, WAL archive and point-in-time restore
 //!
 //! The tools in this crate run in their own process, on any machine, and use the peer protocol of `cairn-cluster`.
-//! Writes to the database continue meanwhile.
+//! Writes to the database continue meanwhile. The BACKUP statement runs inside the server, and copies its engines
+//! directly unless other servers store rows.
 //!
 //! ```text
 //!   primary replica set -- snapshot (base backup) --> GENERATION/data
@@ -23,8 +24,8 @@
 //!
 //! ## Reading order
 //!
-//! `backup` and `staging`; `archive`, `generation` (the files) and `archiver`; `plan`, `restore`, `target` (is the
-//! recovery target reachable?) and `detach` (makes the copy a separate database).
+//! `backup`, `local` and `staging`; `archive`, `generation` (the files) and `archiver`; `plan`, `restore`, `target` (is
+//! the recovery target reachable?) and `detach` (makes the copy a separate database).
 
 mod archive;
 mod archiver;
@@ -32,12 +33,14 @@ mod backup;
 mod detach;
 mod error;
 mod generation;
+mod local;
 mod plan;
 mod restore;
 mod staging;
 mod target;
 
 pub use archive::{ArchiveOptions, Event, archive};
-pub use backup::backup;
+pub use backup::{backup, backup_until};
 pub use error::Error;
+pub use local::{LocalBackup, SnapshotSource};
 pub use restore::restore;

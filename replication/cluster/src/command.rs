@@ -13,7 +13,7 @@ pub const WARNING: &str = "WARNING: ";
 
 /// A command that changes a running cluster.
 pub enum Command {
-    /// Permanently removes an instance.
+    /// Permanently removes the instance with this name or UUID.
     Expel(String),
     /// Sets the replication factor.
     ReplicationFactor(u32),
@@ -28,8 +28,16 @@ pub enum Command {
 /// Runs a command and returns the text to print.
 pub fn command(config: &Config, peer: &str, command: &Command) -> Result<String, Error> {
     let credentials = Credentials::read(config)?;
+    let resolved = match command {
+        Command::Expel(uuid) if is_uuid(uuid) => {
+            let status = block_on(from_leader(peer, &credentials))?;
+            let missing = || Error::Refused(format!("no instance has the UUID {uuid}: see the view cairn_instance"));
+            Some(status.find_instance(uuid).ok_or_else(missing)?.to_owned())
+        }
+        _ => None,
+    };
     let request = || match command {
-        Command::Expel(name) => Request::Expel(name.clone()),
+        Command::Expel(name) => Request::Expel(resolved.as_ref().unwrap_or(name).clone()),
         Command::ReplicationFactor(copies) => Request::ReplicationFactor(*copies),
         Command::Tier(tier) => Request::Tier(tier.clone()),
         Command::Weight(set, weight) => Request::Weight(set.clone(), *weight),
@@ -42,6 +50,11 @@ pub fn command(config: &Config, peer: &str, command: &Command) -> Result<String,
         }
         _ => Ok("done".to_owned()),
     }
+}
+
+/// Returns whether `text` is a UUID in its usual form, with hyphens.
+pub fn is_uuid(text: &str) -> bool {
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && text.chars().all(|c| c == '-' || c.is_ascii_hexdigit())
 }
 
 /// The result of `cairn status`.

@@ -77,7 +77,7 @@ mod wal_sender;
 mod watched;
 
 pub use access::AccessControl;
-pub use command::{Command, StatusReport, WARNING, block_on, command, status_report};
+pub use command::{Command, StatusReport, WARNING, block_on, command, is_uuid, status_report};
 pub use credentials::Credentials;
 pub use directory::BackupPart;
 pub use endpoint::Endpoint;

@@ -294,8 +294,8 @@ fn describe_self(config: &Config, client_address: String, listener: &TcpListener
     }
     Ok(InstanceInfo {
         cluster_name: config.cluster_name.clone(),
-        // With the default name, the cluster assigns one.
-        name: Some(config.instance_name.clone()).filter(|name| *name != Config::defaults().instance_name),
+        // Without a name, the cluster assigns one.
+        name: config.chosen_name().map(str::to_owned),
         peer,
         clients: config.pg_advertise.clone().unwrap_or(client_address),
         tier: config.tier.clone(),

@@ -73,6 +73,9 @@ impl PeerListener {
             ));
         }
         if newcomer.arbiter || *tier == config.tier || *tier == Config::defaults().tier || has_member(false) {
+            if let Some((core, name)) = core.as_ref().zip(newcomer.name.as_ref()) {
+                self.check_name_is_free(core, name, &newcomer)?;
+            }
             return self.join(newcomer).await;
         }
         self.check_name(&newcomer)?;
@@ -111,6 +114,9 @@ impl PeerListener {
         if let Err(reason) = self.check_founders(core, newcomer).await {
             return Ok(Answer::Later(reason));
         }
+        if let Some(name) = &newcomer.name {
+            self.check_name_is_free(core, name, newcomer)?;
+        }
         let new = JoiningInstance { address: &newcomer.peer, failure_domain: &newcomer.failure_domain };
         let placed = match &newcomer.brings {
             None => {
@@ -127,11 +133,30 @@ impl PeerListener {
                 placed.ok_or_else(|| already_restored(cluster))?
             }
         };
-        let SetAssignment { set, name, copies, .. } = placed;
+        let SetAssignment { set, name: generated, copies, .. } = placed;
+        let mut name = newcomer.name.clone().unwrap_or_else(|| generated.clone());
+        // Another instance may have chosen the generated name for itself.
+        while self.check_name_is_free(core, &name, newcomer).is_err() {
+            name += "_1";
+        }
+        if name != generated {
+            core.rename_instance(&newcomer.peer, &name).await.map_err(error_text)?;
+        }
         let others = self.peers_to_join(core, &set, newcomer).await?;
         tracing::info!(instance = %name, at = %newcomer.peer, "placed a new instance in a replica set");
         let cluster_name = format!("{}.{}", self.identity.cluster_name, set.replace('/', "."));
         Ok(Answer::Placed(Placement { cluster_name, name, copies, others }))
+    }
+
+    /// Checks that no instance at another address has this name, in any replica set. Commands find instances by name.
+    fn check_name_is_free(&self, core: &Core, name: &str, newcomer: &InstanceInfo) -> Result<(), Refusal> {
+        let is_member = self.replica.group().members().named(name).is_some_and(|member| member.peer != newcomer.peer);
+        let sets = core.replica_sets();
+        let mut placed = sets.iter().flat_map(|set| &set.instances);
+        if is_member || placed.any(|other| other.name == name && other.address != newcomer.peer) {
+            return Err(format!("instance {name} already exists"));
+        }
+        Ok(())
     }
 
     /// Returns the addresses of a tier's instances that are down and whose replica sets have a leader to admit a

@@ -233,7 +233,7 @@ impl Replica {
 
     /// Returns the state of the replica set for the system views.
     pub fn cluster_view(&self) -> ReplicaSetOverview {
-        Status::of(&self.group(), "").now()
+        ReplicaSetOverview { group_id: self.router.cluster.clone(), ..Status::of(&self.group(), "").now() }
     }
 
     /// Returns a member's name, for messages.

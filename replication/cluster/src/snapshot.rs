@@ -108,7 +108,8 @@ fn check_shard(replica: &Rc<Replica>, shard: u64) -> Result<bool, Error> {
     if poisoned || shard != replica.shard_number() { Err(Error::RoleChanged) } else { Ok(true) }
 }
 
-fn spaces(engines: &[Registered]) -> Result<Vec<(SpaceId, SpaceOptions)>, Error> {
+/// Lists the spaces of all engines.
+pub fn spaces(engines: &[Registered]) -> Result<Vec<(SpaceId, SpaceOptions)>, Error> {
     let mut all = Vec::new();
     for registered in engines {
         let spaces = registered.engine.spaces();
@@ -135,7 +136,7 @@ async fn send_rows(
         lower_thread_priority();
         let mut all = true;
         for (space, options) in &spaces {
-            all &= scan(&view, *space, options, &sender)?;
+            all &= scan(&view, *space, options, |batch| sender.blocking_send(batch).is_ok())?;
         }
         Ok::<_, EngineError>(all)
     });
@@ -162,15 +163,15 @@ async fn send_base(stream: &mut TcpTransport, at: Timestamp, base: &Base) -> Res
     frames::write(stream, Kind::Base, &header).await.map_err(Error::from)
 }
 
-/// Sends one space in batches. Returns false if the space was dropped after the snapshot was taken. It then stays empty
-/// on the receiver, until a later log entry drops it.
-fn scan(
+/// Passes one space to `receive` as commit records, until that returns false. Returns false if the space was dropped
+/// after the snapshot was taken. It then stays empty on the receiver, until a later log entry drops it.
+pub fn scan(
     view: &SnapshotView,
     space: SpaceId,
     options: &SpaceOptions,
-    batches: &mpsc::Sender<std::sync::Arc<[u8]>>,
+    mut receive: impl FnMut(std::sync::Arc<[u8]>) -> bool,
 ) -> Result<bool, EngineError> {
-    let send = |ops: &[Op<'_>]| batches.blocking_send(record::encode(ops, Timestamp::ZERO)).is_ok();
+    let mut send = |ops: &[Op<'_>]| receive(record::encode(ops, Timestamp::ZERO));
     if !send(&[Op::CreateSpace { space, options: options.clone() }]) {
         return Ok(true);
     }

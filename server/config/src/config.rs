@@ -43,6 +43,12 @@ pub struct Config {
     pub shard_per_core: Option<bool>,
     /// The path of the admin socket, if it is not the default; see [`Config::admin_socket_path`].
     pub admin_socket: Option<PathBuf>,
+    /// The directory for BACKUP, if it is not the default; see [`Config::backup_dir_path`].
+    pub backup_dir: Option<PathBuf>,
+    /// Whether an option or an environment variable has set `instance.name`, even to its default.
+    pub has_explicit_name: bool,
+    /// Whether an option or an environment variable has set `instance.pg.listen`, even to its default.
+    pub has_explicit_pg_listen: bool,
     /// Address for HTTP clients. `None` disables HTTP.
     pub http_listen: Option<SocketAddr>,
     /// The host names under which HTTP clients reach this instance, besides `localhost` and IP addresses.
@@ -282,6 +288,9 @@ impl Config {
             cores: 1,
             shard_per_core: None,
             admin_socket: None,
+            backup_dir: None,
+            has_explicit_name: false,
+            has_explicit_pg_listen: false,
             http_listen: None,
             http_hosts: Vec::new(),
             pg_listen: SocketAddr::from(([127, 0, 0, 1], 0)),
@@ -343,6 +352,21 @@ impl Config {
         self.admin_socket.clone().or_else(|| (!self.memory).then(|| self.data_dir.join("admin.sock")))
     }
 
+    /// Returns the directory for BACKUP. An in-memory database has one only if it is configured.
+    pub fn backup_dir_path(&self) -> Option<PathBuf> {
+        self.backup_dir.clone().or_else(|| (!self.memory).then(|| self.data_dir.join("backup")))
+    }
+
+    /// Returns the name that the operator has chosen for this instance, or `None` if its cluster should assign one.
+    pub fn chosen_name(&self) -> Option<&str> {
+        (self.has_explicit_name || self.instance_name != Self::defaults().instance_name).then_some(&*self.instance_name)
+    }
+
+    /// Returns whether the operator has chosen the address for PostgreSQL clients.
+    pub fn has_chosen_pg_listen(&self) -> bool {
+        self.has_explicit_pg_listen || self.pg_listen != Self::defaults().pg_listen
+    }
+
     /// Builds a configuration from the file, the environment and the command line, in that order. `check` validates the
     /// defaults of SQL settings, which are the keys under `settings`.
     pub fn from_sources(
@@ -388,6 +412,10 @@ impl Config {
                 nearest: nearest(key),
             });
         };
+        // A file that is based on `cairn config default` names every key, so only other sources show a choice.
+        let is_explicit = source.starts_with("option") || source.starts_with("environment");
+        self.has_explicit_name |= is_explicit && known.path == "instance.name";
+        self.has_explicit_pg_listen |= is_explicit && known.path == "instance.pg.listen";
         (known.set)(self, value).map_err(bad_value)
     }
 

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::compat;
 use crate::config::{AuthMethod, Config, Durability, LogDevice, PeerTls, Priority, TlsFiles, TraceFormat, Validation};
 use crate::size::parse_bytes;
+use crate::{compat, failure_domain};
 
 /// The greatest replication factor.
 pub const REPLICATION_FACTOR_MAX: u32 = 9;
@@ -54,9 +54,17 @@ impl Key {
     }
 }
 
+/// Completes an address without a host, such as `:3301`, with `127.0.0.1`.
+pub fn with_default_host(address: &str) -> String {
+    match address.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok()) {
+        true => format!("127.0.0.1{address}"),
+        false => address.to_owned(),
+    }
+}
+
 /// Parses a listening address. Empty text means none.
 fn optional_address(text: &str) -> Result<Option<std::net::SocketAddr>, String> {
-    let address = text.replace("localhost", "127.0.0.1");
+    let address = with_default_host(text).replace("localhost", "127.0.0.1");
     (!address.is_empty()).then(|| address.parse()).transpose().map_err(|_| "must be address:port".to_owned())
 }
 
@@ -111,9 +119,10 @@ fn bytes(text: &str, min: u64) -> Result<u64, String> {
 
 /// Validates `host:port`.
 fn address(text: &str) -> Result<String, String> {
+    let text = with_default_host(text);
     let port =
         text.rsplit_once(':').filter(|(host, _)| !host.is_empty()).and_then(|(_, port)| port.parse::<u16>().ok());
-    port.map(|_| text.to_owned()).ok_or_else(|| "must be address:port".to_owned())
+    port.map(|_| text.clone()).ok_or_else(|| "must be address:port".to_owned())
 }
 
 /// Validates `host:port`, or returns `None` for an empty value.
@@ -234,14 +243,7 @@ pub(crate) const KEYS: &[Key] = &[
         "CAIRN_FAILURE_DOMAIN",
         "",
         "Location of this instance: key=value, ... The replicas of a tier are spread over different failure domains.",
-        |config, text| {
-            let pairs = text.trim_matches(['{', '}']).split(',').map(str::trim).filter(|pair| !pair.is_empty());
-            let pair =
-                |pair: &str| pair.split_once(['=', ':']).map(|(key, value)| (key.trim().into(), value.trim().into()));
-            let pairs: Option<Vec<(String, String)>> = pairs.map(pair).collect();
-            config.failure_domain = pairs.ok_or_else(|| "must be key=value, ...".to_owned())?;
-            Ok(())
-        },
+        |config, text| failure_domain::parse(text).map(|pairs| config.failure_domain = pairs),
     ),
     key(
         "instance.peer",
@@ -261,7 +263,7 @@ pub(crate) const KEYS: &[Key] = &[
         "Address for connections from other instances.",
         |config, text| {
             // Not validated, because a standalone server has always accepted any value.
-            config.iproto_listen = text.to_owned();
+            config.iproto_listen = with_default_host(text);
             Ok(())
         },
     )
@@ -330,12 +332,22 @@ pub(crate) const KEYS: &[Key] = &[
         },
     ),
     key(
+        "instance.backup_dir",
+        "CAIRN_BACKUP_DIR",
+        "",
+        "Directory in which the BACKUP statement creates backups. Empty: backup in the data directory.",
+        |config, text| {
+            config.backup_dir = (!text.is_empty()).then(|| text.into());
+            Ok(())
+        },
+    ),
+    key(
         "instance.pg.listen",
         "CAIRN_PG_LISTEN",
         "127.0.0.1:4327",
         "Address for PostgreSQL clients.",
         |config, text| {
-            let address = text.replace("localhost", "127.0.0.1");
+            let address = with_default_host(text).replace("localhost", "127.0.0.1");
             config.pg_listen = address.parse().map_err(|_| "must be address:port".to_owned())?;
             Ok(())
         },

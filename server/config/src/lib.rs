@@ -19,10 +19,11 @@
 //! The caller validates SQL settings ([`SettingCheck`]), because this crate depends on no SQL layer. A running server
 //! does not reload its configuration.
 //!
-//! Reading order: `config`, `keys`, `tier`, `yaml` with `spelling`, `size`, `compat`.
+//! Reading order: `config`, `keys`, `tier`, `yaml` with `spelling`, `size`, `failure_domain`, `compat`.
 
 mod compat;
 mod config;
+mod failure_domain;
 mod keys;
 mod size;
 mod spelling;
@@ -34,6 +35,6 @@ pub use config::{
     Assignment, AuthMethod, Config, ConfigError, Durability, LogDevice, PeerTls, Priority, SettingCheck, TlsFiles,
     TraceFormat, Validation, default_yaml,
 };
-pub use keys::{REPLICATION_FACTOR_MAX, WEIGHT_MAX, name as checked_name};
+pub use keys::{REPLICATION_FACTOR_MAX, WEIGHT_MAX, name as checked_name, with_default_host};
 pub use tier::Tier;
 pub use yaml::parse as parse_yaml;

@@ -35,6 +35,15 @@ pub fn parse(text: &str, source: &str) -> Result<Vec<Assignment>, String> {
 /// `spelled` is `value` with its numbers and booleans as they were written.
 fn flatten(path: &str, value: &Value, spelled: &Value, source: &str, out: &mut Vec<Assignment>) -> Result<(), String> {
     let text = match value {
+        Value::Mapping(entries) if path == "instance.failure_domain" => {
+            let pair = |(key, value): (&Value, &Value)| {
+                let text = key.as_str().zip(value.as_str().or_else(|| spelled[key].as_str()));
+                let (key, value) = text.ok_or_else(|| format!("\"{path}\" must map names to strings"))?;
+                crate::failure_domain::pair(key.to_owned(), value.to_owned())
+                    .map(|(key, value)| format!("{key}={value}"))
+            };
+            entries.iter().map(pair).collect::<Result<Vec<_>, String>>()?.join(",")
+        }
         Value::Mapping(entries) if !entries.is_empty() => {
             for (name, value) in entries {
                 let name = name.as_str().ok_or_else(|| format!("a key under \"{path}\" is not a string"))?;

@@ -206,6 +206,10 @@ pub enum Utility {
         /// The change.
         change: DefaultsChange,
     },
+    /// ALTER SYSTEM SET and RESET
+    AlterSystem(DefaultsChange),
+    /// BACKUP, with the directory after TO.
+    Backup(Option<String>),
 }
 
 impl From<&PlainUtility> for Utility {
@@ -230,6 +234,8 @@ impl From<&PlainUtility> for Utility {
             PlainUtility::Notify { channel, payload } => Utility::Notify { channel, payload },
             PlainUtility::Database(command) => Utility::Database(command),
             PlainUtility::Role(command) => Utility::Role(command),
+            PlainUtility::AlterSystem(change) => Utility::AlterSystem(change),
+            PlainUtility::Backup(directory) => Utility::Backup(directory),
             PlainUtility::SetDefaults { database, role, change } => Utility::SetDefaults { database, role, change },
         }
     }

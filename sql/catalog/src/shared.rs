@@ -28,6 +28,9 @@ use crate::stored::{self, StoredSchema, StoredSequence, StoredTable};
 /// The OID of the first database, which always exists and has several names.
 pub const FIRST_DATABASE: Oid = Oid(5);
 
+/// The role under which [`Defaults`] stores the values of ALTER SYSTEM. No real OID has the top bit set.
+pub const SYSTEM_DEFAULTS: Oid = Oid(0x8000_0000);
+
 /// The database that a catalog belongs to, and the space that stores it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CatalogLocation {
@@ -115,7 +118,7 @@ impl Database {
 pub struct Defaults {
     /// The database, or 0 for all.
     pub database: u32,
-    /// The role, or 0 for all.
+    /// The role, 0 for all, or [`SYSTEM_DEFAULTS`].
     pub role: u32,
     /// Names and values.
     pub settings: Vec<(String, String)>,
@@ -260,6 +263,11 @@ impl Shared {
     pub fn defaults_of(&self, database: Oid, role: Oid) -> &[(String, String)] {
         let found = self.defaults.iter().find(|own| own.database == database.0 && own.role == role.0);
         found.map_or(&[], |own| &own.settings)
+    }
+
+    /// Returns the values that ALTER SYSTEM has stored.
+    pub fn system_settings(&self) -> &[(String, String)] {
+        self.defaults_of(Oid(0), SYSTEM_DEFAULTS)
     }
 
     /// Replaces default settings. An empty list deletes the row.

@@ -18,7 +18,7 @@ use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::role::{CHECKPOINT, Identity, Role};
 use cairn_sql_catalog::shared::Shared;
 use cairn_sql_exec::auth::current_role::is_bootstrap_superuser;
-use cairn_sql_exec::auth::parameters::{Checked, denied, may_store_default, parameter_denied};
+use cairn_sql_exec::auth::parameters::{Checked, check_file_access, denied, may_store_default, parameter_denied};
 use cairn_sql_exec::auth::role_switch::is_restricted;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_types::{Datum, SqlError};
@@ -56,6 +56,11 @@ fn authorize_utility(backend: &Backend, utility: &Utility) -> Checked {
         Utility::Role(command) => authorize_role(backend, command),
         Utility::SetDefaults { database, role, change } => {
             authorize_defaults(backend, database.as_deref(), role.as_deref(), change)
+        }
+        Utility::AlterSystem(_) => authorize_superuser(backend, "ALTER SYSTEM"),
+        Utility::Backup(directory) => {
+            authorize_superuser(backend, "BACKUP")?;
+            if directory.is_some() { check_file_access(backend) } else { Ok(()) }
         }
         Utility::Checkpoint => require(
             backend.session_identity().identity.has(CHECKPOINT),
@@ -196,6 +201,10 @@ impl<'a> User<'a> {
             side_effects.check_signal_privilege(&self.identity, "pg_terminate_backend", &[Datum::Int4(other)])
         })
     }
+}
+
+pub(crate) fn authorize_superuser(backend: &Backend, command: &str) -> Checked {
+    require(User::of(backend).is_none(), format!("must be superuser to do {command}"))
 }
 
 pub(crate) fn authorize_role(backend: &Backend, command: &RoleCommand) -> Checked {

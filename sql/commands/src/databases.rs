@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP DATABASE, and the stored defaults of ALTER DATABASE and ALTER ROLE ... SET.
+//! CREATE, ALTER and DROP DATABASE, and the stored defaults of ALTER DATABASE, ALTER ROLE and ALTER SYSTEM.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use cairn_sql_binder::utility::{DatabaseCommand, DatabaseOptions, DefaultsChange};
 use cairn_sql_catalog::functions::OWNER;
-use cairn_sql_catalog::shared::{Defaults, FIRST_DATABASE, Shared, TemplateCopy};
+use cairn_sql_catalog::shared::{Defaults, FIRST_DATABASE, SYSTEM_DEFAULTS, Shared, TemplateCopy};
 use cairn_sql_catalog::{Catalog, CatalogError, Edit, Oid, large_objects};
 use cairn_sql_exec::auth::parameters::may_store_default;
 use cairn_sql_exec::backend::Backend;
@@ -17,13 +17,13 @@ use cairn_sql_exec::core::database::{Database, SharedChange};
 use cairn_sql_exec::execute::statements::ResultOptions;
 use cairn_sql_exec::failure::{Failure, catalog_error};
 use cairn_sql_exec::functions::side_effects::EXIT_POLL_INTERVAL;
-use cairn_sql_exec::settings::{assign, table};
+use cairn_sql_exec::settings::{assign, system, table};
 use cairn_sql_exec::transaction::{control, locks};
 use cairn_sql_short::ddl::Task;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::Access;
 
-use crate::authorize::{authorize_database, authorize_defaults};
+use crate::authorize::{authorize_database, authorize_defaults, authorize_superuser};
 use crate::ddl::apply::{self, Interruption};
 
 /// How long a command waits for other sessions to leave a database, as in PostgreSQL's `CountOtherDBBackends`.
@@ -377,19 +377,71 @@ pub async fn alter_stored_defaults(
             let value = backend.settings.canonical_value(name, Some(&value))?;
             backend.settings.clone().set_default(name, &value)?;
             let name = table::definition(name).map_or(name.as_str(), |definition| definition.name);
-            match values.iter_mut().find(|(stored, _)| stored == name) {
-                Some((_, old)) => *old = value,
-                None => values.push((name.to_owned(), value)),
-            }
+            put_default(&mut values, name, value);
         }
     }
+    store_defaults(backend, Defaults { database: database.0, role: role.0, settings: values }, deadline).await?;
+    Ok(tag)
+}
+
+/// Executes ALTER SYSTEM. As in PostgreSQL, it also runs if transactions are read-only by default.
+pub async fn alter_system(
+    backend: &mut Backend,
+    change: &DefaultsChange,
+    options: ResultOptions<'_>,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<&'static str, Failure> {
+    const TAG: &str = "ALTER SYSTEM";
+    check_maintenance_command(backend, TAG, options)?;
+    backend.ensure_transaction(Some(Access::ReadWrite))?;
+    backend.begin_statement()?;
+    locks::lock_catalog(backend, deadline).await?;
+    authorize_superuser(backend, TAG)?;
+    let mut settings = backend.shared_catalog().system_settings().to_vec();
+    match change {
+        DefaultsChange::ResetAll => settings.clear(),
+        DefaultsChange::Set(name, None) => {
+            let name = system::find_system_parameter(name)?.name;
+            settings.retain(|(stored, _)| stored != name);
+        }
+        DefaultsChange::Set(name, Some(words)) => {
+            let name = system::find_system_parameter(name)?.name;
+            let value = assign::join_set_values(name, words)?;
+            let (value, notice) = system::check_system_value(&backend.core, name, &value)?;
+            if let Some(notice) = notice {
+                client.notice(Severity::Notice, &notice);
+            }
+            put_default(&mut settings, name, value);
+        }
+    }
+    store_defaults(backend, Defaults { database: 0, role: SYSTEM_DEFAULTS.0, settings }, deadline).await?;
+    Ok(TAG)
+}
+
+/// Checks that a command on the whole server runs on the leader and outside a transaction block.
+pub fn check_maintenance_command(backend: &Backend, command: &str, options: ResultOptions<'_>) -> Result<(), SqlError> {
+    control::check_outside_block(backend, command, options)?;
+    if backend.core.is_read_only {
+        let message = format!("cannot execute {command} during recovery");
+        return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+    }
+    Ok(())
+}
+
+fn put_default(values: &mut Vec<(String, String)>, name: &str, value: String) {
+    match values.iter_mut().find(|(stored, _)| stored == name) {
+        Some((_, old)) => *old = value,
+        None => values.push((name.to_owned(), value)),
+    }
+}
+
+async fn store_defaults(backend: &mut Backend, new: Defaults, deadline: Option<Instant>) -> Result<(), Failure> {
     let base = backend.catalog();
-    let new = Defaults { database: database.0, role: role.0, settings: values };
     let set = |shared: &mut Shared, edit: &mut Edit<'_>| {
         shared.set_defaults(edit.shard, edit.txn, new.clone()).map(|()| (None, ()))
     };
-    change_shared_catalog(backend, &base, deadline, set).await?;
-    Ok(tag)
+    change_shared_catalog(backend, &base, deadline, set).await
 }
 
 /// Whether a new database has the `LC_CTYPE` `C`. A copy keeps its template's, because its indexes depend on it.

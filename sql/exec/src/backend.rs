@@ -27,6 +27,7 @@ use crate::functions::side_effects::SideEffects;
 use crate::layers::{Layers, RemoteSlot, RoutineSlot, SessionSlot, Slot};
 use crate::remote::Remote;
 use crate::settings::Settings;
+use crate::settings::system::Source;
 use crate::transaction::advisory::{AdvisoryKey, AdvisoryMode};
 use crate::transaction::descriptors::Descriptors;
 use crate::transaction::notify::{Notification, PendingNotifications};
@@ -157,7 +158,7 @@ impl Backend {
         settings.set_internal("session_authorization", &info.user);
         for (name, value) in &info.settings {
             check_parameter(name, false, || core.shared.borrow().is_superuser(role))?;
-            settings.set_default(name, value)?;
+            settings.set_default_from(name, value, Source::Client)?;
         }
         let activity = Rc::new(SessionActivity {
             process: info.process,

@@ -1,12 +1,17 @@
 //! Query cancellation and session termination, which any thread can request.
 
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
 use cairn_sql_types::{SqlError, SqlState};
 use futures::task::AtomicWaker;
+
+/// The bit of a cancel or termination request.
+const CANCEL: u8 = 1;
+/// The bit of a request to apply the values of ALTER SYSTEM. It interrupts nothing.
+const RELOAD: u8 = 2;
 
 /// Why the server terminates a session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,7 +45,8 @@ pub struct CancelFlag(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    raised: AtomicBool,
+    /// [`CANCEL`] and [`RELOAD`] share one byte, so that the start of a statement tests both at once.
+    requests: AtomicU8,
     termination: OnceLock<Termination>,
     /// Only the session's own task waits.
     waker: AtomicWaker,
@@ -49,7 +55,7 @@ struct Inner {
 impl CancelFlag {
     /// Cancels the running statement. Can be called from any thread.
     pub fn raise(&self) {
-        self.0.raised.store(true, Ordering::Release);
+        self.0.requests.fetch_or(CANCEL, Ordering::Release);
         self.0.waker.wake();
     }
 
@@ -67,13 +73,34 @@ impl CancelFlag {
     /// Clears the flag, because earlier cancel requests do not apply to a new statement.
     #[inline]
     pub fn clear(&self) {
-        self.0.raised.store(false, Ordering::Release);
+        self.0.requests.fetch_and(!CANCEL, Ordering::Release);
+    }
+
+    /// Returns whether a request of any kind is pending.
+    #[inline]
+    pub(crate) fn has_requests(&self) -> bool {
+        self.0.requests.load(Ordering::Acquire) != 0
+    }
+
+    /// Asks the session to apply the values of ALTER SYSTEM before its next statement.
+    pub(crate) fn request_reload(&self) {
+        self.0.requests.fetch_or(RELOAD, Ordering::Release);
+    }
+
+    /// Returns whether that request is pending.
+    pub(crate) fn needs_reload(&self) -> bool {
+        self.0.requests.load(Ordering::Acquire) & RELOAD != 0
+    }
+
+    /// Records that the session has applied the values.
+    pub(crate) fn clear_reload(&self) {
+        self.0.requests.fetch_and(!RELOAD, Ordering::Release);
     }
 
     /// Returns whether a cancel request is pending.
     #[inline]
     pub fn is_raised(&self) -> bool {
-        self.0.raised.load(Ordering::Acquire)
+        self.0.requests.load(Ordering::Acquire) & CANCEL != 0
     }
 
     /// Returns whether the session has been terminated.

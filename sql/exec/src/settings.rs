@@ -5,6 +5,7 @@ pub mod assign;
 pub mod number;
 pub(crate) mod others;
 pub(crate) mod stamps;
+pub mod system;
 pub mod table;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,7 @@ use rustc_hash::FxHashMap;
 
 use crate::client::Severity;
 use crate::settings::stamps::Stamps;
+use crate::settings::system::Source;
 use crate::settings::value::parse_isolation;
 
 /// The value of the debug setting `cairn.executor`, which chooses the executor of queries.
@@ -99,6 +101,8 @@ pub struct Decoded {
 pub struct Settings {
     /// Defaults from the server and the client, which override the built-in ones.
     defaults: FxHashMap<&'static str, String>,
+    /// The origin of each default that was not set by the server itself.
+    sources: FxHashMap<&'static str, Source>,
     session: FxHashMap<String, String>,
     /// The database name that the client used.
     pub database: String,
@@ -123,6 +127,7 @@ impl Settings {
     pub fn new(server: &[(String, String)]) -> Result<Self, SqlError> {
         let mut settings = Self {
             defaults: FxHashMap::default(),
+            sources: FxHashMap::default(),
             session: FxHashMap::default(),
             database: String::new(),
             decoded: Decoded::initial(),
@@ -133,8 +138,9 @@ impl Settings {
                 Some(definition) => {
                     let value = settings.check(definition, value)?;
                     settings.defaults.insert(definition.name, value);
+                    settings.sources.insert(definition.name, Source::Configuration);
                 }
-                None => settings.set_default(name, value)?,
+                None => settings.set_default_from(name, value, Source::Configuration)?,
             }
         }
         Ok(settings)

@@ -81,6 +81,10 @@ pub enum PlainUtility {
         /// The change.
         change: DefaultsChange,
     },
+    /// ALTER SYSTEM SET and RESET
+    AlterSystem(DefaultsChange),
+    /// BACKUP, with the directory after TO.
+    Backup(Option<String>),
 }
 
 /// The output format of EXPLAIN.

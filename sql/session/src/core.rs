@@ -322,6 +322,11 @@ impl Core {
         replica_sets::register_restored_instance(&self.inner, set, copies, new).await
     }
 
+    /// Renames the instance at `address`, which has been placed and has not started yet.
+    pub async fn rename_instance(&self, address: &str, name: &str) -> Result<(), SqlError> {
+        replica_sets::rename_instance(&self.inner, address, name).await
+    }
+
     /// Expels an instance of a remote tier. Returns `None` if no instance has this name.
     pub async fn release_instance(&self, name: &str) -> Result<Option<Release>, SqlError> {
         replica_sets::release_instance(&self.inner, name).await

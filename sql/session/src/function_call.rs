@@ -23,7 +23,7 @@ impl Session {
         client: &mut impl Client,
     ) -> Result<Option<Vec<u8>>, Failure> {
         let backend = &mut self.backend;
-        backend.cancel.clear();
+        backend.begin_message()?;
         backend.end_pipeline();
         backend.record_statement_time();
         if backend.is_failed() {

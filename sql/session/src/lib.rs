@@ -18,6 +18,7 @@
 //!
 //! **Reading order:** `session`, `protocol`, `portal`, `dispatch`, `utility`, `cursor`, `core`.
 
+mod backup;
 mod compat;
 mod core;
 mod cursor;
@@ -40,13 +41,16 @@ pub use cairn_sql_catalog::CatalogError;
 pub use cairn_sql_catalog::access::{AccessPolicy, AccessRule, FirstRolePassword, InheritedRules, Policies};
 pub use cairn_sql_catalog::replica_sets::{JoiningInstance, Release, ReplicaSet, SetAssignment, SetInstance};
 pub use cairn_sql_catalog::restore::RestoredCluster;
-pub use cairn_sql_catalog::system::cluster::{InstanceOverview, Rebalancing, ReplicaSetContents, ReplicaSetOverview};
+pub use cairn_sql_catalog::system::cluster::{
+    InstanceOverview, Rebalancing, ReplicaSetContents, ReplicaSetOverview, instance_uuid,
+};
 pub use cairn_sql_distributed::query::fast_path::FastPathOutcome;
 pub use cairn_sql_distributed::transaction::backup_point::BackupPoint;
 pub use cairn_sql_exec::backend::{ConnectInfo, LeadershipProof};
 pub use cairn_sql_exec::cancel::{CancelFlag, Termination};
 pub use cairn_sql_exec::client::{Client, CopyInput, Format, Formats, Severity};
 pub use cairn_sql_exec::core::activity::Origin;
+pub use cairn_sql_exec::core::backup::{BackupRequest, LocalSnapshots};
 pub use cairn_sql_exec::core::dirty_bytes::DirtyBytes;
 pub use cairn_sql_exec::core::reader::CatalogSnapshot;
 pub use cairn_sql_exec::core::replica_sets::PeerConnection;

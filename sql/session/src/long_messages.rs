@@ -58,7 +58,7 @@ impl Session {
     /// Handles a Parse message that is long or must wait.
     pub async fn parse_long(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
         let backend = &mut self.backend;
-        backend.cancel.clear();
+        backend.begin_message()?;
         portal::check_new_statement(backend, name)?;
         backend.record_statement_time();
         let text = &*prepare::normalize_escapes(backend, text)?;
@@ -90,7 +90,7 @@ impl Session {
         result_formats: Formats,
     ) -> Result<(), SqlError> {
         let backend = &mut self.backend;
-        backend.cancel.clear();
+        backend.begin_message()?;
         backend.record_statement_time();
         let statement: Rc<NamedStatement> =
             portal::check_bind(backend, portal, statement, values.len(), &result_formats)?;

@@ -147,6 +147,7 @@ fn prepare_for_parse(
     text: &str,
     types: &[TypeId],
 ) -> Result<Rc<Prepared>, SqlError> {
+    backend.begin_message()?;
     check_new_statement(backend, name)?;
     backend.record_statement_time();
     prepare::prepare_one(backend, &prepare::normalize_escapes(backend, text)?, types)

@@ -28,7 +28,7 @@ impl Session {
     /// Handles a Query message. Its statements share an implicit transaction unless they begin or end blocks.
     pub async fn simple_query(&mut self, text: &str, client: &mut impl Client) -> Result<(), Failure> {
         let backend = &mut self.backend;
-        backend.cancel.clear();
+        backend.begin_message()?;
         backend.end_pipeline();
         backend.record_statement_time();
         activity::report_active(backend, text);
@@ -67,7 +67,7 @@ impl Session {
         client: &mut impl Client,
     ) -> Result<(), Failure> {
         let backend = &mut self.backend;
-        backend.cancel.clear();
+        backend.begin_message()?;
         backend.record_execute_time();
         let portal = backend.session_state.get_mut().portals.get_mut(name).ok_or_else(|| no_portal(name))?;
         let statement = portal.statement.clone();

@@ -4,9 +4,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_sql_catalog::system::cluster::ReplicaSetOverview;
+use cairn_sql_exec::core::backup::BackupRequest;
 use cairn_sql_exec::core::dirty_bytes::DirtyBytes;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
 use cairn_sql_exec::core::{Core as ExecCore, LocalFuture, Runtime};
+use cairn_sql_types::SqlError;
 use cairn_txn::{Encoded, EngineError, ReadTask};
 
 use crate::Core;
@@ -23,6 +25,10 @@ pub trait Services {
     fn checkpoint(&self) -> LocalFuture<Result<(), String>>;
     /// Collects old versions of all engines now (VACUUM).
     fn collect(&self) -> LocalFuture<Result<(), String>>;
+    /// Writes a backup and returns its directory (BACKUP). Dropping the future cancels it.
+    fn backup(&self, _: Rc<Core>, _: BackupRequest) -> LocalFuture<Result<String, SqlError>> {
+        Box::pin(std::future::ready(Err(SqlError::unsupported("BACKUP on this server"))))
+    }
     /// Connects to the leader of another replica set, at its configured address or through `addresses`.
     fn reach(&self, set_name: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>>;
     /// Returns whether the named replica set is a shard on one of this server's own cores.
@@ -71,6 +77,10 @@ impl Runtime for Adapter {
 
     fn collect(&self) -> LocalFuture<Result<(), String>> {
         self.0.collect()
+    }
+
+    fn backup(&self, core: &Rc<ExecCore>, request: BackupRequest) -> LocalFuture<Result<String, SqlError>> {
+        self.0.backup(Rc::new(Core { inner: core.clone() }), request)
     }
 
     fn reach(&self, set_name: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {

@@ -29,7 +29,7 @@ use cairn_txn::{Decision, LockMode, Wait};
 
 use crate::portal::{self, NamedStatement, check_param_domain};
 use crate::state::SessionStateExt;
-use crate::{cursor, dispatch, replan};
+use crate::{backup, cursor, dispatch, replan};
 
 pub(crate) async fn run_utility(
     backend: &mut Backend,
@@ -176,6 +176,12 @@ pub(crate) async fn run_utility(
         Utility::Role(command) => roles::run_role_command(backend, command, deadline, client).await?,
         Utility::SetDefaults { database, role, change } => {
             databases::alter_stored_defaults(backend, database.as_deref(), role.as_deref(), change, deadline).await?
+        }
+        Utility::AlterSystem(change) => {
+            Box::pin(databases::alter_system(backend, change, options, deadline, client)).await?
+        }
+        Utility::Backup(directory) => {
+            return Box::pin(backup::run_backup(backend, &prepared, directory.clone(), options, client)).await;
         }
         Utility::Listen(_) if backend.core.is_read_only => {
             return Err(backend.core.read_only_error("execute LISTEN", SqlState::READ_ONLY_SQL_TRANSACTION).into());

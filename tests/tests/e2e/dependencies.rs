@@ -65,8 +65,8 @@ const ALLOWED: &[(&str, &str)] = &[
     // The only crate that knows the built-in engines.
     (
         "cairn-node",
-        "baked base client cluster config engine-api memtx sql-analytics sql-session sql-types sql-wire storage \
-         txn vinyl wal",
+        "backup baked base client cluster config engine-api memtx sql-analytics sql-session sql-types sql-wire \
+         storage txn vinyl wal",
     ),
     ("cairn", "backup client cluster config congee dump http node redb shell sql-session"),
     // The C library sees only the Rust library.

@@ -407,5 +407,8 @@ fn an_error_names_the_replica_set() {
     create_items(&mut client, 20);
     tiers.remote[1].instances[0].kill();
     let failure = tiers.coordinator.connect().query("select count(*) from item").expect_err("hot/2 is down");
-    assert!(failure.message.starts_with("replica set \"hot/2\" cannot be reached"), "{failure}");
+    assert!(
+        failure.message.starts_with("requested bucket is unreachable: replica set \"hot/2\" cannot be reached"),
+        "{failure}"
+    );
 }

@@ -8,7 +8,7 @@ mod report;
 
 use cairn_raft::{Group, Role};
 use cairn_sql_session::{
-    InstanceOverview, Rebalancing, ReplicaSet, ReplicaSetContents, ReplicaSetOverview, SetInstance,
+    InstanceOverview, Rebalancing, ReplicaSet, ReplicaSetContents, ReplicaSetOverview, SetInstance, instance_uuid,
 };
 use serde::{Deserialize, Serialize};
 
@@ -190,6 +190,18 @@ impl Status {
         self.instances.iter().any(|instance| instance.name == name)
     }
 
+    /// Returns the name of the instance with this name or UUID. External replica sets have names of their own, and are
+    /// not searched.
+    pub(crate) fn find_instance<'a>(&'a self, wanted: &'a str) -> Option<&'a str> {
+        let sets = || self.replica_sets().filter(|set| !set.is_external);
+        let by_uuid = |set: &'a Self| {
+            let has_uuid =
+                |number| instance_uuid(&set.number, number).is_some_and(|it| it.eq_ignore_ascii_case(wanted));
+            set.instances.iter().find(|one| one.number != 0 && has_uuid(one.number)).map(|one| one.name.as_str())
+        };
+        sets().any(|set| set.has(wanted)).then_some(wanted).or_else(|| sets().find_map(by_uuid))
+    }
+
     /// Returns the peer address of the leader.
     pub fn leader_address(&self) -> Option<&str> {
         let leads = self.instances.iter().find(|instance| instance.name == self.leader);
@@ -214,6 +226,7 @@ impl Status {
         let instances = self.instances.into_iter().map(instance).collect();
         let Self { term, copies_wanted, last, holdings, .. } = self;
         ReplicaSetOverview {
+            group_id: self.number,
             term: Some(term),
             copies_wanted,
             last,

@@ -343,13 +343,14 @@ fn result_columns(statement: &Statement) -> Option<Vec<OutputColumn>> {
     }
 }
 
-/// Returns the result columns of SHOW, EXPLAIN and CALL. The session determines those of FETCH and EXECUTE.
+/// Returns the result columns of SHOW, EXPLAIN, CALL and BACKUP. The session determines those of FETCH and EXECUTE.
 fn utility_columns(utility: &Utility) -> Option<Vec<OutputColumn>> {
     use cairn_sql_types::TypeId;
     let text = |name: &str, ty| OutputColumn { name: name.into(), ty: cairn_sql_types::Type::plain(ty), source: None };
     Some(match utility {
         Utility::Show(Some(name)) => vec![text(utility::setting_column_name(name), TypeId::TEXT)],
         Utility::Call(call) if !call.columns.is_empty() => call.columns.clone(),
+        Utility::Backup(_) => vec![text("path", TypeId::TEXT), text("snapshot_time", TypeId::TIMESTAMPTZ)],
         Utility::Show(None) => ["name", "setting", "description"].iter().map(|name| text(name, TypeId::TEXT)).collect(),
         Utility::Explain { format: crate::utility::ExplainFormat::Json, .. } => vec![text("QUERY PLAN", TypeId::JSON)],
         Utility::Explain { .. } => vec![text("QUERY PLAN", TypeId::TEXT)],

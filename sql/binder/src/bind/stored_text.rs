@@ -78,6 +78,15 @@ fn quoted(text: &str) -> String {
 
 /// In the text of a view, replaces a type's name with its marked OID, so that the view survives a rename.
 pub(super) fn rewrite_type(binder: &mut Binder<'_>, name: &TypeName, ty: TypeId) {
+    // An array type that is written by its own name, such as `_mood`, is stored as its element type with `[]`.
+    replace_type_name(binder, name, || match ty.element() {
+        Some(element) => format!("{}[]", marked(element)),
+        None => marked(ty),
+    });
+}
+
+/// Replaces a type's name in stored SQL. Its modifiers and array dimensions remain.
+pub(super) fn replace_type_name(binder: &mut Binder<'_>, name: &TypeName, stored: impl FnOnce() -> String) {
     let Some(rewrites) = &mut binder.view_edits else { return };
     let Some(last) = name.name.parts.last() else { return };
     let rest = binder.source.get(last.pos as usize..).unwrap_or_default();
@@ -96,10 +105,5 @@ pub(super) fn rewrite_type(binder: &mut Binder<'_>, name: &TypeName, ty: TypeId)
         }
         None => rest.find(|c: char| !c.is_alphanumeric() && !matches!(c, '_' | '$' | MARK)).unwrap_or(rest.len()),
     };
-    // An array type that is written by its own name, such as `_mood`, is stored as its element type with `[]`.
-    let shown = match ty.element() {
-        Some(element) => format!("{}[]", marked(element)),
-        None => marked(ty),
-    };
-    rewrites.push((name.name.pos(), last.pos + length as u32, shown));
+    rewrites.push((name.name.pos(), last.pos + length as u32, stored()));
 }

@@ -8,7 +8,7 @@ use cairn_sql_types::user::{MARK, UserType};
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::namespace::explicit_schema;
-use super::stored_text::rewrite_type;
+use super::stored_text::{replace_type_name, rewrite_type};
 use super::{Binder, error_at, type_name};
 use cairn_sql_parser::Parameter;
 use cairn_sql_parser::ast::{Expr, ExprKind, ObjectName, TypeName};
@@ -23,6 +23,14 @@ const POLYMORPHIC: [TypeId; 8] = [
     TypeId::ANYMULTIRANGE,
     TypeId::ANYCOMPATIBLE,
     TypeId::ANYCOMPATIBLEARRAY,
+];
+
+/// Picodata's type names. They apply only to an unqualified name that no other type has.
+const PICODATA_NAMES: [(&str, TypeId); 4] = [
+    ("number", TypeId::NUMERIC),
+    ("double", TypeId::FLOAT8),
+    ("datetime", TypeId::TIMESTAMPTZ),
+    ("string", TypeId::TEXT),
 ];
 
 /// Resolves a type name with its modifiers, or raises 42704 `type "x" does not exist`.
@@ -88,6 +96,11 @@ fn resolve_type_id(binder: &mut Binder<'_>, name: &TypeName) -> Result<TypeId, S
             return Err(error_at(SqlState::INVALID_SCHEMA_NAME, message, name.pos));
         }
         return Err(unknown());
+    }
+    if let Some((_, id)) = PICODATA_NAMES.into_iter().find(|(alias, _)| !qualified && *alias == last) {
+        // Stored SQL gets the built-in name, so that a user type created later cannot change its meaning.
+        replace_type_name(binder, name, || id.internal_name().unwrap_or_default());
+        return Ok(id);
     }
     let found = TypeId::by_internal_name(last).filter(|id| {
         cairn_sql_types::info::TypeInfo::of(*id).is_some_and(|info| info.category != 'P')

@@ -58,6 +58,8 @@ pub struct Facts {
     pub search_path: Vec<Oid>,
     /// The settings that differ from their built-in defaults, by name.
     pub settings: FxHashMap<String, String>,
+    /// `pg_settings.source` of the settings that have been set, by name.
+    pub setting_sources: FxHashMap<&'static str, &'static str>,
     /// The storage engines, for sizes and row counts.
     pub engines: Engines,
     /// The sizes of remote tables and indexes, for queries that read sizes.

@@ -27,6 +27,9 @@ impl Call<'_> {
             },
             "current_schemas" => self.names(self.schemas(self.boolean(0))),
             "current_setting" => return Some(self.setting()),
+            "pico_instance_name" => {
+                self.facts.settings.get("cairn.instance_name").map_or(Datum::Null, |name| Datum::text(name.as_str()))
+            }
             "pg_backend_pid" => Datum::Int4(self.facts.process),
             "getdatabaseencoding" => Datum::text("UTF8"),
             "pg_client_encoding" => {

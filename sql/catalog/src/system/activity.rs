@@ -54,7 +54,9 @@ pub fn shows_sessions(relation: &SystemRelation) -> bool {
         return true;
     }
     let sessions = [ACTIVITY, TLS, GSS, LOCKS, CURSORS, STATEMENTS, PROGRESS].contains(&relation.name);
-    sessions || cluster::RELATIONS.iter().any(|shown| shown.name == relation.name)
+    sessions
+        || cluster::reads_other_sets(relation.name)
+        || cluster::RELATIONS.iter().any(|shown| shown.name == relation.name)
 }
 
 fn text(value: Option<&str>) -> Datum {

@@ -37,6 +37,23 @@ pub const SHARES: &str = CAIRN_SHARE.name;
 /// The views whose rows require querying the other replica sets.
 pub const ASKED: [&str; 4] = [INSTANCES, REPLICASETS, RAFT, PREPARED];
 
+/// Returns whether the rows of a view require querying the other replica sets.
+pub fn reads_other_sets(view: &str) -> bool {
+    ASKED.contains(&view) || super::picodata::TOPOLOGY.contains(&view)
+}
+
+/// Returns the UUID of an instance, given its member id and the id of its Raft group. Number 0 stands for the replica
+/// set itself. Returns `None` for a standalone server, which has no group id.
+pub fn instance_uuid(group_id: &str, number: u64) -> Option<String> {
+    // The group id is random. Multiplying by an odd constant makes the UUIDs of its members differ in most digits.
+    let spread = u128::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+    let bits = u128::from_str_radix(group_id, 16).ok()? ^ spread;
+    // Version 8 and the variant of RFC 9562.
+    let bits = (bits & !((0xf << 76) | (0x3 << 62))) | (0x8 << 76) | (0x2 << 62);
+    let hex = format!("{bits:032x}");
+    Some([&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-"))
+}
+
 /// The relations of this module.
 pub(super) static RELATIONS: &[SystemRelation] = &[
     with_rows(CAIRN_INSTANCE, SystemRows::Session),
@@ -191,6 +208,8 @@ const STREAMING_LAG_MAX: u64 = 1_000;
 pub struct ReplicaSetOverview {
     /// The name of the replica set, if it belongs to a remote tier.
     pub name: Option<String>,
+    /// The id of its Raft group. Empty without replication, and if no instance has responded.
+    pub group_id: String,
     /// The rebalancing weight.
     pub weight: Option<u32>,
     /// The row count and prepared transactions, if the replica set has responded.
@@ -258,7 +277,7 @@ impl ReplicaSetOverview {
         };
         let followers = self.instances.iter().filter(|instance| instance.role != "leader" && instance.online);
         [
-            (INSTANCES, each(|set, instance| instance.row(&set.name()))),
+            (INSTANCES, each(|set, instance| instance.row(set))),
             (
                 REPLICASETS,
                 all().filter(|set| set.name.is_some() || set.leader().is_some()).map(Self::replicaset).collect(),
@@ -269,18 +288,24 @@ impl ReplicaSetOverview {
         ]
     }
 
-    fn leader(&self) -> Option<&InstanceOverview> {
+    /// Returns the UUID of a member, or NULL if it has not joined the Raft group or no instance has responded.
+    pub(super) fn uuid_of(&self, instance: &InstanceOverview) -> Datum {
+        let uuid = instance_uuid(&self.group_id, instance.number).filter(|_| instance.number != 0);
+        uuid.map_or(Datum::Null, Datum::text)
+    }
+
+    pub(super) fn leader(&self) -> Option<&InstanceOverview> {
         self.instances.iter().find(|instance| instance.role == "leader")
     }
 
-    fn tier(&self) -> &str {
+    pub(super) fn tier(&self) -> &str {
         match &self.name {
             Some(name) => name.split_once('/').map_or(name, |(tier, _)| tier),
             None => self.leader().map_or("", |leader| &leader.tier),
         }
     }
 
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         self.name.clone().unwrap_or_else(|| format!("{}_1", self.tier()))
     }
 
@@ -349,7 +374,7 @@ impl ReplicaSetOverview {
 }
 
 impl InstanceOverview {
-    fn row(&self, set: &str) -> Vec<Datum> {
+    fn row(&self, set: &ReplicaSetOverview) -> Vec<Datum> {
         Row::of(&CAIRN_INSTANCE)
             .set("name", self.name.as_str())
             .set("number", self.number as i64)
@@ -361,7 +386,8 @@ impl InstanceOverview {
             .set("pg_address", self.clients.as_str())
             .set("tier", self.tier.as_str())
             .set("failure_domain", self.failure_domain.as_str())
-            .set("replicaset", set)
+            .set("replicaset", set.name())
+            .set("uuid", set.uuid_of(self))
             .done()
     }
 }

@@ -13,7 +13,7 @@ macro_rules! type_names {
 }
 type_names! {
     BOOL BYTEA CHAR NAME INT8 INT2 INT2VECTOR INT4 REGPROC TEXT OID XID OIDVECTOR PG_NODE_TREE FLOAT4 VARCHAR
-    TIMESTAMPTZ REGTYPE INTERVAL FLOAT8 NUMERIC
+    TIMESTAMPTZ REGTYPE INTERVAL FLOAT8 NUMERIC JSON
 }
 const ACLITEM_ARRAY: TypeId = TypeId(1034);
 const TEXT_ARRAY: TypeId = TypeId(1009);
@@ -47,10 +47,11 @@ macro_rules! definitions {
 
 mod activity;
 mod further;
+mod picodata;
 mod standard;
 mod statistics;
 
-pub(super) use self::{activity::*, further::*, standard::*, statistics::*};
+pub(super) use self::{activity::*, further::*, picodata::*, standard::*, statistics::*};
 
 definitions! {
     PG_AGGREGATE = 2600, PG_CATALOG, "pg_aggregate", false => [

@@ -10,7 +10,7 @@ use super::session_dependent;
 use super::statistics::zeros;
 use crate::functions::Facts;
 use crate::schema::{Oid, SystemRelation};
-use crate::shared::{Database, FIRST_DATABASE, ctype_name};
+use crate::shared::{Database, FIRST_DATABASE, SYSTEM_DEFAULTS, ctype_name};
 use crate::snapshot::Catalog;
 
 /// The relations of this module.
@@ -72,7 +72,7 @@ fn databases(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
 
 /// pg_db_role_setting
 fn defaults(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
-    let rows = facts.shared.defaults.iter().map(|of| {
+    let rows = facts.shared.defaults.iter().filter(|of| of.role != SYSTEM_DEFAULTS.0).map(|of| {
         let settings = of.settings.iter().map(|(name, value)| Datum::text(format!("{name}={value}"))).collect();
         Row::of(&PG_DB_ROLE_SETTING)
             .set("setdatabase", Oid(of.database))

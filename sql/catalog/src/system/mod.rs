@@ -19,6 +19,7 @@ pub(crate) mod fixed;
 mod indexes;
 mod information;
 mod objects;
+pub mod picodata;
 mod privileges;
 mod ranges;
 mod roles;
@@ -89,7 +90,7 @@ const fn with_rows(definition: c::Definition, rows: SystemRows) -> SystemRelatio
 /// Returns every relation of pg_catalog and information_schema.
 pub fn relations() -> impl Iterator<Item = &'static SystemRelation> {
     let more = [activity::RELATIONS, cluster::RELATIONS, databases::RELATIONS, statistics::RELATIONS, empty::RELATIONS];
-    [RELATIONS, OTHER_RELATIONS, unbuilt_indexes::RELATIONS].into_iter().chain(more).flatten()
+    [RELATIONS, OTHER_RELATIONS, unbuilt_indexes::RELATIONS, picodata::RELATIONS].into_iter().chain(more).flatten()
 }
 
 /// The commonly used relations.

@@ -22,6 +22,11 @@ impl Row {
         Self { columns: definition.columns, values }
     }
 
+    /// Starts a row in which every unset column is NULL.
+    pub(super) fn of_nulls(definition: &Definition) -> Self {
+        Self { columns: definition.columns, values: vec![Datum::Null; definition.columns.len()] }
+    }
+
     /// Sets a column. Panics on an unknown name: tests read every relation.
     pub(super) fn set(mut self, name: &str, value: impl Into<Value>) -> Self {
         let at = self.columns.iter().position(|(own, _)| *own == name).expect("a column of this relation");

@@ -57,6 +57,11 @@ pub struct Setting<'a> {
 impl Setting<'_> {
     /// Builds the row.
     pub fn row(&self) -> Vec<Datum> {
+        self.row_with_source(None)
+    }
+
+    /// Builds the row, with the origin of the value if that is known.
+    pub fn row_with_source(&self, source: Option<&str>) -> Vec<Datum> {
         let words: Vec<Datum> = self.words.iter().map(|word| Datum::text(*word)).collect();
         let words = match words.len() {
             0 => Datum::Null,
@@ -72,7 +77,7 @@ impl Setting<'_> {
             .set("short_desc", self.description)
             .set("context", self.context)
             .set("vartype", self.kind)
-            .set("source", if self.value == self.default { "default" } else { "session" })
+            .set("source", source.unwrap_or(if self.value == self.default { "default" } else { "session" }))
             .set("enumvals", words)
             .set("unit", text(self.unit))
             .set("category", self.category)

@@ -502,7 +502,10 @@ pub(crate) fn participant_begin_command(backend: &mut Backend, snapshot: Option<
 
 /// Returns the 08000 error for a replica set that has no leader or refuses connections.
 pub(crate) fn unreachable_error(replica_set: &str, reason: &str) -> SqlError {
-    SqlError::new(SqlState::CONNECTION_EXCEPTION, format!("replica set \"{replica_set}\" cannot be reached: {reason}"))
+    SqlError::new(
+        SqlState::CONNECTION_EXCEPTION,
+        format!("requested bucket is unreachable: replica set \"{replica_set}\" cannot be reached: {reason}"),
+    )
 }
 
 /// Quotes a value as an SQL string literal.

@@ -75,6 +75,16 @@ pub async fn place_instance_replacing(
     update_replica_sets(core, |sets| Ok(replica_sets::place_replacing(sets, tier, copies, new, down))).await
 }
 
+/// Renames the instance at `address`, which has been placed and has not started yet.
+pub async fn rename_instance(core: &Core, address: &str, name: &str) -> Result<(), SqlError> {
+    update_replica_sets(core, |sets| {
+        let instances = sets.iter_mut().flat_map(|set| &mut set.instances);
+        instances.filter(|one| one.address == address).for_each(|one| name.clone_into(&mut one.name));
+        Ok(())
+    })
+    .await
+}
+
 /// Registers an instance that has restored the data of a replica set, in a cluster restored from a backup.
 pub async fn register_restored_instance(
     core: &Core,

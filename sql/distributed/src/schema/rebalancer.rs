@@ -315,6 +315,9 @@ pub(crate) fn open_internal_session(core: &Rc<Core>, name: &str, database: &str)
     let settings = [
         ("application_name", name),
         ("default_transaction_isolation", "read committed"),
+        // Defaults that are meant for clients must not stop background work.
+        ("default_transaction_read_only", "off"),
+        ("statement_timeout", "0"),
         // Roughly bounds how long clients queue behind the session's lock requests.
         ("lock_timeout", "300ms"),
         // Moved rows must not trigger foreign key checks, referential actions or triggers.

@@ -16,6 +16,7 @@ use cairn_sql_catalog::schema::Relation;
 use cairn_sql_catalog::spaces::locked_table;
 use cairn_sql_catalog::system::activity::{self, Activity, HeldLock, Locked};
 use cairn_sql_catalog::system::cluster::{ReplicaSetContents, ReplicaSetOverview, SHARES, rows_stored, shares};
+use cairn_sql_catalog::system::picodata;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{LockMode, SeenLock, SpaceId, TxnId};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -254,6 +255,11 @@ impl SignalTargets {
         self.all().contains_key(&process)
     }
 
+    /// Makes every session apply the values of ALTER SYSTEM before its next statement.
+    pub(crate) fn request_reload(&self) {
+        self.all().values().for_each(|target| target.cancel.request_reload());
+    }
+
     /// Returns the session's login role.
     pub(crate) fn user(&self, process: i32) -> Option<Identity> {
         self.all().get(&process).map(|backend| backend.user.clone())
@@ -359,6 +365,9 @@ impl Core {
         snapshot.rows.insert(activity::GSS, visible().map(|session| activity::gss(session.process)).collect());
         let local = ReplicaSetOverview { holdings: others.map(|_| self.holdings()), ..self.services.cluster() };
         snapshot.rows.extend(local.rows(others.unwrap_or_default()));
+        if let Some(others) = others {
+            snapshot.rows.extend(picodata::topology_rows(&local, others, &self.tier_overviews()));
+        }
         if locks {
             let advisory = self.advisory.list_locks();
             let all = advisory.iter().chain(&self.locks(&sessions, &lock_spaces)).map(HeldLock::row).collect();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::functions::size::SizesThere;
-use cairn_sql_catalog::shared::{CatalogLocation, FIRST_DATABASE, Shared};
+use cairn_sql_catalog::shared::{CatalogLocation, FIRST_DATABASE, SYSTEM_DEFAULTS, Shared};
 use cairn_sql_catalog::system::DatabaseActivity;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::{SqlError, SqlState};
@@ -15,6 +15,7 @@ use cairn_sql_types::{SqlError, SqlState};
 use crate::backend::Backend;
 use crate::core::Core;
 use crate::settings::Settings;
+use crate::settings::system::Source;
 
 /// A database that sessions can connect to.
 #[derive(Debug)]
@@ -185,6 +186,14 @@ impl Core {
             }
         }
         drop(databases);
+        self.install_shared(shared);
+    }
+
+    /// Replaces the committed shared catalog, and signals the sessions if the values of ALTER SYSTEM have changed.
+    pub(crate) fn install_shared(&self, shared: Arc<Shared>) {
+        if self.shared.borrow().system_settings() != shared.system_settings() {
+            self.backends.request_reload();
+        }
         *self.shared.borrow_mut() = shared;
     }
 }
@@ -192,10 +201,17 @@ impl Core {
 /// Applies the stored defaults to a new session's settings. The most specific one wins.
 pub(crate) fn apply_stored_defaults(settings: &mut Settings, shared: &Shared, database: Oid, role: Oid) {
     let any = Oid(0);
-    for (database, role) in [(any, any), (database, any), (any, role), (database, role)] {
+    let levels = [
+        (any, SYSTEM_DEFAULTS, Source::System),
+        (any, any, Source::AllRoles),
+        (database, any, Source::Database),
+        (any, role, Source::Role),
+        (database, role, Source::RoleInDatabase),
+    ];
+    for (database, role, source) in levels {
         for (name, value) in shared.defaults_of(database, role) {
             // The value was valid when it was stored. If it no longer is, the session starts without it.
-            let _ = settings.set_default(name, value);
+            let _ = settings.set_default_from(name, value, source);
         }
     }
 }

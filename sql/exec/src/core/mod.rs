@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod activity;
+pub mod backup;
 pub mod clock;
 pub mod database;
 pub mod dirty_bytes;
@@ -35,6 +36,7 @@ use cairn_txn::{Access, Encoded, EngineError, Engines, Event, Isolation, ReadTas
 use rustc_hash::FxHashMap;
 
 use crate::core::activity::{Sessions, SignalTargets};
+use crate::core::backup::BackupRequest;
 use crate::core::database::Database;
 use crate::core::dirty_bytes::DirtyBytes;
 use crate::core::gate::FastPathGate;
@@ -74,6 +76,10 @@ pub trait Runtime {
     fn checkpoint(&self) -> LocalFuture<Result<(), String>>;
     /// Collects old versions of all engines now (VACUUM).
     fn collect(&self) -> LocalFuture<Result<(), String>>;
+    /// Writes a backup and returns its directory (BACKUP). Dropping the future cancels it.
+    fn backup(&self, _: &Rc<Core>, _: BackupRequest) -> LocalFuture<Result<String, SqlError>> {
+        Box::pin(std::future::ready(Err(SqlError::unsupported("BACKUP on this server"))))
+    }
     /// Connects to the leader of another replica set, at its configured address or through `addresses`.
     fn reach(&self, set_name: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>>;
     /// Returns whether the named replica set is a shard on one of this server's own cores.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use cairn_sql_binder::RemoteTier;
 use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_catalog::replica_sets::{self, NamedTier, ReplicaSet};
+use cairn_sql_catalog::system::picodata::TierOverview;
 use cairn_sql_catalog::{CatalogError, Oid};
 use cairn_sql_types::SqlError;
 use cairn_txn::{Shard, Txn};
@@ -178,6 +179,17 @@ impl Core {
         let (tiers, sets) = (self.remote_tiers(), self.replica_sets());
         let names = tiers.iter().map(|tier| &tier.name).chain(sets.iter().map(|set| &set.tier));
         names.cloned().collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Describes the tiers of [`Self::tier_names`] for the system views.
+    pub(crate) fn tier_overviews(&self) -> Vec<TierOverview> {
+        let tiers = self.remote_tiers();
+        let describe = |name: String| TierOverview {
+            replication_factor: self.tier_replication_factor(&name),
+            stores_rows: tiers.iter().all(|tier| tier.name != name || tier.keeps_rows),
+            name,
+        };
+        self.tier_names().into_iter().map(describe).collect()
     }
 
     /// Returns whether DDL would create a table on a replica set that has been removed since the statement was bound.

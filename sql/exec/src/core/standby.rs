@@ -142,7 +142,7 @@ impl Core {
         for (oid, database) in newer {
             databases.entry(oid).or_insert(database);
         }
-        *self.shared.borrow_mut() = Arc::new(shared);
+        self.install_shared(Arc::new(shared));
         *self.sequences.borrow_mut() = sequences;
         self.install_topology(sets);
         Ok(())

@@ -108,6 +108,7 @@ impl<'a> LazyFacts<'a> {
             started_at: self.core.config.started_at,
             search_path: search_path(self.settings, self.activity, self.catalog),
             settings,
+            setting_sources: self.settings.source_names(),
             engines: self.core.engines.clone(),
             sizes_there: self.activity.database.remote_sizes.borrow().clone(),
             positions: rustc_hash::FxHashMap::default(),

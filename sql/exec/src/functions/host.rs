@@ -591,13 +591,14 @@ fn session_view_rows(
     clock: i64,
 ) -> Vec<Vec<Datum>> {
     match relation {
-        SETTINGS => setting_rows(&facts.settings),
+        SETTINGS => setting_rows(facts),
         TIME_ZONES => time_zones(clock),
         _ => prepared.rows(catalog, facts),
     }
 }
 
-fn setting_rows(values: &FxHashMap<String, String>) -> Vec<Vec<Datum>> {
+fn setting_rows(facts: &Facts) -> Vec<Vec<Datum>> {
+    let values = &facts.settings;
     let row = |definition: &Definition| {
         let (kind, words) = definition.type_and_values();
         let (unit, range) = definition.range();
@@ -605,7 +606,7 @@ fn setting_rows(values: &FxHashMap<String, String>) -> Vec<Vec<Datum>> {
         let default = definition.without_unit(definition.default);
         let Definition { name, description, category, context, .. } = *definition;
         Setting { name, value: &value, default: &default, description, category, context, kind, words, unit, range }
-            .row()
+            .row_with_source(facts.setting_sources.get(name).copied())
     };
     definitions().filter(|definition| !definition.hidden).map(row).collect()
 }

@@ -152,6 +152,8 @@ impl Prepared {
                 Utility::Database(DatabaseCommand::Create { .. }) => Some("CREATE DATABASE"),
                 Utility::Database(DatabaseCommand::Drop { .. }) => Some("DROP DATABASE"),
                 Utility::Discard(Discard::All) => Some("DISCARD ALL"),
+                Utility::AlterSystem(_) => Some("ALTER SYSTEM"),
+                Utility::Backup(_) => Some("BACKUP"),
                 Utility::Vacuum { vacuum: true, .. } => Some("VACUUM"),
                 _ => None,
             },

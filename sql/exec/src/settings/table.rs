@@ -73,6 +73,12 @@ const fn setting(name: &'static str, default: &'static str, kind: Kind, descript
     Definition { name, default, kind, reported, hidden, only_default, context, category, description }
 }
 
+/// Omits a setting from SHOW ALL and `pg_settings`.
+const fn hidden(mut definition: Definition) -> Definition {
+    definition.hidden = true;
+    definition
+}
+
 /// Restricts a setting to superusers.
 const fn superuser_only(mut definition: Definition) -> Definition {
     definition.context = "superuser";
@@ -112,6 +118,7 @@ static DEFINITIONS: &[Definition] = &[
         Kind::Enum(&["auto", "short", "analytics", "stepwise"]),
         "Selects the executor that runs queries, for testing.",
     ),
+    hidden(startup_setting("cairn.instance_name", "", Kind::Text, "", "Shows the name of the instance.")),
     setting("check_function_bodies", "on", Kind::Bool, "Checks the body of a function during CREATE FUNCTION."),
     reported(
         "client_encoding",

@@ -63,7 +63,7 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Ddl> {
         }
         "function" | "procedure" | "aggregate" | "routine" => return alter_function(p),
         "trigger" => return alter_trigger(p),
-        "database" | "system" | "default" | "extension" | "policy" | "operator" => {
+        "database" | "default" | "extension" | "policy" | "operator" => {
             return unsupported_object(p, "ALTER", &word, pos);
         }
         _ => return Err(p.unexpected()),

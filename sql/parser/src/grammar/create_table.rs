@@ -148,6 +148,7 @@ pub(super) fn table_clauses(p: &mut Parser<'_>, table: &mut CreateTable) -> Pars
                 p.skip(1);
                 table.options.extend(storage_options(p)?);
             }
+            Some("wait") => wait_applied(p)?,
             Some("distributed") => {
                 p.skip(1);
                 table.distribution = Some(distribution_clause(p)?);
@@ -167,6 +168,12 @@ pub(super) fn table_clauses(p: &mut Parser<'_>, table: &mut CreateTable) -> Pars
             _ => return Ok(()),
         }
     }
+}
+
+/// Picodata's `WAIT APPLIED { GLOBALLY | LOCALLY }`. A commit satisfies both, because every later statement sees it.
+pub(super) fn wait_applied(p: &mut Parser<'_>) -> Parsed<()> {
+    p.expect_words(&["wait", "applied"])?;
+    if p.eat_word("locally") { Ok(()) } else { p.expect_word("globally") }
 }
 
 /// The rest of a DISTRIBUTED clause.

@@ -1,4 +1,4 @@
-//! CREATE, DROP and ALTER DATABASE, and the session defaults that ALTER DATABASE and ALTER ROLE set.
+//! CREATE, DROP and ALTER DATABASE, and the session defaults that ALTER DATABASE, ALTER ROLE and ALTER SYSTEM set.
 
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -24,6 +24,7 @@ pub(super) fn database_statement(p: &mut Parser<'_>) -> Parsed<Option<Utility>> 
         (Some("drop"), Some("database")) => drop_database(p)?,
         (Some("alter"), Some("database")) => return alter_database(p).map(Some),
         (Some("alter"), Some("role" | "user")) => return alter_role(p),
+        (Some("alter"), Some("system")) => return alter_system(p).map(Some),
         _ => return Ok(None),
     };
     Ok(Some(Utility::Plain(PlainUtility::Database(command))))
@@ -179,6 +180,17 @@ fn alter_role(p: &mut Parser<'_>) -> Parsed<Option<Utility>> {
     }
     p.at = start;
     Ok(None)
+}
+
+/// `ALTER SYSTEM { SET | RESET } ... [FOR ALL TIERS]`
+fn alter_system(p: &mut Parser<'_>) -> Parsed<Utility> {
+    p.skip(2);
+    let Some(change) = defaults_change(p)? else { return Err(p.unexpected()) };
+    if p.are_words(&["for", "tier"]) {
+        return p.unsupported("ALTER SYSTEM ... FOR TIER", p.pos());
+    }
+    p.eat_words(&["for", "all", "tiers"]);
+    Ok(Utility::Plain(PlainUtility::AlterSystem(change)))
 }
 
 /// `SET name = value`, `RESET name`, `RESET ALL`

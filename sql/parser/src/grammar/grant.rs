@@ -15,10 +15,16 @@ pub(super) fn grant(p: &mut Parser<'_>) -> Parsed<Statement> {
     p.skip(1);
     let option = revoke && (p.eat_words(&["grant", "option", "for"]) || p.eat_words(&["admin", "option", "for"]));
     let privileges = privilege_list(p)?;
-    if !p.eat_word("on") {
+    let pos = p.pos();
+    // Picodata's `GRANT CREATE TABLE TO role` means CREATE on the schema `public`.
+    let is_create = matches!(privileges.as_slice(), [(name, columns)] if &*name.text == "create" && columns.is_empty());
+    let on = if is_create && p.eat_word("table") {
+        GrantOn::Schemas(vec![Name { text: "public".into(), pos }])
+    } else if p.eat_word("on") {
+        grant_on(p)?
+    } else {
         return grant_roles(p, revoke, option, privileges);
-    }
-    let on = grant_on(p)?;
+    };
     let mut grant = grant_to(p, revoke, option, privileges, on)?;
     grant.tag = if revoke { "REVOKE" } else { "GRANT" };
     Ok(Statement::Ddl(Box::new(Ddl::Grant(Box::new(grant)))))

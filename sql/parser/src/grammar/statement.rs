@@ -1,4 +1,4 @@
-//! Statement dispatch by first keyword, and DO, VACUUM, ANALYZE and LOCK.
+//! Statement dispatch by first keyword, and BACKUP, DO, VACUUM, ANALYZE and LOCK.
 
 use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_types::{SqlError, SqlState};
@@ -140,12 +140,26 @@ fn utility_statement(p: &mut Parser<'_>, word: &str) -> Parsed<Utility> {
             p.skip(1);
             Ok(Utility::Plain(PlainUtility::Checkpoint))
         }
+        "backup" => backup(p),
         "lock" => lock_table(p),
         "declare" => declare(p),
         "fetch" | "move" => fetch(p),
         "close" => close(p),
         _ => Err(p.unexpected()),
     }
+}
+
+/// `BACKUP [TO 'directory'] [WAIT APPLIED ...]`
+fn backup(p: &mut Parser<'_>) -> Parsed<Utility> {
+    p.skip(1);
+    let directory = if p.eat_word("to") { Some(p.text_constant()?.into_string()) } else { None };
+    if p.is_word("wait") {
+        super::create_table::wait_applied(p)?;
+    }
+    if p.is_word("option") {
+        return p.unsupported("BACKUP ... OPTION", p.pos());
+    }
+    Ok(Utility::Plain(PlainUtility::Backup(directory)))
 }
 
 /// `DO [LANGUAGE plpgsql] 'block'`

@@ -262,7 +262,7 @@ fn bind_system_item(
     binder.flags.system = true;
     binder.flags.sequences |= relation.name.starts_with("pg_sequence");
     binder.flags.sessions |= shows_sessions(relation);
-    binder.flags.clusters |= cairn_sql_catalog::system::cluster::ASKED.contains(&relation.name);
+    binder.flags.clusters |= cairn_sql_catalog::system::cluster::reads_other_sets(relation.name);
     binder.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(relation.name);
     binder.flags.locks |= relation.name == LOCKS;
     binder.flags.waits |= [LOCKS, cairn_sql_catalog::system::activity::ACTIVITY].contains(&relation.name);

@@ -82,6 +82,7 @@ functions! {
     2230 pg_stat_clear_snapshot() -> VOID [volatile] = HOST;
     2137 pg_stat_force_next_flush() -> VOID [volatile] = HOST;
     2274 pg_stat_reset() -> VOID [volatile] = HOST;
+    9000069 pico_instance_name() -> TEXT [stable] = HOST;
     9000070 pg_stat_get_dirty_bytes() -> INT8 [volatile] = HOST;
     9000071 cairn_committed_bytes() -> INT8 [volatile] = HOST;
     9000072 cairn_mark_dumped(INT8) -> VOID [volatile] = HOST;

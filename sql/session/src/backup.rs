@@ -1,0 +1,36 @@
+//! The BACKUP statement. The session takes the snapshots, and the node copies them on another thread.
+
+use cairn_sql_commands::databases::check_maintenance_command;
+use cairn_sql_distributed::transaction::backup_point::BackupPointSession;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::Client;
+use cairn_sql_exec::core::backup::BackupRequest;
+use cairn_sql_exec::execute::sinks;
+use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_types::{Datum, SqlError};
+
+/// Executes BACKUP. It returns the directory, and a time before which every commit is in the backup.
+pub(crate) async fn run_backup(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    directory: Option<String>,
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    check_maintenance_command(backend, "BACKUP", options)?;
+    let core = backend.core.clone();
+    let work = async {
+        let mut session = BackupPointSession::new(&core)?;
+        let time = core.now();
+        let snapshots = session.hold_local_snapshots().await?;
+        // A backup of several servers takes its own backup point, which needs the catalog lock.
+        let _session = snapshots.is_some().then_some(session);
+        let path = core.services.backup(&core, BackupRequest { directory, snapshots }).await?;
+        Ok::<_, SqlError>(vec![Datum::text(path), Datum::Timestamptz(time)])
+    };
+    let row = backend.interruptible(backend.statement_deadline(), work).await??;
+    sinks::send_utility_rows(backend, prepared.columns().unwrap_or(&[]), &[row], options, client)?;
+    Ok(Completed::tag("BACKUP"))
+}
