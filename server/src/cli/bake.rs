@@ -23,6 +23,9 @@ pub(super) struct Bake {
 
 impl Bake {
     pub(super) fn run(&self, engines: &[Registration]) -> Result<(), BoxError> {
+        if self.output.as_os_str() == "-" {
+            return Err("a baked file cannot be written to standard output; give --output a file name".into());
+        }
         let mut file = NewFile::create(&self.output)?;
         let target = Target::open(self.target.as_deref(), IfMissing::Fail, engines)?;
         target.run(&self.login, |config| bake(config, engines, file.writer(), cairn_shell::progress_bar))?;

@@ -189,6 +189,7 @@ impl Drop for Source {
 pub(crate) fn node_error(error: cairn_node::Error) -> Error {
     let code = match &error {
         cairn_node::Error::Config(_) | cairn_node::Error::Tls(_) => "F0000",
+        cairn_node::Error::OpenDatabase(cause) if cause.state().as_str() == "XX001" => "XX001",
         cairn_node::Error::Starting => "57P03",
         cairn_node::Error::Stopped => ADMIN_SHUTDOWN,
         _ => "58000",

@@ -76,6 +76,7 @@ pub mod system;
 pub mod temporary;
 pub mod trigger;
 mod user_types;
+mod validate;
 
 pub use compat::*;
 pub use edit::Edit;

@@ -6,6 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 
+use cairn_baked::{BakedFile, Writer};
+use cairn_engine_api::{Cursor, Direction, EngineCode, EngineError, Entry, KeyRange, Timestamp};
 use cairn_tests::server::free_port;
 use cairn_tests::{Client, Tiers, number, seed};
 use rand::rngs::StdRng;
@@ -124,6 +126,46 @@ fn invalid_files_are_refused_by_name() {
     assert_eq!(names(at), ["bad.cairn"]);
 }
 
+/// Replaces each column position in the catalog with one that does not exist, and repairs the checksums.
+#[test]
+fn a_forged_catalog_is_refused() {
+    let directory = directory();
+    let at = directory.path();
+    let genuine = bake(at, "db", "create table t (a int primary key, b int references t); create index on t (b)");
+    let marks = ["pkey\",\"columns\":[", "fkey\",\"columns\":[", "\"target_columns\":[", "\"columns\":[["];
+    for mark in marks {
+        let file = BakedFile::from_bytes(genuine.clone()).expect("a baked file");
+        let mut writer = Writer::new(Vec::new()).expect("a header");
+        for engine in [1, 2].map(|code| file.engine(EngineCode(code))) {
+            for (space, _) in engine.spaces().expect("the spaces") {
+                let entries = engine.scan(space, KeyRange::ALL, Timestamp::MAX, Direction::Forward).expect("a scan");
+                let mut forged = Forged { entries, mark: mark.as_bytes(), value: Vec::new() };
+                writer.add_space(space, None, &mut forged, &mut || {}).expect("a space");
+            }
+        }
+        fs::write(at.join("forged.cairn"), writer.finish().expect("a footer")).expect("a file");
+        fails(&mut cairn(at, &["sql", "forged.cairn", "-c", "table t"]), "refers to a nonexistent column");
+    }
+}
+
+/// A cursor that puts a 9 after `mark` in its values.
+struct Forged<'a> {
+    entries: Box<dyn Cursor + 'a>,
+    mark: &'a [u8],
+    value: Vec<u8>,
+}
+
+impl Cursor for Forged<'_> {
+    fn next(&mut self) -> Result<Option<Entry<'_>>, EngineError> {
+        let Some(Entry { key, value }) = self.entries.next()? else { return Ok(None) };
+        self.value = value.to_vec();
+        if let Some(start) = value.windows(self.mark.len()).position(|window| window == self.mark) {
+            self.value.insert(start + self.mark.len(), b'9');
+        }
+        Ok(Some(Entry { key, value: &self.value }))
+    }
+}
+
 /// The catalog is at the start of a file and the directory at its end. Everything between them can be destroyed.
 #[test]
 fn opening_reads_no_rows() {
@@ -175,6 +217,7 @@ fn baking_replaces_nothing_and_is_reproducible() {
     }
     fails(&mut cairn(at, &["bake", "db", "-o", "no/such.cairn"]), "cannot create \"no/such.cairn\"");
     fails(&mut cairn(at, &["bake", "missing", "-o", "other.cairn"]), "there is no database");
+    fails(&mut cairn(at, &["bake", "db", "-o", "-"]), "standard output");
     assert_eq!(outcome(&mut cairn(at, &["bake", "db"])).0, 2);
     assert_eq!(names(at), ["db", "db.cairn", "link"]);
     succeeds(&mut cairn(at, &["bake", "db.cairn", "-o", "again.cairn"]));

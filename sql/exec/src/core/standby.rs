@@ -97,7 +97,15 @@ impl Core {
         seed: u64,
     ) -> Result<Rc<Self>, SqlError> {
         let (loaded, settings) = (LoadedMetadata::read_latest(&config, &mut shard)?, initial_settings(&config)?);
+        for database in loaded.databases.values() {
+            database.catalog().validate_column_positions().map_err(catalog_error)?;
+        }
         let core = Self::assemble(config, settings, loaded, shard, analytics, clock, services, layers, seed);
+        // Maintenance would otherwise connect to addresses that the file's author chose.
+        if core.has_remote_tiers.get() || !core.replica_sets().is_empty() {
+            let message = "a baked database cannot have other tiers or replica sets";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         Ok(Rc::new(Self { is_read_only: true, ..core }))
     }
 
