@@ -26,7 +26,9 @@ pub(crate) fn bake(source: &Config, engines: &[Registration], output: &mut dyn W
     let is_added = |engine: &&Registration| OPTIONAL.iter().all(|optional| optional.code != engine.code);
     let engines: Vec<Registration> = engines.iter().filter(is_added).copied().collect();
     // The dump may come from a baked file of a stranger, and loading it runs that file's functions.
-    let scratch = Options::new().engines(&engines).set("instance.pg.files", "off").open_memory()?;
+    let options = Options::new().engines(&engines).set("instance.pg.files", "off");
+    // With history, the catalog would list replaced spaces together with their timestamps.
+    let scratch = options.set("instance.history.seconds", "0").open_memory()?;
     let mut target = scratch.client_config();
     target.database = Some(DATABASE.to_owned());
 

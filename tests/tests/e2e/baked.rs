@@ -90,6 +90,7 @@ fn writes_and_file_access_are_refused() {
             assert_eq!(client.err(write), "25006", "{write}");
             client.ok("rollback");
         }
+        assert_eq!(client.err("select * from vacant as of system time '-1 s'"), "0A000");
         assert_eq!(client.err("copy vacant to '/nonexistent/rows'"), "42501");
         assert_eq!(client.ok("select count(*) from reading").value(), "5000");
     });

@@ -21,6 +21,7 @@ const CODE: EngineCode = EngineCode(1);
 const STYLES: u8 = 8;
 
 type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
+type OwnedEntry = (Vec<u8>, Vec<u8>);
 
 /// Runs one input.
 pub fn run(bytes: &[u8]) {
@@ -181,7 +182,7 @@ fn scan(
     space: SpaceId,
     range: KeyRange<'_>,
     direction: Direction,
-) -> Result<Vec<(Vec<u8>, Vec<u8>)>, EngineError> {
+) -> Result<Vec<OwnedEntry>, EngineError> {
     let (mut cursor, mut found) = (engine.scan(space, range, Timestamp::MAX, direction)?, Vec::new());
     while let Some(entry) = cursor.next()? {
         found.push((entry.key.to_vec(), entry.value.to_vec()));

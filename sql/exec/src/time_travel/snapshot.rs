@@ -82,6 +82,9 @@ fn show_time(backend: &Backend, at: Timestamp) -> String {
 
 fn begin_at(backend: &Backend, at: Timestamp) -> Result<(Txn, LogIndex), SqlError> {
     let core = &backend.core;
+    if core.is_baked() {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "time travel is not supported in a baked database"));
+    }
     if core.is_read_only && core.with_shard(|shard| shard.has_history() && at > shard.newest()) {
         let message = "the requested time is after the last commit that this read-only instance has";
         let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
