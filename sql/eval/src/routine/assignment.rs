@@ -8,6 +8,7 @@ use cairn_sql_types::functions::array;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Array, Datum, SqlError, TypeId, large};
 
+use super::integer::IntegerCode;
 use crate::run::eval_all;
 use crate::{Code, Frame, Scope, Unsupported, compile};
 
@@ -22,6 +23,8 @@ const IN_PLACE_ELEMENTS_MAX: usize = 100_000_000;
 pub struct Assignment {
     code: Code,
     in_place: Option<InPlace>,
+    /// A faster form of the code, and its type.
+    integer: Option<(IntegerCode, TypeId)>,
     /// The variables that the code reads.
     reads: Vec<VariableId>,
     pub(super) target: Input,
@@ -68,7 +71,9 @@ impl Assignment {
                 reads.push(*variable);
             }
         });
+        let is_plain = bound.target.field.is_none() && bound.shape.is_none() && bound.query.is_none();
         Ok(Self {
+            integer: IntegerCode::of(&bound.value).filter(|_| is_plain).map(|code| (code, bound.value.ty().id)),
             code: compile_over_variables(&bound.value)?,
             in_place: InPlace::of(bound)?,
             reads,
@@ -83,6 +88,12 @@ impl Assignment {
     #[inline]
     pub fn evaluate(&self, context: &EvalContext<'_>, values: &[Datum]) -> Result<Datum, SqlError> {
         self.code.eval(&frame(context, values))
+    }
+
+    /// Runs the assignment if it is simple integer arithmetic, and returns whether it has.
+    #[inline]
+    pub(super) fn assign_integer(&self, values: &mut [Datum]) -> bool {
+        self.integer.as_ref().is_some_and(|(code, ty)| code.assign(*ty, values, self.target.variable))
     }
 
     /// Returns whether the evaluation may take long because of its inputs.

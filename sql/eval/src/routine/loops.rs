@@ -54,14 +54,23 @@ impl Machine<'_> {
     pub(super) fn next_item(&mut self, iteration: &Iteration) -> bool {
         let Datum::Int8(count) = self.values[iteration.count] else { return false };
         let item = match iteration.items {
-            Items::Range { bounds, reverse } => self.range_item(bounds, reverse, count),
+            Items::Range { bounds, reverse } => {
+                let Some(item) = self.range_item(bounds, reverse, count) else { return false };
+                // Writing only the number is several times as fast as replacing the datum.
+                match &mut self.values[iteration.item] {
+                    Datum::Int4(slot) => *slot = item,
+                    slot => *slot = Datum::Int4(item),
+                }
+                self.count_item(iteration);
+                return true;
+            }
             Items::Array(array, slice) => match &self.values[array] {
                 Datum::Array(array) => array_item(array, slice, count as usize),
                 _ => None,
             },
         };
         let Some(item) = item else { return false };
-        self.values[iteration.count] = Datum::Int8(count + 1);
+        self.count_item(iteration);
         match &item {
             Datum::Record(_) if self.shapes.get(iteration.item).is_unknown_record() => {
                 self.store(iteration.item, item, &self.shapes.get(iteration.item).clone());
@@ -72,7 +81,14 @@ impl Machine<'_> {
     }
 
     #[inline]
-    fn range_item(&self, bounds: [VariableId; 3], reverse: bool, count: i64) -> Option<Datum> {
+    fn count_item(&mut self, iteration: &Iteration) {
+        if let Datum::Int8(count) = &mut self.values[iteration.count] {
+            *count += 1;
+        }
+    }
+
+    #[inline]
+    fn range_item(&self, bounds: [VariableId; 3], reverse: bool, count: i64) -> Option<i32> {
         let [Datum::Int4(first), Datum::Int4(last), Datum::Int4(by)] = bounds.map(|bound| &self.values[bound]) else {
             return None;
         };
@@ -82,7 +98,7 @@ impl Machine<'_> {
         } else {
             (first + distance, first + distance <= last)
         };
-        remains.then_some(Datum::Int4(value as i32))
+        remains.then_some(value as i32)
     }
 }
 

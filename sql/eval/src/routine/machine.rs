@@ -87,6 +87,10 @@ impl<'a> Machine<'a> {
             match &program.instructions[self.at].op {
                 Op::Assign(number) => match &assignments[*number] {
                     Some(assignment) if self.shapes.satisfy(&assignment.dependencies) => {
+                        if assignment.assign_integer(&mut self.values) {
+                            self.at = next;
+                            continue;
+                        }
                         if assignment.has_query {
                             return Ok(Request::Query(*number));
                         }

@@ -6,6 +6,7 @@
 
 mod assignment;
 mod errors;
+mod integer;
 mod loops;
 mod machine;
 mod pure;
