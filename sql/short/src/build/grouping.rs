@@ -49,7 +49,7 @@ impl Computed {
     }
 }
 
-fn sort_column(column: usize, key: &ExprSort) -> SortColumn {
+pub(super) fn sort_column(column: usize, key: &ExprSort) -> SortColumn {
     SortColumn {
         column,
         ty: key.expr.ty().id,

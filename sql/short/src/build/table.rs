@@ -6,13 +6,14 @@ use cairn_sql_binder::tree::{LockWait, ROW_ID_COLUMN, RelId};
 use cairn_sql_types::row::RowLayout;
 use cairn_txn::ColumnReadSet;
 
+use super::grouping::sort_column;
 use super::{Builder, Stream};
 use crate::exec::Node;
 use crate::exec::register::RegisterId;
-use crate::exec::scan::{InvertedPlan, InvertedScan, RowUsage, Scan, ScanPlan, ScanTarget, ScanUnion};
+use crate::exec::scan::{InvertedPlan, InvertedScan, RowUsage, Scan, ScanChoice, ScanPlan, ScanTarget, ScanUnion};
 use crate::explain::Explain;
 use crate::plan::Planned;
-use crate::plan::access::{IndexScan, Method};
+use crate::plan::access::{Choice, IndexScan, Method};
 use crate::plan::conjunct::Conjuncts;
 use crate::shape::{IndexRef, TableShape, is_lossless};
 
@@ -59,22 +60,33 @@ impl Builder<'_> {
     ) -> Planned<Stream> {
         let output = self.table_register(shape);
         let target = Arc::new(ScanTarget { shape: shape.clone(), output, usage: OnceLock::new() });
-        let (node, explain, index) = match method {
+        self.relations.insert(rel, output);
+        let stream = self.access(&target, alias, method, may_stop)?;
+        let index = if let Method::Index(scan) = method { Some(scan.index) } else { None };
+        self.names.add_table(rel, alias, &shape.table);
+        self.tables.push(ScannedTable { target, index, lock: None });
+        let explain = stream.explain.with("Index Cond", used.iter().map(|conjunct| &conjunct.expr));
+        Ok(self.with_subplans(Stream { explain, ..stream }))
+    }
+
+    fn access(&mut self, target: &Arc<ScanTarget>, alias: &str, method: &Method, may_stop: bool) -> Planned<Stream> {
+        let (shape, output) = (&*target.shape, target.output);
+        let (node, explain) = match method {
             Method::Index(scan) => {
                 if scan.condition.is_whole() && shape.is_total(scan.index) && !may_stop {
                     self.profile.walked.push(shape.table.space);
                 }
                 let explain = Explain::scan(shape, alias, scan).of_register(output);
-                (self.scan(&target, scan, may_stop)?, explain, Some(scan.index))
+                (self.scan(target, scan, may_stop)?, explain)
             }
             Method::Union(scans) => {
-                let nodes = scans.iter().map(|scan| self.scan(&target, scan, may_stop)).collect::<Planned<_>>()?;
+                let nodes = scans.iter().map(|scan| self.scan(target, scan, may_stop)).collect::<Planned<_>>()?;
                 let indexes = scans.iter().map(|scan| shape.name(scan.index));
-                (ScanUnion::plan(nodes, output), Explain::multi_scan("Index Union Scan", indexes, shape, alias), None)
+                (ScanUnion::plan(nodes, output), Explain::multi_scan("Index Union Scan", indexes, shape, alias))
             }
             Method::Inverted(search, operands) => {
                 let (operands, fallback) =
-                    (self.expressions(operands)?, self.scan(&target, &IndexScan::whole(), may_stop)?);
+                    (self.expressions(operands)?, self.scan(target, &IndexScan::whole(), may_stop)?);
                 let node = InvertedScan::plan(InvertedPlan {
                     target: target.clone(),
                     search: search.clone(),
@@ -83,14 +95,34 @@ impl Builder<'_> {
                     may_stop,
                 });
                 let indexes = search.indexes().iter().map(|index| &*index.name);
-                (node, Explain::multi_scan("Inverted Index Scan", indexes, shape, alias), None)
+                (node, Explain::multi_scan("Inverted Index Scan", indexes, shape, alias))
             }
+            Method::Choice(choice) => self.choice(target, alias, choice, may_stop)?,
         };
-        self.relations.insert(rel, output);
-        self.names.add_table(rel, alias, &shape.table);
-        self.tables.push(ScannedTable { target, index, lock: None });
-        let explain = explain.with("Index Cond", used.iter().map(|conjunct| &conjunct.expr));
-        Ok(self.with_subplans(Stream { node, explain, registers: vec![output] }))
+        Ok(Stream { node, explain, registers: vec![output] })
+    }
+
+    fn choice(
+        &mut self,
+        target: &Arc<ScanTarget>,
+        alias: &str,
+        Choice { scans, otherwise, order }: &Choice,
+        may_stop: bool,
+    ) -> Planned<(Node, Explain)> {
+        let conditions = self.expressions(scans.iter().map(|(unless, _)| unless))?;
+        let (mut nodes, mut explain) = (Vec::new(), Explain::new("Choice"));
+        for (unless, scan) in scans {
+            let mut stream = self.access(target, alias, &Method::Index(scan.clone()), may_stop && order.is_empty())?;
+            if !order.is_empty() {
+                let keys = order.iter().enumerate().map(|(at, key)| sort_column(at, key)).collect();
+                stream = self.project(stream, order.iter().map(|key| &key.expr))?.sort(keys, 0);
+            }
+            nodes.push(stream.node);
+            explain = explain.over(stream.explain.with("Unless", [unless]));
+        }
+        let otherwise = self.access(target, alias, otherwise, may_stop)?;
+        nodes.push(otherwise.node);
+        Ok((ScanChoice::plan(conditions, nodes), explain.over(otherwise.explain)))
     }
 
     /// Adds a register for the rows of a table.

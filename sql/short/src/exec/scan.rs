@@ -423,6 +423,40 @@ impl Operator for ScanUnion {
     }
 }
 
+/// Runs the first of several scans of one table whose condition is not true. The last scan has no condition.
+pub(crate) struct ScanChoice {
+    conditions: Evaluator,
+    scans: Vec<Box<dyn Operator>>,
+    chosen: Option<usize>,
+}
+
+impl ScanChoice {
+    pub(crate) fn plan(conditions: Expressions, scans: Vec<Node>) -> Node {
+        Node::new(move || Self {
+            conditions: Evaluator::new(&conditions),
+            scans: scans.iter().map(Node::start).collect(),
+            chosen: None,
+        })
+    }
+}
+
+impl Operator for ScanChoice {
+    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        let chosen = match self.chosen {
+            Some(chosen) => chosen,
+            None => {
+                self.conditions.values(cx)?.drain(..).take_while(|value| matches!(value, Datum::Bool(true))).count()
+            }
+        };
+        self.scans[*self.chosen.insert(chosen)].next(cx)
+    }
+
+    fn rewind(&mut self) {
+        self.scans.iter_mut().for_each(|scan| scan.rewind());
+        self.chosen = None;
+    }
+}
+
 /// The plan of an [`InvertedScan`].
 pub(crate) struct InvertedPlan {
     pub(crate) target: Arc<ScanTarget>,

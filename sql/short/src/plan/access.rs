@@ -17,6 +17,7 @@ use cairn_sql_binder::tree::{Expr, ExprSort, RelId};
 use cairn_sql_types::Datum;
 use cairn_sql_types::comparison::Comparison;
 
+use super::conjunct::{equality, is_movable};
 use super::cost::{Cost, ENTRY, SEEK, UNKNOWN_ROWS};
 use super::terms::{Term, TermFinder, Test};
 use crate::exec::spans::{Bound, Equal, KeyCondition};
@@ -49,9 +50,21 @@ pub(crate) enum Method {
     Union(Vec<IndexScan>),
     /// A search of inverted indexes, and its operands.
     Inverted(Arc<Search>, Vec<Expr>),
+    /// A choice at execution time, for optional filters such as `$1 IS NULL OR id = $1`.
+    Choice(Box<Choice>),
+}
+
+/// The first of several index scans whose filter applies, or else another method.
+pub(crate) struct Choice {
+    /// Each scan, after the condition under which its filter does not apply.
+    pub(crate) scans: Vec<(Expr, IndexScan)>,
+    pub(crate) otherwise: Method,
+    /// The order that `otherwise` provides, into which the rows of the scans are sorted.
+    pub(crate) order: Vec<ExprSort>,
 }
 
 /// A scan of the primary key or a B-tree index.
+#[derive(Clone)]
 pub(crate) struct IndexScan {
     pub(crate) index: IndexRef,
     pub(crate) condition: KeyCondition,
@@ -80,6 +93,21 @@ impl Access {
     pub(super) fn is_single(&self) -> bool {
         matches!(&self.method, Method::Index(scan) if scan.condition.is_single())
     }
+
+    /// Prefers the paths of optional filters, the cheapest first, if they beat this one. The cost assumes that the
+    /// first filter applies.
+    fn with_optional(self, optional: &[(Expr, Access)], order: &[ExprSort]) -> Self {
+        let better = &optional[..optional.partition_point(|(_, path)| 4.0 * path.cost.total < self.cost.total)];
+        let Some((_, first)) = better.first() else { return self };
+        let scan = |(unless, path): &(Expr, Access)| match &path.method {
+            Method::Index(scan) => Some((unless.clone(), scan.clone())),
+            _ => None,
+        };
+        let (scans, order) = (better.iter().filter_map(scan).collect(), order[..self.sorted].to_vec());
+        let method = Method::Choice(Box::new(Choice { scans, otherwise: self.method, order }));
+        let used = [self.used, first.used.clone()].concat();
+        Self { method, used, enforced: Vec::new(), sorted: self.sorted, cost: first.cost }
+    }
 }
 
 impl<'a> AccessPlanner<'a> {
@@ -99,13 +127,40 @@ impl<'a> AccessPlanner<'a> {
         let best = paths.remove(self.cheapest_bounded(&paths).unwrap_or(0));
         paths.retain(|path| path.sorted > best.sorted);
         paths.insert(0, best);
-        paths
+        let mut optional: Vec<_> = (0..given.conjuncts.len()).filter_map(|at| self.optional_path(given, at)).collect();
+        optional.sort_by(|(_, a), (_, b)| a.cost.total.total_cmp(&b.cost.total));
+        paths.into_iter().map(|path| path.with_optional(&optional, order)).collect()
+    }
+
+    /// Matches the conjunct at this position to `condition OR filter`, where only the filter reads the table. Returns
+    /// the condition and a path for the filter.
+    fn optional_path(&self, given: Restrictions<'_, '_>, at: usize) -> Option<(Expr, Access)> {
+        let Expr::Or(arms) = given.conjuncts[at] else { return None };
+        let (conditions, filters): (Vec<&Expr>, Vec<&Expr>) = arms.iter().partition(|arm| self.finder.has_value(arm));
+        let is_usable = |arm: &&Expr| is_movable(arm) && !matches!(arm, Expr::Const(Datum::Bool(true), _));
+        let ([filter], true) = (&filters[..], !conditions.is_empty() && conditions.iter().all(is_usable)) else {
+            return None;
+        };
+        let path = self.arm_path(given, filter)?;
+        Some((Expr::Or(conditions.into_iter().cloned().collect()), Access { used: vec![at], ..path }))
+    }
+
+    /// Returns the best index path that one arm of an OR bounds.
+    fn arm_path(&self, given: Restrictions<'_, '_>, arm: &Expr) -> Option<Access> {
+        // Another conjunct becomes an operand of each arm's scan, so it must be cheap to repeat.
+        let is_cheap = |expr: &&Expr| equality(expr).is_some() && !expr.any(Expr::needs_query);
+        let mut conjuncts: Vec<&Expr> = given.conjuncts.iter().copied().filter(is_cheap).collect();
+        let shared = conjuncts.len();
+        conjuncts.extend(arm.conjuncts());
+        let mut paths = self.index_paths(Restrictions { conjuncts: &conjuncts, set_sizes: &[] }, &[]);
+        paths.retain(|path| path.used.iter().any(|used| *used >= shared));
+        Some(paths.swap_remove(self.cheapest_bounded(&paths).filter(|_| !arm.any(Expr::needs_core))?))
     }
 
     fn cheapest_bounded(&self, paths: &[Access]) -> Option<usize> {
         let is_bounded = |path: &Access| match &path.method {
             Method::Index(scan) => scan.condition.is_bounded() || !self.shape.is_total(scan.index),
-            Method::Union(_) | Method::Inverted(..) => true,
+            Method::Union(_) | Method::Inverted(..) | Method::Choice(_) => true,
         };
         let bounded = (0..paths.len()).filter(|at| is_bounded(&paths[*at]));
         bounded.min_by(|a, b| paths[*a].cost.total.total_cmp(&paths[*b].cost.total))
@@ -152,9 +207,13 @@ impl<'a> AccessPlanner<'a> {
         scan.backward = backward;
         let used = equal.iter().chain(&range);
         let is_exact = |term: &&&Term<'_>| !matches!(term.test, Test::RowRange(..) | Test::Like(_));
+        let predicate = self.shape.index(index).and_then(|index| index.predicate()).map(|own| own.over(self.rel));
+        let in_predicate = (0..given.conjuncts.len()).filter(|at| {
+            predicate.iter().flat_map(Expr::conjuncts).any(|conjunct| conjunct.is_same(given.conjuncts[*at]))
+        });
         Access {
             used: used.clone().map(|term| term.conjunct).collect(),
-            enforced: used.filter(is_exact).map(|term| term.conjunct).collect(),
+            enforced: used.filter(is_exact).map(|term| term.conjunct).chain(in_predicate).collect(),
             method: Method::Index(scan),
             sorted,
             cost: Cost { rows, startup: SEEK, total: probes.max(1.0) * SEEK + rows * per_row, once: 0.0 },
@@ -195,19 +254,9 @@ impl<'a> AccessPlanner<'a> {
     /// Returns a path for the conjunct at this position, if it is an OR whose every arm bounds an index scan.
     fn union_path(&self, given: Restrictions<'_, '_>, at: usize) -> Option<Access> {
         let Expr::Or(arms) = given.conjuncts[at] else { return None };
-        // Another conjunct becomes an operand of each arm's scan, so it must be cheap to repeat.
-        let shared: Vec<&Expr> = given
-            .conjuncts
-            .iter()
-            .copied()
-            .filter(|expr| super::conjunct::equality(expr).is_some() && !expr.any(Expr::needs_query))
-            .collect();
         let (mut scans, mut cost) = (Vec::with_capacity(arms.len()), Cost::default());
         for arm in arms {
-            let conjuncts = [shared.clone(), arm.conjuncts()].concat();
-            let mut paths = self.index_paths(Restrictions { conjuncts: &conjuncts, set_sizes: &[] }, &[]);
-            paths.retain(|path| path.used.iter().any(|used| *used >= shared.len()));
-            let best = paths.swap_remove(self.cheapest_bounded(&paths).filter(|_| !arm.any(Expr::needs_core))?);
+            let best = self.arm_path(given, arm)?;
             let Method::Index(scan) = best.method else { return None };
             scans.push(scan);
             cost = cost.followed_by(best.cost);

@@ -60,6 +60,7 @@ impl Planner<'_> {
     pub(super) fn add_implied(&self, conjuncts: &mut Conjuncts) -> Planned<()> {
         let steady = conjuncts.iter().filter(|conjunct| !conjunct.is_volatile).map(|conjunct| &conjunct.expr);
         let mut implied = transitive_equalities(steady.clone());
+        implied.extend(steady.clone().flat_map(restrictions_of_or));
         implied.extend(steady.filter_map(semi_join_keys));
         for expr in implied {
             conjuncts.push(self.conjunct(expr, true)?);
@@ -136,6 +137,19 @@ fn transitive_equalities<'e>(conjuncts: impl Iterator<Item = &'e Expr>) -> Vec<E
         }
     }
     derived
+}
+
+/// Derives `a.x = 1 OR a.x = 2` from `(a.x = 1 AND b.y = 3) OR (a.x = 2 AND b.y = 4)`, and likewise for `b`.
+fn restrictions_of_or(expr: &Expr) -> Vec<Expr> {
+    let (Expr::Or(arms), all @ [_, _, ..]) = (expr, &relations(expr)[..]) else { return Vec::new() };
+    let restriction = |arm: &Expr, rel: RelId| {
+        let own = arm.conjuncts().into_iter().filter(|conjunct| relations(conjunct) == [rel] && is_movable(conjunct));
+        own.cloned().reduce(|all, next| Expr::And(vec![all, next]))
+    };
+    all.iter()
+        .filter_map(|rel| arms.iter().map(|arm| restriction(arm, *rel)).collect::<Option<_>>())
+        .map(Expr::Or)
+        .collect()
 }
 
 /// Derives `a.x = ANY (ARRAY(SELECT b.y FROM b WHERE ...))` from `EXISTS (SELECT FROM b WHERE b.y = a.x AND ...)`, so

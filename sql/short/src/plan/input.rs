@@ -275,7 +275,8 @@ fn table_input(
             }
             None => guess(&conjunct.expr),
         };
-        cost = cost.evaluating(conjunct.cost).then(0.0, fraction);
+        // Less than one row means that most lookups of a join find none.
+        cost = Cost { rows: cost.rows * fraction, ..cost.evaluating(conjunct.cost) };
     }
     let sorted = access.sorted;
     Input { source: Source::Table(rel, shape.clone(), access, used), filter, cost, sorted }

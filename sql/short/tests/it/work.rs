@@ -12,7 +12,19 @@ use cairn_txn::Isolation;
 const BUDGET: u64 = 600;
 
 /// Statements and their row counts. Each customer has five orders, and each order has two lines.
-const STATEMENTS: [(&str, u64); 16] = [
+const STATEMENTS: [(&str, u64); 21] = [
+    ("select * from orders where (1 > 0 or placed = 9) and (2 < 1 or customer = 7) order by id limit 3", 3),
+    ("select (select count(*) from orders where c.id < 0 or customer = c.id) from customer c where id = 7", 1),
+    (
+        "select (select id from orders where c.id > 0 or customer = 7 order by id limit 1) from customer c where id = 7",
+        1,
+    ),
+    (
+        "select * from orders o join customer c on c.id = o.customer \
+         where c.id = 7 and o.placed > 0 or c.id = 8 and o.placed < 0",
+        5,
+    ),
+    ("select exists (select from orders o join line l on l.amount = o.id where l.orders = -1 and o.customer <> 3)", 1),
     ("select * from orders where customer = 7 or id = 3", 6),
     ("select * from orders where (customer, id) > (7, 36) order by customer, id limit 10", 10),
     ("select * from orders order by placed desc limit 5", 5),

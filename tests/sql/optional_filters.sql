@@ -1,0 +1,26 @@
+-- Filters that apply only if their argument is given, and ORs across a join.
+create table ticket (id int primary key, owner int, label text, closed bool not null);
+insert into ticket select g, nullif(g % 300, 0), 'l' || g % 700, g % 50 <> 0 from generate_series(1, 3000) g;
+create index on ticket (owner);
+create index on ticket (label);
+create index on ticket (owner, label) where not closed;
+analyze ticket;
+prepare page(int, text) as select id from ticket where ($1 is null or owner = $1) and ($2 is null or label = $2) order by id desc limit 3;
+execute page(7, null);
+execute page(null, 'l7');
+execute page(7, 'l7');
+execute page(null, null);
+execute page(-1, null);
+prepare total(text) as select count(*) from ticket where $1 = '' or owner = nullif($1, '')::int;
+execute total('');
+execute total('8');
+execute total(null);
+deallocate all;
+select n, (select max(id) from ticket where n = 0 or owner = n) from generate_series(0, 2) n;
+select n, count(id) from generate_series(0, 2) n left join ticket on n = 1 or owner = n group by n order by n;
+update ticket set owner = owner + 1 where current_date is null or owner = 5;
+select count(*) from ticket where owner = 6;
+select a.id, b.id from ticket a join ticket b on b.id = a.owner where a.id = 307 and b.closed or a.label = 'l9' and b.id = 9 order by 1;
+select a.id, b.id from ticket a left join ticket b on b.id = a.owner where a.id = 300 and b.id is null or a.id = 8 and b.id = 8 order by 1;
+select a.id, b.id from ticket a left join ticket b on a.id = 1 and b.id = 5 or a.id = 2 and b.id = 6 where a.id < 4 order by 1;
+select owner, count(*) from ticket where not closed group by owner order by owner;
