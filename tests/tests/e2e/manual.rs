@@ -24,7 +24,7 @@ use cairn_tests::server::{binary, command, free_port};
 use cairn_tests::tools::{program, require_program};
 
 /// Each page, with the minimum number of `sh` and `sql` blocks that it must have.
-const PAGES: [(&str, usize); 15] = [
+const PAGES: [(&str, usize); 16] = [
     ("README.md", 2),
     ("docs/user/backup.md", 2),
     ("docs/user/bindings.md", 0),
@@ -35,6 +35,7 @@ const PAGES: [(&str, usize); 15] = [
     ("docs/user/files.md", 1),
     ("docs/user/http.md", 2),
     ("docs/user/install.md", 1),
+    ("docs/user/picodata.md", 1),
     ("docs/user/replication.md", 7),
     ("docs/user/security.md", 2),
     ("docs/user/sharding.md", 10),

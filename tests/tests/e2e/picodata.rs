@@ -15,6 +15,7 @@ fn type_names_yield_to_user_types() {
         "create table item (i_id integer not null, price number(5, 2), tax double, since datetime, tags string[], \
                primary key (i_id)) using vinyl distributed by (i_id) wait applied globally option (timeout = 3.0)",
     );
+    assert!(client.notices.iter().any(|notice| notice.message.contains("OPTION (TIMEOUT) has no effect")));
     let types = "select format_type(atttypid, atttypmod) from pg_attribute \
                  where attrelid = 'item'::regclass and attnum > 1 order by attnum";
     assert_eq!(client.ok(types).text(), "numeric(5,2);double precision;timestamp with time zone;text[]");

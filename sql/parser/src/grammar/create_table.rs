@@ -146,7 +146,7 @@ pub(super) fn table_clauses(p: &mut Parser<'_>, table: &mut CreateTable) -> Pars
             Some("without") if p.are_words(&["without", "oids"]) => p.skip(2),
             Some("option") if p.is_ahead(1, '(') => {
                 p.skip(1);
-                table.options.extend(storage_options(p)?);
+                table.options.extend(picodata_options(p)?);
             }
             Some("wait") => wait_applied(p)?,
             Some("distributed") => {
@@ -168,6 +168,17 @@ pub(super) fn table_clauses(p: &mut Parser<'_>, table: &mut CreateTable) -> Pars
             _ => return Ok(()),
         }
     }
+}
+
+/// The list after Picodata's `OPTION`. Returns its storage parameters, which are all entries except `TIMEOUT`.
+fn picodata_options(p: &mut Parser<'_>) -> Parsed<Vec<(Name, Option<String>)>> {
+    let (timeouts, options): (Vec<_>, _) =
+        storage_options(p)?.into_iter().partition(|(name, _)| &*name.text == "timeout");
+    if !timeouts.is_empty() {
+        let message = "OPTION (TIMEOUT) has no effect in Cairn: use statement_timeout";
+        p.notices.push(crate::notice::Notice::new(cairn_sql_types::SqlState::SUCCESSFUL_COMPLETION, message));
+    }
+    Ok(options)
 }
 
 /// Picodata's `WAIT APPLIED { GLOBALLY | LOCALLY }`. A commit satisfies both, because every later statement sees it.
