@@ -108,5 +108,4 @@ update doubled set v = double_of(v) where id = 1;
 select * from doubled order by id;
 -- in one place
 merge into item using (values (2)) v(id) on item.id = v.id when matched then update set price = 9;
--- refused
 create trigger emptied after truncate on item execute function tell();

@@ -55,7 +55,7 @@ impl DeferredTriggers {
 
     pub(crate) fn rollback_to(&mut self, mark: DeferredTriggerMark) {
         let Some(queue) = self.0.as_deref_mut() else { return };
-        for at in queue.fired.drain(mark.fired..) {
+        for at in queue.fired.drain(mark.fired.min(queue.fired.len())..) {
             queue.entries[at].is_pending = true;
             queue.first_pending = queue.first_pending.min(at);
         }
