@@ -50,7 +50,7 @@ fn grants_and_system_tables() {
     alice.ok("create unique index by_name on t (name)");
     admin.ok("revoke create table from alice");
     assert_eq!(alice.err("create table u ()"), "42501");
-    assert_eq!(admin.err("grant create table to nobody"), "42704");
+    assert_eq!(admin.err("grant create table to bob"), "42704");
 
     let tables = "select t.name, engine, u.name, format->1->>'name', format->1->>'is_nullable', \
                   distribution->'ShardedImplicitly'->0->>0 from _pico_table t join _pico_user u on u.id = t.owner";
