@@ -40,12 +40,15 @@ use crate::sql_body::{SqlBody, run_sql_body};
 /// of its callers, so the cost of a recursion is quadratic in its depth.
 const DEPTH_MAX: usize = 2000;
 
+/// A polymorphic routine as declared, and with its types resolved.
+type Instance = (Arc<Routine>, Arc<Routine>);
+
 /// A session's state for calls.
 #[derive(Default)]
 pub(crate) struct CallState {
     depth: usize,
-    /// For each polymorphic routine and list of input types, the declared and the resolved routine.
-    instances: FxHashMap<(u32, Vec<TypeId>), (Arc<Routine>, Arc<Routine>)>,
+    /// The instance of each polymorphic routine for each list of input types.
+    instances: FxHashMap<(u32, Vec<TypeId>), Instance>,
     /// The parsed bodies of SQL routines, by OID.
     pub(crate) sql_bodies: FxHashMap<u32, Rc<SqlBody>>,
 }

@@ -169,7 +169,7 @@ fn ddl_and_dml_work_on_a_table_larger_than_the_cache() {
     assert_eq!(client.ok("select count(*) from heap where stamp between 0 and 1").value(), "100000");
 }
 
-/// The statement restarts after each function call, and none of the calls blocks.
+/// The statement is suspended for each function call, and none of the calls blocks.
 #[test]
 fn statement_with_many_function_calls_is_cancelled_and_times_out() {
     let server = Server::start(&[]);
@@ -180,7 +180,6 @@ fn statement_with_many_function_calls_is_cancelled_and_times_out() {
     cancelled_and_timed_out(&server, &mut client, statement);
 }
 
-/// A function's writes cannot be rolled back separately, so the statement fails instead of restarting.
 #[test]
 fn blocked_write_does_not_repeat_function_side_effects() {
     let server = Server::start(&[]);
@@ -197,7 +196,6 @@ fn blocked_write_does_not_repeat_function_side_effects() {
     writer.ask(write);
     server.connect().until_one_waits(120);
     holder.ok("commit");
-    assert_eq!(writer.outcome(), "40001");
-    writer.ok(write);
+    assert_eq!(writer.outcome(), "ok");
     assert_eq!(writer.ok("select min(v), max(v), (select count(*) from log) from counter").text(), "1,1,1100");
 }

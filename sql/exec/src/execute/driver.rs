@@ -336,7 +336,8 @@ impl SessionMark {
     /// Returns whether the nested statements can be undone. Their DDL and their work on other replica sets cannot.
     fn can_restore(&self, backend: &Backend) -> bool {
         let has_ddl = backend.has_private_catalog() && !Arc::ptr_eq(&self.catalog, &backend.catalog());
-        !has_ddl && !(backend.core.has_remote_tiers() && backend.remote.has_participants(backend))
+        let has_remote_work = backend.core.has_remote_tiers() && backend.remote.has_participants(backend);
+        !has_ddl && !has_remote_work
     }
 
     fn restore(self, backend: &mut Backend) -> Result<(), SqlError> {

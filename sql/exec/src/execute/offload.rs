@@ -22,12 +22,14 @@ use crate::transaction::notify;
 /// each retry, so further calls run inline.
 const RESULTS_MAX: usize = 64;
 
+/// A call, its result, and whether that has been used since the last suspension.
+type CallResult = (Call, Result<Datum, SqlError>, bool);
+
 /// The offloaded calls of the running statement, and their results.
 #[derive(Debug, Default)]
 pub struct OffloadedCalls {
     pending: RefCell<Option<Call>>,
-    /// The results, each with whether it has been used since the last suspension.
-    results: RefCell<Vec<(Call, Result<Datum, SqlError>, bool)>>,
+    results: RefCell<Vec<CallResult>>,
     /// The replay log of the statement's nested calls.
     pub(crate) calls: NestedCallLog,
 }

@@ -151,7 +151,7 @@ impl Builder<'_> {
             output,
             keys: grouping.keys.len(),
             sets,
-            calls: calls.into(),
+            calls,
             presorted: typed(sorted),
         };
         let title = match sorted {

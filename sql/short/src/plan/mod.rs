@@ -217,9 +217,8 @@ impl<'a> Planner<'a> {
             }
             (None, Statement::Query(_)) => build::statement(&self, statement, Rows::OnCore)?,
             (None, _) if self.options.away => build::statement(&self, statement, Rows::Analytics)?,
-            (None, _) => build::statement(&self, statement, Rows::OnCore).or_else(|reason| {
-                build::statement(&self.restarted(), statement, Rows::Analytics).map_err(|_| reason)
-            })?,
+            (None, _) => build::statement(&self, statement, Rows::OnCore)
+                .or_else(|reason| build::statement(self.restarted(), statement, Rows::Analytics).map_err(|_| reason))?,
         };
         Ok(self.finish(statement, built))
     }

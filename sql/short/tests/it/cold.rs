@@ -1,4 +1,4 @@
-//! Rows that are not in memory: a statement fetches them in batches and finishes after a few restarts.
+//! Rows that are not in memory: a statement fetches them in batches and finishes after a few rounds.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
@@ -55,6 +55,7 @@ fn run(world: &mut World, text: &str) -> (Vec<String>, usize) {
             }
             Err(Stop::Fetch(task)) => {
                 task.run().unwrap();
+                world.scratch.discard_progress();
                 world.shard.restart_statement(&mut txn).unwrap();
             }
             Err(stop) => panic!("{stop:?}"),
@@ -99,6 +100,7 @@ fn a_cold_table_is_read_and_written_in_few_rounds() {
     let (statement, mut txn) = (fails.unwrap().statement, world.begin(Isolation::Serializable));
     let Err(Stop::Fetch(task)) = world.step(&mut txn, &statement, &[]) else { panic!("nothing is in memory") };
     task.run().unwrap();
+    world.scratch.discard_progress();
     world.shard.restart_statement(&mut txn).unwrap();
     let Err(Stop::Error(error)) = world.step(&mut txn, &statement, &[]) else { panic!("100 - 100 divides") };
     assert_eq!(error.state(), SqlState::DIVISION_BY_ZERO);
@@ -149,26 +151,23 @@ fn in_turns(world: &mut World, cold: &Cold, text: &str) -> (usize, usize, u64) {
     let statement = world.bind(text, &[]).unwrap().statement;
     let mut txn = world.begin(Isolation::Serializable);
     let (mut turns, mut fetches) = (0, 0);
+    let plan = cairn_sql_short::plan(&statement, &world.catalog, world.options).expect(text);
     world.scratch.discard_progress();
     loop {
-        match world.step(&mut txn, &statement, &[]) {
+        match world.execute(&mut txn, &plan, &[]) {
             Ok(answer) => {
                 world.commit(txn).unwrap();
                 return (turns, fetches, answer.count);
             }
             Err(Stop::Pause) => {
                 assert!(world.scratch.can_resume());
-                world.shard.keep_progress(&mut txn);
                 cold.chill();
                 turns += 1;
             }
             Err(Stop::Fetch(task)) => {
                 task.run().unwrap();
                 fetches += 1;
-                match world.scratch.can_resume() {
-                    true => assert!(world.shard.resume_statement(&mut txn).unwrap()),
-                    false => world.shard.restart_statement(&mut txn).unwrap(),
-                }
+                assert!(world.scratch.can_resume());
             }
             Err(stop) => panic!("{stop:?}"),
         }
