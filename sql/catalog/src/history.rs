@@ -30,12 +30,12 @@ fn retired_key(space: SpaceId) -> Vec<u8> {
 }
 
 /// Drops a space at commit, or retires it if a snapshot in the past may need it.
-pub(crate) fn drop_or_retire(shard: &Shard, txn: &mut Txn, space: SpaceId) -> Result<(), TxnError> {
+pub fn drop_or_retire(shard: &Shard, txn: &mut Txn, space: SpaceId) -> Result<(), TxnError> {
     if !shard.has_history() || txn.created(space) || space.number() >= temporary::FIRST_SPACE {
         return shard.drop_space(txn, space);
     }
     match shard.put_covered(txn, COUNTERS, &retired_key(space), &[]) {
-        // Dropping a table must free memory when there is none. The history has been discarded by then.
+        // Dropping a table must free memory when there is none. The refusal discards the history.
         Err(TxnError::EngineFull { .. }) => shard.drop_space(txn, space),
         retired => retired.inspect(|()| shard.count_as_history(space)),
     }

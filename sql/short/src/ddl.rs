@@ -14,6 +14,7 @@ use cairn_base::key::prefix_end;
 use cairn_sql_binder::tree::{Expr, RelId};
 use cairn_sql_binder::{BindSettings, Binder};
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::history::drop_or_retire;
 use cairn_sql_catalog::schema::{Check, Column, ForeignKey, Index, Table};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -109,7 +110,7 @@ impl DataContext<'_> {
     /// Drops the old spaces once a rewrite has finished.
     fn leave(&mut self, spaces: &[SpaceId], step: Step) -> Result<Step, Stop> {
         if step == Step::Done {
-            spaces.iter().try_for_each(|space| self.shard.drop_space(self.txn, *space))?;
+            spaces.iter().try_for_each(|space| drop_or_retire(self.shard, self.txn, *space))?;
         }
         Ok(step)
     }

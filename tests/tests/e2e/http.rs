@@ -248,3 +248,16 @@ fn health_follows_startup_and_the_leader() {
     cluster.instances[0].kill();
     eventually(60, "the follower has no leader", || health() == [200, 200, 503]);
 }
+
+#[test]
+fn requests_read_the_past() {
+    let (server, http) = Http::start(&["instance.history.seconds=3600"]);
+    let mut client = server.connect();
+    client.ok("create table t as select 1 i");
+    let tx = http.request("GET /v1/tx", "", "").1["tx"].clone();
+    client.ok("drop table t");
+    let (status, answer) = http.request(QUERY, "", &format!(r#"{{"sql": "TABLE t", "as_of": {tx}}}"#));
+    assert_eq!((status, answer["rows"].to_string()), (200, "[[1]]".to_owned()));
+    assert_eq!(http.outcome("", r#"{"sql": "TABLE t", "as_of": "-0 s"}"#), "400 42P01");
+    assert_eq!(http.outcome("", &format!(r#"{{"sql": "DELETE FROM t", "as_of": {tx}}}"#)), "400 25006");
+}

@@ -41,6 +41,7 @@ const PAGES: [(&str, usize); 16] = [
     ("docs/user/sharding.md", 10),
     ("docs/user/shell.md", 3),
     ("docs/user/sql.md", 3),
+    ("docs/user/time-travel.md", 3),
 ];
 
 const PSQL: &str = "psql -h 127.0.0.1 -p 4327 -U postgres -v ON_ERROR_STOP=1";

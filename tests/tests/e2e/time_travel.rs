@@ -182,6 +182,7 @@ fn statements_combine_the_past_with_the_present() {
     let first = tx(&mut client);
     client.ok("update t set s = 'c' where id = 1");
     client.ok("delete from t where id = 2");
+    client.ok("alter table t alter id type bigint");
     let answers = [
         ("select * from t @ except select * from t order by 1", "1,a;2,b"),
         ("select t.s, old.s from t join (table t @) old using (id)", "c,a"),
@@ -205,6 +206,8 @@ fn statements_combine_the_past_with_the_present() {
         ("select * from t @ where true @", "42601"),
         ("select * from t @ for update", "0A000"),
         ("select * from q @", "0A000"),
+        ("select pg_sequence_last_value('q') from t @", "0A000"),
+        ("select * from (select t from t @) old", "0A000"),
         ("select (select s from t old @ where old.id = t.id) from t", "0A000"),
         ("with t as (select 1) select * from (select * from t @) old", "0A000"),
         ("select * from (select * from t @) old @", "0A000"),
@@ -215,6 +218,9 @@ fn statements_combine_the_past_with_the_present() {
         ("create database d template cairn @", "0A000"),
         ("begin @", ""),
         ("insert into t values (3, 'x')", "25006"),
+        ("rollback", ""),
+        ("begin @", ""),
+        ("select pg_export_snapshot()", "0A000"),
         ("rollback", ""),
         ("begin @", ""),
         ("commit and chain", "0A000"),

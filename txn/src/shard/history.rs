@@ -46,6 +46,8 @@ pub struct History {
     horizon: Cell<Timestamp>,
     /// Whether a watermark may have reached the engines since they were opened.
     is_started: Cell<bool>,
+    /// Whether a full engine has refused a write since the horizon last moved.
+    has_refused: Cell<bool>,
     memory: RefCell<HistoryMemory>,
 }
 
@@ -120,8 +122,8 @@ impl TimestampFloor {
 impl History {
     /// Creates the history of engines that have just been opened. Rows of `overrides` replace the `configured` limits.
     pub fn new(configured: Retention, overrides: SpaceId) -> Rc<Self> {
-        let horizon = Cell::new(Timestamp::MAX);
-        Rc::new(Self { configured, overrides, horizon, is_started: Cell::new(false), memory: RefCell::default() })
+        let (horizon, is_started, has_refused) = (Cell::new(Timestamp::MAX), Cell::new(false), Cell::new(false));
+        Rc::new(Self { configured, overrides, horizon, is_started, has_refused, memory: RefCell::default() })
     }
 
     fn retention(&self, engines: &Engines) -> Retention {
@@ -194,6 +196,7 @@ impl Shard {
         let Some(history) = &self.history else { return };
         let engines = &self.store.engines;
         let (retention, was_started) = (history.retention(engines), history.is_started.replace(true));
+        let needed = if history.has_refused.take() { self.durable.at } else { Timestamp::ZERO };
         let start = match history.horizon.get() {
             Timestamp::MAX if retention.micros == 0 => return,
             _ if retention.micros == 0 => Timestamp::MAX,
@@ -206,10 +209,19 @@ impl Shard {
         let by_age = Timestamp::from_micros(self.clock.wall_micros().saturating_sub(retention.micros));
         let mut memory = history.memory.borrow_mut();
         memory.total = memory.retired + engines.iter().map(|(_, engine)| engine.history_bytes()).sum::<u64>();
-        let horizon = memory.fit(start.max(by_age), self.durable.at, retention.bytes, is_nearly_full(engines));
+        let horizon =
+            memory.fit(start.max(by_age).max(needed), self.durable.at, retention.bytes, is_nearly_full(engines));
         // An engine learns of a horizon before any watermark that depends on it.
         engines.iter().for_each(|(_, engine)| engine.retain_history(horizon));
         history.horizon.set(horizon);
+    }
+
+    /// Discards the history at the next tick, because a write was refused for lack of memory.
+    #[cold]
+    pub(super) fn discard_history_soon(&self) {
+        if let Some(history) = &self.history {
+            history.has_refused.set(true);
+        }
     }
 
     /// Returns whether history is on.

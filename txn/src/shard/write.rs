@@ -100,6 +100,7 @@ impl Shard {
                 Admit::Yes => admitted.credit += more,
                 Admit::Full { .. } if deletes => admitted.credit = bytes,
                 Admit::Full { used, limit } => {
+                    self.discard_history_soon();
                     return Err(TxnError::EngineFull { engine: space.engine(), used, limit });
                 }
                 Admit::NoSpace { what } => return Err(TxnError::EngineNoSpace { what }),

@@ -157,7 +157,9 @@ impl SessionHost<'_> {
             "cairn_committed_bytes" => Ok(self.count_bytes(DirtyBytes::committed)),
             "cairn_tx" => Ok(Datum::Int8(self.core.transaction_boundary())),
             "cairn_mark_dumped" => self.mark_dumped(caller, args),
-            "pg_export_snapshot" => Ok(self.facts.snapshot().map_or(Datum::Null, Datum::text)),
+            "pg_export_snapshot" => self.facts.snapshot().map(Datum::text).ok_or_else(|| {
+                SqlError::unsupported("pg_export_snapshot() outside a query or in a transaction in the past")
+            }),
             "pg_sequence_last_value" => {
                 let sequence = self.sequence(args.first())?;
                 self.check_sequence(caller, &sequence, Privileges::USAGE.and(Privileges::SELECT))?;

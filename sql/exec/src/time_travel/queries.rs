@@ -12,7 +12,7 @@ use cairn_sql_binder::time_travel::{History, PointInTime};
 use cairn_sql_binder::tree::{Expr, OutputColumn};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_parser::{ParsedStatement, ast};
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use super::snapshot;
 use crate::backend::Backend;
@@ -59,7 +59,7 @@ impl<'a> StatementHistory<'a> {
 
 impl History for StatementHistory<'_> {
     fn catalog(&self, clause: u32, time: &PointInTime) -> Result<Arc<Catalog>, SqlError> {
-        let (backend, (PointInTime::SystemTime(expr) | PointInTime::Before(expr))) = (self.backend, time);
+        let (backend, PointInTime::SystemTime(expr) | PointInTime::Before(expr)) = (self.backend, time);
         let Some(running) = self.running else {
             return match expr.any(|part| matches!(part, Expr::Param(..))) {
                 true => Ok(backend.database.catalog()),
@@ -125,6 +125,12 @@ async fn run_queries(
         let Some((at, catalog, bound)) = queries.by_clause.borrow_mut().get_mut(&clause).and_then(take) else {
             return Err(SqlError::internal("a past query was not bound").into());
         };
+        let (current, mut columns) = (backend.catalog(), bound.columns.iter().flatten());
+        if let Some(column) = columns.find(|column| !streams && has_type_changed(column.ty.id, &catalog, &current)) {
+            let what =
+                format!("passing past values of column \"{}\", whose type has changed, to a statement", column.name);
+            return Err(SqlError::unsupported(what).hint("Cast the column to text in the past query.").into());
+        }
         let version = prepare::binding_version(backend, &catalog);
         let bound = Bound { params: found.params().to_vec(), ..bound };
         let query = Rc::new(Prepared::new(queries.text.clone(), Some(bound), version));
@@ -146,7 +152,7 @@ async fn run_queries(
         let rows: Vec<Vec<Datum>> = rows?.rows.into();
         if rows.len() * rows.first().map_or(0, Vec::len) > VALUES_MAX {
             let message = format!("a past query inside another statement returned more than {VALUES_MAX} values");
-            let error = SqlError::new(cairn_sql_types::SqlState::PROGRAM_LIMIT_EXCEEDED, message);
+            let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message);
             return Err(error.hint("Run it in ranges of its key, or use BEGIN AS OF SYSTEM TIME.").into());
         }
         queries.by_clause.borrow_mut().entry(clause).and_modify(|query| query.rows = Some(rows));
@@ -160,6 +166,15 @@ async fn run_queries(
         return Err(SqlError::unsupported("time travel in a statement on tables in another tier").into());
     }
     backend.dispatcher.run_statement(backend, rest, params, options, ClientRef::new(client)).await
+}
+
+/// Returns whether a user-defined type has been dropped or has other attributes now.
+fn has_type_changed(ty: TypeId, past: &Catalog, current: &Catalog) -> bool {
+    let ty = ty.element().unwrap_or(ty);
+    let Some(then) = past.user_type(ty) else { return false };
+    let mut attributes = then.attributes().unwrap_or_default().iter();
+    current.user_type(ty).is_none_or(|now| now.attributes() != then.attributes())
+        || attributes.any(|attribute| has_type_changed(attribute.ty.id, past, current))
 }
 
 /// Returns whether the whole statement is one past query.
