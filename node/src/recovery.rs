@@ -55,7 +55,7 @@ impl Storage {
         let engines = cairn_txn::Engines::new(self.engines.iter().map(|it| (it.code, it.engine.clone())));
         let (applier, clock) = (Box::new(self.appliers.handle()), Rc::new(self.clock));
         let mut shard = Shard::new(shard_config(config), engines, log, applier, clock, start);
-        shard.retain_history(self.history.clone());
+        History::attach(&mut shard, self.history.clone());
         shard
     }
 }

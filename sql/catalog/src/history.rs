@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Bound;
 
 use cairn_base::{SpaceId, Timestamp};
-use cairn_txn::{Access, Direction, EngineError, Isolation, KeyRange, Shard, Txn, TxnError};
+use cairn_txn::{Access, Direction, EngineError, History, Isolation, KeyRange, Shard, Txn, TxnError};
 
 use crate::comment::class;
 use crate::error::CatalogError;
@@ -31,13 +31,13 @@ fn retired_key(space: SpaceId) -> Vec<u8> {
 
 /// Drops a space at commit, or retires it if a snapshot in the past may need it.
 pub fn drop_or_retire(shard: &Shard, txn: &mut Txn, space: SpaceId) -> Result<(), TxnError> {
-    if !shard.has_history() || txn.created(space) || space.number() >= temporary::FIRST_SPACE {
+    if !History::is_on(shard) || txn.created(space) || space.number() >= temporary::FIRST_SPACE {
         return shard.drop_space(txn, space);
     }
     match shard.put_covered(txn, COUNTERS, &retired_key(space), &[]) {
         // Dropping a table must free memory when there is none. The refusal discards the history.
         Err(TxnError::EngineFull { .. }) => shard.drop_space(txn, space),
-        retired => retired.inspect(|()| shard.count_as_history(space)),
+        retired => retired.inspect(|()| History::count_space(shard, space)),
     }
 }
 

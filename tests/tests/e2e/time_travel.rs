@@ -1,5 +1,5 @@
 //! Time travel. The randomized tests record what was committed at many points, across DDL, restarts and failovers, and
-//! then read those points in random order. `CAIRN_MOMENTS` sets the number of reads; the acceptance run has 10,000.
+//! then read those points in random order. `CAIRN_PAST_READS` sets the number of reads; the acceptance run has 10,000.
 
 use cairn_tests::files::files;
 use cairn_tests::{Client, Cluster, Server, eventually, number, seed};
@@ -34,7 +34,7 @@ const QUERIES: [&str; 5] = [
 ];
 
 /// The answers to [`QUERIES`] at one point, and the two clauses that name it.
-struct Moment {
+struct Point {
     clauses: [String; 2],
     answers: [String; 5],
 }
@@ -42,14 +42,14 @@ struct Moment {
 /// A random history and its record.
 struct Recorder {
     rng: StdRng,
-    moments: Vec<Moment>,
+    points: Vec<Point>,
     names: u32,
 }
 
 impl Recorder {
     fn new(client: &mut Client) -> Self {
         TABLES.iter().for_each(|(table, engine)| drop(client.ok(&create(table, engine))));
-        Self { rng: StdRng::seed_from_u64(seed()), moments: Vec::new(), names: 0 }
+        Self { rng: StdRng::seed_from_u64(seed()), points: Vec::new(), names: 0 }
     }
 
     fn write(&mut self, table: &str) -> String {
@@ -101,16 +101,16 @@ impl Recorder {
                 let time = client.ok("select clock_timestamp()").value().to_owned();
                 let clauses = [format!("before {}", tx(client)), format!("as of system time '{time}'")];
                 let answers = QUERIES.map(|query| answer(client, &query.replace('@', "")));
-                self.moments.push(Moment { clauses, answers });
+                self.points.push(Point { clauses, answers });
             }
         }
     }
 
-    /// Reads random moments, each in one of the ways that a user can.
+    /// Reads random points, each in one of the ways that a user can.
     fn check(&mut self, client: &mut Client, reads: u64) {
         for _ in 0..reads {
-            let moment = &self.moments[self.rng.random_range(0..self.moments.len())];
-            let (clause, which) = (&moment.clauses[self.rng.random_range(0..2)], self.rng.random_range(0..5));
+            let point = &self.points[self.rng.random_range(0..self.points.len())];
+            let (clause, which) = (&point.clauses[self.rng.random_range(0..2)], self.rng.random_range(0..5));
             let query = QUERIES[which].replace('@', clause);
             let executor = ["auto", "auto", "short", "analytics"][self.rng.random_range(0..4)];
             client.ok(&format!("set cairn.executor = {executor}"));
@@ -128,7 +128,7 @@ impl Recorder {
                     found
                 }
             };
-            assert_eq!(found, moment.answers[which], "{query} with {executor}");
+            assert_eq!(found, point.answers[which], "{query} with {executor}");
         }
         client.ok("reset cairn.executor");
     }
@@ -139,9 +139,9 @@ fn create(table: &str, engine: &str) -> String {
 }
 
 #[test]
-fn random_moments_match_the_record_across_ddl_and_restarts() {
+fn random_points_match_the_record_across_ddl_and_restarts() {
     const ROUNDS: u64 = 4;
-    let reads = number("CAIRN_MOMENTS", 400).div_ceil(ROUNDS);
+    let reads = number("CAIRN_PAST_READS", 400).div_ceil(ROUNDS);
     let mut server = Server::start(&[HOUR]);
     let mut recorder = Recorder::new(&mut server.connect());
     for round in 0..ROUNDS {
@@ -156,8 +156,8 @@ fn random_moments_match_the_record_across_ddl_and_restarts() {
 }
 
 #[test]
-fn random_moments_match_the_record_across_failovers() {
-    let reads = number("CAIRN_MOMENTS", 400).div_ceil(8);
+fn random_points_match_the_record_across_failovers() {
+    let reads = number("CAIRN_PAST_READS", 400).div_ceil(8);
     let mut cluster = Cluster::start(3);
     let mut client = cluster.connect(cluster.leader());
     client.ok("alter system set cairn.history_retention = '1 hour'");

@@ -79,14 +79,6 @@ impl Shard {
         self.store.progress.iter().all(|progress| progress.unapplied.front().is_none_or(|oldest| oldest.index > index))
     }
 
-    /// Returns whether one engine has applied everything up to `index`.
-    pub fn has_applied(&self, engine: EngineCode, index: LogIndex) -> bool {
-        self.store
-            .progress(engine)
-            .and_then(|progress| progress.unapplied.front())
-            .is_none_or(|next| next.index > index)
-    }
-
     /// Returns the position that a checkpoint of `engine` would cover now: the newest durable record if the engine has
     /// applied all of its durable records, and otherwise the last one that it applied. This is the `upto` argument of
     /// [`Engine::checkpoint`](cairn_engine_api::Engine::checkpoint).

@@ -171,46 +171,46 @@ fn is_nearly_full(engines: &Engines) -> bool {
 }
 
 impl Txn {
-    /// Returns whether [`Shard::begin_at`] began it. Such a transaction needs no locks.
+    /// Returns whether [`History::begin_at`] began it. Such a transaction needs no locks.
     #[inline]
     pub fn is_in_past(&self) -> bool {
         self.state().registered == Registered::Past
     }
 }
 
-impl Shard {
+impl History {
     /// Retains history from now on. Call it before recovery and before the first transaction.
-    pub fn retain_history(&mut self, history: Rc<History>) {
-        self.history = Some(history);
-        self.advance_history();
+    pub fn attach(shard: &mut Shard, history: Rc<History>) {
+        shard.history = Some(history);
+        Self::advance(shard);
     }
 
     /// Returns the horizon, or [`Timestamp::MAX`] if history is off.
     #[inline]
-    pub(super) fn horizon(&self) -> Timestamp {
-        self.history.as_ref().map_or(Timestamp::MAX, |history| history.horizon.get())
+    pub(super) fn horizon(shard: &Shard) -> Timestamp {
+        shard.history.as_ref().map_or(Timestamp::MAX, |history| history.horizon.get())
     }
 
-    /// Reads the retention limits and moves the horizon accordingly. [`Self::tick`] calls it.
-    pub fn advance_history(&self) {
-        let Some(history) = &self.history else { return };
-        let engines = &self.store.engines;
+    /// Reads the retention limits and moves the horizon accordingly. [`Shard::tick`] calls it.
+    pub fn advance(shard: &Shard) {
+        let Some(history) = &shard.history else { return };
+        let engines = &shard.store.engines;
         let (retention, was_started) = (history.retention(engines), history.is_started.replace(true));
-        let needed = if history.has_refused.take() { self.durable.at } else { Timestamp::ZERO };
+        let needed = if history.has_refused.take() { shard.durable.at } else { Timestamp::ZERO };
         let start = match history.horizon.get() {
             Timestamp::MAX if retention.micros == 0 => return,
             _ if retention.micros == 0 => Timestamp::MAX,
             Timestamp::MAX => {
-                let collected = if was_started { self.last.at } else { Timestamp::ZERO };
+                let collected = if was_started { shard.last.at } else { Timestamp::ZERO };
                 engines.iter().map(|(_, engine)| engine.history_start()).fold(collected, Timestamp::max)
             }
             horizon => horizon,
         };
-        let by_age = Timestamp::from_micros(self.clock.wall_micros().saturating_sub(retention.micros));
+        let by_age = Timestamp::from_micros(shard.clock.wall_micros().saturating_sub(retention.micros));
         let mut memory = history.memory.borrow_mut();
         memory.total = memory.retired + engines.iter().map(|(_, engine)| engine.history_bytes()).sum::<u64>();
         let horizon =
-            memory.fit(start.max(by_age).max(needed), self.durable.at, retention.bytes, is_nearly_full(engines));
+            memory.fit(start.max(by_age).max(needed), shard.durable.at, retention.bytes, is_nearly_full(engines));
         // An engine learns of a horizon before any watermark that depends on it.
         engines.iter().for_each(|(_, engine)| engine.retain_history(horizon));
         history.horizon.set(horizon);
@@ -218,20 +218,20 @@ impl Shard {
 
     /// Discards the history at the next tick, because a write was refused for lack of memory.
     #[cold]
-    pub(super) fn discard_history_soon(&self) {
-        if let Some(history) = &self.history {
+    pub(super) fn discard_soon(shard: &Shard) {
+        if let Some(history) = &shard.history {
             history.has_refused.set(true);
         }
     }
 
     /// Returns whether history is on.
-    pub fn has_history(&self) -> bool {
-        self.horizon() != Timestamp::MAX
+    pub fn is_on(shard: &Shard) -> bool {
+        Self::horizon(shard) != Timestamp::MAX
     }
 
     /// Counts the memory of a space that only snapshots in the past will read.
-    pub fn count_as_history(&self, space: SpaceId) {
-        if let (Some(history), Ok(registered)) = (&self.history, self.store.engines.of(space))
+    pub fn count_space(shard: &Shard, space: SpaceId) {
+        if let (Some(history), Ok(registered)) = (&shard.history, shard.store.engines.of(space))
             && !registered.slow_apply
         {
             history.memory.borrow_mut().retired += registered.engine.stats(Some(space)).memory_bytes;
@@ -239,47 +239,53 @@ impl Shard {
     }
 
     /// Returns whether a commit since this shard was opened has dropped the space.
-    pub fn is_dropped(&self, space: SpaceId) -> bool {
-        self.store.dropped.contains(&space)
+    pub fn is_dropped(shard: &Shard, space: SpaceId) -> bool {
+        shard.store.dropped.contains(&space)
+    }
+
+    /// Returns whether the rows that override the retention have been applied up to `index`.
+    pub fn has_settings_of(shard: &Shard, index: LogIndex) -> bool {
+        let progress = shard.history.as_ref().and_then(|history| shard.store.progress(history.overrides.engine()));
+        progress.and_then(|progress| progress.unapplied.front()).is_none_or(|next| next.index > index)
     }
 
     /// Returns the current extent of the history.
-    pub fn history_status(&self) -> HistoryStatus {
-        self.advance_history();
-        let Some(history) = &self.history else {
+    pub fn status(shard: &Shard) -> HistoryStatus {
+        Self::advance(shard);
+        let Some(history) = &shard.history else {
             return HistoryStatus { retention: Retention { micros: 0, bytes: 0 }, horizon: None, bytes: 0 };
         };
-        let (retention, memory) = (history.retention(&self.store.engines), history.memory.borrow());
-        let horizon = self.has_history().then(|| self.horizon());
+        let (retention, memory) = (history.retention(&shard.store.engines), history.memory.borrow());
+        let horizon = Self::is_on(shard).then(|| Self::horizon(shard));
         HistoryStatus { retention, horizon, bytes: memory.total - memory.expired }
     }
 
     /// Returns a handle on the timestamp that later commits exceed.
-    pub fn timestamp_floor(&self) -> TimestampFloor {
-        self.floor.raise(self.last.at);
-        self.floor.clone()
+    pub fn timestamp_floor(shard: &Shard) -> TimestampFloor {
+        shard.floor.raise(shard.last.at);
+        shard.floor.clone()
     }
 
     /// Begins a read-only transaction that sees exactly the commits up to `at`, and its first statement. Later commits
     /// get higher timestamps. Its results may be revealed once the returned index is durable.
-    pub fn begin_at(&mut self, at: Timestamp) -> Result<(Txn, LogIndex), HistoryError> {
-        let horizon = self.horizon();
+    pub fn begin_at(shard: &mut Shard, at: Timestamp) -> Result<(Txn, LogIndex), HistoryError> {
+        let horizon = Self::horizon(shard);
         if horizon == Timestamp::MAX {
             return Err(HistoryError::Off);
         }
         if at < horizon {
             return Err(HistoryError::Expired(horizon));
         }
-        if at > self.last.at.max(self.floor.get()) && at.micros() > self.clock.wall_micros() {
+        if at > shard.last.at.max(shard.floor.get()) && at.micros() > shard.clock.wall_micros() {
             return Err(HistoryError::Future);
         }
-        let mut txn = self.begin(Isolation::RepeatableRead, Access::ReadOnly)?;
-        self.floor.raise(at);
-        self.pins.add(at);
-        let index = if at > self.acknowledged.at { self.last.index } else { self.acknowledged.index };
+        let mut txn = shard.begin(Isolation::RepeatableRead, Access::ReadOnly)?;
+        shard.floor.raise(at);
+        shard.pins.add(at);
+        let index = if at > shard.acknowledged.at { shard.last.index } else { shard.acknowledged.index };
         let state = txn.state_mut();
         (state.snapshot, state.registered) = (Snapshot { at, index }, Registered::Past);
-        self.begin_statement(&mut txn)?;
+        shard.begin_statement(&mut txn)?;
         Ok((txn, index))
     }
 }

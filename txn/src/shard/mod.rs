@@ -266,7 +266,7 @@ impl Shard {
             self.release_some(txn);
         }
         self.locks.shed();
-        self.advance_history();
+        History::advance(self);
         let now = self.clock.monotonic_nanos();
         self.locks.expire(now, &mut self.events);
         if self.busy_retry.get().is_some_and(|retry| retry <= now) {
@@ -305,7 +305,7 @@ impl Shard {
             return self.durable.at;
         }
         let open = [self.tracked.oldest(), self.plain.oldest(), self.pins.oldest()];
-        let oldest = open.into_iter().flatten().fold(self.durable.at.min(self.horizon()), Timestamp::min);
+        let oldest = open.into_iter().flatten().fold(self.durable.at.min(History::horizon(self)), Timestamp::min);
         self.read_watermark.as_ref().map_or(oldest, |read_watermark| read_watermark.gc_watermark(oldest))
     }
 

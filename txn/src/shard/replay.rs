@@ -3,7 +3,7 @@
 use cairn_base::{EngineCode, LogIndex, Timestamp};
 use cairn_engine_api::{Persisted, Stamp};
 
-use super::Shard;
+use super::{History, Shard};
 use crate::record::{self, ApplyError, RecordError, RecordView};
 use crate::snapshots::Snapshot;
 use crate::window::Window;
@@ -57,7 +57,7 @@ impl Shard {
             let last = self.durable_point();
             return Err(ReplayError::Order { index, at, last });
         }
-        let stamp = Stamp { at, index, watermark: self.last.at.min(self.horizon()) };
+        let stamp = Stamp { at, index, watermark: self.last.at.min(History::horizon(self)) };
         for (code, registered) in self.store.engines.slots() {
             if registered.engine.persisted().index < index {
                 record::apply(registered.engine.as_ref(), code, record, stamp).map_err(failed)?;
@@ -69,7 +69,7 @@ impl Shard {
             progress.applied = Persisted { index, at };
         }
         self.store.window = Window::new(at, self.config.window_keys_max);
-        self.advance_history();
+        History::advance(self);
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use cairn_base::limits::KIB;
 use cairn_base::{EngineCode, SpaceId};
 use cairn_engine_api::{Admit, SpaceOptions};
 
-use super::Shard;
+use super::{History, Shard};
 use crate::error::TxnError;
 use crate::locks::LockMode;
 use crate::mode::Access;
@@ -100,7 +100,7 @@ impl Shard {
                 Admit::Yes => admitted.credit += more,
                 Admit::Full { .. } if deletes => admitted.credit = bytes,
                 Admit::Full { used, limit } => {
-                    self.discard_history_soon();
+                    History::discard_soon(self);
                     return Err(TxnError::EngineFull { engine: space.engine(), used, limit });
                 }
                 Admit::NoSpace { what } => return Err(TxnError::EngineNoSpace { what }),

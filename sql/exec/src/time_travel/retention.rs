@@ -10,7 +10,7 @@ use cairn_sql_catalog::spaces::COUNTERS;
 use cairn_sql_catalog::system::activity;
 use cairn_sql_catalog::{Catalog, Oid, history};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io};
-use cairn_txn::{Retention, Shard, TimestampFloor};
+use cairn_txn::{History, Retention, Shard, TimestampFloor};
 
 use super::snapshot::transaction_id;
 use crate::backend::Backend;
@@ -35,7 +35,11 @@ pub(crate) struct CoreHistory {
 
 impl CoreHistory {
     pub(crate) fn new(shard: &Shard) -> Self {
-        Self { floor: shard.timestamp_floor(), catalogs: RefCell::default(), next_retired: Cell::new(SpaceId(0)) }
+        Self {
+            floor: History::timestamp_floor(shard),
+            catalogs: RefCell::default(),
+            next_retired: Cell::new(SpaceId(0)),
+        }
     }
 }
 
@@ -62,7 +66,7 @@ impl Core {
 
 /// Returns the row of `cairn_history`.
 pub(crate) fn history_row(core: &Core) -> Vec<Datum> {
-    let status = core.with_shard(|shard| shard.history_status());
+    let status = core.with_shard(|shard| History::status(shard));
     let oldest = status.horizon.map(|at| (to_postgres_micros(at.micros()), transaction_id(at.next())));
     activity::history(status.retention.micros, oldest, status.bytes, status.retention.bytes)
 }
@@ -98,11 +102,11 @@ pub(super) async fn configure(
     .await?;
     // The shard reads the setting from the engine, which may apply the commit after it is acknowledged.
     let index = core.with_shard(|shard| shard.newest_index());
-    while core.with_shard(|shard| !shard.has_applied(COUNTERS.engine(), index) && shard.poisoned().is_none()) {
+    while core.with_shard(|shard| !History::has_settings_of(shard, index) && shard.poisoned().is_none()) {
         let pause = core.services.pause(std::time::Duration::from_millis(1));
         backend.interruptible(backend.statement_deadline(), pause).await?;
     }
-    core.with_shard(|shard| shard.advance_history());
+    core.with_shard(|shard| History::advance(shard));
     Ok(())
 }
 

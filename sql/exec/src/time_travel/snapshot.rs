@@ -11,7 +11,7 @@ use cairn_sql_short::eval_constant;
 use cairn_sql_types::datetime::arith::timestamptz_plus;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io};
-use cairn_txn::{Access, HistoryError, Txn};
+use cairn_txn::{Access, History, HistoryError, Txn};
 
 use crate::backend::Backend;
 use crate::core::reader::retry_on_primary_error;
@@ -85,12 +85,12 @@ fn begin_at(backend: &Backend, at: Timestamp) -> Result<(Txn, LogIndex), SqlErro
     if core.is_baked() {
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "time travel is not supported in a baked database"));
     }
-    if core.is_read_only && core.with_shard(|shard| shard.has_history() && at > shard.newest()) {
+    if core.is_read_only && core.with_shard(|shard| History::is_on(shard) && at > shard.newest()) {
         let message = "the requested time is after the last commit that this read-only instance has";
         let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
         return Err(error.hint("Ask for an earlier time, or connect to the leader."));
     }
-    core.with_shard(|shard| shard.begin_at(at)).map_err(|error| match error {
+    core.with_shard(|shard| History::begin_at(shard, at)).map_err(|error| match error {
         HistoryError::Off => SqlError::new(SNAPSHOT_TOO_OLD, "cannot read the past because no history is retained")
             .hint("Turn history on with ALTER SYSTEM SET cairn.history_retention = '1 hour'."),
         HistoryError::Expired(horizon) => {
@@ -157,7 +157,7 @@ pub(crate) fn check_past_table(backend: &Backend, table: Oid) -> Result<(), SqlE
         return Err(SqlError::unsupported(format!("time travel on table \"{}\" in another tier", table.name)));
     }
     // A leader with a shorter history may have removed it.
-    if backend.core.with_shard(|shard| table.spaces().any(|space| shard.is_dropped(space))) {
+    if backend.core.with_shard(|shard| table.spaces().any(|space| History::is_dropped(shard, space))) {
         let message = format!("table \"{}\" at the requested time is no longer retained", table.name);
         return Err(SqlError::new(SNAPSHOT_TOO_OLD, message));
     }
