@@ -24,7 +24,7 @@ use cairn_tests::server::{binary, command, free_port};
 use cairn_tests::tools::{program, require_program};
 
 /// Each page, with the minimum number of `sh` and `sql` blocks that it must have.
-const PAGES: [(&str, usize); 16] = [
+const PAGES: &[(&str, usize)] = &[
     ("README.md", 2),
     ("docs/user/backup.md", 2),
     ("docs/user/bindings.md", 0),
@@ -302,7 +302,7 @@ fn every_page_of_the_user_guide_is_tested() {
 fn named_make_targets_exist() {
     let makefile = read("Makefile");
     assert!(makefile.contains("\nrun: build\n\t$(CAIRN) run\n"), "`make run` is no longer `cairn run`");
-    for (page, _) in PAGES {
+    for &(page, _) in PAGES {
         let text = read(page);
         let inline = text.split("`make ").skip(1);
         let fenced = blocks(&text).into_iter().flat_map(|(_, block)| block.lines());
