@@ -3,7 +3,7 @@
 use cairn_sql_binder::tree::*;
 use cairn_sql_catalog::schema::ForeignAction;
 use cairn_sql_short::*;
-use cairn_sql_testkit::*;
+use cairn_sql_testkit::{Answer, *};
 use cairn_sql_types::{SqlError, TypeId};
 use cairn_txn::Isolation;
 
