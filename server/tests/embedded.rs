@@ -143,7 +143,7 @@ fn options_are_checked_and_applied(directory: &Path) {
     assert_eq!(code(db.execute("DELETE FROM t; /* hidden */ DROP TABLE t")), "42501");
     assert_eq!(code(db.connect().unwrap().prepare("DROP TABLE t")), "42501");
     assert_eq!(count(&db, "t"), 1);
-    assert_eq!(code(Database::open(directory.join("FORMAT"))), "58000");
+    assert_eq!(code(Database::open(directory.join("FORMAT"))), "XX001");
 }
 
 fn serving_requires_the_generated_password(_: &Path) {

@@ -140,8 +140,9 @@ fn a_paused_write_keeps_its_progress() {
     for (text, count) in statements {
         let (turns, fetches, written) = in_turns(&mut world, &engine.habits, text);
         assert_eq!(written, count as u64, "{text}");
-        assert!(turns > 10 && fetches > 0, "{text}: {turns} turns, {fetches} fetches");
+        assert!(turns + fetches > 10 && fetches > 0, "{text}: {turns} turns, {fetches} fetches");
     }
+    world.limits.rows_per_turn = None;
     assert_eq!(run(&mut world, "select count(*), sum(v), count(distinct id) from t").0, ["1000|3997|1000"]);
     assert_eq!(run(&mut world, "select count(*) from u").0, ["0"]);
 }

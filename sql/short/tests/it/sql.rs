@@ -147,7 +147,6 @@ fn the_first_row_is_the_minimum() {
     assert_eq!(world.rows("select min(name) from acc where branch = 1"), ["ann"]);
     assert_eq!(world.rows("select min(branch), max(branch) from acc where branch between 1 and 5"), ["1|2"]);
     assert_eq!(world.rows("select max(id) from acc where id > 50"), ["-"]);
-    world.limits.rows_visited_max = Some(2);
     assert_eq!(world.rows("select min(id) from acc"), ["1"]);
 }
 

@@ -68,8 +68,10 @@ fn shop(customers: u32) -> World {
     for (name, columns, indexes, values, per_customer) in tables {
         let columns = columns.map(|column| (column, TypeId::INT4, true)).to_vec();
         world.table(NewTable { name, columns, key: vec!["id"], indexes, ..NewTable::default() });
-        let rows = customers * per_customer;
-        world.sql(&format!("insert into {name} select n, {values} from generate_series(0, {rows} - 1) n")).unwrap();
+        for first in (0..customers * per_customer).step_by(100) {
+            let numbers = format!("generate_series({first}, {first} + 99)");
+            world.sql(&format!("insert into {name} select n, {values} from {numbers} n")).unwrap();
+        }
     }
     world
 }
