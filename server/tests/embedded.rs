@@ -15,7 +15,10 @@ macro_rules! tests {
     ($($name:ident),* $(,)?) => { [$((stringify!($name), $name as fn(&Path))),*] };
 }
 
-const TESTS: &[(&str, fn(&Path))] = &tests![
+/// A test's name, and its function, which gets a directory.
+type Test = (&'static str, fn(&Path));
+
+const TESTS: &[Test] = &tests![
     calls_borrow_pooled_connections,
     concurrent_transactions_are_repeated,
     options_are_checked_and_applied,

@@ -113,7 +113,7 @@ impl Terminal {
     fn shell(&mut self, line: &str) -> Command {
         let line = match line.split(' ').collect::<Vec<_>>()[..] {
             ["cairn", "run" | "config" | "restore" | "recover" | "--version", ..] => line.to_owned(),
-            ["cairn", "sql" | "admin" | "start" | "dump", ..] => line.to_owned(),
+            ["cairn", "sql" | "admin" | "start" | "dump" | "bake", ..] => line.to_owned(),
             ["cairn", name, ..] if !line.contains("--peer") => {
                 line.replacen(&format!("cairn {name}"), &format!("cairn {name} --peer 127.0.0.1:3301"), 1)
             }
