@@ -6,7 +6,7 @@ use cairn_sql_binder::tree::Statement;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Formats, NullClient};
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
-use cairn_sql_exec::execute::{modify, select, suspended};
+use cairn_sql_exec::execute::{modify, select, stages, suspended};
 use cairn_sql_exec::failure::{Failure, txn_error};
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::transaction::locks;
@@ -14,8 +14,23 @@ use cairn_sql_types::{Datum, TypeId};
 
 use crate::ddl;
 
-/// Runs one internal statement and returns its rows. All names in `text` must be schema-qualified.
+/// Runs one internal statement and returns its rows. It sees everything that the client's statement has written, as
+/// constraint checks must. All names in `text` must be schema-qualified.
 pub async fn run_internal(
+    backend: &mut Backend,
+    text: &str,
+    types: &[TypeId],
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let view = stages::save_stage_view(backend);
+    let rows = run_in_statement_view(backend, text, types, params, deadline).await;
+    stages::restore_stage_view(backend, view);
+    rows
+}
+
+/// Like [`run_internal`], but sees what the client's statement sees, which excludes the writes of its WITH items.
+pub async fn run_in_statement_view(
     backend: &mut Backend,
     text: &str,
     types: &[TypeId],

@@ -209,7 +209,7 @@ async fn local_join_keys(
         // A user who may read a view can lack the privilege on its tables.
         return Ok(None);
     }
-    let rows = internal::run_internal(backend, &text, &[], &[], deadline).await?;
+    let rows = internal::run_in_statement_view(backend, &text, &[], &[], deadline).await?;
     let ty = local.table.columns[column].ty.id;
     Ok(if rows.len() > VALUES_MAX { None } else { distinct_join_keys(rows.iter().flatten(), ty)? })
 }
