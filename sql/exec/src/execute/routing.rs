@@ -41,7 +41,7 @@ pub enum Route {
 pub fn choose_executor(backend: &mut Backend, prepared: &Prepared) -> Result<Route, SqlError> {
     let executor = backend.settings.decoded().executor;
     let locking = prepared.query().is_some_and(|query| !query.locking.is_empty());
-    if executor == Executor::Analytics && !(prepared.locks() || prepared.calls_on_core()) {
+    if executor == Executor::Analytics && !(prepared.locks() || prepared.has_side_effects()) {
         return Ok(Route::Analytics);
     }
     // A fragment may contain the rows of remote tables, which the analytics executor reads best.
