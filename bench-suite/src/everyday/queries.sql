@@ -31,7 +31,7 @@ select date_trunc('month', o_orderdate)::date, count(distinct o_custkey) from or
 -- 13 several distinct counts
 select l_shipmode, count(*), count(distinct l_partkey), count(distinct l_suppkey) from lineitem group by 1;
 -- 14 summary statistics
-select l_linestatus, min(l_extendedprice), max(l_extendedprice), round(stddev(l_quantity), 3), round(avg(l_tax::float8)::numeric, 5)
+select l_linestatus, min(l_extendedprice), max(l_extendedprice), round(stddev(l_quantity), 3), avg(l_tax::float8)::numeric(12, 5)
 from lineitem group by 1;
 -- 15 histogram
 select floor(o_totalprice / 10000), count(*) from orders group by 1 order by 1;
