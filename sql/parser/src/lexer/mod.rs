@@ -5,6 +5,7 @@
 pub(crate) mod escaped;
 pub(crate) mod keyword;
 mod literal;
+pub(crate) mod redact;
 pub mod token;
 
 use cairn_sql_types::user::MARK;

@@ -1,0 +1,109 @@
+//! Password redaction, for statement texts that are logged or shown to other roles.
+//!
+//! In a text that parses, only string constants are replaced, so a client cannot hide what a statement does. In a text
+//! that does not parse, the end of a password is unknown, so the rest of the text is replaced.
+
+use std::borrow::Cow;
+
+use super::Lexer;
+use super::token::TokenKind;
+
+const KEYWORD: &str = "password";
+const REDACTED: &str = "'<redacted>'";
+
+/// The depth to which string constants are searched for statements. A deeper constant is replaced as a whole.
+const DEPTH_MAX: usize = 4;
+
+/// Replaces the passwords in SQL text with `'<redacted>'`: constants after `PASSWORD` or `password =`, also inside
+/// routine bodies and dynamic SQL. The text need not be valid. Takes linear time.
+pub fn redact_passwords(text: &str) -> Cow<'_, str> {
+    let after_keyword = find_keyword(text);
+    // A misspelled keyword, or IDENTIFIED BY, also precedes a password.
+    let first_quote = defines_role(text).then(|| text.find(['\'', '"', '$'])).flatten();
+    let Some(cut) = after_keyword.into_iter().chain(first_quote).min() else { return Cow::Borrowed(text) };
+    match crate::grammar::parse_statements(text) {
+        Ok(_) => redact_constants(text, 0),
+        Err(_) => Cow::Owned(format!("{} {REDACTED}", text[..cut].trim_end())),
+    }
+}
+
+/// Returns whether the text contains `password`, in any case.
+pub fn mentions_password(text: &str) -> bool {
+    find_keyword(text).is_some()
+}
+
+/// Returns the offset just past the first `password`.
+fn find_keyword(text: &str) -> Option<usize> {
+    let is_keyword = |window: &[u8]| window.eq_ignore_ascii_case(KEYWORD.as_bytes());
+    text.as_bytes().windows(KEYWORD.len()).position(is_keyword).map(|start| start + KEYWORD.len())
+}
+
+/// Returns whether the text starts with CREATE or ALTER, followed by ROLE or USER.
+fn defines_role(text: &str) -> bool {
+    let mut lexer = Lexer { text, at: 0 };
+    [["create", "alter"], ["role", "user"]].iter().all(
+        |words| matches!(lexer.next().map(|token| token.kind), Ok(TokenKind::Word(word)) if words.contains(&&*word)),
+    )
+}
+
+/// Returns whether a constant is part of a statement whose password follows separately, as in
+/// `format('ALTER ROLE a PASSWORD %L', 'secret')` or `'ALTER ROLE a PASSWORD ' || quote_literal('secret')`.
+fn is_template(value: &str) -> bool {
+    let Some(end) = find_keyword(value).filter(|_| defines_role(value)) else { return false };
+    let rest = value[end..].trim_start_matches([' ', '\t', '\n', '\r', '\'']);
+    rest.is_empty() || rest.starts_with('%')
+}
+
+fn redact_constants(text: &str, depth: usize) -> Cow<'_, str> {
+    let mut lexer = Lexer { text, at: 0 };
+    let (mut redacted, mut copied) = (String::new(), 0);
+    let (mut follows_keyword, mut follows_template) = (false, false);
+    loop {
+        let before = lexer.at;
+        let Ok(token) = lexer.next() else {
+            // The value of a constant need not be SQL. Skip one character, unless an unterminated token follows.
+            let rest = text[before..].trim_start();
+            let Some(stray) = rest.chars().next().filter(|_| lexer.at <= text.len() - rest.len()) else { break };
+            if matches!(stray, '/' | '$' | '\'' | '"') {
+                break;
+            }
+            lexer.at = text.len() - rest.len() + stray.len_utf8();
+            continue;
+        };
+        let (start, end) = (token.start as usize, token.end as usize);
+        let replacement = match &token.kind {
+            TokenKind::End => break,
+            TokenKind::Text(_) if follows_keyword || follows_template => Some(REDACTED.to_owned()),
+            TokenKind::Text(value) if mentions_password(value) => {
+                follows_template = is_template(value);
+                redact_value(value, &text[start..end], depth)
+            }
+            _ => None,
+        };
+        if let Some(replacement) = replacement {
+            redacted.push_str(&text[copied..start]);
+            redacted.push_str(&replacement);
+            copied = end;
+        }
+        follows_template &= token.kind != TokenKind::Punct(';');
+        follows_keyword = match &token.kind {
+            TokenKind::Word(word) | TokenKind::Quoted(word) => word.ends_with(KEYWORD),
+            TokenKind::Operator(operator) => follows_keyword && &**operator == "=",
+            TokenKind::ColonEquals | TokenKind::Arrow => follows_keyword,
+            _ => false,
+        };
+    }
+    if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(redacted + &text[copied..]) }
+}
+
+/// Returns the replacement of a string constant whose value contains a password. `source` is the constant as written.
+fn redact_value(value: &str, source: &str, depth: usize) -> Option<String> {
+    if depth == DEPTH_MAX {
+        return Some(REDACTED.to_owned());
+    }
+    let Cow::Owned(value) = redact_constants(value, depth + 1) else { return None };
+    Some(match source.strip_prefix('$').and_then(|rest| rest.split_once('$')) {
+        Some((tag, _)) => format!("${tag}${value}${tag}$"),
+        None => format!("'{}'", value.replace('\'', "''")),
+    })
+}
