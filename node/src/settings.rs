@@ -33,11 +33,15 @@ pub(crate) fn shard_config(config: &Config) -> ShardConfig {
 
 /// Creates the history of an instance's engines.
 pub(crate) fn history(config: &Config) -> Rc<History> {
+    History::new(retention(config), cairn_sql_session::HISTORY_SETTINGS)
+}
+
+fn retention(config: &Config) -> Retention {
     let bytes = match config.history_memory {
         0 => memtx_limit(config).map_or(1 << 30, |limit| limit / 10),
         bytes => bytes,
     };
-    History::new(Retention { micros: config.history_seconds * 1_000_000, bytes }, cairn_sql_session::HISTORY_SETTINGS)
+    Retention { micros: config.history_seconds * 1_000_000, bytes }
 }
 
 /// Starts the analytics pool, with an empty spill directory inside `directory`.
@@ -81,8 +85,12 @@ pub(crate) fn core_config(config: &Config, engines: &[Registered], clock: &dyn C
         far_tiers: tiers::of(config),
         weights: config.weights.clone(),
         rows_moved: tiers::ROWS_MOVED,
-        settings: [config.settings.clone(), vec![("cairn.instance_name".to_owned(), config.instance_name.clone())]]
-            .concat(),
+        settings: [
+            config.settings.clone(),
+            cairn_sql_session::history_settings(retention(config)),
+            vec![("cairn.instance_name".to_owned(), config.instance_name.clone())],
+        ]
+        .concat(),
         files: config.opens_files(),
         connections_max: config.pg_connections_max,
         authentication_timeout: config.pg_authentication_timeout,

@@ -25,6 +25,9 @@ pub(crate) fn options(config: Config, more: &[Registration]) -> Options {
 
 /// Checks that `name` is a SQL setting and that `value` is a valid default for it.
 pub(crate) fn check_setting(name: &str, value: &str) -> Result<(), String> {
+    if name.to_ascii_lowercase().starts_with("cairn.history_") {
+        return Err("use instance.history.seconds or instance.history.memory".to_owned());
+    }
     let setting = (name.to_owned(), value.to_owned());
     Settings::new(&[setting]).map(drop).map_err(|error| error.fields().message.clone())
 }

@@ -97,6 +97,12 @@ impl ReadSet {
         self.reads.len()
     }
 
+    /// Returns the memory of the recorded reads.
+    #[inline]
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.arena.len() + size_of_val(&*self.reads) + size_of_val(&*self.column_sets)
+    }
+
     /// Iterates over all recorded reads.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Remembered<'_>> {
         self.reads.iter().map(|stored| self.resolve(stored))
@@ -197,8 +203,7 @@ impl ReadSet {
     fn push(&mut self, space: SpaceId, what: StoredRead) {
         self.used = true;
         self.reads.push(Stored { space, what });
-        let bytes = self.arena.len() + size_of_val(&*self.reads) + size_of_val(&*self.column_sets);
-        if bytes > self.collapse_at {
+        if self.memory_bytes() > self.collapse_at {
             self.collapse();
         }
     }

@@ -20,6 +20,9 @@ use crate::writeset::{Rewritten, WriteMark, WriteSet};
 /// PostgreSQL's default `deadlock_timeout`. A cycle of waits that a shorter lock timeout breaks is not a deadlock.
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The estimated memory of one held lock, with its key.
+const LOCK_BYTES: usize = 96;
+
 /// One transaction, owned by its session. Every operation goes through the [`Shard`](crate::Shard) that began it.
 ///
 /// End it with [`Shard::commit`](crate::Shard::commit) or [`Shard::abort`](crate::Shard::abort). If it is dropped
@@ -393,6 +396,13 @@ impl Txn {
     /// Returns the bytes of keys and rows written so far.
     pub fn write_bytes(&self) -> usize {
         self.state().writes.bytes()
+    }
+
+    /// Estimates the memory of its write set, read set and locks.
+    #[inline]
+    pub fn memory_bytes(&self) -> usize {
+        let state = self.state();
+        state.writes.memory_bytes() + state.reads.borrow().memory_bytes() + state.locks.mark() * LOCK_BYTES
     }
 
     /// Returns the ticket of its pending lock request.

@@ -6,11 +6,14 @@
 //!
 //! No query waits for memory, because the holder may be waiting for the same client. Instead, each query may always use
 //! [a small amount](OWN) outside the budget.
+//!
+//! All memory of a query also counts towards the quota of its role, to which it reacts in the same way.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use cairn_sql_types::memory_quota::{MemoryCharge, MemoryQuota};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{FairSpillPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
 
@@ -48,7 +51,8 @@ impl Budget {
                 (most.min(UNCHARGED_BYTES + share), share)
             }
         };
-        QueryMemory { operators: FairSpillPool::new(most), budget: self.clone(), fixed, taken: Mutex::new(fixed) }
+        let operators = FairSpillPool::new(most);
+        QueryMemory { operators, budget: self.clone(), fixed, taken: Mutex::new(fixed), role: None }
     }
 }
 
@@ -61,10 +65,19 @@ pub(crate) struct QueryMemory {
     fixed: usize,
     /// Bytes of the budget that it currently holds.
     taken: Mutex<usize>,
+    /// The quota of the query's role, and the memory charged to it.
+    role: Option<(MemoryQuota, Mutex<MemoryCharge>)>,
 }
 
 impl QueryMemory {
-    /// Adjusts the budget share to the operators' current usage. Returns `false` if the budget cannot cover it.
+    /// Charges the query's memory to a role.
+    pub(crate) fn with_quota(mut self, quota: Option<MemoryQuota>) -> Self {
+        self.role = quota.map(|quota| (quota, Mutex::default()));
+        self
+    }
+
+    /// Adjusts the budget share to the operators' current usage. Returns `false` if the budget or the role's quota
+    /// cannot cover it.
     fn rebalance(&self) -> bool {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let needed = self.operators.reserved().saturating_sub(UNCHARGED_BYTES).max(self.fixed);
@@ -75,7 +88,10 @@ impl QueryMemory {
             let more = needed - *taken;
             *taken += self.budget.take(|free| more.min(free));
         }
-        *taken == needed
+        let fits_quota = self.role.as_ref().is_none_or(|(quota, charge)| {
+            charge.lock().unwrap_or_else(PoisonError::into_inner).resize(quota, self.operators.reserved()).is_ok()
+        });
+        *taken == needed && fits_quota
     }
 }
 

@@ -94,6 +94,7 @@ use cairn_sql_binder::tree::Query;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::Facts;
 use cairn_sql_types::kernel::{EvalSettings, Host};
+use cairn_sql_types::memory_quota::MemoryQuota;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type};
 use cairn_txn::SnapshotView;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -255,6 +256,11 @@ impl Analytics {
 
     /// Starts a prepared query and returns immediately. Errors are delivered through [`Rows`].
     pub fn run(&self, query: &Arc<PreparedQuery>, input: Input) -> Rows {
+        self.run_with_quota(query, input, None)
+    }
+
+    /// Like [`Self::run`], but charges the query's memory to a role. Above the quota, the query spills if it can.
+    pub fn run_with_quota(&self, query: &Arc<PreparedQuery>, input: Input, quota: Option<MemoryQuota>) -> Rows {
         let ahead = if self.pool.has_threads() { BATCHES_AHEAD } else { Semaphore::MAX_PERMITS };
         let (sender, batches) = mpsc::channel(ahead);
         let stop = Arc::new(AtomicBool::new(false));
@@ -277,7 +283,8 @@ impl Analytics {
             cancel: input.cancel,
             stop: stop.clone(),
         });
-        let (query, resources, refused) = (query.clone(), self.resources.clone(), sender.clone());
+        let (query, mut resources, refused) = (query.clone(), self.resources.clone(), sender.clone());
+        Arc::make_mut(&mut resources).quota = quota;
         if let Err(error) = self.pool.run(move |permit| run::execute(query, run, resources, sender, permit)) {
             // The channel is new, so it has capacity.
             let _ = refused.try_send(Some(Err(no_thread(error))));

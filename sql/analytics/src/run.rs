@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cairn_sql_binder::tree::Query;
+use cairn_sql_types::memory_quota::MemoryQuota;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use datafusion::catalog::Session;
 use datafusion::common::Result;
@@ -74,6 +75,8 @@ pub(crate) struct Resources {
     query_memory_bytes_max: usize,
     /// The memory budget of all queries.
     pub(crate) budget: Arc<Budget>,
+    /// The memory quota of the role that runs the query.
+    pub(crate) quota: Option<MemoryQuota>,
 }
 
 impl Resources {
@@ -86,7 +89,7 @@ impl Resources {
             None => disk,
         };
         let disk = disk.build().map_err(std::io::Error::other)?;
-        Ok(Self { disk, query_memory_bytes_max, budget: Budget::new(usize::MAX) })
+        Ok(Self { disk, query_memory_bytes_max, budget: Budget::new(usize::MAX), quota: None })
     }
 }
 
@@ -110,11 +113,18 @@ pub(crate) fn session(resources: &Resources, tables: MemoryMode, is_measured: bo
     options.optimizer.enable_topk_dynamic_filter_pushdown = false;
     options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
     options.optimizer.skip_failed_rules = false;
+    let most =
+        resources.query_memory_bytes_max.min(resources.quota.as_ref().map_or(usize::MAX, MemoryQuota::available));
+    if most < resources.query_memory_bytes_max {
+        // Every sort reserves this much, however few rows it has.
+        let reserved = &mut options.execution.sort_spill_reservation_bytes;
+        *reserved = (most / 8).min(*reserved);
+    }
     // Join through an array with four bytes per value of the key range, instead of a hash table, if it takes at most
     // 1/32 of the query's memory or at least 2% of the values occur.
-    options.execution.perfect_hash_join_small_build_threshold = resources.query_memory_bytes_max / 32 / 4;
+    options.execution.perfect_hash_join_small_build_threshold = most / 32 / 4;
     options.execution.perfect_hash_join_min_key_density = 0.02;
-    let memory = resources.budget.lend(resources.query_memory_bytes_max, tables);
+    let memory = resources.budget.lend(most, tables).with_quota(resources.quota.clone());
     let runtime = RuntimeEnvBuilder::from_runtime_env(&resources.disk).with_memory_pool(Arc::new(memory));
     let rules: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
         Arc::new(ExtractEquijoinPredicate::new()),
@@ -176,7 +186,10 @@ pub(crate) async fn execute(
     }
     // Stop the query's other threads, whose reads are invalid once the transaction ends.
     run.stop.store(true, Ordering::Relaxed);
-    if let Err(error) = end {
+    if let Err(mut error) = end {
+        if let Some(quota) = &resources.quota {
+            error = quota.explain(error, resources.query_memory_bytes_max);
+        }
         reader.send(Some(Err(error))).await;
     }
     reader.send(None).await;

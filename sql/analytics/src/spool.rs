@@ -61,6 +61,11 @@ impl Spool {
         self.rows == 0
     }
 
+    /// Returns the bytes of the rows that have not been spilled.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
     /// Appends rows. Raises 53100 or 58030 if the file cannot be written.
     pub fn push(&mut self, rows: Vec<Row>) -> Result<(), SqlError> {
         let (first, count) = (self.rows, rows.len());

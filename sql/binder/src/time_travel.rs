@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_parser::ParsedStatement;
-pub use cairn_sql_parser::utility::HistorySetting;
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::Bound;
@@ -23,7 +22,7 @@ pub enum PointInTime {
     Before(Expr),
 }
 
-/// A statement that uses or configures history.
+/// A statement that uses history.
 #[derive(Clone, Debug)]
 pub enum TimeTravel {
     /// A statement with past queries, which must be bound again to run.
@@ -34,13 +33,6 @@ pub enum TimeTravel {
         time: PointInTime,
         /// Whether it was spelled START TRANSACTION.
         start: bool,
-    },
-    /// ALTER SYSTEM
-    Configure {
-        /// The setting.
-        setting: HistorySetting,
-        /// Its new value, or `None` to return to the configuration.
-        value: Option<String>,
     },
 }
 

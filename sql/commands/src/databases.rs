@@ -18,6 +18,7 @@ use cairn_sql_exec::execute::statements::ResultOptions;
 use cairn_sql_exec::failure::{Failure, catalog_error};
 use cairn_sql_exec::functions::side_effects::EXIT_POLL_INTERVAL;
 use cairn_sql_exec::settings::{assign, system, table};
+use cairn_sql_exec::time_travel;
 use cairn_sql_exec::transaction::{control, locks};
 use cairn_sql_short::ddl::Task;
 use cairn_sql_types::{SqlError, SqlState};
@@ -408,14 +409,16 @@ pub async fn alter_system(
         DefaultsChange::Set(name, Some(words)) => {
             let name = system::find_system_parameter(name)?.name;
             let value = assign::join_set_values(name, words)?;
-            let (value, notice) = system::check_system_value(&backend.core, name, &value)?;
+            let (value, notice) = system::check_system_value(backend, name, &value)?;
             if let Some(notice) = notice {
                 client.notice(Severity::Notice, &notice);
             }
             put_default(&mut settings, name, value);
         }
     }
+    let history = time_travel::settings::changes(backend, &settings)?;
     store_defaults(backend, Defaults { database: 0, role: SYSTEM_DEFAULTS.0, settings }, deadline).await?;
+    time_travel::settings::commit_changes(backend, &history, client).await?;
     Ok(TAG)
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use cairn_base::LogIndex;
 use cairn_sql_short::Scratch;
 use cairn_sql_types::encoding::Encoding;
+use cairn_sql_types::memory_quota::SessionMemory;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::ReadView;
 use tokio::sync::Notify;
@@ -25,6 +26,7 @@ use crate::functions::host::SessionSequences;
 use crate::functions::set_config::PendingSettings;
 use crate::functions::side_effects::SideEffects;
 use crate::layers::{Layers, RemoteSlot, RoutineSlot, SessionSlot, Slot};
+use crate::quota::{self, MemoryOwner};
 use crate::remote::Remote;
 use crate::settings::Settings;
 use crate::settings::system::Source;
@@ -68,6 +70,8 @@ pub struct Backend {
     pub cancel: CancelFlag,
     /// The session's run-time parameters.
     pub settings: Settings,
+    /// The session's memory counter. An offloaded session shares that of its original.
+    pub memory: Arc<SessionMemory>,
     /// The transaction state, which contains the running transaction.
     pub state: TransactionState,
     /// The values for `currval` and `lastval`, and the running statement's allocations.
@@ -155,6 +159,7 @@ impl Backend {
         settings.database.clone_from(&database_name);
         settings.use_ctype(database.catalog_spaces.ascii_ctype);
         apply_stored_defaults(&mut settings, &core.shared.borrow(), database.oid, role);
+        settings.decoded().quotas.check_connections(&core, &core.shared.borrow(), role)?;
         settings.set_internal("session_authorization", &info.user);
         for (name, value) in &info.settings {
             check_parameter(name, false, || core.shared.borrow().is_superuser(role))?;
@@ -186,7 +191,9 @@ impl Backend {
         let who = compute_identity(&settings, &activity, &core.shared.borrow(), &core.config.owner);
         settings.set_internal(IS_SUPERUSER, who.is_superuser_setting());
         core.sessions.register(activity.clone());
-        core.backends.register(info.process, info.cancel.clone(), core.shared.borrow().identity(role, database.oid));
+        let memory = core.role_counters.open_session(MemoryOwner::Role(role), &info.user);
+        let identity = core.shared.borrow().identity(role, database.oid);
+        core.backends.register(info.process, info.cancel.clone(), identity, memory.clone());
         let side_effects = SideEffects::new(info.process, database.oid, core.advisory.clone(), core.backends.clone());
         let Layers { dispatcher, remote } = core.layers;
         Ok(Self {
@@ -202,6 +209,7 @@ impl Backend {
             process: info.process,
             cancel: info.cancel,
             settings,
+            memory,
             state: TransactionState::Idle,
             pipeline_start: None,
             time_recorded: Cell::new(false),
@@ -236,6 +244,10 @@ impl Backend {
     pub fn become_participant(&mut self) {
         self.last_commit = LogIndex::MAX;
         self.activity.participant.set(true);
+        self.settings.use_participant_quotas();
+        let user = &self.activity.user;
+        self.memory = self.core.role_counters.open_session(MemoryOwner::RemoteUser(user.clone()), user);
+        self.core.backends.set_memory(self.process, self.memory.clone());
     }
 
     /// Denies the session the server's files, even if this instance's configuration allows them.
@@ -322,7 +334,7 @@ impl Backend {
         matches!(self.state, TransactionState::Failed(_))
     }
 
-    /// Waits, while the client is idle, for termination or an idle timeout. Returns the FATAL error.
+    /// Waits, while the client is idle, for termination or a timeout. Returns the FATAL error.
     pub async fn idle(&self) -> SqlError {
         activity::report_idle(self);
         let decoded = self.settings.decoded();
@@ -331,7 +343,12 @@ impl Backend {
             _ => (decoded.idle_in_transaction_timeout_ms, b"25P03", "idle-in-transaction timeout"),
         };
         loop {
-            let ended = self.cancel.raised();
+            let ended = async {
+                match quota::transaction_deadline(self) {
+                    None => self.cancel.raised().await,
+                    Some(_) => drop(Box::pin(self.interruptible(None, std::future::pending::<()>())).await),
+                }
+            };
             if timeout > 0 {
                 let limit = std::time::Duration::from_millis(timeout);
                 if self.core.timeout(limit, ended).await.is_err() {

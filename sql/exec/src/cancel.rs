@@ -47,7 +47,8 @@ pub struct CancelFlag(Arc<Inner>);
 struct Inner {
     /// [`CANCEL`] and [`RELOAD`] share one byte, so that the start of a statement tests both at once.
     requests: AtomicU8,
-    termination: OnceLock<Termination>,
+    /// The FATAL error of a terminated session.
+    termination: OnceLock<SqlError>,
     /// Only the session's own task waits.
     waker: AtomicWaker,
 }
@@ -66,7 +67,12 @@ impl CancelFlag {
 
     /// Terminates the session. The client receives the first reason that was given. Can be called from any thread.
     pub fn terminate(&self, reason: Termination) {
-        self.0.termination.get_or_init(|| reason);
+        self.terminate_with(reason.error());
+    }
+
+    /// Terminates the session with a FATAL error, unless it already has one.
+    pub(crate) fn terminate_with(&self, error: SqlError) {
+        self.0.termination.get_or_init(|| error);
         self.raise();
     }
 
@@ -120,8 +126,8 @@ impl CancelFlag {
 
     /// Returns the error that an interrupted statement reports.
     pub fn error(&self) -> SqlError {
-        if let Some(reason) = self.0.termination.get() {
-            return reason.error();
+        if let Some(error) = self.0.termination.get() {
+            return error.clone();
         }
         SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")
     }

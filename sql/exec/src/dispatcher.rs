@@ -53,7 +53,7 @@ pub trait Dispatcher {
     fn has_cursor(&self, backend: &Backend, name: &str) -> bool;
 
     /// Opens a cursor under an unused name.
-    fn store_cursor(&self, backend: &mut Backend, name: &str, cursor: StoredCursor<'_>);
+    fn store_cursor(&self, backend: &mut Backend, name: &str, cursor: StoredCursor<'_>) -> Result<(), Failure>;
 
     /// Executes FETCH, which describes its columns to the client, or MOVE.
     fn fetch_cursor<'a>(

@@ -40,6 +40,7 @@ pub mod functions;
 pub mod layers;
 pub mod names;
 pub mod plan;
+pub mod quota;
 pub mod remote;
 pub mod settings;
 pub mod tag;

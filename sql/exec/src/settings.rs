@@ -29,6 +29,7 @@ use cairn_txn::Access;
 use rustc_hash::FxHashMap;
 
 use crate::client::Severity;
+use crate::quota::Quotas;
 use crate::settings::stamps::Stamps;
 use crate::settings::system::Source;
 use crate::settings::value::parse_isolation;
@@ -70,6 +71,8 @@ pub struct Decoded {
     pub idle_in_transaction_timeout_ms: u64,
     /// `idle_session_timeout` in milliseconds, 0: none.
     pub idle_session_timeout_ms: u64,
+    /// The limits of the login role.
+    pub(crate) quotas: Quotas,
     /// `tcp_keepalives_idle`, `_interval` and `_count`.
     pub keepalive: [u32; 3],
     /// `default_table_access_method`.
@@ -171,6 +174,11 @@ impl Settings {
     pub(crate) fn use_ctype(&mut self, ascii: bool) {
         self.decoded.eval.ascii_ctype = ascii;
         self.set_internal("lc_ctype", cairn_sql_catalog::shared::ctype_name(ascii));
+    }
+
+    /// Lifts the quotas, because a participant session's coordinator enforces them.
+    pub(crate) fn use_participant_quotas(&mut self) {
+        self.decoded.quotas = Quotas::of_participant();
     }
 
     /// Returns the values that override built-in defaults, including custom parameters.
@@ -409,6 +417,7 @@ impl Decoded {
             statement_timeout_ms: 0,
             idle_in_transaction_timeout_ms: 0,
             idle_session_timeout_ms: 0,
+            quotas: Quotas::default(),
             keepalive: [0; 3],
             engine: "memtx".to_owned(),
             min_messages: Severity::Notice,
@@ -466,7 +475,7 @@ impl Decoded {
             "cairn.transaction_start" => {
                 self.eval.transaction_start = value.parse().unwrap_or(self.eval.transaction_start);
             }
-            _ => {}
+            _ => self.quotas.apply(name, value)?,
         }
         self.stamps.update(name, value);
         Ok(())

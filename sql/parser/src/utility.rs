@@ -404,12 +404,3 @@ pub fn join_set_values(name: &str, words: &[String]) -> Result<String, SqlError>
         _ => words.join(", "),
     })
 }
-
-/// A setting of history, which ALTER SYSTEM changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HistorySetting {
-    /// `cairn.history_retention`
-    Retention,
-    /// `cairn.history_memory`
-    Memory,
-}

@@ -72,7 +72,7 @@ impl Driver<'_> {
                 backend,
                 &name,
                 StoredCursor { prepared: &prepared, columns, rows, scroll, hold },
-            );
+            )?;
             self.held_cursors.extend(hold.then(|| (name.clone(), self.machine.handler_depth())));
         }
         self.machine.values[variable] = Datum::Text(name);

@@ -29,9 +29,11 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::transaction::locks;
+use cairn_sql_types::memory_quota::MemoryCharge;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{LockMode, Wait};
 
+use crate::portal::OBJECT_BYTES;
 use crate::state::SessionStateExt;
 use crate::utility;
 
@@ -62,6 +64,8 @@ pub(crate) struct Cursor {
     /// The statement that declared it.
     pub(crate) text: Rc<str>,
     pub(crate) declared: i64,
+    /// The memory of the cursor and of the rows that it retains for backward scans.
+    memory: MemoryCharge,
 }
 
 /// The source of a cursor's rows.
@@ -159,7 +163,7 @@ pub(crate) async fn declare_cursor(
     };
     let scroll = scroll.unwrap_or_else(|| supports_backward_scan(query));
     let columns = query.columns[..query.columns.len() - usize::from(rows_of.is_some())].into();
-    let cursor = Cursor { rows_of, scroll, hold, binary, ..new_cursor(backend, &prepared, columns, rows) };
+    let cursor = Cursor { rows_of, scroll, hold, binary, ..new_cursor(backend, &prepared, columns, rows)? };
     backend.session_state.get_mut().cursors.insert(name.to_owned(), cursor);
     Ok(())
 }
@@ -189,7 +193,7 @@ pub(crate) async fn declare_changes_cursor(
         return Err(SqlError::unsupported("CURSOR FOR CHANGES OF a table in another tier").into());
     }
     let changes = changes::subscribe_to_changes(backend, &table);
-    let cursor = new_cursor(backend, &prepared, changes.columns(), CursorRows::Changes(changes));
+    let cursor = new_cursor(backend, &prepared, changes.columns(), CursorRows::Changes(changes))?;
     backend.session_state.get_mut().cursors.insert(name.to_owned(), cursor);
     Ok(())
 }
@@ -212,16 +216,30 @@ pub(crate) fn has_cursor(backend: &Backend, name: &str) -> bool {
 }
 
 /// Opens a cursor over rows that are already in memory.
-pub(crate) fn store_cursor(backend: &mut Backend, name: &str, stored: StoredCursor<'_>) {
+pub(crate) fn store_cursor(backend: &mut Backend, name: &str, stored: StoredCursor<'_>) -> Result<(), Failure> {
     let StoredCursor { prepared, columns, rows, scroll, hold } = stored;
     let rows = CursorRows::Buffered { pending: PendingRows::default(), rows, ended: true };
-    let cursor = Cursor { scroll, hold, fresh: !hold, ..new_cursor(backend, prepared, columns, rows) };
+    let cursor = Cursor { scroll, hold, fresh: !hold, ..new_cursor(backend, prepared, columns, rows)? };
     backend.session_state.get_mut().cursors.insert(name.to_owned(), cursor);
+    Ok(())
 }
 
 /// Creates a forward-only cursor that ends with the running transaction.
-fn new_cursor(backend: &Backend, prepared: &Prepared, columns: Arc<[OutputColumn]>, rows: CursorRows) -> Cursor {
-    Cursor {
+fn new_cursor(
+    backend: &Backend,
+    prepared: &Prepared,
+    columns: Arc<[OutputColumn]>,
+    rows: CursorRows,
+) -> Result<Cursor, SqlError> {
+    let bytes = match &rows {
+        CursorRows::Materialized(spool) => spool.memory_bytes(),
+        CursorRows::Buffered { rows, .. } => rows.iter().map(|row| sinks::row_bytes(row)).sum(),
+        CursorRows::Streaming { .. } | CursorRows::Changes(_) => 0,
+    };
+    let mut memory = MemoryCharge::default();
+    memory.add(&backend.memory_quota(), OBJECT_BYTES + bytes)?;
+    Ok(Cursor {
+        memory,
         columns,
         rows_of: None,
         rows,
@@ -234,7 +252,7 @@ fn new_cursor(backend: &Backend, prepared: &Prepared, columns: Arc<[OutputColumn
         binary: false,
         text: utility::source_text(backend, prepared),
         declared: backend.settings.decoded().eval.statement_start,
-    }
+    })
 }
 
 /// Materializes all rows of a query, spilling to a file if necessary.
@@ -346,7 +364,7 @@ async fn next_cursor_row(
             let wanted = progress.rows_needed(cursor.at);
             while rows.len() < wanted && !*ended {
                 match suspended::next_pending_row(backend, pending, deadline).await? {
-                    Some(row) => rows.push(row),
+                    Some(row) => retain_row(backend, &mut cursor.memory, rows, row)?,
                     None => *ended = true,
                 }
             }
@@ -355,6 +373,7 @@ async fn next_cursor_row(
             if rows.len() * cursor.columns.len().max(1) > BUFFERED_VALUES_MAX && found == Some(rows.len()) && !*ended {
                 cursor.rows = CursorRows::Streaming { pending: std::mem::take(pending), current: row.clone() };
                 cursor.scroll = false;
+                cursor.memory = MemoryCharge::default();
             }
             Ok(row)
         }
@@ -392,6 +411,18 @@ async fn next_cursor_row(
     }
 }
 
+/// Retains a fetched row for backward scans, and charges its memory.
+fn retain_row(
+    backend: &Backend,
+    memory: &mut MemoryCharge,
+    rows: &mut Vec<Vec<Datum>>,
+    row: Vec<Datum>,
+) -> Result<(), SqlError> {
+    memory.add(&backend.memory_quota(), sinks::row_bytes(&row))?;
+    rows.push(row);
+    Ok(())
+}
+
 /// Buffers all remaining rows, so that a position can be counted from the end.
 async fn buffer_all_rows(backend: &mut Backend, cursor: &mut Cursor, deadline: Option<Instant>) -> Result<(), Failure> {
     let CursorRows::Buffered { pending, rows, ended } = &mut cursor.rows else {
@@ -399,7 +430,7 @@ async fn buffer_all_rows(backend: &mut Backend, cursor: &mut Cursor, deadline: O
     };
     while !*ended {
         match suspended::next_pending_row(backend, pending, deadline).await? {
-            Some(row) => rows.push(row),
+            Some(row) => retain_row(backend, &mut cursor.memory, rows, row)?,
             None => *ended = true,
         }
         if rows.len() * cursor.columns.len().max(1) > BUFFERED_VALUES_MAX {

@@ -54,6 +54,9 @@ pub(crate) async fn run_statement(
         _ => run_data_statement(backend, prepared.clone(), params, options, client).await,
     };
     statements::send_deferred_notices(backend, client);
+    if done.is_ok() {
+        backend.check_quotas()?;
+    }
     done.map_err(|failure| redact(backend, Some(&prepared), failure))
 }
 

@@ -54,7 +54,7 @@ impl Dispatcher for SessionDispatcher {
         cursor::has_cursor(backend, name)
     }
 
-    fn store_cursor(&self, backend: &mut Backend, name: &str, cursor: StoredCursor<'_>) {
+    fn store_cursor(&self, backend: &mut Backend, name: &str, cursor: StoredCursor<'_>) -> Result<(), Failure> {
         cursor::store_cursor(backend, name, cursor)
     }
 

@@ -60,6 +60,7 @@ pub use cairn_sql_exec::failure::Failure;
 pub use cairn_sql_exec::plan::prepared::Columns;
 pub use cairn_sql_exec::settings;
 pub use cairn_sql_exec::tag::Tag;
+pub use cairn_sql_exec::time_travel::settings::configured as history_settings;
 pub use cairn_sql_exec::transaction::notify::Notification;
 pub use cairn_sql_short::{Cell, RowView};
 pub use cairn_txn::SnapshotGuard;

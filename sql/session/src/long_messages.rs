@@ -101,8 +101,7 @@ impl Session {
             read_params(context, &types, values, |index| formats[index])
         };
         let params = offload::run_on_pool(backend, backend.statement_deadline(), read).await??;
-        portal::store_portal(backend, portal, statement, params, result_formats);
-        Ok(())
+        portal::store_portal(backend, portal, statement, params, result_formats)
     }
 }
 

@@ -7,16 +7,23 @@ use cairn_sql_binder::tree::Statement as BoundStatement;
 use cairn_sql_binder::utility::Utility;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Format, Formats};
+use cairn_sql_exec::execute::sinks::row_bytes;
 use cairn_sql_exec::execute::suspended::PendingRows;
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::plan::prepared::{Columns, Prepared};
 use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::memory_quota::MemoryCharge;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io, large};
 
 use crate::session::Session;
 use crate::state::SessionStateExt;
 use crate::{dispatch, replan};
+
+/// The estimated memory of a named statement, portal or cursor, apart from its text and values.
+pub(crate) const OBJECT_BYTES: usize = 1 << 10;
+/// The estimated memory of a bound statement and its plan, per byte of its text.
+const BYTES_PER_TEXT_BYTE: usize = 16;
 
 /// A prepared statement of a session.
 #[derive(Debug)]
@@ -29,6 +36,7 @@ pub(crate) struct NamedStatement {
     pub(crate) prepared_at: i64,
     /// The text of the PREPARE statement that created it, if any.
     pub(crate) from_sql: Option<Rc<str>>,
+    pub(crate) _memory: MemoryCharge,
 }
 
 /// A statement with its parameters, ready to run or running.
@@ -41,6 +49,7 @@ pub(crate) struct Portal {
     pub(crate) progress: PortalState,
     /// Whether the portal is WITH HOLD.
     pub(crate) hold: bool,
+    _memory: MemoryCharge,
 }
 
 impl Portal {
@@ -104,8 +113,7 @@ impl Session {
                 false => read_encoded_params(context, types, values, format, encoding),
             })?,
         };
-        store_portal(backend, portal, statement, params, result_formats);
-        Ok(())
+        store_portal(backend, portal, statement, params, result_formats)
     }
 
     /// Handles Describe for a statement. Returns its parameter types and result columns.
@@ -154,7 +162,7 @@ fn prepare_for_parse(
 }
 
 pub(crate) fn store_statement(backend: &mut Backend, name: &str, prepared: Rc<Prepared>) -> Result<(), SqlError> {
-    let statement = new_named_statement(backend, prepared)?;
+    let statement = new_named_statement(backend, name, prepared)?;
     backend.session_state.get_mut().statements.insert(name, Rc::new(statement));
     Ok(())
 }
@@ -167,11 +175,26 @@ pub(crate) fn check_new_statement(backend: &Backend, name: &str) -> Result<(), S
     Ok(())
 }
 
-pub(crate) fn new_named_statement(backend: &Backend, prepared: Rc<Prepared>) -> Result<NamedStatement, SqlError> {
+/// Charges the memory of a statement or portal. The unnamed ones cannot accumulate, so they are free.
+#[inline]
+fn charge_named(backend: &Backend, name: &str, bytes: impl FnOnce() -> usize) -> Result<MemoryCharge, SqlError> {
+    let mut charge = MemoryCharge::default();
+    if !name.is_empty() {
+        charge.add(&backend.memory_quota(), OBJECT_BYTES + bytes())?;
+    }
+    Ok(charge)
+}
+
+pub(crate) fn new_named_statement(
+    backend: &Backend,
+    name: &str,
+    prepared: Rc<Prepared>,
+) -> Result<NamedStatement, SqlError> {
     dispatch::check_not_failed(backend, &prepared)?;
     let columns = result_columns(backend, &prepared);
     let prepared_at = backend.settings.decoded().eval.statement_start;
     Ok(NamedStatement {
+        _memory: charge_named(backend, name, || prepared.text.len() * BYTES_PER_TEXT_BYTE)?,
         params: prepared.params().into(),
         columns,
         prepared: prepared.into(),
@@ -244,9 +267,11 @@ pub(crate) fn store_portal(
     statement: Rc<NamedStatement>,
     params: Vec<Datum>,
     formats: Formats,
-) {
-    let portal = Portal { statement, params, formats, progress: PortalState::New, hold: false };
+) -> Result<(), SqlError> {
+    let memory = charge_named(backend, name, || row_bytes(&params))?;
+    let portal = Portal { statement, params, formats, progress: PortalState::New, hold: false, _memory: memory };
     backend.session_state.get_mut().portals.insert(name, portal);
+    Ok(())
 }
 
 /// Decodes parameters without an evaluation context if all are plain integers in text format, as most keys are.

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use cairn_sql_distributed::query::fast_path::{self, FastPathOutcome};
 use cairn_sql_exec::backend::{Backend, ConnectInfo, LeadershipProof};
 use cairn_sql_exec::client::Severity;
+use cairn_sql_exec::quota;
 use cairn_sql_exec::transaction::notify::Notification;
 use cairn_sql_types::SqlError;
 use cairn_sql_types::encoding::Encoding;
@@ -98,9 +99,20 @@ impl Session {
         self.backend.is_failed()
     }
 
-    /// Waits, while the client is idle, for termination or an idle timeout. Returns the FATAL error.
+    /// Waits, while the client is idle, for termination or a timeout. Returns the FATAL error.
     pub async fn idle(&self) -> SqlError {
         self.backend.idle().await
+    }
+
+    /// Returns whether a transaction is open and has a timeout.
+    #[inline]
+    pub fn has_transaction_deadline(&self) -> bool {
+        quota::transaction_deadline(&self.backend).is_some()
+    }
+
+    /// Waits until the open transaction times out. Returns the FATAL error.
+    pub async fn wait_for_transaction_timeout(&self) -> SqlError {
+        quota::wait_for_transaction_timeout(&self.backend).await
     }
 
     /// Waits for notifications. They are not delivered inside a transaction.

@@ -17,6 +17,7 @@ use cairn_sql_exec::plan::prepared::Columns;
 use cairn_sql_exec::plan::revalidate::same_columns;
 use cairn_sql_exec::settings::Settings;
 use cairn_sql_exec::transaction::state::TransactionState;
+use cairn_sql_types::memory_quota::SessionMemory;
 use cairn_sql_types::{SqlError, TypeId};
 
 use crate::core::Core;
@@ -37,6 +38,7 @@ pub struct SessionState {
     cancel: CancelFlag,
     origin: Origin,
     settings: Settings,
+    memory: Arc<SessionMemory>,
     /// The name, text and types of each prepared statement. The text uses standard-conforming strings regardless of the
     /// current setting.
     statements: Vec<(String, String, StatementTypes)>,
@@ -88,6 +90,7 @@ impl Session {
             cancel: backend.cancel.clone(),
             origin: backend.activity.origin.clone(),
             settings: backend.settings.clone(),
+            memory: backend.memory.clone(),
             statements: statements.collect(),
             activity: backend.begin_offload(),
         })
@@ -100,12 +103,23 @@ impl Session {
 
     /// Creates the offloaded session on a reader core. On an error the session must stay on the primary core.
     pub fn import_state(core: &Rc<Core>, state: SessionState) -> Result<Self, SqlError> {
-        let SessionState { user, role, database, process, cancel, origin, settings, statements, activity: offloaded } =
-            state;
+        let SessionState {
+            user,
+            role,
+            database,
+            process,
+            cancel,
+            origin,
+            settings,
+            memory,
+            statements,
+            activity: offloaded,
+        } = state;
         let info = ConnectInfo { user, database: Some(database), settings: Vec::new(), origin, process, cancel };
         let mut backend = Backend::open(core.inner.clone(), info)?;
         backend.activity.role.set(role);
         backend.settings = settings;
+        backend.memory = memory;
         backend.report_activity_to(offloaded);
         // A statement that reads files is retried on the primary core, which knows whether it may.
         backend.deny_files();

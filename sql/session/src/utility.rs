@@ -315,7 +315,7 @@ async fn prepare_named(
     }
     let types: Vec<TypeId> = types.iter().map(|ty| ty.id).collect();
     let prepared = pool_bind::prepare_async(backend, text, &types).await?;
-    let statement = NamedStatement { from_sql: Some(whole), ..portal::new_named_statement(backend, prepared)? };
+    let statement = NamedStatement { from_sql: Some(whole), ..portal::new_named_statement(backend, name, prepared)? };
     backend.session_state.get_mut().statements.insert(name, Rc::new(statement));
     Ok(())
 }

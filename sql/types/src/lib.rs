@@ -52,7 +52,7 @@
 //! | [`numeric`], [`datetime`], [`zone`] | arbitrary-precision decimals; dates, times and intervals; time zones |
 //! | [`packed`], [`range`] | network, bit string, money and geometric types; ranges and multiranges |
 //! | [`user`], [`extension`] | enums, domains and composite types; objects that belong to extensions |
-//! | [`large`] | offloading of slow calls; memory checks |
+//! | [`large`], [`memory_quota`] | offloading of slow calls; memory checks; memory accounting per role |
 //! | [`password`], [`secret`] | password verifiers; secure random bytes |
 //!
 //! ## Limits
@@ -80,6 +80,7 @@ pub mod kernel;
 pub mod key;
 pub mod large;
 pub mod members;
+pub mod memory_quota;
 pub mod numeric;
 pub mod operators;
 pub mod packed;

@@ -327,10 +327,13 @@ impl Connection {
                 Some(Action::Long(message)) => self.long(message).await?,
                 Some(Action::Call(message)) => self.call(&message).await?,
                 Some(Action::Sync) => self.sync().await?,
-                Some(Action::Flush) => self.buffered.flush().await?,
+                Some(Action::Flush) => self.flush_within_timeout().await?,
                 Some(Action::End) => return Ok(()),
                 None => {
-                    self.buffered.flush().await?;
+                    match self.session.has_transaction_deadline() {
+                        true => self.flush_within_timeout().await?,
+                        false => self.buffered.flush().await?,
+                    }
                     self.commits = self.session.proof().commits;
                     let has_input = self.run_on_reader_core().await? || self.update_io_offload().await?;
                     if !has_input && !self.wait_for_bytes().await? {
@@ -338,6 +341,15 @@ impl Connection {
                     }
                 }
             }
+        }
+    }
+
+    /// Sends the buffered output. A client that does not read cannot keep its transaction open beyond the timeout.
+    async fn flush_within_timeout(&mut self) -> Result<(), ConnectionError> {
+        tokio::select! {
+            biased;
+            flushed = self.buffered.flush() => Ok(flushed?),
+            error = self.session.wait_for_transaction_timeout() => Err(ConnectionError::Fatal(error)),
         }
     }
 
@@ -429,7 +441,7 @@ impl Connection {
         self.report_outcome(outcome)?;
         self.ready();
         if self.buffered.is_full() {
-            self.buffered.flush().await?;
+            self.flush_within_timeout().await?;
         }
         Ok(())
     }
@@ -470,7 +482,7 @@ impl Connection {
         self.report_outcome(outcome)?;
         self.ready();
         if self.buffered.is_full() {
-            self.buffered.flush().await?;
+            self.flush_within_timeout().await?;
         }
         Ok(())
     }

@@ -144,6 +144,12 @@ impl WriteSet {
         self.bytes
     }
 
+    /// Estimates the memory of the buffered writes.
+    #[inline]
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.bytes + self.entries.len() * size_of::<Entry>() + self.undo.len() * size_of::<Undo>()
+    }
+
     pub(crate) fn write(&mut self, space: SpaceId, key: &[u8], value: Written<'_>) {
         self.used = true;
         let place = self.place_for(space, key);

@@ -7,6 +7,7 @@
 use cairn_sql_binder::{BindSettings, Binder};
 use cairn_sql_exec::auth::current_role::current_user;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::quota::{MEMORY_BUDGET, participant_memory_budget};
 use cairn_sql_types::SqlError;
 
 use crate::participant::pool::quote_string;
@@ -47,6 +48,8 @@ pub(crate) fn remote_settings(
     // Only superusers may set this, even to its current value.
     let was_sent = |name: &String| sent.iter().any(|(sent, _)| sent == name);
     settings.retain(|(name, value)| name != "session_replication_role" || value != "origin" || was_sent(name));
+    let lifted = || sent.iter().any(|(name, _)| name == MEMORY_BUDGET).then(|| "0".to_owned());
+    settings.extend(participant_memory_budget(backend).or_else(lifted).map(|value| (MEMORY_BUDGET.to_owned(), value)));
     settings.push(("search_path".to_owned(), resolved_search_path(backend)?));
     // The coordinator has already rewritten string literals that were read with this setting off.
     settings.push(("standard_conforming_strings".to_owned(), "on".to_owned()));

@@ -23,6 +23,7 @@ use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
+use cairn_sql_exec::quota;
 use cairn_sql_router::placement::StatementLocation;
 use cairn_sql_router::route::{FastPathStatement, table_with_key_update};
 use cairn_sql_router::sharding::{distribution_columns, set_for_values};
@@ -264,9 +265,20 @@ async fn await_fast_path_result(
 ) -> Result<RowBatch, SqlError> {
     let (response, is_stopped) = {
         let (stop, mut answer) = (connection.remote.cancel_handle(), pin!(connection.remote.next_batch()));
+        // The statement is a transaction of its own, which exists only on the shard.
+        let timeout = async {
+            match quota::transaction_timeout(backend) {
+                Some(timeout) => backend.core.sleep(timeout).await,
+                None => std::future::pending().await,
+            }
+        };
         tokio::select! {
             biased;
             response = &mut answer => (response, false),
+            () = timeout => {
+                stop();
+                (answer.await.map_err(|error| report_timeout(backend, error)), true)
+            }
             () = backend.cancel.raised() => {
                 stop();
                 (answer.await, true)
@@ -279,4 +291,15 @@ async fn await_fast_path_result(
         backend.remote_state.get_mut().shard_connections.push(connection);
     }
     response
+}
+
+/// Terminates the session if the transaction timeout has cancelled its statement. The statement's error is not FATAL,
+/// because only the primary core can close the connection, which it does next.
+fn report_timeout(backend: &Backend, error: SqlError) -> SqlError {
+    if error.state() != SqlState::QUERY_CANCELED {
+        return error;
+    }
+    let mut error = quota::terminate_for_timeout(backend);
+    error.fields_mut().fatal = false;
+    error
 }

@@ -318,6 +318,9 @@ pub(crate) fn open_internal_session(core: &Rc<Core>, name: &str, database: &str)
         // Defaults that are meant for clients must not stop background work.
         ("default_transaction_read_only", "off"),
         ("statement_timeout", "0"),
+        ("transaction_timeout", "0"),
+        ("cairn.transaction_timeout_max", "0"),
+        ("cairn.role_memory_limit", "0"),
         // Roughly bounds how long clients queue behind the session's lock requests.
         ("lock_timeout", "300ms"),
         // Moved rows must not trigger foreign key checks, referential actions or triggers.

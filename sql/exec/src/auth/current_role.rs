@@ -178,11 +178,6 @@ impl Core {
             // `check_trusted_user` has already refused the name or sent a warning.
             None => return Ok(OWNER),
         };
-        let sessions = self.sessions.count_by_role(role.oid());
-        if role.sessions_max.is_some_and(|limit| sessions >= limit as usize) {
-            let message = format!("too many connections for role \"{user}\"");
-            return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
-        }
         Ok(role.oid())
     }
 }

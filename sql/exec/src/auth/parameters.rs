@@ -3,11 +3,12 @@
 use cairn_sql_types::{SqlError, SqlState};
 
 use crate::backend::Backend;
+use crate::quota::MEMORY_BUDGET;
 use crate::settings::table::definition;
 
-/// Parameters that a coordinator sets in its participant sessions. They choose `now()`, hold a snapshot, and report
-/// changed rows, so clients may not set them.
-const PARTICIPANT_PARAMETERS: [&str; 3] = ["cairn.transaction_start", "cairn.moment", "cairn.witness"];
+/// Parameters that a coordinator sets in its participant sessions. They choose `now()`, hold a snapshot, report changed
+/// rows and limit memory, so clients may not set them.
+const PARTICIPANT_PARAMETERS: [&str; 4] = ["cairn.transaction_start", "cairn.moment", "cairn.witness", MEMORY_BUDGET];
 
 /// The result of a privilege check.
 pub type Checked = Result<(), SqlError>;

@@ -17,6 +17,7 @@ use cairn_sql_catalog::spaces::locked_table;
 use cairn_sql_catalog::system::activity::{self, Activity, HeldLock, Locked};
 use cairn_sql_catalog::system::cluster::{ReplicaSetContents, ReplicaSetOverview, SHARES, rows_stored, shares};
 use cairn_sql_catalog::system::picodata;
+use cairn_sql_types::memory_quota::SessionMemory;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{LockMode, SeenLock, SpaceId, TxnId};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -149,7 +150,7 @@ impl SessionActivity {
 
     /// Whether `reader` may see this session's query, state and client address.
     fn is_visible_to(&self, reader: &Identity) -> bool {
-        [self.role.get(), READ_ALL_STATS, MONITOR].into_iter().any(|role| reader.has(role))
+        may_see_activity(reader, self.role.get())
     }
 
     fn to_row_data(&self, waits_for_table: bool) -> Activity {
@@ -180,6 +181,11 @@ impl SessionActivity {
             query: self.query.borrow().clone(),
         }
     }
+}
+
+/// Returns whether `reader` may see the details of the sessions of a login role.
+fn may_see_activity(reader: &Identity, login: Oid) -> bool {
+    [login, READ_ALL_STATS, MONITOR].into_iter().any(|role| reader.has(role))
 }
 
 /// Truncates a query text for the activity record.
@@ -225,7 +231,7 @@ impl Sessions {
     }
 }
 
-/// The cancel flags of all sessions. Can be used from any thread.
+/// The cancel flags and memory counters of all sessions. Can be used from any thread.
 #[derive(Clone, Debug, Default)]
 pub struct SignalTargets(Arc<Mutex<FxHashMap<i32, SignalTarget>>>);
 
@@ -234,6 +240,7 @@ struct SignalTarget {
     cancel: CancelFlag,
     /// The login role.
     user: Identity,
+    memory: Arc<SessionMemory>,
 }
 
 impl SignalTargets {
@@ -241,8 +248,22 @@ impl SignalTargets {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn register(&self, process: i32, cancel: CancelFlag, user: Identity) {
-        self.all().insert(process, SignalTarget { cancel, user });
+    pub(crate) fn register(&self, process: i32, cancel: CancelFlag, user: Identity, memory: Arc<SessionMemory>) {
+        self.all().insert(process, SignalTarget { cancel, user, memory });
+    }
+
+    /// Replaces a session's memory counter.
+    pub(crate) fn set_memory(&self, process: i32, memory: Arc<SessionMemory>) {
+        if let Some(target) = self.all().get_mut(&process) {
+            target.memory = memory;
+        }
+    }
+
+    /// Returns a session's memory, if it exists and its activity is visible. `reader` is `None` for a superuser.
+    pub(crate) fn memory_usage(&self, process: i32, reader: Option<&Identity>) -> Option<usize> {
+        let all = self.all();
+        let target = all.get(&process)?;
+        reader.is_none_or(|reader| may_see_activity(reader, target.user.role)).then(|| target.memory.bytes())
     }
 
     /// Removes a session that has closed.

@@ -49,6 +49,7 @@ use crate::functions::domains::Domains;
 use crate::layers::{CoreSlot, Layers, Slot};
 use crate::plan::cache::PlanCache;
 use crate::plan::statistics::StatisticsCache;
+use crate::quota::RoleCounters;
 use crate::settings::Settings;
 use crate::settings::value::show_duration_ms;
 use crate::time_travel::CoreHistory;
@@ -166,6 +167,7 @@ pub struct Core {
     pub sessions: Sessions,
     /// The cancel flags of this core's sessions, by process ID.
     pub backends: SignalTargets,
+    pub(crate) role_counters: RoleCounters,
     /// The counters of all sequences.
     pub sequences: RefCell<Sequences>,
     /// The row ID counters of tables without a primary key.
@@ -300,6 +302,7 @@ impl Core {
             shared: RefCell::new(Arc::new(loaded.shared)),
             sessions: Sessions::default(),
             backends: SignalTargets::default(),
+            role_counters: RoleCounters::default(),
             sequences: RefCell::new(loaded.sequences),
             row_ids: RefCell::default(),
             lock_order: LockOrder::default(),

@@ -32,7 +32,8 @@ pub(crate) struct LoadedMetadata {
 impl LoadedMetadata {
     /// Loads the metadata at the transaction's snapshot.
     pub(crate) fn read(config: &CoreConfig, shard: &Shard, txn: &Txn) -> Result<Self, SqlError> {
-        let shared = Shared::load(shard, txn).map_err(catalog_error)?;
+        let mut shared = Shared::load(shard, txn).map_err(catalog_error)?;
+        crate::time_travel::settings::load(&mut shared, shard, txn).map_err(txn_error)?;
         let lock_spaces =
             std::iter::once(CatalogLocation::default()).chain(shared.databases.iter().map(|entry| entry.home()));
         let catalogs = lock_spaces.map(|home| load::load_from(shard, txn, home).map_err(catalog_error));

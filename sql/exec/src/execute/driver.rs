@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_short::{Answer, Done, ExecContext, Limits, Request, ShortPlan, Stop};
 use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::memory_quota::MemoryCharge;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::backend::Backend;
@@ -21,6 +22,7 @@ use crate::execute::{nested_calls, offload, routing, select};
 use crate::failure::Failure;
 use crate::plan::prepared::Prepared;
 use crate::plan::revalidate;
+use crate::quota;
 use crate::settings::{Executor, SettingsMark, assign};
 use crate::transaction::deferred_triggers::DeferredTriggerMark;
 use crate::transaction::locks;
@@ -93,12 +95,13 @@ impl Run<'_> {
         }
         let (decoded, is_reader) = (backend.settings.decoded(), backend.core.is_reader());
         let can_escalate = self.can_escalate && decoded.executor != Executor::Short;
+        let bytes_max = if can_escalate { Limits::default().memory_bytes_max } else { CORE_ONLY_BYTES_MAX };
         Limits {
             rows_visited_max: can_escalate.then(|| routing::budget(self.plan)),
             rows_per_turn: (!is_reader).then_some(if decoded.is_stepwise { 1 } else { UNITS_PER_SLICE }),
             time_max: is_reader.then_some(READER_TIME_MAX),
             parts_escalate: can_escalate,
-            memory_bytes_max: if can_escalate { Limits::default().memory_bytes_max } else { CORE_ONLY_BYTES_MAX },
+            memory_bytes_max: quota::limit_buffers(backend, bytes_max),
         }
     }
 
@@ -151,7 +154,13 @@ impl Run<'_> {
                 exec.limits = limits;
                 output.execute(self.plan, exec, rows, client)
             };
-            backend.run_on_core(slice, self.params)
+            let done = backend.run_on_core(slice, self.params);
+            if done.is_err() || !output.pending.memory.matches(output.buffered_bytes) {
+                // The rows stay in the client's buffer until the statement ends, because it may restart.
+                let unsent = if done.is_err() { client.mark().saturating_sub(output.mark) } else { 0 };
+                charge_buffers(backend, &limits, &done, &mut output.pending.memory, output.buffered_bytes + unsent)?;
+            }
+            done
         };
         let done = self.drive(backend, input, attempt).await;
         if !matches!(done, Ok(Some(_))) {
@@ -175,7 +184,9 @@ impl Run<'_> {
                 exec.limits = limits;
                 self.plan.execute_with_rows(exec, rows, &mut sink)
             };
-            backend.run_on_core(slice, self.params)
+            let done = backend.run_on_core(slice, self.params);
+            charge_buffers(backend, &limits, &done, &mut sink.pending.memory, sink.bytes)?;
+            done
         };
         Ok(self.drive(backend, input, attempt).await?.map(|done| (done, sink.pending)))
     }
@@ -196,7 +207,7 @@ impl Run<'_> {
             before_nested: None,
         });
         let next = match stop {
-            Stop::Error(error) => return Err(error.into()),
+            Stop::Error(error) => return Err(backend.memory_quota().explain(error, CORE_ONLY_BYTES_MAX).into()),
             Stop::Escalate => {
                 self.prepared.escalation_backoff.fail();
                 Next::Escalate
@@ -302,6 +313,26 @@ impl Run<'_> {
         };
         backend.scratch.execution.iter_mut().zip([answer]).for_each(|(execution, answer)| execution.answer(answer));
         Ok(())
+    }
+}
+
+/// Charges a statement's `result_bytes` and its operators' buffers after a time slice. Above the role's limit the
+/// statement moves to the analytics executor if it can, which streams and spills.
+fn charge_buffers(
+    backend: &Backend,
+    limits: &Limits,
+    slice: &Result<Done, Stop>,
+    charge: &mut MemoryCharge,
+    result_bytes: usize,
+) -> Result<(), Stop> {
+    if !matches!(slice, Ok(_) | Err(Stop::Pause | Stop::Aside)) {
+        return Ok(());
+    }
+    let operators = backend.scratch.execution.as_ref().map_or(0, |execution| execution.buffered_bytes());
+    match backend.charge_memory(charge, result_bytes + operators) {
+        Ok(()) => Ok(()),
+        Err(_) if limits.parts_escalate => Err(Stop::Slow),
+        Err(error) => Err(Stop::Error(error)),
     }
 }
 

@@ -1,4 +1,5 @@
-//! Interruptible waits. Every wait of a statement ends on a cancel request or at `statement_timeout`.
+//! Interruptible waits. Every wait of a statement ends on a cancel request, at `statement_timeout` or at the
+//! transaction timeout.
 
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,7 @@ use crate::backend::Backend;
 use crate::client::Client;
 use crate::execute::{nested_calls, offload};
 use crate::failure::{Failure, txn_error};
+use crate::quota;
 use crate::transaction::locks;
 
 /// The interval at which a wait for an engine checks whether its disk has failed.
@@ -23,7 +25,7 @@ impl Backend {
         (timeout > 0).then(|| self.core.instant() + Duration::from_millis(timeout))
     }
 
-    /// Awaits `work`, unless a cancel request or the deadline comes first.
+    /// Awaits `work`, unless a cancel request, the deadline or the transaction timeout comes first.
     pub async fn interruptible<T>(
         &self,
         deadline: Option<Instant>,
@@ -39,6 +41,7 @@ impl Backend {
             biased;
             done = work => Ok(done),
             () = self.cancel.raised() => Err(self.cancel.error()),
+            error = quota::wait_for_transaction_timeout(self) => Err(error),
             () = timeout => Err(timed_out()),
         }
     }
@@ -58,13 +61,14 @@ impl Backend {
         }
     }
 
-    /// Yields the core to other sessions, then checks for memory shortage, cancellation and the deadline.
+    /// Yields the core to other sessions, then checks for memory shortage, cancellation, quotas and the deadline.
     pub async fn yield_and_check(&self, deadline: Option<Instant>) -> Result<(), SqlError> {
         tokio::task::yield_now().await;
         large::check_low_memory()?;
         if self.cancel.is_raised() {
             return Err(self.cancel.error());
         }
+        self.check_quotas()?;
         match deadline {
             Some(deadline) if self.core.instant() >= deadline => Err(timed_out()),
             _ => Ok(()),

@@ -11,6 +11,7 @@ use cairn_sql_binder::plan_constants;
 use cairn_sql_binder::tree::{ConflictAction, Expr, Query, Statement};
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_short::ShortPlan;
+use cairn_sql_types::memory_quota::MemoryCharge;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::ReadLog;
 
@@ -197,10 +198,10 @@ pub(crate) async fn find_input_rows(
 ) -> Result<InputRows, Failure> {
     let running = select::start_query(backend, query, prepared, params, deadline).await?;
     let reads = Some((running.reads.clone(), statement_snapshot(backend)));
-    let rows = select::collect_rows(backend, running, deadline).await?.rows.into();
+    let PendingRows { rows, memory, .. } = select::collect_rows(backend, running, deadline).await?;
     // Retain the reads, even if a step of the write is rolled back.
     backend.mark_progress();
-    Ok(InputRows { rows, reads })
+    Ok(InputRows { rows: rows.into(), reads, _memory: memory })
 }
 
 fn statement_snapshot(backend: &Backend) -> Timestamp {
@@ -212,12 +213,13 @@ fn statement_snapshot(backend: &Backend) -> Timestamp {
 pub struct InputRows {
     pub(crate) rows: Vec<Vec<Datum>>,
     reads: Option<(Arc<ReadLog>, Timestamp)>,
+    _memory: MemoryCharge,
 }
 
 impl InputRows {
     /// Wraps rows that the caller supplies.
     pub fn from_rows(rows: Vec<Vec<Datum>>) -> Self {
-        Self { rows, reads: None }
+        Self { rows, ..Self::default() }
     }
 
     /// Returns whether the rows are still valid for the current snapshot. If so, restores their reads, which a restart has

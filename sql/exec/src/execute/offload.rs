@@ -119,6 +119,7 @@ pub async fn run_on_pool<T: Send + 'static>(
         seed: backend.core.next_random().into(),
         set_config: std::sync::Arc::default(),
         domains: backend.core.domains.clone(),
+        memory: backend.memory_quota(),
     };
     let settings = backend.settings.decoded().eval.clone();
     let work = move || work(&EvalContext { settings: &settings, host: &host });

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cairn_sql_short::{Deferrals, ExecContext, ShortPlan};
+use cairn_sql_short::{Deferrals, ExecContext, Limits, ShortPlan};
 use cairn_sql_types::Datum;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_txn::{Access, Txn};
@@ -16,6 +16,7 @@ use crate::execute::sinks::ClientOutput;
 use crate::execute::statements::{Completed, ResultOptions, is_plain_read};
 use crate::plan::prepare;
 use crate::plan::prepared::Prepared;
+use crate::quota;
 use crate::settings::Executor;
 use crate::transaction::state::isolation_of;
 use crate::transaction::{control, in_doubt};
@@ -45,8 +46,10 @@ pub fn run_point_read(
     }
     let transaction = (&mut txn, &mut Deferrals::default());
     let mut output = ClientOutput::new(columns, options, true, client);
+    let bytes_max = quota::limit_buffers(backend, Limits::default().memory_bytes_max);
     let read = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
         (exec.limits.time_max, exec.limits.parts_escalate) = (Some(TIME_MAX), true);
+        exec.limits.memory_bytes_max = bytes_max;
         output.execute(&plan, exec, &[], client)
     };
     let done = backend.run_on_core_in(Some(transaction), read, params);

@@ -203,6 +203,7 @@ async fn start_planned(
         seed: core.next_random().into(),
         set_config: Arc::clone(&set_config),
         domains: core.domains.clone(),
+        memory: backend.memory_quota(),
     };
     let input = Input {
         view,
@@ -215,7 +216,8 @@ async fn start_planned(
         measured: prepared.measured.clone(),
         cancel,
     };
-    Ok(RunningQuery { rows: core.analytics.run(planned, input), reads, set_config, _awaited: awaited })
+    let rows = core.analytics.run_with_quota(planned, input, Some(backend.memory_quota()));
+    Ok(RunningQuery { rows, reads, set_config, _awaited: awaited })
 }
 
 /// Sends a running query's rows to the client.
@@ -244,7 +246,9 @@ async fn stream_rows(
         sent += now.len() as u64;
         if sent == rows_max {
             let more = Some(suspended::suspend_query(backend, running));
-            return Ok(Completed::Suspended(PendingRows { rows: later.iter().cloned().collect(), more }));
+            let mut pending = PendingRows { more, ..PendingRows::default() };
+            pending.refill(backend, later.to_vec())?;
+            return Ok(Completed::Suspended(pending));
         }
     }
     finish_query(backend, &running);
@@ -262,6 +266,7 @@ pub(crate) async fn collect_rows(
         for row in batch? {
             sink.row(&RowView::values(&row))?;
         }
+        backend.charge_memory(&mut sink.pending.memory, sink.bytes)?;
     }
     finish_query(backend, &running);
     Ok(sink.pending)

@@ -25,11 +25,11 @@ pub(crate) struct ClientOutput<'a> {
     /// Whether the statement can move to the analytics executor.
     can_escalate: bool,
     /// The position of the first row in the client's buffer.
-    mark: usize,
+    pub(crate) mark: usize,
     pub(crate) sent: u64,
     /// The rows beyond the limit.
     pub(crate) pending: PendingRows,
-    buffered_bytes: usize,
+    pub(crate) buffered_bytes: usize,
 }
 
 /// Sends rows to the client up to a limit, and buffers the remainder.
@@ -90,7 +90,7 @@ impl<C: Client> RowSink for ClientSink<'_, '_, C> {
             output.sent += 1;
         } else {
             let row = row.to_datums()?;
-            output.buffered_bytes += row.iter().map(bytes_of).sum::<usize>();
+            output.buffered_bytes += row_bytes(&row);
             if output.can_escalate && output.buffered_bytes > BUFFERED_BYTES_MAX {
                 return Err(large::offloaded());
             }
@@ -105,13 +105,22 @@ impl<C: Client> RowSink for ClientSink<'_, '_, C> {
 pub struct CollectSink {
     /// The rows collected so far.
     pub pending: PendingRows,
+    /// Their estimated memory.
+    pub(crate) bytes: usize,
 }
 
 impl RowSink for CollectSink {
     fn row(&mut self, row: &RowView<'_>) -> Result<Flow, SqlError> {
-        buffer_row(&mut self.pending, row.to_datums()?)?;
+        let row = row.to_datums()?;
+        self.bytes += row_bytes(&row);
+        buffer_row(&mut self.pending, row)?;
         Ok(Flow::More)
     }
+}
+
+/// Estimates the memory used by a buffered row.
+pub fn row_bytes(row: &[Datum]) -> usize {
+    size_of::<Vec<Datum>>() + row.iter().map(bytes_of).sum::<usize>()
 }
 
 /// Estimates the memory used by a value.

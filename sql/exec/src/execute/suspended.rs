@@ -8,12 +8,14 @@ use std::time::Instant;
 use cairn_base::Timestamp;
 use cairn_sql_binder::tree::OutputColumn;
 use cairn_sql_short::RowView;
-use cairn_sql_types::Datum;
+use cairn_sql_types::memory_quota::MemoryCharge;
+use cairn_sql_types::{Datum, SqlError};
 
 use crate::backend::Backend;
 use crate::client::{Client, Formats};
 use crate::core::Core;
 use crate::execute::select::{RunningQuery, SEND_BATCH_ROWS};
+use crate::execute::sinks::row_bytes;
 use crate::failure::Failure;
 
 /// The unsent rows of a result: a buffer, and the suspended query that produces the remainder.
@@ -23,6 +25,17 @@ pub struct PendingRows {
     pub rows: VecDeque<Vec<Datum>>,
     /// The query that produces the remaining rows, if it has not finished.
     pub more: Option<SuspendedQuery>,
+    /// The memory of the buffer when it was last filled.
+    pub memory: MemoryCharge,
+}
+
+impl PendingRows {
+    /// Replaces the buffered rows, and charges their memory to the session.
+    pub(crate) fn refill(&mut self, backend: &Backend, rows: Vec<Vec<Datum>>) -> Result<(), SqlError> {
+        backend.charge_memory(&mut self.memory, rows.iter().map(|row| row_bytes(row)).sum())?;
+        self.rows = rows.into();
+        Ok(())
+    }
 }
 
 /// A query that outlives its statement.
@@ -69,7 +82,7 @@ pub async fn next_pending_row(
         && let Some(rest) = &mut pending.more
     {
         match backend.interruptible(deadline, rest.running.rows.next()).await? {
-            Some(rows) => pending.rows = rows?.into(),
+            Some(rows) => pending.refill(backend, rows?)?,
             None => pending.more = None,
         }
     }

@@ -18,6 +18,7 @@ use cairn_sql_types::functions::row_address::CURSOR_PLACES;
 use cairn_sql_types::functions::{is_of_large_objects, procedure};
 use cairn_sql_types::kernel::{EvalContext, Function, Host, ScalarFn, Volatility};
 use cairn_sql_types::large::{self, LARGE_BYTES};
+use cairn_sql_types::memory_quota::MemoryQuota;
 use cairn_sql_types::user::UserType;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use rustc_hash::FxHashMap;
@@ -166,6 +167,7 @@ impl SessionHost<'_> {
                 let position = self.core.sequences.borrow().position(&sequence);
                 Ok(if position.called { Datum::Int8(position.last) } else { Datum::Null })
             }
+            "pg_session_memory_usage" => Ok(self.side_effects.memory_usage(caller.non_superuser, args)),
             "pg_notification_queue_usage" => Ok(Datum::Float8(self.core.notifications.borrow().usage())),
             name => match self.side_effects.call(name, args, self.core.now()) {
                 Some(result) => result,
@@ -468,6 +470,7 @@ pub(crate) struct PoolHost {
     pub(crate) seed: std::sync::atomic::AtomicU64,
     pub(crate) set_config: SharedSettingChanges,
     pub(crate) domains: Arc<Domains>,
+    pub(crate) memory: MemoryQuota,
     /// Dead once the session no longer waits for the work.
     pub(crate) awaited: std::sync::Weak<()>,
 }
@@ -517,6 +520,7 @@ impl Host for PoolHost {
                 }
                 Ok(Datum::text(canonical))
             }
+            "pg_session_memory_usage" => Ok(self.side_effects.memory_usage(caller.non_superuser, args)),
             name => match self.side_effects.call(name, args, self.clock) {
                 Some(result) => {
                     // Apply unlocks now, because a cursor's query may outlive its statement.
@@ -529,6 +533,11 @@ impl Host for PoolHost {
                 }
             },
         }
+    }
+
+    fn grow(&self, bytes: usize) -> Result<(), SqlError> {
+        self.memory.check(bytes)?;
+        large::check_memory(bytes)
     }
 
     fn check_long_call(&self, _: &mut Option<Instant>, _: bool) -> Result<(), SqlError> {

@@ -212,6 +212,15 @@ impl SideEffects {
         Datum::text("")
     }
 
+    /// Evaluates `pg_session_memory_usage`. `reader` is `None` for a superuser.
+    pub(crate) fn memory_usage(&self, reader: Option<&Identity>, args: &[Datum]) -> Datum {
+        let bytes = match args {
+            [Datum::Int4(process)] if *process != self.process => self.backends.memory_usage(*process, reader),
+            _ => self.backends.memory_usage(self.process, None),
+        };
+        bytes.map_or(Datum::Null, |bytes| Datum::Int8(bytes as i64))
+    }
+
     /// Fails with 42501 if the call signals a session that `who`, who is not a superuser, may not signal.
     pub fn check_signal_privilege(&self, who: &Identity, function: &str, args: &[Datum]) -> Result<(), SqlError> {
         let (verb, what) = match function {

@@ -20,6 +20,8 @@ pub struct Unit {
 }
 
 impl Unit {
+    pub(crate) const KILOBYTES: Self = Self { name: "kB", size: 1024.0, known: MEMORY };
+
     /// Finds a unit by its name in `pg_settings.unit`, such as `ms` or `8kB`.
     pub fn named(name: &'static str) -> Option<Self> {
         let of = |known: &'static [(&'static str, f64)], wanted: &str| {

@@ -8,10 +8,10 @@ use cairn_sql_types::{SqlError, SqlState};
 use rustc_hash::FxHashMap;
 
 use crate::backend::Backend;
-use crate::core::Core;
 use crate::core::reader::retry_on_primary_error;
 use crate::settings::assign::{apply_lock_timeout, defer_parameter_status};
 use crate::settings::{Definition, Settings, definition, unknown};
+use crate::time_travel::settings as history;
 
 /// The names of Picodata's parameters begin with these. None has an equivalent in Cairn.
 const PICODATA_PREFIXES: [&str; 12] = [
@@ -59,7 +59,10 @@ impl Source {
 impl Settings {
     /// Changes a default and records its origin.
     pub(crate) fn set_default_from(&mut self, name: &str, value: &str, source: Source) -> Result<(), SqlError> {
-        self.set_default(name, value)?;
+        match history::find(name).filter(|_| source <= Source::System) {
+            Some(setting) => self.set_internal(setting.name, value),
+            None => self.set_default(name, value)?,
+        }
         self.sources.extend(definition(name).map(|definition| (definition.name, source)));
         Ok(())
     }
@@ -142,12 +145,19 @@ pub fn find_system_parameter(name: &str) -> Result<&'static Definition, SqlError
         let message = format!("parameter \"{}\" cannot be changed", definition.name);
         return Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message));
     }
+    if history::find(name).is_some() {
+        return Ok(definition);
+    }
     let hint = "ALTER SYSTEM changes the parameters that SET can change. For the others, see `cairn config default`.";
     definition.writable().map_err(|_| unsupported().hint(hint))
 }
 
 /// Validates a value for ALTER SYSTEM. Returns its canonical form, and a notice if it has no effect in Cairn.
-pub fn check_system_value(core: &Core, name: &str, value: &str) -> Result<(String, Option<SqlError>), SqlError> {
+pub fn check_system_value(backend: &Backend, name: &str, value: &str) -> Result<(String, Option<SqlError>), SqlError> {
+    if let Some(setting) = history::find(name) {
+        return Ok((setting.show(setting.parse(backend, value)?), None));
+    }
+    let core = &backend.core;
     let mut settings = core.settings.clone();
     settings.set(name, Some(value), false)?;
     // Sharding clauses may follow the engine. CREATE TABLE checks them.

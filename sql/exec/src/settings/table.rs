@@ -73,6 +73,13 @@ const fn setting(name: &'static str, default: &'static str, kind: Kind, descript
     Definition { name, default, kind, reported, hidden, only_default, context, category, description }
 }
 
+/// Defines a server-wide setting that only ALTER SYSTEM can change.
+const fn system_setting(name: &'static str, description: &'static str) -> Definition {
+    let mut definition = setting(name, "0", Kind::Text, description);
+    definition.context = "sighup";
+    definition
+}
+
 /// Omits a setting from SHOW ALL and `pg_settings`.
 const fn hidden(mut definition: Definition) -> Definition {
     definition.hidden = true;
@@ -118,7 +125,27 @@ static DEFINITIONS: &[Definition] = &[
         Kind::Enum(&["auto", "short", "analytics", "stepwise"]),
         "Selects the executor that runs queries, for testing.",
     ),
+    system_setting("cairn.history_memory", "Sets the maximum memory of the history of memtx tables."),
+    system_setting("cairn.history_retention", "Sets how far back time travel can read."),
     hidden(startup_setting("cairn.instance_name", "", Kind::Text, "", "Shows the name of the instance.")),
+    superuser_only(setting(
+        "cairn.role_connection_limit",
+        "0",
+        Kind::Counted(None, 0, i32::MAX as i64),
+        "Sets the maximum number of concurrent connections of a role without CONNECTION LIMIT.",
+    )),
+    superuser_only(setting(
+        "cairn.role_memory_limit",
+        "0",
+        Kind::Counted(Some(Unit::KILOBYTES), 0, i32::MAX as i64),
+        "Sets the maximum memory of all sessions of the login role.",
+    )),
+    superuser_only(setting(
+        "cairn.transaction_timeout_max",
+        "0",
+        Kind::Duration,
+        "Sets a limit on the duration of any transaction that transaction_timeout cannot raise.",
+    )),
     setting("check_function_bodies", "on", Kind::Bool, "Checks the body of a function during CREATE FUNCTION."),
     reported(
         "client_encoding",
@@ -231,6 +258,7 @@ static DEFINITIONS: &[Definition] = &[
         "cairn.transaction_start",
         "Sets the start time of the coordinator's transaction, in microseconds since 2000.",
     ),
+    participant_setting("cairn.memory_budget", "Sets the memory that the coordinator's role has left, in kilobytes."),
     participant_setting("cairn.moment", "Makes statements reuse the snapshot of the previous statement."),
     participant_setting("cairn.witness", "Lists the tables whose row changes are reported to the coordinator."),
     Definition {
@@ -269,6 +297,7 @@ static DEFINITIONS: &[Definition] = &[
     setting("transaction_isolation", "serializable", Kind::Fixed, "Sets the current transaction's isolation level."),
     setting("transaction_read_only", "off", Kind::Fixed, "Sets the current transaction's read-only status."),
     setting("transaction_deferrable", "off", Kind::Fixed, "Shows the current transaction's deferrable status."),
+    setting("transaction_timeout", "0", Kind::Duration, "Sets the maximum allowed duration of any transaction."),
     setting("enable_async_append", "on", Kind::Bool, "Has no effect on Cairn's planner."),
     setting("enable_bitmapscan", "on", Kind::Bool, "Has no effect on Cairn's planner."),
     setting("enable_gathermerge", "on", Kind::Bool, "Has no effect on Cairn's planner."),

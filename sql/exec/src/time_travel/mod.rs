@@ -5,11 +5,12 @@
 //! [past query](cairn_sql_binder::time_travel) of a statement runs in one of its own, while the session's transaction
 //! is set aside.
 //!
-//! `snapshot` resolves times and loads catalogs, `queries` runs statements, and `retention` has the settings, the
-//! status and the background work.
+//! `snapshot` resolves times and loads catalogs, `queries` runs statements, `settings` has the limits, and
+//! `retention` the status and the background work.
 
 mod queries;
 mod retention;
+pub mod settings;
 mod snapshot;
 
 use cairn_sql_binder::time_travel::TimeTravel;
@@ -25,7 +26,7 @@ use crate::failure::Failure;
 use crate::plan::prepared::Prepared;
 use crate::transaction::state::TransactionState;
 
-/// Executes a statement that uses or configures history.
+/// Executes a statement that uses history.
 pub async fn run_time_travel(
     backend: &mut Backend,
     command: &TimeTravel,
@@ -51,10 +52,6 @@ pub async fn run_time_travel(
             backend.remote.on_begin(backend);
             backend.state = TransactionState::Block(active);
             Ok(Completed::tag(if *start { "START TRANSACTION" } else { "BEGIN" }))
-        }
-        TimeTravel::Configure { setting, value } => {
-            retention::configure(backend, *setting, value.as_deref(), options).await?;
-            Ok(Completed::tag("ALTER SYSTEM"))
         }
     }
 }

@@ -8,12 +8,15 @@
 //! ```
 //! An implicit transaction spans one Query message or the messages up to a Sync, as in PostgreSQL.
 
+use std::cell::{OnceCell, RefCell};
 use std::sync::Arc;
+use std::time::Instant;
 
 use cairn_base::LogIndex;
 use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_short::Deferrals;
+use cairn_sql_types::memory_quota::MemoryCharge;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, ExportedSnapshot, Isolation, ReadLog, SavepointId, Txn};
 
@@ -77,6 +80,10 @@ pub struct ActiveTransaction {
     pub(crate) deferred_triggers: DeferredTriggers,
     /// The log index of sequence updates that must be durable before the commit is acknowledged.
     pub(crate) durable_index: LogIndex,
+    /// The memory of its writes, reads and locks, as last measured.
+    pub(crate) memory: RefCell<MemoryCharge>,
+    /// The start of the transaction timeout.
+    pub(crate) timer: OnceCell<Instant>,
 }
 
 /// The characteristics that AND CHAIN passes to the next transaction.
@@ -210,6 +217,8 @@ impl ActiveTransaction {
             deferrals: Deferrals::default(),
             deferred_triggers: DeferredTriggers::default(),
             durable_index: LogIndex::ZERO,
+            memory: RefCell::default(),
+            timer: OnceCell::new(),
         }
     }
 

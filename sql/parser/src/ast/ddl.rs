@@ -590,11 +590,6 @@ pub enum Utility {
         as_of: Box<super::AsOf>,
         start: bool,
     },
-    /// ALTER SYSTEM. Without a value it resets the setting.
-    SetHistory {
-        setting: crate::utility::HistorySetting,
-        value: Option<String>,
-    },
 }
 
 /// A COPY statement.

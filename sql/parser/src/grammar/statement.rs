@@ -67,8 +67,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
         return Err(p.unexpected());
     };
     if matches!(&*word, "create" | "drop" | "alter" | "reassign") {
-        let utility = super::time_travel::alter_system(p)?;
-        let utility = utility.map_or_else(|| database_statement(p), |found| Ok(Some(found)))?;
+        let utility = database_statement(p)?;
         if let Some(utility) = utility.map_or_else(|| role_statement(p), |found| Ok(Some(found)))? {
             return Ok(Statement::Utility(Box::new(utility)));
         }

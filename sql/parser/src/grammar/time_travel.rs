@@ -1,13 +1,11 @@
-//! Time travel: `AS OF SYSTEM TIME`, `BEFORE`, and the settings of ALTER SYSTEM.
+//! Time travel: `AS OF SYSTEM TIME` and `BEFORE`.
 
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::expr::expr;
 use super::{Parsed, Parser};
-use crate::ast::ddl::Utility;
 use crate::ast::{AsOf, Select};
 use crate::lexer::token::TokenKind;
-use crate::utility::HistorySetting;
 
 const AS_OF: &[&str] = &["as", "of", "system", "time"];
 
@@ -40,27 +38,4 @@ pub(super) fn select_as_of(p: &mut Parser<'_>, select: &mut Select) -> Parsed<()
         None => {}
     }
     Ok(())
-}
-
-/// `ALTER SYSTEM { SET name { = | TO } { value | DEFAULT } | RESET name }`, for the settings of history.
-pub(super) fn alter_system(p: &mut Parser<'_>) -> Parsed<Option<Utility>> {
-    let setting = match p.word_ahead(5) {
-        Some("history_retention") => HistorySetting::Retention,
-        Some("history_memory") => HistorySetting::Memory,
-        _ => return Ok(None),
-    };
-    let is_set = p.are_words(&["alter", "system", "set", "cairn"]);
-    if !(is_set || p.are_words(&["alter", "system", "reset", "cairn"])) || !p.is_ahead(4, '.') {
-        return Ok(None);
-    }
-    p.skip(6);
-    if is_set && !p.eat_word("to") {
-        p.expect_operator("=")?;
-    }
-    let value = match () {
-        () if !is_set || p.eat_word("default") => None,
-        () if p.is_number() => Some(p.signed_integer()?.to_string()),
-        () => Some(p.text_constant()?.into_string()),
-    };
-    Ok(Some(Utility::SetHistory { setting, value }))
 }

@@ -182,6 +182,11 @@ impl Execution {
         &mut self.state.view
     }
 
+    /// Returns the bytes of the rows that its operators have buffered.
+    pub fn buffered_bytes(&self) -> usize {
+        self.state.memory.get()
+    }
+
     fn resume(
         &mut self,
         plan: &OperatorPlan,

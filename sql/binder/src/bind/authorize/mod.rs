@@ -77,7 +77,7 @@ fn authorize_utility(binder: &mut Binder<'_>, utility: &Utility) -> Checked {
         // The inner statement is authorized when it is bound.
         Utility::Explain { .. } | Utility::Prepare { .. } | Utility::Execute { .. } => Ok(()),
         // Checked by the session at execution.
-        Utility::Plain(_) | Utility::SetHistory { .. } => Ok(()),
+        Utility::Plain(_) => Ok(()),
         // These affect only the session's own state.
         Utility::Fetch { .. }
         | Utility::Close(_)

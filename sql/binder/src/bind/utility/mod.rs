@@ -28,9 +28,6 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
             time: super::time_travel::bind_time(binder, as_of)?,
             start: *start,
         }),
-        UtilitySyntax::SetHistory { setting, value } => {
-            Utility::TimeTravel(TimeTravel::Configure { setting: *setting, value: value.clone() })
-        }
         UtilitySyntax::Savepoint(name) => Utility::Savepoint(name.text.to_string()),
         UtilitySyntax::RollbackTo(name) => Utility::RollbackTo(name.text.to_string()),
         UtilitySyntax::Release(name) => Utility::Release(name.text.to_string()),

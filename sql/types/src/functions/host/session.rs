@@ -76,6 +76,8 @@ functions! {
     3092 pg_try_advisory_xact_lock_shared(INT8) -> BOOL [volatile] = HOST;
     3096 pg_try_advisory_xact_lock_shared(INT4, INT4) -> BOOL [volatile] = HOST;
     2561 pg_blocking_pids(INT4) -> INT4_ARRAY [volatile] = HOST;
+    9000160 pg_session_memory_usage() -> INT8 [volatile] = HOST;
+    9000161 pg_session_memory_usage(INT4) -> INT8 [volatile] = HOST;
     1941 pg_stat_get_db_numbackends(OID) -> INT4 [stable] = HOST;
     1942 pg_stat_get_db_xact_commit(OID) -> INT8 [stable] = HOST;
     1943 pg_stat_get_db_xact_rollback(OID) -> INT8 [stable] = HOST;
