@@ -187,8 +187,20 @@ impl Decimal {
     /// Divides to at least 16 significant digits, like PostgreSQL's `select_div_scale`.
     #[inline]
     pub(crate) fn divided_by(self, other: Self) -> Option<Self> {
+        self.quotient(other, other.leading_digit())
+    }
+
+    /// Returns the function that divides by one divisor.
+    #[inline]
+    pub(crate) fn division_by(divisor: Self) -> impl Fn(Self) -> Option<Self> {
+        let leading = divisor.leading_digit();
+        move |dividend| dividend.quotient(divisor, leading)
+    }
+
+    #[inline]
+    fn quotient(self, other: Self, (weight_b, digit_b): (i32, u128)) -> Option<Self> {
         let divisor = Some(other.units.unsigned_abs()).filter(|divisor| *divisor > 0)?;
-        let ((weight_a, digit_a), (weight_b, digit_b)) = (self.leading_digit(), other.leading_digit());
+        let (weight_a, digit_a) = self.leading_digit();
         let weight = weight_a - weight_b - i32::from(digit_a <= digit_b);
         let scale = (16 - 4 * weight).max(self.scale.max(other.scale).into()).unsigned_abs();
         let dividend = self.shifted(scale + u32::from(other.scale) - u32::from(self.scale))?;

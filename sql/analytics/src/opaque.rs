@@ -19,7 +19,7 @@ pub(crate) fn encode(value: &Datum, out: &mut Vec<u8>) -> Result<(), SqlError> {
         Datum::Float4(value) => put(6, &value.to_le_bytes(), out),
         Datum::Float8(value) => put(7, &value.to_le_bytes(), out),
         Datum::Numeric(value) => encode_numeric(value, out)?,
-        Datum::Text(value) => put_long(9, value.as_bytes(), out)?,
+        Datum::Text(value) => encode_text(value, out)?,
         Datum::Bytea(value) => put_long(10, value, out)?,
         Datum::Date(value) => put(11, &value.to_le_bytes(), out),
         Datum::Time(value) => put(12, &value.to_le_bytes(), out),
@@ -32,13 +32,7 @@ pub(crate) fn encode(value: &Datum, out: &mut Vec<u8>) -> Result<(), SqlError> {
         }
         Datum::Uuid(value) => put(16, value, out),
         Datum::Array(array) => {
-            put(17, &array.element.0.to_le_bytes(), out);
-            out.extend(length(array.dimensions.len())?);
-            for (length, lower) in &array.dimensions {
-                out.extend(length.to_le_bytes());
-                out.extend(lower.to_le_bytes());
-            }
-            out.extend(length(array.elements.len())?);
+            encode_array_header(array.element, &array.dimensions, array.elements.len(), out)?;
             array.elements.iter().try_for_each(|element| encode(element, out))?;
         }
         Datum::Packed(ty, bytes) => {
@@ -63,6 +57,28 @@ pub(crate) fn encode(value: &Datum, out: &mut Vec<u8>) -> Result<(), SqlError> {
             record.iter().try_for_each(|field| encode(field, out))?;
         }
     }
+    Ok(())
+}
+
+/// Appends the bytes of a string value.
+pub(crate) fn encode_text(text: &str, out: &mut Vec<u8>) -> Result<(), SqlError> {
+    put_long(9, text.as_bytes(), out)
+}
+
+/// Appends the bytes that precede the `count` elements of an array.
+pub(crate) fn encode_array_header(
+    element: TypeId,
+    dimensions: &[(i32, i32)],
+    count: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), SqlError> {
+    put(17, &element.0.to_le_bytes(), out);
+    out.extend(length(dimensions.len())?);
+    for (length, lower) in dimensions {
+        out.extend(length.to_le_bytes());
+        out.extend(lower.to_le_bytes());
+    }
+    out.extend(length(count)?);
     Ok(())
 }
 
@@ -123,9 +139,114 @@ pub(crate) fn decode_rows(bytes: &[u8]) -> Result<Vec<Vec<Datum>>, SqlError> {
     Ok(rows)
 }
 
+/// Decodes an interval. Returns `None` for the bytes of a NULL, which are empty.
+#[inline]
+pub(crate) fn interval(bytes: &[u8]) -> Option<Interval> {
+    Source(bytes.strip_prefix(&[15])?).interval().ok()
+}
+
+/// An array element that borrows its bytes.
+#[derive(Debug)]
+pub(crate) enum Element<'a> {
+    Null,
+    /// An integer, date or timestamp.
+    Integer(i64),
+    /// A string or a UUID.
+    Bytes(&'a [u8]),
+    /// A value of any other type.
+    Other,
+}
+
+impl Element<'_> {
+    /// Returns whether both are equal and not NULL. This is SQL's equality if [`has_plain_elements`] holds.
+    #[inline]
+    pub(crate) fn matches(&self, other: &Element<'_>) -> bool {
+        match (self, other) {
+            (Element::Integer(a), Element::Integer(b)) => a == b,
+            (Element::Bytes(a), Element::Bytes(b)) => a == b,
+            _ => false,
+        }
+    }
+}
+
+/// Returns whether the elements of an array type can be compared as [`Element`]s.
+pub(crate) fn has_plain_elements(array: TypeId) -> bool {
+    use TypeId as T;
+    array.element().is_some_and(|element| {
+        matches!(element, T::INT2 | T::INT4 | T::INT8 | T::DATE | T::TIMESTAMP | T::TIMESTAMPTZ)
+            || matches!(element, T::TEXT | T::VARCHAR | T::UUID)
+    })
+}
+
+/// A cursor over encoded arrays, which reuses its buffer from one array to the next.
+#[derive(Default)]
+pub(crate) struct ArrayCursor<'a> {
+    /// The length and lower bound of each dimension.
+    pub(crate) dimensions: Vec<(i32, i32)>,
+    /// The number of unread elements.
+    pub(crate) remaining: usize,
+    source: Source<'a>,
+}
+
+impl<'a> ArrayCursor<'a> {
+    /// Moves to the first element of an array.
+    pub(crate) fn open(&mut self, bytes: &'a [u8]) -> Result<(), SqlError> {
+        // The tag and the element type are known from the column.
+        self.source = Source(bytes.strip_prefix(&[17]).and_then(|rest| rest.get(4..)).ok_or_else(damaged)?);
+        self.dimensions.clear();
+        for _ in 0..self.source.length()? {
+            self.dimensions.push((i32::from_le_bytes(self.source.take()?), i32::from_le_bytes(self.source.take()?)));
+        }
+        self.remaining = self.source.length()?;
+        Ok(())
+    }
+
+    /// Returns the next element, or `None` at the end.
+    #[inline]
+    pub(crate) fn next_element(&mut self) -> Result<Option<Element<'a>>, SqlError> {
+        let Some(remaining) = self.remaining.checked_sub(1) else { return Ok(None) };
+        self.remaining = remaining;
+        self.source.element().map(Some)
+    }
+
+    /// Returns the next element as a datum.
+    pub(crate) fn next_datum(&mut self) -> Result<Datum, SqlError> {
+        self.remaining = self.remaining.checked_sub(1).ok_or_else(damaged)?;
+        self.source.value()
+    }
+}
+
+#[derive(Default)]
 struct Source<'a>(&'a [u8]);
 
-impl Source<'_> {
+impl<'a> Source<'a> {
+    #[inline]
+    fn element(&mut self) -> Result<Element<'a>, SqlError> {
+        let whole = self.0;
+        let [tag] = self.take()?;
+        Ok(match tag {
+            0 => Element::Null,
+            2 => Element::Integer(i16::from_le_bytes(self.take()?).into()),
+            3 | 11 => Element::Integer(i32::from_le_bytes(self.take()?).into()),
+            4 | 13 | 14 => Element::Integer(i64::from_le_bytes(self.take()?)),
+            9 => Element::Bytes(self.long()?),
+            16 => self.take::<16>().map(|_| Element::Bytes(&whole[1..17]))?,
+            _ => {
+                self.0 = whole;
+                self.value().map(|_| Element::Other)?
+            }
+        })
+    }
+
+    #[inline]
+    fn interval(&mut self) -> Result<Interval, SqlError> {
+        Ok(Interval {
+            months: i32::from_le_bytes(self.take()?),
+            days: i32::from_le_bytes(self.take()?),
+            micros: i64::from_le_bytes(self.take()?),
+        })
+    }
+
     fn take<const N: usize>(&mut self) -> Result<[u8; N], SqlError> {
         let (head, rest) = self.0.split_first_chunk().ok_or_else(damaged)?;
         self.0 = rest;
@@ -136,7 +257,7 @@ impl Source<'_> {
         Ok(u32::from_le_bytes(self.take()?) as usize)
     }
 
-    fn long(&mut self) -> Result<&[u8], SqlError> {
+    fn long(&mut self) -> Result<&'a [u8], SqlError> {
         let length = self.length()?;
         let (head, rest) = self.0.split_at_checked(length).ok_or_else(damaged)?;
         self.0 = rest;
@@ -164,11 +285,7 @@ impl Source<'_> {
             12 => Datum::Time(i64::from_le_bytes(self.take()?)),
             13 => Datum::Timestamp(i64::from_le_bytes(self.take()?)),
             14 => Datum::Timestamptz(i64::from_le_bytes(self.take()?)),
-            15 => Datum::Interval(Interval {
-                months: i32::from_le_bytes(self.take()?),
-                days: i32::from_le_bytes(self.take()?),
-                micros: i64::from_le_bytes(self.take()?),
-            }),
+            15 => Datum::Interval(self.interval()?),
             16 => Datum::Uuid(self.take()?),
             17 => {
                 let element = TypeId(u32::from_le_bytes(self.take()?));

@@ -15,7 +15,7 @@ mod pattern;
 mod roman;
 
 pub use datetime_input::{to_date, to_timestamp};
-pub use datetime_output::{interval, timestamp, timestamptz};
+pub use datetime_output::{DatePattern, interval, timestamp, timestamptz};
 pub use number_input::to_number;
 pub use number_output::{float4, float8, int4, int8, numeric};
 

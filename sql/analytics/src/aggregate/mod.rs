@@ -1,6 +1,7 @@
 //! Cairn's aggregates as DataFusion aggregate functions, with one state per group. This module also implements the
 //! DISTINCT, ORDER BY and FILTER clauses of a call.
 
+mod collect;
 mod distinct;
 mod extremes;
 mod ordered;

@@ -4,16 +4,21 @@
 use cairn_base::key::KeyOrder;
 use cairn_sql_types::{Datum, SqlError};
 use datafusion::arrow::array::{ArrayRef, UInt32Array};
+use datafusion::arrow::compute::take;
 use datafusion::logical_expr::EmitTo;
 
 use super::typed::{Rows, Slots};
-use super::{Call, Group};
+use super::{Call, Group, collect};
+use crate::columns::arrow;
 use crate::memory::bytes_of_array;
 use crate::sort::{SortKeys, selected, sort, whole_column};
 use crate::value::{Reader, Writer};
 
 /// The working memory per row for its group number and for sorting.
 const SORT_BYTES: usize = 48;
+
+/// The sorted rows that are copied at a time.
+const BATCH_ROWS: usize = 8192;
 
 pub(super) fn slots(call: &Call) -> Box<dyn Slots> {
     let parts = vec![Vec::new(); call.types().len()];
@@ -78,27 +83,61 @@ impl Slots for Buffered {
         let columns = parts.map(|parts| whole_column(&parts)).collect::<Result<Vec<_>, _>>()?;
         let groups = std::mem::take(&mut self.groups);
         let sorted = self.sorted(&columns, &groups)?;
-        let readers = columns.iter().zip(&self.call.args).map(|(column, ty)| Reader::new(column, *ty));
-        let readers = readers.collect::<Result<Vec<_>, _>>()?;
         let plain = Call { filtered: false, order: Vec::new(), ..self.call.clone() };
-        let (mut out, mut rest) = (Writer::new(plain.ty, emitted), sorted.as_slice());
-        for group in 0..emitted as u32 {
-            plain.run.check_cancel()?;
-            let rows;
-            (rows, rest) = rest.split_at(rest.iter().take_while(|row| groups[**row as usize] == group).count());
-            out.push(&percentile(&plain, &readers, rows)?.map_or_else(|| consumed(&plain, &readers, rows), Ok)?)?;
-        }
+        let (done, rest) = sorted.split_at(sorted.partition_point(|row| (groups[*row as usize] as usize) < emitted));
+        let input = Sorted { call: &plain, columns: &columns, rows: done, groups: &groups, count: emitted };
+        let results = collect::slots(&plain).map_or_else(|| input.by_rows(), |slots| input.by_columns(slots))?;
         (self.count, self.bytes) = (self.count - emitted, 0);
         if !rest.is_empty() {
             self.groups = rest.iter().map(|row| groups[*row as usize] - emitted as u32).collect();
             self.keep(&columns, rest.to_vec())?;
         }
-        Ok(out.finish())
+        Ok(results)
     }
 
     fn bytes(&self) -> usize {
         // The parts are copied into whole columns.
         2 * self.bytes + self.groups.len() * SORT_BYTES
+    }
+}
+
+/// The sorted input of the first `count` groups.
+struct Sorted<'a> {
+    call: &'a Call,
+    columns: &'a [ArrayRef],
+    rows: &'a [u32],
+    /// The group of each row of `columns`.
+    groups: &'a [u32],
+    count: usize,
+}
+
+impl Sorted<'_> {
+    /// Passes the rows in batches to the aggregate's columnar states.
+    fn by_columns(&self, mut slots: Box<dyn Slots>) -> Result<ArrayRef, SqlError> {
+        slots.grow(self.count);
+        for rows in self.rows.chunks(BATCH_ROWS) {
+            self.call.run.between_batches()?;
+            let groups: Vec<usize> = rows.iter().map(|row| self.groups[*row as usize] as usize).collect();
+            let rows = UInt32Array::from(rows.to_vec());
+            let args = self.columns[..self.call.args.len()].iter().map(|column| arrow(take(column, &rows, None)));
+            let args = args.collect::<Result<Vec<_>, _>>()?;
+            slots.update(&args[0], &Rows::new(self.call, &args, &groups))?;
+        }
+        slots.finish(EmitTo::All)
+    }
+
+    fn by_rows(&self) -> Result<ArrayRef, SqlError> {
+        let call = self.call;
+        let readers = self.columns.iter().zip(&call.args).map(|(column, ty)| Reader::new(column, *ty));
+        let readers = readers.collect::<Result<Vec<_>, _>>()?;
+        let (mut out, mut rest) = (Writer::new(call.ty, self.count), self.rows);
+        for group in 0..self.count as u32 {
+            call.run.check_cancel()?;
+            let rows;
+            (rows, rest) = rest.split_at(rest.iter().take_while(|row| self.groups[**row as usize] == group).count());
+            out.push(&percentile(call, &readers, rows)?.map_or_else(|| consumed(call, &readers, rows), Ok)?)?;
+        }
+        Ok(out.finish())
     }
 }
 

@@ -1,18 +1,21 @@
-//! Sums and means of floats, variances and standard deviations. They accumulate columns in input order, and the
-//! aggregate's own state computes the result.
+//! Sums and means of floats and intervals, variances and standard deviations. They accumulate columns in input order,
+//! and the aggregate's own state computes the result.
 
 use std::sync::Arc;
 
 use cairn_sql_types::aggregates::{FloatStats, exact_variance_state};
+use cairn_sql_types::datetime::arith::interval_plus;
+use cairn_sql_types::functions::interval::divide;
 use cairn_sql_types::kernel::{Aggregate, AggregateState};
-use cairn_sql_types::{Datum, Numeric, SqlError, SqlState, TypeId};
-use datafusion::arrow::array::ArrayRef;
+use cairn_sql_types::{Datum, Interval, Numeric, SqlError, SqlState, TypeId};
+use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::logical_expr::EmitTo;
 
 use super::typed::{Rows, Slots, written};
 use super::{Call, Kernel};
 use crate::columns::{float_bits, numbers_of};
 use crate::context::Run;
+use crate::opaque;
 use crate::value::Reader;
 
 /// Creates the states, unless the call is another.
@@ -29,6 +32,9 @@ pub(super) fn slots(call: &Call) -> Option<Box<dyn Slots>> {
         TypeId::INT2 | TypeId::INT4 | TypeId::INT8 | TypeId::NUMERIC if is_variance => {
             Box::new(Exact { result, slots: Vec::new(), others: 0 })
         }
+        TypeId::INTERVAL if matches!(aggregate.name, "sum" | "avg") => {
+            Box::new(IntervalSums { is_mean: aggregate.name == "avg", slots: Vec::new() })
+        }
         _ => return None,
     })
 }
@@ -42,6 +48,40 @@ fn each_float(
 ) -> Result<(), SqlError> {
     let bits = float_bits(column).ok_or_else(|| SqlError::internal("input of aggregate is not a float"))?;
     rows.try_each(|row, group| add(f64::from_bits(bits[row].cast_unsigned()), group))
+}
+
+/// The states of `sum(interval)` and `avg(interval)`: a total and a count.
+struct IntervalSums {
+    is_mean: bool,
+    slots: Vec<(Interval, i64)>,
+}
+
+impl Slots for IntervalSums {
+    fn grow(&mut self, groups: usize) {
+        self.slots.resize(groups, Default::default());
+    }
+
+    fn update(&mut self, column: &ArrayRef, rows: &Rows<'_>) -> Result<(), SqlError> {
+        let values = column.as_binary_opt::<i32>().ok_or_else(opaque::damaged)?;
+        rows.try_each(|row, group| {
+            let (total, count) = self.slots[group];
+            let value = opaque::interval(values.value(row)).ok_or_else(opaque::damaged)?;
+            self.slots[group] = (interval_plus(total, value)?, count + 1);
+            Ok(())
+        })
+    }
+
+    fn finish(&mut self, emit: EmitTo) -> Result<ArrayRef, SqlError> {
+        written(TypeId::INTERVAL, emit.take_needed(&mut self.slots), |(total, count)| match count {
+            0 => Ok(Datum::Null),
+            _ if self.is_mean => divide(total, count as f64).map(Datum::Interval),
+            _ => Ok(Datum::Interval(total)),
+        })
+    }
+
+    fn bytes(&self) -> usize {
+        self.slots.capacity() * size_of::<(Interval, i64)>()
+    }
 }
 
 /// The states of `sum(double precision)`.

@@ -11,7 +11,7 @@ use datafusion::arrow::datatypes::{Int16Type, Int32Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::EmitTo;
 
-use super::{Call, Kernel, distinct, extremes, ordered, size_of_datum, statistics};
+use super::{Call, Kernel, collect, distinct, extremes, ordered, size_of_datum, statistics};
 use crate::columns::{array_of, numbers_of, reach, where_valid};
 use crate::decimal::{Decimal, SmallDecimal, array_of_decimals};
 use crate::value::{Reader, Writer};
@@ -108,7 +108,7 @@ pub(super) fn stated<'a>(state: &ArrayRef, groups: &'a [usize]) -> Rows<'a> {
 pub(super) fn slots(call: &Call) -> Option<Box<dyn Slots>> {
     match (call.distinct, call.order.is_empty()) {
         (false, false) => Some(ordered::slots(call)),
-        (false, true) => mergeable_slots(call).or_else(|| statistics::slots(call)),
+        (false, true) => mergeable_slots(call).or_else(|| statistics::slots(call)).or_else(|| collect::slots(call)),
         (true, _) => mergeable_slots(call),
     }
 }

@@ -193,6 +193,7 @@ impl Packed {
                 }
                 Ok(Arc::new(out.finish()))
             }
+            Packed::Plain(array) if rows.len() == array.len() => Ok(array.clone()),
             Packed::Plain(array) => taken(array, UInt32Array::new(rows.iter().copied().collect(), None)),
         }
     }

@@ -1,6 +1,5 @@
 //! Intermediate results of vectorized evaluation.
 
-use std::fmt::Write;
 use std::sync::Arc;
 
 use cairn_sql_types::compare::unpadded;
@@ -231,21 +230,6 @@ pub(super) fn truth(column: Column, rows: usize) -> Result<BooleanArray, SqlErro
             None => Err(SqlError::internal("condition is not of type boolean")),
         },
     }
-}
-
-/// Casts integers to text.
-pub(super) fn digits(column: &Column, ty: TypeId, rows: usize) -> Result<Column, SqlError> {
-    if column.is_null() {
-        return Ok(Column::Same(Datum::Null));
-    }
-    let numbers = column.numbers(ty).ok_or_else(|| SqlError::internal("operand of cast is not an integer"))?;
-    let (mut out, mut text) = (StringViewBuilder::with_capacity(rows), String::new());
-    for row in 0..rows {
-        text.clear();
-        let is_valid = numbers.nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
-        out.append_option((is_valid && write!(text, "{}", numbers.values.get(row)).is_ok()).then_some(&text));
-    }
-    Ok(Column::Array(Arc::new(out.finish())))
 }
 
 /// Removes the trailing blanks of `char(n)` values, which comparisons ignore.

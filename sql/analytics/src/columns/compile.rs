@@ -1,18 +1,21 @@
 //! Compiles an expression tree to [`Step`]s.
 
-use cairn_sql_binder::tree::Expr as Tree;
+use cairn_sql_binder::tree::{Expr as Tree, Subscript};
 use cairn_sql_types::kernel::{Body, Function};
-use cairn_sql_types::{Datum, Type, TypeId, functions};
+use cairn_sql_types::{Datum, Type, TypeId, functions, operators};
 use datafusion::arrow::datatypes::DataType;
 
-use super::forms::Form;
+use super::elements::ArrayOperands;
+use super::forms::{Form, symbol};
 use super::inputs_of;
 use super::members::Members;
 use super::operation::{Operation, is_integer};
 use super::rows::ByRow;
 use super::step::{Call, Step};
+use super::via_text::{self, is_text};
 use crate::eval::RowExpr;
 use crate::lower::is_volatile;
+use crate::opaque::has_plain_elements;
 use crate::value::arrow_type;
 
 /// Deeper subexpressions use the row evaluator, which needs less stack per level.
@@ -88,11 +91,22 @@ impl Compiler {
                 otherwise: self.boxed(otherwise),
                 ty: ty.id,
             },
+            Tree::Call { function, args, .. } if matches!(function.name, "concat" | "textanycat" | "anytextcat") => {
+                self.concatenation(args, function.strict)?
+            }
             Tree::Call { function, args, ty } => self.call(function, args, ty.id, is_volatile(tree))?,
             Tree::InList { arg, list, equal, negated } => self.among(arg, list, equal, *negated)?,
             _ if is_volatile(tree) => return None,
-            Tree::Quantified { array, test, all: false } => self.any(array, test)?,
-            Tree::Coalesce(args, ty) if is_plain(ty.id) => Step::Coalesce(self.all(args), ty.id),
+            Tree::Quantified { array, test, all } => self.quantified(array, test, *all)?,
+            Tree::Subscript { array, subscripts, ty } => match subscripts.as_slice() {
+                [Subscript::Index(index)] if array.ty().id.element().is_some() && !array.columns().is_empty() => {
+                    Step::Subscript(self.array_operands(array, index), ty.id)
+                }
+                _ => return None,
+            },
+            Tree::Coalesce(args, ty) if is_plain(ty.id) || ty.id == TypeId::INTERVAL => {
+                Step::Coalesce(self.all(args), ty.id)
+            }
             Tree::NullIf { value, test } if is_plain(value.ty().id) => Step::Case {
                 branches: vec![(self.step(test), Step::Literal(Datum::Null))],
                 otherwise: self.boxed(value),
@@ -106,10 +120,8 @@ impl Compiler {
                 let Step::Call(equal) = self.call(equal, &args, TypeId::BOOL, false)? else { return None };
                 if *negated { Step::Not(Box::new(Step::Distinct(equal))) } else { Step::Distinct(equal) }
             }
-            Tree::ViaText(arg, ty)
-                if is_integer(arg.ty().id) && matches!(ty.id, TypeId::TEXT | TypeId::VARCHAR) && ty.modifier < 0 =>
-            {
-                Step::Digits(self.boxed(arg), arg.ty().id)
+            Tree::ViaText(arg, ty) if via_text::is_supported(arg.ty().id, *ty) => {
+                Step::ViaText(self.boxed(arg), arg.ty().id, *ty)
             }
             Tree::Length { arg, ty, .. } if ty.id == TypeId::NUMERIC => {
                 let args = [Tree::clone(arg), Tree::Const(Datum::Int4(ty.modifier), Type::plain(TypeId::INT4))];
@@ -123,10 +135,12 @@ impl Compiler {
         let types: Box<[TypeId]> = args.iter().map(|arg| arg.ty().id).collect();
         let operation = Operation::of(function);
         let is_kernel = function.strict && matches!(function.body, Body::Scalar(_));
-        if operation.is_none() && (is_volatile || !is_kernel || !args.iter().all(is_plain_or_constant)) {
+        let form = Form::of(function);
+        let has_columns = form.is_some() || args.iter().all(is_plain_or_constant);
+        if operation.is_none() && (is_volatile || !is_kernel || !has_columns) {
             return None;
         }
-        let (form, args) = (Form::of(function), self.all(args));
+        let args = self.all(args);
         // Without a columnar part, the row evaluator saves the arrays between the calls.
         let is_columnar = |arg: &Step| !matches!(arg, Step::Input(_) | Step::Literal(_) | Step::Rows(_));
         let gains = operation.is_some() || form.is_some() || args.iter().any(is_columnar);
@@ -152,15 +166,53 @@ impl Compiler {
         Some(if negated { Step::Not(Box::new(found)) } else { found })
     }
 
-    /// Compiles `value = ANY (constant array)`.
-    fn any(self, array: &Tree, test: &Tree) -> Option<Step> {
-        let (Tree::Const(Datum::Array(array), _), Tree::Call { function, args, .. }) = (array, test) else {
+    /// Compiles `value = ANY (array)`, or its negation `value <> ALL (array)`.
+    fn quantified(self, array: &Tree, test: &Tree, all: bool) -> Option<Step> {
+        let Tree::Call { function, args, .. } = test else { return None };
+        let ([value, element], &[left, right]) = (args.as_slice(), function.args) else { return None };
+        let is_element = |part: &Tree| matches!(part, Tree::Element(_));
+        let is_bare = is_element(element) || matches!(element, Tree::Relabel(inner, _) if is_element(inner));
+        if !is_bare || value.any(is_element) || symbol(function)? != if all { "<>" } else { "=" } {
             return None;
+        }
+        let is_alike = left == right || is_integer(left) && is_integer(right);
+        let found = match array {
+            Tree::Const(Datum::Array(array), _) => {
+                let members = Members::new(operators::exact("=", Some(left), right)?.function, &array.elements)?;
+                Step::Member(members, self.boxed(value), value.ty().id)
+            }
+            // The row evaluator hashes an array that is the same for all rows.
+            _ if array.columns().is_empty() || !has_plain_elements(array.ty().id) => return None,
+            _ if is_alike && right.array().is_some_and(has_plain_elements) => {
+                Step::Any(self.array_operands(array, value))
+            }
+            _ => return None,
         };
-        let [value, Tree::Element(_)] = args.as_slice() else { return None };
-        let members = Members::new(function, &array.elements)?;
-        let is_outer = !value.any(|part| matches!(part, Tree::Element(_)));
-        is_outer.then(|| Step::Member(members, self.boxed(value), value.ty().id))
+        Some(if all { Step::Not(Box::new(found)) } else { found })
+    }
+
+    fn array_operands(self, array: &Tree, other: &Tree) -> Box<ArrayOperands> {
+        let typed = |tree: &Tree| (self.step(tree), tree.ty().id);
+        Box::new(ArrayOperands { array: typed(array), other: typed(other) })
+    }
+
+    /// Compiles `concat`, or the strict `||` of a string and another type, to casts and the `||` of strings.
+    fn concatenation(self, args: &[Tree], is_strict: bool) -> Option<Step> {
+        let (text, join) = (Type::plain(TypeId::TEXT), operators::exact("||", Some(TypeId::TEXT), TypeId::TEXT)?);
+        let part = |arg: &Tree| {
+            let cast = match arg.ty().id {
+                _ if is_volatile(arg) || args.len() > LIST_MAX => return None,
+                ty if is_text(ty) || ty == TypeId::UNKNOWN => Tree::Relabel(Box::new(arg.clone()), text),
+                // `||` casts a boolean to `true`, but its output function writes `t`.
+                ty if ty != TypeId::BOOL && via_text::is_supported(ty, text) => {
+                    Tree::ViaText(Box::new(arg.clone()), text)
+                }
+                _ => return None,
+            };
+            Some(if is_strict { cast } else { Tree::Coalesce(vec![cast, Tree::Const(Datum::text(""), text)], text) })
+        };
+        let joined = |a, b| Tree::Call { function: join.function, args: vec![a, b], ty: text };
+        Some(self.step(&args.iter().map(part).collect::<Option<Vec<_>>>()?.into_iter().reduce(joined)?))
     }
 }
 

@@ -4,7 +4,7 @@
 //!   bound tree --compile--> steps --values(batch)--> a column
 //!                             |
 //!                             |-- + - *, comparisons, AND, OR, CASE, LIKE: branch-free loops (`operation`)
-//!                             |-- functions of numbers, dates and strings: loops over the live rows (`forms`)
+//!                             |-- functions of scalars, JSON and arrays: loops over the live rows (`forms`)
 //!                             '-- everything else: the kernels and the row evaluator (`rows`)
 //! ```
 //! A costly expression of one column is evaluated once per distinct value of a batch (`repeats`).
@@ -19,6 +19,7 @@
 
 mod column;
 mod compile;
+mod elements;
 mod forms;
 mod members;
 mod numbers;
@@ -29,6 +30,7 @@ mod step;
 #[cfg(test)]
 mod tests;
 mod unit_cache;
+mod via_text;
 
 use std::sync::Arc;
 

@@ -72,7 +72,8 @@ impl Repeats {
     }
 
     fn of_integers(array: &ArrayRef, live: Option<&BooleanBuffer>, values: &[i64]) -> Option<Self> {
-        let (least, greatest) = (*values.iter().min()?, *values.iter().max()?);
+        let widen = |(least, greatest): (i64, i64), value: &i64| (least.min(*value), greatest.max(*value));
+        let (least, greatest) = values.iter().fold((i64::MAX, i64::MIN), widen);
         let range = greatest.abs_diff(least);
         if range >= (values.len() * ENTRIES_PER_ROW) as u64 {
             let mut known = FxHashMap::default();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cairn_sql_types::compare::compare;
 use cairn_sql_types::kernel::Function;
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 use datafusion::arrow::array::{
     Array, AsArray, BooleanArray, BooleanBufferBuilder, Datum as Operand, Scalar, StringViewArray,
 };
@@ -12,13 +12,14 @@ use datafusion::arrow::buffer::{BooleanBuffer, NullBuffer};
 use datafusion::arrow::compute::kernels::cmp;
 use datafusion::arrow::compute::{and_kleene, filter, like, not, or_kleene};
 
-use super::column::{Column, choose, digits, texts, truth};
+use super::column::{Column, choose, texts, truth};
+use super::elements::ArrayOperands;
 use super::forms::Form;
 use super::members::Members;
 use super::numbers::{Numbers, Test};
 use super::operation::Operation;
 use super::rows::{ByRow, call_kernel, each_row};
-use super::{Batch, Repeats, arrow, where_valid};
+use super::{Batch, Repeats, arrow, via_text, where_valid};
 use crate::eval::RowExpr;
 
 /// One node of a vectorized expression.
@@ -44,8 +45,12 @@ pub(super) enum Step {
     Among(Box<Call>, Vec<Datum>),
     /// IS DISTINCT FROM, with the equality of its operands.
     Distinct(Box<Call>),
-    /// A cast of an integer of this type to text.
-    Digits(Box<Step>, TypeId),
+    /// A cast to or from text, with the source and target types.
+    ViaText(Box<Step>, TypeId, Type),
+    /// `array[index]`, with the element type.
+    Subscript(Box<ArrayOperands>, TypeId),
+    /// `value = ANY (array)`, for an array that differs between rows.
+    Any(Box<ArrayOperands>),
     /// `x IN (constants)` as a hash lookup, with the type of `x`.
     Member(Members, Box<Step>, TypeId),
     Case {
@@ -100,7 +105,8 @@ impl Step {
                 otherwise.is_costly()
                     || branches.iter().any(|(condition, result)| condition.is_costly() || result.is_costly())
             }
-            Step::Digits(..) | Step::PerValue { .. } | Step::Rows(_) => true,
+            Step::Subscript(operands, _) | Step::Any(operands) => operands.is_costly(),
+            Step::ViaText(..) | Step::PerValue { .. } | Step::Rows(_) => true,
         }
     }
 
@@ -128,7 +134,9 @@ impl Step {
                 step.eval(&Batch { columns: &columns, rows: repeats.values.len(), ..*batch }, None)?
                     .expanded(&repeats, *ty)
             }
-            Step::Digits(arg, ty) => digits(&arg.eval(batch, live)?, *ty, batch.rows),
+            Step::ViaText(arg, from, to) => via_text::cast(arg.eval(batch, live)?, *from, *to, batch, live),
+            Step::Subscript(operands, ty) => operands.subscript(*ty, batch, live),
+            Step::Any(operands) => operands.any(batch, live).map(|found| Column::Array(Arc::new(found))),
             Step::Rows(step) => step.eval(batch, live),
             Step::And(_)
             | Step::Or(_)

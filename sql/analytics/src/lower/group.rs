@@ -1,11 +1,12 @@
 //! Planning of GROUP BY, grouping sets and aggregates.
 //!
-//! Keys and arguments are first projected to columns. A key whose equality is not bytewise (numeric, float, `char(n)`
-//! and others) is grouped by its sort key and output as the group's first value. Grouping sets become a UNION ALL of
-//! one aggregation per set. If all states are mergeable, these aggregate the [groups over all
+//! Keys and arguments are first projected to columns. A key whose equality is not bytewise (float, `char(n)`, a
+//! numeric of varying scale and others) is grouped by its sort key and output as the group's first value. Grouping sets
+//! become a UNION ALL of one aggregation per set. If all states are mergeable, these aggregate the [groups over all
 //! keys](Lowerer::finest_groups) instead of the input rows.
 
 use cairn_sql_binder::tree::{AggregateCall, Expr as Tree, Grouping};
+use cairn_sql_types::kernel::Body;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, lit};
@@ -25,6 +26,29 @@ struct Prepared {
     filter: Option<Slot>,
     order: Vec<Slot>,
     ty: Type,
+}
+
+/// A group key as a column.
+struct Key {
+    slot: Slot,
+    /// Whether equal values have equal bytes, so that the key needs no sort key.
+    is_bytewise: bool,
+}
+
+/// Returns whether an expression is a numeric whose values all have the same scale. They are then equal only if their
+/// bytes are.
+fn has_fixed_scale(tree: &Tree) -> bool {
+    let Tree::Call { function, args, ty } = tree else { return false };
+    let has_scale = match (function.name, args.as_slice()) {
+        ("floor" | "ceil" | "ceiling" | "round" | "trunc", [_] | [_, Tree::Const(..) | Tree::Param(..)]) => true,
+        ("extract", [Tree::Const(Datum::Text(unit), _), _]) => {
+            let whole =
+                ["year", "quarter", "month", "week", "day", "doy", "dow", "isodow", "isoyear", "hour", "minute"];
+            whole.iter().any(|whole| unit.eq_ignore_ascii_case(whole))
+        }
+        _ => false,
+    };
+    has_scale && ty.id == TypeId::NUMERIC && matches!(function.body, Body::Scalar(_))
 }
 
 /// Guards an argument with the aggregate's FILTER, so that `sum(a / b) FILTER (WHERE b <> 0)` does not divide by zero.
@@ -59,7 +83,8 @@ impl Lowerer {
         }
         let mut keys = Vec::with_capacity(trees.len());
         for key in &trees {
-            keys.push(self.column_of(&mut plan, key)?);
+            let is_bytewise = is_canonical(key.ty().id) || has_fixed_scale(key);
+            keys.push(Key { slot: self.column_of(&mut plan, key)?, is_bytewise });
         }
         let calls = grouping.aggregates.iter().map(|call| self.prepare(&mut plan, call));
         let mut calls = calls.collect::<Result<Vec<_>, _>>()?;
@@ -115,7 +140,7 @@ impl Lowerer {
     fn finest_groups(
         &mut self,
         plan: &mut Plan,
-        keys: &mut [Slot],
+        keys: &mut [Key],
         sets: &[Vec<usize>],
         calls: &mut [Prepared],
     ) -> Result<(), SqlError> {
@@ -124,7 +149,7 @@ impl Lowerer {
         *plan = self.group_set(plan, keys, &all, calls, &[], &[])?;
         self.materialize(plan)?;
         for (number, key) in keys.iter_mut().enumerate() {
-            *key = plan.slot(&Name::Group(number))?.clone();
+            key.slot = plan.slot(&Name::Group(number))?.clone();
         }
         for (number, call) in calls.iter_mut().enumerate() {
             call.call.stage = Stage::Last;
@@ -190,7 +215,7 @@ impl Lowerer {
     fn group_set(
         &mut self,
         input: &Plan,
-        keys: &[Slot],
+        keys: &[Key],
         set: &[usize],
         calls: &[Prepared],
         outer: &[(Name, Slot)],
@@ -202,18 +227,18 @@ impl Lowerer {
         let mut shown: Vec<(Name, Slot)> = Vec::new();
         let mut constants = Vec::new();
         let mut seen = FxHashSet::default();
-        for (number, key) in keys.iter().enumerate() {
+        for (number, Key { slot: key, is_bytewise }) in keys.iter().enumerate() {
             if !set.contains(&number) {
                 let column = self.fresh_column();
                 constants.push(literal(&Datum::Null, key.ty.id)?.alias(&column.name));
                 shown.push((Name::Group(number), Slot { column, ty: key.ty, nullable: true }));
                 continue;
             }
-            let column = self.key_of(&mut plan, key)?;
+            let column = if *is_bytewise { key.column.clone() } else { self.key_of(&mut plan, key)? };
             if seen.insert(column.clone()) {
                 grouped.push(Expr::Column(column));
             }
-            match is_canonical(key.ty.id) {
+            match is_bytewise {
                 true => shown.push((Name::Group(number), key.clone())),
                 false => {
                     let (call, slot) = self.first(key);

@@ -15,7 +15,7 @@ use crate::explain::Explain;
 use crate::plan::Planned;
 use crate::plan::access::{Choice, IndexScan, Method};
 use crate::plan::conjunct::Conjuncts;
-use crate::shape::{IndexRef, TableShape, is_lossless};
+use crate::shape::{IndexRef, KeyPart, TableShape, is_lossless};
 
 /// A table that the plan reads.
 pub(super) struct ScannedTable {
@@ -147,8 +147,12 @@ impl Builder<'_> {
             let (shape, read) = (&*target.shape, &columns[target.output]);
             let is_index_only = lock.is_none() && index.is_some_and(|index| covers(shape, index, read));
             index_only.extend(is_index_only.then_some(target.output));
+            let used = |parts: &[KeyPart]| {
+                parts.iter().rposition(|part| read.contains(&part.column)).map_or(0, |last| last + 1)
+            };
             target.usage.get_or_init(|| RowUsage {
                 is_index_only,
+                decoded_parts: (used(&shape.key), index.map_or(0, |index| used(shape.parts(index)))),
                 columns: column_read_set(shape, read.iter().copied()).filter(|_| lock.is_none()),
                 skips_locked: *lock == Some(LockWait::SkipLocked),
             });

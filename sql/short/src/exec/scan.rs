@@ -43,6 +43,8 @@ pub(crate) struct ScanTarget {
 pub(crate) struct RowUsage {
     /// Whether the index key has all used columns, so that rows are not read (an index-only scan).
     pub(crate) is_index_only: bool,
+    /// For an index-only scan, the numbers of leading primary key parts and index parts that include all used columns.
+    pub(crate) decoded_parts: (usize, usize),
     /// The columns of a looked-up row that enter the read set; `None` means the whole row.
     pub(crate) columns: Option<Arc<dyn ColumnReadSet>>,
     /// Whether the rows are locked with SKIP LOCKED, so that the scan does not enter the read set.
@@ -188,8 +190,11 @@ impl Scan {
                 cx.work.count(1)?;
                 let values = cx.register(*output).values_mut();
                 values.resize(shape.table.columns.len(), Datum::Null);
-                decode_key(&shape.key, index.primary_of(key, value)?, values)?;
-                decode_key(&index.parts, key, values)?;
+                let (primary_parts, index_parts) = usage.decoded_parts;
+                if primary_parts > 0 {
+                    decode_key(&shape.key[..primary_parts], index.primary_of(key, value)?, values)?;
+                }
+                decode_key(&index.parts[..index_parts], key, values)?;
             }
             Some(index) => {
                 cx.work.count(SEEK_UNITS)?;

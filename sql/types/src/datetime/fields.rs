@@ -208,7 +208,16 @@ pub fn of_timetz(name: &str, time: i64, offset: Offset) -> Result<Option<Numeric
 
 /// `extract(field FROM interval)`
 pub fn of_interval(name: &str, interval: Interval) -> Result<Option<Numeric>, SqlError> {
+    interval_field(name)?(interval)
+}
+
+/// Looks up a field once, and returns the function that extracts it from an interval.
+pub fn interval_field(name: &str) -> Result<impl Fn(Interval) -> Result<Option<Numeric>, SqlError>, SqlError> {
     let field = field(name, TypeId::INTERVAL)?;
+    Ok(move |interval| field_of_interval(field, name, interval))
+}
+
+fn field_of_interval(field: Field, name: &str, interval: Interval) -> Result<Option<Numeric>, SqlError> {
     let Interval { months, days, micros } = interval;
     let (years, month) = (months / 12, months % 12);
     match field {

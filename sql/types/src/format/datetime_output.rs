@@ -48,25 +48,72 @@ struct FieldValues {
 
 /// Implements `to_char(timestamp, pattern)`. Returns `None` (NULL) for infinities and for an empty pattern.
 pub fn timestamp(timestamp: i64, pattern: &str) -> Result<Option<String>, SqlError> {
-    format_local(timestamp, 0, String::new(), pattern)
+    Ok(DatePattern::new(pattern).timestamp(timestamp)?.map(str::to_owned))
 }
 
 /// `to_char(timestamptz, pattern)`, in `zone`.
 pub fn timestamptz(instant: i64, zone: &Zone, pattern: &str) -> Result<Option<String>, SqlError> {
-    if is_infinite(instant) {
-        return Ok(None);
-    }
-    let (local, offset) = zone.local_for_output(instant);
-    format_local(local, offset, zone.abbreviation_at(instant), pattern)
+    Ok(DatePattern::new(pattern).timestamptz(instant, zone)?.map(str::to_owned))
 }
 
-fn format_local(local: i64, offset: Offset, zone: String, pattern: &str) -> Result<Option<String>, SqlError> {
-    if is_infinite(local) || pattern.is_empty() {
-        return Ok(None);
+/// Implements `to_char(interval, pattern)`. Returns `None` (NULL) for an empty pattern. Fails with 22007 for fields
+/// that need a calendar date.
+pub fn interval(interval: Interval, pattern: &str) -> Result<Option<String>, SqlError> {
+    Ok(DatePattern::new(pattern).interval(interval)?.map(str::to_owned))
+}
+
+/// A parsed pattern, which formats any number of values into one buffer.
+#[derive(Debug)]
+pub struct DatePattern {
+    /// `None` for the empty pattern.
+    nodes: Option<Vec<Node<DateField>>>,
+    shows_zone: bool,
+    out: String,
+}
+
+impl DatePattern {
+    /// Parses a pattern.
+    pub fn new(pattern: &str) -> Self {
+        let nodes = date_nodes(pattern);
+        let shows_zone = nodes.iter().any(|node| matches!(node, Node::Field(DateField { key: DateKey::Zone(_), .. })));
+        Self { nodes: (!pattern.is_empty()).then_some(nodes), shows_zone, out: String::new() }
+    }
+
+    /// Like the function [`timestamp`].
+    pub fn timestamp(&mut self, timestamp: i64) -> Result<Option<&str>, SqlError> {
+        self.print(fields_of_local(timestamp, 0, String::new()))
+    }
+
+    /// Like the function [`timestamptz`].
+    pub fn timestamptz(&mut self, instant: i64, zone: &Zone) -> Result<Option<&str>, SqlError> {
+        if is_infinite(instant) {
+            return Ok(None);
+        }
+        let (local, offset) = zone.local_for_output(instant);
+        let name = if self.shows_zone { zone.abbreviation_at(instant) } else { String::new() };
+        self.print(fields_of_local(local, offset, name))
+    }
+
+    /// Like the function [`interval`].
+    pub fn interval(&mut self, interval: Interval) -> Result<Option<&str>, SqlError> {
+        self.print(Some(fields_of_interval(interval)))
+    }
+
+    fn print(&mut self, values: Option<FieldValues>) -> Result<Option<&str>, SqlError> {
+        let (Some(values), Some(nodes)) = (values, &self.nodes) else { return Ok(None) };
+        self.out.clear();
+        values.print(nodes, &mut self.out)?;
+        Ok(Some(&self.out))
+    }
+}
+
+fn fields_of_local(local: i64, offset: Offset, zone: String) -> Option<FieldValues> {
+    if is_infinite(local) {
+        return None;
     }
     let (days, micros) = split(local);
     let (date, clock) = (Civil::from_days(days), Clock::from_micros(micros));
-    let shown = FieldValues {
+    Some(FieldValues {
         is_interval: false,
         year: date.year.into(),
         month: date.month.into(),
@@ -79,19 +126,13 @@ fn format_local(local: i64, offset: Offset, zone: String, pattern: &str) -> Resu
         micros: clock.micros.into(),
         offset,
         zone,
-    };
-    shown.print(pattern).map(Some)
+    })
 }
 
-/// Implements `to_char(interval, pattern)`. Returns `None` (NULL) for an empty pattern. Fails with 22007 for fields
-/// that need a calendar date.
-pub fn interval(interval: Interval, pattern: &str) -> Result<Option<String>, SqlError> {
-    if pattern.is_empty() {
-        return Ok(None);
-    }
+fn fields_of_interval(interval: Interval) -> FieldValues {
     let Interval { months, days, micros } = interval;
     let (year, month, day) = (i64::from(months / 12), i64::from(months % 12), i64::from(days));
-    let shown = FieldValues {
+    FieldValues {
         is_interval: true,
         year,
         month,
@@ -104,8 +145,7 @@ pub fn interval(interval: Interval, pattern: &str) -> Result<Option<String>, Sql
         micros: micros % SECOND,
         offset: 0,
         zone: String::new(),
-    };
-    shown.print(pattern).map(Some)
+    }
 }
 
 fn only_dates() -> SqlError {
@@ -122,14 +162,13 @@ fn cased(text: &str, case: Case) -> String {
 }
 
 impl FieldValues {
-    fn print(&self, pattern: &str) -> Result<String, SqlError> {
-        let mut out = String::new();
-        for node in date_nodes(pattern) {
-            match node {
+    fn print(&self, nodes: &[Node<DateField>], out: &mut String) -> Result<(), SqlError> {
+        for node in nodes {
+            match *node {
                 Node::Space(c) | Node::Separator(c) | Node::Text(c) => out.push(c),
                 Node::Field(field) => {
                     let start = out.len();
-                    self.field(field, &mut out)?;
+                    self.field(field, out)?;
                     let letters = out[start..].is_empty() || !out.ends_with(|c: char| c.is_ascii_digit());
                     if let (Some(upper), false) = (field.ordinal, letters) {
                         let ending = ordinal(&out[start..], upper);
@@ -138,7 +177,7 @@ impl FieldValues {
                 }
             }
         }
-        Ok(out)
+        Ok(())
     }
 
     /// Returns the date in days since 2000-01-01. Fails for an interval.

@@ -41,12 +41,12 @@ fn scale(interval: Interval, apply: impl Fn(f64) -> f64) -> Result<Interval, Sql
 }
 
 /// `interval * float`
-pub(crate) fn multiply(interval: Interval, factor: f64) -> Result<Interval, SqlError> {
+pub fn multiply(interval: Interval, factor: f64) -> Result<Interval, SqlError> {
     scale(interval, |part| part * factor)
 }
 
 /// Computes `interval / float`. Fails with 22012 for a zero divisor.
-pub(crate) fn divide(interval: Interval, divisor: f64) -> Result<Interval, SqlError> {
+pub fn divide(interval: Interval, divisor: f64) -> Result<Interval, SqlError> {
     if divisor == 0.0 {
         return Err(crate::functions::int::division_by_zero());
     }

@@ -24,7 +24,7 @@ pub(crate) mod float;
 mod hash;
 mod host;
 pub(crate) mod int;
-pub(crate) mod interval;
+pub mod interval;
 pub mod json;
 mod keywords;
 mod misc;

@@ -4,8 +4,10 @@ use std::cmp::Ordering;
 
 use cairn_sql_types::datetime::calendar::{day_of_week, iso_day_of_week, iso_week, join, split};
 use cairn_sql_types::datetime::{
-    Civil, DAY, HOUR, MINUTE, SECOND, UNIX_EPOCH_SECONDS, arith, check_timestamp, is_infinite, truncate, zone_argument,
+    Civil, DAY, HOUR, MINUTE, SECOND, UNIX_EPOCH_SECONDS, arith, check_timestamp, is_infinite, is_infinite_date, make,
+    truncate, zone_argument,
 };
+use cairn_sql_types::format::DatePattern;
 use cairn_sql_types::zone::Zone;
 use cairn_sql_types::{Datum, Interval, SqlError, TypeId};
 
@@ -24,6 +26,11 @@ pub(super) fn of(name: &str, args: &[TypeId]) -> Option<Form> {
         ("-", [T::DATE, T::DATE]) => |args| of_days(args, arith::date_difference),
         ("timestamp", [T::DATE]) => |args| args.of_integer(|date| arith::date_to_timestamp(date as i32).ok()),
         ("date", [T::TIMESTAMP]) => |args| args.of_integer(|at| Some(arith::timestamp_to_date(at).into())),
+        ("extract" | "date_part", [T::TEXT, T::DATE]) => extracted,
+        ("to_timestamp", [T::FLOAT8]) => |args| {
+            let seconds = args.floats(0)?;
+            args.to_integers(|row| make::from_epoch(seconds.get(row)).ok())
+        },
         ("date_bin", [T::INTERVAL, _, _]) => |args| {
             let (stride, at, origin) = (interval(args, 0)?, args.integers(1)?, args.integers(2)?);
             args.to_integers(|row| truncate::bin(stride, at.get(row), origin.get(row)).ok())
@@ -58,14 +65,15 @@ fn by_calendar(name: &str, args: &[TypeId]) -> Option<Compute> {
         }
         ("timezone", [T::TEXT, T::TIMESTAMP]) => |args| in_zone(args, Zone::to_utc),
         ("timezone", [T::TEXT, T::TIMESTAMPTZ]) => |args| in_zone(args, Zone::to_local),
-        ("extract" | "date_part", [T::TEXT, T::DATE | T::TIMESTAMP | T::TIMESTAMPTZ]) => extracted,
+        ("extract" | "date_part", [T::TEXT, T::TIMESTAMP | T::TIMESTAMPTZ]) => extracted,
+        ("to_char", [T::TIMESTAMP | T::TIMESTAMPTZ, T::TEXT]) => formatted,
         ("date_trunc", [T::TEXT, T::TIMESTAMP | T::TIMESTAMPTZ]) => truncated,
         _ => return None,
     };
     Some(compute)
 }
 
-fn zone<'a>(args: &'a Args<'_>) -> &'a Zone {
+pub(super) fn zone<'a>(args: &'a Args<'_>) -> &'a Zone {
     &args.context.settings.time_zone
 }
 
@@ -119,10 +127,22 @@ fn in_zone(args: &Args<'_>, convert: impl Fn(&Zone, i64) -> Result<i64, SqlError
     args.to_integers(|row| convert(&zone, values.get(row)).ok())
 }
 
-/// Adds or subtracts a constant interval.
+/// Adds or subtracts an interval.
 fn moved(args: &Args<'_>, compute: impl Fn(i64, Interval) -> Result<i64, SqlError>) -> Option<Column> {
-    let by = interval(args, 1)?;
-    args.of_integer(|value| compute(timestamp(value, args.types[0])?, by).ok())
+    let (values, by) = (args.integers(0)?, args.intervals(1)?);
+    args.to_integers(|row| compute(timestamp(values.get(row), args.types[0])?, by.get(row)?).ok())
+}
+
+/// Computes `to_char` with a constant pattern.
+fn formatted(args: &Args<'_>) -> Option<Column> {
+    let (values, mut format) = (args.integers(0)?, DatePattern::new(args.constant_text(1)?));
+    args.to_strings(|row, out| {
+        let text = match args.types[0] {
+            TypeId::TIMESTAMPTZ => format.timestamptz(values.get(row), zone(args)),
+            _ => format.timestamp(values.get(row)),
+        };
+        text.ok().map(|text| out.append_option(text))
+    })
 }
 
 /// Computes `extract` and `date_part`.
@@ -147,6 +167,10 @@ fn extracted(args: &Args<'_>) -> Option<Column> {
         }
         _ => return None,
     };
+    if args.ty == TypeId::NUMERIC && ty == TypeId::DATE {
+        let days = |row| Some(values.get(row) as i32).filter(|days| !is_infinite_date(*days));
+        return fields(args, scale, |row| Some(field(days(row)?, 0)));
+    }
     fields(args, scale, |row| {
         local_time(values.get(row), ty, zone(args)).map(split).map(|(days, micros)| field(days, micros))
     })

@@ -15,7 +15,7 @@ pub(super) fn of(name: &str, args: &[TypeId]) -> Option<Compute> {
         ("+", [T::NUMERIC, T::NUMERIC]) => |args| args.of_decimals(Decimal::plus),
         ("-", [T::NUMERIC, T::NUMERIC]) => |args| args.of_decimals(|a, b| a.plus(b.negated())),
         ("*", [T::NUMERIC, T::NUMERIC]) => |args| args.of_decimals(Decimal::times),
-        ("/", [T::NUMERIC, T::NUMERIC]) => |args| args.of_decimals(Decimal::divided_by),
+        ("/", [T::NUMERIC, T::NUMERIC]) => divided,
         ("%" | "mod", [T::NUMERIC, T::NUMERIC]) => |args| args.of_decimals(Decimal::remainder),
         (_, [T::NUMERIC, T::NUMERIC]) => return comparison::<Decimals<'static>>(name),
         ("-", [T::NUMERIC]) => |args| args.of_decimal(|a| Some(a.negated())),
@@ -36,6 +36,14 @@ pub(super) fn of(name: &str, args: &[TypeId]) -> Option<Compute> {
         _ => return None,
     };
     Some(compute)
+}
+
+/// Divides. A constant divisor is analyzed once.
+fn divided(args: &Args<'_>) -> Option<Column> {
+    match args.decimals(1)? {
+        Decimals::One(divisor) => args.of_decimal(Decimal::division_by(divisor)),
+        _ => args.of_decimals(Decimal::divided_by),
+    }
 }
 
 /// Rounds to a constant scale, which is 0 unless the call has a second argument.
@@ -93,7 +101,7 @@ impl Args<'_> {
     }
 
     #[inline]
-    fn to_decimals(&self, compute: impl FnMut(usize) -> Option<Decimal>) -> Option<Column> {
+    pub(super) fn to_decimals(&self, compute: impl FnMut(usize) -> Option<Decimal>) -> Option<Column> {
         let results = self.each(compute)?;
         let scale = (0..self.rows).find(|row| self.is_wanted(*row)).map_or(0, |row| results[row].scale);
         let short = self.each(|row| i64::try_from(results[row].units).ok().filter(|_| results[row].scale == scale));

@@ -57,11 +57,11 @@ fn no_underflow(result: f64, is_exact: bool) -> Option<f64> {
 }
 
 /// The bits of `f64` values.
-struct Floats(Values);
+pub(super) struct Floats(Values);
 
 impl Floats {
     #[inline]
-    fn get(&self, row: usize) -> f64 {
+    pub(super) fn get(&self, row: usize) -> f64 {
         f64::from_bits(self.0.get(row).cast_unsigned())
     }
 }
@@ -74,7 +74,7 @@ impl Comparer for Floats {
 }
 
 impl Args<'_> {
-    fn floats(&self, at: usize) -> Option<Floats> {
+    pub(super) fn floats(&self, at: usize) -> Option<Floats> {
         Some(Floats(match &self.columns[at] {
             Column::Same(Datum::Float8(value)) => Values::One(value.to_bits().cast_signed()),
             Column::Same(Datum::Float4(value)) => Values::One(f64::from(*value).to_bits().cast_signed()),

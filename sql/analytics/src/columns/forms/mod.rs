@@ -3,16 +3,20 @@
 //! A form computes the rows that are live and have no NULL argument. It returns `None` as soon as a row is unusual: it
 //! would raise an error, or has a value that the form does not handle. The kernel then computes the whole batch.
 
+mod arrays;
 mod dates;
 mod decimals;
 mod floats;
+mod intervals;
+mod json;
+mod regexes;
 mod texts;
 
 use std::sync::Arc;
 
 use cairn_sql_types::kernel::{EvalContext, Function};
 use cairn_sql_types::{Datum, TypeId, operators};
-use datafusion::arrow::array::{BooleanArray, BooleanBufferBuilder};
+use datafusion::arrow::array::{AsArray, BinaryArray, BooleanArray, BooleanBufferBuilder};
 use datafusion::arrow::buffer::{BooleanBuffer, NullBuffer};
 
 use super::Batch;
@@ -20,6 +24,7 @@ use super::column::Column;
 use super::numbers::{Numbers, Test, Values};
 use super::operation::is_integer;
 use crate::context::Run;
+use crate::value::Writer;
 
 type Compute = fn(&Args<'_>) -> Option<Column>;
 
@@ -37,7 +42,10 @@ impl Form {
         let named = |name: &str| {
             let args = function.args;
             let cheap = integers(name, args).or_else(|| floats::of(name, args)).or_else(|| decimals::of(name, args));
-            cheap.map(Self::cheap).or_else(|| dates::of(name, args)).or_else(|| texts::of(name, args))
+            let cheap = cheap.or_else(|| arrays::of(name, args)).or_else(|| plain_comparison(name, args));
+            let costly = || json::of(name, args).or_else(|| regexes::of(name, args)).map(Self::costly);
+            let families = [dates::of, intervals::of, texts::of];
+            cheap.map(Self::cheap).or_else(|| families.iter().find_map(|of| of(name, args))).or_else(costly)
         };
         named(function.name).or_else(|| named(symbol(function)?))
     }
@@ -143,6 +151,24 @@ impl Args<'_> {
         Some(self.numbers(self.each(|row| compute(row).filter(|value| range.contains(value)))?, 0))
     }
 
+    /// Builds a result from datums, which may be NULL. It suits the types whose datums need no allocation.
+    #[inline]
+    fn to_datums(&self, mut compute: impl FnMut(usize) -> Option<Datum>) -> Option<Column> {
+        let mut out = Writer::new(self.ty, self.rows);
+        for row in 0..self.rows {
+            out.push(&if self.is_wanted(row) { compute(row)? } else { Datum::Null }).ok()?;
+        }
+        Some(Column::Array(out.finish()))
+    }
+
+    /// Returns an argument of a type that is stored as Arrow's `Binary`.
+    fn binaries(&self, at: usize) -> Option<Binaries> {
+        let column = self.columns.get(at)?.share();
+        let is_constant = matches!(column, Column::Same(_));
+        let values = column.into_array(self.types[at], if is_constant { 1 } else { self.rows }).ok()?;
+        Some(Binaries { values: values.as_binary_opt()?.clone(), is_constant })
+    }
+
     fn numbers(&self, values: Vec<i64>, scale: u8) -> Column {
         Column::Numbers(Numbers { values: Values::Many(values.into()), nulls: self.wanted.clone(), scale })
     }
@@ -166,6 +192,43 @@ impl Args<'_> {
     fn of_integers(&self, compute: impl Fn(i64, i64) -> Option<i64>) -> Option<Column> {
         let (a, b) = (self.integers(0)?, self.integers(1)?);
         self.to_integers(|row| compute(a.get(row), b.get(row)))
+    }
+}
+
+/// An argument in the encoding of [`crate::opaque`].
+struct Binaries {
+    values: BinaryArray,
+    is_constant: bool,
+}
+
+impl Binaries {
+    #[inline]
+    fn get(&self, row: usize) -> &[u8] {
+        self.values.value(if self.is_constant { 0 } else { row })
+    }
+}
+
+impl Comparer for Binaries {
+    fn test(args: &Args<'_>, holds: impl Fn(std::cmp::Ordering) -> bool) -> Option<Column> {
+        let (a, b) = (args.binaries(0)?, args.binaries(1)?);
+        args.to_booleans(|row| Some(holds(a.get(row).cmp(b.get(row)))))
+    }
+}
+
+impl Comparer for bool {
+    fn test(args: &Args<'_>, holds: impl Fn(std::cmp::Ordering) -> bool) -> Option<Column> {
+        let values = |at: usize| super::column::truth(args.columns[at].share(), args.rows).ok();
+        let (a, b) = (values(0)?, values(1)?);
+        args.to_booleans(|row| Some(holds(a.value(row).cmp(&b.value(row)))))
+    }
+}
+
+/// Returns the form of a comparison of UUIDs, byte strings or booleans.
+fn plain_comparison(name: &str, args: &[TypeId]) -> Option<Compute> {
+    match args {
+        [TypeId::UUID, TypeId::UUID] | [TypeId::BYTEA, TypeId::BYTEA] => comparison::<Binaries>(name),
+        [TypeId::BOOL, TypeId::BOOL] => comparison::<bool>(name),
+        _ => None,
     }
 }
 

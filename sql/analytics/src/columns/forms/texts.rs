@@ -94,14 +94,14 @@ fn searching(name: &str, args: &[TypeId]) -> Option<Compute> {
 }
 
 /// A string argument.
-enum Texts<'a> {
+pub(super) enum Texts<'a> {
     One(&'a str),
     Many(&'a StringViewArray),
 }
 
 impl<'a> Texts<'a> {
     #[inline]
-    fn get(&self, row: usize) -> &'a str {
+    pub(super) fn get(&self, row: usize) -> &'a str {
         match *self {
             Self::One(text) => text,
             Self::Many(texts) => texts.value(row),
@@ -110,7 +110,7 @@ impl<'a> Texts<'a> {
 }
 
 impl Args<'_> {
-    fn texts(&self, at: usize) -> Option<Texts<'_>> {
+    pub(super) fn texts(&self, at: usize) -> Option<Texts<'_>> {
         match &self.columns[at] {
             Column::Same(Datum::Text(text)) => Some(Texts::One(text)),
             Column::Array(array) => array.as_string_view_opt().map(Texts::Many),
@@ -118,17 +118,30 @@ impl Args<'_> {
         }
     }
 
-    /// Builds a string result. `append` gets the first argument of each wanted row, and must append one value.
+    /// Builds a string result. `append` must append one value for each wanted row.
     #[inline]
-    fn to_texts(&self, mut append: impl FnMut(&str, usize, &mut StringViewBuilder) -> Option<()>) -> Option<Column> {
-        let (text, mut out) = (self.texts(0)?, StringViewBuilder::with_capacity(self.rows));
+    pub(super) fn to_strings(
+        &self,
+        mut append: impl FnMut(usize, &mut StringViewBuilder) -> Option<()>,
+    ) -> Option<Column> {
+        let mut out = StringViewBuilder::with_capacity(self.rows);
         for row in 0..self.rows {
             match self.is_wanted(row) {
-                true => append(text.get(row), row, &mut out)?,
+                true => append(row, &mut out)?,
                 false => out.append_null(),
             }
         }
         Some(Column::Array(Arc::new(out.finish())))
+    }
+
+    /// Like [`Self::to_strings`], but `append` also gets the first argument.
+    #[inline]
+    pub(super) fn to_texts(
+        &self,
+        mut append: impl FnMut(&str, usize, &mut StringViewBuilder) -> Option<()>,
+    ) -> Option<Column> {
+        let text = self.texts(0)?;
+        self.to_strings(|row, out| append(text.get(row), row, out))
     }
 }
 

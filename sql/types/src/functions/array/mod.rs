@@ -12,7 +12,7 @@ use crate::ty::TypeId;
 
 pub use assign::{SET_ELEMENT, SET_SLICE};
 pub use build::build;
-pub use subscript::{Subscript, subscript};
+pub use subscript::{Subscript, element_offset, subscript};
 
 /// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] =

@@ -61,18 +61,23 @@ struct Bounds {
 
 /// Returns the element at these subscripts, or NULL if they are out of bounds or their number is wrong.
 fn element_at(array: &Array, subscripts: &[i32]) -> Datum {
-    if subscripts.len() != array.dimensions.len() {
-        return Datum::Null;
+    element_offset(&array.dimensions, subscripts).and_then(|at| array.elements.get(at)).cloned().unwrap_or(Datum::Null)
+}
+
+/// Returns the row-major position of the element at these subscripts, if there is one.
+pub fn element_offset(dimensions: &[(i32, i32)], subscripts: &[i32]) -> Option<usize> {
+    if subscripts.len() != dimensions.len() {
+        return None;
     }
     let mut at = 0;
-    for (subscript, (length, lower)) in subscripts.iter().zip(&array.dimensions) {
+    for (subscript, (length, lower)) in subscripts.iter().zip(dimensions) {
         let offset = i64::from(*subscript) - i64::from(*lower);
         if offset < 0 || offset >= i64::from(*length) {
-            return Datum::Null;
+            return None;
         }
         at = at * *length as usize + offset as usize;
     }
-    array.elements.get(at).cloned().unwrap_or(Datum::Null)
+    Some(at)
 }
 
 /// Returns the slice within these bounds, with lower bounds of 1. Dimensions without bounds are included in full. The

@@ -22,6 +22,8 @@ mod update;
 mod value;
 
 pub use assign::SET_PART;
+pub use contain::{Contained, exist, exists};
+pub use get::{as_text, element, follow, jsonb_element, jsonb_member, kind, length, member, readable};
 pub(crate) use tree::{Reader, Value, write_string};
 
 /// The function tables of this module.

@@ -50,7 +50,7 @@ fn jsonb_elements(text: &str) -> Result<Vec<&str>, SqlError> {
     }
 }
 
-fn as_texts(elements: Vec<&str>) -> Result<Vec<Option<String>>, SqlError> {
+fn as_texts(elements: Vec<&str>) -> Result<Vec<Option<std::borrow::Cow<'_, str>>>, SqlError> {
     elements.into_iter().map(as_text).collect()
 }
 

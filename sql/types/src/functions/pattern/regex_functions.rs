@@ -1,12 +1,14 @@
 //! `~` and the functions named `regexp_*`.
 
+use std::rc::Rc;
+
 use crate::datum::Array;
 use crate::error::{SqlError, SqlState};
 use crate::functions::array::{text_array, texts};
 use crate::functions::declare::{f, functions, set};
 use crate::kernel::EvalContext;
 
-use super::regex::{Groups, Pattern, compiled};
+use super::regex::{Groups, Pattern, Regex, compiled};
 use super::translate::Flags;
 
 fn bad_parameter(message: String) -> SqlError {
@@ -51,8 +53,63 @@ pub fn regex_matcher(
     pattern: &str,
     ignore_case: bool,
 ) -> Result<impl Fn(&str) -> Result<bool, SqlError> + use<>, SqlError> {
-    let regex = compiled(Pattern::new(context, pattern), Flags { ignore_case, ..Flags::default() })?;
+    let regex = PreparedRegex::new(context, pattern, if ignore_case { "i" } else { "" })?;
     Ok(move |text: &str| regex.is_match(text))
+}
+
+/// A compiled pattern with its flags, to apply to any number of texts.
+pub struct PreparedRegex {
+    regex: Rc<Regex>,
+    is_global: bool,
+}
+
+impl PreparedRegex {
+    /// Compiles a pattern with the flags argument of a `regexp_*` function.
+    pub fn new(context: &EvalContext<'_>, pattern: &str, letters: &str) -> Result<Self, SqlError> {
+        let (flags, is_global) = parse_flags(letters)?;
+        Ok(Self { regex: compiled(Pattern::new(context, pattern), flags)?, is_global })
+    }
+
+    /// Returns whether the flags contain `g`, which only some functions accept.
+    pub fn is_global(&self) -> bool {
+        self.is_global
+    }
+
+    /// Computes `regexp_like`.
+    pub fn is_match(&self, text: &str) -> Result<bool, SqlError> {
+        self.regex.is_match(text)
+    }
+
+    /// Appends the result of `regexp_replace`.
+    pub fn replace(&self, text: &str, with: &str, out: &mut String) -> Result<(), SqlError> {
+        append_replaced(&self.regex, text, with, 0, usize::from(!self.is_global), out)
+    }
+
+    /// Computes `substring(text from pattern)`.
+    pub fn substring<'a>(&self, text: &'a str) -> Result<Option<&'a str>, SqlError> {
+        first_group(&self.regex, text)
+    }
+
+    /// Computes `regexp_substr`.
+    pub fn first<'a>(&self, text: &'a str) -> Result<Option<&'a str>, SqlError> {
+        Ok(self.regex.find(text, 0)?.and_then(|groups| whole(&groups)).map(|span| &text[span.range()]))
+    }
+
+    /// Computes `regexp_match`.
+    pub fn groups(&self, text: &str) -> Result<Option<Array>, SqlError> {
+        Ok(self.regex.find(text, 0)?.map(|groups| groups_array(text, &groups)))
+    }
+
+    /// Computes `regexp_count`.
+    pub fn count(&self, text: &str) -> Result<usize, SqlError> {
+        Ok(matches_of(&self.regex, text, 0)?.len())
+    }
+}
+
+impl std::fmt::Debug for PreparedRegex {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PreparedRegex").finish_non_exhaustive()
+    }
 }
 
 /// Returns where to resume after a match: at its end, or one character later if it was empty. Returns `None` past the
@@ -66,7 +123,10 @@ fn next_search(text: &str, whole: regex_automata::Span) -> Option<usize> {
 
 /// Returns all matches from byte `from` on, in order.
 fn all_matches(text: &str, pattern: Pattern<'_>, flags: Flags, from: usize) -> Result<Vec<Groups>, SqlError> {
-    let regex = compiled(pattern, flags)?;
+    matches_of(&*compiled(pattern, flags)?, text, from)
+}
+
+fn matches_of(regex: &Regex, text: &str, from: usize) -> Result<Vec<Groups>, SqlError> {
     let mut found = Vec::new();
     let mut from = Some(from);
     while let Some(at) = from
@@ -84,7 +144,10 @@ fn whole(groups: &Groups) -> Option<regex_automata::Span> {
 
 /// Implements `substring(text from pattern)`: returns the first group, or the whole match if the pattern has no groups.
 fn substring<'a>(text: &'a str, pattern: Pattern<'_>) -> Result<Option<&'a str>, SqlError> {
-    let regex = compiled(pattern, Flags::default())?;
+    first_group(&*compiled(pattern, Flags::default())?, text)
+}
+
+fn first_group<'a>(regex: &Regex, text: &'a str) -> Result<Option<&'a str>, SqlError> {
     let found = regex.find(text, 0)?.and_then(|groups| groups[usize::from(regex.group_count() > 0)]);
     Ok(found.map(|span| &text[span.range()]))
 }
@@ -167,20 +230,34 @@ fn replace(
     from: usize,
     n: usize,
 ) -> Result<String, SqlError> {
-    let found = match n {
-        1 => compiled(pattern, flags)?.find(text, from)?.into_iter().collect(),
-        _ => all_matches(text, pattern, flags, from)?,
-    };
     let mut out = String::with_capacity(text.len());
-    let mut copied = 0;
-    for (at, groups) in found.iter().enumerate() {
-        let Some(whole) = whole(groups).filter(|_| n == 0 || at + 1 == n) else { continue };
-        out.push_str(&text[copied..whole.start]);
-        append_replacement(&mut out, with, text, groups);
-        copied = whole.end;
+    append_replaced(&*compiled(pattern, flags)?, text, with, from, n, &mut out)?;
+    Ok(out)
+}
+
+fn append_replaced(
+    regex: &Regex,
+    text: &str,
+    with: &str,
+    from: usize,
+    n: usize,
+    out: &mut String,
+) -> Result<(), SqlError> {
+    let (mut copied, mut number, mut from) = (0, 0, Some(from));
+    while let Some(at) = from
+        && let Some(groups) = regex.find(text, at)?
+        && let Some(whole) = whole(&groups)
+    {
+        number += 1;
+        from = next_search(text, whole).filter(|_| number != n);
+        if n == 0 || number == n {
+            out.push_str(&text[copied..whole.start]);
+            append_replacement(out, with, text, &groups);
+            copied = whole.end;
+        }
     }
     out.push_str(&text[copied..]);
-    Ok(out)
+    Ok(())
 }
 
 pub(super) fn replace_by_flags(
