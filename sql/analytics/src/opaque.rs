@@ -145,6 +145,12 @@ pub(crate) fn interval(bytes: &[u8]) -> Option<Interval> {
     Source(bytes.strip_prefix(&[15])?).interval().ok()
 }
 
+/// Returns the stored bytes of a packed value, which follow its tag, type and length.
+#[inline]
+pub(crate) fn packed(bytes: &[u8]) -> Option<&[u8]> {
+    bytes.strip_prefix(&[23])?.get(8..)
+}
+
 /// An array element that borrows its bytes.
 #[derive(Debug)]
 pub(crate) enum Element<'a> {

@@ -27,7 +27,7 @@ pub struct Extension {
 pub struct Available {
     /// The name.
     pub name: &'static str,
-    /// The version that PostgreSQL 15 ships.
+    /// The version that PostgreSQL 15 ships, or the release of another extension that Cairn follows.
     pub version: &'static str,
     /// The description.
     pub comment: &'static str,
@@ -49,6 +49,7 @@ pub const AVAILABLE: &[Available] = &[
     Available { name: "plpgsql", version: "1.0", comment: "PL/pgSQL procedural language" },
     Available { name: "unaccent", version: "1.1", comment: "text search dictionary that removes accents" },
     Available { name: "uuid-ossp", version: "1.1", comment: "generate universally unique identifiers (UUIDs)" },
+    Available { name: "vector", version: "0.8.1", comment: "vector data type and ivfflat and hnsw access methods" },
 ];
 
 /// Returns the available extension of this name.

@@ -1,7 +1,7 @@
 //! Operator classes of extensions. Each forms an operator family of its own. Before using one, check that its
 //! [extension](OperatorClass::extension) was created.
 
-use crate::index::Method::{Bloom, Btree, Gin, Gist, Hash};
+use crate::index::Method::{Bloom, Btree, Gin, Gist, Hash, Hnsw, Ivfflat};
 use crate::operator_class::{OperatorClass, class};
 
 impl OperatorClass {
@@ -14,6 +14,7 @@ impl OperatorClass {
             15_230..15_240 => Some("bloom"),
             15_240..15_280 => Some("btree_gin"),
             15_280..15_320 => Some("btree_gist"),
+            15_320..15_350 => Some("vector"),
             _ => None,
         }
     }
@@ -87,4 +88,28 @@ pub(crate) static CLASSES: &[OperatorClass] = &[
     class(15_303, Gist, "gist_timetz_ops", 15_303, 1266, 0, true),
     class(15_304, Gist, "gist_uuid_ops", 15_304, 2950, 0, true),
     class(15_305, Gist, "gist_vbit_ops", 15_305, 1562, 0, true),
+    class(15_320, Btree, "vector_ops", 15_320, 536_870_917, 0, true),
+    class(15_321, Hnsw, "vector_l2_ops", 15_321, 536_870_917, 0, false),
+    class(15_322, Hnsw, "vector_ip_ops", 15_322, 536_870_917, 0, false),
+    class(15_323, Hnsw, "vector_cosine_ops", 15_323, 536_870_917, 0, false),
+    class(15_324, Hnsw, "vector_l1_ops", 15_324, 536_870_917, 0, false),
+    class(15_325, Ivfflat, "vector_l2_ops", 15_325, 536_870_917, 0, true),
+    class(15_326, Ivfflat, "vector_ip_ops", 15_326, 536_870_917, 0, false),
+    class(15_327, Ivfflat, "vector_cosine_ops", 15_327, 536_870_917, 0, false),
+    class(15_328, Btree, "halfvec_ops", 15_328, 536_870_919, 0, true),
+    class(15_329, Hnsw, "halfvec_l2_ops", 15_329, 536_870_919, 0, false),
+    class(15_330, Hnsw, "halfvec_ip_ops", 15_330, 536_870_919, 0, false),
+    class(15_331, Hnsw, "halfvec_cosine_ops", 15_331, 536_870_919, 0, false),
+    class(15_332, Hnsw, "halfvec_l1_ops", 15_332, 536_870_919, 0, false),
+    class(15_333, Ivfflat, "halfvec_l2_ops", 15_333, 536_870_919, 0, false),
+    class(15_334, Ivfflat, "halfvec_ip_ops", 15_334, 536_870_919, 0, false),
+    class(15_335, Ivfflat, "halfvec_cosine_ops", 15_335, 536_870_919, 0, false),
+    class(15_336, Btree, "sparsevec_ops", 15_336, 536_870_921, 0, true),
+    class(15_337, Hnsw, "sparsevec_l2_ops", 15_337, 536_870_921, 0, false),
+    class(15_338, Hnsw, "sparsevec_ip_ops", 15_338, 536_870_921, 0, false),
+    class(15_339, Hnsw, "sparsevec_cosine_ops", 15_339, 536_870_921, 0, false),
+    class(15_340, Hnsw, "sparsevec_l1_ops", 15_340, 536_870_921, 0, false),
+    class(15_341, Hnsw, "bit_hamming_ops", 15_341, 1560, 0, false),
+    class(15_342, Hnsw, "bit_jaccard_ops", 15_342, 1560, 0, false),
+    class(15_343, Ivfflat, "bit_hamming_ops", 15_343, 1560, 0, false),
 ];

@@ -29,12 +29,25 @@ pub enum Method {
     Brin,
     /// The signature index of the extension `bloom`. Only the definition is stored.
     Bloom,
+    /// The graph index of the extension `vector`. Only the definition is stored.
+    Hnsw,
+    /// The inverted file index of the extension `vector`. Only the definition is stored.
+    Ivfflat,
 }
 
 impl Method {
     /// All methods.
-    pub const ALL: [Method; 7] =
-        [Method::Btree, Method::Hash, Method::Gist, Method::Gin, Method::Spgist, Method::Brin, Method::Bloom];
+    pub const ALL: [Method; 9] = [
+        Method::Btree,
+        Method::Hash,
+        Method::Gist,
+        Method::Gin,
+        Method::Spgist,
+        Method::Brin,
+        Method::Bloom,
+        Method::Hnsw,
+        Method::Ivfflat,
+    ];
 
     /// Returns the method's SQL name, such as `btree`.
     pub fn name(self) -> &'static str {
@@ -46,6 +59,8 @@ impl Method {
             Method::Spgist => "spgist",
             Method::Brin => "brin",
             Method::Bloom => "bloom",
+            Method::Hnsw => "hnsw",
+            Method::Ivfflat => "ivfflat",
         }
     }
 
@@ -64,12 +79,18 @@ impl Method {
             Method::Spgist => 4000,
             Method::Brin => 3580,
             Method::Bloom => 15_239,
+            Method::Hnsw => 15_348,
+            Method::Ivfflat => 15_349,
         })
     }
 
     /// Returns the extension that provides the method.
     pub fn extension(self) -> Option<&'static str> {
-        (self == Method::Bloom).then_some("bloom")
+        match self {
+            Method::Bloom => Some("bloom"),
+            Method::Hnsw | Method::Ivfflat => Some("vector"),
+            _ => None,
+        }
     }
 
     /// Returns whether indexes of this method store one ordered entry per row. See also [`Index::has_entries`].

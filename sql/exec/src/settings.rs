@@ -273,7 +273,9 @@ impl Settings {
     /// Returns the notice for a parameter that was just set, if it now asks for behaviour that Cairn does not have.
     pub(crate) fn no_effect_notice(&self, name: &str) -> Option<SqlError> {
         let definition = others::with_notice(&name.to_ascii_lowercase())?;
-        let message = || format!("parameter \"{}\" has no effect in Cairn", definition.name);
+        let is_of_vectors = definition.name.starts_with("hnsw.") || definition.name.starts_with("ivfflat.");
+        let reason = if is_of_vectors { ": vector search is exact" } else { "" };
+        let message = || format!("parameter \"{}\" has no effect in Cairn{reason}", definition.name);
         let is_changed = self.value_of(definition) != self.default_of(definition);
         is_changed.then(|| SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message()))
     }

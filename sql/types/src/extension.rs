@@ -10,7 +10,7 @@ use crate::ty::TypeId;
 pub use crate::compat::extension::*;
 
 /// The extension types that users can name.
-pub const TYPES: [TypeId; 2] = [TypeId::CITEXT, TypeId::HSTORE];
+pub const TYPES: [TypeId; 5] = [TypeId::CITEXT, TypeId::HSTORE, TypeId::VECTOR, TypeId::HALFVEC, TypeId::SPARSEVEC];
 
 /// The OID of the `unaccent` dictionary, which is the only text search dictionary.
 pub const UNACCENT: u32 = 9_240_000;
@@ -21,6 +21,7 @@ impl TypeId {
         match self.0 {
             536_870_913 | 536_870_914 => Some("citext"),
             536_870_915 | 536_870_916 => Some("hstore"),
+            536_870_917..=536_870_922 => Some("vector"),
             _ => None,
         }
     }
@@ -44,6 +45,7 @@ pub const fn of_number(oid: u32) -> Option<&'static str> {
         9_220_000..9_230_000 => Some("hstore"),
         9_230_000..9_240_000 => Some("pg_trgm"),
         9_240_000..9_250_000 => Some("unaccent"),
+        9_250_000..9_260_000 => Some("vector"),
         _ => None,
     }
 }

@@ -222,6 +222,9 @@ scalars! {
     TRIGGER 4 true 'P' false 'p' 'i' 'p' 0 "trigger_";
     EVENT_TRIGGER 4 true 'P' false 'p' 'i' 'p' 0 "event_trigger_";
     LANGUAGE_HANDLER 4 true 'P' false 'p' 'i' 'p' 0 "language_handler_";
+    VECTOR -1 false 'U' false 'b' 'i' 'e' 0 "vector_";
+    HALFVEC -1 false 'U' false 'b' 'i' 'e' 0 "halfvec_";
+    SPARSEVEC -1 false 'U' false 'b' 'i' 'e' 0 "sparsevec_";
     CITEXT -1 false 'S' false 'b' 'i' 'x' 100 "citext";
     HSTORE -1 false 'U' false 'b' 'i' 'x' 0 "hstore_";
 }

@@ -50,7 +50,7 @@
 //! | [`comparison`], [`members`] | indexable comparisons; hashed `IN` sets |
 //! | [`inverted`] | tokens and queries of inverted indexes |
 //! | [`numeric`], [`datetime`], [`zone`] | arbitrary-precision decimals; dates, times and intervals; time zones |
-//! | [`packed`], [`range`] | network, bit string, money and geometric types; ranges and multiranges |
+//! | [`packed`], [`range`] | network, bit string, money, geometric and vector types; ranges |
 //! | [`user`], [`extension`] | enums, domains and composite types; objects that belong to extensions |
 //! | [`large`], [`memory_quota`] | offloading of slow calls; memory checks; memory accounting per role |
 //! | [`password`], [`secret`] | password verifiers; secure random bytes |

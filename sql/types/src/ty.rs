@@ -196,6 +196,9 @@ type_ids! {
     TRIGGER = 2279, 0, "trigger";
     EVENT_TRIGGER = 3838, 0, "event_trigger";
     LANGUAGE_HANDLER = 2280, 0, "language_handler";
+    VECTOR = 536870917, 536870918, "vector";
+    HALFVEC = 536870919, 536870920, "halfvec";
+    SPARSEVEC = 536870921, 536870922, "sparsevec";
     CITEXT = 536870913, 536870914, "citext";
     HSTORE = 536870915, 536870916, "hstore";
 }

@@ -2,6 +2,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::numeric::{NumericLimit, numeric_modifier};
+use crate::packed::vector;
 use crate::ty::{NAMED, Type, TypeId};
 use crate::user::marked;
 
@@ -91,6 +92,7 @@ pub fn format_type(id: TypeId, modifier: Option<i32>) -> String {
         TypeId::FLOAT8 => "double precision".to_owned(),
         TypeId::CHAR => "\"char\"".to_owned(),
         TypeId::ANY => "\"any\"".to_owned(),
+        _ if vector::is_vector(id) => with_precision(&marked(id), given, ""),
         _ if id.is_user_defined() || id.extension().is_some() => marked(id),
         _ => id.internal_name().unwrap_or_else(|| "???".to_owned()),
     }
@@ -153,6 +155,7 @@ impl TypeId {
 pub fn type_modifier(id: TypeId, numbers: &[i32]) -> Result<i32, SqlError> {
     match (id, numbers) {
         (_, []) => Ok(-1),
+        _ if vector::is_vector(id) => vector::modifier(id, numbers),
         (TypeId::VARCHAR, [length]) => length_modifier("varchar", *length),
         (TypeId::BPCHAR, [length]) => length_modifier("char", *length),
         (TypeId::NUMERIC, [precision]) => numeric_modifier(*precision, 0),

@@ -32,6 +32,8 @@ impl Random {
 fn corners(ty: TypeId, greedy: bool) -> &'static [&'static str] {
     match ty {
         TypeId::BOOL => &["t", "f"],
+        TypeId::VECTOR | TypeId::HALFVEC => &["[0]", "[1,-2]", "[65504,1e-7]", "[3e38,1e-45]"],
+        TypeId::SPARSEVEC => &["{}/1", "{2:-3e38}/2", "{1:1,1000000000:1}/1000000000"],
         TypeId::INT2 => &["0", "1", "-1", "32767", "-32768", "3"],
         TypeId::INT4 if greedy => &["0", "1", "-1", "3", "20"],
         TypeId::INT8 if greedy => &["0", "1", "-1", "3", "20"],

@@ -73,6 +73,18 @@ fn every_object_kind_round_trips() {
 }
 
 #[test]
+fn vectors_round_trip() {
+    let from = server();
+    load(&from, "fixtures/vectors.sql");
+    from.connect().ok("create view near as select id from memtx_item order by dense::halfvec(3) <=> '[1,2,3]' limit 1");
+    let before = dump(&from);
+    for expected in ["dense public.vector(3)", "USING hnsw (dense public.vector_cosine_ops) WITH (m='8')"] {
+        assert!(before.contains(expected), "{expected} is not in the dump:\n{before}");
+    }
+    assert_round_trip(&from, &before, METHODS[0].0, METHODS[0].1);
+}
+
+#[test]
 fn a_check_is_restored_after_the_relation_that_it_names() {
     let from = server();
     from.connect().ok("create table z (id int); create table a (source oid check (source <> 'z'::regclass))");

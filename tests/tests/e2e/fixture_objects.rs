@@ -181,6 +181,23 @@ fn inverted_indexes_without_entries_are_unused_until_reindex() {
 }
 
 #[test]
+fn stored_vectors_of_released_versions_are_read() {
+    for fixture in fixtures("vectors-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        server.restart().expect("the fixture opens");
+        let mut client = server.connect();
+        for table in ["memtx_item", "vinyl_item"] {
+            let rows = "1,[1,0,-2.5],[1,0,-2.5],{1:1,3:-2.5}/3;2,[0.1,3e+38,0],[0.099975586,65504,5.9604645e-08],{}/3";
+            let found = format!("select id from {table} where sparse = '{{1:1,3:-2.5}}/3'");
+            assert_answers(&mut client, &[(&format!("table {table} order by id"), rows), (&found, "1")]);
+        }
+        let indexes = "select count(*) from pg_indexes where indexdef ~ 'hnsw.*cosine_ops|ivfflat.*l2_ops'";
+        assert_answers(&mut client, &[(indexes, "4")]);
+    }
+}
+
+#[test]
 fn stored_routines_of_released_versions_run() {
     for fixture in fixtures("routines-") {
         let mut server = Server::prepare(&SMALL_FILES);

@@ -62,6 +62,7 @@ mod one_build;
 mod online_migration;
 mod oversized;
 mod pgbench;
+mod pgvector;
 mod picodata;
 mod placement_transparency;
 mod placements;

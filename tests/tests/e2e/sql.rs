@@ -226,6 +226,12 @@ fn rows(answer: &Answer, any_order: bool) -> String {
 fn record(port: u16) {
     for file in files() {
         let mut client = Client::connect(port).expect("PostgreSQL listens");
+        let has_pgvector =
+            client.ok("select count(*) from pg_available_extensions where name = 'vector'").text() == "1";
+        if file.ends_with("pgvector.sql") && !has_pgvector {
+            println!("{} is not recorded, because the server lacks pgvector", file.display());
+            continue;
+        }
         prepare(&mut client);
         let answers: String =
             statements(&file).iter().map(|statement| answer(&mut client, statement, false) + "\n").collect();

@@ -20,7 +20,8 @@ fn others() -> &'static Others {
     OTHERS.get_or_init(|| {
         let lines = include_str!("others.tsv").lines().filter(|line| !line.starts_with('#'));
         let definitions: Vec<Definition> = lines.clone().map(read).collect();
-        let with_notice = lines.filter_map(|line| Some(line.split_once("\tN\t")?.0)).collect();
+        let has_notice = |line: &&str| line.split('\t').nth(1).is_some_and(|marks| marks.contains('N'));
+        let with_notice = lines.filter(has_notice).filter_map(|line| line.split('\t').next()).collect();
         let names = definitions.iter().enumerate().map(|(at, definition)| (definition.name.to_lowercase(), at));
         Others { names: names.collect(), definitions, with_notice }
     })

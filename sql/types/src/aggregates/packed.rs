@@ -1,16 +1,17 @@
-//! Aggregates of money, bit strings, xml and ranges.
+//! Aggregates of money, bit strings, xml, ranges and vectors.
 
 use std::sync::Arc;
 
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
 use crate::kernel::EvalContext;
+use crate::packed::vector::{Vector, check_modifier};
 use crate::packed::{money, packed};
 use crate::range::{Ranges, Span};
 use crate::ty::TypeId;
 
 use super::declare::aggregates;
-use super::state::{Accumulator, boxed, datum_heap_bytes};
+use super::state::{Accumulator, argument, boxed, datum_heap_bytes};
 
 /// A left fold over the non-NULL inputs.
 struct Fold {
@@ -123,7 +124,58 @@ impl Accumulator for Union {
     }
 }
 
+fn vector_sum(a: &Datum, b: &Datum) -> Result<Datum, SqlError> {
+    let vector = |datum| argument::<Vector>(std::slice::from_ref(datum), 0);
+    vector(a)?.plus(&vector(b)?)?.to_datum()
+}
+
+/// State of `avg` of vectors, which sums in double precision.
+struct VectorMean {
+    ty: TypeId,
+    sums: Vec<f64>,
+    count: u64,
+}
+
+impl VectorMean {
+    fn new(ty: TypeId) -> Self {
+        Self { ty, sums: Vec::new(), count: 0 }
+    }
+
+    fn add(&mut self, values: impl ExactSizeIterator<Item = f64>, count: u64) -> Result<(), SqlError> {
+        if self.count == 0 {
+            self.sums = vec![0.0; values.len()];
+        }
+        check_modifier(values.len(), self.sums.len() as i32)?;
+        self.sums.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
+        self.count += count;
+        Ok(())
+    }
+}
+
+impl Accumulator for VectorMean {
+    fn update(&mut self, _: &EvalContext<'_>, args: &[Datum]) -> Result<(), SqlError> {
+        self.add(argument::<Vector>(args, 0)?.values.into_iter().map(f64::from), 1)
+    }
+
+    fn merge(&mut self, other: Self) -> Result<(), SqlError> {
+        if other.count == 0 { Ok(()) } else { self.add(other.sums.into_iter(), other.count) }
+    }
+
+    fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {
+        let means = self.sums.iter().map(|sum| (sum / self.count as f64) as f32);
+        if self.count == 0 { Ok(Datum::Null) } else { Vector::dense(self.ty, means.collect()).to_datum() }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        size_of_val(self.sums.as_slice())
+    }
+}
+
 aggregates! {
+    9250401 avg(VECTOR) -> VECTOR = |_| boxed(VectorMean::new(TypeId::VECTOR));
+    9250402 avg(HALFVEC) -> HALFVEC = |_| boxed(VectorMean::new(TypeId::HALFVEC));
+    9250403 sum(VECTOR) -> VECTOR = |_| boxed(Fold::new(vector_sum));
+    9250404 sum(HALFVEC) -> HALFVEC = |_| boxed(Fold::new(vector_sum));
     2112 sum(MONEY) -> MONEY = |_| boxed(Fold::new(sum));
     2242 bit_and(BIT) -> BIT = |_| boxed(Fold::new(|a, b| bits(a, b, "AND", |a, b| a & b)));
     2243 bit_or(BIT) -> BIT = |_| boxed(Fold::new(|a, b| bits(a, b, "OR", |a, b| a | b)));

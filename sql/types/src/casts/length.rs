@@ -8,6 +8,7 @@ use crate::datum::{Datum, Interval};
 use crate::error::{SqlError, SqlState};
 use crate::functions::bits::{at_most, exactly};
 use crate::packed::timetz::TimeTz;
+use crate::packed::vector;
 use crate::ty::{Type, TypeId};
 
 /// Coerces a value of type `ty.id` to `ty.modifier`. `explicit` is set for an explicit cast. Returns the value
@@ -48,6 +49,10 @@ pub fn coerce_length(value: Datum, ty: Type, explicit: bool) -> Result<Datum, Sq
                 }
                 None => Datum::Packed(id, bytes),
             },
+            _ if vector::is_vector(id) => {
+                vector::check_modifier(vector::dimensions(id, &bytes), ty.modifier)?;
+                Datum::Packed(id, bytes)
+            }
             _ => Datum::Packed(id, bytes),
         },
         other => other,

@@ -4,7 +4,7 @@ use crate::datum::Datum;
 use crate::functions::declare::{functions, typed};
 use crate::kernel::Body;
 
-const SEND: Body = typed(|context, types, args| {
+pub(super) const SEND: Body = typed(|context, types, args| {
     let mut out = Vec::new();
     crate::io::send(context, types[0], &args[0], &mut out);
     Ok(Datum::Bytea(out.into()))

@@ -13,6 +13,7 @@
 //!  money         cents, i64 (sign bit flipped)
 //!  pg_lsn, xid8  u64
 //!  tid           block u32 | row u16
+//!  vectors       see the `vector` module
 //!  hstore        see the `hstore` module
 //!  geometric     the doubles of the binary wire format; a path starts with 1 (closed) or 0 (open); unordered
 //! ```
@@ -28,6 +29,7 @@ pub(crate) mod number;
 pub(crate) mod plane;
 mod polygon;
 pub(crate) mod timetz;
+pub mod vector;
 
 use std::sync::Arc;
 
@@ -62,6 +64,9 @@ pub fn has_order(ty: TypeId) -> bool {
             | TypeId::MONEY
             | TypeId::PG_LSN
             | TypeId::XID8
+            | TypeId::VECTOR
+            | TypeId::HALFVEC
+            | TypeId::SPARSEVEC
             | TypeId::TID
             | TypeId::HSTORE
     )
@@ -96,6 +101,7 @@ pub(crate) fn input(ty: Type, text: &str, settings: &EvalSettings) -> Option<Res
         TypeId::MACADDR8 => network::parse_mac8(text).map(|bytes| bytes.to_vec()),
         TypeId::TIMETZ => timetz::parse(text, settings).map(|time| time.to_bytes().to_vec()),
         TypeId::BIT | TypeId::VARBIT => bits::parse(text),
+        _ if vector::is_vector(ty.id) => vector::parse(ty.id, text),
         TypeId::MONEY => money::parse(text).map(|cents| money::to_bytes(cents).to_vec()),
         TypeId::PG_LSN => number::parse_lsn(text).map(|place| place.to_be_bytes().to_vec()),
         TypeId::XID8 => number::parse_xid8(text).map(|number| number.to_be_bytes().to_vec()),
@@ -116,6 +122,7 @@ pub(crate) fn output(ty: TypeId, bytes: &[u8], settings: &EvalSettings, out: &mu
         TypeId::MACADDR | TypeId::MACADDR8 => Some(network::show_mac(bytes)),
         TypeId::TIMETZ => timetz::TimeTz::from_bytes(bytes).map(|time| time.show()),
         TypeId::BIT | TypeId::VARBIT => return out.extend_from_slice(bytes),
+        _ if vector::is_vector(ty) => return vector::show(ty, bytes, out),
         TypeId::MONEY => money::from_bytes(bytes).map(money::show),
         TypeId::PG_LSN => number::from_bytes(bytes).map(|place| format!("{:X}/{:X}", place >> 32, place as u32)),
         TypeId::XID8 => number::from_bytes(bytes).map(|number| number.to_string()),
@@ -140,6 +147,7 @@ pub(crate) fn send(ty: TypeId, bytes: &[u8], out: &mut Vec<u8>) {
                 out.extend_from_slice(&time.west.to_be_bytes());
             }
         }
+        _ if vector::is_vector(ty) => vector::send(ty, bytes, out),
         TypeId::BIT | TypeId::VARBIT => bits::send(bytes, out),
         TypeId::MONEY => out.extend_from_slice(&money::from_bytes(bytes).unwrap_or(0).to_be_bytes()),
         TypeId::HSTORE => hstore::send(bytes, out),
@@ -159,6 +167,7 @@ pub(crate) fn receive(ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
             _ => fixed(8),
         },
         TypeId::TIMETZ => timetz::receive(bytes)?.map(|time| time.to_bytes().to_vec()),
+        _ if vector::is_vector(ty) => Some(vector::receive(ty, bytes)?),
         TypeId::BIT | TypeId::VARBIT => bits::receive(bytes),
         TypeId::MONEY => bytes.try_into().ok().map(|cents| money::to_bytes(i64::from_be_bytes(cents)).to_vec()),
         TypeId::PG_LSN | TypeId::XID8 => fixed(8),
@@ -180,6 +189,7 @@ pub(crate) fn is_valid(ty: TypeId, bytes: &[u8]) -> bool {
         TypeId::INET | TypeId::CIDR => network::Address::from_bytes(bytes).is_some(),
         TypeId::MACADDR | TypeId::TID => bytes.len() == 6,
         TypeId::MACADDR8 | TypeId::MONEY | TypeId::PG_LSN | TypeId::XID8 => bytes.len() == 8,
+        _ if vector::is_vector(ty) => vector::is_valid(ty, bytes),
         TypeId::TIMETZ => timetz::TimeTz::from_bytes(bytes).is_some(),
         TypeId::HSTORE => hstore::pairs(bytes).is_some(),
         TypeId::BIT | TypeId::VARBIT => bytes.iter().all(|bit| matches!(bit, b'0' | b'1')),

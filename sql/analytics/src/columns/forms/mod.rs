@@ -11,6 +11,7 @@ mod intervals;
 mod json;
 mod regexes;
 mod texts;
+mod vectors;
 
 use std::sync::Arc;
 
@@ -43,6 +44,7 @@ impl Form {
             let args = function.args;
             let cheap = integers(name, args).or_else(|| floats::of(name, args)).or_else(|| decimals::of(name, args));
             let cheap = cheap.or_else(|| arrays::of(name, args)).or_else(|| plain_comparison(name, args));
+            let cheap = cheap.or_else(|| vectors::of(name, args));
             let costly = || json::of(name, args).or_else(|| regexes::of(name, args)).map(Self::costly);
             let families = [dates::of, intervals::of, texts::of];
             cheap.map(Self::cheap).or_else(|| families.iter().find_map(|of| of(name, args))).or_else(costly)

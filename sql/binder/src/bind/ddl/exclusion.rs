@@ -31,7 +31,7 @@ pub(super) fn bind_exclusion_constraint(
             SqlError::new(SqlState::UNDEFINED_OBJECT, format!("access method \"{}\" does not exist", name.text))
         })?,
     };
-    if matches!(method, Method::Gin | Method::Brin) {
+    if matches!(method, Method::Gin | Method::Brin | Method::Hnsw | Method::Ivfflat) {
         let message = format!("access method \"{}\" does not support exclusion constraints", method.name());
         return Err(SqlError::unsupported_message(message));
     }

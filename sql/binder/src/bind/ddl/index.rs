@@ -12,7 +12,7 @@ use super::choose_name::{UsedNames, choose_relation_name, join_column_names};
 use super::column_options::collation_for_type;
 use super::constraints::{check_key_width, first_subquery_pos};
 use super::create_table::check_relation_name_free;
-use super::index_options::bind_index_options;
+use super::index_options::{bind_index_options, check_vector_index};
 use crate::bind::defaults::unaliased_table_scope;
 use crate::bind::expr::collation::{column_type, indeterminate_collation};
 use crate::bind::expr::extensions::check_operator_class_installed;
@@ -66,7 +66,10 @@ pub(super) fn create_index(binder: &mut Binder<'_>, syntax: &CreateIndexSyntax) 
             (choose_relation_name(binder, table.schema, (&table.name, &label), "idx", &mut UsedNames::default()), false)
         }
     };
-    if !exists && !method.has_entries() && !index.can_be_inverted(&table) {
+    if !exists && matches!(method, Method::Hnsw | Method::Ivfflat) {
+        check_vector_index(&index, &table)?;
+        binder.notice(format!("index \"{name}\" is stored only as a definition: vector search is exact"));
+    } else if !exists && !method.has_entries() && !index.can_be_inverted(&table) {
         binder.notice(format!(
             "index \"{name}\" is stored only as a definition: queries do not use access method \"{}\" for its keys",
             method.name()
@@ -289,8 +292,14 @@ fn check_method(method: Method, syntax: &CreateIndexSyntax) -> Result<(), SqlErr
     let missing = match method {
         Method::Btree => return Ok(()),
         _ if syntax.unique => "unique indexes",
-        Method::Hash | Method::Gin | Method::Brin if !syntax.options.include.is_empty() => "included columns",
-        Method::Hash | Method::Spgist if syntax.columns.len() > 1 => "multicolumn indexes",
+        Method::Hash | Method::Gin | Method::Brin | Method::Hnsw | Method::Ivfflat
+            if !syntax.options.include.is_empty() =>
+        {
+            "included columns"
+        }
+        Method::Hash | Method::Spgist | Method::Hnsw | Method::Ivfflat if syntax.columns.len() > 1 => {
+            "multicolumn indexes"
+        }
         _ => return Ok(()),
     };
     let message = format!("access method \"{}\" does not support {missing}", method.name());

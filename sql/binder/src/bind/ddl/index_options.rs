@@ -1,7 +1,7 @@
 //! Index storage parameters. They are validated as in PostgreSQL, stored and shown, but have no effect.
 
-use cairn_sql_catalog::schema::Method;
-use cairn_sql_types::{SqlError, SqlState};
+use cairn_sql_catalog::schema::{Index, Method, Table};
+use cairn_sql_types::{SqlError, SqlState, TypeId};
 
 use cairn_sql_parser::ast::Name;
 use cairn_sql_parser::ast::ddl::KeyOptions;
@@ -29,6 +29,9 @@ fn option_type(method: Method, name: &str) -> Option<OptionType> {
         (Method::Brin, "pages_per_range") => OptionType::Integer(1, 131_072),
         (Method::Bloom, "length") => OptionType::Integer(1, 4096),
         (Method::Bloom, name) if is_bloom_column(name) => OptionType::Integer(1, 4095),
+        (Method::Hnsw, "m") => OptionType::Integer(2, 100),
+        (Method::Hnsw, "ef_construction") => OptionType::Integer(4, 1000),
+        (Method::Ivfflat, "lists") => OptionType::Integer(1, 32_768),
         (Method::Gist, "buffering") => OptionType::Word(&["on", "off", "auto"]),
         _ => return None,
     })
@@ -40,6 +43,29 @@ pub(super) fn bind_index_options(method: Method, options: &KeyOptions) -> Result
         check_tablespace(space)?;
     }
     merge_index_options(method, Vec::new(), &options.storage)
+}
+
+/// Applies pgvector's limits to an `hnsw` or `ivfflat` index, so that PostgreSQL can restore a dump of it.
+pub(super) fn check_vector_index(index: &Index, table: &Table) -> Result<(), SqlError> {
+    let invalid = |message: &str| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    for key in index.columns.iter().map(|column| column.ty(table)) {
+        let most = match key.id {
+            _ if key.modifier < 0 => return invalid("column does not have dimensions"),
+            TypeId::VECTOR => 2000,
+            TypeId::HALFVEC => 4000,
+            TypeId::BIT => 64_000,
+            _ => continue,
+        };
+        if key.modifier > most {
+            let message = format!("column cannot have more than {most} dimensions for {} index", index.method.name());
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+    }
+    let option = |name: &str| index.options.iter().find(|(own, _)| own == name)?.1.parse::<i64>().ok();
+    match option("ef_construction").unwrap_or(64) < 2 * option("m").unwrap_or(16) {
+        true => invalid("ef_construction must be greater than or equal to 2 * m"),
+        false => Ok(()),
+    }
 }
 
 /// Raises 42704 for any tablespace other than `pg_default`.

@@ -11,6 +11,7 @@ mod number;
 mod shapes;
 mod snapshot;
 mod timetz;
+mod vector;
 
 /// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
@@ -23,5 +24,6 @@ pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
     network::FUNCTIONS,
     number::FUNCTIONS,
     shapes::FUNCTIONS,
+    vector::FUNCTIONS,
     snapshot::FUNCTIONS,
 ];
