@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use crate::keys::{self, KEYS};
 use crate::tier::{self, Tier};
-use crate::{compat, yaml};
+use crate::users::User;
+use crate::{compat, toml_file, yaml};
 
 /// The complete configuration of a server.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,6 +38,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Whether all data is kept in memory. `data_dir` is then not used.
     pub memory: bool,
+    /// Whether an in-memory server warns at shutdown about changes that no dump contains.
+    pub warn_on_dirty_shutdown: bool,
     /// The number of cores that serve clients. 0 means all processors.
     pub cores: usize,
     /// Whether each core owns a shard. `None` means only if the data directory already has such shards.
@@ -63,6 +66,8 @@ pub struct Config {
     pub pg_user: String,
     /// That user's password.
     pub pg_password: Option<String>,
+    /// The roles of `[[auth.users]]`.
+    pub users: Vec<User>,
     /// Whether `trust` refuses a user name that is not a role. Otherwise it logs in as the bootstrap superuser.
     pub pg_refuse_unknown_roles: bool,
     /// The certificate and key for clients. `None` disables TLS.
@@ -285,6 +290,7 @@ impl Config {
             election_timeout: Duration::ZERO,
             data_dir: PathBuf::new(),
             memory: false,
+            warn_on_dirty_shutdown: true,
             cores: 1,
             shard_per_core: None,
             admin_socket: None,
@@ -298,6 +304,7 @@ impl Config {
             pg_auth: AuthMethod::Trust,
             pg_user: String::new(),
             pg_password: None,
+            users: Vec::new(),
             pg_refuse_unknown_roles: false,
             pg_tls: None,
             pg_files: None,
@@ -376,7 +383,12 @@ impl Config {
         check: &SettingCheck<'_>,
     ) -> Result<Self, ConfigError> {
         let mut config = Self::defaults();
-        let mut assignments = file.map(yaml::read).transpose()?.unwrap_or_default();
+        let mut assignments = Vec::new();
+        match file {
+            Some(path) if toml_file::is_toml(path) => (assignments, config.users) = toml_file::read(path)?,
+            Some(path) => assignments = yaml::read(path)?,
+            None => {}
+        }
         assignments.extend(from_environment(environment)?);
         assignments.extend(command_line);
         for assignment in &assignments {
@@ -484,7 +496,14 @@ impl Config {
                 "a cluster member needs a durable Raft log: instance.durability must be sync".to_owned(),
             ));
         }
-        if self.pg_auth == AuthMethod::Scram && self.pg_password.is_none() {
+        if self.users.iter().any(|user| user.name == self.pg_user) {
+            return Err(ConfigError::Conflict(format!(
+                "auth.users lists the bootstrap superuser \"{}\": set instance.pg.password instead",
+                self.pg_user
+            )));
+        }
+        let has_password = self.pg_password.is_some() || self.users.iter().any(|user| user.password.is_some());
+        if self.pg_auth == AuthMethod::Scram && !has_password {
             return Err(ConfigError::Conflict(
                 "instance.pg.auth is scram-sha-256, but instance.pg.password is not set".to_owned(),
             ));
@@ -561,11 +580,12 @@ fn is_service_link(name: &str, value: &str) -> bool {
 }
 
 fn nearest(key: &str) -> Option<String> {
-    closest(key, KEYS.iter().flat_map(|known| std::iter::once(known.path).chain(known.aliases.iter().copied())))
+    let own = KEYS.iter().flat_map(|known| std::iter::once(known.path).chain(known.aliases.iter().copied()));
+    closest(key, own.chain(toml_file::TRANSLATED.map(|(name, ..)| name))).filter(|found| found != key)
 }
 
 /// Returns the most similar name, if any is similar enough.
-fn closest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<String> {
+pub(crate) fn closest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<String> {
     let scored = names.map(|candidate| (strsim::jaro_winkler(name, candidate), candidate));
     let best = scored.max_by(|a, b| a.0.total_cmp(&b.0))?;
     (best.0 > 0.8).then(|| best.1.to_owned())

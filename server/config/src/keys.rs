@@ -225,6 +225,14 @@ pub(crate) const KEYS: &[Key] = &[
         |config, text| boolean(text).map(|memory| config.memory = memory),
     ),
     key(
+        "instance.warn_on_dirty_shutdown",
+        "CAIRN_WARN_ON_DIRTY_SHUTDOWN",
+        "true",
+        "Whether an in-memory server warns at shutdown about changes that no dump contains.",
+        |config, text| boolean(text).map(|warns| config.warn_on_dirty_shutdown = warns),
+    )
+    .alias(&["dump.warn_on_dirty_shutdown"]),
+    key(
         "instance.cores",
         "CAIRN_CORES",
         "0",

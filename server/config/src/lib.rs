@@ -3,7 +3,7 @@
 //! One table of keys is filled from four sources, each overriding the one before:
 //!
 //! ```text
-//!   built-in default  <  YAML file  <  environment  <  command line
+//!   built-in default  <  YAML or TOML file  <  environment  <  command line
 //! ```
 //!
 //! Each source yields [`Assignment`]s of text to a key's path, and the key's own function parses the text into the
@@ -19,7 +19,8 @@
 //! The caller validates SQL settings ([`SettingCheck`]), because this crate depends on no SQL layer. A running server
 //! does not reload its configuration.
 //!
-//! Reading order: `config`, `keys`, `tier`, `yaml` with `spelling`, `size`, `failure_domain`, `compat`.
+//! Reading order: `config`, `keys`, `tier`, `yaml` with `spelling`, `toml_file` with `users`,
+//! `size`, `failure_domain`, `compat`.
 
 mod compat;
 mod config;
@@ -28,6 +29,8 @@ mod keys;
 mod size;
 mod spelling;
 mod tier;
+mod toml_file;
+mod users;
 mod yaml;
 
 pub use compat::*;
@@ -37,4 +40,5 @@ pub use config::{
 };
 pub use keys::{REPLICATION_FACTOR_MAX, WEIGHT_MAX, name as checked_name, with_default_host};
 pub use tier::Tier;
+pub use users::User;
 pub use yaml::parse as parse_yaml;

@@ -32,8 +32,14 @@ pub fn parse(text: &str, source: &str) -> Result<Vec<Assignment>, String> {
     Ok(assignments)
 }
 
-/// `spelled` is `value` with its numbers and booleans as they were written.
-fn flatten(path: &str, value: &Value, spelled: &Value, source: &str, out: &mut Vec<Assignment>) -> Result<(), String> {
+/// Appends the assignments under `path`. `spelled` is `value` with its numbers and booleans as they were written.
+pub(crate) fn flatten(
+    path: &str,
+    value: &Value,
+    spelled: &Value,
+    source: &str,
+    out: &mut Vec<Assignment>,
+) -> Result<(), String> {
     let text = match value {
         Value::Mapping(entries) if path == "instance.failure_domain" => {
             let pair = |(key, value): (&Value, &Value)| {
