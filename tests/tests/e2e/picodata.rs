@@ -37,6 +37,35 @@ fn type_names_yield_to_user_types() {
     assert_eq!(client.err("insert into words (double) values (10)"), "23514");
 }
 
+/// Stored SQL does not keep the spelling of these types, after which the columns are named.
+#[test]
+fn views_keep_the_column_names_that_casts_give() {
+    let server = Server::start(&["instance.memory=true"]);
+    let mut client = server.connect();
+    client.ok("create type mood as enum ('glad')");
+    let queries = [
+        ("select number from (select 1::number) s", "1"),
+        ("with w as (select cast(2 as number(3, 1)), string 'a', '{3}'::double[]) select * from w", "2.0,a,{3}"),
+        ("select s.string from (select (select 4::string collate \"C\")) s", "4"),
+        ("select 5::number union select 6 order by number", "5;6"),
+        ("select mood from (select 'glad'::mood) s", "glad"),
+        ("select * from cast(7 as number)", "7"),
+        ("select * from rows from (cast(8 as number), cast(9 as string)) with ordinality", "8,9,1"),
+        ("select * from (select '{glad}' union select array['glad'::mood]) s", "{glad}"),
+    ];
+    for (number, (query, _)) in queries.iter().enumerate() {
+        client.ok(&format!("create view v{number} as {query}"));
+    }
+    client.ok("create function f() returns numeric return (select number from (select 1::number) s)");
+    client.ok("alter type mood rename to feeling");
+    for (number, (query, rows)) in queries.iter().enumerate() {
+        assert_eq!(client.ok(&format!("table v{number}")).text(), *rows, "{query}");
+        let shown = client.ok(&format!("select pg_get_viewdef('v{number}')")).text();
+        assert_eq!(client.ok(&shown).text(), *rows, "{shown}");
+    }
+    assert_eq!(client.ok("select f()").value(), "1");
+}
+
 #[test]
 fn grants_and_system_tables() {
     let server = Server::start(&[]);

@@ -11,8 +11,9 @@ use cairn_sql_types::{Datum, Type, TypeId};
 
 use super::Binder;
 use super::expr::literal::{depends_on_session, output_value};
-use cairn_sql_parser::ast::TypeName;
+use cairn_sql_parser::ast::{self, ExprKind, TypeName};
 use cairn_sql_parser::lexer::token::Pos;
+use cairn_sql_parser::lexer::tokenize;
 
 impl Binder<'_> {
     /// Returns the text of a constant in the default formats. Enum labels are written as their ranks, also inside
@@ -50,7 +51,10 @@ pub(super) fn rewrite_literal(binder: &mut Binder<'_>, text: &str, pos: Pos, val
     let needs_type = stored.contains(MARK) && !stored.starts_with(MARK) && !after.starts_with("::");
     let cast = if needs_type { format!("::{}", ty.name()) } else { String::new() };
     if let Some(rewrites) = &mut binder.view_edits {
-        rewrites.push((pos, pos + written.len() as Pos, quoted(&stored) + &cast));
+        let end = pos + written.len() as Pos;
+        // The cast would rename an output column: see `preserve_output_name`.
+        let alias = if needs_type && rewrites.contains(&(end, end, String::new())) { " AS \"?column?\"" } else { "" };
+        rewrites.push((pos, end, quoted(&stored) + &cast + alias));
     }
 }
 
@@ -106,4 +110,62 @@ pub(super) fn replace_type_name(binder: &mut Binder<'_>, name: &TypeName, stored
         None => rest.find(|c: char| !c.is_alphanumeric() && !matches!(c, '_' | '$' | MARK)).unwrap_or(rest.len()),
     };
     rewrites.push((name.name.pos(), last.pos + length as u32, stored()));
+}
+
+/// In stored SQL, gives an output column its `name` as an alias if it is named after a type whose name is replaced. The
+/// end of any other column without a name gets an empty edit, because it may be a literal that is cast later.
+pub(super) fn preserve_output_name(binder: &mut Binder<'_>, target: &ast::Target, name: &str) {
+    let (Some(rewrites), (end, _)) = (&mut binder.view_edits, target.label) else { return };
+    // A target that the binder has generated is not in the text.
+    if target.alias.is_some() || end <= target.expr.pos {
+        return;
+    }
+    if is_named_after_replaced_type(rewrites, &target.expr, name) {
+        rewrites.push((end, end, format!(" AS {}", quote_ident(name))));
+    } else if name == "?column?" && binder.source.get(target.expr.pos as usize..).is_some_and(|it| it.starts_with('\''))
+    {
+        rewrites.push((end, end, String::new()));
+    }
+}
+
+/// In stored SQL, gives a FROM item such as `CAST(1 AS number)` its `name` and `columns` as an alias, if it is named
+/// after a type whose name is replaced.
+pub(super) fn preserve_item_name<'c>(
+    binder: &mut Binder<'_>,
+    table: &ast::TableRef,
+    name: &str,
+    columns: impl Iterator<Item = &'c str>,
+) {
+    let (Some(rewrites), ast::TableRefKind::Function { calls, ordinality }) = (&mut binder.view_edits, &table.kind)
+    else {
+        return;
+    };
+    let is_renamed = |function: &ast::FunctionRef| {
+        is_named_after_replaced_type(rewrites, &function.call, &super::output_name(&function.call))
+    };
+    if table.alias.is_some() || !calls.iter().any(is_renamed) {
+        return;
+    }
+    let Some(end) = function_item_end(&binder.source, table.pos, *ordinality) else { return };
+    let columns: Vec<String> = columns.map(quote_ident).collect();
+    rewrites.push((end, end, format!(" AS {}({})", quote_ident(name), columns.join(", "))));
+}
+
+/// Returns the end of the function item at `start`: of its first parentheses, or of the WITH ORDINALITY after them.
+fn function_item_end(source: &str, start: Pos, ordinality: bool) -> Option<Pos> {
+    let (tokens, mut depth) = (tokenize(source).ok()?, 0);
+    let close = tokens.iter().position(|token| {
+        let text = source.get(token.start as usize..token.end as usize).filter(|_| token.start >= start);
+        depth += i32::from(text == Some("(")) - i32::from(text == Some(")"));
+        depth == 0 && text == Some(")")
+    })?;
+    tokens.get(close + if ordinality { 2 } else { 0 }).map(|token| token.end)
+}
+
+fn is_named_after_replaced_type(rewrites: &[(Pos, Pos, String)], expr: &ast::Expr, name: &str) -> bool {
+    match &expr.kind {
+        ExprKind::Subscript(arg, _) | ExprKind::Collate(arg, _) => is_named_after_replaced_type(rewrites, arg, name),
+        ExprKind::Cast(_, ty) => ty.name.last() == name && rewrites.iter().any(|(from, ..)| *from == ty.name.pos()),
+        _ => false,
+    }
 }

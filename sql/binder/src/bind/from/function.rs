@@ -134,6 +134,7 @@ pub(super) fn bind_function_item(
         columns.push(ScopeColumn { name: Arc::from("ordinality"), expr, source: None });
         types.push(ty);
     }
+    crate::bind::stored_text::preserve_item_name(binder, table, &own_name, columns.iter().map(|column| &*column.name));
     let mut scope = make_scope_item(binder, rel, &own_name, None, columns, table.alias.as_ref())?;
     scope.scalar_function = scalar;
     let nested = |call: &Expr| !matches!(call, Expr::SetCall { .. }) && call.returns_set();

@@ -43,10 +43,11 @@ pub(crate) fn bind_targets(
         let placed = bind_expr(binder, &target.expr)?;
         let source = source_of(binder, &placed.expr);
         let expr = if mode.keep_unknown { placed.expr } else { resolve_unknown(binder, placed)? };
-        let name = match &target.alias {
+        let name: Arc<str> = match &target.alias {
             Some(alias) => Arc::from(&*alias.text),
             None => Arc::from(output_name(&target.expr)),
         };
+        crate::bind::stored_text::preserve_output_name(binder, target, &name);
         targets.push(TargetEntry { expr, name, source, hidden: false, pos });
     }
     const TARGETS_MAX: usize = 1664;
