@@ -51,6 +51,8 @@ pub use postgres_types as types;
 pub use postgres_types::{FromSql, ToSql, Type};
 pub use response::{CommandTag, Event, QueryResult, Response, Rows};
 pub use row::{Column, ColumnIndex, Row};
-pub use sql_text::{number_named_placeholders, number_placeholders, quote_identifier, quote_literal, split_statements};
+pub use sql_text::{
+    begin_as_of, number_named_placeholders, number_placeholders, quote_identifier, quote_literal, split_statements,
+};
 pub use statement::{Params, Statement};
 pub use transport::{connect_unix, with_short_path};

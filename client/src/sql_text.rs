@@ -15,6 +15,14 @@ pub fn quote_literal(text: &str) -> String {
     postgres_protocol::escape::escape_literal(text)
 }
 
+/// Returns the statement that begins a transaction in the past. `time` is a transaction id, a timestamp or an interval.
+pub fn begin_as_of(time: &str) -> String {
+    match !time.is_empty() && time.bytes().all(|byte| byte.is_ascii_digit()) {
+        true => format!("BEGIN BEFORE {time}"),
+        false => format!("BEGIN AS OF SYSTEM TIME {}", quote_literal(time)),
+    }
+}
+
 /// Replaces each `?` with `$n` and each `??` with `?`, unless the statement already uses `$n`.
 pub fn number_placeholders(sql: &str) -> Cow<'_, str> {
     if !sql.contains('?') || tokens(sql).any(|(token, _)| token == Token::Numbered) {

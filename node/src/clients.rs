@@ -92,6 +92,21 @@ impl Clients {
         }
     }
 
+    /// Like [`Self::serve_admin`], for a client in this process.
+    pub(crate) fn serve_internal(&self, stream: UnixStream) {
+        match &self.0 {
+            Route::Local(endpoint) => endpoint.serve_internal(Stream::Unix(stream)),
+            Route::Replicated(..) => self.serve_admin(stream),
+        }
+    }
+
+    /// Makes a standalone node refuse the clients that have not logged in yet with 57P01, or admit them again.
+    pub fn refuse_new_sessions(&self, refuses: bool) {
+        if let Route::Local(endpoint) = &self.0 {
+            endpoint.refuse_new_sessions(refuses);
+        }
+    }
+
     /// Serves a TCP client that needs `login` or the password of a role, whatever `instance.pg.auth` is. A cluster
     /// member closes the connection, because only the cluster's access rule admits its clients.
     pub fn serve_with_password(&self, stream: TcpStream, login: &PasswordLogin) {

@@ -53,9 +53,10 @@ impl Handle {
         self.connect_with(Clients::serve_unix)
     }
 
-    /// Like [`Self::connect`], but the connection needs no password, as on the admin socket.
+    /// Like [`Self::connect`], but the connection needs no password, as on the admin socket, and is served even
+    /// after [`Clients::refuse_new_sessions`].
     pub fn connect_admin(&self) -> Result<UnixStream, Error> {
-        self.connect_with(Clients::serve_admin)
+        self.connect_with(Clients::serve_internal)
     }
 
     fn connect_with(&self, serve: fn(&Clients, tokio::net::UnixStream)) -> Result<UnixStream, Error> {

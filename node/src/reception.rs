@@ -55,7 +55,8 @@ fn auth(config: &Config) -> Auth {
             let verifier = Verifier::new(password, rand::random());
             Auth::Scram([(config.pg_user.clone(), verifier)].into())
         }
-        _ => Auth::Trust,
+        (AuthMethod::Scram, None) => Auth::Scram(Default::default()),
+        (AuthMethod::Trust, _) => Auth::Trust,
     }
 }
 

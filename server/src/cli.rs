@@ -246,7 +246,7 @@ impl Peer {
 /// The options that set arbitrary configuration keys.
 #[derive(Args)]
 struct Sources {
-    /// Configuration file (YAML).
+    /// Configuration file: YAML, or TOML if its name ends with .toml.
     #[arg(long, env = "CAIRN_CONFIG_FILE")]
     config: Option<PathBuf>,
     /// Sets a configuration key, as in `-c instance.memtx.memory=4G`. May be repeated.
@@ -463,7 +463,7 @@ fn execute(command: Command, matches: &ArgMatches, engines: &[Registration]) -> 
         }
         Command::Start(start) => return run::run(run::options(start.configure()?, engines), start.dump),
         Command::Sql(sql) => return sql.run(matches, engines),
-        Command::Admin(admin) => return admin.run(matches),
+        Command::Admin(admin) => return admin.run(matches, engines),
         Command::Bake(bake) => return bake.run(engines),
         Command::Dump(dump) => return dump.run(engines),
         Command::Config { command: ConfigCommand::Default } => {

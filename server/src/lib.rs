@@ -46,6 +46,7 @@ mod process;
 mod run;
 mod signals;
 mod trace;
+mod users;
 
 pub use cairn_client as client;
 pub use cairn_client::{Connection, Error, FromSql, Result, Row, Statement, ToSql};

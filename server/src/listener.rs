@@ -60,6 +60,11 @@ pub(crate) fn warn_if_open(config: &Config) {
              clients log in without a password{unless}. Set instance.pg.auth to scram-sha-256"
         );
     }
+    if config.users.iter().any(|user| user.password.is_some()) {
+        tracing::warn!(
+            "SECURITY: the passwords of auth.users have no effect, because the authentication method is trust{unless}"
+        );
+    }
     for address in [Some(config.pg_listen), config.pg_read_listen].into_iter().flatten() {
         if !address.ip().is_loopback() {
             tracing::warn!(

@@ -69,9 +69,13 @@ impl MemoryDump {
 
     /// Dumps the database if that was requested. With `retries`, a dump that cannot be written anywhere is repeated
     /// until it succeeds or another signal arrives.
-    pub(crate) async fn save(&self, retries: bool) -> Result<(), BoxError> {
+    ///
+    /// `refuse_clients` is called with `true` before each attempt, because the dump would miss a new client's commits,
+    /// and with `false` between attempts, so that an administrator can connect.
+    pub(crate) async fn save(&self, retries: bool, refuse_clients: &dyn Fn(bool)) -> Result<(), BoxError> {
         let Some(file) = &self.file else { return Ok(()) };
         loop {
+            refuse_clients(true);
             let (file, config) = (file.clone(), self.config.clone());
             let error = match spawn_blocking(move || with_progress("dumping", |bar| file.save(&config, bar))).await? {
                 Ok(Saved::AsRequested) => return Ok(()),
@@ -79,6 +83,7 @@ impl MemoryDump {
                 Err(error) if retries => error,
                 Err(error) => return Err(error.into()),
             };
+            refuse_clients(false);
             process::print_error(&format!(
                 "{error}\nTrying again shortly. Press Ctrl-C or send SIGTERM to discard the data."
             ));

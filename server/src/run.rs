@@ -12,7 +12,7 @@ use cairn_sql_session::settings::Settings;
 use crate::embedded::node_error;
 use crate::listener::{self, Listeners};
 use crate::memory_dump::{DumpOptions, MemoryDump};
-use crate::{client_port, engines, http, process, signals, trace};
+use crate::{client_port, engines, http, process, signals, trace, users};
 
 /// Returns the options of a node in this process. `more` are the engines that the caller of `main` has added.
 pub(crate) fn options(config: Config, more: &[Registration]) -> Options {
@@ -48,9 +48,9 @@ pub(crate) fn run(mut options: Options, dump: DumpOptions) -> Result<(), BoxErro
         if is_new_port {
             client_port::store(&config, tcp.local_addr()?.port())?;
         }
-        let (is_in_memory, user) = (config.memory, config.pg_user.clone());
+        let startup = config.clone();
         let serving = inbox.serve_until(clients.clone(), serve(config, tcp, clients.clone()));
-        if is_in_memory { serve_in_memory(&dump, user, clients, serving).await } else { serving.await }
+        prepare_and_serve(&startup, &dump, clients, serving).await
     };
     match cairn_node::run(options, frontend)? {
         Stop::Restart => Err(format!("cannot restart to install a snapshot: {}", process::restart()).into()),
@@ -58,26 +58,37 @@ pub(crate) fn run(mut options: Options, dump: DumpOptions) -> Result<(), BoxErro
     }
 }
 
-/// Loads the dump file before `serving` accepts any client, and saves it afterwards.
-async fn serve_in_memory(
+/// Loads the dump file and creates the configured users before `serving` accepts any client, and saves the dump file
+/// afterwards. A cluster member creates the users while it serves, because it may have no leader yet.
+async fn prepare_and_serve(
+    config: &Config,
     dump: &DumpOptions,
-    superuser: String,
     clients: Clients,
     serving: impl Future<Output = Result<(), BoxError>>,
 ) -> Result<(), BoxError> {
     let (node, inbox) = Handle::channel();
-    let mut client = cairn_client::Config::new(Host::Connector(Arc::new(AdminConnector(node))));
-    client.user = superuser;
+    let mut admin = cairn_client::Config::new(Host::Connector(Arc::new(AdminConnector(node))));
+    admin.user.clone_from(&config.pg_user);
     let work = async {
-        let memory = MemoryDump::load(dump, client).await?;
+        let memory = if config.memory { Some(MemoryDump::load(dump, admin.clone()).await?) } else { None };
+        admin.database = Some("postgres".to_owned());
+        if clients.member().is_some() {
+            return tokio::select! {
+                served = serving => served,
+                failed = users::create_when_ready(&config.users, &admin) => failed.map(|never| match never {}),
+            };
+        }
+        users::create(&config.users, &admin).await?;
         serving.await?;
-        memory.save(true).await?;
-        if let Some(warning) = memory.warning().await {
+        let Some(memory) = memory else { return Ok(()) };
+        clients.refuse_new_sessions(true);
+        memory.save(true, &|is_dumping| clients.refuse_new_sessions(is_dumping)).await?;
+        if let Some(warning) = memory.warning().await.filter(|_| config.warn_on_dirty_shutdown) {
             tracing::warn!("{warning}");
         }
         Ok(())
     };
-    inbox.serve_until(clients, work).await
+    inbox.serve_until(clients.clone(), work).await
 }
 
 struct AdminConnector(Handle);

@@ -19,12 +19,13 @@ use tokio::sync::Notify;
 /// Returns the restrictions that a configuration puts on clients.
 pub(crate) fn configured(config: &Config) -> AccessPolicy {
     let user = &config.pg_user;
-    let password = config.pg_password.as_ref().filter(|_| config.pg_auth == AuthMethod::Scram);
+    // Without a configured password, the verifier is empty and only other roles can log in.
+    let scram = |salt: &[u8]| config.pg_password.as_ref().map(|text| password::scram(text, salt)).unwrap_or_default();
     AccessPolicy {
-        password: password.map(|text| FirstRolePassword {
+        password: (config.pg_auth == AuthMethod::Scram).then(|| FirstRolePassword {
             user: user.clone(),
-            verifier: password::scram(text, &rand::random::<[u8; 16]>()),
-            fingerprint: password::scram(text, format!("cairn access rule {user}").as_bytes()),
+            verifier: scram(&rand::random::<[u8; 16]>()),
+            fingerprint: scram(format!("cairn access rule {user}").as_bytes()),
         }),
         first_role: config.pg_refuse_unknown_roles.then(|| user.clone()),
         files: if config.opens_files() { config.pg_files } else { Some(false) },

@@ -23,12 +23,24 @@ pub struct Endpoint {
     /// Open connections, including those that have not sent a startup packet yet.
     open: Cell<usize>,
     open_max: usize,
+    /// Whether only internal clients may log in.
+    refuses_sessions: Cell<bool>,
+}
+
+/// How a client has reached the server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ClientKind {
+    Ordinary,
+    /// Through the admin socket.
+    Admin,
+    /// From the server's own process.
+    Internal,
 }
 
 impl Endpoint {
     /// Creates an endpoint that refuses connections while `open_max` are open.
     pub fn new(reception: ListenerContext, access: Option<Rc<AccessControl>>, open_max: usize) -> Rc<Self> {
-        Rc::new(Self { reception, access, open: Cell::new(0), open_max })
+        Rc::new(Self { reception, access, open: Cell::new(0), open_max, refuses_sessions: Cell::new(false) })
     }
 
     pub(crate) fn access(&self) -> Option<&Rc<AccessControl>> {
@@ -55,12 +67,12 @@ impl Endpoint {
     ) {
         let policies = self.access().map(|access| access.policies(self.core(), policies)).transpose();
         let admission = policies.map(|policies| policies.as_deref().map(access::admission));
-        self.spawn(stream, forwarded, admission, 0);
+        self.spawn(stream, forwarded, admission, ClientKind::Ordinary);
     }
 
     /// Serves a client on the given conditions instead of those of the access rule.
     pub fn serve_with(self: &Rc<Self>, stream: Stream, admission: Admission) {
-        self.spawn(stream, None, Ok(Some(admission)), 0);
+        self.spawn(stream, None, Ok(Some(admission)), ClientKind::Ordinary);
     }
 
     /// Serves a client of the admin socket. It needs no password, and may use the reserved sessions.
@@ -68,13 +80,26 @@ impl Endpoint {
         self.serve_forwarded_admin(stream, None);
     }
 
+    /// Like [`Self::serve_admin`], for a client in this process, to which [`Self::refuse_new_sessions`] does not apply.
+    pub fn serve_internal(self: &Rc<Self>, stream: Stream) {
+        self.spawn(stream, None, self.admin_admission(), ClientKind::Internal);
+    }
+
+    /// Refuses the clients that have not logged in yet, including those that are already connected, or admits them again.
+    pub fn refuse_new_sessions(&self, refuses: bool) {
+        self.refuses_sessions.set(refuses);
+    }
+
     pub(crate) fn serve_forwarded_admin(self: &Rc<Self>, stream: Stream, forwarded: Option<Rc<ForwardedClient>>) {
+        self.spawn(stream, forwarded, self.admin_admission(), ClientKind::Admin);
+    }
+
+    fn admin_admission(&self) -> Result<Option<Admission>, SqlError> {
         let policies = self.access().map(|access| access.policies(self.core(), &[])).transpose();
-        let admission = policies.map(|policies| {
+        policies.map(|policies| {
             let files = access::admission(&policies.unwrap_or_default()).files;
             Some(Admission { auth: Auth::Trust, first_role_names: Vec::new(), files })
-        });
-        self.spawn(stream, forwarded, admission, ADMIN_RESERVE);
+        })
     }
 
     fn spawn(
@@ -82,8 +107,9 @@ impl Endpoint {
         stream: Stream,
         forwarded: Option<Rc<ForwardedClient>>,
         admission: Result<Option<Admission>, SqlError>,
-        reserve: usize,
+        kind: ClientKind,
     ) {
+        let reserve = if kind == ClientKind::Ordinary { 0 } else { ADMIN_RESERVE };
         let slot = Slot::acquire(self, reserve);
         tokio::task::spawn_local(async move {
             let Some(Slot(endpoint)) = &slot else { return reject_over_limit(stream).await };
@@ -91,7 +117,12 @@ impl Endpoint {
                 Ok(admission) => admission,
                 Err(error) => return reject_with_error(stream, error).await,
             };
-            let report = |flag: &CancelFlag| forwarded.iter().for_each(|client| client.set_session(flag));
+            let report = |flag: &CancelFlag| {
+                forwarded.iter().for_each(|client| client.set_session(flag));
+                if endpoint.refuses_sessions.get() && kind != ClientKind::Internal {
+                    flag.end_session();
+                }
+            };
             match serve_with_reserve(stream, &endpoint.reception, admission.as_ref(), &report, reserve).await {
                 Ok(()) => {}
                 Err(ConnectionError::Io(error)) => tracing::debug!(%error, "connection lost"),

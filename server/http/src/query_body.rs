@@ -1,6 +1,6 @@
 //! The JSON body of `POST /v1/query`.
 
-use cairn_client::{Error, Result, quote_literal, split_statements};
+use cairn_client::{Error, Result, begin_as_of, split_statements};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -68,11 +68,9 @@ impl Query {
 
 /// Returns the statement that begins a transaction at `as_of`: a transaction id, a timestamp or an interval.
 fn begin_in_past(as_of: &Value) -> Result<String> {
-    let is_id = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     match as_of {
-        Value::Number(id) if id.is_u64() => Ok(format!("BEGIN BEFORE {id}")),
-        Value::String(id) if is_id(id) => Ok(format!("BEGIN BEFORE {id}")),
-        Value::String(time) if !time.contains('\0') => Ok(format!("BEGIN AS OF SYSTEM TIME {}", quote_literal(time))),
+        Value::Number(id) if id.is_u64() => Ok(begin_as_of(&id.to_string())),
+        Value::String(time) if !time.contains('\0') => Ok(begin_as_of(time)),
         _ => Err(invalid("\"as_of\" must be a transaction id, a timestamp or an interval")),
     }
 }

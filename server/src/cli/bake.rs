@@ -1,12 +1,13 @@
-//! `cairn bake`.
+//! `cairn bake` and the shell's `\bake`.
 
 use std::path::PathBuf;
 
 use cairn_node::{BoxError, Registration};
+use cairn_shell::{BakeFile, progress_bar};
 use clap::Args;
 
 use super::target::{IfMissing, Login, Target};
-use crate::embedded::bake::bake;
+use crate::embedded::bake::{DumpSource, bake};
 use crate::embedded::new_file::NewFile;
 use crate::process;
 
@@ -17,6 +18,9 @@ pub(super) struct Bake {
     /// The file to create. It must not exist.
     #[arg(short = 'o', long, value_name = "FILE")]
     output: PathBuf,
+    /// Bake the database as it was at a timestamp (UTC by default), an interval such as '-10 min', or a cairn_tx() value.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    as_of: Option<String>,
     #[command(flatten)]
     login: Login,
 }
@@ -28,9 +32,23 @@ impl Bake {
         }
         let mut file = NewFile::create(&self.output)?;
         let target = Target::open(self.target.as_deref(), IfMissing::Fail, engines)?;
-        target.run(&self.login, |config| bake(config, engines, file.writer(), cairn_shell::progress_bar))?;
+        target.run(&self.login, |config| {
+            let source = DumpSource { as_of: self.as_of.as_deref(), ..DumpSource::new(config) };
+            bake(source, engines, file.writer(), progress_bar)
+        })?;
         let bytes = file.publish()?;
         process::print(&format!("baked \"{}\": {bytes} bytes", self.output.display()));
         Ok(())
     }
+}
+
+/// Returns the implementation of `\bake`.
+pub(super) fn shell_command(engines: &[Registration]) -> BakeFile {
+    let engines = engines.to_vec();
+    Box::new(move |config, path, check_cancel| {
+        let mut file = NewFile::create(path)?;
+        bake(DumpSource { config, as_of: None, check_cancel }, &engines, file.writer(), progress_bar)?;
+        check_cancel()?;
+        file.publish()
+    })
 }

@@ -10,7 +10,7 @@ use cairn_shell::progress_bar;
 use clap::Args;
 
 use super::target::{IfMissing, Login, Target};
-use crate::embedded::bake::copy;
+use crate::embedded::bake::{DumpSource, copy};
 use crate::{Options, process};
 
 #[derive(Args)]
@@ -32,6 +32,9 @@ pub(super) struct Dump {
     /// Dump all databases, with their properties and default settings.
     #[arg(long)]
     all: bool,
+    /// Dump the database as it was at a timestamp (UTC by default), an interval such as '-10 min', or a cairn_tx() value.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "all")]
+    as_of: Option<String>,
     #[command(flatten)]
     login: Login,
 }
@@ -46,7 +49,7 @@ impl Dump {
         let scope = if self.all { Scope::AllDatabases } else { Scope::Database };
         Target::open(self.target.as_deref(), IfMissing::Fail, engines)?.run(&self.login, |config| {
             with_progress("dumping", |progress| {
-                let dump = cairn_dump::Dump { config, contents, scope, progress };
+                let dump = cairn_dump::Dump { config, contents, scope, as_of: self.as_of.as_deref(), progress };
                 match (&self.directory, self.output.as_deref().filter(|path| path.as_os_str() != "-")) {
                     (Some(directory), _) => dump.to_directory(directory),
                     (None, Some(file)) => dump.to_file(file),
@@ -85,7 +88,7 @@ pub(super) fn restore(
     if BakedFile::has_magic(source) {
         let baked = Options::new().engines(engines).open(source)?;
         return Target::open(target, IfMissing::Create, engines)?
-            .run(login, |config| copy(&baked.client_config(), config, &progress_bar("restoring")));
+            .run(login, |config| copy(DumpSource::new(&baked.client_config()), config, &progress_bar("restoring")));
     }
     let lines = match script_of_directory(source) {
         Some(script) => TextLines::open(&script)?,

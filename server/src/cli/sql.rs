@@ -85,8 +85,15 @@ impl ShellOptions {
     }
 
     /// Runs the shell until it ends or a signal stops it. Returns the exit code.
-    async fn run(&self, target: &Target, matches: &ArgMatches, control: &Control) -> Result<libc::c_int, BoxError> {
+    async fn run(
+        &self,
+        target: &Target,
+        engines: &[Registration],
+        matches: &ArgMatches,
+        control: &Control,
+    ) -> Result<libc::c_int, BoxError> {
         let shell = Shell::connect(&target.config_for(&self.login), self.format(), control.clone())?;
+        let shell = shell.with_bake(super::bake::shell_command(engines));
         let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
         let mut hangup = signal(SignalKind::hangup())?;
         let (inputs, (sender, mut ended)) = (self.inputs(matches), tokio::sync::oneshot::channel());
@@ -109,7 +116,13 @@ impl ShellOptions {
     }
 
     /// Runs the shell, saves an in-memory database, closes the target and exits the process.
-    fn run_and_exit(&self, target: Target, dump: Option<&DumpOptions>, matches: &ArgMatches) -> Result<(), BoxError> {
+    fn run_and_exit(
+        &self,
+        target: Target,
+        dump: Option<&DumpOptions>,
+        engines: &[Registration],
+        matches: &ArgMatches,
+    ) -> Result<(), BoxError> {
         let (runtime, control) =
             (tokio::runtime::Builder::new_current_thread().enable_all().build()?, Control::default());
         let code = runtime.block_on(async {
@@ -117,9 +130,9 @@ impl ShellOptions {
                 Some(options) => Some(MemoryDump::load(options, target.config.clone()).await?),
                 None => None,
             };
-            let code = self.run(&target, matches, &control).await?;
+            let code = self.run(&target, engines, matches, &control).await?;
             if let Some(memory) = memory {
-                memory.save(control.is_interactive()).await?;
+                memory.save(control.is_interactive(), &|_| {}).await?;
                 if let Some(warning) = memory.warning().await.filter(|_| !self.quiet) {
                     process::print_error(&format!("warning: {warning}"));
                 }
@@ -140,12 +153,12 @@ impl Sql {
             true => Target::memory(engines)?,
             false => Target::open(self.target.as_deref(), IfMissing::Create, engines)?,
         };
-        self.shell.run_and_exit(target, self.memory.then_some(&self.dump), matches)
+        self.shell.run_and_exit(target, self.memory.then_some(&self.dump), engines, matches)
     }
 }
 
 impl Admin {
-    pub(super) fn run(&self, matches: &ArgMatches) -> Result<(), BoxError> {
-        self.shell.run_and_exit(Target::admin(self.socket.clone()), None, matches)
+    pub(super) fn run(&self, matches: &ArgMatches, engines: &[Registration]) -> Result<(), BoxError> {
+        self.shell.run_and_exit(Target::admin(self.socket.clone()), None, engines, matches)
     }
 }

@@ -84,7 +84,12 @@ impl Target {
             }
         }
         process::raise_file_limit();
-        Ok(Self::embedded(Options::new().engines(engines).open(path)?))
+        let options = match missing {
+            IfMissing::Create => Options::new(),
+            // A command that only reads must not discard history that the directory's server is configured to retain.
+            IfMissing::Fail => Options::new().set("instance.history.seconds", (36_500 * 86_400_u64).to_string()),
+        };
+        Ok(Self::embedded(options.engines(engines).open(path)?))
     }
 
     /// Creates an in-memory database.

@@ -16,10 +16,31 @@ use crate::engines::OPTIONAL;
 /// The name under which clients reach the database of a baked file.
 pub(super) const DATABASE: &str = "postgres";
 
-/// Writes the database that `source` connects to as a baked file. `engines` are those that its tables may use in
-/// addition to the built-in ones.
-pub(crate) fn bake(source: &Config, engines: &[Registration], output: &mut dyn Write, bar: Progress) -> Result<()> {
-    let mut source = source.clone();
+/// A database to bake or copy.
+#[derive(Clone, Copy)]
+pub(crate) struct DumpSource<'a> {
+    pub(crate) config: &'a Config,
+    /// The time of the snapshot. `None` means the present.
+    pub(crate) as_of: Option<&'a str>,
+    /// Stops the reading of rows by returning an error.
+    pub(crate) check_cancel: &'a dyn Fn() -> Result<()>,
+}
+
+impl<'a> DumpSource<'a> {
+    /// The present state of the database that `config` connects to.
+    pub(crate) fn new(config: &'a Config) -> Self {
+        Self { config, as_of: None, check_cancel: &|| Ok(()) }
+    }
+}
+
+/// Writes a database as a baked file. `engines` are those that its tables may use in addition to the built-in ones.
+pub(crate) fn bake(
+    from: DumpSource<'_>,
+    engines: &[Registration],
+    output: &mut dyn Write,
+    bar: Progress,
+) -> Result<()> {
+    let mut source = from.config.clone();
     // A policy restricts the application's statements, not those of the dump.
     source.policy = None;
     source.set("application_name", BAKE_APPLICATION)?;
@@ -39,7 +60,7 @@ pub(crate) fn bake(source: &Config, engines: &[Registration], output: &mut dyn W
     }
     let settings = cairn_dump::database_settings(&mut properties)?;
     drop(properties);
-    copy(&source, &target, &bar("reading"))?;
+    copy(DumpSource { config: &source, ..from }, &target, &bar("reading"))?;
     for assignment in settings {
         Connection::connect(&target)?.execute(&format!("ALTER DATABASE {DATABASE} SET {assignment}"))?;
     }
@@ -50,7 +71,7 @@ pub(crate) fn bake(source: &Config, engines: &[Registration], output: &mut dyn W
 }
 
 /// Streams a dump of `source` into `target`.
-pub(crate) fn copy(source: &Config, target: &Config, bar: &dyn Fn(u64, u64)) -> Result<()> {
+pub(crate) fn copy(source: DumpSource<'_>, target: &Config, bar: &dyn Fn(u64, u64)) -> Result<()> {
     let failed =
         |cause: std::io::Error| Error::new("58000", format!("cannot start the copy: {cause}")).with_cause(cause);
     let (sender, receiver) = UnixStream::pair().map_err(failed)?;
@@ -61,9 +82,10 @@ pub(crate) fn copy(source: &Config, target: &Config, bar: &dyn Fn(u64, u64)) -> 
             std::thread::Builder::new().name("restore".to_owned()).spawn_scoped(scope, load).map_err(failed)?;
         let progress = |done: u64, total: u64| -> Result<()> {
             bar(done, total);
-            Ok(())
+            (source.check_cancel)()
         };
-        let dump = Dump { config: source, contents: Contents::Everything, scope: Scope::Database, progress: &progress };
+        let DumpSource { config, as_of, .. } = source;
+        let dump = Dump { config, contents: Contents::Everything, scope: Scope::Database, as_of, progress: &progress };
         let dumped = dump.to_writer(&mut BufWriter::with_capacity(256 << 10, sender));
         let loaded = loader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         // A failure of either side closes the stream, which makes the other side fail too.

@@ -157,7 +157,7 @@ impl Database {
     }
 
     fn bake_into(&self, output: &mut dyn std::io::Write) -> Result<()> {
-        bake::bake(&self.0.client, self.0.source.engines(), output, |_| Box::new(|_, _| {}))
+        bake::bake(bake::DumpSource::new(&self.0.client), self.0.source.engines(), output, |_| Box::new(|_, _| {}))
     }
 
     /// Closes the database for all clones and connections. Running statements fail with 57P01. When this returns, the

@@ -138,6 +138,10 @@ fn open(
     origin: Origin,
     registration: &Registration,
 ) -> Result<(Session, Option<SqlError>), SqlError> {
+    // The client has no cancel key yet, so the server has terminated the session.
+    if registration.flag.is_raised() {
+        return Err(registration.flag.error());
+    }
     let warning = match admission {
         Some(Admission { auth: Auth::Trust, first_role_names, .. }) => {
             core.check_trusted_user(&client.user, first_role_names)?

@@ -261,3 +261,16 @@ fn requests_read_the_past() {
     assert_eq!(http.outcome("", r#"{"sql": "TABLE t", "as_of": "-0 s"}"#), "400 42P01");
     assert_eq!(http.outcome("", &format!(r#"{{"sql": "DELETE FROM t", "as_of": {tx}}}"#)), "400 25006");
 }
+
+#[test]
+fn quotas_apply_to_requests() {
+    let (server, http) = Http::start(&["instance.memory=true", "settings.cairn.role_memory_limit=1MB"]);
+    let mut admin = server.connect();
+    admin.ok("create table t (v text); set cairn.transaction_timeout_max = 0");
+    let outcome = |sql: &str| http.outcome("", &json!({"sql": sql}).to_string());
+    assert_eq!(outcome("insert into t select repeat('x', 1000) from generate_series(1, 2000)"), "503 53200");
+    admin.ok("alter system set cairn.transaction_timeout_max = 100");
+    assert_eq!(outcome("select pg_sleep(600)"), "400 25P04");
+    admin.ok("alter system reset all");
+    assert_eq!(outcome("select 1"), "200 ok");
+}

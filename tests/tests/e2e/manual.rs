@@ -5,7 +5,7 @@
 //! | `sh` | Each line is a command. `cairn ... &` starts a job, and `kill [-9] %N ...` ends jobs. |
 //! | `sql` | Runs in psql. A page that has started no server gets a default one. |
 //! | `output` | The last lines that the preceding command or SQL line prints. |
-//! | `yaml` | Must be a valid configuration, and is saved as `cairn.yaml`. |
+//! | `yaml`, `toml` | Must be a valid configuration, and is saved as `cairn.yaml` or `cairn.toml`. |
 //! | `rust`, `shell`, `text` | Not run: library calls, Cargo, Docker and syntax summaries. |
 //! | `c`, `go`, `js`, `python` | Run by `scripts/test-bindings` instead. |
 //!
@@ -36,6 +36,7 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/http.md", 2),
     ("docs/user/install.md", 1),
     ("docs/user/picodata.md", 1),
+    ("docs/user/quotas.md", 1),
     ("docs/user/replication.md", 7),
     ("docs/user/security.md", 2),
     ("docs/user/sharding.md", 10),
@@ -217,9 +218,9 @@ impl Terminal {
     }
 
     /// Saves a configuration. `cairn restore` validates it before it looks for the archive.
-    fn check_yaml(&mut self, block: &str) {
-        self.write("cairn.yaml", block);
-        let with = self.output("cairn restore no-archive no-target --config cairn.yaml");
+    fn check_configuration(&mut self, language: &str, block: &str) {
+        self.write(&format!("cairn.{language}"), block);
+        let with = self.output(&format!("cairn restore no-archive no-target --config cairn.{language}"));
         let without = self.output("cairn restore no-archive no-target");
         assert_eq!(String::from_utf8_lossy(&with.stderr), String::from_utf8_lossy(&without.stderr), "{block}");
     }
@@ -255,7 +256,7 @@ fn run_page(page: &str) {
         match language {
             "sh" => terminal.run_sh(block, expected),
             "sql" => terminal.run_sql(block, expected),
-            "yaml" => terminal.check_yaml(block),
+            "yaml" | "toml" => terminal.check_configuration(language, block),
             "output" => assert!(matches!(blocks[index - 1].0, "sh" | "sql"), "{page}: output without a command"),
             "rust" | "shell" | "text" | "c" | "go" | "js" | "python" => {}
             _ => panic!("{page}: unknown fence language \"{language}\""),

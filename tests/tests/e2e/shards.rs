@@ -12,7 +12,7 @@ use cairn_tests::{Client, Server, eventually, number};
 const IN_A_ROW: usize = 300;
 const ACCOUNTS: u64 = 40;
 
-fn start(cores: usize) -> Server {
+pub(crate) fn start(cores: usize) -> Server {
     let cores = format!("instance.cores={cores}");
     let server = Server::start(&[&cores, "instance.shard_per_core=on", "instance.wal.segment_bytes=1M"]);
     let mut client = server.connect();
@@ -27,7 +27,7 @@ fn value(client: &mut Client, text: &str) -> u64 {
 
 /// Returns a session that runs on a core other than the primary one. It retries, because some sessions are assigned to
 /// the primary core.
-fn offloaded_session(server: &Server, watcher: &mut Client) -> Client {
+pub(crate) fn offloaded_session(server: &Server, watcher: &mut Client) -> Client {
     let mut found = None;
     eventually(60, "a session goes to another core", || {
         let mut client = server.connect();

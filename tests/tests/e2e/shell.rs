@@ -226,6 +226,12 @@ fn a_server_keeps_all_databases_across_a_restart() {
     client.ok("create database \"a='b\" owner r");
     client.ok("alter database \"a='b\" set work_mem = '3MB'");
     Client::connect_to(port, "a='b").expect("a login").ok("create table other using vinyl as select 7 as n");
+    for setting in ["search_path = public, \"A b\"", "cairn.history_retention = '1 day'", "application_name = 'it''s'"]
+    {
+        client.ok(&format!("alter system set {setting}"));
+    }
+    let system_settings = "select key, value from _pico_db_config order by key";
+    let stored = client.ok(system_settings).text();
     let verifier = client.ok("select rolpassword from pg_authid where rolname = 'r'").text();
     fails(&mut cairn(at, &["sql", "--memory", "--dump-on-shutdown"]), "in use by another process");
 
@@ -242,8 +248,55 @@ fn a_server_keeps_all_databases_across_a_restart() {
     let mut client = Client::connect(port).expect("the server listens");
     assert_eq!(client.ok(&format!("select count(*) >= {inserted} from t")).text(), "t");
     assert_eq!(client.ok("select rolpassword from pg_authid where rolname = 'r'").text(), verifier);
+    assert_eq!(client.ok(system_settings).text(), stored);
     let mut other = Client::connect_to(port, "a='b").expect("a login");
     assert_eq!(other.ok("select n || current_setting('work_mem') from other").text(), "73MB");
+}
+
+#[test]
+fn commits_through_the_admin_socket_never_follow_the_dump_at_shutdown() {
+    let directory = directory();
+    let at = directory.path();
+    let mut command = cairn(at, &["run", "--memory", "--dump-on-shutdown", "--dump-file", "db.sql"]);
+    command.args(["--admin-sock", "admin.sock", "--pg-listen", "127.0.0.1:0", "-c", "instance.pg.socket_dirs="]);
+    let mut server = KillOnDrop(command.stdout(Stdio::piped()).spawn().expect("cairn can be run"));
+    assert!(BufReader::new(server.0.stdout.take().expect("a pipe")).lines().next().is_some(), "it is ready");
+    let admin = |sql: &str| outcome(&mut cairn(at, &["admin", "admin.sock", "-c", sql])).0 == 0;
+    assert!(admin("create table t (n int)"));
+    signal(&server.0, libc::SIGTERM);
+    let mut inserted = 0;
+    while server.0.try_wait().expect("it is our child").is_none() {
+        inserted += usize::from(admin("insert into t values (1)"));
+    }
+    let count = format!("select count(*) >= {inserted} from t");
+    assert_eq!(succeeds(&mut cairn(at, &["sql", "--memory", "--dump-file", "db.sql", "-Atc", &count])), "t\n");
+}
+
+#[test]
+fn dumps_and_baked_files_of_the_past() {
+    let (server, directory) = (Server::start(&["instance.memory=true", "instance.history.seconds=3600"]), directory());
+    let (at, url, mut client) = (directory.path(), format!("postgres://127.0.0.1:{}", server.port()), server.connect());
+    client.ok("create table gone (id serial primary key); create table kept (id int generated always as identity)");
+    client.ok("insert into gone select from generate_series(1, 3); insert into kept select from generate_series(1, 2)");
+    client.ok("create view v as select count(*) from gone; select lo_from_bytea(7, 'old')");
+    let mark = client.ok("select cairn_tx()").text();
+    client.ok("drop table gone cascade; truncate kept restart identity; create table later (); select lo_unlink(7)");
+
+    succeeds(&mut cairn(at, &["dump", &url, "--as-of", &mark, "-o", "past.sql"]));
+    assert!(succeeds(&mut cairn(at, &["status", &url])).contains("YES"), "the present is not saved");
+    let state = "select count, to_regclass('later'), nextval('gone_id_seq'), nextval('kept_id_seq'), lo_get(7) from v";
+    let restored = succeeds(&mut cairn(at, &["sql", "--memory", "--dump-file", "past.sql", "-Atc", state]));
+    assert_eq!(restored, "3||4|3|\\x6f6c64\n");
+    succeeds(&mut cairn(at, &["bake", &url, "--as-of", &mark, "-o", "past.cairn"]));
+    assert_eq!(succeeds(&mut cairn(at, &["sql", "past.cairn", "-Atc", "table v"])), "3\n");
+    assert_eq!(fails(&mut cairn(at, &["dump", &url, "--as-of", "-2 h"]), "before the retained history"), "");
+    fails(&mut cairn(at, &["bake", &url, "--as-of", "x'; --", "-o", "bad.cairn"]), "invalid input syntax");
+    assert!(!at.join("bad.cairn").exists());
+
+    succeeds(&mut cairn(at, &["sql", &url, "-c", "\\bake now.cairn"]));
+    assert_eq!(succeeds(&mut cairn(at, &["sql", "now.cairn", "-Atc", "select count(*) from later"])), "0\n");
+    fails(&mut cairn(at, &["sql", &url, "-c", "\\bake now.cairn"]), "exists");
+    fails(&mut cairn(at, &["sql", &url, "-c", "begin", "-c", "\\bake other.cairn"]), "inside a transaction block");
 }
 
 struct KillOnDrop(Child);

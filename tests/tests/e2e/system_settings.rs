@@ -106,3 +106,28 @@ fn values_are_replicated() {
         matches!(shown, Ok(Ok(shown)) if shown.value() == "2s")
     });
 }
+
+#[test]
+fn history_limits_are_system_settings() {
+    let mut server = Server::start(&["instance.history.seconds=90", "instance.history.memory=8M"]);
+    let state = |client: &mut Client| {
+        let settings = "select setting, source from pg_settings where name like 'cairn.history%' order by name";
+        let effective = "select retention, bytes_max from cairn_history";
+        format!("{} {}", client.ok(settings).text(), client.ok(effective).text())
+    };
+    let configured = "8MB,configuration file;90s,configuration file 00:01:30,8388608";
+    let (mut admin, mut other) = (server.connect(), server.connect());
+    assert_eq!(state(&mut other), configured);
+    admin.ok("alter system set CAIRN.History_Retention = '2 hours' for all tiers");
+    assert!(admin.run_extended("alter system set cairn.history_memory = '1024kB'", None).1.is_none());
+    assert_eq!(other.ok("show cairn.history_retention").value(), "2h");
+    assert_eq!(other.err("set cairn.history_retention = 0"), "55P02");
+    assert_eq!(other.err("alter role all set cairn.history_memory = '1MB'"), "55P02");
+    server.restart().expect("a restart");
+    let mut admin = server.connect();
+    assert_eq!(state(&mut admin), "1MB,system;2h,system 02:00:00,1048576");
+    admin.ok("alter system reset all");
+    assert_eq!(state(&mut admin), configured);
+    server.set_parameter("settings.cairn.history_retention", "1h");
+    assert!(server.refused().contains("instance.history.seconds"));
+}

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 
-use cairn_client::{Config, Connection, Error, Event, Result, Row, quote_identifier, quote_literal};
+use cairn_client::{Config, Connection, Error, Event, Result, Row, begin_as_of, quote_identifier, quote_literal};
 
 use crate::arguments::connect_command;
 use crate::lexer::{tokens, unquote};
@@ -11,6 +11,7 @@ use crate::order::Definitions;
 use crate::output::{self, TABLES};
 use crate::rules::{Stage, expand};
 use crate::schema::{self, Entry, select};
+use crate::{lift_quotas, past_sequences};
 
 pub(crate) const FIRST_LINE: &str = "-- Cairn dump";
 pub(crate) const LAST_LINE: &str = "-- End of Cairn dump";
@@ -67,8 +68,8 @@ pub enum Scope {
     Database,
     /// All databases with their properties and default settings, each from its own snapshot.
     AllDatabases,
-    /// Also password verifiers, and databases that refuse connections, which the dump opens. This is for a server that
-    /// is shutting down.
+    /// Also password verifiers, the values of ALTER SYSTEM, and databases that refuse connections, which the dump opens.
+    /// This is for a server that is shutting down.
     Server,
 }
 
@@ -80,6 +81,8 @@ pub struct Dump<'a> {
     pub contents: Contents,
     /// The databases.
     pub scope: Scope,
+    /// The time of the snapshot, as a transaction id, a timestamp or an interval. `None` means the present.
+    pub as_of: Option<&'a str>,
     /// Receives the number of rows written.
     pub progress: Progress<'a>,
 }
@@ -115,7 +118,9 @@ impl Dump<'_> {
         let databases = select(&mut connection, "SELECT FROM pg_database")?.len();
         drop(connection);
         write()?;
-        let is_complete = self.contents == Contents::Everything && (self.scope != Scope::Database || databases == 1);
+        let is_complete = self.contents == Contents::Everything
+            && self.as_of.is_none()
+            && (self.scope != Scope::Database || databases == 1);
         if let Some(bytes) = state.first().and_then(|row| row.text(0)).filter(|bytes| is_complete && *bytes != "0") {
             // This fails for a user who is not a superuser, and the server then keeps its warning.
             let mark = format!("SELECT cairn_mark_dumped({})", quote_literal(bytes));
@@ -132,13 +137,21 @@ impl Dump<'_> {
             config.set("application_name", "cairn dump")?;
         }
         let mut connection = Connection::connect(&config)?;
+        lift_quotas(&mut connection)?;
         connection.execute(SETTINGS)?;
         connection.execute("SET extra_float_digits = 3; SET bytea_output = hex; SET idle_session_timeout = 0")?;
         Ok(connection)
     }
 
     fn write(&self, writer: &mut Writer<'_>) -> Result<()> {
+        if self.as_of.is_some() && self.scope != Scope::Database {
+            return Err(Error::new("0A000", "a dump of the past holds only one database"));
+        }
         let mut connection = self.connect(None)?;
+        if let Some(time) = self.as_of {
+            // An invalid time fails before anything is written.
+            connection.execute(&begin_as_of(time))?;
+        }
         writer.text(&format!("{FIRST_LINE}\n\n{SETTINGS}"))?;
         if self.contents != Contents::DataOnly {
             let stages = [Stage::Roles, Stage::Memberships, Stage::Passwords];
@@ -181,7 +194,9 @@ impl Dump<'_> {
             writer.text(&format!("\n\\connect cairn\n{closing}"))?;
         }
         // Settings come last, because they would apply to the sessions of the restore.
-        if has_schema { writer.stages(connection, &[Stage::Settings]) } else { Ok(()) }
+        let stages = [Stage::Settings, Stage::System];
+        let stages = &stages[..if self.scope == Scope::Server { 2 } else { 1 }];
+        if has_schema { writer.stages(connection, stages) } else { Ok(()) }
     }
 
     fn write_database(&self, connection: &mut Connection, writer: &mut Writer<'_>) -> Result<()> {
@@ -204,7 +219,10 @@ impl Dump<'_> {
         if self.contents != Contents::SchemaOnly {
             writer.search_path(path)?;
             self.write_rows(connection, &tables, &mut writer)?;
-            writer.sequence_values(connection)?;
+            match self.as_of {
+                None => writer.sequence_values(connection)?,
+                Some(_) => writer.paragraph(&past_sequences::values(connection, &mut self.connect(None)?)?)?,
+            }
             writer.large_objects(connection)?;
         }
         if self.contents == Contents::DataOnly {
@@ -231,6 +249,10 @@ impl Dump<'_> {
     ///
     /// Catalog queries see the newest schema, not the snapshot's, so the schema must not change around the snapshot.
     fn take_snapshot(&self, connection: &mut Connection) -> Result<(Vec<Entry>, Vec<Row>)> {
+        // A transaction in the past has already begun. It sees the schema of its time, and needs no locks.
+        if self.as_of.is_some() {
+            return Ok((schema::read(connection, Stage::SCHEMA)?, select(connection, &expand(TABLES_QUERY))?));
+        }
         let mut attempt = || {
             connection.rollback();
             let before = schema::read(connection, Stage::SCHEMA)?;

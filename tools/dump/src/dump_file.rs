@@ -80,7 +80,7 @@ impl DumpFile {
             return Ok(Saved::AsRequested);
         }
         terminate_sessions(config)?;
-        let dump = Dump { config, contents: Contents::Everything, scope: Scope::Server, progress };
+        let dump = Dump { config, contents: Contents::Everything, scope: Scope::Server, as_of: None, progress };
         let Err(error) = dump.to_file(&self.path) else { return Ok(Saved::AsRequested) };
         let report = format!("{error}\n\"{}\" is unchanged.", self.path.display());
         let seconds = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();

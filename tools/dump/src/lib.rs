@@ -17,7 +17,8 @@
 //!
 //! 1. Reading scripts, which the shell shares: `lines` (encodings), `lexer`, `script` (statements and commands),
 //!    `arguments`, `report` (error messages).
-//! 2. Dump: `dump`, `rules` with `rules.sql`, `schema`, `order`, `privileges`, `output` (atomic replacement).
+//! 2. Dump: `dump`, `rules` with `rules.sql`, `schema`, `order`, `privileges`, `past_sequences`, `output` (atomic
+//!    replacement).
 //! 3. `restore`, and `dump_file`, which keeps an in-memory server's data between runs.
 
 mod arguments;
@@ -27,6 +28,7 @@ mod lexer;
 mod lines;
 mod order;
 mod output;
+mod past_sequences;
 mod privileges;
 mod report;
 mod restore;
@@ -48,4 +50,17 @@ pub use script::{INCLUDE_DEPTH_MAX, Item, Script, send_lines};
 /// Returns the error for a failed file operation, such as `cannot read "a.sql"`.
 pub fn file_error(action: &str, path: impl Display, cause: std::io::Error) -> cairn_client::Error {
     cairn_client::Error::new("58030", format!("cannot {action} \"{path}\": {cause}")).with_cause(cause)
+}
+
+/// Lifts those quotas of a session that its user may lift, because a dump or a restore is one long transaction.
+pub fn lift_quotas(connection: &mut cairn_client::Connection) -> cairn_client::Result<()> {
+    for name in ["transaction_timeout", "cairn.transaction_timeout_max", "cairn.role_memory_limit"] {
+        // Earlier releases lack these parameters.
+        let is_limited = format!("pg_catalog.current_setting('{name}', true) <> '0'");
+        match connection.execute(&format!("SELECT pg_catalog.set_config('{name}', '0', false) WHERE {is_limited}")) {
+            Err(error) if error.code() != "42501" => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(())
 }

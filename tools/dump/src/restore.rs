@@ -12,8 +12,8 @@ use crate::{
 
 /// Runs a dump or another SQL script in one transaction, and discards the results of its queries.
 ///
-/// The script's own BEGIN and COMMIT are skipped. `CREATE DATABASE` and `\connect` commit the work before them.
-/// `progress` receives the bytes read, and `warn` the server's warnings.
+/// The script's own BEGIN and COMMIT are skipped. `CREATE DATABASE`, `ALTER SYSTEM` and `\connect` commit the work
+/// before them. `progress` receives the bytes read, and `warn` the server's warnings.
 pub fn restore(config: &Config, lines: TextLines, progress: Progress<'_>, warn: &dyn Fn(&str)) -> Result<()> {
     let mut restore = Restore { connection: begin(config)?, progress, warn, has_committed: false };
     let done = restore.run(Script::new(lines), 0).and_then(|()| restore.connection.execute("COMMIT"));
@@ -21,7 +21,10 @@ pub fn restore(config: &Config, lines: TextLines, progress: Progress<'_>, warn: 
         restore.connection.rollback();
         let outcome = match restore.has_committed {
             _ if restore.connection.is_closed() => "The connection was lost; check what the database contains.",
-            true => "The work before the last CREATE DATABASE or \\connect is committed; the rest is rolled back.",
+            true => {
+                "The work before the last CREATE DATABASE, ALTER SYSTEM or \\connect is committed; the rest is \
+                 rolled back."
+            }
             false => "Nothing was restored.",
         };
         Error::new(error.code(), format!("{error}\n{outcome}"))
@@ -43,6 +46,7 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE";
 
 fn begin(config: &Config) -> Result<Connection> {
     let mut connection = Connection::connect(config)?;
+    crate::lift_quotas(&mut connection)?;
     connection.execute(BEGIN)?;
     Ok(connection)
 }
@@ -95,7 +99,7 @@ impl Restore<'_> {
                     "a restore is one transaction; run this script with `cairn sql --file`",
                 ));
             }
-            ["create", "database", ..] => {
+            ["create", "database", ..] | ["alter", "system", ..] => {
                 self.commit()?;
                 self.connection.execute(sql)?;
                 return self.connection.execute(BEGIN).map(drop);

@@ -20,6 +20,7 @@ pub(crate) enum Stage {
     Defaults,
     Database,
     Settings,
+    System,
 }
 
 impl Stage {

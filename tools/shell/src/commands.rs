@@ -24,6 +24,7 @@ pub(crate) const HELP: &str = "\
 \\i FILE, \\ir FILE             run a script; \\ir is relative to the current script
 \\copy ...                     COPY from or to a local file
 \\dump FILE                    dump the database
+\\bake FILE                    write the database as a baked file
 \\x, \\a, \\t [on|off]           toggle expanded output, alignment, or headers
 \\pset format|null VALUE       set the format (aligned, unaligned, csv) or the text for NULL
 \\timing [on|off]              toggle the display of execution times
@@ -79,6 +80,7 @@ impl Shell {
                 ))?;
             }
             ("dump", [_, ..]) => self.dump(Path::new(&arguments.join(" ")))?,
+            ("bake", [_, ..]) => self.bake(Path::new(&arguments.join(" ")))?,
             ("x", [] | [_]) => self.toggle("Expanded display", &arguments, |shell| &mut shell.format.expanded)?,
             ("t", [] | [_]) => self.toggle("Tuples only", &arguments, |shell| &mut shell.format.tuples_only)?,
             ("timing", [] | [_]) => self.toggle("Timing", &arguments, |shell| &mut shell.shows_timing)?,
@@ -137,15 +139,28 @@ impl Shell {
         self.confirm(&format!("Output format is {name}."))
     }
 
-    fn dump(&mut self, path: &Path) -> Result<()> {
-        // The dump would miss the transaction's changes, or wait for its locks forever.
-        if self.connection.transaction_status() != TransactionStatus::Idle {
-            return Err(Error::new("25001", "\\dump cannot run inside a transaction block"));
+    /// A dump uses another connection, so it would miss the transaction's changes, or wait for its locks forever.
+    fn check_outside_block(&self, command: &str) -> Result<()> {
+        match self.connection.transaction_status() {
+            TransactionStatus::Idle => Ok(()),
+            _ => Err(Error::new("25001", format!("\\{command} cannot run inside a transaction block"))),
         }
+    }
+
+    fn bake(&mut self, path: &Path) -> Result<()> {
+        self.check_outside_block("bake")?;
+        let bake = self.bake_file.as_ref().ok_or_else(|| Error::new("0A000", "this shell cannot bake"))?;
+        let bytes = bake(self.connection.config(), path, &|| self.control.check())?;
+        self.confirm(&format!("Baked \"{}\": {bytes} bytes.", path.display()))
+    }
+
+    fn dump(&mut self, path: &Path) -> Result<()> {
+        self.check_outside_block("dump")?;
         let bar = progress_bar("dumping");
         let progress = |done, total| self.control.check().map(|()| bar(done, total));
         let config = self.connection.config();
-        Dump { config, contents: Contents::Everything, scope: Scope::Database, progress: &progress }.to_file(path)?;
+        Dump { config, contents: Contents::Everything, scope: Scope::Database, as_of: None, progress: &progress }
+            .to_file(path)?;
         drop(bar);
         self.confirm(&format!("Dumped to \"{}\".", path.display()))
     }

@@ -28,6 +28,6 @@ mod terminal;
 
 pub use control::Control;
 pub use progress::progress_bar;
-pub use shell::{Input, Shell};
+pub use shell::{BakeFile, Input, Shell};
 pub use table::{Format, Layout};
 pub use terminal::connect;

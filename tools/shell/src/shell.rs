@@ -37,6 +37,9 @@ pub(crate) enum CopyFile<'a> {
     To(&'a mut dyn Write),
 }
 
+/// Writes a database as a baked file and returns its size. It stops when the function that it is given fails.
+pub type BakeFile = Box<dyn Fn(&Config, &Path, &dyn Fn() -> Result<()>) -> Result<u64> + Send>;
+
 /// A shell on one connection at a time.
 pub struct Shell {
     pub(crate) connection: Connection,
@@ -51,6 +54,7 @@ pub struct Shell {
     pub(crate) last_statement: String,
     /// The names of the open scripts, outermost first.
     pub(crate) files: Vec<String>,
+    pub(crate) bake_file: Option<BakeFile>,
 }
 
 impl Shell {
@@ -68,7 +72,14 @@ impl Shell {
             restriction: None,
             last_statement: String::new(),
             files: Vec::new(),
+            bake_file: None,
         })
+    }
+
+    /// Enables `\bake`. Baking needs a database engine, on which this crate does not depend.
+    #[must_use]
+    pub fn with_bake(self, bake: BakeFile) -> Self {
+        Self { bake_file: Some(bake), ..self }
     }
 
     /// Runs the inputs in order. Returns `false` if an error ended the run; it has then been printed.
