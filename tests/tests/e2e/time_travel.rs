@@ -173,6 +173,20 @@ fn random_points_match_the_record_across_failovers() {
 }
 
 #[test]
+fn followers_retain_the_commits_right_after_history_is_turned_on() {
+    let mut cluster = Cluster::start(3);
+    let leader = cluster.leader();
+    let mut client = cluster.connect(leader);
+    client.ok("create table t (id int primary key, n int)");
+    client.ok("insert into t values (1, 0)");
+    client.ok("alter system set cairn.history_retention = '1 hour'");
+    let first = tx(&mut client);
+    (0..3).for_each(|_| drop(client.ok("update t set n = n + 1")));
+    cluster.instances[leader].kill();
+    assert_eq!(answer(&mut cluster.connect((leader + 1) % 3), &format!("select n from t before {first}")), "0");
+}
+
+#[test]
 fn statements_combine_the_past_with_the_present() {
     let server = Server::start(&[HOUR]);
     let mut client = server.connect();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cairn_base::{LogIndex, SpaceId, Timestamp};
 use rustc_hash::FxHashSet;
 
-use super::{ReplayError, Shard};
+use super::{History, ReplayError, Shard};
 use crate::record::{ApplyError, RecordError, RecordView};
 use crate::run::Contents;
 
@@ -46,9 +46,10 @@ impl Shard {
         if index <= self.last.index || at <= self.last.at {
             return Err(ReplayError::Order { index, at, last: self.durable_point() });
         }
-        self.followed.extend(spaces);
         self.publish(bytes, contents, at, index);
         self.durable(index);
+        History::follow(self, &spaces);
+        self.followed.extend(spaces);
         Ok(())
     }
 

@@ -126,10 +126,18 @@ impl History {
         Rc::new(Self { configured, overrides, horizon, is_started, has_refused, memory: RefCell::default() })
     }
 
-    fn retention(&self, engines: &Engines) -> Retention {
+    /// Returns the limits as of the newest durable commit, which the engine may not have applied yet.
+    fn retention(&self, shard: &Shard) -> Retention {
+        let (store, at) = (&shard.store, shard.durable.at);
         let stored = |key| {
             let mut row = Vec::new();
-            engines.get(self.overrides.engine())?.get(self.overrides, key, Timestamp::MAX, &mut row).ok()?;
+            match store.overlay.get(self.overrides, key, at) {
+                Some(version) => row.extend_from_slice(version.row?),
+                None => {
+                    let engine = store.engines.get(self.overrides.engine())?;
+                    engine.get(self.overrides, key, Timestamp::MAX, &mut row).ok()?;
+                }
+            }
             Some(u64::from_be_bytes(row.try_into().ok()?))
         };
         Retention {
@@ -195,7 +203,7 @@ impl History {
     pub fn advance(shard: &Shard) {
         let Some(history) = &shard.history else { return };
         let engines = &shard.store.engines;
-        let (retention, was_started) = (history.retention(engines), history.is_started.replace(true));
+        let (retention, was_started) = (history.retention(shard), history.is_started.replace(true));
         let needed = if history.has_refused.take() { shard.durable.at } else { Timestamp::ZERO };
         let start = match history.horizon.get() {
             Timestamp::MAX if retention.micros == 0 => return,
@@ -214,6 +222,14 @@ impl History {
         // An engine learns of a horizon before any watermark that depends on it.
         engines.iter().for_each(|(_, engine)| engine.retain_history(horizon));
         history.horizon.set(horizon);
+    }
+
+    /// Turns history on if a replicated commit to `spaces` has set a retention. A follower cannot wait for its next
+    /// tick, because it would discard the commits until then, which the leader retains.
+    pub(super) fn follow(shard: &Shard, spaces: &[SpaceId]) {
+        if !Self::is_on(shard) && shard.history.as_ref().is_some_and(|history| spaces.contains(&history.overrides)) {
+            Self::advance(shard);
+        }
     }
 
     /// Discards the history at the next tick, because a write was refused for lack of memory.
@@ -255,7 +271,7 @@ impl History {
         let Some(history) = &shard.history else {
             return HistoryStatus { retention: Retention { micros: 0, bytes: 0 }, horizon: None, bytes: 0 };
         };
-        let (retention, memory) = (history.retention(&shard.store.engines), history.memory.borrow());
+        let (retention, memory) = (history.retention(shard), history.memory.borrow());
         let horizon = Self::is_on(shard).then(|| Self::horizon(shard));
         HistoryStatus { retention, horizon, bytes: memory.total - memory.expired }
     }
