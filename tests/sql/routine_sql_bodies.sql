@@ -33,7 +33,6 @@ select count(distinct token()) from generate_series(1, 5);
 create table line (id int primary key, pos bigint, before bigint);
 create function next_pos() returns bigint language sql as 'select count(*) + 1 from line';
 create function old_count() returns bigint language sql stable as 'select count(*) from line';
--- in one place
 insert into line select g, next_pos(), old_count() from generate_series(1, 3) g returning *;
 create function of_group(n numeric) returns bigint language sql stable as 'select count(*) from line where id <= n';
 select of_group(sum(id) / 3), of_group(max(id)) from line;

@@ -7,11 +7,13 @@
 //! calls   VALUES (nextval('s'), 17), (nextval('s'), 4)    one batch
 //! ```
 
+use cairn_sql_catalog::Oid;
 use cairn_sql_types::functions::{is_of_large_objects, procedure};
+use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::{Datum, SqlError, Type};
 
 use crate::stages::{SYNTHETIC_ID_BASE, Visit};
-use crate::tree::{Body, Distinct, Expr, OutputColumn, Query, RelId, Target};
+use crate::tree::{Body, Distinct, Expr, OutputColumn, Query, RelId, Statement, Target};
 
 const ROWS: RelId = RelId(SYNTHETIC_ID_BASE - 1);
 
@@ -28,6 +30,17 @@ impl SplitCalls {
     /// Returns whether there are calls to evaluate. If not, [`Self::rows`] is the whole query.
     pub fn has_calls(&self) -> bool {
         !self.calls.is_empty()
+    }
+
+    /// Returns the split that leaves all of `query` to [`Self::rows`], and only repeats its columns.
+    pub(crate) fn of_columns(query: &Query) -> Self {
+        let calls = query.columns.iter().enumerate().map(|(at, column)| Expr::Column(ROWS, at, column.ty)).collect();
+        Self { rows: query.clone(), calls, columns: query.columns.clone() }
+    }
+
+    /// Replaces the final result by `columns`, which `project` computes from its expressions.
+    pub(crate) fn project(self, columns: Vec<OutputColumn>, project: impl FnOnce(&[Expr]) -> Vec<Expr>) -> Self {
+        Self { calls: project(&self.calls), rows: self.rows, columns }
     }
 
     /// Builds the query that computes the final result for one batch of [`Self::rows`].
@@ -53,9 +66,16 @@ impl Query {
         if !Calls::are_in(&mut rows, &mut needs_core) {
             return Some(SplitCalls { rows, calls: Vec::new(), columns: self.columns.clone() });
         }
+        let mut split = self.split_select_list().filter(|_| self.locking.is_empty())?;
+        (!Calls::are_in(&mut split.rows, &mut needs_core)).then_some(split)
+    }
+
+    /// Separates the core-only calls in the select list, and leaves those in other clauses.
+    pub(crate) fn split_select_list(&self) -> Option<SplitCalls> {
+        let mut rows = self.clone();
         let visible = rows.columns.len();
         let Body::Select(select) = &mut rows.body else { return None };
-        if select.distinct != Distinct::No || !self.locking.is_empty() {
+        if select.distinct != Distinct::No {
             return None;
         }
         let (mut calls, mut used) = (Vec::with_capacity(visible), Vec::new());
@@ -77,7 +97,20 @@ impl Query {
         for sort in &mut rows.order_by {
             sort.target += if sort.target >= visible { added } else { 0 };
         }
-        (!Calls::are_in(&mut rows, &mut needs_core)).then(|| SplitCalls { rows, calls, columns: self.columns.clone() })
+        Some(SplitCalls { rows, calls, columns: self.columns.clone() })
+    }
+}
+
+impl Statement {
+    /// Returns the routines that it calls, each with the volatility of the call.
+    pub fn routine_calls(&self) -> Vec<(Oid, Volatility)> {
+        let mut calls = Vec::new();
+        let mut predicate = |expr: &Expr| {
+            calls.extend(expr.routine_call());
+            false
+        };
+        self.clone().visit(&mut Calls { predicate: &mut predicate, found: false });
+        calls
     }
 }
 
@@ -116,6 +149,13 @@ impl Expr {
     /// Returns whether this node is a call that only the core can execute.
     pub fn needs_core(&self) -> bool {
         needs_core(self)
+    }
+
+    /// Returns the routine and its volatility, if this node calls one.
+    pub fn routine_call(&self) -> Option<(Oid, Volatility)> {
+        let Expr::Call { function, args, .. } = self else { return None };
+        let Some(Expr::Const(Datum::Oid(routine), _)) = args.first() else { return None };
+        procedure::is_call(function.name).then_some((Oid(*routine), function.volatility))
     }
 
     /// Returns whether this node is a subquery or a call that runs statements. Such a node can be evaluated only as

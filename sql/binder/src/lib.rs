@@ -74,5 +74,5 @@ pub use key_query::{KeyQuery, ROW_ID_TYPE};
 pub use lock_query::{LockQuery, NamedLock};
 pub use planned::plan_constants;
 pub use settings::{BindSettings, Bound, Flags, RemoteTier, TableUse};
-pub use triggered::{Triggered, Upsert};
+pub use triggered::{RowCalls, Triggered, Upsert};
 pub use variables::Variables;

@@ -15,7 +15,7 @@ use cairn_sql_types::io::send_built_in;
 use cairn_sql_types::{Datum, Type};
 
 use crate::bind::equality;
-use crate::core_calls::needs_core;
+use crate::core_calls::{SplitCalls, needs_core};
 use crate::key_query::KeyQuery;
 use crate::stages::SYNTHETIC_ID_BASE;
 use crate::tree::{
@@ -50,7 +50,37 @@ pub struct Triggered {
     pub returned: usize,
 }
 
+/// The rows of a write, in a form that postpones the routine calls of each row until the earlier rows are written.
+#[derive(Clone, Debug)]
+pub enum RowCalls {
+    /// A query that replaces [`Triggered::rows`], and the calls to evaluate over each of its rows.
+    Query(Box<SplitCalls>),
+    /// One query for each row of VALUES.
+    Values(Vec<Query>),
+}
+
 impl Triggered {
+    /// Separates the calls from the rows of `statement`. Returns `None` if a subquery or a set prevents that.
+    pub fn row_calls(&self, statement: &Statement) -> Option<RowCalls> {
+        let Statement::Insert(insert) = statement else {
+            return Some(RowCalls::Query(Box::new(self.rows.split_select_list()?)));
+        };
+        let (columns, whole) =
+            (&self.rows.columns, |row: &[Expr]| insert.whole_row(&self.new, |at, _| row[at].clone()));
+        match &insert.source {
+            InsertSource::Query(query) => {
+                let split = query.split_select_list().unwrap_or_else(|| SplitCalls::of_columns(query));
+                Some(RowCalls::Query(Box::new(split.project(columns.clone(), whole))))
+            }
+            // A subquery must not see the earlier rows.
+            InsertSource::Values(rows) if rows.iter().flatten().any(|value| value.any(Expr::is_subquery)) => None,
+            InsertSource::Values(rows) => {
+                let query = |row: &Vec<Expr>| Query::of(Body::Values(vec![whole(row)]), columns.clone());
+                Some(RowCalls::Values(rows.iter().map(query).collect()))
+            }
+        }
+    }
+
     /// Returns [`Self::write`] without the distribution columns that are unchanged in all rows, and removes those from
     /// `given`. The update is then not treated as one that may move rows to another replica set.
     pub fn write_of_changes(&self, given: &mut [Vec<Datum>], old: &[Vec<Datum>]) -> Statement {
@@ -190,6 +220,7 @@ pub struct Upsert {
     pub insert: Insert,
     excluded: RelId,
     update: Update,
+    arbiter_columns: Vec<usize>,
     may_keep: bool,
 }
 
@@ -210,7 +241,7 @@ impl Insert {
             equality(Expr::Column(self.rel, column, ty), Expr::Column(*excluded, column, ty)).ok()
         };
         let may_keep = filter.is_some();
-        let mut all = columns.into_iter().map(same).collect::<Option<Vec<_>>>()?;
+        let mut all = columns.iter().copied().map(same).collect::<Option<Vec<_>>>()?;
         all.extend(filter.clone());
         let filter = if all.len() == 1 { all.pop() } else { Some(Expr::And(all)) };
         let mut insert = self.clone();
@@ -235,11 +266,16 @@ impl Insert {
             returning: returned(|ty| Expr::Const(Datum::Oid(1), ty)),
             returning_columns: self.returning_columns.clone(),
         };
-        Some(Upsert { insert, excluded: *excluded, update, may_keep })
+        Some(Upsert { insert, excluded: *excluded, update, arbiter_columns: columns, may_keep })
     }
 }
 
 impl Upsert {
+    /// Returns the columns on which rows conflict.
+    pub fn arbiter_columns(&self) -> &[usize] {
+        &self.arbiter_columns
+    }
+
     /// Returns whether DO UPDATE has a WHERE clause, and so may leave the conflicting row unchanged.
     pub fn may_keep(&self) -> bool {
         self.may_keep

@@ -14,7 +14,7 @@ use cairn_sql_exec::client::Client;
 use cairn_sql_exec::command_name::command_name;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions, is_plain_read};
 use cairn_sql_exec::execute::suspended::{self, PendingRows};
-use cairn_sql_exec::execute::{locality, modify, select, stages};
+use cairn_sql_exec::execute::{locality, modify, remote_routines, remote_views, select, stages};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_router::merge::MergePlan;
@@ -48,6 +48,8 @@ pub async fn run_distributed(
     client: &mut impl Client,
 ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
     let alone = options.alone && !backend.in_block();
+    remote_views::number_statement(backend, &prepared);
+    remote_routines::count_accesses(backend, &prepared);
     if matches!(prepared.statement(), Some(Statement::Ddl(_))) {
         return Ok(Err(propagate::fetch_rows_for_ddl(backend, prepared, params, deadline).await?));
     }
@@ -182,7 +184,7 @@ async fn run_on_coordinator(
     let Some(statement) = prepared.statement().filter(|_| locality::writes_by_key(backend, &prepared, params)) else {
         return Ok(Err(gather::gather_remote_rows(backend, prepared, params, deadline).await?));
     };
-    if modify::fires_triggers(backend, &prepared) {
+    if locality::needs_write_steps(backend, &prepared) || modify::fires_triggers(backend, &prepared) {
         return Ok(Err(prepared));
     }
     if let Some(apart) = statement.split_returning() {

@@ -98,6 +98,10 @@ pub struct Backend {
     pub(crate) scratch: Scratch,
     /// The view of the statement that called the running STABLE or IMMUTABLE routine, which its statements share.
     pub(crate) inherited_view: Option<ReadView>,
+    /// The corresponding views on other replica sets.
+    pub remote_views: crate::execute::remote_views::RemoteViews,
+    /// What routines and triggers have done during writes that involve remote tables.
+    pub remote_routines: crate::execute::remote_routines::RemoteRoutines,
     /// The past queries of the running statement, if it has any.
     pub(crate) past_queries: Option<Rc<crate::time_travel::PastQueries>>,
     /// The number of executions that are suspended while nested statements run.
@@ -223,6 +227,8 @@ impl Backend {
             notification_signal: None,
             scratch: Scratch::default(),
             inherited_view: None,
+            remote_views: Default::default(),
+            remote_routines: Default::default(),
             past_queries: None,
             suspended_executions: 0,
             offloaded: OffloadedCalls::default(),

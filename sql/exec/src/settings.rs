@@ -83,6 +83,8 @@ pub struct Decoded {
     pub executor: Executor,
     /// `cairn.moment`: whether statements reuse the previous statement's snapshot.
     pub(crate) holds_snapshot: bool,
+    /// `cairn.views`: the newest view that the coordinator has numbered, and the one that queries read. Zero is none.
+    pub(crate) views: (u64, u64),
     /// Whether statements are suspended at every opportunity, for testing.
     pub(crate) is_stepwise: bool,
     /// `cairn.witness`: the tables whose row changes are reported to the coordinator.
@@ -425,6 +427,7 @@ impl Decoded {
             min_messages: Severity::Notice,
             executor: Executor::Auto,
             holds_snapshot: false,
+            views: (0, 0),
             is_stepwise: false,
             captured_tables: None,
             role: None,
@@ -473,6 +476,10 @@ impl Decoded {
             "max_parallel_workers_per_gather" => self.helpers = value.parse().unwrap_or(2),
             "force_parallel_mode" => self.force_threads = value != "off",
             "cairn.moment" => self.holds_snapshot = !value.is_empty(),
+            "cairn.views" => {
+                let (newest, read) = value.split_once(' ').unwrap_or_default();
+                self.views = (newest.parse().unwrap_or(0), read.parse().unwrap_or(0));
+            }
             "cairn.witness" => self.captured_tables = Some(value).filter(|value| !value.is_empty()).map(Arc::from),
             "cairn.transaction_start" => {
                 self.eval.transaction_start = value.parse().unwrap_or(self.eval.transaction_start);

@@ -10,7 +10,7 @@
 //! directly.
 //!
 //! A local write suspends itself for each trigger event, and `triggers` fires the event's triggers. A write that involves
-//! remote tables cannot be suspended, so `remote_writes` splits it into steps and fires the events between them.
+//! remote tables cannot be suspended, so `remote_writes` splits it into steps and runs routines between them.
 //!
 //! **Invariants**
 //! - A body runs in its caller's transaction, unless a top-level CALL or DO allows it to commit.

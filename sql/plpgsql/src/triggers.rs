@@ -29,6 +29,24 @@ pub async fn fire_triggers(
 /// Like [`fire_triggers`], for a caller that has entered a transaction block and collects the messages itself.
 pub(crate) async fn fire_in_frame(
     backend: &mut Backend,
+    event: TriggerEvent,
+    deadline: Option<Instant>,
+    frame: &mut Frame,
+) -> Result<Option<Vec<Datum>>, Failure> {
+    let Some(mut postponed) = backend.remote_routines.postponed.take() else {
+        return call_triggers(backend, event, deadline, frame).await;
+    };
+    // The statements of a trigger that fires now are not part of the foreign key action, so they postpone nothing.
+    let fired = match postponed.admit(event) {
+        Some(event) => Box::pin(call_triggers(backend, event, deadline, frame)).await,
+        None => Ok(Some(Vec::new())),
+    };
+    backend.remote_routines.postponed = Some(postponed);
+    fired
+}
+
+async fn call_triggers(
+    backend: &mut Backend,
     mut event: TriggerEvent,
     deadline: Option<Instant>,
     frame: &mut Frame,

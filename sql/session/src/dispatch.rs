@@ -151,7 +151,7 @@ async fn run_data_statement(
         Some(Statement::Ddl(_)) => {
             Box::pin(ddl::run_ddl_statement(backend, prepared, params, options.alone, deadline, client)).await?
         }
-        Some(_) if locality::needs_trigger_steps(backend, &prepared) => {
+        Some(_) if locality::needs_write_steps(backend, &prepared) => {
             Box::pin(remote_writes::write_with_triggers(backend, &prepared, params, options, deadline, client)).await?
         }
         Some(_) => match modify::run_write(backend, prepared.clone(), params, options, deadline, client).await {

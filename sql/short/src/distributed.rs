@@ -134,6 +134,12 @@ pub fn no_parent(
     messages::no_parent(ErrorContext { catalog, context }, table, &key.name, &key.columns, values, parent)
 }
 
+/// Builds the error (21000) for an upsert that affects a row twice.
+pub fn affects_row_twice() -> SqlError {
+    SqlError::new(SqlState::CARDINALITY_VIOLATION, "ON CONFLICT DO UPDATE command cannot affect row a second time")
+        .hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
+}
+
 /// Builds the error (21000) for a MERGE that affects a row twice.
 pub fn merged_twice() -> SqlError {
     SqlError::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")

@@ -122,3 +122,32 @@ fn shards_do_not_check_rows_as_the_wrong_role() {
     client.ok("update plain set name = default where id = 1");
     assert_eq!(client.ok("select count(*) from plain where name = 'app'").value(), "2");
 }
+
+#[test]
+fn routines_that_would_miss_the_earlier_rows_are_refused() {
+    let server = start();
+    let mut client = server.connect();
+    client.ok(&format!("create table node (id int primary key, parent int references node, n bigint) {SHARDED}"));
+    client.ok(&format!("create table item (id int primary key, n bigint) {SHARDED}"));
+    client.ok("create table part (id int primary key, item int references item on delete cascade)");
+    client.ok("insert into item values (1, 0), (2, 0); insert into part values (1, 1)");
+    client
+        .ok("create function total() returns bigint language plpgsql as 'begin return (select sum(n) from item); end'");
+    client.ok("create function look() returns trigger language plpgsql as
+        'begin perform from node, item; return coalesce(new, old); end'");
+    client.ok("create trigger look before insert on node for each row execute function look()");
+    client.ok("create trigger look before delete on part for each row execute function look()");
+    for statement in [
+        "update item set n = 1 where total() = 0",
+        "update item set n = 1 returning total(), (select 1)",
+        "insert into item values (3, total()), (4, total() + (select 1))",
+        "merge into item using (values (1), (2)) v (id) on item.id = v.id when matched then update set n = total()",
+        "insert into node values (2, 1), (1, null)",
+        "delete from item where id = 1",
+    ] {
+        assert_eq!(client.err(statement), "0A000", "{statement}");
+    }
+    assert_eq!(client.ok("select count(*), sum(n) from item").text(), "2,0");
+    client.ok("alter function total stable");
+    assert_eq!(client.ok("update item set n = 1 where total() = 0 returning total(), (select 1)").text(), "0,1;0,1");
+}

@@ -58,6 +58,11 @@ impl Txn {
         std::mem::replace(&mut self.state_mut().view, view)
     }
 
+    /// Returns whether the write set still has all writes of the view. A rollback can remove them.
+    pub fn has_writes_of(&self, view: &ReadView) -> bool {
+        view.writes.is_within(&self.state().writes.mark())
+    }
+
     /// Returns whether the transaction has taken a newer snapshot than the view's.
     #[inline]
     pub fn is_ahead_of(&self, view: &ReadView) -> bool {

@@ -26,7 +26,7 @@ pub(crate) enum Insertion {
     /// The rows are collected and inserted by one execution, because AFTER and statement triggers fire once for the
     /// whole input.
     AtEnd { rows: Vec<Vec<Datum>>, bytes: usize },
-    /// The coordinator fires the row triggers of a remote table for each batch.
+    /// The coordinator runs the routines and row triggers of a remote table for each batch.
     Remote,
 }
 
@@ -42,7 +42,7 @@ impl Insertion {
             false if triggers.iter().any(|trigger| !trigger.row) => {
                 return Err(SqlError::unsupported("COPY into a remote table with triggers FOR EACH STATEMENT"));
             }
-            false if !triggers.is_empty() => Self::Remote,
+            false if !triggers.is_empty() || plan.calls_routines() => Self::Remote,
             _ => Self::Direct,
         })
     }

@@ -17,7 +17,6 @@ use cairn_sql_types::{Datum, TypeId};
 
 use crate::constraints::cross_shard;
 use crate::constraints::unique_keys::{self, GlobalIndexEntry, distribution_key_of};
-use crate::dml::row_by_row::affects_row_twice;
 use crate::execute::unsupported;
 use crate::state::RemoteStateExt;
 
@@ -71,7 +70,7 @@ pub(crate) async fn reserve_arbiter_keys(
         for keys in &keys {
             let meets = keys.iter().any(|key| own.contains(key));
             if meets && updates {
-                return Err(affects_row_twice().into());
+                return Err(cairn_sql_short::distributed::affects_row_twice().into());
             }
             if !meets && (updates || !keys.iter().any(|key| taken.contains_key(key))) {
                 own.extend(keys);

@@ -66,7 +66,7 @@ pub(crate) fn eval_with_columns(
     fn with_values(expr: Expr, column: &dyn Fn(RelId, usize) -> Option<Datum>) -> Result<Expr, SqlError> {
         match expr {
             Expr::Column(rel, at, ty) if let Some(value) = column(rel, at) => Ok(Expr::Const(value, ty)),
-            _ if expr.needs_query() || matches!(expr, Expr::Column(..)) => {
+            _ if expr.is_subquery() || matches!(expr, Expr::Column(..)) => {
                 Err(unsupported("evaluating this expression for each changed row of a remote table"))
             }
             other => other.map_children(&mut |child| with_values(child, column)),

@@ -8,6 +8,7 @@ use cairn_sql_binder::merge::{Merge, MergeAction, Values};
 use cairn_sql_binder::tree::{Expr, RelId};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::modify::WriteResult;
+use cairn_sql_exec::execute::remote_routines::TableWatch;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_short::distributed;
@@ -52,6 +53,7 @@ pub(crate) async fn run_remote_merge(
     let found =
         by_coordinator::select_and_lock_targets(backend, table, &merge.row_query(), write, params, deadline, changes)
             .await?;
+    let watch = TableWatch::begin(backend, table);
     let (mut by_clause, mut seen) = (vec![Vec::new(); merge.clauses.len()], BTreeSet::new());
     for row in &found {
         let Some((at, inputs)) = clause_of(row)? else { continue };
@@ -60,6 +62,9 @@ pub(crate) async fn run_remote_merge(
         }
         let values = |context: &EvalContext<'_>| clause_values(merge, at, row, &inputs, params, context);
         by_clause[at].push(evaluate::evaluate_row(backend, params, deadline, values).await?);
+    }
+    if by_clause.iter().map(Vec::len).sum::<usize>() > 1 {
+        watch.refuse_access(backend, "MERGE")?;
     }
     let mut count = 0;
     // Apply deletes, then updates, then inserts, so that keys are freed before they are reused.

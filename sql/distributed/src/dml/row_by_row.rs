@@ -19,7 +19,8 @@ use cairn_sql_exec::execute::stages::statement_fragment;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_router::sharding::{encode_as_key, expand_row};
-use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_sql_short::distributed::affects_row_twice;
+use cairn_sql_types::{Datum, SqlError};
 
 use crate::constraints::cross_shard;
 use crate::dml::keyed::{self, RowKey, RowOperation};
@@ -50,12 +51,6 @@ pub(crate) fn coordinator_upsert(insert: &Insert) -> Option<Upsert> {
     // `excluded` would lack the generated columns, which shards compute.
     let has_generated = insert.table.live_columns().any(|(_, column)| column.generated);
     if needs_coordinator && !has_generated { insert.upsert() } else { None }
-}
-
-/// Returns the 21000 error for an upsert that affects a row twice.
-pub(crate) fn affects_row_twice() -> SqlError {
-    SqlError::new(SqlState::CARDINALITY_VIOLATION, "ON CONFLICT DO UPDATE command cannot affect row a second time")
-        .hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
 }
 
 /// Returns the arbiter index key of a proposed row, or `None` if the row cannot conflict.

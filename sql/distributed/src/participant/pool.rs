@@ -415,6 +415,7 @@ async fn sync_remote_session(
         cross_shard::capture_setting_for(backend, &participant.replica_set)
     };
     settings.push((CAPTURE_SETTING.to_owned(), capture));
+    settings.extend(backend.remote_views.participant_setting());
     if participant.settings != settings {
         backend.interruptible(deadline, participant.remote.command(&set_command(&settings))).await??;
         participant.settings = settings;

@@ -10,6 +10,7 @@ use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::stages::{self, statement_fragment};
+use cairn_sql_exec::execute::{remote_routines, remote_views};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_router::placement::TableLocation;
@@ -115,6 +116,10 @@ pub(crate) async fn gather_for_nested_query(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Option<Rc<Prepared>>, Failure> {
+    if backend.core.has_remote_tiers() {
+        remote_views::number_statement(backend, prepared);
+        remote_routines::count_accesses(backend, prepared);
+    }
     if !backend.accesses_remote_tables(prepared) {
         return Ok(None);
     }

@@ -45,6 +45,7 @@ pub async fn flush_bulk_load(backend: &mut Backend, deadline: Option<Instant>) -
         interrupts::wait_applied(backend, before, &spaces, deadline).await?;
     }
     let active = backend.state.active().expect("a transaction is running");
+    active.numbered_views.clear();
     core.with_shard(|shard| shard.submit_bulk_load(&mut active.txn, encoded, going)).map_err(txn_error)?;
     Ok(())
 }

@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
-use cairn_sql_binder::tree::Statement;
+use cairn_sql_binder::tree::{Expr, InsertSource, Statement};
 use cairn_sql_router::placement::{Placement, StatementLocation, TableLocation, locate_tables};
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::backend::Backend;
-use crate::execute::modify;
+use crate::execute::{modify, remote_routines};
 use crate::failure::serialization_failure;
 use crate::plan::prepared::Prepared;
 
@@ -83,12 +83,32 @@ pub(crate) fn stays_on_shard(backend: &Backend, prepared: &Prepared) -> bool {
     !has_remote_tables(backend, prepared) && followers.all(|table| table.clusters.is_empty())
 }
 
-/// Returns whether a write fires triggers and involves remote tables, so that the coordinator must run it in steps.
-/// A view's INSTEAD OF triggers need no steps, because only their own statements write rows.
+/// Returns whether the coordinator must run a write in steps, because it involves remote tables and its triggers or
+/// routines run statements between its rows. A view's INSTEAD OF triggers need no steps, because only their own
+/// statements write rows.
 #[inline]
-pub fn needs_trigger_steps(backend: &Backend, prepared: &Prepared) -> bool {
-    backend.core.has_remote_tiers()
-        && modify::fires_triggers(backend, prepared)
-        && !stays_on_shard(backend, prepared)
-        && prepared.statement().and_then(Statement::target).is_some_and(|table| !table.has_instead_triggers())
+pub fn needs_write_steps(backend: &Backend, prepared: &Prepared) -> bool {
+    let fires_triggers = || {
+        modify::fires_triggers(backend, prepared)
+            && !stays_on_shard(backend, prepared)
+            && prepared.statement().and_then(Statement::target).is_some_and(|table| !table.has_instead_triggers())
+    };
+    backend.core.has_remote_tiers() && (fires_triggers() || calls_routines_between_rows(backend, prepared))
+}
+
+/// Returns whether a write to a remote table calls routines that may read its earlier rows, and can run in steps.
+fn calls_routines_between_rows(backend: &Backend, prepared: &Prepared) -> bool {
+    if !writes_remote_table(prepared) || !remote_routines::routine_calls(backend, prepared).may_see_writes {
+        return false;
+    }
+    let returning = match prepared.statement() {
+        Some(Statement::Insert(insert)) => match &insert.source {
+            InsertSource::Values(rows) if rows.len() == 1 => return false,
+            _ => &insert.returning,
+        },
+        Some(Statement::Update(update)) => &update.returning,
+        Some(Statement::Delete(delete)) => &delete.returning,
+        _ => return false,
+    };
+    !returning.iter().any(|target| target.expr.any(Expr::is_subquery))
 }

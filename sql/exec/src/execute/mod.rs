@@ -8,6 +8,8 @@ pub mod modify;
 pub mod nested_calls;
 pub mod offload;
 pub mod point_read;
+pub mod remote_routines;
+pub mod remote_views;
 pub mod routing;
 pub mod select;
 pub mod sinks;

@@ -19,6 +19,7 @@ use crate::backend::Backend;
 use crate::client::Client;
 use crate::command_name::command_name;
 use crate::execute::driver::Run;
+use crate::execute::remote_routines::TableWatch;
 use crate::execute::sinks::ClientOutput;
 use crate::execute::stages::{self, statement_fragment};
 use crate::execute::statements::{Completed, ResultOptions};
@@ -162,9 +163,13 @@ pub async fn write_with_returning_query(
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     options.describe_to(prepared, client);
+    let watch = split.target().map(|table| TableWatch::begin(backend, table));
     let rest = stages::run_stages(backend, &statement_fragment(prepared, split)?, params, deadline).await?;
     let rest = Box::pin(stages::fetch_and_lock_rows(backend, rest, params, deadline)).await?;
     let pending = select::collect_query(backend, &rest, params, deadline).await?;
+    if let Some(watch) = watch.filter(|_| pending.rows.len() > 1) {
+        watch.refuse_access(backend, "a write with a subquery in RETURNING")?;
+    }
     finish_write(backend, prepared, pending.rows.len() as u64, pending, options, deadline, client).await
 }
 

@@ -192,6 +192,7 @@ pub(crate) struct OuterStatement {
     statement: SuspendedStatement,
     /// Its own view, and the one that it had inherited.
     views: [Option<ReadView>; 2],
+    remote_views: [u64; 2],
     calls: NestedCallLog,
     remote: Box<dyn Any>,
 }
@@ -210,10 +211,11 @@ pub(crate) fn suspend_execution(backend: &mut Backend, shares_view: bool) -> Res
         })
         .map_err(txn_error)?;
     let views = [own_view, std::mem::replace(&mut backend.inherited_view, shares_view.then_some(view))];
+    let remote_views = backend.remote_views.suspend(shares_view);
     backend.call_depth += 1;
     backend.suspended_executions += 1;
     let (calls, remote) = (std::mem::take(&mut backend.offloaded.calls), backend.remote.suspend_statement(backend));
-    Ok(OuterStatement { execution, statement, views, calls, remote })
+    Ok(OuterStatement { execution, statement, views, remote_views, calls, remote })
 }
 
 impl OuterStatement {
@@ -222,6 +224,7 @@ impl OuterStatement {
         backend.call_depth -= 1;
         backend.suspended_executions -= 1;
         [backend.scratch.view, backend.inherited_view] = self.views;
+        backend.remote_views.resume(self.remote_views);
         (backend.scratch.execution, backend.offloaded.calls) = (self.execution, self.calls);
         backend.remote.continue_statement(backend, self.remote);
         if let Some(active) = backend.state.active() {

@@ -18,12 +18,12 @@ use crate::command_name::command_name;
 use crate::core::activity;
 use crate::core::reader::retry_on_primary_error;
 use crate::execute::driver::Run;
-use crate::execute::interrupts;
 use crate::execute::modify::InputRows;
 pub use crate::execute::routing::{Route, choose_executor, needs_core};
 use crate::execute::sinks::{ClientOutput, CollectSink};
 use crate::execute::statements::{Completed, ResultOptions};
 use crate::execute::suspended::{self, PendingRows};
+use crate::execute::{interrupts, remote_views};
 use crate::failure::{Failure, txn_error};
 use crate::functions::host::PoolHost;
 use crate::functions::set_config::SharedSettingChanges;
@@ -49,6 +49,8 @@ pub async fn run_query(
     }
     if prepared.has_side_effects() {
         prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
+    } else if backend.settings.decoded().views.1 != 0 && !prepared.locks() {
+        remote_views::use_numbered_view(backend);
     }
     if let Route::Short(plan) = choose_executor(backend, &prepared)? {
         let run =

@@ -261,7 +261,7 @@ async fn run_stage(
     }
     let rows = match part.query() {
         Some(_) => select::collect_query(backend, &part, params, deadline).await?.rows,
-        None if locality::needs_trigger_steps(backend, &part) => {
+        None if locality::needs_write_steps(backend, &part) => {
             backend.dispatcher.stage_with_triggers(backend, &part, params, deadline).await?.into()
         }
         None if locality::writes_by_key(backend, &part, params) => {
@@ -283,16 +283,23 @@ async fn run_stage(
 
 /// The view that a staged statement reads, saved while one of its stages runs statements of its own.
 #[must_use = "later stages need this view"]
-pub struct SavedStageView(Option<ReadView>);
+#[derive(Clone, Copy)]
+pub struct SavedStageView(Option<ReadView>, u64);
 
 /// Saves the view of the running staged statement, because the start of another statement discards it.
 pub fn save_stage_view(backend: &mut Backend) -> SavedStageView {
-    SavedStageView(backend.scratch.view.take())
+    SavedStageView(backend.scratch.view.take(), backend.remote_views.own)
+}
+
+/// Returns the view of the running statement, which must not have written anything unless it is staged.
+pub fn statement_view(backend: &mut Backend) -> SavedStageView {
+    let current = backend.with_txn(|_, txn| txn.current_view());
+    SavedStageView(backend.scratch.view.or(Some(current)), backend.remote_views.own)
 }
 
 /// Restores the view that [`save_stage_view`] returned.
 pub fn restore_stage_view(backend: &mut Backend, saved: SavedStageView) {
-    backend.scratch.view = saved.0;
+    (backend.scratch.view, backend.remote_views.own) = (saved.0, saved.1);
 }
 
 /// Wraps a fragment of a statement as if it had been bound on its own. It retains the whole statement's text, so it

@@ -7,6 +7,7 @@ use cairn_sql_types::SqlError;
 use crate::backend::Backend;
 use crate::client::{Client, Formats, Severity};
 use crate::client_ref::ClientRef;
+use crate::execute::remote_views;
 use crate::execute::suspended::PendingRows;
 use crate::failure::{Failure, txn_error};
 use crate::functions::side_effects;
@@ -138,8 +139,10 @@ impl Backend {
             Ok(())
         });
         begun.map_err(txn_error)?;
-        if self.settings.decoded().captured_tables.is_some() || self.core.has_remote_tiers() {
+        let decoded = self.settings.decoded();
+        if decoded.captured_tables.is_some() || decoded.views.0 != 0 || self.core.has_remote_tiers() {
             self.remote.begin_change_capture(self);
+            remote_views::begin_statement(self);
         }
         Ok(())
     }

@@ -58,6 +58,8 @@ pub struct Prepared {
     pub(crate) can_split_write: OnceCell<bool>,
     /// Whether this write fires triggers.
     pub(crate) calls_triggers: OnceCell<bool>,
+    /// The kinds of routines that it calls.
+    pub(crate) routine_calls: OnceCell<crate::execute::remote_routines::RoutineCalls>,
     /// See [`Self::foreign_key_tables`].
     foreign_key_tables: OnceCell<Vec<Oid>>,
     /// Whether it has constant expressions to fold.
@@ -103,6 +105,7 @@ impl Prepared {
             point_read_backoff: Backoff::default(),
             can_split_write: OnceCell::new(),
             calls_triggers: OnceCell::new(),
+            routine_calls: OnceCell::new(),
             foreign_key_tables: OnceCell::new(),
             has_constants: OnceCell::new(),
             runs_on_reader: OnceCell::new(),

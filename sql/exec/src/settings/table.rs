@@ -260,6 +260,7 @@ static DEFINITIONS: &[Definition] = &[
     ),
     participant_setting("cairn.memory_budget", "Sets the memory that the coordinator's role has left, in kilobytes."),
     participant_setting("cairn.moment", "Makes statements reuse the snapshot of the previous statement."),
+    participant_setting("cairn.views", "Makes queries ignore the transaction's writes after a numbered statement."),
     participant_setting("cairn.witness", "Lists the tables whose row changes are reported to the coordinator."),
     Definition {
         name: "role",

@@ -75,6 +75,8 @@ pub struct ActiveTransaction {
     pub savepoints: Vec<Savepoint>,
     /// The read logs of suspended queries. They are added to the read set at commit.
     pub suspended_reads: Vec<Arc<ReadLog>>,
+    /// On a participant: the views that its coordinator has numbered, in ascending order.
+    pub(crate) numbered_views: Vec<(u64, cairn_txn::ReadView)>,
     /// The constraint modes and the pending checks of deferrable constraints.
     pub deferrals: Deferrals,
     pub(crate) deferred_triggers: DeferredTriggers,
@@ -214,6 +216,7 @@ impl ActiveTransaction {
             sequences: Vec::new(),
             savepoints: Vec::new(),
             suspended_reads: Vec::new(),
+            numbered_views: Vec::new(),
             deferrals: Deferrals::default(),
             deferred_triggers: DeferredTriggers::default(),
             durable_index: LogIndex::ZERO,

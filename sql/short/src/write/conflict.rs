@@ -42,7 +42,11 @@ pub(super) fn find_conflict(
             None if look(writer, *which, buffers)? => return Ok(Outcome::Skipped),
             Some(update) if lock_and_look(writer, *which, plan.actions[update.action].lock, buffers)? => {
                 let is_own = writer.txn.has_written_since(&view, writer.shape(0).table.space, &buffers.key);
-                return if is_own { Err(affected_twice().into()) } else { Ok(Outcome::Conflicts) };
+                return if is_own {
+                    Err(crate::distributed::affects_row_twice().into())
+                } else {
+                    Ok(Outcome::Conflicts)
+                };
             }
             _ => {}
         }
@@ -60,11 +64,6 @@ pub(super) fn find_conflict(
         }
     }
     Ok(Outcome::Free)
-}
-
-fn affected_twice() -> SqlError {
-    SqlError::new(SqlState::CARDINALITY_VIOLATION, "ON CONFLICT DO UPDATE command cannot affect row a second time")
-        .hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
 }
 
 /// Encodes the arbiter key of a proposed row into `out`. Returns `false` if the row cannot conflict, because the key

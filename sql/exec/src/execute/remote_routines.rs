@@ -1,0 +1,147 @@
+//! Routines and triggers in writes that involve remote tables.
+//!
+//! A VOLATILE routine must see exactly the rows that its statement has written so far. The coordinator achieves that by
+//! writing one row at a time, but only if a routine may access tables at all. Where it must write the rows together, it
+//! watches the table, and refuses the statement if a routine has accessed it.
+
+use std::sync::Arc;
+
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_parser::lexer::token::TokenKind;
+use cairn_sql_parser::lexer::tokenize;
+use cairn_sql_short::TriggerEvent;
+use cairn_sql_types::SqlError;
+use cairn_sql_types::kernel::Volatility;
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::backend::Backend;
+use crate::plan::prepared::Prepared;
+
+/// A statement or subquery that accesses a table contains one of these words.
+const STATEMENT_WORDS: [&str; 8] = ["select", "table", "insert", "update", "delete", "merge", "perform", "execute"];
+
+/// A session's record of the routines that run during such writes.
+#[derive(Debug, Default)]
+pub struct RemoteRoutines {
+    /// For each table, the number of statements of VOLATILE routines that have used it.
+    accesses: FxHashMap<Oid, u64>,
+    /// Set while the coordinator runs foreign key actions.
+    pub postponed: Option<PostponedTriggers>,
+}
+
+/// The kinds of routines that a statement calls.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RoutineCalls {
+    /// A STABLE or IMMUTABLE routine.
+    pub(crate) shares_view: bool,
+    /// A VOLATILE routine that may access tables.
+    pub may_see_writes: bool,
+}
+
+/// Returns the kinds of routines that a statement calls.
+pub fn routine_calls(backend: &Backend, prepared: &Prepared) -> RoutineCalls {
+    let Some(statement) = prepared.statement().filter(|_| prepared.calls_procedures()) else {
+        return RoutineCalls::default();
+    };
+    *prepared.routine_calls.get_or_init(|| {
+        let (catalog, mut calls, mut seen) = (backend.catalog(), RoutineCalls::default(), FxHashSet::default());
+        for (routine, volatility) in statement.routine_calls().into_iter().filter(|(oid, _)| seen.insert(*oid)) {
+            match volatility {
+                Volatility::Volatile => calls.may_see_writes |= may_access_tables(&catalog, routine),
+                _ => calls.shares_view = true,
+            }
+        }
+        calls
+    })
+}
+
+/// Returns whether a routine's body contains a statement or a subquery, or names a user-defined routine.
+pub fn may_access_tables(catalog: &Catalog, routine: Oid) -> bool {
+    let Some(Ok(tokens)) = catalog.routine(routine).map(|routine| tokenize(&routine.body)) else { return true };
+    let words = tokens.iter().filter_map(|token| match &token.kind {
+        TokenKind::Word(word) | TokenKind::Quoted(word) => Some(&**word),
+        _ => None,
+    });
+    let words: FxHashSet<&str> = words.collect();
+    STATEMENT_WORDS.iter().any(|word| words.contains(word))
+        || catalog.routines().any(|other| words.contains(other.name.as_str()))
+}
+
+/// Counts the tables of a statement, if a VOLATILE routine or a trigger runs it.
+pub fn count_accesses(backend: &mut Backend, prepared: &Prepared) {
+    if backend.call_depth > 0 && backend.inherited_view.is_none() && backend.remote_routines.postponed.is_none() {
+        for used in prepared.tables() {
+            *backend.remote_routines.accesses.entry(used.table).or_default() += 1;
+        }
+    }
+}
+
+/// Detects that routines access a table while its rows differ from those that they should see.
+#[derive(Debug)]
+pub struct TableWatch {
+    table: Arc<Table>,
+    accesses: u64,
+}
+
+impl TableWatch {
+    /// Starts watching.
+    pub fn begin(backend: &Backend, table: &Arc<Table>) -> Self {
+        Self { table: table.clone(), accesses: backend.remote_routines.accesses.get(&table.oid).copied().unwrap_or(0) }
+    }
+
+    /// Fails with 0A000 if a routine has accessed the table. `place` completes the phrase "in ...".
+    pub fn refuse_access(&self, backend: &Backend, place: &str) -> Result<(), SqlError> {
+        if Self::begin(backend, &self.table).accesses == self.accesses {
+            return Ok(());
+        }
+        Err(SqlError::unsupported(format!("a volatile function or trigger that accesses the written table in {place}"))
+            .detail(format!(
+                "The write involves remote tables, so the function would not see table \"{}\" as it does in PostgreSQL.",
+                self.table.name
+            ))
+            .hint("Declare the function STABLE if it need not see the statement's changes, or use an AFTER trigger."))
+    }
+}
+
+/// The trigger events of foreign key actions. The coordinator runs an action before it deletes the referenced row, as one
+/// statement for each such row. The AFTER triggers must wait for the deletion, and statement triggers must fire once.
+#[derive(Debug, Default)]
+pub struct PostponedTriggers {
+    /// The BEFORE STATEMENT events that have fired.
+    started: Vec<TriggerEvent>,
+    /// The AFTER ROW events, and the AFTER STATEMENT events with transition tables.
+    rows: Vec<TriggerEvent>,
+    statements: Vec<TriggerEvent>,
+}
+
+impl PostponedTriggers {
+    /// Returns the event if it fires now.
+    pub fn admit(&mut self, event: TriggerEvent) -> Option<TriggerEvent> {
+        let is_same = |other: &TriggerEvent| (other.table.oid, other.event) == (event.table.oid, event.event);
+        match (event.before, event.row) {
+            (true, true) => return Some(event),
+            (true, false) if self.started.iter().any(is_same) => {}
+            (true, false) => {
+                self.started.push(event.clone());
+                return Some(event);
+            }
+            (false, false) if event.transition_rows.is_none() => {
+                if !self.statements.iter().any(is_same) {
+                    self.statements.push(event);
+                }
+            }
+            (false, _) => self.rows.push(event),
+        }
+        None
+    }
+
+    /// Returns the postponed events, preceded by `own`, the AFTER STATEMENT events of the statement that caused them.
+    /// If an action changes the same table, that table's event fires only after the action's rows.
+    pub fn into_events(self, mut own: Vec<TriggerEvent>) -> impl Iterator<Item = TriggerEvent> {
+        own.retain(|own| {
+            !self.statements.iter().any(|other| (other.table.oid, other.event) == (own.table.oid, own.event))
+        });
+        own.into_iter().chain(self.rows).chain(self.statements)
+    }
+}
