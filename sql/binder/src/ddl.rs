@@ -185,6 +185,10 @@ pub enum Ddl {
     Routine(RoutineDdl),
     /// GRANT, REVOKE and ALTER DEFAULT PRIVILEGES
     Grant(GrantChange),
+    /// GRANT or REVOKE with column lists. The change lists the privileges on the whole relations.
+    GrantOnColumns(GrantChange, Vec<ColumnGrant>),
+    /// CREATE, ALTER and DROP POLICY
+    Policy(PolicyChange),
     /// ALTER TABLE/INDEX/SEQUENCE/VIEW ... RENAME TO
     Rename {
         /// The relation.
@@ -299,6 +303,30 @@ pub struct GrantChange {
     pub defaults_of: Option<Vec<(Oid, Oid)>>,
     /// The grantees, where 0 means PUBLIC.
     pub grantees: Vec<Oid>,
+    /// The command tag.
+    pub tag: &'static str,
+}
+
+/// The privileges that GRANT or REVOKE names for one column.
+#[derive(Clone, Debug)]
+pub struct ColumnGrant {
+    /// The table or view.
+    pub relation: Oid,
+    /// The column's position.
+    pub column: usize,
+    /// The privileges.
+    pub privileges: Privileges,
+}
+
+/// A change of one policy.
+#[derive(Clone, Debug)]
+pub struct PolicyChange {
+    /// Its table.
+    pub table: Arc<Table>,
+    /// The policy to drop or replace.
+    pub before: Option<Oid>,
+    /// The new definition. A new policy has no OID yet.
+    pub after: Option<cairn_sql_catalog::policy::Policy>,
     /// The command tag.
     pub tag: &'static str,
 }
@@ -705,6 +733,10 @@ pub enum AlterTable {
     SetReferences(bool),
     /// ENABLE or DISABLE TRIGGER, with the table's complete new list of triggers.
     SetTriggers(Vec<Arc<Trigger>>),
+    /// ENABLE (true) or DISABLE ROW LEVEL SECURITY
+    EnableRowSecurity(bool),
+    /// FORCE (true) or NO FORCE ROW LEVEL SECURITY
+    ForceRowSecurity(bool),
 }
 
 /// One or all indexes of a table.

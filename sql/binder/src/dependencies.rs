@@ -34,6 +34,11 @@ pub fn relations_named(query: &str) -> Result<Vec<(String, String)>, SqlError> {
 /// If `t` was renamed to `u` and its columns `a` and `b` were renamed too, `FROM public.t` becomes `FROM public.u t(a,
 /// b)`. The aliases keep the rest of the text valid.
 pub fn view_text(source: &ViewSource, columns: &[Arc<str>], catalog: &Catalog) -> Result<String, SqlError> {
+    crate::labels::labelled(with_current_names(source, catalog)?, columns)
+}
+
+/// Returns a stored query with current relation names.
+pub(crate) fn with_current_names(source: &ViewSource, catalog: &Catalog) -> Result<String, SqlError> {
     let parsed = cairn_sql_parser::grammar::parse_statements(&source.text)?;
     let tokens = cairn_sql_parser::lexer::tokenize(&source.text)?;
     let end_of =
@@ -78,7 +83,7 @@ pub fn view_text(source: &ViewSource, columns: &[Arc<str>], catalog: &Catalog) -
         at = to.max(at);
     }
     text.push_str(source.text.get(at..).unwrap_or_default());
-    crate::labels::labelled(text, columns)
+    Ok(text)
 }
 
 /// The current names of a relation and its columns.

@@ -54,6 +54,7 @@ pub mod plpgsql;
 pub mod quantified;
 pub mod remote;
 pub mod run_as;
+mod security;
 mod settings;
 pub mod stages;
 pub mod time_travel;

@@ -76,6 +76,8 @@ pub struct BindSettings {
     pub temporary: Oid,
     /// `check_function_bodies`
     pub check_bodies: bool,
+    /// `row_security`
+    pub row_security: bool,
     /// Access to server files. `None` on a thread that must not block.
     pub files: Option<Arc<dyn Files>>,
     /// The running trigger and its table, if the statement can read the trigger's transition tables.
@@ -99,6 +101,7 @@ impl Default for BindSettings {
             far_tiers: Arc::default(),
             temporary: Oid::temporary_schema(1),
             check_bodies: true,
+            row_security: true,
             files: None,
             transition_tables: None,
         }

@@ -13,6 +13,7 @@ use crate::edit::Edit;
 use crate::error::CatalogError;
 use crate::functions::OWNER;
 use crate::notes::Statistics;
+use crate::policy::RowSecurity;
 use crate::role::{DATABASE_OWNER, Identity, READ_ALL_DATA, WRITE_ALL_DATA};
 use crate::schema::{Oid, Relation, Table};
 use crate::shared::Shared;
@@ -210,6 +211,13 @@ pub struct Grant {
     pub grantable: Privileges,
 }
 
+impl Grant {
+    /// Returns whether this role is the grantee or the grantor.
+    pub fn names(&self, role: Oid) -> bool {
+        self.grantee == role.0 || self.grantor == role.0
+    }
+}
+
 fn no_privileges(privileges: &Privileges) -> bool {
     privileges.is_empty()
 }
@@ -227,7 +235,7 @@ pub struct DefaultAclScope {
 /// `pg_default_acl`
 const DEFAULTS: Oid = Oid(826);
 
-/// An object's owner and grants.
+/// An object's owner and grants, and the column grants and row-level security of a relation.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ObjectAcl {
@@ -241,6 +249,12 @@ pub struct ObjectAcl {
     /// The grants, or `None` for the default privileges.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grants: Option<Vec<Grant>>,
+    /// The grants on single columns, by position.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) columns: BTreeMap<usize, Vec<Grant>>,
+    /// A table's row-level security.
+    #[serde(default, skip_serializing_if = "RowSecurity::is_unused")]
+    pub row_security: RowSecurity,
 }
 
 /// The error for a REVOKE without CASCADE while dependent privileges exist.
@@ -248,6 +262,12 @@ pub struct ObjectAcl {
 pub struct DependentPrivileges;
 
 impl ObjectAcl {
+    /// Creates the entry of an object without column grants and policies.
+    pub fn new(class: Oid, object: Oid, owner: u32, grants: Option<Vec<Grant>>) -> Self {
+        let (columns, row_security) = Default::default();
+        Self { class: class.0, object: object.0, on_new: None, owner, grants, columns, row_security }
+    }
+
     /// Returns the grants for modification, after making the default privileges explicit.
     fn explicit_grants(&mut self, kind: Kind) -> &mut Vec<Grant> {
         let owner = self.owner;
@@ -295,23 +315,21 @@ impl ObjectAcl {
     /// Changes the owner. The new owner replaces the old one as grantee and grantor.
     pub fn hand_over(&mut self, owner: Oid) {
         let before = std::mem::replace(&mut self.owner, owner.0);
-        let Some(grants) = &mut self.grants else { return };
-        let mut changed: Vec<Grant> = Vec::new();
-        for mut own in std::mem::take(grants) {
-            for role in [&mut own.grantee, &mut own.grantor] {
-                if *role == before {
-                    *role = owner.0;
+        for grants in self.grants.iter_mut().chain(self.columns.values_mut()) {
+            for mut own in std::mem::take(grants) {
+                for role in [&mut own.grantee, &mut own.grantor] {
+                    if *role == before {
+                        *role = owner.0;
+                    }
                 }
+                add(grants, own);
             }
-            add(&mut changed, own);
         }
-        *grants = changed;
     }
 
-    /// Returns whether this role is the owner, a grantee or a grantor.
+    /// Returns whether this role is the owner, or a grantee or grantor of privileges on the whole object.
     pub fn names(&self, role: Oid) -> bool {
-        let grants = self.grants.iter().flatten();
-        self.owner == role.0 || grants.into_iter().any(|own| own.grantee == role.0 || own.grantor == role.0)
+        self.owner == role.0 || self.grants.iter().flatten().any(|own| own.names(role))
     }
 
     /// Returns the class and OID of the object.
@@ -359,8 +377,13 @@ impl Catalog {
             let grant =
                 |grantee, privileges| Grant { grantee, grantor: owner, privileges, grantable: Privileges::NONE };
             let grants = || vec![grant(owner, Kind::Schema.all()), grant(0, Privileges::USAGE)];
-            ObjectAcl { class: class.0, object: object.0, on_new: None, owner, grants: is_public.then(grants) }
+            ObjectAcl::new(class, object, owner, is_public.then(grants))
         })
+    }
+
+    /// Returns an object's entry, or `None` if it has the default owner and privileges.
+    pub(crate) fn stored_acl(&self, class: Oid, object: Oid) -> Option<&ObjectAcl> {
+        self.acls.0.get(&(class, object))
     }
 
     /// Returns all stored entries, including those for default privileges.
@@ -400,7 +423,7 @@ impl Catalog {
         if anywhere.is_none() && here.is_none() {
             return None;
         }
-        let mut entry = ObjectAcl { class: 0, object: 0, on_new: None, owner: owner.0, grants: None };
+        let mut entry = ObjectAcl::new(Oid(0), Oid(0), owner.0, None);
         entry.grants = anywhere.and_then(|own| own.grants.clone());
         for grant in here.iter().flat_map(|own| own.grants.iter().flatten()) {
             entry.grant(kind, *grant);
@@ -500,12 +523,12 @@ impl Edit<'_> {
         if self.creator == OWNER && grants.is_none() {
             return Ok(());
         }
-        self.put_acl(ObjectAcl { class: kind.class().0, object: object.0, on_new: None, owner, grants })
+        self.put_acl(ObjectAcl::new(kind.class(), object, owner, grants))
     }
 
     /// Records the creator as the owner of a new object whose kind has no privileges.
     pub(crate) fn record_plain_owner(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
-        let entry = ObjectAcl { class: class.0, object: object.0, on_new: None, owner: self.creator.0, grants: None };
+        let entry = ObjectAcl::new(class, object, self.creator.0, None);
         if self.creator == OWNER { Ok(()) } else { self.put_acl(entry) }
     }
 
@@ -523,11 +546,8 @@ impl Edit<'_> {
             Some(known) => known,
             // An entry for one schema starts empty, because it adds to the entry for all schemas.
             None => ObjectAcl {
-                class: DEFAULTS.0,
-                object: self.new_oid()?.0,
                 on_new: Some(on_new),
-                owner: owner.0,
-                grants: (schema != Oid(0)).then(Vec::new),
+                ..ObjectAcl::new(DEFAULTS, self.new_oid()?, owner.0, (schema != Oid(0)).then(Vec::new))
             },
         };
         // The only error is for dependent privileges, which future objects cannot have.
@@ -547,8 +567,9 @@ impl Edit<'_> {
 
     /// Deletes the owner and grants of a dropped object.
     pub(crate) fn delete_acl(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
-        if !self.catalog.acls.0.contains_key(&(class, object)) {
-            return Ok(());
+        let Some(entry) = self.catalog.stored_acl(class, object) else { return Ok(()) };
+        for policy in entry.row_security.policies.clone() {
+            self.delete_object_metadata(class::POLICY, Oid(policy.oid))?;
         }
         let (key, objects) = (acl_key(class, object), self.catalog.home.objects);
         self.lock_row(objects, &key)?;
@@ -566,7 +587,7 @@ mod tests {
     const NONE: Privileges = Privileges::NONE;
 
     fn entry() -> ObjectAcl {
-        ObjectAcl { class: 1259, object: 7, on_new: None, owner: 10, grants: None }
+        ObjectAcl::new(crate::Oid(1259), crate::Oid(7), 10, None)
     }
 
     fn grant(grantee: u32, grantor: u32, privileges: Privileges, grantable: Privileges) -> Grant {

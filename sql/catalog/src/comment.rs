@@ -46,6 +46,8 @@ pub mod class {
     pub const EXTENSION: Oid = Oid(3079);
     /// `pg_operator`
     pub const OPERATOR: Oid = Oid(2617);
+    /// `pg_policy`
+    pub const POLICY: Oid = Oid(3256);
     /// `pg_largeobject`
     pub const LARGE_OBJECT: Oid = Oid(2613);
     /// `pg_statistic_ext`
@@ -185,6 +187,7 @@ impl Edit<'_> {
             self.delete_object_metadata(class, object)?;
         }
         let Some(after) = after else { return Ok(()) };
+        self.delete_grants_of_dropped_columns(after)?;
         let is_left = |part: i32| {
             let column = usize::try_from(part - 1).ok().and_then(|at| after.columns.get(at));
             part == 0 || column.is_some_and(|column| !column.dropped)

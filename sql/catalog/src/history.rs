@@ -95,7 +95,7 @@ pub fn fingerprint(shard: &Shard, txn: &Txn, home: CatalogLocation) -> Result<Op
     Ok(Some(hasher.finish()))
 }
 
-/// Loads the catalog that a transaction in the past sees, with the privileges of the `current` one.
+/// Loads the catalog that a transaction in the past sees, with the privileges and policies of the `current` one.
 ///
 /// Only its former owner may use an object that has been dropped. So it is with a view or routine that has changed
 /// owners, because its old definition must not run with the privileges of the new owner.
@@ -126,9 +126,16 @@ pub fn load_past(shard: &Shard, txn: &Txn, current: &Catalog) -> Result<Catalog,
             _ => crate::acl::Kind::Relation,
         };
         acl.grants = Some(acl.all_grants(kind).into_iter().filter(|grant| grant.grantee == owner).collect());
+        acl.columns.clear();
         acls.load(acl);
     }
     past.acls = acls;
+    let is_current = past.routines().all(|routine| current.routine(routine.oid()).is_none_or(|now| now == routine));
+    let secured: Vec<_> = past.all_acls().filter(|acl| acl.row_security.enabled).cloned().collect();
+    for mut acl in secured {
+        acl.row_security.past_routines_are_current = Some(is_current);
+        past.acls.load(acl);
+    }
     past.renew_version();
     Ok(past)
 }

@@ -259,12 +259,12 @@ struct StoredSource {
     reads: Vec<StoredRead>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct StoredRead {
+pub(crate) struct StoredRead {
     schema: String,
     name: String,
-    oid: u32,
+    pub(crate) oid: u32,
     columns: Vec<(usize, String)>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     by_key: bool,

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use cairn_sql_binder::relation_kind;
 use cairn_sql_binder::utility::{RoleCommand, RoleOptions};
-use cairn_sql_catalog::acl::ObjectAcl;
+use cairn_sql_catalog::acl::{Grant, ObjectAcl};
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::functions::{OWNER, reg_out};
 use cairn_sql_catalog::role::{DATABASE_OWNER, Membership, Role, predefined};
@@ -314,14 +314,16 @@ async fn drop_roles(
 /// Describes the objects that the role owns or has privileges on, in all databases.
 fn role_dependents(backend: &Backend, role: Oid) -> Vec<String> {
     let (catalog, shared) = (backend.catalog(), backend.shared_catalog());
-    let of = |rights: &ObjectAcl| if rights.owner == role.0 { "owner of" } else { "privileges for" };
-    let here = catalog.all_acls().filter(|rights| rights.names(role));
-    let mut all: Vec<String> =
-        here.map(|rights| format!("{} {}", of(rights), describe_owned_object(backend, &catalog, rights))).collect();
+    let mut all = Vec::new();
+    for rights in catalog.all_acls() {
+        let uses = uses_of_role(&catalog, rights, role).into_iter();
+        all.extend(uses.map(|text| format!("{text} {}", describe_owned_object(backend, &catalog, rights))));
+    }
     let owned = shared.databases.iter().chain(&shared.first).filter(|database| database.owner == Some(role.0));
     all.extend(owned.map(|database| format!("owner of database {}", database.name)));
     for other in backend.core.databases.borrow().values().filter(|other| other.oid != backend.database.oid) {
-        let count = other.catalog().all_acls().filter(|rights| rights.names(role)).count();
+        let catalog = other.catalog();
+        let count: usize = catalog.all_acls().map(|rights| uses_of_role(&catalog, rights, role).len()).sum();
         let name = shared.databases.iter().find(|made| made.oid() == other.oid);
         let name = name.map_or(backend.core.config.database.as_str(), |made| &made.name);
         match count {
@@ -331,6 +333,18 @@ fn role_dependents(backend: &Backend, role: Oid) -> Vec<String> {
         }
     }
     all
+}
+
+/// Describes each way in which an object depends on a role. The object's own description follows each text.
+fn uses_of_role(catalog: &Catalog, rights: &ObjectAcl, role: Oid) -> Vec<String> {
+    let is_owner = rights.owner == role.0;
+    let whole = rights.names(role).then(|| if is_owner { "owner of" } else { "privileges for" }.to_owned());
+    let mut columns = rights.granted_columns();
+    columns.retain(|column| !is_owner && rights.column_grants(*column).iter().any(|grant| grant.names(role)));
+    let name = |column| catalog.relation_by_oid(rights.subject().1).map_or("", |relation| relation.column_name(column));
+    let columns = columns.into_iter().map(|column| format!("privileges for column {} of", name(column)));
+    let policies = rights.policies_for(role).map(|policy| format!("target of policy {} on", policy.name));
+    whole.into_iter().chain(columns).chain(policies).collect()
 }
 
 /// Describes an object for messages.
@@ -469,13 +483,17 @@ impl DdlContext<'_> {
                 self.edit.forget_defaults(&rights).map_err(stop_from_catalog_error)?;
                 continue;
             }
-            let Some(grants) = &mut rights.grants else { continue };
-            let before = grants.len();
-            grants.retain(|grant| !of(grant.grantee) && !of(grant.grantor));
-            if grants.len() < before {
+            let before = rights.clone();
+            let is_kept = |grant: &Grant| !of(grant.grantee) && !of(grant.grantor);
+            rights.grants.iter_mut().for_each(|grants| grants.retain(is_kept));
+            for column in before.granted_columns() {
+                rights
+                    .set_column_grants(column, before.column_grants(column).iter().copied().filter(is_kept).collect());
+            }
+            if rights != before {
                 self.edit.put_acl(rights).map_err(stop_from_catalog_error)?;
             }
         }
-        Ok(String::new())
+        self.remove_from_policies(roles).map(|()| String::new())
     }
 }

@@ -44,6 +44,8 @@ fn ddl_name(ddl: &Ddl) -> &'static str {
         | Ddl::SetSchema { tag, .. }
         | Ddl::HandOver { tag, .. }
         | Ddl::Grant(GrantChange { tag, .. })
+        | Ddl::GrantOnColumns(GrantChange { tag, .. }, _)
+        | Ddl::Policy(cairn_sql_binder::ddl::PolicyChange { tag, .. })
         | Ddl::Routine(RoutineDdl::Put { tag, .. } | RoutineDdl::Drop { tag, .. }) => tag,
         Ddl::RenameSchema { .. } => "ALTER SCHEMA",
         Ddl::Refresh { .. } => "REFRESH MATERIALIZED VIEW",

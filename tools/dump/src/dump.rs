@@ -140,6 +140,8 @@ impl Dump<'_> {
         lift_quotas(&mut connection)?;
         connection.execute(SETTINGS)?;
         connection.execute("SET extra_float_digits = 3; SET bytea_output = hex; SET idle_session_timeout = 0")?;
+        // A dump must fail rather than omit the rows that policies hide.
+        connection.execute("SET row_security = off")?;
         Ok(connection)
     }
 

@@ -58,6 +58,8 @@ pub(crate) struct Privileges<'a> {
     pub(crate) prefix: &'a str,
     /// The object, as ALTER names it.
     pub(crate) target: &'a str,
+    /// The quoted name of the column, for privileges on one column.
+    pub(crate) column: Option<&'a str>,
     pub(crate) acl: &'a str,
     /// The privileges of a new object. The first item's grantor is the owner.
     pub(crate) initial: &'a str,
@@ -70,7 +72,8 @@ impl Privileges<'_> {
         let (mut current, initial) = (parse(self.acl), parse(self.initial));
         let is_by_owner = |grant: &Grant| initial.first().is_none_or(|first| first.grantor == grant.grantor);
         let mut sql = String::new();
-        for old in &initial {
+        // A new column has no privileges, so `initial` only names the owner.
+        for old in initial.iter().filter(|_| self.column.is_none()) {
             let is_same = |new: &Grant| new.grantee == old.grantee && new.letters == old.letters && is_by_owner(new);
             match current.iter().position(is_same) {
                 Some(at) => drop(current.remove(at)),
@@ -84,7 +87,8 @@ impl Privileges<'_> {
             let grant = current.remove(next.unwrap_or(0));
             let mut grants = String::new();
             for (with_option, suffix) in [(false, ""), (true, " WITH GRANT OPTION")] {
-                let (names, grantee) = (names(&grant.letters, with_option)?, role(&grant.grantee, superuser));
+                let (names, grantee) =
+                    (names(&grant.letters, with_option, self.column)?, role(&grant.grantee, superuser));
                 if !names.is_empty() {
                     grants += &format!("{prefix}GRANT {names} ON {target} TO {grantee}{suffix};\n");
                 }
@@ -110,13 +114,15 @@ impl Privileges<'_> {
 }
 
 /// Lists the privileges that have, or do not have, the grant option.
-fn names(letters: &str, with_option: bool) -> Result<String> {
+fn names(letters: &str, with_option: bool, column: Option<&str>) -> Result<String> {
     let selected = letters
         .char_indices()
         .filter(|(at, letter)| *letter != '*' && letters[at + letter.len_utf8()..].starts_with('*') == with_option);
     let names = selected.map(|(_, letter)| {
         let known = PRIVILEGES.iter().find(|(known, _)| *known == letter);
-        known.map(|(_, name)| *name).ok_or_else(|| Error::new("0A000", format!("cannot dump privilege \"{letter}\"")))
+        known
+            .map(|(_, name)| column.map_or(name.to_string(), |column| format!("{name} ({column})")))
+            .ok_or_else(|| Error::new("0A000", format!("cannot dump privilege \"{letter}\"")))
     });
     Ok(names.collect::<Result<Vec<_>>>()?.join(", "))
 }

@@ -13,6 +13,7 @@
 --   owner         the OID of the owner
 --   comment       the comment of `target`
 --   acl, granted  the privileges of `target`, and those of a new object; one aclitem per line
+--   attname       the quoted column of `target` that `acl` belongs to
 --   prefix        the text before GRANT and REVOKE
 --   refresh       a statement that runs after all others
 --
@@ -285,6 +286,30 @@ SELECT c.name AS parent, concat_ws(E';\n', pg_get_triggerdef(t.oid), 'ALTER TABL
         || ' TRIGGER ' || quote_ident(t.tgname)) AS statement,
     format('TRIGGER %I ON %s', t.tgname, c.name) AS target, obj_description(t.oid, 'pg_trigger') AS comment
 FROM pg_trigger t JOIN RELATIONS c ON c.oid = t.tgrelid WHERE NOT t.tgisinternal;
+
+-- rule: defaults policies
+SELECT concat_ws(E'\n    ', format('CREATE POLICY %I ON %s', p.polname, c.name),
+        CASE WHEN NOT p.polpermissive THEN 'AS RESTRICTIVE' END,
+        'FOR ' || CASE p.polcmd WHEN 'r' THEN 'SELECT' WHEN 'a' THEN 'INSERT' WHEN 'w' THEN 'UPDATE'
+            WHEN 'd' THEN 'DELETE' END,
+        'TO ' || (SELECT string_agg(CASE r.oid WHEN 10 THEN 'SESSION_USER' ELSE quote_ident(r.rolname) END, ', '
+            ORDER BY r.rolname) FROM pg_roles r WHERE r.oid = ANY (p.polroles)),
+        'USING (' || pg_get_expr(p.polqual, c.oid) || ')',
+        'WITH CHECK (' || pg_get_expr(p.polwithcheck, c.oid) || ')') AS statement,
+    c.name AS parent, format('POLICY %I ON %s', p.polname, c.name) AS target,
+    obj_description(p.oid, 'pg_policy') AS comment
+FROM pg_policy p JOIN RELATIONS c ON c.oid = p.polrelid;
+
+-- rule: defaults row-level security
+SELECT c.name AS parent, 'ALTER TABLE ' || c.name || ' ' || concat_ws(', ',
+        CASE WHEN c.relrowsecurity THEN 'ENABLE ROW LEVEL SECURITY' END,
+        CASE WHEN c.relforcerowsecurity THEN 'FORCE ROW LEVEL SECURITY' END) AS statement
+FROM RELATIONS c WHERE c.relrowsecurity OR c.relforcerowsecurity;
+
+-- rule: defaults column privileges
+SELECT '' AS statement, c.name AS parent, 'TABLE ' || c.name AS target, quote_ident(a.attname) AS attname,
+    array_to_string(a.attacl, E'\n') AS acl, array_to_string(acldefault('r', c.relowner), E'\n') AS granted
+FROM pg_attribute a JOIN RELATIONS c ON c.oid = a.attrelid WHERE a.attacl IS NOT NULL;
 
 -- rule: defaults default privileges
 SELECT '' AS statement, concat('ALTER DEFAULT PRIVILEGES ',

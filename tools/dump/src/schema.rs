@@ -68,7 +68,8 @@ impl Entry {
         sql.extend(column("comment").map(|comment| format!("COMMENT ON {target} IS {};\n", quote_literal(comment))));
         let (prefix, initial) = (column("prefix").unwrap_or_default(), column("granted").unwrap_or_default());
         let grants = match column("acl") {
-            Some(acl) => Privileges { prefix, target, acl, initial }.statements(roles.get(SUPERUSER).unwrap_or(&""))?,
+            Some(acl) => Privileges { prefix, target, column: column("attname"), acl, initial }
+                .statements(roles.get(SUPERUSER).unwrap_or(&""))?,
             None => String::new(),
         };
         let owned = |name: &str| column(name).map(str::to_owned);

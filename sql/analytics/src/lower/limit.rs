@@ -20,8 +20,21 @@ use crate::error;
 const ALL: i64 = i64::MAX;
 
 impl Lowerer {
-    /// Applies the query's LIMIT and OFFSET.
+    /// Applies the query's LIMIT and OFFSET, and its security barrier.
     pub(super) fn limited(
+        &mut self,
+        query: &Query,
+        mut lowered: Lowered,
+        domain: Option<&Domain>,
+    ) -> Result<Lowered, SqlError> {
+        // A limit that removes no rows disappears from the plan, so it cannot serve as a barrier.
+        if query.is_security_barrier() {
+            lowered.plan = filter(lowered.plan, crate::push_down::security_barrier(query, &self.run)?)?;
+        }
+        self.within_counts(query, lowered, domain)
+    }
+
+    fn within_counts(
         &mut self,
         query: &Query,
         mut lowered: Lowered,

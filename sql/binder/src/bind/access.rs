@@ -22,10 +22,9 @@ use cairn_sql_catalog::schema::{Oid, Relation, View};
 use cairn_sql_catalog::system::activity::shows_sessions;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
-use super::namespace::resolve_relation;
+use super::scope::Level;
 use super::{Binder, type_name};
 use crate::tree::{Body, FromItem, RelId};
-use cairn_sql_parser::ast::ObjectName;
 
 /// The binder's state for privilege checks.
 #[derive(Default)]
@@ -39,15 +38,30 @@ pub(crate) struct Access {
 
 /// The roles that apply to the text being bound.
 #[derive(Clone, Default)]
-struct Scope {
+pub(super) struct Scope {
     /// Replaces the session's current user.
     definer: Option<Identity>,
     /// Replaces the current user in checks on relations.
     view_owner: Option<Identity>,
-    /// The text is a view's query, whose names were resolved when the view was created.
+    /// The text belongs to a view or a policy, and its names were resolved when that was created.
     in_view: bool,
     /// The text is only validated, not executed, so it needs no privileges.
     unchecked: bool,
+    /// The tables whose policies, with subqueries, enclose the text.
+    policies_of: Vec<Oid>,
+}
+
+impl Scope {
+    /// Returns the scope of a policy on a table that is named in this scope. Returns `None` if the policy's subqueries
+    /// lead back to itself.
+    pub(super) fn of_policy(&self, table: Oid, has_subquery: bool) -> Option<Self> {
+        let policies_of = [&self.policies_of[..], &[table]].concat();
+        (!has_subquery || !self.policies_of.contains(&table)).then(|| Self {
+            in_view: true,
+            policies_of,
+            ..self.clone()
+        })
+    }
 }
 
 static SUPERUSER: LazyLock<Identity> = LazyLock::new(Identity::default);
@@ -74,9 +88,10 @@ pub fn relation_kind(relation: &Relation) -> &'static str {
     }
 }
 
-fn is_security_invoker(view: &View) -> bool {
+/// Returns whether a view has this Boolean option, such as `security_barrier`.
+pub(super) fn has_view_option(view: &View, option: &str) -> bool {
     let enabled = |value: &str| cairn_sql_types::io::parse_bool(value) == Some(true);
-    view.options.iter().any(|(name, value)| name == "security_invoker" && enabled(value))
+    view.options.iter().any(|(name, value)| name == option && enabled(value))
 }
 
 impl Binder<'_> {
@@ -111,7 +126,12 @@ impl Binder<'_> {
         self.settings.shared.identity(role, self.catalog.home.database)
     }
 
-    fn in_scope<T>(&mut self, scope: Scope, bind: impl FnOnce(&mut Self) -> T) -> T {
+    /// Returns the roles that apply to the text being bound.
+    pub(super) fn access_scope(&self) -> Scope {
+        self.access.scope.clone()
+    }
+
+    pub(super) fn in_scope<T>(&mut self, scope: Scope, bind: impl FnOnce(&mut Self) -> T) -> T {
         let outer = std::mem::replace(&mut self.access.scope, scope);
         let result = bind(self);
         self.access.scope = outer;
@@ -129,8 +149,9 @@ impl Binder<'_> {
     pub(super) fn in_view<T>(&mut self, view: &View, bind: impl FnOnce(&mut Self) -> T) -> T {
         let owner = || self.identity_of(self.catalog.owner(class::RELATION, view.oid));
         // Temporary views record no owner.
-        let view_owner = (!is_security_invoker(view) && !view.schema.is_temporary_schema()).then(owner);
-        self.in_scope(Scope { view_owner, in_view: true, ..self.nested_scope() }, bind)
+        let view_owner = (!has_view_option(view, "security_invoker") && !view.schema.is_temporary_schema()).then(owner);
+        let policies_of = self.access.scope.policies_of.clone();
+        self.in_scope(Scope { view_owner, in_view: true, policies_of, ..self.nested_scope() }, bind)
     }
 
     /// Binds a materialized view's query for REFRESH.
@@ -171,25 +192,43 @@ pub(super) fn check_access(binder: &Binder<'_>, relation: &Relation, wanted: Pri
     }
 }
 
-/// Requires privileges on the target of a write and, if that is an updatable view, on its base relations.
-pub(super) fn check_target(binder: &mut Binder<'_>, relation: &Relation, wanted: Privileges) -> Result<(), SqlError> {
-    binder.stack.check()?;
-    check_access(binder, relation, wanted)?;
-    let Relation::View(view) = relation else { return Ok(()) };
-    // FROM is bound first, and an updatable view has one FROM item.
-    let base = view.source.as_ref().and_then(|source| binder.catalog.relation_by_oid(source.reads.first()?.oid));
-    match base.cloned() {
-        Some(base) => binder.in_view(view, |binder| check_target(binder, &base, wanted)),
-        None => Ok(()),
-    }
+/// Requires a privilege on a relation or on each of these columns. Without columns, any column is enough.
+pub(super) fn check_columns(
+    binder: &Binder<'_>,
+    relation: &Relation,
+    wanted: Privileges,
+    columns: &[usize],
+) -> Result<(), SqlError> {
+    check_columns_for(binder, binder.checked_role(), relation, wanted, columns)
 }
 
-/// Requires SELECT on the target of a write that also reads it.
-pub(super) fn check_target_readable(binder: &Binder<'_>, name: &ObjectName) -> Result<(), SqlError> {
-    if binder.checked_role().superuser {
+/// Like [`check_columns`], for a given role.
+pub(super) fn check_columns_for(
+    binder: &Binder<'_>,
+    who: &Identity,
+    relation: &Relation,
+    wanted: Privileges,
+    columns: &[usize],
+) -> Result<(), SqlError> {
+    if who.superuser || binder.view_edits.is_some() {
         return Ok(());
     }
-    check_access(binder, resolve_relation(binder, name)?, Privileges::SELECT)
+    if let Relation::Sequence(_) = relation {
+        return check_access(binder, relation, wanted);
+    }
+    let (_, name, oid) = relation.identity();
+    let may_use = |column| binder.catalog.may_use_column(who, oid, column, wanted);
+    let is_allowed = binder.catalog.may(who, Kind::Relation, oid, wanted)
+        || may_use(None) && columns.iter().all(|column| may_use(Some(*column)));
+    if is_allowed { Ok(()) } else { Err(privilege_denied(relation_kind(relation), &name)) }
+}
+
+/// Requires SELECT on the columns that a finished query level has read of its FROM items.
+pub(super) fn check_columns_read(binder: &Binder<'_>, level: &Level) -> Result<(), SqlError> {
+    level.partly_readable.iter().try_for_each(|(rel, relation)| {
+        let used = level.uses.iter().filter(|(own, ..)| own == rel).map(|(_, column, _)| *column);
+        check_columns(binder, relation, Privileges::SELECT, &used.collect::<Vec<_>>())
+    })
 }
 
 /// Records what later checks need to know about a relation in FROM.
@@ -200,7 +239,10 @@ pub(super) fn record_read(binder: &mut Binder<'_>, relation: &Relation, item: &F
             binder.access.activity_readers.push(reader);
         }
         (_, FromItem::Table { rel, .. } | FromItem::Subquery { rel, .. }) => {
-            if let Err(error) = check_access(binder, relation, Privileges::UPDATE) {
+            if check_access(binder, relation, Privileges::SELECT).is_err() {
+                binder.level().partly_readable.push((*rel, relation.clone()));
+            }
+            if let Err(error) = check_columns(binder, relation, Privileges::UPDATE, &[]) {
                 binder.access.unlockable.push((*rel, error));
             }
         }

@@ -15,6 +15,7 @@
 //! | [`plpgsql`] | expressions and statements of PL/pgSQL bodies |
 //! | [`ddl`], [`stored_text`], [`utility`] | DDL; the stored form of definitions; other commands |
 //! | [`authorize`], [`access`] | privileges that commands and queries need |
+//! | [`row_security`] | the conditions that policies add |
 //! | [`rewrite`] | when calls with side effects are evaluated |
 
 pub(crate) mod access;
@@ -30,6 +31,7 @@ pub(crate) mod plpgsql;
 mod query;
 mod rewrite;
 mod routine;
+mod row_security;
 mod scope;
 mod stored_text;
 mod time_travel;
@@ -54,6 +56,7 @@ use self::dml::merge::bind_merge;
 use self::dml::update::bind_update;
 use self::params::Params;
 use self::query::bind_query;
+use self::row_security::reads::SelectPlace;
 use self::utility::bind_utility;
 use crate::Variables;
 use crate::settings::{BindSettings, Bound, Flags, TableUse};
@@ -118,6 +121,7 @@ pub struct Binder<'a> {
     /// The PL/pgSQL variables in scope.
     variables: Option<&'a Variables>,
     routines: routine::RoutineState,
+    row_security: row_security::RowSecurityState,
     /// The pure routines whose bodies enclose the text being bound.
     pure_nesting: plpgsql::pure::PureNesting,
     past: time_travel::PastQueries<'a>,
@@ -156,6 +160,7 @@ pub(crate) enum Clause {
     Call,
     CopyWhere,
     TriggerCondition,
+    Policy,
     AsOf,
 }
 
@@ -201,6 +206,7 @@ impl<'a> Binder<'a> {
             view_bindings: None,
             variables: None,
             routines: routine::RoutineState::default(),
+            row_security: row_security::RowSecurityState::default(),
             pure_nesting: plpgsql::pure::PureNesting::default(),
             past: time_travel::PastQueries::default(),
         }
@@ -238,6 +244,7 @@ impl<'a> Binder<'a> {
         self.notices.extend(statement.notices.iter().cloned());
         let tree = routine::bind_top_statement(self, statement)
             .map_err(|error| cairn_sql_parser::position::in_characters(error, &statement.source))?;
+        row_security::check_local(self)?;
         self.flags.staged = self.flags.locking && tree.has_stages();
         let params = self
             .params
@@ -316,6 +323,9 @@ fn bind_statement(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result
             if let Some(ddl) = bind_select_into(binder, query)? {
                 return Ok(Statement::Ddl(Box::new(ddl)));
             }
+            let is_plain =
+                query.with.is_none() && matches!(&query.body, ast::Body::Select(select) if select.as_of.is_none());
+            binder.row_security.next_select = if is_plain { SelectPlace::Top } else { SelectPlace::Nested };
             Statement::Query(Box::new(bind_query(binder, query)?))
         }
         ast::Statement::Insert(insert) => Statement::Insert(Box::new(bind_insert(binder, insert)?)),
@@ -391,6 +401,7 @@ fn clause_name(clause: Clause) -> &'static str {
         Clause::IndexExpression => "index expressions",
         Clause::TriggerCondition => "trigger WHEN conditions",
         Clause::IndexPredicate => "index predicates",
+        Clause::Policy => "policy expressions",
         Clause::Default => "DEFAULT expressions",
         Clause::Execute => "EXECUTE parameters",
         Clause::AsOf => "AS OF SYSTEM TIME or BEFORE",

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::schema::Oid;
+use cairn_sql_catalog::schema::{Oid, Relation};
 use cairn_sql_types::{SqlError, SqlState, Type};
 
 use super::{Binder, Clause, error_at};
@@ -101,8 +101,12 @@ pub(crate) struct Level {
     pub(crate) window_names: Vec<(Name, ast::WindowSpec)>,
     /// The arguments of each GROUPING call, to be matched with the keys later.
     pub(crate) groupings: Vec<(Vec<Expr>, Pos)>,
-    /// The position of each reference to a column of this level, for error messages.
+    /// Each reference to a column of this level, for privilege checks and error messages.
     pub(crate) uses: Vec<(RelId, usize, Pos)>,
+    /// The relation and attribute number that each of those references names, if any.
+    pub(crate) sources: Vec<(Oid, i16)>,
+    /// The FROM items of which the role may read only some columns.
+    pub(crate) partly_readable: Vec<(RelId, Relation)>,
     /// Whether an aggregate's arguments are being bound.
     pub(crate) in_aggregate: bool,
     pub(crate) in_window: bool,
@@ -148,7 +152,9 @@ impl Binder<'_> {
         self.levels.push(Level::default());
         let result = bind(self);
         let level = self.levels.pop().unwrap_or_default();
-        Ok((result?, level.outer))
+        let result = result?;
+        super::access::check_columns_read(self, &level)?;
+        Ok((result, level.outer))
     }
 
     /// Returns the outermost level in which names are resolved.
@@ -222,6 +228,7 @@ pub(super) fn record_column_use(binder: &mut Binder<'_>, found: &FoundColumn, po
     }
     let level = &mut binder.levels[found.level];
     level.uses.extend(columns.iter().map(|(rel, column, _)| (*rel, *column, pos)));
+    level.sources.extend(found.column.source);
 }
 
 /// Looks up an unqualified column name.

@@ -166,7 +166,7 @@ pub fn call(
     }
     match function.name {
         name if name.starts_with("has_") || name == "pg_has_role" => call.privilege(name),
-        "row_security_active" => Ok(Datum::Bool(false)),
+        "row_security_active" => call.row_security_active(),
         // Cairn has none of the objects that these functions describe.
         "pg_get_partkeydef"
         | "pg_get_partition_constraintdef"

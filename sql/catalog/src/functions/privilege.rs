@@ -2,7 +2,7 @@
 
 use cairn_sql_types::{Datum, SqlError, SqlState, aggregates, functions};
 
-use super::{Call, names};
+use super::{Call, Facts, names};
 use crate::acl::{Kind, Privileges};
 use crate::role::Identity;
 use crate::schema::{Oid, Relation};
@@ -43,7 +43,9 @@ impl Call<'_> {
                 return Ok(Datum::Bool(who.superuser || language || wanted.iter().any(is_public)));
             }
         };
-        if let Some((wrong, _)) = wanted.iter().find(|(own, _)| own.within(kind.all()).is_empty()) {
+        let is_of_columns = function.ends_with("column_privilege");
+        let valid = if is_of_columns { Privileges::ON_COLUMNS } else { kind.all() };
+        if let Some((wrong, _)) = wanted.iter().find(|(own, _)| own.within(valid).is_empty()) {
             return Err(unrecognized(&wrong.names().collect::<String>().to_uppercase()));
         }
         if kind == Kind::Database {
@@ -61,11 +63,29 @@ impl Call<'_> {
         if function == "has_column_privilege" && !self.has_column(object, self.args.get(named + 1))? {
             return Ok(Datum::Null);
         }
+        // A system column has only the privileges of its table.
+        let column = (function == "has_column_privilege").then(|| match self.args.get(named + 1) {
+            Some(Datum::Int2(number)) => usize::try_from(*number - 1).unwrap_or(usize::MAX),
+            _ => {
+                let relation = self.catalog.relation_by_oid(object);
+                relation.and_then(|own| own.column_position(self.text(named + 1))).unwrap_or(usize::MAX)
+            }
+        });
         let holds = |(privilege, option): &(Privileges, bool)| {
-            let (held, grantable) = self.catalog.held(&who, kind, object, *privilege);
+            let (held, grantable) = match is_of_columns {
+                true => self.catalog.held_on_column(&who, object, column, *privilege),
+                false => self.catalog.held(&who, kind, object, *privilege),
+            };
             !held.is_empty() && (!option || !grantable.is_empty())
         };
         Ok(Datum::Bool(wanted.iter().any(holds)))
+    }
+
+    /// Implements `row_security_active(table)`.
+    pub(super) fn row_security_active(&self) -> Result<Datum, SqlError> {
+        let Facts { shared, identity, .. } = self.facts;
+        let table = self.object(Kind::Relation, self.args.first())?;
+        Ok(Datum::Bool(table.is_some_and(|table| self.catalog.active_row_security(shared, identity, table).is_some())))
     }
 
     /// Returns whether a role may call a built-in function, or NULL if there is no such function.

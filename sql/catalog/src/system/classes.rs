@@ -7,7 +7,7 @@ use cairn_sql_types::{Datum, Type, TypeId};
 
 use super::columns::{PG_ATTRIBUTE, PG_CLASS};
 use super::indexes::{index_columns, options};
-use super::objects::acl;
+use super::objects::{acl, acl_array};
 use super::row::Row;
 use super::storage::{Methods, is_own};
 use crate::comment::class;
@@ -61,6 +61,8 @@ fn described(catalog: &Catalog, relation: &Relation, methods: &Methods, facts: &
             .set("relhastriggers", table.has_triggers())
             .set("relhasindex", !table.indexes.is_empty() || !table.primary_key().is_empty())
             .set("relreplident", table.replica_identity.letter())
+            .set("relrowsecurity", catalog.row_security(table.oid).is_some_and(|own| own.enabled))
+            .set("relforcerowsecurity", catalog.row_security(table.oid).is_some_and(|own| own.forced))
             .set("reloptions", table_options(table, facts)),
         Relation::View(view) => row
             .set("relkind", "v")
@@ -110,15 +112,16 @@ fn table_options(table: &Table, facts: &Facts) -> Datum {
 }
 
 /// pg_attribute
-pub(super) fn attributes(catalog: &Catalog) -> Vec<Vec<Datum>> {
+pub(super) fn attributes(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
     for relation in catalog.relations() {
         match relation {
-            Relation::Table(table) => table_attributes(catalog, table, &mut rows),
+            Relation::Table(table) => table_attributes(catalog, facts, table, &mut rows),
             Relation::View(view) => {
                 for (at, (name, ty)) in view.columns.iter().enumerate() {
                     let has_default = view.default_of(at).is_some();
-                    rows.push(attribute(view.oid, at, name, *ty).set("atthasdef", has_default).done());
+                    let row = attribute(view.oid, at, name, *ty).set("atthasdef", has_default);
+                    rows.push(row.set("attacl", column_acl(catalog, facts, view.oid, at)).done());
                 }
             }
             Relation::Sequence(sequence) => {
@@ -157,7 +160,13 @@ pub(super) fn is_never_null(relation: &SystemRelation, ty: TypeId) -> bool {
     !relation.view && (fixed || matches!(ty, TypeId::INT2VECTOR | TypeId::OIDVECTOR))
 }
 
-fn table_attributes(catalog: &Catalog, table: &Table, rows: &mut Vec<Vec<Datum>>) {
+/// Returns `attacl`.
+fn column_acl(catalog: &Catalog, facts: &Facts, relation: Oid, column: usize) -> Datum {
+    let grants = catalog.stored_acl(class::RELATION, relation).map(|entry| entry.column_grants(column));
+    grants.filter(|grants| !grants.is_empty()).map_or(Datum::Null, |grants| acl_array(grants, facts))
+}
+
+fn table_attributes(catalog: &Catalog, facts: &Facts, table: &Table, rows: &mut Vec<Vec<Datum>>) {
     for (at, column) in table.columns.iter().enumerate() {
         let identity = match column.identity {
             None => "",
@@ -170,6 +179,7 @@ fn table_attributes(catalog: &Catalog, table: &Table, rows: &mut Vec<Vec<Datum>>
             .set("atthasmissing", column.missing.is_some())
             .set("attidentity", identity)
             .set("attgenerated", if column.generated { "s" } else { "" })
+            .set("attacl", column_acl(catalog, facts, table.oid, at))
             .set("attisdropped", column.dropped);
         if column.dropped {
             row = row.set("atttypid", Oid(0));

@@ -18,6 +18,7 @@ type_names! {
 const ACLITEM_ARRAY: TypeId = TypeId(1034);
 const TEXT_ARRAY: TypeId = TypeId(1009);
 const CHAR_ARRAY: TypeId = TypeId(1002);
+const NAME_ARRAY: TypeId = TypeId(1003);
 const OID_ARRAY: TypeId = TypeId(1028);
 const INT2_ARRAY: TypeId = TypeId(1005);
 const INT4_ARRAY: TypeId = TypeId(1007);
@@ -195,6 +196,10 @@ definitions! {
     PG_PARTITIONED_TABLE = 3350, PG_CATALOG, "pg_partitioned_table", false => [
         ("partrelid", OID), ("partstrat", CHAR), ("partnatts", INT2), ("partdefid", OID), ("partattrs", INT2VECTOR),
         ("partclass", OIDVECTOR), ("partcollation", OIDVECTOR), ("partexprs", PG_NODE_TREE),
+    ];
+    PG_POLICIES = 12018, PG_CATALOG, "pg_policies", true => [
+        ("schemaname", NAME), ("tablename", NAME), ("policyname", NAME), ("permissive", TEXT), ("roles", NAME_ARRAY),
+        ("cmd", TEXT), ("qual", TEXT), ("with_check", TEXT),
     ];
     PG_POLICY = 3256, PG_CATALOG, "pg_policy", false => [
         ("oid", OID), ("polname", NAME), ("polrelid", OID), ("polcmd", CHAR), ("polpermissive", BOOL),

@@ -7,6 +7,7 @@
 //! sequence    -> the column that owns it (a; identity: i)
 //! constraint  -> its columns (a), the referenced key and columns (n)
 //! view's rule -> the view (i), the relations and columns that the view reads or names (n)
+//! policy      -> its table (a), the columns, relations, functions and types that it uses (n)
 //! row type    -> its table or view (i)
 //! relation    -> its schema (n)
 //! default, constraint, index, view's rule, domain, function -> the user-defined functions it calls (n)
@@ -110,6 +111,19 @@ impl Rows {
             );
             for named in routine.standard_body.iter().flat_map(|body| &body.relations) {
                 self.add(dependent, relation(Oid(*named)), "n");
+            }
+        }
+    }
+
+    fn policies(&mut self, catalog: &Catalog) {
+        for (table, policy) in catalog.policies() {
+            let dependent = (class::POLICY, Oid(policy.oid), 0);
+            self.add(dependent, relation(table.oid), "a");
+            self.routines(dependent, policy.called_routines());
+            for condition in policy.conditions() {
+                self.types(dependent, named_types(&condition.text));
+                condition.columns.iter().for_each(|at| self.add(dependent, column(table.oid, *at), "n"));
+                condition.reads().iter().skip(1).for_each(|read| self.add(dependent, relation(read.oid), "n"));
             }
         }
     }
@@ -234,6 +248,7 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Vec<Datum>> {
         rows.add(relation(oid), (class::SCHEMA, schema, 0), "n");
     }
     rows.types_and_functions(catalog);
+    rows.policies(catalog);
     for (class, object, extension) in super::extensions::members(catalog) {
         rows.add((class, object, 0), (class::EXTENSION, extension, 0), "e");
     }

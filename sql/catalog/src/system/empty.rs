@@ -58,10 +58,6 @@ empty! {
     6243, PG_CATALOG, "pg_parameter_acl", false => [
         ("oid", OID), ("parname", TEXT), ("paracl", ACLITEM_ARRAY),
     ];
-    12018, PG_CATALOG, "pg_policies", true => [
-        ("schemaname", NAME), ("tablename", NAME), ("policyname", NAME), ("permissive", TEXT), ("roles", NAME_ARRAY),
-        ("cmd", TEXT), ("qual", TEXT), ("with_check", TEXT),
-    ];
     12068, PG_CATALOG, "pg_publication_tables", true => [
         ("pubname", NAME), ("schemaname", NAME), ("tablename", NAME), ("attnames", NAME_ARRAY), ("rowfilter", TEXT),
     ];

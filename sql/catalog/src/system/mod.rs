@@ -20,6 +20,7 @@ mod indexes;
 mod information;
 mod objects;
 pub mod picodata;
+mod policies;
 mod privileges;
 mod ranges;
 mod roles;
@@ -98,7 +99,7 @@ static RELATIONS: &[SystemRelation] = &[
     relation(c::PG_AGGREGATE, types::aggregates),
     session_dependent(c::PG_AM, storage::access_methods),
     relation(c::PG_ATTRDEF, constraints::defaults),
-    relation(c::PG_ATTRIBUTE, classes::attributes),
+    session_dependent(c::PG_ATTRIBUTE, classes::attributes),
     session_dependent(c::PG_AUTH_MEMBERS, roles::members),
     session_dependent(c::PG_AUTHID, roles::authids),
     relation(c::PG_CAST, types::casts),
@@ -126,7 +127,8 @@ static RELATIONS: &[SystemRelation] = &[
     relation(c::PG_OPCLASS, indexes::operator_classes),
     relation(c::PG_OPERATOR, types::operators),
     relation(c::PG_PARTITIONED_TABLE, none),
-    relation(c::PG_POLICY, none),
+    session_dependent(c::PG_POLICIES, policies::view),
+    relation(c::PG_POLICY, policies::rows),
     with_rows(c::PG_PREPARED_XACTS, SystemRows::Session),
     session_dependent(c::PG_PROC, types::functions),
     relation(c::PG_PUBLICATION, none),

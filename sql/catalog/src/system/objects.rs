@@ -30,7 +30,11 @@ pub(super) fn namespaces(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
 
 /// Returns an object's ACL, or NULL if it has the default privileges.
 pub(super) fn acl(entry: &ObjectAcl, facts: &Facts) -> Datum {
-    let Some(grants) = &entry.grants else { return Datum::Null };
+    entry.grants.as_ref().map_or(Datum::Null, |grants| acl_array(grants, facts))
+}
+
+/// Returns grants as an array of `aclitem`.
+pub(super) fn acl_array(grants: &[crate::acl::Grant], facts: &Facts) -> Datum {
     let items = acl_items(grants, |role| facts.role_in_acl(Oid(role)));
     array(TypeId::ACLITEM, 1, items.into_iter().map(Datum::text).collect())
 }
@@ -138,6 +142,7 @@ pub(super) fn table_view(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             .set("tablespace", Datum::Null)
             .set("hasindexes", indexed)
             .set("hastriggers", referring)
+            .set("rowsecurity", catalog.row_security(oid).is_some_and(|own| own.enabled))
             .done()
     };
     let rows = catalog.relations().filter_map(|relation| match relation {

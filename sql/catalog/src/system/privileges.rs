@@ -12,10 +12,8 @@ use crate::functions::Facts;
 use crate::schema::{Oid, Relation};
 use crate::snapshot::Catalog;
 
-const ON_COLUMNS: Privileges =
-    Privileges::INSERT.and(Privileges::SELECT).and(Privileges::UPDATE).and(Privileges::REFERENCES);
-
 /// One granted privilege.
+#[derive(Clone, PartialEq)]
 struct Held {
     grantor: String,
     grantee: String,
@@ -24,7 +22,8 @@ struct Held {
 }
 
 /// Returns the grants on a relation whose grantor or grantee is an enabled role. `with_public` adds those to PUBLIC.
-fn held(catalog: &Catalog, facts: &Facts, relation: &Relation, of: Privileges, with_public: bool) -> Vec<Held> {
+/// With a column, returns the privileges on that column.
+fn held(catalog: &Catalog, facts: &Facts, relation: &Relation, column: Option<usize>, with_public: bool) -> Vec<Held> {
     let oid = relation.identity().2;
     let entry = catalog.acl(class::RELATION, oid);
     let mut grants = entry.all_grants(Kind::Relation);
@@ -32,7 +31,17 @@ fn held(catalog: &Catalog, facts: &Facts, relation: &Relation, of: Privileges, w
         let privileges = Privileges::SELECT;
         grants.push(Grant { grantee: 0, grantor: entry.owner, privileges, grantable: Privileges::NONE });
     }
-    shown(facts, entry.owner, grants, of, with_public)
+    let of = if column.is_some() { Privileges::ON_COLUMNS } else { Kind::Relation.all() };
+    grants.extend(column.into_iter().flat_map(|column| entry.column_grants(column)));
+    let mut all = shown(facts, entry.owner, grants, of, with_public);
+    let mut seen = Vec::new();
+    all.retain(|own| {
+        !seen.contains(own) && {
+            seen.push(own.clone());
+            true
+        }
+    });
+    all
 }
 
 fn shown(facts: &Facts, owner: u32, grants: Vec<Grant>, of: Privileges, with_public: bool) -> Vec<Held> {
@@ -67,7 +76,7 @@ fn of_tables(catalog: &Catalog, facts: &Facts, definition: &c::Definition, with_
         }
         let (schema, name, _) = relation.identity();
         let schema = catalog.schema_by_oid(schema).map(|schema| schema.name.clone()).unwrap_or_default();
-        for held in held(catalog, facts, relation, Kind::Relation.all(), with_public) {
+        for held in held(catalog, facts, relation, None, with_public) {
             let row = Row::of(definition)
                 .set("grantor", held.grantor)
                 .set("grantee", held.grantee)
@@ -95,8 +104,8 @@ pub(super) fn table_grants(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> 
 
 fn of_columns(catalog: &Catalog, facts: &Facts, definition: &c::Definition, with_public: bool) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
-    all_columns(catalog, &mut |schema, relation, _, column, _| {
-        for held in held(catalog, facts, relation, ON_COLUMNS, with_public) {
+    all_columns(catalog, &mut |schema, relation, at, column, _| {
+        for held in held(catalog, facts, relation, Some(at), with_public) {
             let row = Row::of(definition)
                 .set("grantor", held.grantor)
                 .set("grantee", held.grantee)

@@ -10,7 +10,7 @@ use crate::schema::{Oid, Relation, SystemRelation, Table};
 use crate::snapshot::Catalog;
 
 /// The privileges that reveal a column.
-const ON_COLUMNS: Privileges = WRITE_COLUMNS.and(Privileges::SELECT);
+const ON_COLUMNS: Privileges = Privileges::ON_COLUMNS;
 const WRITE_COLUMNS: Privileges = Privileges::INSERT.and(Privileges::UPDATE).and(Privileges::REFERENCES);
 /// The privileges that reveal a table's constraints and triggers.
 pub(super) const BEYOND_SELECT: Privileges = Kind::Relation.all().without(Privileges::SELECT);
@@ -56,7 +56,11 @@ fn filter_of(view: &str) -> Option<Filter> {
 
 /// Returns whether `who` owns an object or holds any of these privileges on it.
 fn is_visible(catalog: &Catalog, who: &Identity, kind: Kind, object: Oid, any_of: Privileges) -> bool {
-    catalog.owns(who, kind.class(), object) || !catalog.held(who, kind, object, any_of).0.is_empty()
+    let held = match kind {
+        Kind::Relation => catalog.held_on_column(who, object, None, any_of),
+        _ => catalog.held(who, kind, object, any_of),
+    };
+    catalog.owns(who, kind.class(), object) || !held.0.is_empty()
 }
 
 /// Returns whether the current user owns a table or holds any of these privileges on it.
@@ -78,6 +82,7 @@ pub fn visible_rows(
     let suffixed = |suffix: &str| column(&format!("{}_{suffix}", filter.prefix));
     let (schema_column, name_column) = (suffixed("schema"), suffixed("name").or_else(|| suffixed("table")));
     let owner_column = filter.owner_column.and_then(column);
+    let column_name = column("column_name").or_else(|| column("event_object_column"));
     rows.retain_mut(|row| {
         let text = |column: Option<usize>| match column.map(|at| &row[at]) {
             Some(Datum::Text(text)) => Some(text.clone()),
@@ -86,6 +91,11 @@ pub fn visible_rows(
         let object =
             text(name_column).and_then(|name| find(catalog, filter.kind, text(schema_column).as_deref(), &name));
         let Some(object) = object else { return false };
+        if let Some(name) = text(column_name).filter(|_| filter.kind == Kind::Relation) {
+            let at = catalog.relation_by_oid(object).and_then(|relation| relation.column_position(&name));
+            return catalog.owns(who, class::RELATION, object)
+                || !catalog.held_on_column(who, object, at, filter.any_of).0.is_empty();
+        }
         if let Some(at) = owner_column.filter(|_| !catalog.owns(who, class::RELATION, object)) {
             row[at] = Datum::Null;
         }

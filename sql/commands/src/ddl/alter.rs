@@ -102,6 +102,8 @@ impl DdlContext<'_> {
                 let changed = Table { replica_identity: *identity, ..(**table).clone() };
                 self.edit.put_table(changed).map_err(stop_from_catalog_error).map(drop)
             }
+            AlterTable::EnableRowSecurity(on) => self.switch_row_security(table.oid, |own| own.enabled = *on),
+            AlterTable::ForceRowSecurity(on) => self.switch_row_security(table.oid, |own| own.forced = *on),
             AlterTable::SetReferences(on) => {
                 let changed = Table { references_off: !on, ..(**table).clone() };
                 self.edit.put_table(changed).map_err(stop_from_catalog_error).map(drop)

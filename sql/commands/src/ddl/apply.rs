@@ -163,6 +163,9 @@ pub(crate) fn try_catalog_change(
             edit.into_catalog(),
         ))
     })?;
+    if core.has_remote_tiers() {
+        super::policy::check_secured_tables_local(&catalog)?;
+    }
     if core.has_remote_tiers() && catalog.routines().next().is_some() {
         let mut remote = catalog.tables().filter(|table| !table.clusters.is_empty() || !table.copies.is_empty());
         remote.try_for_each(|table| catalog.check_storable_remotely(table))?;

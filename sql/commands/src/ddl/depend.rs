@@ -47,6 +47,8 @@ pub(crate) enum Dependent {
     Statistics(Oid, Oid),
     /// A trigger: the OIDs of its table and of the trigger.
     Trigger(Oid, Oid),
+    /// A policy: the OIDs of its table and of the policy.
+    Policy(Oid, Oid),
     /// A function.
     Routine(Oid),
     /// A domain over a dropped type, or a type in a dropped schema.
@@ -112,6 +114,7 @@ impl Dependents {
                 | Dependent::Index(oid, _)
                 | Dependent::Column(oid, _)
                 | Dependent::Trigger(oid, _)
+                | Dependent::Policy(oid, _)
                 | Dependent::Statistics(oid, _) => Some(*oid),
                 Dependent::Member
                 | Dependent::Collation
@@ -243,6 +246,7 @@ impl DdlContext<'_> {
             }
         }
         self.add_triggers(before, &object, &mut found, |trigger| trigger.uses(before, column));
+        self.add_column_policies(before, column, &object, &mut found);
         for view in self.views_reading(before.oid) {
             if !self.binds(&view) && !found.has_view(view.oid) {
                 found.push(Dependent::View(view.oid), self.describe_relation(view.oid), &object);
@@ -289,6 +293,7 @@ impl DdlContext<'_> {
                 }
                 Dependent::Statistics(table, oid) => self.drop_statistics(*table, *oid)?,
                 Dependent::Trigger(table, oid) => self.drop_trigger(*table, *oid)?,
+                Dependent::Policy(table, oid) => self.drop_policy(*table, *oid)?,
                 Dependent::Routine(routine) => self.edit.remove_routine(*routine).map_err(stop_from_catalog_error)?,
                 Dependent::Type(ty) => self.edit.remove_type(*ty).map_err(stop_from_catalog_error)?,
                 Dependent::DomainCheck(ty, check) => {
@@ -338,6 +343,9 @@ impl DdlContext<'_> {
             found.push(Dependent::View(view.oid), self.describe_relation(view.oid), &object);
             self.views_on(view.oid, dropped, found);
         }
+        self.add_policies(&object, found, |table, condition| {
+            !dropped.contains(&table.oid) && table.oid != oid && condition.depends_on(oid)
+        });
     }
 
     fn foreign_keys_on(&self, table: &Table, dropped: &BTreeSet<Oid>, found: &mut Dependents) {

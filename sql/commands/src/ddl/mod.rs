@@ -17,6 +17,7 @@ pub(crate) mod keys;
 pub(crate) mod materialized;
 pub(crate) mod move_schema;
 pub mod online;
+mod policy;
 pub(crate) mod privileges;
 pub(crate) mod reindex;
 pub(crate) mod retype;
@@ -298,6 +299,7 @@ pub fn tables_to_lock(backend: &Backend, ddl: &Ddl) -> Vec<Arc<Table>> {
             catalog.tables().filter(|table| schemas.contains(&table.schema)).cloned().collect()
         }
         Ddl::Truncate { tables, .. } => tables.clone(),
+        Ddl::Policy(change) => vec![change.table.clone()],
         Ddl::Reindex { tables, .. } => tables.iter().map(|one| one.table.clone()).collect(),
         Ddl::SetTier(new) => {
             let targets = new.table.foreign_keys.iter().map(|key| &key.target);
@@ -353,7 +355,9 @@ impl DdlContext<'_> {
                 self.change_owner(*class, *object, *owner)?;
                 Ok((*tag).to_owned())
             }
-            Ddl::Grant(change) => self.grant(change),
+            Ddl::Grant(change) => self.grant(change, &[]),
+            Ddl::GrantOnColumns(change, columns) => self.grant(change, columns),
+            Ddl::Policy(change) => self.change_policy(change),
             Ddl::Routine(ddl) => self.run_routine(ddl),
             // The binder has already issued the IF EXISTS notices.
             Ddl::Drop { kind, relations, cascade, .. } => self.drop_relations(*kind, relations, *cascade),

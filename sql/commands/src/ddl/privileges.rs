@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use cairn_sql_binder::BindSettings;
-use cairn_sql_binder::ddl::{GrantChange, Granted};
+use cairn_sql_binder::ddl::{ColumnGrant, GrantChange, Granted};
 use cairn_sql_catalog::acl::{DependentPrivileges, Grant, Kind, ObjectAcl, Privileges};
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::functions::OWNER;
@@ -22,7 +22,7 @@ use crate::databases;
 use crate::ddl::{DdlContext, DdlResult, stop_from_catalog_error};
 
 impl DdlContext<'_> {
-    pub(crate) fn grant(&mut self, change: &GrantChange) -> DdlResult {
+    pub(crate) fn grant(&mut self, change: &GrantChange, columns: &[ColumnGrant]) -> DdlResult {
         if let Some(places) = &change.defaults_of {
             for (owner, schema) in places {
                 let wanted = if change.all { change.kind.all() } else { change.privileges };
@@ -33,11 +33,55 @@ impl DdlContext<'_> {
         }
         let database = self.catalog().home.database;
         for object in change.objects.iter().filter(|object| !is_other_database(object, database)) {
-            if let Some(rights) = privileges_after(&self.edit.catalog, self.bind, change, object, &mut self.notices)? {
+            let names_relation = change.all || !change.privileges.is_empty();
+            if names_relation
+                && let Some(rights) =
+                    privileges_after(&self.edit.catalog, self.bind, change, object, &mut self.notices)?
+            {
                 self.edit.put_acl(rights).map_err(stop_from_catalog_error)?;
+            }
+            if object.kind == Kind::Relation {
+                self.grant_on_columns(change, object, columns)?;
             }
         }
         Ok(change.tag.to_owned())
+    }
+
+    /// Changes the privileges on a relation's columns. Revoking a privilege on the relation also revokes it on them.
+    fn grant_on_columns(&mut self, change: &GrantChange, object: &Granted, named: &[ColumnGrant]) -> Result<(), Stop> {
+        let before = self.catalog().acl(class::RELATION, object.object);
+        let (mut after, who) = (before.clone(), &self.bind.identity);
+        let whole = if change.all { Privileges::ON_COLUMNS } else { change.privileges.within(Privileges::ON_COLUMNS) };
+        let revoked =
+            before.granted_columns().into_iter().filter(|_| change.revoke).map(|column| (column, whole, false));
+        let named =
+            named.iter().filter(|own| own.relation == object.object).map(|own| (own.column, own.privileges, true));
+        for (column, wanted, is_named) in revoked.chain(named) {
+            let acl_of = |grants| ObjectAcl::new(class::RELATION, object.object, before.owner, Some(grants));
+            let grants = after.column_grants(column).to_vec();
+            let merged = acl_of([before.all_grants(Kind::Relation), grants.clone()].concat());
+            let (grantor, grantable) = grantor(who, &merged, Kind::Relation, wanted);
+            if is_named && grantable != wanted && (grantable.is_empty() || wanted != Privileges::ON_COLUMNS) {
+                let name = self.catalog().relation_by_oid(object.object).map_or("", |own| own.column_name(column));
+                let target = format!("column \"{name}\" of relation \"{}\"", object.name);
+                if self.catalog().held_on_column(who, object.object, Some(column), Privileges::ON_COLUMNS).0.is_empty()
+                {
+                    return Err(SqlError::new(
+                        SqlState::INSUFFICIENT_PRIVILEGE,
+                        format!("permission denied for {target}"),
+                    )
+                    .into());
+                }
+                self.notices.push(incomplete_warning(change, grantable, &target));
+            }
+            if !grantable.is_empty() {
+                let mut own = acl_of(grants);
+                apply_grant(&mut own, change, Kind::Relation, grantable, grantor)
+                    .map_err(dependent_privileges_error)?;
+                after.set_column_grants(column, own.all_grants(Kind::Relation));
+            }
+        }
+        if after == before { Ok(()) } else { self.edit.put_acl(after).map_err(stop_from_catalog_error) }
     }
 
     /// Executes ALTER ... OWNER TO. A table's owned sequences change owner with it.
@@ -108,25 +152,32 @@ fn privileges_after(
         true => (OWNER, wanted),
         false => grantor(&bind.identity, &rights, kind, wanted),
     };
-    let (state, words) =
-        if change.revoke { (b"01006", "could be revoked for") } else { (b"01007", "were granted for") };
     if grantable.is_empty() && !wanted.is_empty() {
         if catalog.held(&bind.identity, kind, object.object, kind.all()).0.is_empty() {
             let word = if kind == Kind::Relation { "table" } else { object.word };
             let message = format!("permission denied for {word} {}", object.name);
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
-        warnings.push(SqlError::new(SqlState::of(state), format!("no privileges {words} \"{}\"", object.name)));
+        warnings.push(incomplete_warning(change, grantable, &format!("\"{}\"", object.name)));
         return Ok(None);
     }
     if grantable != wanted && !change.all {
-        warnings.push(SqlError::new(SqlState::of(state), format!("not all privileges {words} \"{}\"", object.name)));
+        warnings.push(incomplete_warning(change, grantable, &format!("\"{}\"", object.name)));
     }
-    apply_grant(&mut rights, change, kind, grantable, grantor).map_err(|DependentPrivileges| {
-        SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
-            .hint("Use CASCADE to revoke them too.")
-    })?;
+    apply_grant(&mut rights, change, kind, grantable, grantor).map_err(dependent_privileges_error)?;
     Ok(Some(rights))
+}
+
+/// Returns the warning for a user who has the grant option only for `grantable`.
+fn incomplete_warning(change: &GrantChange, grantable: Privileges, target: &str) -> SqlError {
+    let (state, words) = if change.revoke { (b"01006", "could be revoked") } else { (b"01007", "were granted") };
+    let amount = if grantable.is_empty() { "no" } else { "not all" };
+    SqlError::new(SqlState::of(state), format!("{amount} privileges {words} for {target}"))
+}
+
+fn dependent_privileges_error(_: DependentPrivileges) -> SqlError {
+    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
+        .hint("Use CASCADE to revoke them too.")
 }
 
 /// The role in whose name `who` grants, and the subset of `wanted` for which that role has the grant option.

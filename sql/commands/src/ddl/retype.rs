@@ -25,6 +25,7 @@ impl DdlContext<'_> {
     ) -> Result<(), Stop> {
         for new in columns {
             self.check_no_view_uses(table, new.column)?;
+            self.check_no_policy_uses(table, new.column)?;
         }
         let mut changed = (**table).clone();
         for new in columns {

@@ -94,6 +94,7 @@ impl DdlContext<'_> {
                 self.add_view(view.oid, &object, found);
             }
         }
+        self.add_policies(&object, found, |_, condition| calls(&condition.text));
         let requires = |other: &Routine| other.oid != oid.0 && other.required_routines().contains(&oid);
         self.add_routines(&object, found, |other| !dropped.contains(&other.oid()) && requires(other));
     }

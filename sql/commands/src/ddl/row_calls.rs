@@ -86,6 +86,13 @@ pub(super) async fn validate_check(
     let catalog = backend.catalog();
     let Some(table) = catalog.table(table) else { return Ok(()) };
     let Some(check) = table.checks.iter().find(|own| own.oid == check) else { return Ok(()) };
+    if catalog.active_row_security(&backend.shared_catalog(), &backend.session_identity().identity, table.oid).is_some()
+    {
+        let error = SqlError::unsupported(
+            "validating a CHECK constraint that calls a function under forced row-level security",
+        );
+        return Err(error.hint("Use ALTER TABLE ... NO FORCE ROW LEVEL SECURITY in the same transaction.").into());
+    }
     let text =
         format!("SELECT 1 FROM {} WHERE NOT ({}) LIMIT 1", backend.qualified_table_name(table), check.expression);
     if run_internal(backend, &text, &[], &[], deadline).await?.is_empty() {

@@ -18,7 +18,7 @@ impl DdlContext<'_> {
         self.update_view_texts(&[view.oid])
     }
 
-    /// Regenerates the text of every view that reads a renamed relation.
+    /// Regenerates the text of every view and policy that reads a renamed relation.
     pub(crate) fn update_view_texts(&mut self, renamed: &[Oid]) -> Result<(), Stop> {
         let mut views: Vec<Arc<View>> = renamed.iter().flat_map(|relation| self.views_reading(*relation)).collect();
         // A renamed view's own text contains its column names.
@@ -35,7 +35,7 @@ impl DdlContext<'_> {
             let query = view_text(&source, &names, self.catalog())?.into();
             self.put_stored_query(View { query, source: Some(source), ..(*view).clone() })?;
         }
-        Ok(())
+        self.update_policy_texts(renamed)
     }
 
     /// Returns a view, or the stored query of a materialized view with its current column names.

@@ -1,4 +1,5 @@
-//! Removal of row values from constraint violations, for a user without SELECT on the table.
+//! Removal of row values from constraint violations, for a user without SELECT on their columns or under row-level
+//! security.
 //!
 //! The session redacts the finished error, because a shard that detects a violation does not know the user's
 //! privileges. If the error's table cannot be identified, the values are removed.
@@ -41,11 +42,16 @@ pub fn redact(backend: &Backend, prepared: Option<&Prepared>, mut failure: Failu
     }
     fields.routine = Some(CHECKED);
     let (who, catalog) = (backend.session_identity().identity, backend.catalog());
-    let may_read = |table| catalog.may(&who, Kind::Relation, table, Privileges::SELECT);
+    let has_policies = |table| catalog.active_row_security(&backend.shared_catalog(), &who, table).is_some();
+    let may_read = |table| catalog.may(&who, Kind::Relation, table, Privileges::SELECT) && !has_policies(table);
+    let readable_columns = |table: &Table| -> Vec<usize> {
+        let may_use = |at: &usize| catalog.may_use_column(&who, table.oid, Some(*at), Privileges::SELECT);
+        table.live_columns().map(|(at, _)| at).filter(|at| !has_policies(table.oid) && may_use(at)).collect()
+    };
     let target = prepared.and_then(Prepared::statement).and_then(assigned_columns);
     let table = table_of_values(&catalog, fields);
     let is_readable = match &table {
-        Some(table) => may_read(table.oid),
+        Some(table) => may_read(table.oid) || shows_key_within(fields, table, &readable_columns(table)),
         None if fields.table.is_some() => false,
         None => {
             let mut written =
@@ -68,10 +74,22 @@ pub fn redact(backend: &Backend, prepared: Option<&Prepared>, mut failure: Failu
             .max()
             .map(|at| format!("Key{}", &detail[at..])),
         _ => target
-            .filter(|(target, _)| table.as_ref().is_none_or(|table| table.oid == target.oid))
-            .and_then(|(target, assigned)| assigned_values(&detail, target, &assigned)),
+            .filter(|(target, _)| {
+                table.as_ref().is_none_or(|table| table.oid == target.oid) && !has_policies(target.oid)
+            })
+            .and_then(|(target, assigned)| {
+                assigned_values(&detail, target, &[assigned, readable_columns(target)].concat())
+            }),
     };
     failure
+}
+
+/// Returns whether the error shows a key, and all of the key's columns are among `columns`.
+fn shows_key_within(fields: &ErrorFields, table: &Table, columns: &[usize]) -> bool {
+    let key = fields.detail.as_deref().and_then(|detail| detail.strip_prefix("Key (")?.split_once(")=("));
+    let is_listed = |name: &str| table.column(name).is_some_and(|(at, _)| columns.contains(&at));
+    let has_plain_names = table.columns.iter().all(|column| !column.name.contains([',', '(', ')']));
+    has_plain_names && key.is_some_and(|(names, _)| names.split(", ").all(is_listed))
 }
 
 /// The table whose values the error shows.

@@ -6,7 +6,7 @@
 //! | Binding depends on | Checked by |
 //! |---|---|
 //! | the catalog, including the session's temporary objects | `Catalog::version` |
-//! | `search_path`, the current and the session role, the default engine | `Stamps::binding` |
+//! | `search_path`, the current and the session role, `row_security`, the default engine | `Stamps::binding` |
 //! | the privileges of the current role | `privileges_stamp` |
 //! | memberships of other roles, such as the owner of a view | `roles_stamp` |
 //! | the transition tables of the running trigger | `transition_stamp` |
@@ -65,7 +65,8 @@ pub struct PlanCache {
 pub(crate) fn roles_stamp(shared: &Shared) -> u64 {
     let mut hasher = DefaultHasher::new();
     for role in &shared.roles {
-        (role.oid().0, &role.name, role.superuser, role.inherit, role.member_of.len()).hash(&mut hasher);
+        (role.oid().0, &role.name, role.superuser, role.bypass_row_security, role.inherit, role.member_of.len())
+            .hash(&mut hasher);
         role.member_of.iter().for_each(|membership| membership.role.hash(&mut hasher));
     }
     // The owner of a database is a member of pg_database_owner.

@@ -193,6 +193,7 @@ impl Backend {
             owner: self.core.config.owner.clone(),
             heap_engine: self.core.settings.decoded().engine.clone(),
             check_bodies: self.settings.get("check_function_bodies").is_ok_and(|checks| checks == "on"),
+            row_security: self.settings.get("row_security").is_ok_and(|applies| applies == "on"),
             files: None,
             transition_tables: self
                 .activity

@@ -6,8 +6,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use crate::settings::table::definition;
 
 /// Settings that affect name resolution or the result of DDL.
-const BINDING: [&str; 5] =
-    ["search_path", "role", "session_authorization", "default_table_access_method", "check_function_bodies"];
+const BINDING: [&str; 6] = [
+    "search_path",
+    "role",
+    "row_security",
+    "session_authorization",
+    "default_table_access_method",
+    "check_function_bodies",
+];
 
 /// Settings that affect how literals are parsed and how constants are converted to text.
 const FORMATS: [&str; 5] = ["TimeZone", "DateStyle", "IntervalStyle", "extra_float_digits", "bytea_output"];
@@ -22,7 +28,7 @@ pub(crate) struct Stamps {
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Group {
     /// The hash of each setting; 0 while it has its built-in default.
-    parts: [u64; 5],
+    parts: [u64; BINDING.len()],
     combined: u64,
 }
 
@@ -40,7 +46,7 @@ impl Stamps {
 
     /// Records the new value of a setting.
     pub(crate) fn update(&mut self, name: &str, value: &str) {
-        for (names, group) in [(&BINDING, &mut self.binding), (&FORMATS, &mut self.formats)] {
+        for (names, group) in [(&BINDING[..], &mut self.binding), (&FORMATS[..], &mut self.formats)] {
             let Some(at) = names.iter().position(|known| *known == name) else { continue };
             let is_default = definition(name).is_some_and(|definition| definition.default == value);
             let mut hasher = DefaultHasher::new();

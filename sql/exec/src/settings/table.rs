@@ -239,7 +239,7 @@ static DEFINITIONS: &[Definition] = &[
         "Resource Usage / Memory",
         "Sets the maximum number of simultaneously prepared transactions.",
     ),
-    setting("row_security", "on", Kind::Bool, "Has no effect: row security policies are not supported."),
+    setting("row_security", "on", Kind::Bool, "When off, a query that policies would filter fails instead."),
     setting(
         "search_path",
         "\"$user\", public",

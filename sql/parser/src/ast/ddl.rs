@@ -41,6 +41,8 @@ pub enum Ddl {
     CreateIndex(Box<CreateIndex>),
     CreateStatistics(Box<CreateStatistics>),
     CreateTrigger(Box<CreateTrigger>),
+    /// CREATE POLICY, ALTER POLICY
+    Policy(Box<super::policy::PolicyStatement>),
     RenameTrigger {
         name: Name,
         table: ObjectName,
@@ -509,6 +511,7 @@ pub enum AlterAction {
     },
     /// ENABLE or DISABLE TRIGGER: the new value of `pg_trigger.tgenabled`, and the affected triggers.
     SetTrigger(char, TriggerName),
+    RowSecurity(super::policy::RowSecuritySwitch),
     ReplicaIdentity(ReplicaIdentity),
     /// ALTER COLUMN SET STATISTICS, STORAGE, COMPRESSION, (...)
     TuneColumn(Name, Tuning),

@@ -9,6 +9,7 @@
 pub mod collation;
 pub mod ddl;
 pub mod object;
+pub mod policy;
 pub mod routine;
 pub mod tables;
 pub mod trigger;

@@ -63,7 +63,8 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Ddl> {
         }
         "function" | "procedure" | "aggregate" | "routine" => return alter_function(p),
         "trigger" => return alter_trigger(p),
-        "database" | "default" | "extension" | "policy" | "operator" => {
+        "policy" => return super::policy::policy(p, false),
+        "database" | "default" | "extension" | "operator" => {
             return unsupported_object(p, "ALTER", &word, pos);
         }
         _ => return Err(p.unexpected()),
@@ -129,6 +130,9 @@ fn alter_action(p: &mut Parser<'_>) -> Parsed<AlterAction> {
     if let Some(action) = alter_constraint(p)? {
         return Ok(action);
     }
+    if let Some(switch) = super::policy::row_security_switch(p)? {
+        return Ok(AlterAction::RowSecurity(switch));
+    }
     let pos = p.pos();
     let word = p.word_ahead(0).unwrap_or_default().to_owned();
     match &*word {
@@ -157,7 +161,7 @@ fn alter_action(p: &mut Parser<'_>) -> Parsed<AlterAction> {
             p.skip(1);
             Ok(AlterAction::SetTrigger(letter, which))
         }
-        // Rules, inheritance, partitions, row security and typed tables are not supported.
+        // Rules, inheritance, partitions and typed tables are not supported.
         "enable" | "disable" | "inherit" | "attach" | "detach" | "validate" | "force" | "no" | "of" | "not" => {
             let second = p.word_ahead(1).unwrap_or_default().to_uppercase();
             p.unsupported(format!("ALTER TABLE {} {second}", word.to_uppercase()).trim_end(), pos)

@@ -82,8 +82,9 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Ddl> {
         "function" | "procedure" => create_function(p, or_replace),
         "aggregate" => create_aggregate(p, or_replace),
         "trigger" | "constraint" => create_trigger(p, or_replace),
-        "user" | "database" | "rule" | "policy" | "operator" | "cast" | "conversion" | "event" | "foreign"
-        | "server" | "language" | "publication" | "subscription" | "tablespace" | "text" | "transform" | "access" => {
+        "policy" => super::policy::policy(p, true),
+        "user" | "database" | "rule" | "operator" | "cast" | "conversion" | "event" | "foreign" | "server"
+        | "language" | "publication" | "subscription" | "tablespace" | "text" | "transform" | "access" => {
             unsupported_object(p, "CREATE", &word, start)
         }
         _ => Err(p.unexpected()),

@@ -29,6 +29,7 @@ mod merge;
 mod notify;
 mod object;
 mod parser;
+mod policy;
 mod primary;
 mod query;
 mod role;

@@ -93,7 +93,7 @@ impl Builder<'_> {
                 (stream.sort(order.clone(), 0), order)
             }
         };
-        if query.limit.is_none() && query.offset.is_none() {
+        if query.limit.is_none() && query.offset.is_none() || query.admits_leakproof_conditions() {
             return Ok(stream);
         }
         let absent = Expr::Const(Datum::Null, Type::plain(TypeId::INT8));

@@ -26,6 +26,7 @@ use crate::plan::references::compile_checks;
 use crate::plan::{NotShort, Planned, inserted_values, lock_for};
 use crate::shape::{IndexRef, TableShape};
 use crate::write::operator::{Action, Conflict, ConflictUpdate, Write, WritePlan};
+use crate::write::policies::PolicyPlan;
 
 /// A write that lacks only its constraints and RETURNING.
 struct Draft<'s> {
@@ -66,8 +67,8 @@ impl Builder<'_> {
         if conflict.is_some() {
             explain = explain.with_text("Conflict Resolution");
         }
-        let checks = compile_checks(checks, rel)?;
-        let plan = WritePlan { schema, checks, input: input.output(), target, actions, merge, conflict };
+        let (policies, checks) = (self.policy_checks(checks, rel)?, compile_checks(checks, rel)?);
+        let plan = WritePlan { schema, checks, policies, input: input.output(), target, actions, merge, conflict };
         let stream = Stream {
             node: Write::plan(input.node, plan),
             explain: explain.over(input.explain),
@@ -80,6 +81,19 @@ impl Builder<'_> {
         }
         self.aliases.truncate(aliases);
         Ok((stream, row_query))
+    }
+
+    /// Compiles the checks of row-level security policies, if there are any.
+    fn policy_checks(&mut self, checks: &[BoundCheck], rel: RelId) -> Planned<Option<PolicyPlan>> {
+        if checks.iter().all(|check| check.policy_event().is_none()) {
+            return Ok(None);
+        }
+        let row = self.new_register();
+        self.relations.insert(rel, row);
+        let of =
+            |event| checks.iter().filter(move |check| check.policy_event() == Some(event)).map(|check| &check.expr);
+        let (on_insert, on_update) = (self.expressions(of(Event::Insert))?, self.expressions(of(Event::Update))?);
+        Ok(Some(PolicyPlan { row, on_insert, on_update }))
     }
 
     /// Starts a write with the rows of a query.

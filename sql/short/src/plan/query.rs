@@ -95,7 +95,9 @@ impl Planner<'_> {
     pub(crate) fn query(&self, query: &Query, demand: &Demand) -> Planned<QueryPath> {
         let _level = self.descend()?;
         let with = self.declare_ctes(&query.with)?;
-        let (limit, offset) = (row_count(query.limit.as_ref()), row_count(query.offset.as_ref()));
+        let is_barrier = query.admits_leakproof_conditions();
+        let (limit, offset) =
+            (row_count(query.limit.as_ref()), row_count(query.offset.as_ref().filter(|_| !is_barrier)));
         let mut inner = Demand { order: query.order_by.clone(), ..demand.clone() };
         let mut sorted = demand.order.iter().zip(&query.order_by).take_while(|(wanted, own)| wanted == own).count();
         let passes_order = query.order_by.is_empty() && limit.is_none() && offset.is_none();
@@ -109,9 +111,11 @@ impl Planner<'_> {
             let columns = demand.conditions.iter().flat_map(Expr::columns);
             needed.extend(columns.filter(|(rel, ..)| *rel == demand.rel).map(|(_, column, _)| column));
         }
-        // LIMIT and OFFSET count the rows before the consumer's conditions.
-        let withheld =
-            if limit.is_some() || offset.is_some() { std::mem::take(&mut inner.conditions) } else { Vec::new() };
+        // LIMIT and OFFSET count the rows before the consumer's conditions, and a security barrier hides rows from them.
+        let is_withheld = |condition: &mut Expr| {
+            limit.is_some() || offset.is_some() || is_barrier && !condition.is_leakproof(Some(demand.rel))
+        };
+        let withheld: Vec<Expr> = inner.conditions.extract_if(.., is_withheld).collect();
         let mut path = self.body(query, &inner)?;
         if passes_order {
             sorted = path.sorted;

@@ -215,12 +215,14 @@ fn child_index(shape: &TableShape, key: &ForeignKey) -> Option<ChildIndex> {
     Some(ChildIndex { which, columns })
 }
 
-/// Compiles CHECK constraints in PostgreSQL's order: the table's by name, then the check options of views.
+/// Compiles CHECK constraints in PostgreSQL's order: the table's by name, then the check options of views. Policy
+/// checks are left to [`crate::write::policies`].
 pub(crate) fn compile_checks(checks: &[BoundCheck], rel: RelId) -> Result<Vec<Check>, NotShort> {
     let one = |check: &BoundCheck| {
         Ok(Check { name: check.name.clone(), view: check.view, code: compile(&check.expr, Some(rel))? })
     };
-    let mut compiled = checks.iter().map(one).collect::<Result<Vec<_>, NotShort>>()?;
+    let mut compiled =
+        checks.iter().filter(|check| check.policy_event().is_none()).map(one).collect::<Result<Vec<_>, NotShort>>()?;
     compiled.sort_by(|a, b| (a.view, &a.name).cmp(&(b.view, &b.name)));
     Ok(compiled)
 }

@@ -112,7 +112,7 @@ impl Planner<'_> {
         let target = &schema.tables[0];
         if target.fires_triggers && table.calls_triggers(event)
             || target.children.iter().any(|child| child.key.target_columns.iter().any(is_changed))
-            || checks.iter().any(|check| check.expr.any(Expr::needs_query))
+            || checks.iter().any(|check| check.expr.any(Expr::needs_query) || check.policy_event().is_some())
         {
             return None;
         }

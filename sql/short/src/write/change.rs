@@ -27,6 +27,8 @@ pub(super) struct Change {
     lock: LockMode,
     origin: Origin,
     stage: Stage,
+    /// Whether the new row has passed the policy checks.
+    is_checked: bool,
 }
 
 /// How the row was found.
@@ -57,7 +59,7 @@ impl Change {
         (assigned, lock): (&Arc<[usize]>, LockMode),
         origin: Origin,
     ) -> Self {
-        Self { table, key, values, assigned: assigned.clone(), lock, origin, stage: Stage::Start }
+        Self { table, key, values, assigned: assigned.clone(), lock, origin, stage: Stage::Start, is_checked: false }
     }
 
     fn event(&self) -> Event {
@@ -65,7 +67,7 @@ impl Change {
     }
 
     /// Locks the row and reads it into the buffers. Returns `false` if it no longer exists.
-    fn lock_and_read(&self, writer: &mut Writer<'_>, buffers: &mut WriteBuffers) -> Result<bool, Stop> {
+    pub(super) fn lock_and_read(&self, writer: &mut Writer<'_>, buffers: &mut WriteBuffers) -> Result<bool, Stop> {
         let space = writer.shape(self.table).table.space;
         writer.lock_row(space, &self.key, self.lock)?;
         buffers.key.clone_from(&self.key);
@@ -83,6 +85,16 @@ impl RowWriter {
     pub(super) fn change(&mut self, change: &mut Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         if !self.fire_before_change(change, cx)? || !self.is_unmodified(change, cx)? {
             return Ok(false);
+        }
+        if self.policies.is_some()
+            && !change.is_checked
+            && change.origin != Origin::Action
+            && let Some(values) = &change.values
+        {
+            if !self.check_updated_row(change, values, cx)? {
+                return Ok(false);
+            }
+            change.is_checked = true;
         }
         let is_found = self.step(cx, |plan, writer, buffers| {
             if !change.lock_and_read(writer, buffers)? {

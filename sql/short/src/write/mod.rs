@@ -1,7 +1,7 @@
 //! Execution of INSERT, UPDATE, DELETE and MERGE.
 //!
 //! ```text
-//!   input row -> new values -> BEFORE triggers -> lock, NOT NULL, CHECK, unique keys -> row and index entries
+//!   input row -> new values -> BEFORE triggers -> lock, policies, NOT NULL, CHECK, keys -> row and index entries
 //!                                                                                          |
 //!          end of statement, in row order: foreign keys, referential actions, AFTER triggers  <-- events
 //! ```
@@ -25,6 +25,7 @@ mod deferrable_keys;
 mod deferred;
 pub(crate) mod messages;
 pub(crate) mod operator;
+pub(crate) mod policies;
 mod references;
 mod row_writer;
 mod rows;

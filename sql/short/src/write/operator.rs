@@ -22,6 +22,7 @@ use crate::shape::IndexRef;
 pub(crate) struct WritePlan {
     pub(crate) schema: WriteSchema,
     pub(crate) checks: Vec<Check>,
+    pub(crate) policies: Option<super::policies::PolicyPlan>,
     /// The input row. For an update or a deletion, it starts with the key of the target row.
     pub(crate) input: RegisterId,
     /// Receives the written row, or the deleted one.
@@ -83,6 +84,7 @@ enum Step {
     /// Evaluating the values of this action.
     Evaluate(usize),
     BeforeInsert(Vec<Datum>),
+    CheckPolicies(Vec<Datum>),
     Insert(Vec<Datum>),
     /// Testing the WHERE clause of DO UPDATE.
     Conflict,
@@ -177,9 +179,14 @@ impl Operator for Write {
                 Step::Fetch => break,
                 Step::Evaluate(action) => plan.begin(&plan.actions[*action], self.values[*action].values(cx)?, cx)?,
                 Step::BeforeInsert(row) => match writer.fire_before_insert(row, cx)? {
+                    true if plan.policies.is_some() => Step::CheckPolicies(std::mem::take(row)),
                     true => Step::Insert(std::mem::take(row)),
                     false => Step::Fetch,
                 },
+                Step::CheckPolicies(row) => {
+                    writer.check_inserted_row(row, cx)?;
+                    Step::Insert(std::mem::take(row))
+                }
                 Step::Insert(row) => match (writer.insert(row, cx)?, plan.conflict_update()) {
                     (Outcome::Conflicts, Some(update)) => {
                         cx.register(update.excluded).values_mut().append(row);

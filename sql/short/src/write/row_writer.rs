@@ -9,6 +9,7 @@ use cairn_txn::Blocks;
 use super::actions::Cascade;
 use super::conflict::{Outcome, find_conflict};
 use super::operator::WritePlan;
+use super::policies::PolicyChecks;
 use super::references::Event;
 use super::rows::Writer;
 use super::triggers::QueuedTriggers;
@@ -35,6 +36,7 @@ pub(crate) struct RowWriter {
     pub(super) untested: Option<Box<QueuedTriggers>>,
     /// The calls that the current step has made, for example in a CHECK constraint.
     log: CallLog,
+    pub(super) policies: Option<Box<PolicyChecks>>,
 }
 
 /// An event in progress.
@@ -46,7 +48,8 @@ enum Pending {
 
 impl RowWriter {
     pub(super) fn new(plan: Arc<WritePlan>) -> Self {
-        Self { plan, events: Blocks::default(), taken: 0, current: None, untested: None, log: CallLog::default() }
+        let (policies, log) = (plan.policies.as_ref().map(PolicyChecks::new), CallLog::default());
+        Self { plan, events: Blocks::default(), taken: 0, current: None, untested: None, log, policies }
     }
 
     /// Runs a step that sees all of the transaction's writes. If it stops, its writes and events are undone, so that it

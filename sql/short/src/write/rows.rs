@@ -107,13 +107,20 @@ impl<'a> Writer<'a> {
 
     /// Computes the generated columns of a new row of the target table, and checks NOT NULL and CHECK constraints.
     pub(crate) fn prepare_row(&self, values: &mut [Datum], checks: &[Check]) -> Result<(), SqlError> {
+        self.compute_generated(values)?;
+        self.constraints(0, self.schema.tables[0].not_null.iter().copied(), checks, Source::Values(values))
+    }
+
+    /// Computes the generated columns of a new row of the target table.
+    #[inline]
+    pub(crate) fn compute_generated(&self, values: &mut [Datum]) -> Result<(), SqlError> {
         let target = &self.schema.tables[0];
         // Generated columns cannot refer to each other, so their order does not matter.
         for (column, code) in &target.generated {
             let sources = [Source::Values(values)];
             values[*column] = code.eval(&Frame::new(self.context, self.params, self.subs).with_sources(&sources))?;
         }
-        self.constraints(0, target.not_null.iter().copied(), checks, Source::Values(values))
+        Ok(())
     }
 
     /// Returns `changes` with the recomputed generated columns added.

@@ -110,6 +110,7 @@ pub(super) fn authorize_ddl(binder: &mut Binder<'_>, ddl: &Ddl) -> Checked {
         | Ddl::Refresh { name, .. }
         | Ddl::RenameTrigger { table: name, .. }
         | Ddl::Cluster { table: Some(name), .. } => require_on_relation(binder, name, Change::Alter),
+        Ddl::Policy(policy) => require_on_relation(binder, &policy.table, Change::Alter),
         // Changes nothing.
         Ddl::Cluster { table: None, .. } => Ok(()),
         Ddl::AlterStatistics { name, action, .. } => {
@@ -260,6 +261,7 @@ fn authorize_alter_action(binder: &mut Binder<'_>, relation: &Relation, action: 
         | AlterAction::SetEngine(_)
         | AlterAction::SetTier { .. }
         | AlterAction::ReplicaIdentity(_)
+        | AlterAction::RowSecurity(_)
         | AlterAction::TuneColumn(..)
         | AlterAction::Nothing
         | AlterAction::AlterConstraint { .. }

@@ -112,6 +112,9 @@ pub(super) fn alter_table(
         actions.iter().find(|action| matches!(action, AlterAction::SetTier { .. }))
     {
         return match actions.len() {
+            1 if binder.catalog.row_security(table.oid).is_some() => {
+                Err(SqlError::unsupported("SET TIER on a table with row-level security"))
+            }
             1 => set_tier(binder, &table, tier, distribution.as_ref()),
             _ => Err(SqlError::unsupported("combining SET TIER with other subcommands")),
         };
@@ -320,6 +323,7 @@ fn bind_alter_action(
             }
             bound.push(AlterTable::SetTriggers(set_triggers_enabled(&altered.table, which, *letter)?));
         }
+        AlterAction::RowSecurity(switch) => bound.push(super::policy::switch_row_security(&altered.table, *switch)?),
         AlterAction::ReplicaIdentity(identity) => {
             bound.push(AlterTable::SetReplicaIdentity(replica_identity(altered, identity)?));
         }
@@ -546,6 +550,7 @@ fn action_name(action: &AlterAction) -> &'static str {
             TriggerName::One(_) => "ENABLE TRIGGER",
         },
         AlterAction::ReplicaIdentity(_) => "REPLICA IDENTITY",
+        AlterAction::RowSecurity(switch) => switch.action_name(),
         AlterAction::TuneColumn(_, tuning) => match tuning {
             Tuning::Statistics(_) => "ALTER COLUMN ... SET STATISTICS",
             Tuning::Storage(_) => "ALTER COLUMN ... SET STORAGE",

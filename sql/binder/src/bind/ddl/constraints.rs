@@ -17,7 +17,7 @@ use super::choose_name::{
 use super::exclusion::bind_exclusion_constraint;
 use super::index::check_indexable;
 use super::keys::{NewKey, bind_key, check_immediate};
-use crate::bind::access::check_access;
+use crate::bind::access::check_columns;
 use crate::bind::defaults::bind_check_condition;
 use crate::bind::namespace::{find_relation, resolve_table};
 use crate::bind::scope::{ScopeColumn, ScopeItem};
@@ -302,10 +302,13 @@ pub(super) fn bind_foreign_key(
         Some(table) => (table.columns.iter().map(KeyColumn::from).collect(), Keys::of_table(table)),
     };
     if let Some(table) = &target {
-        check_access(binder, &Relation::Table(table.clone()), Privileges::REFERENCES)?;
+        check_columns(binder, &Relation::Table(table.clone()), Privileges::REFERENCES, &[])?;
         check_persistence(own.schema, table)?;
     }
     let target_columns = referenced_columns(foreign, &names, &keys, &target_name)?;
+    if let Some(table) = &target {
+        check_columns(binder, &Relation::Table(table.clone()), Privileges::REFERENCES, &target_columns)?;
+    }
     let set_on_delete = set_columns(foreign, columns, &referencing)?;
     if target_columns.len() != referencing.len() {
         let message = "number of referencing and referenced columns for foreign key disagree";

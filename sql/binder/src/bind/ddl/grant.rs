@@ -10,10 +10,10 @@ use cairn_sql_types::{SqlError, SqlState};
 use super::object_address::{find_object, find_role, large_object_oid, missing};
 use crate::bind::Binder;
 use crate::bind::access::{relation_kind, visible_type_name};
-use crate::bind::dml::table_column;
+
 use crate::bind::namespace::resolve_relation;
 use crate::bind::types::resolve_type;
-use crate::ddl::{Ddl, GrantChange, Granted};
+use crate::ddl::{ColumnGrant, Ddl, GrantChange, Granted};
 use cairn_sql_parser::ast::object::{Grant, GrantOn, ObjectSpec};
 use cairn_sql_parser::ast::{Name, ObjectName};
 
@@ -76,19 +76,24 @@ fn grant_change(
     objects: Vec<Granted>,
     defaults_of: Option<Vec<(Oid, Oid)>>,
 ) -> Result<Ddl, SqlError> {
-    let mut privileges = Privileges::NONE;
+    let (mut privileges, mut on_columns) = (Privileges::NONE, Vec::new());
     for (name, columns) in &grant.privileges {
         if !columns.is_empty() {
-            grant_on_columns(binder, grant, columns, &objects)?;
+            if defaults_of.is_some() || kind != Kind::Relation {
+                let message = match defaults_of {
+                    Some(_) => "default privileges cannot be set for columns",
+                    None => "column privileges are only valid for relations",
+                };
+                return Err(SqlError::new(SqlState::of(b"0LP01"), message));
+            }
+            add_column_grants(binder, name, columns, &objects, &mut on_columns)?;
             continue;
         }
         if &*name.text == "all" {
             privileges = privileges.and(kind.all());
             continue;
         }
-        let known = Privileges::named(&name.text).ok_or_else(|| {
-            SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized privilege type \"{}\"", name.text))
-        })?;
+        let known = named_privilege(&name.text)?;
         // GRANT ON TABLE accepts sequences and their privileges.
         let all = if objects.iter().any(|own| own.kind == Kind::Sequence) {
             kind.all().and(Kind::Sequence.all())
@@ -102,7 +107,7 @@ fn grant_change(
         privileges = privileges.and(known);
     }
     let all = grant.privileges.iter().any(|(name, columns)| &*name.text == "all" && columns.is_empty());
-    let objects = if all || !privileges.is_empty() { objects } else { Vec::new() };
+    let objects = if all || !privileges.is_empty() || !on_columns.is_empty() { objects } else { Vec::new() };
     let mut grantees = Vec::with_capacity(grant.roles.len());
     for name in &grant.roles {
         let role = resolve_grantee(binder, name)?;
@@ -117,7 +122,7 @@ fn grant_change(
     {
         return Err(SqlError::unsupported_message("grantor must be current user"));
     }
-    Ok(Ddl::Grant(GrantChange {
+    let change = GrantChange {
         revoke: grant.revoke,
         option: grant.option,
         cascade: grant.cascade,
@@ -128,33 +133,50 @@ fn grant_change(
         defaults_of,
         grantees,
         tag: grant.tag,
-    }))
+    };
+    Ok(if on_columns.is_empty() { Ddl::Grant(change) } else { Ddl::GrantOnColumns(change, on_columns) })
 }
 
-/// Validates a column list in GRANT or REVOKE. Column privileges are not supported, so only statements without
-/// effect are accepted: REVOKE, GRANT to a superuser, and GRANT to PUBLIC while no other role exists. This lets
-/// dumps load.
-fn grant_on_columns(binder: &Binder<'_>, grant: &Grant, columns: &[Name], objects: &[Granted]) -> Result<(), SqlError> {
-    for object in objects {
-        if let Some(Relation::Table(table)) = binder.catalog.relation_by_oid(object.object) {
-            let known = columns.iter().try_for_each(|column| table_column(table, column).map(drop));
-            known.map_err(cairn_sql_parser::position::strip)?;
-        }
+/// Adds one privilege with a column list to `found`, for each relation.
+fn add_column_grants(
+    binder: &Binder<'_>,
+    privilege: &Name,
+    columns: &[Name],
+    objects: &[Granted],
+    found: &mut Vec<ColumnGrant>,
+) -> Result<(), SqlError> {
+    let privileges = match &*privilege.text {
+        "all" => Privileges::ON_COLUMNS,
+        name => named_privilege(name)?,
+    };
+    if privileges.within(Privileges::ON_COLUMNS).is_empty() {
+        let message = format!("invalid privilege type {} for column", privilege.text.to_uppercase());
+        return Err(SqlError::new(SqlState::of(b"0LP01"), message));
     }
-    let shared = &binder.settings.shared;
-    for name in &grant.roles {
-        let role = resolve_grantee(binder, name)?;
-        let may_all = match role {
-            Oid(0) => shared.roles.is_empty(),
-            role => shared.identity(role, binder.catalog.home.database).superuser,
+    for object in objects {
+        let relation = match binder.catalog.relation_by_oid(object.object) {
+            Some(relation @ (Relation::Table(_) | Relation::View(_))) => relation,
+            // Without roles there is nothing to restrict.
+            _ if binder.settings.shared.roles.is_empty() => continue,
+            _ => return Err(SqlError::unsupported("column privileges on a sequence or a system relation")),
         };
-        if !grant.revoke && !may_all {
-            let column = columns.first().map_or(0, |column| column.pos);
-            let what = "granting column privileges to non-superusers";
-            return Err(SqlError::unsupported(what).at(column + 1));
+        for name in columns {
+            let column = relation.column_position(&name.text).ok_or_else(|| {
+                let message = format!("column \"{}\" of relation \"{}\" does not exist", name.text, object.name);
+                SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+            })?;
+            match found.iter_mut().find(|known| (known.relation, known.column) == (object.object, column)) {
+                Some(known) => known.privileges = known.privileges.and(privileges),
+                None => found.push(ColumnGrant { relation: object.object, column, privileges }),
+            }
         }
     }
     Ok(())
+}
+
+fn named_privilege(name: &str) -> Result<Privileges, SqlError> {
+    let unknown = || SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized privilege type \"{name}\""));
+    Privileges::named(name).ok_or_else(unknown)
 }
 
 fn grant_object(relation: &Relation) -> Granted {
@@ -296,7 +318,7 @@ fn alter_default_privileges(
 }
 
 /// Resolves a grantee. PUBLIC is OID 0.
-fn resolve_grantee(binder: &Binder<'_>, name: &Name) -> Result<Oid, SqlError> {
+pub(super) fn resolve_grantee(binder: &Binder<'_>, name: &Name) -> Result<Oid, SqlError> {
     if &*name.text == "public" { Ok(Oid(0)) } else { resolve_role(binder, name) }
 }
 

@@ -30,6 +30,7 @@ mod like;
 mod maintenance;
 pub(super) mod object_address;
 mod placement;
+mod policy;
 pub(super) mod routine;
 mod routine_body;
 mod sequence;
@@ -112,6 +113,7 @@ pub(super) fn bind_ddl(binder: &mut Binder<'_>, syntax: &DdlSyntax) -> Result<Dd
         DdlSyntax::AlterRoutine { kind, name, args, action } => {
             alter_function(binder, kind, name, args.as_deref(), action)
         }
+        DdlSyntax::Policy(statement) => policy::bind_policy(binder, statement),
         DdlSyntax::Grant(grant) => bind_grant(binder, grant),
         DdlSyntax::LargeObjectOwner(object, owner) => alter_large_object_owner(binder, *object, owner),
         DdlSyntax::Type(statement) => bind_type_statement(binder, statement),

@@ -14,7 +14,7 @@ use crate::bind::namespace::{find_relation, find_schema, missing_relation};
 use crate::bind::routine::find_routines;
 use crate::bind::types::{resolve_argument_type, resolve_type};
 use crate::bind::{Binder, type_name};
-use crate::ddl::{CollationDdl, Ddl, RoutineDdl, StatisticsChange};
+use crate::ddl::{CollationDdl, Ddl, PolicyChange, RoutineDdl, StatisticsChange};
 use cairn_sql_parser::ast::object::ObjectSpec;
 use cairn_sql_parser::ast::{ObjectName, TypeName};
 
@@ -40,7 +40,7 @@ fn is_built_in(kind: &str, name: &str) -> bool {
     known.contains(&name)
 }
 
-/// Binds DROP of functions, triggers, statistics objects and collations. Built-in objects cannot be dropped.
+/// Binds DROP of functions, triggers, policies, statistics objects and collations. Built-in objects cannot be dropped.
 pub(super) fn drop_objects(
     binder: &mut Binder<'_>,
     specs: &[ObjectSpec],
@@ -68,6 +68,15 @@ pub(super) fn drop_objects(
             }
             Ok((class::TRIGGER, oid)) if let Some((table, _)) = binder.catalog.find_trigger(oid) => {
                 triggers.push(super::trigger::trigger_change(binder, table, Some(oid), None));
+            }
+            Ok((class::POLICY, oid))
+                if let Some((table, _)) = binder.catalog.policies().into_iter().find(|(_, own)| own.oid == oid.0) =>
+            {
+                if specs.len() > 1 {
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \",\""));
+                }
+                binder.record_table_use(table.oid, true);
+                return Ok(Ddl::Policy(PolicyChange { table: table.clone(), before: Some(oid), after: None, tag }));
             }
             Ok((class::COLLATION, oid)) if oid >= Oid::FIRST_USER => collations.push(oid),
             Ok(_) => {
@@ -117,6 +126,12 @@ pub(crate) fn find_object(binder: &mut Binder<'_>, spec: &ObjectSpec) -> Result<
                     && let Some(own) = relation.triggers().iter().find(|own| *own.name == *name.text) =>
             {
                 Ok((class::TRIGGER, own.oid()))
+            }
+            Some(relation)
+                if *kind == "policy"
+                    && let Some(own) = binder.catalog.policy_named(relation.identity().2, &name.text) =>
+            {
+                Ok((class::POLICY, Oid(own.oid)))
             }
             Some(_) => {
                 let of = |word| format!("{kind} \"{}\" for {word} \"{}\" does not exist", name.text, table.last());

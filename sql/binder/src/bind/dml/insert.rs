@@ -1,25 +1,25 @@
 //! INSERT.
 
 use cairn_sql_catalog::acl::Privileges;
-use cairn_sql_catalog::schema::{Identity, Table};
+use cairn_sql_catalog::schema::{Identity, Oid, Table};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use super::indirection::{Assignments, bind_assigned_value, insert_part, insert_parts_of_query};
 use super::on_conflict::bind_on_conflict;
 use super::updatable_view::resolve_write_target;
 use super::{bind_returning, table_column};
-use crate::bind::access::{check_target, check_target_readable};
+
 use crate::bind::defaults::{bind_checks, column_default};
 use crate::bind::expr::bind_expr;
 use crate::bind::expr::coerce::{LocatedExpr, coerce_for_assignment};
-use crate::bind::namespace::resolve_relation;
+
 use crate::bind::query::cte::bind_with;
 use crate::bind::query::setop::{coerce_columns, target_pos};
 use crate::bind::query::{QueryMode, bind_subquery};
 use crate::bind::rewrite::late_numbers::take_nextval_targets;
 use crate::bind::{Binder, Clause, error_at};
-use crate::tree::{Cte, Expr, Insert, InsertSource, OnConflict};
-use cairn_sql_parser::ast::{self, ConflictTarget, ExprKind, TargetColumn};
+use crate::tree::{ConflictAction, Cte, Expr, Insert, InsertSource, OnConflict};
+use cairn_sql_parser::ast::{self, ExprKind, TargetColumn};
 
 /// SQLSTATE 428C9.
 const GENERATED_ALWAYS: SqlState = SqlState::of(b"428C9");
@@ -56,6 +56,7 @@ fn bind_insert_in_level(binder: &mut Binder<'_>, syntax: &ast::Insert) -> Result
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
     let given: Vec<usize> = columns.iter().copied().chain(defaults.iter().map(|(column, _)| *column)).collect();
+    written.access.check_written(binder, Privileges::INSERT, given.iter().copied())?;
     defaults.extend(remaining_defaults(binder, &table, &written.names, &given)?);
     let mut checks = bind_checks(binder, &table, rel)?;
     let alias = syntax.alias.as_ref().map(|name| ast::Alias { name: name.clone(), columns: Vec::new() });
@@ -70,15 +71,25 @@ fn bind_insert_in_level(binder: &mut Binder<'_>, syntax: &ast::Insert) -> Result
     let returned = bind_returning(binder, &syntax.returning);
     binder.conflict_rel = outer;
     let (returning, returning_columns) = returned?;
-    if on_conflict.as_ref().is_some_and(|conflict| conflict.proposed().is_some()) {
-        let target = resolve_relation(binder, &syntax.table)?.clone();
-        check_target(binder, &target, Privileges::UPDATE)?;
+    let mut rels = vec![rel];
+    if let Some(OnConflict { action: ConflictAction::Update { excluded, assignments, .. }, .. }) = &on_conflict {
+        written.access.check_written(binder, Privileges::UPDATE, assignments.iter().map(|(column, _)| *column))?;
+        rels.push(*excluded);
     }
-    let has_arbiter = syntax.on_conflict.iter().any(|conflict| !matches!(conflict.target, ConflictTarget::Any));
-    if !returning.is_empty() || has_arbiter {
-        check_target_readable(binder, &syntax.table)?;
+    let arbiter = on_conflict.as_ref().and_then(|conflict| conflict.arbiter).map(|index| index_columns(&table, index));
+    let policies = written.access.check_read(binder, &rels, &arbiter.unwrap_or_default())?;
+    let mut insert =
+        Insert { table, rel, source, columns, defaults, checks, on_conflict, returning, returning_columns };
+    policies.map(|policies| policies.secure_insert(binder, &mut insert)).transpose()?;
+    Ok(insert)
+}
+
+/// Returns the plain key columns of an index, which may be that of the primary key.
+fn index_columns(table: &Table, index: Oid) -> Vec<usize> {
+    match table.index(index) {
+        Some(index) => index.columns.iter().filter_map(|column| column.column()).collect(),
+        None => table.primary_key().to_vec(),
     }
-    Ok(Insert { table, rel, source, columns, defaults, checks, on_conflict, returning, returning_columns })
 }
 
 /// Binds the defaults of the columns that are not in `columns`. `names` is the table as a view exposes it, with the

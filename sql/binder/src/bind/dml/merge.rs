@@ -8,8 +8,9 @@ use cairn_sql_types::{SqlError, SqlState};
 
 use super::insert::{bind_insert_source, insert_columns, remaining_defaults};
 use super::resolve_target_table;
+use super::target_access::TargetAccess;
 use super::update::bind_assignments;
-use crate::bind::access::check_access;
+use crate::bind::access::check_columns;
 use crate::bind::defaults::bind_checks;
 use crate::bind::expr::bind_condition;
 use crate::bind::from::nullable_rows::add_presence_columns;
@@ -17,6 +18,7 @@ use crate::bind::from::{bind_from, check_duplicate_names, table_scope};
 use crate::bind::namespace::resolve_relation;
 use crate::bind::query::cte::bind_with;
 use crate::bind::rewrite::late_calls::{extract_inputs, is_order_sensitive};
+use crate::bind::row_security::reads::{secure_from, unsupported_row_id};
 use crate::bind::scope::ScopeItem;
 use crate::bind::{Binder, Clause};
 use crate::merge::{Merge, MergeAction, MergeClause, Values};
@@ -46,14 +48,16 @@ fn bind_merge_in_level(binder: &mut Binder<'_>, syntax: &ast::Merge) -> Result<M
             .detail(format!("This operation is not supported for {kind}.")));
     }
     let table = resolve_target_table(binder, &syntax.table, "merge into")?;
-    let wanted = syntax.clauses.iter().map(|clause| match clause.action {
-        ast::MergeAction::Insert(_) => Privileges::INSERT,
-        ast::MergeAction::Update(_) => Privileges::UPDATE,
-        ast::MergeAction::Delete => Privileges::DELETE,
-        ast::MergeAction::Nothing => Privileges::NONE,
-    });
-    let wanted = wanted.fold(Privileges::SELECT, Privileges::and);
-    check_access(binder, &Relation::Table(table.clone()), wanted)?;
+    for clause in &syntax.clauses {
+        let wanted = match clause.action {
+            ast::MergeAction::Insert(_) => Privileges::INSERT,
+            ast::MergeAction::Update(_) => Privileges::UPDATE,
+            ast::MergeAction::Delete => Privileges::DELETE,
+            ast::MergeAction::Nothing => Privileges::SELECT,
+        };
+        check_columns(binder, &Relation::Table(table.clone()), wanted, &[])?;
+    }
+    let access = TargetAccess::of_table(binder, &table)?;
     let rel = binder.new_rel();
     let alias = syntax.alias.as_ref().map(|name| Alias { name: name.clone(), columns: Vec::new() });
     let target = table_scope(binder, &table, rel, alias.as_ref())?;
@@ -71,12 +75,26 @@ fn bind_merge_in_level(binder: &mut Binder<'_>, syntax: &ast::Merge) -> Result<M
     let mut clauses = Vec::with_capacity(syntax.clauses.len());
     for clause in &syntax.clauses {
         set_clause_scope(binder, &target, &sources, clause.matched);
-        clauses.push(bind_merge_clause(binder, clause, &table)?);
+        let clause = bind_merge_clause(binder, clause, &table)?;
+        if let MergeAction::Update(values) | MergeAction::Insert { values, .. } = &clause.action {
+            let wanted = if clause.matched { Privileges::UPDATE } else { Privileges::INSERT };
+            access.check_written(binder, wanted, values.columns.iter().map(|(column, _)| *column))?;
+        }
+        clauses.push(clause);
     }
     let checks = bind_checks(binder, &table, rel)?;
     let alias = target.name.clone().unwrap_or_else(|| table.name.clone());
     add_presence_columns(binder, std::slice::from_mut(&mut source));
-    Ok(Merge { table, rel, alias, with, source, on, clauses, checks })
+    let mut source_filter = None;
+    secure_from(binder, std::slice::from_mut(&mut source), &mut source_filter)?;
+    if source_filter.is_some() {
+        return Err(unsupported_row_id());
+    }
+    let mut merge = Merge { table, rel, alias, with, source, on, clauses, checks };
+    if let Some(policies) = access.check_read(binder, &[rel], &[])? {
+        policies.secure_merge(binder, &mut merge)?;
+    }
+    Ok(merge)
 }
 
 /// Sets the scope of a WHEN clause: the source's columns, and the target's if the clause is for matched rows.

@@ -8,6 +8,7 @@ pub(super) mod indirection;
 pub(super) mod insert;
 pub(super) mod merge;
 mod on_conflict;
+mod target_access;
 mod target_rows;
 pub(super) mod updatable_view;
 pub(super) mod update;

@@ -18,12 +18,15 @@ use cairn_sql_types::{SqlError, SqlState};
 
 use super::insert::generated_column;
 use super::resolve_target_table;
+use super::target_access::TargetAccess;
 use crate::bind::Binder;
-use crate::bind::access::check_access;
+use crate::bind::access::{check_columns, has_view_option};
 use crate::bind::from::transition_table::find_transition_table;
 use crate::bind::from::view::{bind_view_item, bind_view_query};
 use crate::bind::from::{make_scope_item, table_scope};
 use crate::bind::namespace::resolve_relation;
+use crate::bind::row_security::reads::SelectPlace;
+use crate::bind::row_security::restrict;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::tree::{Body, BoundCheck, Distinct, Expr, FromItem, Query, RelId};
 use cairn_sql_parser::ast::{self, Alias, Name, ObjectName, Statement, TableRefKind};
@@ -39,6 +42,7 @@ pub(crate) struct WriteTarget {
     pub(crate) names: Arc<Table>,
     /// The view that the statement names, if any.
     pub(crate) view: Option<UpdatableView>,
+    pub(super) access: TargetAccess,
 }
 
 /// An updatable view, expressed over its base table.
@@ -48,6 +52,9 @@ pub(crate) struct UpdatableView {
     columns: Vec<ViewColumn>,
     /// The combined WHERE conditions of the view and of the views below it.
     filter: Option<Expr>,
+    /// Whether this view or one below it is a security barrier.
+    is_barrier: bool,
+    access: TargetAccess,
     /// The conditions of WITH CHECK OPTION.
     pub(crate) checks: Vec<BoundCheck>,
     /// The old rows of an UPDATE or DELETE, if the base relation is a view with an INSTEAD OF trigger.
@@ -83,13 +90,14 @@ pub(super) fn resolve_write_target(
         return Err(SqlError::unsupported_message(message));
     }
     let relation = resolve_relation(binder, name)?.clone();
-    check_access(binder, &relation, privilege_for_verb(verb))?;
+    check_columns(binder, &relation, privilege_for_verb(verb), &[])?;
     let Relation::View(view) = &relation else {
         let table = resolve_target_table(binder, name, verb)?;
-        return Ok(WriteTarget { names: table.clone(), table, rel: binder.new_rel(), view: None });
+        let access = TargetAccess::of_table(binder, &table)?;
+        return Ok(WriteTarget { names: table.clone(), table, rel: binder.new_rel(), view: None, access });
     };
     let view = view.clone();
-    let (table, rel, through) = expand_view(binder, &view, verb, false)?;
+    let (table, rel, mut through) = expand_view(binder, &view, verb, false)?;
     if !table.has_instead_triggers() {
         binder.record_table_use(table.oid, true);
     }
@@ -106,7 +114,8 @@ pub(super) fn resolve_write_target(
             None => Column { dropped: true, ..column.clone() },
         };
     }
-    let written = WriteTarget { table, rel, names: Arc::new(names), view: Some(through) };
+    let access = std::mem::take(&mut through.access);
+    let written = WriteTarget { table, rel, names: Arc::new(names), view: Some(through), access };
     if verb == "insert into" {
         written.check_defaults(&view)?;
     }
@@ -125,9 +134,20 @@ fn expand_view(
         "update" => Event::Update,
         _ => Event::Delete,
     };
-    if !view.has_instead_trigger(event) {
-        return binder.in_view(view, |binder| expand_updatable_view(binder, view, verb, checked));
-    }
+    let (table, rel, mut through) = match view.has_instead_trigger(event) {
+        true => expand_trigger_view(binder, view, event)?,
+        false => binder.in_view(view, |binder| expand_updatable_view(binder, view, verb, checked))?,
+    };
+    let columns = through.columns.iter().map(ViewColumn::plain).collect();
+    through.access.add_view(binder, Relation::View(view.clone()), columns);
+    Ok((table, rel, through))
+}
+
+fn expand_trigger_view(
+    binder: &mut Binder<'_>,
+    view: &Arc<View>,
+    event: Event,
+) -> Result<(Arc<Table>, RelId, UpdatableView), SqlError> {
     let old_rows = (event != Event::Insert).then(|| bind_view_item(binder, view, None)).transpose()?;
     let rel = old_rows.as_ref().and_then(|(_, scope)| scope.rel).unwrap_or_else(|| binder.new_rel());
     let columns = view.columns.iter().enumerate().map(|(at, (name, ty))| ViewColumn {
@@ -140,6 +160,8 @@ fn expand_view(
         schema: view.schema,
         columns: columns.collect(),
         filter: None,
+        is_barrier: false,
+        access: TargetAccess::default(),
         checks: Vec::new(),
         old_rows: old_rows.map(|(item, _)| item),
     };
@@ -152,7 +174,10 @@ fn expand_updatable_view(
     verb: &str,
     checked: bool,
 ) -> Result<(Arc<Table>, RelId, UpdatableView), SqlError> {
-    let query = bind_view_query(binder, view)?;
+    binder.row_security.next_select = SelectPlace::WrittenView;
+    let query = bind_view_query(binder, view);
+    binder.row_security.next_select = SelectPlace::Nested;
+    let query = query?;
     let refuse = |why: &str| {
         let hint = match verb {
             "insert into" => {
@@ -172,12 +197,12 @@ fn expand_updatable_view(
     let inner_checked = checked || option == Some("cascaded");
     let (table, rel, inner) = match item {
         FromItem::Table { rel, table, .. } => {
-            check_access(binder, &Relation::Table(table.clone()), privilege_for_verb(verb))?;
+            check_columns(binder, &Relation::Table(table.clone()), privilege_for_verb(verb), &[])?;
             (table, rel, None)
         }
         FromItem::Subquery { rel, .. } => {
             let below = view_below(binder, view).ok_or_else(|| refuse(single))?;
-            check_access(binder, &Relation::View(below.clone()), privilege_for_verb(verb))?;
+            check_columns(binder, &Relation::View(below.clone()), privilege_for_verb(verb), &[])?;
             let (table, below_rel, through) = expand_view(binder, &below, verb, inner_checked)?;
             (table, below_rel, Some((rel, through)))
         }
@@ -192,17 +217,19 @@ fn expand_updatable_view(
     for (at, (value, (name, _))) in targets.into_iter().zip(&view.columns).enumerate() {
         columns.push(ViewColumn { name: name.clone(), value: moved(value)?, source: (view.oid, at as i16 + 1) });
     }
-    let (mut checks, below, old_rows) = match inner {
-        None => (Vec::new(), None, None),
-        Some((_, through)) => (through.checks, through.filter, through.old_rows),
+    let is_above_barrier = inner.as_ref().is_some_and(|(_, through)| through.is_barrier);
+    let (mut checks, below, old_rows, access) = match inner {
+        None => (Vec::new(), None, None, TargetAccess::of_table(binder, &table)?),
+        Some((_, through)) => (through.checks, through.filter, through.old_rows, through.access),
     };
     if let Some(filter) = filter.as_ref().filter(|_| checked || option.is_some()) {
         let arg = Box::new(filter.clone());
         let expr = Expr::IsBool { arg, value: Some(true), negated: false };
         checks.push(BoundCheck { name: view.name.clone(), expr, view: true });
     }
-    let filter = conjunction(below, filter);
-    Ok((table, rel, UpdatableView { name: view.name.clone(), schema: view.schema, columns, filter, checks, old_rows }))
+    let filter = conjunction(below, filter, is_above_barrier.then_some(rel));
+    let (name, is_barrier) = (view.name.clone(), is_above_barrier || has_view_option(view, "security_barrier"));
+    Ok((table, rel, UpdatableView { name, schema: view.schema, columns, filter, is_barrier, access, checks, old_rows }))
 }
 
 /// Returns the updatable columns of a new view, or the reason why it is not updatable. The list is empty if
@@ -327,10 +354,13 @@ fn substitute_view_columns(expr: Expr, outer: RelId, through: &UpdatableView) ->
     }
 }
 
-fn conjunction(left: Option<Expr>, right: Option<Expr>) -> Option<Expr> {
-    match (left, right) {
-        (Some(left), Some(right)) => Some(Expr::And(vec![left, right])),
-        (left, right) => left.or(right),
+/// Combines a view's condition with one that is applied to the view. `hidden` is the base table's relation if the view is
+/// a security barrier.
+fn conjunction(view: Option<Expr>, above: Option<Expr>, hidden: Option<RelId>) -> Option<Expr> {
+    match (view, above, hidden) {
+        (Some(view), above, Some(rel)) => Some(restrict(above, view, rel)),
+        (Some(view), Some(above), None) => Some(Expr::And(vec![view, above])),
+        (view, above, _) => view.or(above),
     }
 }
 
@@ -349,7 +379,8 @@ impl WriteTarget {
 
     /// Combines the statement's condition with the view's.
     pub(crate) fn filter(&self, own: Option<Expr>) -> Option<Expr> {
-        conjunction(self.view.as_ref().and_then(|view| view.filter.clone()), own)
+        let Some(view) = &self.view else { return own };
+        conjunction(view.filter.clone(), own, view.is_barrier.then_some(self.rel))
     }
 
     /// Returns the base columns for an INSERT without a column list: those of the view, up to its first computed

@@ -1,19 +1,22 @@
 //! UPDATE.
 
+use cairn_sql_catalog::acl::Privileges;
+use cairn_sql_catalog::policy::PolicyCommand;
 use cairn_sql_catalog::schema::{Identity, Table};
+use cairn_sql_catalog::trigger::Event;
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::indirection::{Assignments, assign_part, assigned_twice, bind_assigned_value, old_value};
 use super::insert::default_or_null;
 use super::target_rows::{TargetRows, bind_target_rows};
 use super::{bind_returning, table_column};
-use crate::bind::access::check_target_readable;
 use crate::bind::defaults::bind_checks;
 use crate::bind::expr::bind_value;
 use crate::bind::expr::coerce::{LocatedExpr, coerce_for_assignment};
 use crate::bind::from::nullable_rows::add_presence_columns;
 use crate::bind::query::cte::bind_with;
 use crate::bind::query::{QueryMode, bind_subquery};
+use crate::bind::row_security::reads::secure_from;
 use crate::bind::{Binder, Clause, error_at};
 use crate::tree::{Expr, Query, Subquery, Update};
 use cairn_sql_parser::ast::{self, Assignment, ExprKind, TargetColumn};
@@ -25,7 +28,7 @@ pub(crate) fn bind_update(binder: &mut Binder<'_>, syntax: &ast::Update) -> Resu
 
 fn bind_update_in_level(binder: &mut Binder<'_>, syntax: &ast::Update) -> Result<Update, SqlError> {
     let with = bind_with(binder, syntax.with.as_ref())?;
-    let TargetRows { table, rel, written, alias, mut others, filter } =
+    let TargetRows { table, rel, written, alias, mut others, mut filter } =
         bind_target_rows(binder, "update", &syntax.table, syntax.alias.as_ref(), &syntax.from, syntax.filter.as_ref())?;
     let (returning, returning_columns) = bind_returning(binder, &syntax.returning)?;
     for assignment in &syntax.assignments {
@@ -36,13 +39,17 @@ fn bind_update_in_level(binder: &mut Binder<'_>, syntax: &ast::Update) -> Result
         targets.iter().try_for_each(|target| written.check_column(&target.name, "update"))?;
     }
     let assignments = bind_assignments(binder, &syntax.assignments, &written.names)?;
-    let reads_row = |value: &Expr| value.columns().iter().any(|(of, ..)| *of == rel);
-    if syntax.filter.is_some() || !returning.is_empty() || assignments.iter().any(|(_, value)| reads_row(value)) {
-        check_target_readable(binder, &syntax.table)?;
-    }
+    written.access.check_written(binder, Privileges::UPDATE, assignments.iter().map(|(column, _)| *column))?;
+    // `SET a[1] = 0` keeps the rest of the column, but does not read it for the client.
+    let policies = written.access.check_read(binder, &[rel], &[])?;
     let mut checks = bind_checks(binder, &table, rel)?;
     checks.extend(written.view.into_iter().flat_map(|view| view.checks));
     add_presence_columns(binder, &mut others);
+    secure_from(binder, &mut others, &mut filter)?;
+    if let Some(policies) = policies {
+        policies.restrict(binder, PolicyCommand::Update, &mut filter)?;
+        checks.extend(policies.checks(binder, Event::Update)?);
+    }
     Ok(Update { table, rel, alias, with, from: others, filter, assignments, checks, returning, returning_columns })
 }
 

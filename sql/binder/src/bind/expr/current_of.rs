@@ -59,7 +59,9 @@ pub(crate) fn add_ctid_column(binder: &Binder<'_>, query: &Query) -> Option<(Que
         && select.into.is_none()
         && query.with.is_none()
         && !select.targets.iter().any(|target| cairn_sql_parser::ast::walk::calls_aggregate(&target.expr));
-    let Ok(Relation::Table(table)) = resolve_relation(binder, name) else { return None };
+    let Ok(relation @ Relation::Table(table)) = resolve_relation(binder, name) else { return None };
+    // Column privileges do not cover `ctid`.
+    crate::bind::access::check_access(binder, relation, cairn_sql_catalog::acl::Privileges::SELECT).ok()?;
     if !plain || (!has_cheap_ctid(table) && query.locking.is_empty()) {
         return None;
     }

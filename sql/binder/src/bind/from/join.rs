@@ -120,6 +120,8 @@ fn bind_using(
         }
         let left = side_column(left, name, "left")?;
         let right = side_column(right, name, "right")?;
+        let used = [&left, &right].into_iter().flat_map(|side| side.expr.columns());
+        binder.level().uses.extend(used.map(|(rel, column, _)| (rel, column, name.pos)));
         let placed = |expr: &Expr| LocatedExpr { expr: expr.clone(), pos: name.pos };
         tests.push(make_operator(binder, "=", placed(&left.expr), placed(&right.expr), name.pos)?);
         merged.push(merged_column(binder, name, kind, left, right)?);

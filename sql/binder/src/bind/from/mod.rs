@@ -23,7 +23,7 @@ use self::function::bind_function_item;
 use self::join::bind_join;
 use self::sample::bind_sample_item;
 use self::view::{bind_view_dependency, bind_view_item, find_view_dependency, record_view_dependency};
-use super::access::{check_access, record_read};
+use super::access::{check_columns, record_read};
 use super::expr::user_types::domain_value_type;
 use super::namespace::resolve_relation;
 use super::query::{QueryMode, bind_subquery};
@@ -111,8 +111,14 @@ fn bind_named_item(
     if let Some(read) = find_view_dependency(binder, name) {
         return bind_view_dependency(binder, &read, name, alias);
     }
-    let relation =
-        resolve_relation(binder, name).map_err(|error| add_forward_reference_hint(binder, error, name))?.clone();
+    // Stored text qualifies all relations except those of `pg_catalog`, which a temporary table must not replace.
+    let is_system = binder.view_bindings.is_some() && name.parts.len() == 1;
+    let relation = match binder.catalog.relation(Oid::PG_CATALOG, name.last()).filter(|_| is_system) {
+        Some(system) => system.clone(),
+        None => {
+            resolve_relation(binder, name).map_err(|error| add_forward_reference_hint(binder, error, name))?.clone()
+        }
+    };
     record_relation_name(binder, &relation, name);
     bind_relation_item(binder, &relation, name, alias)
 }
@@ -124,7 +130,7 @@ fn bind_relation_item(
     name: &ObjectName,
     alias: Option<&Alias>,
 ) -> Result<(FromItem, ScopeItem), SqlError> {
-    check_access(binder, relation, Privileges::SELECT)?;
+    check_columns(binder, relation, Privileges::SELECT, &[])?;
     let (item, scope) = match relation {
         Relation::Table(table) => bind_table_item(binder, table, alias),
         Relation::View(view) => bind_view_item(binder, view, alias),
@@ -136,6 +142,9 @@ fn bind_relation_item(
         }
     }?;
     record_read(binder, relation, &item);
+    if let Relation::Table(table) = relation {
+        super::row_security::reads::record_table(binder, table, &item)?;
+    }
     Ok((item, scope))
 }
 

@@ -42,7 +42,8 @@ pub(crate) fn null_if_unmatched(
         );
     };
     let table = item.table.and_then(|oid| binder.catalog.table(oid));
-    let mark = match table.and_then(|table| row_key_exprs(table, rel).into_iter().next()) {
+    let key = table.and_then(|table| row_key_exprs(table, rel).into_iter().next());
+    let mark = match crate::bind::row_security::reads::row_id_of_barrier(binder, rel).or(key) {
         Some(key) => key,
         None => {
             let columns = item.columns.iter().flat_map(|column| column.expr.columns());

@@ -21,7 +21,7 @@ use crate::tree::{Expr, FromItem, Query, Subquery};
 use cairn_sql_parser::ast::{Alias, Name, ObjectName, Statement};
 
 /// Records a relation that the view being defined depends on.
-pub(super) fn record_view_dependency(binder: &mut Binder<'_>, relation: &Relation, schema: &Arc<str>) {
+pub(crate) fn record_view_dependency(binder: &mut Binder<'_>, relation: &Relation, schema: &Arc<str>) {
     let (_, name, oid) = relation.identity();
     if binder.view_reads.iter().any(|read| read.oid == oid) {
         return;
@@ -121,7 +121,10 @@ pub(crate) fn bind_view_item(
         binder.view_edits = rewrites;
         query
     });
-    let query = query.map_err(cairn_sql_parser::position::strip)?;
+    let mut query = query.map_err(cairn_sql_parser::position::strip)?;
+    if crate::bind::access::has_view_option(view, "security_barrier") && binder.view_edits.is_none() {
+        query.set_security_barrier();
+    }
     let rel = binder.new_rel();
     let named = query.columns.iter().zip(&view.columns).enumerate();
     let columns = named

@@ -39,6 +39,7 @@ pub(super) fn bind_select(
     if let Some((into, _)) = &select.into {
         return Err(error_at(SqlState::SYNTAX_ERROR, "SELECT ... INTO is not allowed here", into.pos()));
     }
+    let place = std::mem::take(&mut binder.row_security.next_select);
     let from = bind_from(binder, &select.from)?;
     binder.level().window_names = select.windows.clone();
     check_window_names(binder)?;
@@ -70,6 +71,7 @@ pub(super) fn bind_select(
     query.order_by = order_by;
     bind_limit(binder, syntax, &mut query)?;
     bind_locking(binder, syntax, &mut query)?;
+    crate::bind::row_security::reads::secure_select(binder, &mut query, place)?;
     Ok(query)
 }
 

@@ -9,7 +9,7 @@ use cairn_sql_catalog::trigger::Event;
 use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::{SqlError, SqlState};
 
-use crate::bind::access::{check_access, check_file_access};
+use crate::bind::access::{check_columns, check_file_access};
 use crate::bind::ddl::constraints::first_subquery_pos;
 use crate::bind::defaults::{bind_row_condition, unaliased_table_scope};
 use crate::bind::dml::{resolve_target_table, table_column};
@@ -33,7 +33,7 @@ pub(super) fn bind_copy(binder: &mut Binder<'_>, syntax: &CopySyntax) -> Result<
                 true if let Some(relation @ Relation::View(view)) = find_relation(binder, name)?
                     && view.has_instead_trigger(Event::Insert) =>
                 {
-                    check_access(binder, relation, Privileges::INSERT)?;
+                    check_columns(binder, relation, Privileges::INSERT, &[])?;
                     let table = view.as_table();
                     binder.flags.read_only = false;
                     table
@@ -41,7 +41,7 @@ pub(super) fn bind_copy(binder: &mut Binder<'_>, syntax: &CopySyntax) -> Result<
                 true => {
                     binder.flags.read_only = false;
                     if let Some(relation) = find_relation(binder, name)? {
-                        check_access(binder, relation, Privileges::INSERT)?;
+                        check_columns(binder, relation, Privileges::INSERT, &[])?;
                     }
                     let hint = "To enable copying to a view, provide an INSTEAD OF INSERT trigger.";
                     resolve_target_table(binder, name, "copy to").map_err(cairn_sql_parser::position::strip).map_err(
@@ -55,12 +55,21 @@ pub(super) fn bind_copy(binder: &mut Binder<'_>, syntax: &CopySyntax) -> Result<
                 }
                 false => {
                     let table = copied_table(binder, name)?;
-                    check_access(binder, &Relation::Table(table.clone()), Privileges::SELECT)?;
+
                     binder.record_table_use(table.oid, false);
                     table
                 }
             };
             let columns = copied_columns(&table, &syntax.columns)?;
+            let wanted = if syntax.from { Privileges::INSERT } else { Privileges::SELECT };
+            find_relation(binder, name)?
+                .map(|relation| check_columns(binder, relation, wanted, &columns))
+                .transpose()?;
+            // COPY TO runs a SELECT, which applies the policies.
+            if crate::bind::row_security::active_row_security(binder, &table)?.is_some() && syntax.from {
+                let error = SqlError::unsupported_message("COPY FROM not supported with row-level security");
+                return Err(error.hint("Use INSERT statements instead."));
+            }
             CopySource::Table(table, columns)
         }
         (None, Some(query)) if matches!(&query.body, Body::Select(select) if select.into.is_some()) => {

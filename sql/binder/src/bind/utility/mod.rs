@@ -91,6 +91,9 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
         }
         UtilitySyntax::DeclareChanges { name, table } => {
             let table = resolve_table(binder, table)?;
+            if super::row_security::active_row_security(binder, &table)?.is_some() {
+                return Err(SqlError::unsupported("a cursor for changes under row-level security"));
+            }
             Utility::DeclareChanges { name: name.text.to_string(), table: table.oid }
         }
         UtilitySyntax::Declare { name, query, hold, scroll, binary } => {

@@ -1,0 +1,145 @@
+//! The nodes of the [typed tree](crate::tree) that enforce row-level security.
+//!
+//! A *security barrier* is a query whose hidden rows must not reach a function that could reveal them, through an error
+//! or a side effect. The planners push only [leakproof](Expr::is_leakproof) conditions into it. It is marked by a special
+//! `OFFSET 0`, so code that does not know barriers pushes nothing into it.
+//!
+//! A *policy check* is a [`BoundCheck`] that raises its own error. It precedes the table's constraints, and may contain
+//! subqueries.
+
+use cairn_sql_catalog::trigger::Event;
+use cairn_sql_types::comparison::Comparison;
+use cairn_sql_types::kernel::{Body, EvalContext, Function, Volatility};
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, operators};
+
+use crate::tree::{BoundCheck, Expr, Query, RelId};
+
+const BOOL: Type = Type::plain(TypeId::BOOL);
+const INT8: Type = Type::plain(TypeId::INT8);
+
+/// `(condition, message [, column])`: returns true if the condition is true, and otherwise raises 42501. The column
+/// keeps a planner from evaluating a constant condition in advance.
+static ENFORCE_POLICY: Function = Function {
+    oid: 0,
+    name: "enforce_policy",
+    args: &[TypeId::BOOL, TypeId::TEXT, TypeId::ANY],
+    optional: 1,
+    variadic: false,
+    result: TypeId::BOOL,
+    strict: false,
+    volatility: Volatility::Stable,
+    body: Body::Scalar(enforce_policy),
+};
+
+fn enforce_policy(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
+    match args {
+        [Datum::Bool(true), ..] => Ok(Datum::Bool(true)),
+        [_, Datum::Text(message), ..] => Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message.to_string())),
+        _ => Err(SqlError::internal("invalid arguments to enforce_policy")),
+    }
+}
+
+/// Builds an expression that is true if `condition` is, and otherwise raises 42501 with this message.
+pub(crate) fn enforced(condition: Expr, message: String, column: Option<Expr>) -> Expr {
+    let message = Expr::Const(Datum::text(message), Type::plain(TypeId::TEXT));
+    Expr::Call { function: &ENFORCE_POLICY, args: [condition, message].into_iter().chain(column).collect(), ty: BOOL }
+}
+
+/// Builds `CASE WHEN guard THEN condition ELSE false END`. No executor evaluates `condition` unless `guard` is true.
+pub(crate) fn guarded(guard: Expr, condition: Expr) -> Expr {
+    let otherwise = Box::new(Expr::Const(Datum::Bool(false), BOOL));
+    Expr::Case { branches: vec![(guard, condition)], otherwise, ty: BOOL }
+}
+
+impl BoundCheck {
+    /// Creates the policy check of the rows that a statement inserts or updates. `expr` comes from [`enforced`].
+    pub(crate) fn of_policy(event: Event, expr: Expr) -> Self {
+        Self { name: event.word().into(), expr, view: false }
+    }
+
+    /// For a policy check, returns whether it applies to inserted or to updated rows.
+    pub fn policy_event(&self) -> Option<Event> {
+        let is_policy =
+            matches!(self.expr, Expr::Call { function, .. } if std::ptr::eq(function, &raw const ENFORCE_POLICY));
+        is_policy.then(|| if *self.name == *Event::Insert.word() { Event::Insert } else { Event::Update })
+    }
+}
+
+impl Query {
+    /// Makes the query a security barrier. With LIMIT, or with its own OFFSET, it admits no conditions at all.
+    pub(crate) fn set_security_barrier(&mut self) {
+        let offset = self.offset.take().unwrap_or(Expr::Const(Datum::Int8(0), INT8));
+        self.offset = Some(Expr::Relabel(Box::new(offset), INT8));
+    }
+
+    /// Returns whether the query is a security barrier.
+    pub fn is_security_barrier(&self) -> bool {
+        matches!(&self.offset, Some(Expr::Relabel(offset, _)) if offset.ty().id == TypeId::INT8)
+    }
+
+    /// Returns whether the query is a security barrier that neither skips nor limits rows.
+    pub fn admits_leakproof_conditions(&self) -> bool {
+        self.limit.is_none()
+            && matches!(&self.offset, Some(Expr::Relabel(offset, _)) if matches!(**offset, Expr::Const(Datum::Int8(0), _)))
+    }
+}
+
+impl Expr {
+    /// Returns whether the expression reveals nothing about the rows of `rel`, other than by its result. `None` stands
+    /// for every relation.
+    pub fn is_leakproof(&self, rel: Option<RelId>) -> bool {
+        let is_hidden = |own: &RelId| rel.is_none_or(|rel| rel == *own);
+        let reads = |expr: &Expr| {
+            expr.any(|part| match part {
+                Expr::Column(own, ..) | Expr::RowId(own) => is_hidden(own),
+                _ => part.subquery().is_some_and(|inner| inner.outer.iter().any(|(own, ..)| is_hidden(own))),
+            })
+        };
+        // The value of such a node may come from a hidden row.
+        let is_passed = |part: &Expr| matches!(part, Expr::Element(_) | Expr::Operand(_) | Expr::SubColumn(..));
+        !reads(self) || !self.any(|part| !is_leakproof_node(part, &is_hidden) && (reads(part) || part.any(is_passed)))
+    }
+}
+
+fn is_leakproof_node(node: &Expr, is_hidden: &dyn Fn(&RelId) -> bool) -> bool {
+    match node {
+        Expr::Call { function, .. } | Expr::InList { equal: function, .. } | Expr::Distinct { equal: function, .. } => {
+            is_leakproof_function(function)
+        }
+        Expr::QuantifiedSubquery { subquery, .. } => !subquery.outer.iter().any(|(own, ..)| is_hidden(own)),
+        Expr::Const(..)
+        | Expr::Param(..)
+        | Expr::Column(..)
+        | Expr::RowId(_)
+        | Expr::Element(_)
+        | Expr::Operand(_)
+        | Expr::SubColumn(..)
+        | Expr::Relabel(..)
+        | Expr::And(_)
+        | Expr::Or(_)
+        | Expr::Not(_)
+        | Expr::IsNull { .. }
+        | Expr::IsBool { .. }
+        | Expr::Quantified { .. }
+        | Expr::Case { .. }
+        | Expr::Coalesce(..)
+        | Expr::NullIf { .. }
+        | Expr::Row(..) => true,
+        _ => false,
+    }
+}
+
+/// Returns whether a built-in function has no error that depends on its arguments. These are the operators that indexes
+/// serve, other than pattern matches, and some functions that are commonly indexed.
+fn is_leakproof_function(function: &'static Function) -> bool {
+    let is_operator = |name| operators::by_name(name).iter().any(|operator| std::ptr::eq(operator.function, function));
+    let takes = |types: &[TypeId]| function.args.iter().all(|ty| types.contains(ty));
+    let is_widening =
+        function.result == TypeId::INT8 && function.name == "int8" && takes(&[TypeId::INT2, TypeId::INT4]);
+    !function.args.contains(&TypeId::RECORD) && (Comparison::of(function).is_some() || is_operator("<>"))
+        || takes(&[TypeId::JSONB, TypeId::ANYARRAY, TypeId::TEXT])
+            && ["@>", "<@", "&&", "?", "->", "->>"].into_iter().any(is_operator)
+        || takes(&[TypeId::TEXT]) && matches!(function.name, "lower" | "upper")
+        || matches!(function.name, "ts_match_vq" | "ts_match_qv")
+        || is_widening
+}
