@@ -29,7 +29,7 @@ export ROCKSDB_LIB_DIR ?= $(HOME)/.cache/cairn/rocksdb
 export ROCKSDB_STATIC ?= 1
 endif
 
-.PHONY: bindings test-bindings bench-library
+.PHONY: console test-console bindings test-bindings bench-library
 .PHONY: help run cluster build dist check test smoke record compare crash faults troubles fixture clients sim \
 	sim-cluster sim-cluster-campaign sim-tiers sim-tiers-campaign sim-tiers-negative sim-shrink sim-campaign \
 	negative model tsan asan miri races churn fmt clippy doc tools test-tools torture fuzz fuzz-all corpus \
@@ -39,11 +39,12 @@ endif
 
 help:
 	@echo "Build and run"
-	@echo "  run                           build and start a single node (connect with psql -p 4327)"
+	@echo "  run                           build and start a single node (psql -p 4327; web console on port 5327)"
 	@echo "  cluster                       build and start three replicas on this machine"
 	@echo "  build                         build the server: $(CAIRN)"
 	@echo "  bindings                      build the tarball, the Debian package, the wheel and the npm package in dist/"
 	@echo "  dist                          the same, with profile-guided optimization"
+	@echo "  console                       format the web console and rebuild its committed bundle"
 	@echo "  doc                           build the documentation of all crates"
 	@echo
 	@echo "Test"
@@ -107,6 +108,7 @@ test-tools:
 build: tools
 	cargo build --release -p cairn
 
+run: export CAIRN_HTTP_LISTEN ?= 127.0.0.1:5327
 run: build
 	$(CAIRN) run
 
@@ -351,6 +353,10 @@ dist: bench-build $(CARGO_TARGET_DIR)/tpch-0.01/lineitem
 	@scripts/install-tools bindings
 	@scripts/dist
 	@scripts/package $(CARGO_TARGET_DIR)/dist/cairn $(CARGO_TARGET_DIR)/dist/$(LIBRARY) dist
+
+console:
+	@scripts/install-tools console
+	scripts/console build
 
 bindings: tools
 	@scripts/install-tools bindings

@@ -302,7 +302,7 @@ struct Run {
     /// Address at which clients reach this instance, if it differs from --pg-listen.
     #[arg(long, value_name = "ADDRESS")]
     pg_advertise: Option<String>,
-    /// Address for SQL over HTTP and for health checks.
+    /// Address for the web console, SQL over HTTP and health checks.
     #[arg(long, value_name = "ADDRESS")]
     http_listen: Option<String>,
     /// Unix socket for logins without a password (default: admin.sock in the data directory).

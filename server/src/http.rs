@@ -29,7 +29,10 @@ pub(crate) fn start(config: &Config, node: Handle) -> Result<Option<Listener>, B
     let mut router = Router::default();
     cairn_http::add_health_routes(&mut router, &(node as Arc<dyn Health>));
     cairn_http::add_query_routes(&mut router, anonymous);
+    cairn_http::add_console_routes(&mut router);
     tracing::info!(address = %socket.local_addr()?, tls = settings.tls.is_some(), "listening for HTTP");
+    let scheme = if settings.tls.is_some() { "https" } else { "http" };
+    crate::process::print(&format!("web console: {scheme}://{}/", socket.local_addr()?));
     let listener = Listener::start(socket, settings, router);
     Ok(Some(listener.map_err(|error| format!("cannot start the HTTP listener: {error}"))?))
 }

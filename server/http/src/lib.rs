@@ -22,8 +22,9 @@
 //!
 //! ## Reading order
 //!
-//! `router`, `listener`, `origin`, `health`, then `query` with `query_body` and `sessions`.
+//! `router`, `listener`, `origin`, `health`, `console`, then `query` with `query_body` and `sessions`.
 
+mod console;
 mod health;
 mod listener;
 mod origin;
@@ -32,6 +33,7 @@ mod query_body;
 mod router;
 mod sessions;
 
+pub use console::add_console_routes;
 pub use health::{Health, add_health_routes};
 pub use hyper::{Method, StatusCode, header};
 pub use listener::{Listener, Settings};

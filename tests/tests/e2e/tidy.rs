@@ -19,7 +19,10 @@ fn files(extension: &str) -> Vec<PathBuf> {
         for entry in std::fs::read_dir(&directory).expect("a directory") {
             let path = entry.expect("an entry").path();
             let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-            if path.is_dir() && name != "target" && name != "cairn-data" && !name.starts_with('.') {
+            if path.is_dir()
+                && !["target", "cairn-data", "node_modules"].contains(&name.as_str())
+                && !name.starts_with('.')
+            {
                 directories.push(path);
             } else if path.extension().is_some_and(|found| found == extension) {
                 found.push(path);

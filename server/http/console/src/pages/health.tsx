@@ -1,0 +1,38 @@
+// The cluster's health, as a badge and as a summary.
+
+import { Badge, type Tone } from "../components/basics";
+import { Icon } from "../components/icon";
+import { type Cluster, type Health, healthOf } from "../data/cluster";
+import { plural } from "../data/format";
+import type { Polled } from "../data/poll";
+
+const STATES: Record<Health["state"], { tone: Tone; name: string; summary: string }> = {
+  healthy: { tone: "good", name: "Healthy", summary: "All is well" },
+  degraded: { tone: "warning", name: "Degraded", summary: "All data is served, but the cluster needs attention" },
+  unavailable: { tone: "bad", name: "Unavailable", summary: "A replica set does not serve its data" },
+};
+
+export function HealthBadge({ cluster: { data, error, isLate } }: { cluster: Polled<Cluster> }) {
+  if (error) return <Badge tone="bad">Not connected</Badge>;
+  if (isLate) return <Badge tone="warning">Waiting for the server</Badge>;
+  if (!data) return null;
+  const { tone, name } = STATES[healthOf(data).state];
+  return <Badge tone={tone}>{name}</Badge>;
+}
+
+export function HealthSummary({ cluster }: { cluster: Cluster }) {
+  const { state, problems } = healthOf(cluster);
+  const online = cluster.instances.filter((instance) => instance.online).length;
+  return (
+    <div class={`note ${STATES[state].tone}`}>
+      <Icon name={state === "healthy" ? "check" : "alert"} />
+      <div>
+        <strong>{STATES[state].summary}.</strong> {online} of {plural(cluster.instances.length, "instance")} online in{" "}
+        {plural(cluster.replicasets.length, "replica set")}.{cluster.moves.length > 0 && " Buckets are being moved."}
+        {problems.map((problem) => (
+          <p key={problem}>{problem}</p>
+        ))}
+      </div>
+    </div>
+  );
+}

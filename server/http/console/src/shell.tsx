@@ -1,0 +1,135 @@
+// The frame around the pages: navigation, health and the choice of database. It owns the queries that outlive a page.
+
+import { useContext, useEffect, useRef, useState } from "preact/hooks";
+import { Icon, Logo } from "./components/icon";
+import { useClient } from "./data/client";
+import { loadCluster } from "./data/cluster";
+import { useMetrics } from "./data/metrics";
+import { type Load, usePoll } from "./data/poll";
+import { type Draft, EditorPage } from "./editor/page";
+import { HealthBadge } from "./pages/health";
+import { Overview } from "./pages/overview";
+import { Sessions } from "./pages/sessions";
+import { Statements } from "./pages/statements";
+import { Tables } from "./pages/tables";
+import { Topology } from "./pages/topology";
+import { ThemeContext } from "./theme";
+
+const PAGES = {
+  overview: "Overview",
+  topology: "Topology",
+  sessions: "Sessions",
+  statements: "Statements",
+  tables: "Tables",
+  editor: "SQL editor",
+};
+type Page = keyof typeof PAGES;
+
+interface Identity {
+  role: string;
+  version: string;
+  databases: string[];
+}
+
+const loadIdentity: Load<Identity | undefined> = async (client, signal) => {
+  const sql = `SELECT session_user AS role, version() AS version, ARRAY(
+    SELECT datname::text FROM pg_database
+    WHERE datallowconn AND NOT datistemplate AND has_database_privilege(oid, 'CONNECT') ORDER BY 1) AS databases`;
+  return (await client.select<Identity>(sql, [], signal))[0];
+};
+
+/** Returns the page that the address names. */
+function usePage(): Page {
+  const current = () => (Object.keys(PAGES) as Page[]).find((page) => location.hash === `#/${page}`) ?? "overview";
+  const [page, setPage] = useState(current);
+  useEffect(() => {
+    const follow = () => setPage(current());
+    addEventListener("hashchange", follow);
+    follow();
+    return () => removeEventListener("hashchange", follow);
+  }, []);
+  useEffect(() => void (document.title = `${PAGES[page]} · Cairn`), [page]);
+  return page;
+}
+
+interface Props {
+  onDatabase: (database: string) => void;
+  onToggleTheme: () => void;
+  onSignOut: () => void;
+}
+
+export function Shell({ onDatabase, onToggleTheme, onSignOut }: Props) {
+  const { login } = useClient();
+  const isDark = useContext(ThemeContext) === "dark";
+  const page = usePage();
+  const main = useRef<HTMLElement>(null);
+  const cluster = usePoll(loadCluster);
+  const metrics = useMetrics();
+  const identity = usePoll(loadIdentity, { intervalMs: 30_000 });
+  const [draft, setDraft] = useState<Draft>();
+  const openInEditor = (sql: string) => {
+    setDraft({ sql });
+    location.hash = "#/editor";
+  };
+  const databases = new Set([...(identity.data?.databases ?? []), login.database]);
+  const themeAction = isDark ? "Switch to the light theme" : "Switch to the dark theme";
+
+  return (
+    <div class="shell">
+      <button class="skip" onClick={() => main.current?.focus()}>
+        Skip to content
+      </button>
+      <aside>
+        <Logo />
+        <nav aria-label="Pages">
+          {(Object.keys(PAGES) as Page[]).map((name) => (
+            <a key={name} href={`#/${name}`} aria-current={name === page ? "page" : undefined}>
+              <Icon name={name} />
+              {PAGES[name]}
+            </a>
+          ))}
+        </nav>
+        <footer class="muted">
+          {/Cairn [^)]*/.exec(identity.data?.version ?? "")?.[0]}
+          <a href="console/licenses.txt" target="_blank" rel="noreferrer">
+            Licences
+          </a>
+        </footer>
+      </aside>
+      <header class="top">
+        <h1>{PAGES[page]}</h1>
+        <span class="grow" role="status">
+          <HealthBadge cluster={cluster} />
+        </span>
+        <label class="inline">
+          Database
+          <select value={login.database} onChange={(event) => onDatabase(event.currentTarget.value)}>
+            {[...databases].map((name) => (
+              <option key={name} value={name}>
+                {name}
+              </option>
+            ))}
+          </select>
+        </label>
+        <span class="role" title="The signed-in role">
+          {identity.data?.role ?? login.user}
+        </span>
+        <button class="quiet" aria-label={themeAction} title={themeAction} onClick={onToggleTheme}>
+          <Icon name={isDark ? "sun" : "moon"} />
+        </button>
+        <button class="quiet" aria-label="Sign out" title="Sign out" onClick={onSignOut}>
+          <Icon name="exit" />
+        </button>
+      </header>
+      <main ref={main} tabIndex={-1}>
+        {page === "overview" && <Overview cluster={cluster} metrics={metrics} />}
+        {page === "topology" && <Topology cluster={cluster} />}
+        {page === "sessions" && <Sessions />}
+        {page === "statements" && <Statements onEdit={openInEditor} />}
+        {page === "tables" && <Tables key={login.database} onEdit={openInEditor} />}
+        {/* The editor stays mounted, so its text, result and running statement survive a visit to another page. */}
+        <EditorPage key="editor" isVisible={page === "editor"} draft={draft} onCatalogChange={identity.refresh} />
+      </main>
+    </div>
+  );
+}
