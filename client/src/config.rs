@@ -1,5 +1,6 @@
 //! Connection settings and connection URLs.
 
+use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,10 +19,26 @@ pub trait Connector: Send + Sync {
     /// Returns a new stream on which the server expects a startup packet or a cancel request.
     fn open(&self) -> Result<UnixStream>;
 
+    /// Returns a connector whose streams the server attributes to `client`, or `None` if it cannot.
+    fn on_behalf_of(&self, _client: RemoteClient) -> Option<Arc<dyn Connector>> {
+        None
+    }
+
     /// Returns the error to report when one of these streams breaks.
     fn connection_lost(&self, cause: io::Error) -> Error {
         connection_lost(cause)
     }
+}
+
+/// The connection of a client for which a front end, such as the HTTP listener, opens sessions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RemoteClient {
+    /// The client's address.
+    pub address: SocketAddr,
+    /// The address that it connected to.
+    pub server: SocketAddr,
+    /// Whether the connection uses TLS.
+    pub is_tls: bool,
 }
 
 /// Receives each statement before it is sent. It refuses the statement by returning the reason.

@@ -44,7 +44,7 @@ mod tls;
 mod transport;
 
 pub use cancel::CancelHandle;
-pub use config::{Config, Connector, Host, Policy, SslMode};
+pub use config::{Config, Connector, Host, Policy, RemoteClient, SslMode};
 pub use connection::{Connection, Notification, TransactionStatus};
 pub use error::{Diagnostic, Error, Result};
 pub use postgres_types as types;
@@ -55,4 +55,5 @@ pub use sql_text::{
     begin_as_of, number_named_placeholders, number_placeholders, quote_identifier, quote_literal, split_statements,
 };
 pub use statement::{Params, Statement};
+pub use tls::verifying_tls_config;
 pub use transport::{connect_unix, with_short_path};

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -18,7 +18,13 @@ use crate::{Config, SslMode};
 /// The system's trusted certificates on Debian and on Red Hat.
 const SYSTEM_ROOTS: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
-pub(crate) fn handshake(stream: &mut TcpStream, host: &str, config: &Config) -> io::Result<ClientConnection> {
+/// Returns TLS settings that verify a server's certificate and name, as [`SslMode::VerifyFull`] does, for use with
+/// another protocol. Without `root_cert`, the system's certificates are trusted.
+pub fn verifying_tls_config(root_cert: Option<PathBuf>) -> io::Result<ClientConfig> {
+    settings(&Config { ssl_mode: SslMode::VerifyFull, ssl_root_cert: root_cert, ..Config::default() })
+}
+
+fn settings(config: &Config) -> io::Result<ClientConfig> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = Verifier {
         roots: trusted_roots(config)?,
@@ -31,8 +37,12 @@ pub(crate) fn handshake(stream: &mut TcpStream, host: &str, config: &Config) -> 
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
+    Ok(settings)
+}
+
+pub(crate) fn handshake(stream: &mut TcpStream, host: &str, config: &Config) -> io::Result<ClientConnection> {
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let mut tls = ClientConnection::new(Arc::new(settings), name).map_err(io::Error::other)?;
+    let mut tls = ClientConnection::new(Arc::new(settings(config)?), name).map_err(io::Error::other)?;
     while tls.is_handshaking() {
         tls.complete_io(stream)?;
     }

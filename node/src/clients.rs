@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use cairn_cluster::{Endpoint, Replica};
 use cairn_sql_session::Core;
-use cairn_sql_wire::{Admission, Auth, Stream, TcpTransport, Verifier};
+use cairn_sql_wire::{Admission, Auth, ClientAddress, Stream, TcpTransport, Verifier};
 use tokio::net::{TcpStream, UnixStream};
 
 /// Serves the connections that the caller of [`run`](crate::run) accepts. It exists only on the primary core, and each
@@ -130,10 +130,24 @@ impl Clients {
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
 
+    /// Reopens the file of the audit log, after it was renamed. Returns whether the node has an audit log.
+    pub fn reopen_audit_log(&self) -> bool {
+        let log = match &self.0 {
+            Route::Local(endpoint) => endpoint.services().audit.clone(),
+            Route::Replicated(replica, _) => replica.audit_log(),
+        };
+        log.inspect(|log| log.reopen()).is_some()
+    }
+
     fn serve(&self, stream: Stream) {
+        let address = ClientAddress::of(&stream);
+        self.serve_from(stream, address);
+    }
+
+    pub(crate) fn serve_from(&self, stream: Stream, address: ClientAddress) {
         match &self.0 {
-            Route::Local(endpoint) => endpoint.serve(stream),
-            Route::Replicated(replica, _) => replica.serve_client(stream),
+            Route::Local(endpoint) => endpoint.serve_from(stream, address),
+            Route::Replicated(replica, _) => replica.serve_client(stream, address),
         }
     }
 }

@@ -10,8 +10,8 @@ use cairn_cluster::{
 use cairn_config::Config;
 use cairn_engine_api::Persisted;
 use cairn_sql_analytics::Analytics;
-use cairn_sql_session::{Core, CoreConfig, ReplicaSetOverview};
-use cairn_sql_wire::{Auth, CancelRegistry, LeaderLease, ListenerContext, ReaderCores};
+use cairn_sql_session::{AuditLog, Core, CoreConfig, ReplicaSetOverview};
+use cairn_sql_wire::{Auth, CancelRegistry, LeaderLease, ListenerContext, LoginServices, ReaderCores};
 use cairn_txn::{CommitLog, Shard};
 use tokio::sync::mpsc;
 
@@ -98,15 +98,16 @@ impl Context {
     /// Creates the endpoint for clients, which also serves those that connect to the replica sets of tiers.
     pub(crate) fn client_endpoint(&self, reception: ListenerContext, access: Rc<AccessControl>) -> Rc<Endpoint> {
         let core = reception.core.clone();
-        let endpoint = reception::endpoint(&self.config, reception, Some(access));
+        let endpoint = reception::endpoint(&self.config, reception, Some(access), self.resources.login_services());
         serve_tier_clients(&self.remote, &core, &endpoint);
         endpoint
     }
 
     /// Creates the endpoint for the sessions that a coordinator opens. They must see the newest rows, so they stay on
-    /// the primary core.
+    /// the primary core. Only the coordinator records their statements in its audit log.
     pub(crate) fn participant_endpoint(&self, reception: ListenerContext) -> Rc<Endpoint> {
-        reception::endpoint(&self.config, ListenerContext { auth: Auth::Trust, keeps_readers: true, ..reception }, None)
+        let reception = ListenerContext { auth: Auth::Trust, keeps_readers: true, ..reception };
+        reception::endpoint(&self.config, reception, None, LoginServices::default())
     }
 
     fn core_config(&self) -> CoreConfig {
@@ -136,6 +137,10 @@ fn view_of(replica: &Rc<Replica>) -> Box<dyn Fn() -> ReplicaSetOverview> {
 }
 
 impl LocalNode for Context {
+    fn audit_log(&self) -> Option<AuditLog> {
+        self.resources.login_services().audit
+    }
+
     fn open_shard(&self, log: Box<dyn CommitLog>, start: Persisted) -> Shard {
         self.storage.open_shard(&self.config, log, start)
     }
@@ -171,6 +176,6 @@ impl LocalNode for Context {
         access: Rc<AccessControl>,
     ) -> Result<Rc<Endpoint>, BoxError> {
         let reception = reception::new(&self.config, core, cancels, Some(freshness))?;
-        Ok(reception::endpoint(&self.config, reception, Some(access)))
+        Ok(reception::endpoint(&self.config, reception, Some(access), self.resources.login_services()))
     }
 }

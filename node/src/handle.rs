@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cairn_sql_session::LocalFuture;
+use cairn_sql_wire::{ClientAddress, Stream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
@@ -53,13 +54,21 @@ impl Handle {
         self.connect_with(Clients::serve_unix)
     }
 
+    /// Like [`Self::connect`], on behalf of a client whose own connection is `address`.
+    pub fn connect_from(&self, address: ClientAddress) -> Result<UnixStream, Error> {
+        self.connect_with(move |clients, stream| clients.serve_from(Stream::Unix(stream), address))
+    }
+
     /// Like [`Self::connect`], but the connection needs no password, as on the admin socket, and is served even
     /// after [`Clients::refuse_new_sessions`].
     pub fn connect_admin(&self) -> Result<UnixStream, Error> {
         self.connect_with(Clients::serve_internal)
     }
 
-    fn connect_with(&self, serve: fn(&Clients, tokio::net::UnixStream)) -> Result<UnixStream, Error> {
+    fn connect_with(
+        &self,
+        serve: impl FnOnce(&Clients, tokio::net::UnixStream) + Send + 'static,
+    ) -> Result<UnixStream, Error> {
         let failed = |error| Error::io("cannot create a connection", error);
         let (client, server) = UnixStream::pair().map_err(failed)?;
         server.set_nonblocking(true).map_err(failed)?;

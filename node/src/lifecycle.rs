@@ -22,7 +22,7 @@ use crate::instance::Instance;
 use crate::location::Location;
 use crate::resources::Resources;
 use crate::shards::Planned;
-use crate::{Clients, Error, Options, admin_socket, reception};
+use crate::{Clients, Error, Options, admin_socket, login_services, reception};
 
 /// Why a node stopped, if not because of an [`Error`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,7 +51,7 @@ where
         return Err(Error::Config("a cluster member cannot be embedded: start it with `cairn run`".to_owned()));
     }
     let (admin, socket_file) = admin_socket::bind(&options.config)?.unzip();
-    let (resources, threads) = (Resources::default(), ThreadGroup::default());
+    let (resources, threads) = (Resources::new(login_services::open(&options.config)?), ThreadGroup::default());
     let primary_core = || {
         let (tasks, mut instance) = (LocalSet::new(), None);
         let stopped =
@@ -75,6 +75,9 @@ where
         true => primary_core(),
         false => threads.enter(primary_core),
     });
+    if let Some(log) = resources.login_services().audit {
+        log.close(&stopped.as_ref().map_or_else(Error::to_string, |stop| format!("{stop:?}").to_lowercase()));
+    }
     resources.hold_location(location);
     let closed = resources.release(&threads, socket_file, options.leak_on_stop);
     stopped.and_then(|stop| closed.map(|()| stop))

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use cairn_cluster::{AccessControl, Endpoint, certificates};
 use cairn_config::{AuthMethod, Config, TlsFiles};
 use cairn_sql_session::Core;
-use cairn_sql_wire::{Auth, Binding, CancelRegistry, LeaderLease, ListenerContext, ResponseSignal, Verifier};
+use cairn_sql_wire::{
+    Auth, Binding, CancelRegistry, LeaderLease, ListenerContext, LoginServices, ResponseSignal, Verifier,
+};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
@@ -44,8 +46,13 @@ pub(crate) fn new(
 /// Creates an endpoint that accepts twice as many connections as sessions, as PostgreSQL does: a cancel request must
 /// get through when all sessions are taken, and silent connections must not exhaust memory. The limit is lower if the
 /// process may open few files.
-pub(crate) fn endpoint(config: &Config, reception: ListenerContext, access: Option<Rc<AccessControl>>) -> Rc<Endpoint> {
-    Endpoint::new(reception, access, (2 * config.pg_connections_max).min(machine::connections_max()))
+pub(crate) fn endpoint(
+    config: &Config,
+    reception: ListenerContext,
+    access: Option<Rc<AccessControl>>,
+    services: LoginServices,
+) -> Rc<Endpoint> {
+    Endpoint::new(reception, access, services, (2 * config.pg_connections_max).min(machine::connections_max()))
 }
 
 /// Returns the configured authentication method.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use cairn_engine_api::Engine;
 use cairn_sql_analytics::ThreadGroup;
 use cairn_sql_session::DirtyBytes;
+use cairn_sql_wire::LoginServices;
 use cairn_storage::Registered;
 
 use crate::Error;
@@ -18,7 +19,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The engines and directories of a node and its shards. Each core thread holds a clone until it has finished.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct Resources(Arc<Mutex<Held>>);
 
 #[derive(Default)]
@@ -26,9 +27,18 @@ struct Held {
     engines: Vec<Arc<dyn Engine>>,
     locations: Vec<Location>,
     dirty_bytes: Arc<DirtyBytes>,
+    login_services: LoginServices,
 }
 
 impl Resources {
+    pub(crate) fn new(login_services: LoginServices) -> Self {
+        Self(Arc::new(Mutex::new(Held { login_services, ..Held::default() })))
+    }
+
+    pub(crate) fn login_services(&self) -> LoginServices {
+        self.held().login_services.clone()
+    }
+
     pub(crate) fn hold_engines(&self, engines: &[Registered]) {
         self.held().engines.extend(engines.iter().map(|registered| registered.engine.clone()));
     }

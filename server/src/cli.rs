@@ -311,6 +311,9 @@ struct Run {
     /// Directory for the BACKUP statement (default: backup in the data directory).
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<String>,
+    /// File of the audit log.
+    #[arg(long, value_name = "FILE")]
+    audit: Option<String>,
     /// Address of an instance of the cluster to join. May be repeated.
     #[arg(long, value_name = "ADDRESS")]
     peer: Vec<String>,
@@ -347,7 +350,7 @@ impl Run {
     /// Converts the options to assignments of configuration keys.
     fn assignments(&self) -> Vec<Assignment> {
         let listed = |list: &[String]| (!list.is_empty()).then(|| list.join(","));
-        let options: [(&str, &str, Option<String>); 20] = [
+        let options: [(&str, &str, Option<String>); _] = [
             ("--data-dir", "instance.instance_dir", self.data_dir.clone()),
             ("--memory", "instance.memory", self.memory.then(|| "true".to_owned())),
             ("--pg-listen", "instance.pg.listen", self.pg_listen.clone()),
@@ -358,6 +361,7 @@ impl Run {
             ("--http-listen", "instance.http_listen", self.http_listen.clone()),
             ("--admin-sock", "instance.admin_socket", self.admin_sock.clone()),
             ("--backup-dir", "instance.backup_dir", self.backup_dir.clone()),
+            ("--audit", "instance.audit", self.audit.clone()),
             ("--peer", "instance.peer", listed(&self.peer)),
             ("--failure-domain", "instance.failure_domain", listed(&self.failure_domain)),
             ("--init-replication-factor", "cluster.default_replication_factor", self.init_replication_factor.clone()),

@@ -3,10 +3,10 @@
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-use cairn_client::{Connector, Host};
+use cairn_client::{Connector, Host, RemoteClient};
 use cairn_config::Config;
 use cairn_http::{BoxFuture, Health, Listener, Router, Settings};
-use cairn_node::{BoxError, Handle};
+use cairn_node::{BoxError, ClientAddress, Handle};
 
 use crate::embedded::node_error;
 use crate::listener::bind_tcp;
@@ -42,6 +42,21 @@ struct LocalNode(Handle);
 impl Connector for LocalNode {
     fn open(&self) -> cairn_client::Result<UnixStream> {
         self.0.connect().map_err(node_error)
+    }
+
+    fn on_behalf_of(&self, client: RemoteClient) -> Option<Arc<dyn Connector>> {
+        let is_private = client.is_tls || client.address.ip().to_canonical().is_loopback();
+        let address = ClientAddress { client: Some(client.address), server: Some(client.server), is_private };
+        Some(Arc::new(HttpClient(self.0.clone(), address)))
+    }
+}
+
+/// Opens the sessions of one HTTP client.
+struct HttpClient(Handle, ClientAddress);
+
+impl Connector for HttpClient {
+    fn open(&self) -> cairn_client::Result<UnixStream> {
+        self.0.connect_from(self.1).map_err(node_error)
     }
 }
 

@@ -109,7 +109,8 @@ async fn serve(config: Config, tcp: TcpListener, clients: Clients) -> Result<(),
     };
     let version = env!("CARGO_PKG_VERSION");
     process::print(&format!("cairn {version}{member} is ready: psql -h {} -p {}", address.ip(), address.port()));
-    let signal = signals::shutdown_requested().await.map_err(|error| format!("cannot wait for signals: {error}"))?;
+    let signal = signals::handle_until_shutdown(|| clients.reopen_audit_log()).await;
+    let signal = signal.map_err(|error| format!("cannot wait for signals: {error}"))?;
     tracing::info!(signal, "shutting down");
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use cairn_config::Config;
 use cairn_sql_session::AccessPolicy;
+use cairn_sql_wire::ClientAddress;
 
 use crate::Error;
 use crate::secret::Secret;
@@ -16,6 +17,8 @@ pub struct Credentials {
     pub(crate) address: String,
     /// The restrictions that it declares for its clients.
     pub(crate) access: AccessPolicy,
+    /// The client that it forwards over the connection, if any.
+    pub(crate) client: Option<ClientAddress>,
 }
 
 impl Credentials {
@@ -23,7 +26,13 @@ impl Credentials {
     pub fn read(config: &Config) -> Result<Self, Error> {
         let address = Some(config.peer_address()).filter(|address| !address.ends_with(":0")).unwrap_or_default();
         let access = crate::access::configured(config);
-        Ok(Self { secret: Secret::read(config)?, tls: Tls::read(config)?, address: address.to_owned(), access })
+        Ok(Self {
+            secret: Secret::read(config)?,
+            tls: Tls::read(config)?,
+            address: address.to_owned(),
+            access,
+            client: None,
+        })
     }
 
     /// Returns whether peers are not authenticated at all.

@@ -6,7 +6,8 @@ use std::rc::Rc;
 use cairn_sql_session::{AccessPolicy, CancelFlag, Core};
 use cairn_sql_types::SqlError;
 use cairn_sql_wire::{
-    Admission, Auth, ConnectionError, ListenerContext, Stream, reject_over_limit, reject_with_error, serve_with_reserve,
+    Admission, Auth, ClientAddress, ConnectionError, ListenerContext, Login, LoginServices, Stream, reject_over_limit,
+    reject_with_error, serve_login,
 };
 
 use crate::access::{self, AccessControl};
@@ -20,6 +21,7 @@ pub struct Endpoint {
     reception: ListenerContext,
     /// Decides which clients are admitted. `None`: only coordinators connect, which have admitted their clients.
     access: Option<Rc<AccessControl>>,
+    services: LoginServices,
     /// Open connections, including those that have not sent a startup packet yet.
     open: Cell<usize>,
     open_max: usize,
@@ -39,8 +41,13 @@ enum ClientKind {
 
 impl Endpoint {
     /// Creates an endpoint that refuses connections while `open_max` are open.
-    pub fn new(reception: ListenerContext, access: Option<Rc<AccessControl>>, open_max: usize) -> Rc<Self> {
-        Rc::new(Self { reception, access, open: Cell::new(0), open_max, refuses_sessions: Cell::new(false) })
+    pub fn new(
+        reception: ListenerContext,
+        access: Option<Rc<AccessControl>>,
+        services: LoginServices,
+        open_max: usize,
+    ) -> Rc<Self> {
+        Rc::new(Self { reception, access, services, open: Cell::new(0), open_max, refuses_sessions: Cell::new(false) })
     }
 
     pub(crate) fn access(&self) -> Option<&Rc<AccessControl>> {
@@ -54,7 +61,18 @@ impl Endpoint {
 
     /// Serves a client in a new task on the calling thread.
     pub fn serve(self: &Rc<Self>, stream: Stream) {
-        self.serve_forwarded(stream, None, &[]);
+        let address = ClientAddress::of(&stream);
+        self.serve_from(stream, address);
+    }
+
+    /// Like [`Self::serve`], for a client whose own connection is `address`.
+    pub fn serve_from(self: &Rc<Self>, stream: Stream, address: ClientAddress) {
+        self.serve_forwarded(stream, address, None, &[]);
+    }
+
+    /// Returns the instance's audit log and directory.
+    pub fn services(&self) -> &LoginServices {
+        &self.services
     }
 
     /// Like [`Self::serve`]. If another instance forwards the client, the session ends when that instance stops
@@ -62,36 +80,45 @@ impl Endpoint {
     pub(crate) fn serve_forwarded(
         self: &Rc<Self>,
         stream: Stream,
+        address: ClientAddress,
         forwarded: Option<Rc<ForwardedClient>>,
         policies: &[AccessPolicy],
     ) {
         let policies = self.access().map(|access| access.policies(self.core(), policies)).transpose();
         let admission = policies.map(|policies| policies.as_deref().map(access::admission));
-        self.spawn(stream, forwarded, admission, ClientKind::Ordinary);
+        self.spawn(stream, address, forwarded, admission, ClientKind::Ordinary);
     }
 
     /// Serves a client on the given conditions instead of those of the access rule.
     pub fn serve_with(self: &Rc<Self>, stream: Stream, admission: Admission) {
-        self.spawn(stream, None, Ok(Some(admission)), ClientKind::Ordinary);
+        let address = ClientAddress::of(&stream);
+        self.spawn(stream, address, None, Ok(Some(admission)), ClientKind::Ordinary);
     }
 
     /// Serves a client of the admin socket. It needs no password, and may use the reserved sessions.
     pub fn serve_admin(self: &Rc<Self>, stream: Stream) {
-        self.serve_forwarded_admin(stream, None);
+        let address = ClientAddress::of(&stream);
+        self.serve_forwarded_admin(stream, address, None);
     }
 
     /// Like [`Self::serve_admin`], for a client in this process, to which [`Self::refuse_new_sessions`] does not apply.
     pub fn serve_internal(self: &Rc<Self>, stream: Stream) {
-        self.spawn(stream, None, self.admin_admission(), ClientKind::Internal);
+        let address = ClientAddress::of(&stream);
+        self.spawn(stream, address, None, self.admin_admission(), ClientKind::Internal);
     }
 
-    /// Refuses the clients that have not logged in yet, including those that are already connected, or admits them again.
+    /// Refuses the clients that have not logged in yet, even if they are already connected, or admits them again.
     pub fn refuse_new_sessions(&self, refuses: bool) {
         self.refuses_sessions.set(refuses);
     }
 
-    pub(crate) fn serve_forwarded_admin(self: &Rc<Self>, stream: Stream, forwarded: Option<Rc<ForwardedClient>>) {
-        self.spawn(stream, forwarded, self.admin_admission(), ClientKind::Admin);
+    pub(crate) fn serve_forwarded_admin(
+        self: &Rc<Self>,
+        stream: Stream,
+        address: ClientAddress,
+        forwarded: Option<Rc<ForwardedClient>>,
+    ) {
+        self.spawn(stream, address, forwarded, self.admin_admission(), ClientKind::Admin);
     }
 
     fn admin_admission(&self) -> Result<Option<Admission>, SqlError> {
@@ -105,11 +132,13 @@ impl Endpoint {
     fn spawn(
         self: &Rc<Self>,
         stream: Stream,
+        address: ClientAddress,
         forwarded: Option<Rc<ForwardedClient>>,
         admission: Result<Option<Admission>, SqlError>,
         kind: ClientKind,
     ) {
-        let reserve = if kind == ClientKind::Ordinary { 0 } else { ADMIN_RESERVE };
+        let is_admin = kind != ClientKind::Ordinary;
+        let reserve = if is_admin { ADMIN_RESERVE } else { 0 };
         let slot = Slot::acquire(self, reserve);
         tokio::task::spawn_local(async move {
             let Some(Slot(endpoint)) = &slot else { return reject_over_limit(stream).await };
@@ -123,7 +152,9 @@ impl Endpoint {
                     flag.end_session();
                 }
             };
-            match serve_with_reserve(stream, &endpoint.reception, admission.as_ref(), &report, reserve).await {
+            let login =
+                Login { admission: admission.as_ref(), address, services: &endpoint.services, is_admin, reserve };
+            match serve_login(stream, &endpoint.reception, login, &report).await {
                 Ok(()) => {}
                 Err(ConnectionError::Io(error)) => tracing::debug!(%error, "connection lost"),
                 Err(error) => tracing::warn!(%error, "connection ended"),

@@ -16,7 +16,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use cairn_sql_session::{AccessPolicy, Core};
-use cairn_sql_wire::{Stream, TcpTransport};
+use cairn_sql_wire::{ClientAddress, Stream, TcpTransport};
 use tokio::time::{Instant, timeout};
 
 use crate::connector::Connector;
@@ -101,7 +101,12 @@ impl Gateways {
     }
 
     /// Takes a parked connection to the database's coordinator, and sends it the policies that the client must satisfy.
-    pub(crate) async fn next(&self, database: &str, policies: &[AccessPolicy]) -> Option<Incoming> {
+    pub(crate) async fn next(
+        &self,
+        database: &str,
+        policies: &[AccessPolicy],
+        client: ClientAddress,
+    ) -> Option<Incoming> {
         loop {
             let newest = {
                 let mut waiting = self.waiting.borrow_mut();
@@ -109,8 +114,13 @@ impl Gateways {
                 waiting.remove(at)
             };
             let Waiting { mut incoming, .. } = newest;
-            let knows_policies = incoming.hello.access.is_some();
-            incoming.answer(if knows_policies { Answer::Policies(policies.to_vec()) } else { Answer::Welcome }).await;
+            // An older coordinator cannot read the newer answers.
+            let answer = match (incoming.hello.reads_client, incoming.hello.access.is_some()) {
+                (true, _) => Answer::Client(policies.to_vec(), client),
+                (false, true) => Answer::Policies(policies.to_vec()),
+                (false, false) => Answer::Welcome,
+            };
+            incoming.answer(answer).await;
             if let Ok(Ok(_)) =
                 timeout(CONFIRM_TIMEOUT, frames::read_up_to(&mut incoming.stream, HANDSHAKE_BYTES_MAX)).await
             {
@@ -168,10 +178,10 @@ async fn serve_one(cluster: String, tiers: Rc<RemoteSets>, core: Weak<Core>, end
             Err(_) => Ok(None),
         };
         match forwarded {
-            Ok(Some((leader, line, policies))) if active_core(&core).is_some() => {
+            Ok(Some((leader, line, address, policies))) if active_core(&core).is_some() => {
                 let connector = connector.clone();
                 let client = forwarders.register(leader.clone(), async move || connector.responds(&leader).await);
-                endpoint.serve_forwarded(Stream::Tcp(line), Some(client), &policies);
+                endpoint.serve_forwarded(Stream::Tcp(line), address, Some(client), &policies);
             }
             Ok(_) => tokio::time::sleep(RETRY).await,
             // No client arrived within the renewal interval.
@@ -182,16 +192,23 @@ async fn serve_one(cluster: String, tiers: Rc<RemoteSets>, core: Weak<Core>, end
 
 impl Connector {
     /// Waits for the next client of the replica set at `address`. Returns the address of the leader that forwards it,
-    /// the connection, and the policies that it must satisfy. Returns `None` if the replica set cannot be reached.
-    async fn client_from(&self, address: &str, database: &str) -> Option<(String, TcpTransport, Vec<AccessPolicy>)> {
+    /// the connection, the client's address and the policies that it must satisfy. Returns `None` if the replica set
+    /// cannot be reached.
+    async fn client_from(
+        &self,
+        address: &str,
+        database: &str,
+    ) -> Option<(String, TcpTransport, ClientAddress, Vec<AccessPolicy>)> {
         let (leader, mut line, answer) =
             self.ask_leader(address, || Request::Gateway(database.to_owned())).await.ok()?;
-        let policies = match answer {
-            Answer::Policies(policies) => policies,
-            Answer::Welcome => Vec::new(),
+        let (policies, client) = match answer {
+            Answer::Client(policies, client) => (policies, Some(client)),
+            Answer::Policies(policies) => (policies, None),
+            Answer::Welcome => (Vec::new(), None),
             _ => return None,
         };
         frames::write(&mut line, Kind::Hello, &[]).await.ok()?;
-        Some((leader, line, policies))
+        let client = ClientAddress::forwarded(client, &line);
+        Some((leader, line, client, policies))
     }
 }

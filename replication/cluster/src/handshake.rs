@@ -15,13 +15,14 @@ use std::time::Duration;
 use cairn_base::seam::{Clock, SystemClock};
 use cairn_raft::Member;
 use cairn_sql_session::AccessPolicy;
-use cairn_sql_wire::TcpTransport;
+use cairn_sql_wire::{ClientAddress, TcpTransport};
 use serde::{Deserialize, Serialize};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use crate::Error;
+use crate::audit::AuditedCommand;
 use crate::credentials::Credentials;
 use crate::directory::BackupPart;
 use crate::frames::{self, HANDSHAKE_BYTES_MAX, Kind};
@@ -50,6 +51,12 @@ pub(crate) struct Hello {
     /// The sender's restrictions on clients. Absent if the request needs none, or the sender predates the access rule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) access: Option<AccessPolicy>,
+    /// The client that the sender forwards. Absent if the sender predates this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) client: Option<ClientAddress>,
+    /// Whether the sender can read [`Answer::Client`].
+    #[serde(default)]
+    pub(crate) reads_client: bool,
     /// The sender's wall clock, in microseconds since 1970.
     clock: u64,
     nonce: String,
@@ -198,6 +205,8 @@ pub enum Answer {
     Welcome,
     /// To `Gateway`: a client follows, which must satisfy these. To `AccessRule`: the replica set's own rule.
     Policies(Vec<AccessPolicy>),
+    /// To `Gateway`: like `Policies`, with the address of the client.
+    Client(Vec<AccessPolicy>, ClientAddress),
     /// The sender is now a member.
     Joined {
         /// The ID of the Raft group.
@@ -339,6 +348,8 @@ pub(crate) async fn dial(
         address: credentials.address.clone(),
         access: matches!(request, Request::Messages(_) | Request::Client | Request::AdminClient | Request::Gateway(_))
             .then(|| credentials.access.clone()),
+        client: credentials.client,
+        reads_client: true,
         request,
         clock,
         nonce: nonce.clone(),
@@ -364,6 +375,8 @@ pub(crate) async fn dial(
 pub(crate) struct Incoming {
     pub(crate) stream: TcpTransport,
     pub(crate) hello: Hello,
+    /// Set if the audit log records the request with its answer.
+    pub(crate) audit: Option<AuditedCommand>,
     proof: String,
 }
 
@@ -399,7 +412,7 @@ impl Incoming {
             () => hello.clock_skew_error().map(Answer::Later),
         };
         let proof = credentials.secret.prove("listens", &[hello.nonce.as_bytes()]);
-        let mut incoming = Self { stream, hello, proof };
+        let mut incoming = Self { stream, hello, audit: None, proof };
         match rejection {
             None => Some(incoming),
             Some(refusal) => {
@@ -411,6 +424,9 @@ impl Incoming {
 
     /// Sends the answer. A write error is ignored: the peer has gone.
     pub(crate) async fn answer(&mut self, answer: Answer) {
+        if let Some(command) = self.audit.take() {
+            command.record(&answer);
+        }
         let reply = Reply { answer, proof: self.proof.clone() };
         if let Ok(reply) = serde_json::to_vec(&reply) {
             let _ = frames::write(&mut self.stream, Kind::Answer, &reply).await;

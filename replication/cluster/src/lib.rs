@@ -40,6 +40,7 @@
 
 mod access;
 mod access_sync;
+mod audit;
 pub mod backup_points;
 mod bootstrap;
 pub mod certificates;

@@ -7,12 +7,13 @@ use std::time::Duration;
 use cairn_config::REPLICATION_FACTOR_MAX;
 use cairn_raft::{HistoryEnd, Member};
 use cairn_sql_session::Core;
-use cairn_sql_wire::{Stream, TcpTransport};
+use cairn_sql_wire::{ClientAddress, Stream, TcpTransport};
 use rand::seq::IndexedRandom;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use crate::audit::AuditedCommand;
 use crate::credentials::Credentials;
 use crate::directory::Identity;
 use crate::error::{BoxError, Refusal};
@@ -99,6 +100,7 @@ impl PeerListener {
             }
             (request, _) => request,
         };
+        incoming.audit = self.replica.audit_log().and_then(|log| AuditedCommand::of(log, &request, &incoming));
         match request {
             Request::Messages(address) => {
                 let source = access_sync::source(&self.identity.cluster, from);
@@ -112,11 +114,13 @@ impl PeerListener {
             }
             Request::Client | Request::AdminClient if self.replica.router.endpoint().is_some() => {
                 incoming.answer(Answer::Welcome).await;
+                let address = ClientAddress::forwarded(incoming.hello.client, &incoming.stream);
                 self.replica.router.serve_from_member(
                     &self.replica,
                     from,
                     incoming.hello.access,
                     Stream::Tcp(incoming.stream),
+                    address,
                     matches!(request, Request::AdminClient),
                 );
             }

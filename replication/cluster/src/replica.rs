@@ -24,8 +24,8 @@ use cairn_raft::governor::Step;
 use cairn_raft::{Base, Group, Member, StepDown};
 use cairn_replica::{ApplyError, Change, Committed, GroupJournal, Large, Leadership, Proposals, Role};
 
-use cairn_sql_session::{Core, ReplicaSetOverview, Termination};
-use cairn_sql_wire::{CancelRegistry, Stream};
+use cairn_sql_session::{AuditLog, Core, ReplicaSetOverview, Termination};
+use cairn_sql_wire::{CancelRegistry, ClientAddress, Stream};
 use cairn_storage::{Log, LogNote, Noted, Registered};
 use cairn_txn::record::RecordError;
 use cairn_txn::{LogIndex, NoApplier, ReplicatedRecord, Shard, ShardConfig};
@@ -207,13 +207,19 @@ impl Replica {
     }
 
     /// Serves a PostgreSQL client, or forwards it to the instance that does.
-    pub fn serve_client(&self, stream: Stream) {
-        self.router.serve(stream, false);
+    pub fn serve_client(&self, stream: Stream, address: ClientAddress) {
+        self.router.serve(stream, address, false);
     }
 
     /// Like [`Self::serve_client`], for a client of the admin socket.
     pub fn serve_admin(&self, stream: Stream) {
-        self.router.serve(stream, true);
+        let address = ClientAddress::of(&stream);
+        self.router.serve(stream, address, true);
+    }
+
+    /// Returns the instance's audit log, if it has one.
+    pub fn audit_log(&self) -> Option<AuditLog> {
+        self.node.audit_log()
     }
 
     /// Returns whether this instance serves as leader, or follows one.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use cairn_config::Config;
 use cairn_sql_session::AccessPolicy;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_sql_wire::{Stream, reject_with_error};
+use cairn_sql_wire::{ClientAddress, Stream, reject_with_error};
 use tokio::time::Instant;
 
 use crate::access::{AccessControl, Scope};
@@ -97,9 +97,9 @@ impl Router {
     }
 
     /// Serves a client on this instance, or relays it. `is_admin` marks a client of the admin socket.
-    pub(crate) fn serve(self: &Rc<Self>, stream: Stream, is_admin: bool) {
+    pub(crate) fn serve(self: &Rc<Self>, stream: Stream, address: ClientAddress, is_admin: bool) {
         let router = self.clone();
-        tokio::task::spawn_local(async move { router.route(stream, None, None, is_admin).await });
+        tokio::task::spawn_local(async move { router.route(stream, address, None, None, is_admin).await });
     }
 
     /// Serves a client that `member` has forwarded, for as long as that member responds to heartbeats.
@@ -109,6 +109,7 @@ impl Router {
         member: u64,
         policy: Option<AccessPolicy>,
         stream: Stream,
+        address: ClientAddress,
         is_admin: bool,
     ) {
         let (router, replica) = (self.clone(), replica.clone());
@@ -119,7 +120,7 @@ impl Router {
         });
         tokio::task::spawn_local(async move {
             tokio::select! {
-                () = router.route(stream, Some(client.clone()), policy, is_admin) => {}
+                () = router.route(stream, address, Some(client.clone()), policy, is_admin) => {}
                 () = client.forwarder_lost() => {}
             }
         });
@@ -160,6 +161,7 @@ impl Router {
     async fn route(
         &self,
         mut stream: Stream,
+        address: ClientAddress,
         forwarded: Option<Rc<ForwardedClient>>,
         policy: Option<AccessPolicy>,
         is_admin: bool,
@@ -171,13 +173,13 @@ impl Router {
                 let database = self.gateways.owner(endpoint.core()).filter(|_| self.is_tier || self.is_placed);
                 if database.is_none() && !self.is_placed {
                     return match is_admin {
-                        true => endpoint.serve_forwarded_admin(stream, forwarded),
-                        false => endpoint.serve_forwarded(stream, forwarded, policy.as_slice()),
+                        true => endpoint.serve_forwarded_admin(stream, address, forwarded),
+                        false => endpoint.serve_forwarded(stream, address, forwarded, policy.as_slice()),
                     };
                 }
                 if let Some(database) = database
                     && let Ok(policies) = self.access.policies(endpoint.core(), policy.as_slice())
-                    && let Some(mut server) = self.gateways.next(&database, &policies).await
+                    && let Some(mut server) = self.gateways.next(&database, &policies, address).await
                 {
                     tokio::select! {
                         _ = tokio::io::copy_bidirectional(&mut stream, &mut server.stream) => return,
@@ -189,7 +191,7 @@ impl Router {
             if let Some(leader) = self.leader() {
                 let identity = (Some(self.cluster.as_str()), self.id);
                 let access = policy.clone().unwrap_or_else(|| self.credentials.access.clone());
-                let credentials = Credentials { access, ..self.credentials.clone() };
+                let credentials = Credentials { access, client: Some(address), ..self.credentials.clone() };
                 let request = if is_admin { Request::AdminClient } else { Request::Client };
                 // Nothing has been read from the client yet, so a failed attempt can be repeated.
                 if let Ok((mut onward, Answer::Welcome)) = dial(&leader, &credentials, identity, request).await {

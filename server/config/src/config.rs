@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::keys::{self, KEYS};
+use crate::ldap::Ldap;
 use crate::tier::{self, Tier};
 use crate::users::User;
 use crate::{compat, toml_file, yaml};
@@ -48,6 +49,10 @@ pub struct Config {
     pub admin_socket: Option<PathBuf>,
     /// The directory for BACKUP, if it is not the default; see [`Config::backup_dir_path`].
     pub backup_dir: Option<PathBuf>,
+    /// The file of the audit log. `None` disables it.
+    pub audit: Option<PathBuf>,
+    /// The directory server for LDAP roles.
+    pub ldap: Ldap,
     /// Whether an option or an environment variable has set `instance.name`, even to its default.
     pub has_explicit_name: bool,
     /// Whether an option or an environment variable has set `instance.pg.listen`, even to its default.
@@ -295,6 +300,8 @@ impl Config {
             shard_per_core: None,
             admin_socket: None,
             backup_dir: None,
+            audit: None,
+            ldap: Ldap::default(),
             has_explicit_name: false,
             has_explicit_pg_listen: false,
             http_listen: None,
@@ -496,6 +503,7 @@ impl Config {
                 "a cluster member needs a durable Raft log: instance.durability must be sync".to_owned(),
             ));
         }
+        self.ldap.check().map_err(|reason| ConfigError::Conflict(reason.to_owned()))?;
         if self.users.iter().any(|user| user.name == self.pg_user) {
             return Err(ConfigError::Conflict(format!(
                 "auth.users lists the bootstrap superuser \"{}\": set instance.pg.password instead",

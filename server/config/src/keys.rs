@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::config::{AuthMethod, Config, Durability, LogDevice, PeerTls, Priority, TlsFiles, TraceFormat, Validation};
+use crate::ldap::LdapServer;
 use crate::size::parse_bytes;
 use crate::{compat, failure_domain};
 
@@ -348,6 +349,51 @@ pub(crate) const KEYS: &[Key] = &[
             config.backup_dir = (!text.is_empty()).then(|| text.into());
             Ok(())
         },
+    ),
+    key("instance.audit", "CAIRN_AUDIT_LOG", "", "File of the audit log. Empty: no audit log.", |config, text| {
+        if ["pipe:", "|", "syslog:"].iter().any(|prefix| text.starts_with(prefix)) {
+            return Err("only a file is supported".to_owned());
+        }
+        config.audit = (!text.is_empty()).then(|| text.strip_prefix("file:").unwrap_or(text).into());
+        Ok(())
+    }),
+    key(
+        "instance.ldap.connect",
+        "CAIRN_LDAP_CONNECT",
+        "",
+        "LDAP server for roles that are USING LDAP: ldap://host[:port] or ldaps://host[:port].",
+        |config, text| LdapServer::parse(text).map(|server| config.ldap.server = server),
+    ),
+    key(
+        "instance.ldap.dn_format",
+        "CAIRN_LDAP_DN_FORMAT",
+        "",
+        "Distinguished name of a user, with $USER in place of the role's name.",
+        |config, text| {
+            text.clone_into(&mut config.ldap.dn_format);
+            Ok(())
+        },
+    ),
+    key(
+        "instance.ldap.start_tls",
+        "CAIRN_LDAP_START_TLS",
+        "false",
+        "Whether to encrypt an ldap:// connection with StartTLS.",
+        |config, text| boolean(text).map(|on| config.ldap.start_tls = on),
+    ),
+    key(
+        "instance.ldap.ca_file",
+        "CAIRN_LDAP_CA_FILE",
+        "",
+        "CA certificates (PEM) that verify the LDAP server. Empty: those of the system.",
+        |config, text| file(text, |file| config.ldap.ca_file = Some(file)),
+    ),
+    key(
+        "instance.ldap.timeout_ms",
+        "CAIRN_LDAP_TIMEOUT_MS",
+        "5000",
+        "Time limit for one LDAP login.",
+        |config, text| number(text, 1, 600_000).map(|time| config.ldap.timeout = Duration::from_millis(time)),
     ),
     key(
         "instance.pg.listen",

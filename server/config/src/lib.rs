@@ -26,6 +26,7 @@ mod compat;
 mod config;
 mod failure_domain;
 mod keys;
+mod ldap;
 mod size;
 mod spelling;
 mod tier;
@@ -39,6 +40,7 @@ pub use config::{
     TraceFormat, Validation, default_yaml,
 };
 pub use keys::{REPLICATION_FACTOR_MAX, WEIGHT_MAX, name as checked_name, with_default_host};
+pub use ldap::{Ldap, LdapServer};
 pub use tier::Tier;
 pub use users::User;
 pub use yaml::parse as parse_yaml;

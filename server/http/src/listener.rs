@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use cairn_client::Error;
+use cairn_client::{Error, RemoteClient};
 use hyper::body::HttpBody;
 use hyper::header::{CACHE_CONTROL, CONNECTION, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use hyper::server::conn::Http;
@@ -109,20 +109,23 @@ async fn accept(socket: TcpListener, shared: Arc<Shared>) {
 
 async fn negotiate(stream: TcpStream, shared: Arc<Shared>) -> io::Result<()> {
     stream.set_nodelay(true)?;
+    let is_tls = shared.settings.tls.is_some();
+    let client = RemoteClient { address: stream.peer_addr()?, server: stream.local_addr()?, is_tls };
     match shared.settings.tls.clone() {
-        Some(tls) => serve(timeout(TIMEOUT, tls.accept(stream)).await??, shared).await,
-        None => serve(stream, shared).await,
+        Some(tls) => serve(timeout(TIMEOUT, tls.accept(stream)).await??, client, shared).await,
+        None => serve(stream, client, shared).await,
     }
 }
 
 /// Serves one connection until the client closes it or is silent for too long.
-async fn serve<S>(stream: S, shared: Arc<Shared>) -> io::Result<()>
+async fn serve<S>(stream: S, client: RemoteClient, shared: Arc<Shared>) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     // The time that the client has from now on. `None` while a request is being handled.
     let (allowance, allowances) = watch::channel(Some(TIMEOUT));
-    let service = service_fn(move |request: hyper::Request<Body>| {
+    let service = service_fn(move |mut request: hyper::Request<Body>| {
+        request.extensions_mut().insert(client);
         let (shared, allowance) = (shared.clone(), allowance.clone());
         let response: crate::BoxFuture<Result<hyper::Response<Body>, Infallible>> = Box::pin(async move {
             allowance.send_replace(None);

@@ -129,7 +129,7 @@ impl Drop for CancelOnDrop {
 }
 
 fn run_tx(sessions: &Sessions, request: &Request, _: &Running, _: &mut Option<usize>) -> Result<Vec<u8>> {
-    let mut session = sessions.take(Credentials::of(request.headers())?, None)?;
+    let mut session = sessions.take(request, Credentials::of(request.headers())?, None)?;
     let rows = session.connection.query("SELECT pg_catalog.cairn_tx() AS tx", &[]);
     sessions.put_back(session);
     let id: i64 = rows?.first().ok_or_else(|| Error::new("XX000", "cairn_tx() returned no row"))?.get("tx");
@@ -144,7 +144,7 @@ fn run_body(
 ) -> Result<Vec<u8>> {
     let credentials = Credentials::of(request.headers())?;
     let query = Query::parse(request.body())?;
-    let mut session = sessions.take(credentials, query.database.clone())?;
+    let mut session = sessions.take(request, credentials, query.database.clone())?;
     running.state().cancel = Some(session.connection.cancel_handle());
     let mut attempt = |connection: &mut Connection| -> Result<Vec<u8>> {
         let mut writer = ResultWriter::default();

@@ -1,14 +1,17 @@
-//! The pool of database sessions. A request reuses one only if it presents the same user, password and database.
+//! The pool of database sessions. A request reuses one only if it comes from the same IP address, and presents the same
+//! user, password and database.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cairn_client::{Config, Connection, Error, Result};
+use cairn_client::{Config, Connection, Error, Host, RemoteClient, Result};
 use hyper::HeaderMap;
 use hyper::header::AUTHORIZATION;
 use sha2::{Digest, Sha256};
+
+use crate::Request;
 
 /// The age at which a session is no longer reused, which bounds how long a changed password keeps working.
 const AGE_MAX: Duration = Duration::from_secs(60);
@@ -56,13 +59,23 @@ impl Sessions {
     }
 
     /// Returns a pooled session, or logs in.
-    pub(crate) fn take(&self, credentials: Option<Credentials>, database: Option<String>) -> Result<Session> {
+    pub(crate) fn take(
+        &self,
+        request: &Request,
+        credentials: Option<Credentials>,
+        database: Option<String>,
+    ) -> Result<Session> {
         let mut config = self.anonymous.clone();
         if let Some(Credentials { user, password }) = credentials {
             (config.user, config.password) = (user, Some(password));
         }
         config.database = database.or(config.database);
-        let login = format!("{:?}", (&config.user, &config.password, &config.database));
+        let client = request.extensions().get::<RemoteClient>().copied();
+        if let (Host::Connector(connector), Some(client)) = (&self.anonymous.host, client) {
+            config.host = connector.on_behalf_of(client).map_or(config.host, Host::Connector);
+        }
+        let address = client.map(|client| client.address.ip());
+        let login = format!("{:?}", (&config.user, &config.password, &config.database, address));
         let key: [u8; 32] = Sha256::digest(login).into();
         while let Some(mut session) = self.take_idle(&key) {
             if session.opened.elapsed() < AGE_MAX && session.connection.is_alive() {

@@ -86,6 +86,9 @@ pub struct Role {
     /// The stored password, in the format of `pg_authid.rolpassword`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
+    /// USING LDAP: a directory server checks the password, and the role stores none.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub ldap: bool,
     /// The expiry time of the password, in microseconds since 2000-01-01 UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_until: Option<i64>,
@@ -122,6 +125,7 @@ impl Role {
             bypass_row_security: false,
             sessions_max: None,
             password: None,
+            ldap: false,
             valid_until: None,
             member_of: Vec::new(),
         }

@@ -175,7 +175,9 @@ impl<'a> User<'a> {
             "must be superuser to alter replication roles or change replication attribute",
         )?;
         require(options.bypass_row_security.is_none(), "must be superuser to change bypassrls attribute")?;
+        // With a password of its own, an LDAP role could still log in after its removal from the directory.
         let only_password = options.password.is_some()
+            && !self.shared.role_by_oid(role).is_some_and(|role| role.ldap)
             && *options == RoleOptions { password: options.password.clone(), ..RoleOptions::default() };
         require(self.creates_roles() || only_password && role == self.identity.role, "permission denied")
     }

@@ -204,6 +204,10 @@ fn apply_role_options(backend: &mut Backend, role: &mut Role, options: &RoleOpti
             None | Some("") => None,
             Some(password) => password::stored_password(password, &role.name, md5)?,
         };
+        role.ldap = false;
+    }
+    if options.ldap {
+        (role.ldap, role.password) = (true, None);
     }
     if let Some(until) = &options.valid_until {
         let time = backend.with_eval_context(|context| io::input(context, TypeId::TIMESTAMPTZ, until))?;
@@ -223,7 +227,10 @@ async fn alter_role(
         // Accept attributes that the bootstrap superuser already has, because dumps set them.
         let holds = |option: Option<bool>| option != Some(false);
         let same = [options.superuser, options.create_role, options.create_db, options.login, options.replication];
-        let plain = options.password.is_none() && options.valid_until.is_none() && options.sessions_max.is_none();
+        let plain = options.password.is_none()
+            && !options.ldap
+            && options.valid_until.is_none()
+            && options.sessions_max.is_none();
         if oid == OWNER && plain && same.into_iter().all(holds) {
             return Ok(());
         }

@@ -12,6 +12,7 @@ use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::ReadView;
 use tokio::sync::Notify;
 
+use crate::audit::{self, SessionAudit};
 use crate::auth::current_role::{IS_SUPERUSER, compute_identity};
 use crate::auth::parameters::check_parameter;
 use crate::cancel::CancelFlag;
@@ -64,6 +65,8 @@ pub struct Backend {
     pub database: Rc<Database>,
     /// The activity record that other sessions can read.
     pub activity: Rc<SessionActivity>,
+    /// The session's connection to the audit log.
+    pub audit: SessionAudit,
     /// The process ID, as `pg_backend_pid()` reports it.
     pub process: i32,
     /// The flag that cancel and termination requests set.
@@ -206,6 +209,7 @@ impl Backend {
             session_state: dispatcher.new_session_state(),
             routine_cache: dispatcher.new_routine_cache(),
             remote_state: remote.new_state(),
+            audit: SessionAudit::default(),
             binds_as_owner: false,
             database,
             activity,
@@ -397,6 +401,7 @@ impl Backend {
 
     /// Closes the session: aborts its transaction, releases its locks and drops its temporary objects.
     pub fn close(&mut self) {
+        audit::close(self);
         if let Some(active) = self.state.take() {
             self.core.with_shard(|shard| shard.abort(active.txn));
         }

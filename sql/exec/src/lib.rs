@@ -25,6 +25,7 @@
 //! `execute::routing`, `execute::driver`, `execute::select`, `execute::modify`, `transaction::control`. Then `layers`,
 //! `dispatcher` and `remote` for the calls to the higher crates.
 
+pub mod audit;
 pub mod auth;
 pub mod backend;
 pub mod cancel;

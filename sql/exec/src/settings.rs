@@ -28,6 +28,7 @@ use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::Access;
 use rustc_hash::FxHashMap;
 
+use crate::audit::AuditLevel;
 use crate::client::Severity;
 use crate::quota::Quotas;
 use crate::settings::stamps::Stamps;
@@ -79,6 +80,8 @@ pub struct Decoded {
     pub engine: String,
     /// `client_min_messages`.
     pub min_messages: Severity,
+    /// `cairn.audit`.
+    pub audit_level: AuditLevel,
     /// `cairn.executor`.
     pub executor: Executor,
     /// `cairn.moment`: whether statements reuse the previous statement's snapshot.
@@ -425,6 +428,7 @@ impl Decoded {
             keepalive: [0; 3],
             engine: "memtx".to_owned(),
             min_messages: Severity::Notice,
+            audit_level: AuditLevel::Off,
             executor: Executor::Auto,
             holds_snapshot: false,
             views: (0, 0),
@@ -472,6 +476,7 @@ impl Decoded {
             "client_min_messages" => self.min_messages = value::severity(value),
             "role" => self.role = Some(value.to_owned()).filter(|role| role != "none"),
             "session_authorization" => self.login = Some(value.to_owned()),
+            "cairn.audit" => self.audit_level = AuditLevel::named(value),
             "cairn.executor" => (self.executor, self.is_stepwise) = (value::executor(value), value == "stepwise"),
             "max_parallel_workers_per_gather" => self.helpers = value.parse().unwrap_or(2),
             "force_parallel_mode" => self.force_threads = value != "off",

@@ -237,6 +237,8 @@ pub struct RoleOptions {
     pub sessions_max: Option<Option<u32>>,
     /// PASSWORD. `Some(None)` means PASSWORD NULL.
     pub password: Option<Option<String>>,
+    /// USING LDAP
+    pub ldap: bool,
     /// VALID UNTIL, as written.
     pub valid_until: Option<String>,
     /// IN ROLE

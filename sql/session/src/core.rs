@@ -20,6 +20,7 @@ use cairn_sql_distributed::remote::Distributed;
 use cairn_sql_distributed::schema::{progress, rebalancer};
 use cairn_sql_distributed::transaction::backup_point::{self, BackupPoint};
 use cairn_sql_distributed::transaction::recovery;
+use cairn_sql_exec::auth::current_role::CleartextMethod;
 use cairn_sql_exec::core::reader::CatalogSnapshot;
 use cairn_sql_exec::core::standby::OpenFollowerError;
 use cairn_sql_exec::core::{Core as ExecCore, CoreConfig};
@@ -99,6 +100,11 @@ impl Core {
     #[inline]
     pub fn verifier(&self, role: &str) -> Option<Option<password::Verifier>> {
         self.inner.verifier(role)
+    }
+
+    /// Returns how to check the password of a role, if it must be sent as cleartext, and whether it is still valid.
+    pub fn cleartext_method(&self, role: &str) -> Option<(CleartextMethod, bool)> {
+        self.inner.cleartext_method(role)
     }
 
     /// Reads the committed version of an access record. This also works on a follower.

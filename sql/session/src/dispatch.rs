@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use cairn_sql_audit::EventKind;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_commands::authorize::authorize;
 use cairn_sql_commands::ddl;
@@ -10,6 +11,7 @@ use cairn_sql_distributed::execute;
 use cairn_sql_distributed::query::fast_path;
 use cairn_sql_distributed::schema::propagate;
 use cairn_sql_distributed::transaction::snapshot;
+use cairn_sql_exec::audit::record_statement;
 use cairn_sql_exec::auth::redact::redact;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
@@ -26,7 +28,7 @@ use cairn_sql_plpgsql::remote_writes;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::Access;
 
-use crate::utility;
+use crate::{audit, utility};
 
 /// Runs a statement. The caller reports the result to the client, and calls `statement_failed` on an error.
 pub(crate) async fn run_statement(
@@ -50,6 +52,12 @@ pub(crate) async fn run_statement(
     let Some(statement) = prepared.statement() else { return Ok(Completed::Empty) };
     authorize(backend, statement)?;
     let done = match statement {
+        Statement::Ddl(_) | Statement::Utility(_)
+            if backend.audit.has_log()
+                && let Some(kind) = audit::unrecorded_kind(backend, statement) =>
+        {
+            Box::pin(run_recorded(backend, kind, prepared.clone(), params, options, client)).await
+        }
         Statement::Utility(_) => utility::run_utility(backend, prepared.clone(), params, options, client).await,
         _ => run_data_statement(backend, prepared.clone(), params, options, client).await,
     };
@@ -58,6 +66,24 @@ pub(crate) async fn run_statement(
         backend.check_quotas()?;
     }
     done.map_err(|failure| redact(backend, Some(&prepared), failure))
+}
+
+/// Runs a statement that the audit log records for every role.
+async fn run_recorded(
+    backend: &mut Backend,
+    kind: EventKind,
+    prepared: Rc<Prepared>,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    let event = audit::begin_administrative(backend, kind, &prepared, params).await?;
+    let done = match prepared.statement() {
+        Some(Statement::Utility(_)) => utility::run_utility(backend, prepared, params, options, client).await,
+        _ => run_data_statement(backend, prepared, params, options, client).await,
+    };
+    record_statement(backend, event, done.as_ref().err());
+    done
 }
 
 fn send_binder_notices(prepared: &Prepared, client: &mut impl Client) {

@@ -2,6 +2,7 @@
 
 use cairn_sql_commands::{internal, large_object};
 use cairn_sql_distributed::transaction::snapshot;
+use cairn_sql_exec::audit::is_audited;
 use cairn_sql_exec::client::{Client, Format, Formats};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::transaction::state;
@@ -9,8 +10,8 @@ use cairn_sql_types::functions::{by_oid, is_of_large_objects, quote_ident};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, io};
 
 use crate::portal::read_params;
-use crate::protocol;
 use crate::session::Session;
+use crate::{audit, protocol};
 
 impl Session {
     /// Handles a FunctionCall message. Returns the encoded result, or `None` for NULL.
@@ -24,6 +25,9 @@ impl Session {
     ) -> Result<Option<Vec<u8>>, Failure> {
         let backend = &mut self.backend;
         backend.begin_message()?;
+        if is_audited(backend) {
+            return Box::pin(audit::call_function(self, function, arguments, (formats, result_format), client)).await;
+        }
         backend.end_pipeline();
         backend.record_statement_time();
         if backend.is_failed() {

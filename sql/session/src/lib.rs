@@ -18,6 +18,7 @@
 //!
 //! **Reading order:** `session`, `protocol`, `portal`, `dispatch`, `utility`, `cursor`, `core`.
 
+mod audit;
 mod backup;
 mod compat;
 mod core;
@@ -36,6 +37,7 @@ mod state;
 mod transfer;
 mod utility;
 
+pub use cairn_sql_audit::{Actor, AuditLog, Event, EventKind};
 pub use cairn_sql_binder::RemoteTier;
 pub use cairn_sql_catalog::CatalogError;
 pub use cairn_sql_catalog::access::{AccessPolicy, AccessRule, FirstRolePassword, InheritedRules, Policies};
@@ -46,6 +48,7 @@ pub use cairn_sql_catalog::system::cluster::{
 };
 pub use cairn_sql_distributed::query::fast_path::FastPathOutcome;
 pub use cairn_sql_distributed::transaction::backup_point::BackupPoint;
+pub use cairn_sql_exec::auth::current_role::CleartextMethod;
 pub use cairn_sql_exec::backend::{ConnectInfo, LeadershipProof};
 pub use cairn_sql_exec::cancel::{CancelFlag, Termination};
 pub use cairn_sql_exec::client::{Client, CopyInput, Format, Formats, Severity};
@@ -65,6 +68,7 @@ pub use cairn_sql_exec::transaction::notify::Notification;
 pub use cairn_sql_short::{Cell, RowView};
 pub use cairn_txn::SnapshotGuard;
 
+pub use crate::audit::FailedMessage;
 pub use crate::compat::*;
 pub use crate::core::{BackupPointSession, Core};
 pub use crate::long_messages::LONG_BYTES;

@@ -15,7 +15,7 @@ use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use crate::portal::{self, NamedStatement, read_params};
 use crate::session::Session;
-use crate::{protocol, replan};
+use crate::{audit, protocol, replan};
 
 /// The size in bytes above which a text or message is processed on the worker pool.
 pub const LONG_BYTES: usize = 16 << 10;
@@ -43,7 +43,10 @@ pub(crate) async fn long_query(backend: &mut Backend, text: &str, client: &mut i
                 }
                 done
             }
-            Err(error) => Err(error.into()),
+            Err(error) => {
+                audit::record_unbound(backend, statement.text(), &error);
+                Err(error.into())
+            }
         };
         if done.is_err() {
             break;

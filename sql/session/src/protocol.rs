@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use cairn_sql_exec::audit::is_audited;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats};
 use cairn_sql_exec::core::activity;
@@ -22,7 +23,7 @@ use crate::long_messages::{self, LONG_BYTES};
 use crate::portal::{NamedStatement, Portal, PortalState, no_portal};
 use crate::session::Session;
 use crate::state::SessionStateExt;
-use crate::{dispatch, replan};
+use crate::{audit, dispatch, replan};
 
 impl Session {
     /// Handles a Query message. Its statements share an implicit transaction unless they begin or end blocks.
@@ -49,7 +50,8 @@ impl Session {
         }
         let alone = statements.len() == 1;
         for statement in &statements {
-            let prepared = pool_bind::bind_simple_async(backend, statement).await?;
+            let prepared = pool_bind::bind_simple_async(backend, statement).await;
+            let prepared = prepared.inspect_err(|error| audit::record_unbound(backend, statement.text(), error))?;
             if alone {
                 prepare::cache_simple_query(backend, text, &prepared);
             }
@@ -68,6 +70,9 @@ impl Session {
     ) -> Result<(), Failure> {
         let backend = &mut self.backend;
         backend.begin_message()?;
+        if is_audited(backend) {
+            return Box::pin(audit::execute(self, name, rows_max, last, client)).await;
+        }
         backend.record_execute_time();
         let portal = backend.session_state.get_mut().portals.get_mut(name).ok_or_else(|| no_portal(name))?;
         let statement = portal.statement.clone();
@@ -125,6 +130,9 @@ pub(crate) async fn run_simple(
     alone: bool,
     client: &mut impl Client,
 ) -> Result<(), Failure> {
+    if is_audited(backend) {
+        return Box::pin(audit::run_simple(backend, text, prepared, params, alone, client)).await;
+    }
     let formats = Formats::default();
     let options = ResultOptions { formats: &formats, rows_max: None, describe: true, alone };
     let mark = client.mark();

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_catalog::Oid;
+use cairn_sql_exec::audit::is_audited;
 use cairn_sql_exec::backend::{Backend, ConnectInfo};
 use cairn_sql_exec::cancel::CancelFlag;
 
@@ -60,6 +61,7 @@ impl Session {
         let decoded = backend.settings.decoded();
         let is_pinned = !matches!(backend.state, TransactionState::Idle)
             || backend.is_listening()
+            || is_audited(backend)
             || !backend.session_state.get().cursors.is_empty()
             || backend.temporary_objects().is_some()
             || decoded.idle_session_timeout_ms > 0

@@ -29,7 +29,7 @@ use cairn_txn::{Decision, LockMode, Wait};
 
 use crate::portal::{self, NamedStatement, check_param_domain};
 use crate::state::SessionStateExt;
-use crate::{backup, cursor, dispatch, replan};
+use crate::{audit, backup, cursor, dispatch, replan};
 
 pub(crate) async fn run_utility(
     backend: &mut Backend,
@@ -175,9 +175,11 @@ pub(crate) async fn run_utility(
         }
         Utility::Role(command) => roles::run_role_command(backend, command, deadline, client).await?,
         Utility::SetDefaults { database, role, change } => {
+            audit::warn_without_log(backend, change, client);
             databases::alter_stored_defaults(backend, database.as_deref(), role.as_deref(), change, deadline).await?
         }
         Utility::AlterSystem(change) => {
+            audit::warn_without_log(backend, change, client);
             Box::pin(databases::alter_system(backend, change, options, deadline, client)).await?
         }
         Utility::Backup(directory) => {

@@ -1,8 +1,10 @@
 //! Password verifiers in PostgreSQL's formats: `SCRAM-SHA-256$iterations:salt$StoredKey:ServerKey` (RFC 5803) and MD5.
+//! A role can also store an Argon2 hash as a PHC string.
 
 use std::borrow::Cow;
 use std::num::NonZeroU32;
 
+use argon2::{Algorithm, Argon2, Params, PasswordHash, PasswordVerifier, Version};
 use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, STANDARD};
 use md5::Md5;
@@ -10,7 +12,7 @@ use ring::{hmac, pbkdf2};
 use sha2::{Digest, Sha256};
 use stringprep::tables;
 
-use crate::error::SqlError;
+use crate::error::{SqlError, SqlState};
 use crate::secret;
 
 pub use crate::compat::password::*;
@@ -81,6 +83,26 @@ impl Verifier {
     }
 }
 
+/// Returns whether a stored password is an Argon2 hash.
+pub fn is_argon2(stored: &str) -> bool {
+    stored.starts_with("$argon2")
+}
+
+/// Parses an Argon2 hash. Its cost is limited, because any role can store one, and any client can make the server
+/// compute it.
+fn parse_argon2(text: &str) -> Option<PasswordHash> {
+    let hash = PasswordHash::new(text).ok().filter(|hash| hash.salt.is_some() && hash.hash.is_some())?;
+    Algorithm::new(hash.algorithm.as_str()).ok()?;
+    hash.version.map(Version::try_from).transpose().ok()?;
+    let params = Params::try_from(&hash).ok()?;
+    (params.m_cost() <= 256 << 10 && params.t_cost() <= 16 && params.p_cost() <= 16).then_some(hash)
+}
+
+/// Returns whether a password has this Argon2 hash. This can take seconds, so it must not run on a core.
+pub fn matches_argon2(password: &[u8], hash: &str) -> bool {
+    parse_argon2(hash).is_some_and(|hash| Argon2::default().verify_password(password, &hash).is_ok())
+}
+
 fn is_md5(text: &str) -> bool {
     text.strip_prefix("md5").is_some_and(|hash| hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
@@ -96,6 +118,12 @@ pub fn stored_password(password: &str, role: &str, use_md5: bool) -> Result<Opti
     if let Some(known) = Verifier::parse(password) {
         let empty = scram("", &known.salt);
         return Ok(Some(password.to_owned()).filter(|_| Verifier::parse(&empty).as_ref() != Some(&known)));
+    }
+    if is_argon2(password) {
+        let detail =
+            "A password that starts with \"$argon2\" must be a PHC string with m <= 262144, t <= 16 and p <= 16.";
+        let invalid = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid Argon2 hash").detail(detail);
+        return parse_argon2(password).map(|_| Some(password.to_owned())).ok_or_else(invalid);
     }
     if is_md5(password) {
         return Ok(Some(password.to_owned()).filter(|known| *known != md5("", role)));

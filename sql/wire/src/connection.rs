@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cairn_sql_protocol::backend::{self, TransactionStatus};
-use cairn_sql_protocol::frontend::{self, Bind, Fields, Frontend, ProtocolError};
-use cairn_sql_session::{CancelFlag, Severity, Termination};
+use cairn_sql_protocol::frontend::{self, Bind, Fields, Frame, Frontend, ProtocolError};
+use cairn_sql_session::{CancelFlag, FailedMessage, Severity, Termination};
 use cairn_sql_session::{
     Client, ConnectInfo, Core, Failure, FastPathOutcome, Format, Formats, LONG_BYTES, Origin, Session,
 };
@@ -18,8 +18,10 @@ use tokio_rustls::TlsAcceptor;
 use crate::auth::{Admission, Auth, Binding};
 use crate::buffer::{Buffered, LeaderLease};
 use crate::cancel::{CancelRegistry, Registration};
+use crate::client_address::ClientAddress;
 use crate::encoding::{incoming, outgoing};
 use crate::handshake::{Outcome, StartupParameters, handshake};
+use crate::login::{Login, LoginServices};
 use crate::reader_core::{READS_BEFORE_OFFLOAD, ReaderCores, ReturnedSession, offload_session};
 use crate::response_signal::ResponseSignal;
 use crate::responses::{Responses, describe};
@@ -82,26 +84,25 @@ pub async fn serve_and_report(
     admission: Option<&Admission>,
     report: &dyn Fn(&CancelFlag),
 ) -> Result<(), ConnectionError> {
-    serve_with_reserve(stream, listener, admission, report, 0).await
+    let (address, services) = (ClientAddress::of(&stream), &LoginServices::default());
+    serve_login(stream, listener, Login { admission, address, services, is_admin: false, reserve: 0 }, report).await
 }
 
-/// Like [`serve_and_report`], but admits the client until the session limit is exceeded by `reserve`.
-pub async fn serve_with_reserve(
+/// Like [`serve_and_report`], with all conditions of the login.
+pub async fn serve_login(
     stream: Stream,
     listener: &ListenerContext,
-    admission: Option<&Admission>,
+    login: Login<'_>,
     report: &dyn Fn(&CancelFlag),
-    reserve: usize,
 ) -> Result<(), ConnectionError> {
-    let auth = admission.map_or(&listener.auth, |admission| &admission.auth);
-    let Outcome::Session { buffered, client, registration } = handshake(stream, listener, auth, reserve).await? else {
+    let Outcome::Session { buffered, client, registration } = handshake(stream, listener, &login).await? else {
         return Ok(());
     };
     report(&registration.flag);
     let mut buffered = *buffered;
     buffered.standing = listener.standing.clone();
-    let origin = buffered.stream().origin();
-    match open(&listener.core, client, admission, origin, &registration) {
+    let origin = Origin { client: login.address.client, server: login.address.server, tls: buffered.stream().tls() };
+    match open(&listener.core, &client, &login, origin, &registration) {
         Ok((session, warning)) => {
             if let Some(warning) = warning {
                 let start = buffered.output.len();
@@ -121,6 +122,7 @@ pub async fn serve_with_reserve(
             connection.finish(ended).await
         }
         Err(mut error) => {
+            login.record_failure(&client, &error);
             error.fields_mut().fatal = true;
             backend::error(&mut buffered.output, &error);
             buffered.flush().await?;
@@ -133,8 +135,8 @@ pub async fn serve_with_reserve(
 /// Opens the session of an authenticated client, and returns it with a warning for the client, if any.
 fn open(
     core: &Rc<Core>,
-    client: StartupParameters,
-    admission: Option<&Admission>,
+    client: &StartupParameters,
+    login: &Login<'_>,
     origin: Origin,
     registration: &Registration,
 ) -> Result<(Session, Option<SqlError>), SqlError> {
@@ -142,6 +144,7 @@ fn open(
     if registration.flag.is_raised() {
         return Err(registration.flag.error());
     }
+    let admission = login.admission;
     let warning = match admission {
         Some(Admission { auth: Auth::Trust, first_role_names, .. }) => {
             core.check_trusted_user(&client.user, first_role_names)?
@@ -149,9 +152,9 @@ fn open(
         _ => None,
     };
     let info = ConnectInfo {
-        user: client.user,
-        database: client.database,
-        settings: client.settings,
+        user: client.user.clone(),
+        database: client.database.clone(),
+        settings: client.settings.clone(),
         origin,
         process: registration.process,
         cancel: registration.flag.clone(),
@@ -159,6 +162,13 @@ fn open(
     let mut session = Session::open(core.clone(), info)?;
     if admission.is_some_and(|admission| !admission.files) {
         session.deny_files();
+    }
+    match &login.services.audit {
+        Some(log) => session.start_audit(log.clone()),
+        None if session.is_audited() && admission.is_some() => {
+            tracing::warn!(user = ?client.user, "the role is audited, but this instance has no instance.audit");
+        }
+        None => {}
     }
     let warning = warning.filter(|_| session.min_messages() <= Severity::Warning);
     Ok((session, warning))
@@ -420,7 +430,7 @@ impl Connection {
                 Ok(Frontend::FunctionCall(_)) => Ok(Some(Action::Call(pending[..length].to_vec()))),
                 Ok(other) => match extended(&mut self.session, other, output) {
                     Err(error) if is_offloaded(&error) => Ok(Some(Action::Long(frame.to_message()))),
-                    done => done.map(|()| None),
+                    done => done.map(|()| None).inspect_err(|error| audit_error(&mut self.session, &frame, error)),
                 },
                 Err(error) => Err(SqlError::new(error.state(), error.to_string())),
             };
@@ -442,6 +452,9 @@ impl Connection {
     async fn simple(&mut self, text: &str) -> Result<(), ConnectionError> {
         let mut responses = Responses::new(&mut self.buffered, &self.session);
         let outcome = self.session.simple_query(text, &mut responses).await;
+        if let Err(Failure::Sql(error)) = &outcome {
+            self.session.audit_error(FailedMessage::Text(text), error);
+        }
         self.report_outcome(outcome)?;
         self.ready();
         if self.buffered.is_full() {
@@ -455,6 +468,9 @@ impl Connection {
         let rows_max = u64::try_from(rows_max).ok().filter(|rows| *rows > 0);
         let outcome = self.session.execute(portal, rows_max, last, &mut responses).await;
         self.skipping = matches!(outcome, Err(Failure::Sql(_)));
+        if let Err(Failure::Sql(error)) = &outcome {
+            self.session.audit_error(FailedMessage::Execute(portal), error);
+        }
         self.report_outcome(outcome)
     }
 
@@ -462,6 +478,9 @@ impl Connection {
         let message = Arc::new(message);
         let outcome = long(&mut self.session, &message).await;
         self.skipping = outcome.is_err();
+        if let (Err(error), Ok(Some(frame))) = (&outcome, frontend::next(&message)) {
+            audit_error(&mut self.session, &frame, error);
+        }
         match outcome {
             Ok(answer) => backend::bare(&mut self.buffered.output, answer),
             Err(error) => self.report_outcome(Err(error.into()))?,
@@ -509,6 +528,7 @@ impl Connection {
 
     fn fail(&mut self, error: &SqlError) {
         self.failed = true;
+        self.session.audit_error(FailedMessage::Other, error);
         let error = self.session.with_type_names_in_error(error);
         self.session.statement_failed();
         // After a leader change, the new leader's log shows that the commit did not happen, so 40001 needs no lease.
@@ -595,6 +615,16 @@ impl Connection {
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
         }
         ended
+    }
+}
+
+/// Reports the error of a Parse or Bind to the audit log.
+#[cold]
+fn audit_error(session: &mut Session, frame: &Frame<'_>, error: &SqlError) {
+    match frame.decode() {
+        Ok(Frontend::Parse { query, .. }) => session.audit_error(FailedMessage::Text(query), error),
+        Ok(Frontend::Bind(bind)) => session.audit_error(FailedMessage::Bind(bind.statement), error),
+        _ => {}
     }
 }
 

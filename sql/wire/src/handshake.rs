@@ -4,6 +4,7 @@ use std::io;
 
 use cairn_sql_protocol::backend;
 use cairn_sql_protocol::frontend::{Frontend, GSS_REQUEST, ProtocolError, Startup, TLS_REQUEST};
+use cairn_sql_session::CleartextMethod;
 use cairn_sql_types::{SqlError, SqlState};
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout_at};
@@ -13,6 +14,7 @@ use crate::auth::{Auth, Exchange, Verifier};
 use crate::buffer::Buffered;
 use crate::cancel::Registration;
 use crate::connection::ListenerContext;
+use crate::login::Login;
 use crate::stream::Stream;
 
 /// Protocol 3.0, as PostgreSQL 15.
@@ -45,16 +47,11 @@ enum FirstPacket {
 
 /// Runs the handshake within the authentication timeout, and sends any rejection to the client. As in PostgreSQL, a
 /// client that sends no startup packet in time is dropped without a message.
-pub(crate) async fn handshake(
-    stream: Stream,
-    listener: &ListenerContext,
-    auth: &Auth,
-    reserve: usize,
-) -> io::Result<Outcome> {
+pub(crate) async fn handshake(stream: Stream, listener: &ListenerContext, login: &Login<'_>) -> io::Result<Outcome> {
     let deadline = Instant::now() + listener.authentication_timeout;
     match timeout_at(deadline, read_startup(stream, listener)).await {
         Ok(Ok(FirstPacket::Session { buffered, version, parameters })) => {
-            begin(*buffered, version, parameters, listener, auth, reserve, deadline).await
+            begin(*buffered, version, parameters, listener, login, deadline).await
         }
         Ok(Ok(FirstPacket::Over)) => Ok(Outcome::Over),
         Ok(Err(error)) => Err(error),
@@ -130,8 +127,7 @@ async fn begin(
     version: u32,
     parameters: Vec<(String, String)>,
     listener: &ListenerContext,
-    auth: &Auth,
-    reserve: usize,
+    login: &Login<'_>,
     deadline: Instant,
 ) -> io::Result<Outcome> {
     if version >> 16 != 3 {
@@ -148,31 +144,26 @@ async fn begin(
         Err(error) => return refuse(buffered, error).await,
     };
     // Register first, so that unauthenticated connections count towards the limit.
-    let Some(registration) = listener.cancels.register_with_reserve(reserve) else {
+    let Some(registration) = listener.cancels.register_with_reserve(login.reserve) else {
+        login.record_failure(&client, &too_many());
         return refuse(buffered, too_many()).await;
     };
-    if let Auth::Scram(users) = auth {
-        let binding = listener.binding.as_ref().filter(|_| buffered.stream().is_tls());
-        // A role's own password takes precedence. Configured users apply only to names that are not roles.
-        let role = listener.core.verifier(&client.user).map(|own| own.map(Verifier::from));
-        let known = role.unwrap_or_else(|| users.get(&client.user).cloned());
-        let exchange = Exchange::new(known, &client.user, &listener.secret, binding);
-        let done = tokio::select! {
-            done = timeout_at(deadline, authenticate(&mut buffered, exchange)) => done,
-            // The client has no cancel key yet, so only the server can have raised the flag.
-            () = registration.flag.raised() => return refuse(buffered, registration.flag.error()).await,
-        };
-        match done {
-            Ok(outcome) => match outcome? {
-                Some(Ok(())) => {}
-                Some(Err(error)) => return refuse(buffered, error).await,
-                None => return Ok(Outcome::Over),
-            },
-            Err(_) => {
-                let message = "canceling authentication due to timeout";
-                return refuse(buffered, SqlError::new(SqlState::QUERY_CANCELED, message)).await;
-            }
+    let timed_out = || SqlError::new(SqlState::QUERY_CANCELED, "canceling authentication due to timeout");
+    let done = tokio::select! {
+        biased;
+        done = timeout_at(deadline, authenticate(&mut buffered, listener, login, &client.user)) => {
+            done.unwrap_or_else(|_| Ok(Some(Err(timed_out()))))?
         }
+        // The client has no cancel key yet, so only the server can have raised the flag.
+        () = registration.flag.raised() => Some(Err(registration.flag.error())),
+    };
+    match done {
+        Some(Ok(())) => {}
+        Some(Err(error)) => {
+            login.record_failure(&client, &error);
+            return refuse(buffered, error).await;
+        }
+        None => return Ok(Outcome::Over),
     }
     backend::authentication(&mut buffered.output, 0, &[]);
     Ok(Outcome::Session { buffered: Box::new(buffered), client, registration })
@@ -245,11 +236,52 @@ fn words(text: &str) -> Vec<String> {
     words
 }
 
+const CLEARTEXT: u32 = 3;
 const SASL: u32 = 10;
 const SASL_CONTINUE: u32 = 11;
 const SASL_FINAL: u32 = 12;
 
-async fn authenticate(buffered: &mut Buffered, mut exchange: Exchange) -> io::Result<Option<Result<(), SqlError>>> {
+/// Runs the exchange that the user's role needs, if any. Returns `None` if the client closed the connection.
+async fn authenticate(
+    buffered: &mut Buffered,
+    listener: &ListenerContext,
+    login: &Login<'_>,
+    user: &str,
+) -> io::Result<Option<Result<(), SqlError>>> {
+    let is_tls = buffered.stream().is_tls();
+    let cleartext = listener.core.cleartext_method(user);
+    let users = match login.admission.map_or(&listener.auth, |admission| &admission.auth) {
+        Auth::Scram(users) => Some(users),
+        // An LDAP role needs its password even then, unless a coordinator or the admin socket vouches for the client.
+        Auth::Trust
+            if matches!(cleartext, Some((CleartextMethod::Ldap, _)))
+                && login.admission.is_some()
+                && !login.is_admin =>
+        {
+            None
+        }
+        Auth::Trust => return Ok(Some(Ok(()))),
+    };
+    // A role whose password has expired continues with SCRAM, which fails as it does for an unknown user.
+    if let Some((method, true)) = cleartext {
+        if let Err(error) = login.allow_cleartext(&method, user, is_tls) {
+            return Ok(Some(Err(error)));
+        }
+        backend::authentication(&mut buffered.output, CLEARTEXT, &[]);
+        return Ok(match password(buffered).await? {
+            Some(Ok(body)) => Some(login.check_cleartext(method, user, &body).await),
+            Some(Err(error)) => Some(Err(error)),
+            None => None,
+        });
+    }
+    // A role's own password takes precedence. Configured users apply only to names that are not roles.
+    let role = listener.core.verifier(user).map(|own| own.map(Verifier::from));
+    let known = role.unwrap_or_else(|| users?.get(user).cloned());
+    let binding = listener.binding.as_ref().filter(|_| is_tls);
+    scram(buffered, Exchange::new(known, user, &listener.secret, binding)).await
+}
+
+async fn scram(buffered: &mut Buffered, mut exchange: Exchange) -> io::Result<Option<Result<(), SqlError>>> {
     backend::authentication(&mut buffered.output, SASL, exchange.mechanisms());
     let Some(first) = password(buffered).await? else { return Ok(None) };
     match first.and_then(|body| exchange.first(&body)) {

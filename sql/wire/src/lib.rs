@@ -11,8 +11,8 @@
 //! ```
 //!
 //! The crate implements protocol 3.0 and negotiates later minor versions down to it. It supports simple and extended
-//! queries, function calls, COPY, cancel requests, TLS, and trust or SCRAM-SHA-256 authentication with channel binding.
-//! GSSAPI is not supported.
+//! queries, function calls, COPY, cancel requests, TLS, and authentication by trust, SCRAM-SHA-256 with channel
+//! binding, Argon2 hashes or LDAP. GSSAPI is not supported.
 //!
 //! **Invariants**
 //! - Input is untrusted. A malformed message is error 08P01, and a framing error also ends the connection.
@@ -24,7 +24,8 @@
 //! and allocate for each field (see `docs/decisions.md`). Only SCRAM comes from `pgwire`, without its channel binding.
 //!
 //! **Reading order**
-//! 1. `handshake` and [`auth`]: from the first byte to an authenticated client.
+//! 1. `handshake` and [`auth`]: from the first byte to an authenticated client. `login` and `ldap` check cleartext
+//!    passwords.
 //! 2. `connection`: the message loop. `buffer` holds its input and output, and `responses` encodes results.
 //! 3. `cancel`: the session limit and cancel requests.
 //! 4. `reader_core` and `io_offload`: moving read-only sessions and socket I/O off the primary core.
@@ -33,11 +34,14 @@ pub mod auth;
 mod binding;
 mod buffer;
 mod cancel;
+mod client_address;
 mod compat;
 mod connection;
 mod encoding;
 mod handshake;
 mod io_offload;
+mod ldap;
+mod login;
 mod reader_core;
 mod response_signal;
 mod responses;
@@ -47,9 +51,12 @@ mod transport;
 pub use auth::{Admission, Auth, Binding, Verifier};
 pub use buffer::LeaderLease;
 pub use cancel::{CancelRegistry, Registration};
+pub use client_address::ClientAddress;
 pub use compat::*;
-pub use connection::{ConnectionError, ListenerContext, serve, serve_and_report, serve_with_reserve};
+pub use connection::{ConnectionError, ListenerContext, serve, serve_and_report, serve_login};
 pub use handshake::{reject_over_limit, reject_with_error};
+pub use ldap::{Directory, LdapSettings};
+pub use login::{Login, LoginServices};
 pub use reader_core::{OffloadTask, ReaderCores, serve_reader_core};
 pub use response_signal::ResponseSignal;
 pub use stream::{Pipe, Stream};

@@ -2,11 +2,9 @@
 
 use std::fmt;
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use cairn_sql_session::Origin;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
@@ -114,9 +112,9 @@ impl Stream {
         let _ = SockRef::from(tcp).set_tcp_keepalive(&keepalive);
     }
 
-    /// Returns the connection's addresses and TLS parameters.
-    pub(crate) fn origin(&self) -> Origin {
-        let tls = match self {
+    /// Returns the TLS version, cipher and key size in bits.
+    pub(crate) fn tls(&self) -> Option<(String, String, i32)> {
+        match self {
             Stream::Tls(tls) => {
                 let connection = tls.get_ref().1;
                 let version = connection.protocol_version().and_then(|version| version.as_str());
@@ -127,9 +125,7 @@ impl Stream {
                 Some((version, cipher, bits))
             }
             _ => None,
-        };
-        let address = |of: fn(&TcpStream) -> io::Result<SocketAddr>| self.tcp().and_then(|tcp| of(tcp).ok());
-        Origin { client: address(TcpStream::peer_addr), server: address(TcpStream::local_addr), tls }
+        }
     }
 }
 

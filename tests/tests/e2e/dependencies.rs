@@ -28,6 +28,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("cairn-sql-catalog", "base sql-types txn"),
     ("cairn-sql-binder", "base sql-catalog sql-parser sql-types"),
     ("cairn-sql-protocol", "sql-parser sql-types"),
+    ("cairn-sql-audit", "sql-parser sql-types"),
     ("cairn-sql-files", "sql-parser sql-types"),
     ("cairn-sql-eval", "sql-binder sql-types"),
     ("cairn-sql-short", "base sql-binder sql-catalog sql-eval sql-types txn"),
@@ -35,7 +36,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("cairn-sql-router", "base sql-binder sql-catalog sql-short sql-types"),
     (
         "cairn-sql-exec",
-        "base sql-analytics sql-binder sql-catalog sql-files sql-parser sql-router sql-short sql-types txn",
+        "base sql-analytics sql-audit sql-binder sql-catalog sql-files sql-parser sql-router sql-short sql-types txn",
     ),
     // These three are functions over the executor's backend, and never depend on the session.
     (
@@ -51,7 +52,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "cairn-sql-session",
-        "base sql-analytics sql-binder sql-catalog sql-commands sql-distributed sql-exec sql-parser \
+        "base sql-analytics sql-audit sql-binder sql-catalog sql-commands sql-distributed sql-exec sql-parser \
          sql-plpgsql sql-short sql-types txn",
     ),
     // The crates above the session reach exec, commands, plpgsql and distributed only through it.

@@ -82,7 +82,9 @@ pub(super) fn roles(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
         if texts.is_empty() { Datum::Null } else { array(TypeId::TEXT, 1, texts) }
     };
     let row = |role: RoleEntry<'_>| {
-        role.row(&c::PG_ROLES).set("rolpassword", "********").set("rolconfig", config(&role)).done()
+        // Not in pg_authid, from which dump tools restore the value as a password.
+        let password = if role.made.is_some_and(|role| role.ldap) { "ldap" } else { "********" };
+        role.row(&c::PG_ROLES).set("rolpassword", password).set("rolconfig", config(&role)).done()
     };
     all(facts).map(row).collect()
 }

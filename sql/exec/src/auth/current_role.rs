@@ -158,7 +158,25 @@ impl Backend {
     }
 }
 
+/// The way to check the password of a role that cannot use SCRAM.
+#[derive(Clone, PartialEq, Eq)]
+pub enum CleartextMethod {
+    /// Compare it with this Argon2 hash.
+    Argon2(String),
+    /// Bind to the LDAP server.
+    Ldap,
+}
+
 impl Core {
+    /// Returns how to check the password of a role, if it must be sent as cleartext, and whether it is still valid.
+    pub fn cleartext_method(&self, role: &str) -> Option<(CleartextMethod, bool)> {
+        let shared = self.shared.borrow();
+        let role = shared.role(role)?;
+        let hash = || role.password.clone().filter(|stored| password::is_argon2(stored)).map(CleartextMethod::Argon2);
+        let method = role.ldap.then_some(CleartextMethod::Ldap).or_else(hash)?;
+        Some((method, role.valid_until.is_none_or(|until| until > self.now())))
+    }
+
     /// Returns a role's password verifier. The outer `None` means no such role, and the inner one no valid password.
     pub fn verifier(&self, role: &str) -> Option<Option<password::Verifier>> {
         let shared = self.shared.borrow();

@@ -2,6 +2,7 @@
 
 use cairn_sql_types::{SqlError, SqlState};
 
+use crate::audit::AUDIT_SETTING;
 use crate::backend::Backend;
 use crate::quota::MEMORY_BUDGET;
 use crate::settings::table::definition;
@@ -20,6 +21,10 @@ pub fn denied(message: impl Into<String>) -> SqlError {
 
 /// Fails with 42501 if only a superuser may set the parameter. `participant`: the session works for a coordinator.
 pub(crate) fn check_parameter(name: &str, participant: bool, is_superuser: impl FnOnce() -> bool) -> Checked {
+    // Not even a superuser's session may stop its own auditing without a trace.
+    if name.eq_ignore_ascii_case(AUDIT_SETTING) {
+        return Err(parameter_denied(name).hint("A superuser can change it with ALTER ROLE or ALTER SYSTEM."));
+    }
     let is_guarded = definition(name).is_some_and(|definition| {
         definition.context == "superuser" || !participant && PARTICIPANT_PARAMETERS.contains(&definition.name)
     });

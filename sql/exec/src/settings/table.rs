@@ -119,6 +119,12 @@ static DEFINITIONS: &[Definition] = &[
         "Shows the time limit for client authentication (instance.pg.authentication_timeout).",
     ),
     setting("bytea_output", "hex", Kind::Enum(&["hex", "escape"]), "Sets the output format for bytea."),
+    superuser_only(setting(
+        "cairn.audit",
+        "off",
+        Kind::Enum(&["off", "write", "all"]),
+        "Selects the statements of a session that the audit log records.",
+    )),
     setting(
         "cairn.executor",
         "auto",

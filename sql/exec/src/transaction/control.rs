@@ -9,6 +9,7 @@ use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Commit, Draft, Isolation, Shard, Txn};
 
+use crate::audit;
 use crate::auth::redact::redact;
 use crate::backend::{Backend, LeadershipProof};
 use crate::client::{Client, Severity};
@@ -269,6 +270,9 @@ impl Backend {
 
 /// Commits the running transaction, if any, and waits until it is durable.
 pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
+    if backend.audit.needs_outcome {
+        return Box::pin(audit::commit(backend, client)).await;
+    }
     if has_deferred_triggers(backend)
         && let Err(error) = Box::pin(fire_before_commit(backend, client)).await
     {
@@ -436,6 +440,7 @@ pub async fn wait_durable(backend: &mut Backend, index: LogIndex) -> Result<(), 
 
 /// Aborts the running transaction.
 pub fn abort_transaction(backend: &mut Backend, client: &mut impl Client) {
+    audit::record_rollback(backend);
     backend.remote.on_abort(backend);
     if let Some(active) = backend.state.take() {
         backend.core.with_shard(|shard| shard.abort(active.txn));
@@ -454,6 +459,7 @@ impl Backend {
             TransactionState::Block(active) | TransactionState::Failed(Some(active)) => !active.savepoints.is_empty(),
             TransactionState::Failed(None) | TransactionState::Implicit(_) | TransactionState::Idle => false,
         };
+        audit::statement_failed(self, !is_recoverable);
         if !is_recoverable {
             self.remote.on_abort(self);
         }

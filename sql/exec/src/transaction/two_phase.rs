@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cairn_base::{LogIndex, SpaceId};
+use cairn_sql_audit::EventKind;
 use cairn_sql_catalog::functions::Facts;
 use cairn_sql_catalog::prepared::{self, AdvisoryLock, PreparedTransaction};
 use cairn_sql_catalog::spaces::table_lock_key;
@@ -21,6 +22,7 @@ use cairn_sql_catalog::{Catalog, Oid, load};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{Access, Commit, Decision, Isolation, Shard, Ticket, TxnError};
 
+use crate::audit;
 use crate::auth::redact::redact;
 use crate::backend::Backend;
 use crate::client::Client;
@@ -229,6 +231,7 @@ pub async fn prepare_transaction(
         // A failed PREPARE TRANSACTION ends the block.
         control::abort_transaction(backend, client);
     }
+    audit::record_outcome(backend, EventKind::Prepare, SqlState::SUCCESSFUL_COMPLETION);
     done.map(|()| "PREPARE TRANSACTION")
 }
 

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP ROLE (or USER or GROUP), DROP OWNED and REASSIGN OWNED.
+//! CREATE, ALTER and DROP ROLE (or USER or GROUP), DROP OWNED, REASSIGN OWNED and Picodata's AUDIT POLICY.
 
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -6,7 +6,7 @@ use super::ddl::drop_behavior;
 use super::{Parsed, Parser};
 use crate::ast::ddl::Utility;
 use crate::lexer::token::TokenKind;
-use crate::utility::{PlainUtility, RoleCommand, RoleOptions};
+use crate::utility::{DefaultsChange, PlainUtility, RoleCommand, RoleOptions};
 
 fn text(name: crate::ast::Name) -> String {
     name.text.into_string()
@@ -36,6 +36,20 @@ pub(super) fn role_statement(p: &mut Parser<'_>) -> Parsed<Option<Utility>> {
         _ => return Ok(None),
     };
     Ok(Some(Utility::Plain(PlainUtility::Role(command))))
+}
+
+/// `AUDIT POLICY dml_default {BY | EXCEPT} role`, which sets `cairn.audit` of the role.
+pub(super) fn audit_policy(p: &mut Parser<'_>) -> Parsed<Utility> {
+    p.skip(1);
+    p.expect_word("policy")?;
+    let policy = p.name()?;
+    if &*policy.text != "dml_default" {
+        let message = format!("audit policy \"{}\" does not exist", policy.text);
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(policy.pos + 1));
+    }
+    let level = if p.eat_word("except") { "off" } else { p.expect_word("by").map(|_| "write")? };
+    let change = DefaultsChange::Set("cairn.audit".to_owned(), Some(vec![level.to_owned()]));
+    Ok(Utility::Plain(PlainUtility::SetDefaults { database: None, role: Some(text(p.name()?)), change }))
 }
 
 fn create_role(p: &mut Parser<'_>) -> Parsed<RoleCommand> {
@@ -144,6 +158,13 @@ fn role_options(p: &mut Parser<'_>, options: &mut RoleOptions, new: bool) -> Par
                     true => None,
                     false => Some(string_constant(p)?),
                 });
+                "password"
+            }
+            ("using", true) => {
+                if !p.eat_word("ldap") {
+                    return p.unsupported("an authentication method other than USING LDAP", pos);
+                }
+                options.ldap = true;
                 "password"
             }
             ("unencrypted", true) => {

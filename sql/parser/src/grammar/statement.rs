@@ -139,6 +139,7 @@ fn utility_statement(p: &mut Parser<'_>, word: &str) -> Parsed<Utility> {
             p.skip(1);
             Ok(Utility::Plain(PlainUtility::Checkpoint))
         }
+        "audit" if p.word_ahead(1) == Some("policy") => super::role::audit_policy(p),
         "backup" => backup(p),
         "lock" => lock_table(p),
         "declare" => declare(p),
