@@ -96,3 +96,17 @@ drop trigger done on photo;
 create trigger look after update on tag for each row execute function look();
 delete from album where id = 2;
 select * from tag;
+-- WHEN is tested as each row is written.
+create table step (id int primary key, v int);
+create function steps() returns bigint language plpgsql as 'begin return (select count(*) from step); end';
+create trigger second after insert on step for each row when (steps() = 2) execute function announce();
+insert into step values (1, 0), (2, 0), (3, 0);
+-- A BEFORE trigger must not change a row that its statement has yet to change, but it may change others.
+create function meddle() returns trigger language plpgsql as $$ begin
+  if pg_trigger_depth() = 1 then update step set v = v + 10 where id = 3 - old.id; end if; return coalesce(new, old);
+end $$;
+create trigger meddle before update or delete on step for each row execute function meddle();
+update step set v = 1;
+delete from step;
+update step set v = 1 where id in (1, 3);
+select * from step order by id;

@@ -109,7 +109,13 @@ impl Statement {
             calls.extend(expr.routine_call());
             false
         };
-        self.clone().visit(&mut Calls { predicate: &mut predicate, found: false });
+        let (mut statement, mut visitor) = (self.clone(), Calls { predicate: &mut predicate, found: false });
+        statement.visit(&mut visitor);
+        if let Statement::Insert(insert) = &mut statement {
+            insert.defaults.iter_mut().for_each(|(_, default)| visitor.expr(default));
+        }
+        let writes = statement.with_items().into_iter().flatten().filter_map(|item| item.write.as_deref());
+        calls.extend(writes.flat_map(Statement::routine_calls));
         calls
     }
 }

@@ -81,6 +81,26 @@ impl Triggered {
         }
     }
 
+    /// Builds the query for the current version of one of the rows of an UPDATE or DELETE: its key, then the old row.
+    pub fn current_row(&self, key: &[Datum]) -> Option<Query> {
+        let (rel, alias) = match &self.write {
+            Statement::Update(update) => (update.rel, update.alias.clone()),
+            Statement::Delete(delete) => (delete.rel, delete.alias.clone()),
+            _ => return None,
+        };
+        let (table, (with, using, filter, returning, returning_columns)) = (self.table.clone(), Default::default());
+        let mut query =
+            Delete { table, rel, alias, with, using, filter, returning, returning_columns }.triggered().rows;
+        let Body::Select(select) = &mut query.body else { return None };
+        let is_equal = |(target, value): (&Target, &Datum)| {
+            equality(target.expr.clone(), Expr::Const(value.clone(), target.expr.ty())).ok()
+        };
+        let mut all = select.targets.iter().zip(key).map(is_equal).collect::<Option<Vec<_>>>()?;
+        select.filter = if all.len() == 1 { all.pop() } else { Some(Expr::And(all)) };
+        query.locking.clear();
+        Some(query)
+    }
+
     /// Returns [`Self::write`] without the distribution columns that are unchanged in all rows, and removes those from
     /// `given`. The update is then not treated as one that may move rows to another replica set.
     pub fn write_of_changes(&self, given: &mut [Vec<Datum>], old: &[Vec<Datum>]) -> Statement {

@@ -140,6 +140,13 @@ pub fn affects_row_twice() -> SqlError {
         .hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
 }
 
+/// Builds the error (27000) for a row that a routine has changed before its statement could.
+pub fn already_modified(verb: &str) -> SqlError {
+    let message = format!("tuple to be {verb} was already modified by an operation triggered by the current command");
+    SqlError::new(SqlState::of(b"27000"), message)
+        .hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
+}
+
 /// Builds the error (21000) for a MERGE that affects a row twice.
 pub fn merged_twice() -> SqlError {
     SqlError::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")

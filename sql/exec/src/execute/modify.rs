@@ -163,7 +163,7 @@ pub async fn write_with_returning_query(
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     options.describe_to(prepared, client);
-    let watch = split.target().map(|table| TableWatch::begin(backend, table));
+    let watch = prepared.statement().and_then(Statement::target).map(|table| TableWatch::begin(backend, table));
     let rest = stages::run_stages(backend, &statement_fragment(prepared, split)?, params, deadline).await?;
     let rest = Box::pin(stages::fetch_and_lock_rows(backend, rest, params, deadline)).await?;
     let pending = select::collect_query(backend, &rest, params, deadline).await?;

@@ -24,8 +24,8 @@ const STATEMENT_WORDS: [&str; 8] = ["select", "table", "insert", "update", "dele
 /// A session's record of the routines that run during such writes.
 #[derive(Debug, Default)]
 pub struct RemoteRoutines {
-    /// For each table, the number of statements of VOLATILE routines that have used it.
-    accesses: FxHashMap<Oid, u64>,
+    /// For each table, the number of statements of VOLATILE routines that have read it and that have written it.
+    accesses: FxHashMap<Oid, [u64; 2]>,
     /// Set while the coordinator runs foreign key actions.
     pub postponed: Option<PostponedTriggers>,
 }
@@ -72,7 +72,7 @@ pub fn may_access_tables(catalog: &Catalog, routine: Oid) -> bool {
 pub fn count_accesses(backend: &mut Backend, prepared: &Prepared) {
     if backend.call_depth > 0 && backend.inherited_view.is_none() && backend.remote_routines.postponed.is_none() {
         for used in prepared.tables() {
-            *backend.remote_routines.accesses.entry(used.table).or_default() += 1;
+            backend.remote_routines.accesses.entry(used.table).or_default()[usize::from(used.write)] += 1;
         }
     }
 }
@@ -81,13 +81,21 @@ pub fn count_accesses(backend: &mut Backend, prepared: &Prepared) {
 #[derive(Debug)]
 pub struct TableWatch {
     table: Arc<Table>,
-    accesses: u64,
+    accesses: [u64; 2],
 }
 
 impl TableWatch {
     /// Starts watching.
     pub fn begin(backend: &Backend, table: &Arc<Table>) -> Self {
-        Self { table: table.clone(), accesses: backend.remote_routines.accesses.get(&table.oid).copied().unwrap_or(0) }
+        Self {
+            table: table.clone(),
+            accesses: backend.remote_routines.accesses.get(&table.oid).copied().unwrap_or_default(),
+        }
+    }
+
+    /// Returns whether a routine has written the table.
+    pub fn is_written(&self, backend: &Backend) -> bool {
+        Self::begin(backend, &self.table).accesses[1] != self.accesses[1]
     }
 
     /// Fails with 0A000 if a routine has accessed the table. `place` completes the phrase "in ...".

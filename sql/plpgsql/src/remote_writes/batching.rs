@@ -6,19 +6,22 @@ use std::collections::BTreeSet;
 use cairn_sql_binder::Triggered;
 use cairn_sql_binder::tree::{ConflictAction, Statement};
 use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::routine::called_routines;
 use cairn_sql_catalog::schema::{Deferral, ForeignKey};
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::remote_routines::may_access_tables;
 use cairn_sql_short::TriggerEvent;
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use super::steps::key_of;
 
-/// Returns whether a trigger of this event may access tables.
-pub(super) fn triggers_access_tables(backend: &Backend, event: &TriggerEvent) -> bool {
-    let catalog = backend.catalog();
-    event.triggers(backend.settings.decoded().replica).any(|trigger| may_access_tables(&catalog, Oid(trigger.routine)))
+/// Returns whether the triggers that fire, or are selected, while a row is written may access tables.
+pub(super) fn triggers_access_tables(backend: &Backend, before: &TriggerEvent, after: &TriggerEvent) -> bool {
+    let (catalog, replica) = (backend.catalog(), backend.settings.decoded().replica);
+    let conditions = before.triggers(replica).chain(after.triggers(replica)).filter_map(|own| own.condition.as_deref());
+    let mut routines = before.triggers(replica).map(|own| Oid(own.routine)).chain(conditions.flat_map(called_routines));
+    routines.any(|routine| may_access_tables(&catalog, routine))
 }
 
 /// Returns whether the constraints hold after each row if they hold after all. A replica set checks them after each step.
@@ -68,7 +71,7 @@ fn references_later_row(parts: &Triggered, key: &ForeignKey, rows: &[Vec<Datum>]
     let encode = |columns: &[usize], row: &[Datum]| {
         let given = columns.iter().filter_map(|column| Some((column, &row[parts.new.binary_search(column).ok()?])));
         let values = given.map(|(column, value)| match widened(value) {
-            Some(wide) => (cairn_sql_types::TypeId::INT8, wide),
+            Some(wide) => (TypeId::INT8, wide),
             None => (type_of(column), value.clone()),
         });
         key_of(values.collect::<Vec<_>>().iter().map(|(ty, value)| (*ty, value)))

@@ -16,7 +16,7 @@ use cairn_sql_types::{Datum, SqlError};
 
 use super::{FiringStatement, Rows, actions, batching, steps};
 use crate::frame::Frame;
-use crate::triggers::fire_in_frame;
+use crate::triggers::{fire_in_frame, select_triggers};
 
 /// The number of attempts that ON CONFLICT makes when the conflicting row disappears.
 const UPSERT_ATTEMPTS: usize = 10;
@@ -150,12 +150,13 @@ impl Writer<'_> {
             watch.refuse_access(backend, if calls.is_none() { "this statement" } else { "a WHERE clause" })?;
         }
         let before_row = triggers.of_statement(true).for_row(None, None);
+        let after_row = triggers.of_statement(false).for_row(None, None);
         let is_single = calls.is_some()
             || are_several
-                && (has_calls || batching::triggers_access_tables(backend, &before_row))
+                && (has_calls || batching::triggers_access_tables(backend, &before_row, &after_row))
                 && batching::can_write_singly(statement, parts, Some(&rows))?;
         let (mut given, mut old, mut returned) = (Rows::new(), Rows::new(), Rows::new());
-        let mut watch = None;
+        let (since_found, mut watch) = (TableWatch::begin(backend, &parts.table), None);
         for (at, row) in rows.into_iter().enumerate() {
             let mut row = match &calls {
                 Some(RowCalls::Values(queries)) => {
@@ -167,6 +168,9 @@ impl Writer<'_> {
             let before = row.split_off(parts.rows.columns.len() - parts.old.len());
             if !self.fire_before_row(backend, write, &mut row, &before).await? {
                 continue;
+            }
+            if since_found.is_written(backend) {
+                steps::check_unchanged(backend, self.firing, parts, &row[..parts.key], &before).await?;
             }
             if is_single {
                 returned.extend(self.write_batch(backend, write, vec![row], vec![before]).await?);
@@ -226,23 +230,34 @@ impl Writer<'_> {
         actions::run_foreign_key_actions(backend, parts, &old, &mut self.postponed, deadline, self.frame).await?;
         let statement = parts.write_of_changes(&mut given, &old);
         let written = steps::write_prepared_rows(backend, self.firing, statement, given).await?;
-        Ok(self.queue_after_row(backend, write, written, &old))
+        self.queue_after_row(backend, write, written, &old).await
     }
 
     /// Queues the AFTER ROW events of written rows, and returns their RETURNING rows.
-    fn queue_after_row(&mut self, backend: &Backend, write: &Write<'_>, mut written: Rows, old: &[Vec<Datum>]) -> Rows {
-        let Write { parts, triggers, .. } = write;
+    async fn queue_after_row(
+        &mut self,
+        backend: &mut Backend,
+        Write { parts, triggers, .. }: &Write<'_>,
+        mut written: Rows,
+        old: &[Vec<Datum>],
+    ) -> Result<Rows, Failure> {
         let live: Vec<usize> = triggers.table.live_columns().map(|(at, _)| at).collect();
-        let event = |before, after| triggers.of_statement(false).for_row(before, after);
-        let fires = event(None, None).triggers(backend.settings.decoded().replica).next().is_some();
+        let (any_row, replica) = (triggers.of_statement(false).for_row(None, None), backend.settings.decoded().replica);
+        let has_conditions = any_row.triggers(replica).any(|trigger| trigger.condition.is_some());
         for (at, row) in written.iter_mut().enumerate() {
             let now = row.split_off(parts.returned);
-            if fires {
-                let before = old.get(at).filter(|old| !old.is_empty()).map(|old| triggers.fields(&parts.old, old));
-                self.after.push(event(before, (parts.event != Event::Delete).then(|| triggers.fields(&live, &now))));
+            if any_row.triggers(replica).next().is_none() {
+                continue;
             }
+            let before = old.get(at).filter(|old| !old.is_empty()).map(|old| triggers.fields(&parts.old, old));
+            let after = (parts.event != Event::Delete).then(|| triggers.fields(&live, &now));
+            let mut event = any_row.clone().for_row(before, after);
+            if has_conditions {
+                event.selected = Some(select_triggers(backend, event.clone(), self.firing.deadline).await?);
+            }
+            self.after.push(event);
         }
-        written
+        Ok(written)
     }
 
     /// Inserts one row of ON CONFLICT DO UPDATE, or else updates the conflicting row.
@@ -265,7 +280,7 @@ impl Writer<'_> {
             Some(_) => self.insert_or_update(backend, write, upsert, row, proposed).await?,
             None => {
                 let written = steps::write_prepared_rows(backend, self.firing, parts.write.clone(), vec![row]).await?;
-                self.queue_after_row(backend, write, written, &[])
+                self.queue_after_row(backend, write, written, &[]).await?
             }
         };
         self.affected.extend(key.filter(|_| !returned.is_empty()));
@@ -286,7 +301,7 @@ impl Writer<'_> {
         for _ in 0..UPSERT_ATTEMPTS {
             let written = steps::write_prepared_rows(backend, self.firing, insert.clone(), vec![row.clone()]).await?;
             if !written.is_empty() {
-                return Ok(self.queue_after_row(backend, write, written, &[]));
+                return self.queue_after_row(backend, write, written, &[]).await;
             }
             let changed = Box::pin(self.write_rows(backend, &update)).await?;
             // Without a WHERE clause, the update matches no row only if the conflicting row has been deleted.

@@ -16,7 +16,7 @@ use cairn_sql_exec::execute::stages::{self, statement_fragment};
 use cairn_sql_exec::execute::{locality, remote_views, select};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
-use cairn_sql_short::PlanOptions;
+use cairn_sql_short::{PlanOptions, distributed};
 use cairn_sql_types::key::encode_key;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
@@ -57,6 +57,22 @@ pub(super) async fn find_rows(
         }
     }
     Ok(found)
+}
+
+/// Fails with 27000 if a routine has changed or deleted the row with this key since it was found as `old`.
+pub(super) async fn check_unchanged(
+    backend: &mut Backend,
+    firing: &FiringStatement<'_>,
+    parts: &Triggered,
+    key: &[Datum],
+    old: &[Datum],
+) -> Result<(), Failure> {
+    let Some(query) = parts.current_row(key) else { return Ok(()) };
+    let rows = find_rows(backend, firing, parts, query).await?;
+    match rows.first().is_some_and(|row| row[key.len()..].iter().zip(old).all(|(now, old)| now.is_same_as(old))) {
+        true => Ok(()),
+        false => Err(distributed::already_modified("updated").into()),
+    }
 }
 
 /// Computes one row with `query`, which reads no table but may call routines.

@@ -187,11 +187,7 @@ impl RowWriter {
                 .has_triggers(&self.plan.schema.tables[change.table], cx.exec.replica);
             let verb = if change.values.is_none() && !has_triggers { "deleted" } else { "updated" };
             let verb = if change.origin == Origin::Merge { "updated or deleted" } else { verb };
-            let message =
-                format!("tuple to be {verb} was already modified by an operation triggered by the current command");
-            let hint =
-                "Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.";
-            return Err(SqlError::new(SqlState::of(b"27000"), message).hint(hint).into());
+            return Err(crate::distributed::already_modified(verb).into());
         }
         match change.origin {
             Origin::Merge => Err(crate::distributed::merged_twice().into()),
