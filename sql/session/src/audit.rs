@@ -23,9 +23,9 @@ use cairn_sql_types::functions::by_oid;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, io};
 
 use crate::portal::{self, PortalState};
-use crate::protocol;
 use crate::session::Session;
 use crate::state::SessionStateExt;
+use crate::{protocol, replan};
 
 /// The protocol message that has failed.
 #[derive(Clone, Copy, Debug)]
@@ -96,9 +96,13 @@ pub(crate) async fn execute(
 ) -> Result<(), Failure> {
     let backend = &mut session.backend;
     let portal = backend.session_state.get().portals.get(name).filter(|it| matches!(it.progress, PortalState::New));
-    let new = portal.map(|portal| (portal.statement.prepared.borrow().clone(), portal.params.clone()));
+    let new = portal.map(|portal| (portal.statement.clone(), portal.params.clone()));
     match new {
-        Some((prepared, params)) => begin(backend, &prepared.text, &prepared, &params).await?,
+        Some((statement, params)) => {
+            // DDL may have turned a read into a write.
+            let prepared = replan::revalidate_statement(backend, &statement);
+            begin(backend, &prepared.text, &prepared, &params).await?;
+        }
         None => audit::begin_statement(backend, None),
     }
     let result = session.execute(name, rows_max, last, client).await;

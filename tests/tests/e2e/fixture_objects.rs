@@ -132,6 +132,24 @@ fn roles_functions_triggers_enums_and_large_records_of_released_versions_open() 
     }
 }
 
+#[test]
+fn ldap_roles_argon2_hashes_and_audit_levels_of_released_versions_open() {
+    for fixture in fixtures("logins-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        server.restart().unwrap_or_else(|error| panic!("{} does not open: {error}", fixture.display()));
+        let roles = "select rolname, rolpassword, rolconfig from pg_roles where oid >= 16384 order by 1";
+        assert_answers(
+            &mut server.connect(),
+            &[(roles, "alice,ldap,{cairn.audit=all};ann,********,{cairn.audit=write}")],
+        );
+        server.set_parameter("instance.pg.auth", "scram-sha-256");
+        server.set_parameter("instance.pg.password", "secret");
+        server.restart().expect("the directory opens again");
+        assert_eq!(["ann", "alice"].map(|user| crate::ldap::log_in(&server, user, "password")), ["ok", "08006"]);
+    }
+}
+
 /// A condition for each kind of token in `inverted.sql`, with the rows that it selects.
 const SEARCHES: [(&str, &str); 12] = [
     ("owner = 7", "7;207"),

@@ -3,6 +3,7 @@
 //! All modules share one test binary, so an edit costs one link. `make test T=MODULE::` runs one of them.
 
 mod access_rule;
+mod audit;
 mod baked;
 mod benchmarks;
 mod between_sessions;
@@ -50,6 +51,7 @@ mod known_failure_modes;
 mod large_commits;
 mod large_loads;
 mod late_sync;
+mod ldap;
 mod leader_stability;
 mod locales;
 mod long_statements;

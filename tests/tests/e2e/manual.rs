@@ -26,6 +26,7 @@ use cairn_tests::tools::{program, require_program};
 /// Each page, with the minimum number of `sh` and `sql` blocks that it must have.
 const PAGES: &[(&str, usize)] = &[
     ("README.md", 2),
+    ("docs/user/audit.md", 1),
     ("docs/user/backup.md", 2),
     ("docs/user/bindings.md", 0),
     ("docs/user/baked.md", 2),

@@ -61,14 +61,10 @@ fn redact_constants(text: &str, depth: usize) -> Cow<'_, str> {
     loop {
         let before = lexer.at;
         let Ok(token) = lexer.next() else {
-            // The value of a constant need not be SQL. Skip one character, unless an unterminated token follows.
-            let rest = text[before..].trim_start();
-            let Some(stray) = rest.chars().next().filter(|_| lexer.at <= text.len() - rest.len()) else { break };
-            if matches!(stray, '/' | '$' | '\'' | '"') {
-                break;
-            }
-            lexer.at = text.len() - rest.len() + stray.len_utf8();
-            continue;
+            // The value of a constant need not be SQL. As in a text that does not parse, a password has no known end.
+            let cut = if follows_keyword { Some(0) } else { find_keyword(&text[before..]) };
+            let Some(cut) = cut else { break };
+            return Cow::Owned(format!("{redacted}{} {REDACTED}", &text[copied..before + cut]));
         };
         let (start, end) = (token.start as usize, token.end as usize);
         let replacement = match &token.kind {
