@@ -21,18 +21,7 @@ select id, pos from line where id > 31 order by id;
 insert into line (id) values (30), (40), (41) on conflict (id) do update set pos = excluded.pos returning id, pos;
 insert into line (id) values (50), (50) on conflict (id) do update set pos = excluded.pos;
 -- A STABLE function sees neither the writes of other calls nor those that were rolled back.
-create function add_line(n int) returns bigint language plpgsql as $$
-declare before bigint;
-begin
-  begin
-    insert into line values (n, 0) returning lines() into before;
-    raise division_by_zero;
-  exception when division_by_zero then null;
-  end;
-  insert into line values (n, 0) returning lines() - before into before;
-  before := before + lines();
-  return before;
-end $$;
+create function add_line(n int) returns bigint language plpgsql as $$ declare before bigint; begin begin insert into line values (n, 0) returning lines() into before; raise division_by_zero; exception when division_by_zero then null; end; insert into line values (n, 0) returning lines() - before into before; before := before + lines(); return before; end $$;
 begin;
 insert into line values (60, 0);
 select g, lines(), add_line(g), lines(), lines_now() from generate_series(61, 63) g;
@@ -45,9 +34,7 @@ select total();
 commit;
 -- BEFORE triggers see the earlier rows.
 create table item (id int primary key, pos bigint);
-create function number() returns trigger language plpgsql as $$ begin
-  select coalesce(max(pos), 0) + 1 into new.pos from item; return new;
-end $$;
+create function number() returns trigger language plpgsql as $$ begin select coalesce(max(pos), 0) + 1 into new.pos from item; return new; end $$;
 create trigger number before insert or update on item for each row execute function number();
 insert into item (id) values (1), (2), (3) returning pos;
 copy item (id) from stdin;
@@ -57,17 +44,13 @@ copy item (id) from stdin;
 update item set pos = 0 where id < 3;
 insert into item (id) values (3), (6) on conflict (id) do update set pos = 0 returning id, pos;
 select array_agg(pos order by pos) from item;
-create function keep_two() returns trigger language plpgsql as $$ begin
-  if (select count(*) from item) > 2 then return old; end if; return null;
-end $$;
+create function keep_two() returns trigger language plpgsql as $$ begin if (select count(*) from item) > 2 then return old; end if; return null; end $$;
 create trigger keep_two before delete on item for each row execute function keep_two();
 delete from item;
 select count(*) from item;
 -- A tree: each row reads its parent, which the same statement has inserted.
 create table node (id int primary key, parent bigint references node, path text);
-create function node_path() returns trigger language plpgsql as $$ begin
-  new.path := concat_ws('/', (select path from node where id = new.parent), new.id); return new;
-end $$;
+create function node_path() returns trigger language plpgsql as $$ begin new.path := concat_ws('/', (select path from node where id = new.parent), new.id); return new; end $$;
 create trigger node_path before insert on node for each row execute function node_path();
 insert into node values (1, null), (2, 1), (3, 2) returning path;
 -- in one place
@@ -76,10 +59,7 @@ insert into node values (5, 4), (4, 3) returning path;
 create table album (id int primary key, photos int);
 create table photo (id int primary key, album int references album on delete cascade);
 create table tag (id int primary key, photo int references photo on delete set null);
-create function look() returns trigger language plpgsql as $$ begin
-  raise info '% % % %: % albums, % photos', tg_when, tg_op, tg_level, tg_table_name, (select count(*) from album), (select count(*) from photo);
-  return null;
-end $$;
+create function look() returns trigger language plpgsql as $$ begin raise info '% % % %: % albums, % photos', tg_when, tg_op, tg_level, tg_table_name, (select count(*) from album), (select count(*) from photo); return null; end $$;
 create function announce() returns trigger language plpgsql as $$ begin raise info 'before %', tg_table_name; return null; end $$;
 insert into album values (1, 2), (2, 1), (3, 0);
 insert into photo values (1, 1), (2, 1), (3, 2);
@@ -102,9 +82,7 @@ create function steps() returns bigint language plpgsql as 'begin return (select
 create trigger second after insert on step for each row when (steps() = 2) execute function announce();
 insert into step values (1, 0), (2, 0), (3, 0);
 -- A BEFORE trigger must not change a row that its statement has yet to change, but it may change others.
-create function meddle() returns trigger language plpgsql as $$ begin
-  if pg_trigger_depth() = 1 then update step set v = v + 10 where id = 3 - old.id; end if; return coalesce(new, old);
-end $$;
+create function meddle() returns trigger language plpgsql as $$ begin if pg_trigger_depth() = 1 then update step set v = v + 10 where id = 3 - old.id; end if; return coalesce(new, old); end $$;
 create trigger meddle before update or delete on step for each row execute function meddle();
 update step set v = 1;
 delete from step;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::trigger::Event;
-use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_sql_types::Datum;
 use cairn_txn::LockMode;
 
 use super::row_writer::RowWriter;
