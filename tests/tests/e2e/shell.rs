@@ -265,9 +265,10 @@ fn commits_through_the_admin_socket_never_follow_the_dump_at_shutdown() {
     assert!(admin("create table t (n int)"));
     signal(&server.0, libc::SIGTERM);
     let mut inserted = 0;
-    while server.0.try_wait().expect("it is our child").is_none() {
+    eventually(60, "the server exits", || {
         inserted += usize::from(admin("insert into t values (1)"));
-    }
+        server.0.try_wait().expect("it is our child").is_some()
+    });
     let count = format!("select count(*) >= {inserted} from t");
     assert_eq!(succeeds(&mut cairn(at, &["sql", "--memory", "--dump-file", "db.sql", "-Atc", &count])), "t\n");
 }

@@ -80,11 +80,10 @@ fn sections_become_settings_and_users_become_roles() {
 
 #[test]
 fn a_cluster_member_creates_the_users() {
-    let (mut cluster, directory) = (Cluster::start(1), directory());
-    let server = &mut cluster.instances[0];
-    configure(server, &directory.path().join("cairn.toml"), "[[auth.users]]\nname = 'app'\npassword = 'word'");
+    let (mut server, directory) = (Cluster::default().another(2), directory());
+    configure(&mut server, &directory.path().join("cairn.toml"), "[[auth.users]]\nname = 'app'\npassword = 'word'");
     server.restart().expect("the server starts");
-    eventually(60, "the role exists", || outcome(&mut psql(server, "app", "word", "select user")).1 == "app\n");
+    eventually(60, "the role exists", || outcome(&mut psql(&server, "app", "word", "select user")).1 == "app\n");
 }
 
 #[test]

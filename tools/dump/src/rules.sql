@@ -364,5 +364,5 @@ WHERE s.setdatabase <> 0 OR s.setrole < 16384 GROUP BY s.setdatabase, s.setrole;
 
 -- rule: system the values of ALTER SYSTEM
 SELECT format('ALTER SYSTEM SET %s = %s', key, CASE WHEN key IN ('search_path', 'temp_tablespaces')
-    THEN regexp_replace(setting, '^("")?$', ) ELSE quote_literal(setting) END) AS statement
+    THEN regexp_replace(setting, '^("")?$', '''''') ELSE quote_literal(setting) END) AS statement
 FROM (SELECT key, value::json #>> '{}' AS setting FROM _pico_db_config) s;

@@ -269,7 +269,7 @@ fn bind_system_item(
     alias: Option<&Alias>,
 ) -> Result<(FromItem, ScopeItem), SqlError> {
     binder.flags.system = true;
-    binder.flags.sequences |= relation.name.starts_with("pg_sequence");
+    binder.flags.sequences |= relation.name == "pg_sequences";
     binder.flags.sessions |= shows_sessions(relation);
     binder.flags.clusters |= cairn_sql_catalog::system::cluster::reads_other_sets(relation.name);
     binder.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(relation.name);
