@@ -40,6 +40,7 @@ pub const AVAILABLE: &[Available] = &[
     Available { name: "btree_gist", version: "1.7", comment: "support for indexing common datatypes in GiST" },
     Available { name: "citext", version: "1.6", comment: "data type for case-insensitive character strings" },
     Available { name: "hstore", version: "1.8", comment: "data type for storing sets of (key, value) pairs" },
+    Available { name: "ltree", version: "1.2", comment: "data type for hierarchical tree-like structures" },
     Available {
         name: "pg_trgm",
         version: "1.6",

@@ -15,6 +15,7 @@ impl OperatorClass {
             15_240..15_280 => Some("btree_gin"),
             15_280..15_320 => Some("btree_gist"),
             15_320..15_350 => Some("vector"),
+            15_350..15_360 => Some("ltree"),
             _ => None,
         }
     }
@@ -112,4 +113,7 @@ pub(crate) static CLASSES: &[OperatorClass] = &[
     class(15_341, Hnsw, "bit_hamming_ops", 15_341, 1560, 0, false),
     class(15_342, Hnsw, "bit_jaccard_ops", 15_342, 1560, 0, false),
     class(15_343, Ivfflat, "bit_hamming_ops", 15_343, 1560, 0, false),
+    class(15_350, Btree, "ltree_ops", 15_350, 536_870_923, 0, true),
+    class(15_351, Gist, "gist_ltree_ops", 15_351, 536_870_923, 0, true),
+    class(15_352, Gist, "gist__ltree_ops", 15_352, 536_870_924, 0, true),
 ];

@@ -21,7 +21,8 @@ pub enum Method {
     Hash,
     /// An inverted index.
     Gin,
-    /// A generalized search tree. It is an inverted index on trigrams and `hstore`, and otherwise only a definition.
+    /// A generalized search tree. It is an inverted index on trigrams, `hstore` and `tsvector`, and otherwise only a
+    /// definition.
     Gist,
     /// A space-partitioned search tree. Only the definition is stored.
     Spgist,
@@ -215,7 +216,7 @@ impl Index {
         match self.method {
             Method::Gin => classes.next().is_some(),
             Method::Gist if !self.is_exclusion() => {
-                classes.any(|class| matches!(class, Class::Trigram | Class::Hstore))
+                classes.any(|class| matches!(class, Class::Trigram | Class::Hstore | Class::Tsvector))
             }
             _ => false,
         }

@@ -55,6 +55,7 @@ fn taken_as(ty: TypeId) -> TypeId {
     match ty {
         TypeId::VARCHAR => TypeId::TEXT,
         TypeId::REGPROC | TypeId::REGCLASS | TypeId::REGTYPE | TypeId::REGNAMESPACE | TypeId::REGROLE => TypeId::OID,
+        TypeId::REGCONFIG | TypeId::REGDICTIONARY => TypeId::OID,
         ty if ty.element().is_some() => TypeId::ANYARRAY,
         // `anyrange`, `anymultirange`
         TypeId(3904 | 3906 | 3908 | 3910 | 3912 | 3926) => TypeId(3831),

@@ -141,6 +141,14 @@ impl Events {
 }
 
 impl Trigger {
+    /// Returns the schema and name of the function, which is user-defined or built in.
+    pub(crate) fn function_name<'a>(&self, catalog: &'a crate::Catalog) -> Option<(Oid, &'a str)> {
+        match catalog.routine(Oid(self.routine)) {
+            Some(routine) => Some((Oid(routine.schema), &*routine.name)),
+            None => cairn_sql_types::functions::by_oid(self.routine).map(|function| (Oid::PG_CATALOG, function.name)),
+        }
+    }
+
     /// Returns the OID.
     pub fn oid(&self) -> Oid {
         Oid(self.oid)

@@ -35,3 +35,4 @@ mod sql_body;
 mod statements;
 mod trigger_call;
 pub mod triggers;
+mod tsvector_trigger;

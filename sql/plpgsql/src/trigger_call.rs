@@ -15,12 +15,13 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::functions::transition_tables::TransitionTables;
 use cairn_sql_parser::plpgsql::{Block, Step};
 use cairn_sql_short::TriggerEvent;
-use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId};
+use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId, functions};
 
 use crate::cache::{self, Body, ENTRIES_MAX};
 use crate::call::enter_routine;
 use crate::frame::Frame;
 use crate::interpreter::Driver;
+use crate::tsvector_trigger;
 
 /// A trigger's function and condition, compiled for its table.
 pub(crate) struct CompiledTrigger {
@@ -28,7 +29,8 @@ pub(crate) struct CompiledTrigger {
     table: Arc<Table>,
     /// The version of the catalog that it was built from.
     version: u64,
-    routine: Arc<Routine>,
+    /// `None` for a built-in function.
+    routine: Option<Arc<Routine>>,
     /// The bodies are compiled on first use, because the function may run with another role and search path.
     function: RefCell<Option<Rc<Body>>>,
     condition: RefCell<Option<Rc<Body>>>,
@@ -44,10 +46,12 @@ impl CompiledTrigger {
         let (mut triggers, key) = (cache::routines(backend).triggers.borrow_mut(), (table.oid.0, trigger.oid));
         let (catalog, version) = (backend.catalog(), backend.catalog().version);
         let routine = catalog.routine(Oid(trigger.routine));
-        let routine = routine.ok_or_else(|| SqlError::internal("trigger function is missing from the catalog"))?;
+        if routine.is_none() && functions::by_oid(trigger.routine).is_none() {
+            return Err(SqlError::internal("trigger function is missing from the catalog"));
+        }
         let is_current = |known: &&Rc<Self>| {
             Arc::ptr_eq(&known.trigger, trigger)
-                && Arc::ptr_eq(&known.routine, routine)
+                && known.routine.as_ref().map(Arc::as_ptr) == routine.map(Arc::as_ptr)
                 && known.version == version
                 && is_same_relation(&known.table, table)
         };
@@ -74,7 +78,7 @@ impl CompiledTrigger {
             trigger: trigger.clone(),
             table: table.clone(),
             version,
-            routine: routine.clone(),
+            routine: routine.cloned(),
             function: RefCell::default(),
             condition: RefCell::default(),
             row: Shape::new(table.row_type().into(), fields.collect()),
@@ -118,22 +122,26 @@ impl CompiledTrigger {
         deadline: Option<Instant>,
         frame: &mut Frame,
     ) -> Result<Option<Vec<Datum>>, Failure> {
-        let call = enter_routine(backend, &self.routine, deadline).await?;
+        let Some(routine) = &self.routine else {
+            return Ok(Some(tsvector_trigger::fire(&self.trigger, event, backend.catalog().home.ascii_ctype)?));
+        };
+        let call = enter_routine(backend, routine, deadline).await?;
         let rows = event.transition_rows.as_ref().filter(|_| self.trigger.has_transition_tables()).cloned();
         let visible =
             |rows| Box::new(TransitionTables { trigger: self.trigger.clone(), table: self.table.clone(), rows });
         backend.activity.transition_tables.replace(rows.map(visible));
         let depth = backend.activity.trigger_depth.get();
         backend.activity.trigger_depth.set(depth + 1);
-        let result = self.run_function(backend, event, deadline, frame).await;
+        let result = self.run_function(backend, routine, event, deadline, frame).await;
         backend.activity.trigger_depth.set(depth);
-        call.leave(backend, &self.routine);
+        call.leave(backend, routine);
         result
     }
 
     async fn run_function(
         &self,
         backend: &mut Backend,
+        routine: &Arc<Routine>,
         event: &TriggerEvent,
         deadline: Option<Instant>,
         frame: &mut Frame,
@@ -142,7 +150,7 @@ impl CompiledTrigger {
         let body = match known {
             Some(body) => body,
             None => {
-                let body = Box::pin(Body::of_routine(backend, &self.routine, deadline)).await?;
+                let body = Box::pin(Body::of_routine(backend, routine, deadline)).await?;
                 self.function.borrow_mut().insert(body).clone()
             }
         };

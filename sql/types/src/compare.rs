@@ -14,6 +14,7 @@ use crate::datum::{Array, Datum, Interval, Record};
 use crate::error::{SqlError, SqlState};
 use crate::functions::lower;
 use crate::kernel::{EvalContext, EvalSettings, NoCatalogHost};
+use crate::text_search::query;
 use crate::ty::TypeId;
 
 /// Compares two values using the direction and NULL placement of a sort key or index column.
@@ -90,6 +91,7 @@ fn compare_datums(a: &Datum, b: &Datum) -> Ordering {
         (Datum::Enum(_, a), Datum::Enum(_, b)) => a.cmp(b),
         (Datum::Array(a), Datum::Array(b)) => compare_arrays(a, b),
         (Datum::Record(a), Datum::Record(b)) => compare_records(a, b),
+        (Datum::Packed(TypeId::TSQUERY, a), Datum::Packed(_, b)) => query::compare_stored(a, b),
         (Datum::Packed(_, a), Datum::Packed(_, b)) => a.cmp(b),
         (Datum::Ranges(a), Datum::Ranges(b)) => a.order(b),
         _ => kind(a).cmp(&kind(b)),
@@ -247,6 +249,7 @@ pub fn hash_datum<H: Hasher>(ty: TypeId, datum: &Datum, state: &mut H) {
         Datum::Enum(_, rank) => rank.hash(state),
         Datum::Array(array) => array.elements.iter().for_each(|datum| hash_datum(array.element, datum, state)),
         Datum::Record(record) => record.typed().for_each(|(ty, datum)| hash_datum(ty, datum, state)),
+        Datum::Packed(TypeId::TSQUERY, bytes) => query::hash_stored(bytes, state),
         Datum::Packed(_, bytes) => bytes.hash(state),
         Datum::Ranges(ranges) => {
             for span in &ranges.spans {

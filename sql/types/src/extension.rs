@@ -10,9 +10,18 @@ use crate::ty::TypeId;
 pub use crate::compat::extension::*;
 
 /// The extension types that users can name.
-pub const TYPES: [TypeId; 5] = [TypeId::CITEXT, TypeId::HSTORE, TypeId::VECTOR, TypeId::HALFVEC, TypeId::SPARSEVEC];
+pub const TYPES: [TypeId; 8] = [
+    TypeId::CITEXT,
+    TypeId::HSTORE,
+    TypeId::LTREE,
+    TypeId::LQUERY,
+    TypeId::LTXTQUERY,
+    TypeId::VECTOR,
+    TypeId::HALFVEC,
+    TypeId::SPARSEVEC,
+];
 
-/// The OID of the `unaccent` dictionary, which is the only text search dictionary.
+/// The OID of the `unaccent` dictionary.
 pub const UNACCENT: u32 = 9_240_000;
 
 impl TypeId {
@@ -22,6 +31,7 @@ impl TypeId {
             536_870_913 | 536_870_914 => Some("citext"),
             536_870_915 | 536_870_916 => Some("hstore"),
             536_870_917..=536_870_922 => Some("vector"),
+            536_870_923..=536_870_928 => Some("ltree"),
             _ => None,
         }
     }
@@ -46,6 +56,7 @@ pub const fn of_number(oid: u32) -> Option<&'static str> {
         9_230_000..9_240_000 => Some("pg_trgm"),
         9_240_000..9_250_000 => Some("unaccent"),
         9_250_000..9_260_000 => Some("vector"),
+        9_270_000..9_280_000 => Some("ltree"),
         _ => None,
     }
 }

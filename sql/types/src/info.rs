@@ -203,6 +203,8 @@ scalars! {
     REGCOLLATION 4 true 'N' false 'b' 'i' 'p' 0 "regcollation";
     REGCONFIG 4 true 'N' false 'b' 'i' 'p' 0 "regconfig";
     REGDICTIONARY 4 true 'N' false 'b' 'i' 'p' 0 "regdictionary";
+    TSVECTOR -1 false 'U' false 'b' 'i' 'x' 0 "tsvector";
+    TSQUERY -1 false 'U' false 'b' 'i' 'p' 0 "tsquery";
     INT4RANGE -1 false 'R' false 'r' 'i' 'x' 0 "range_";
     INT8RANGE -1 false 'R' false 'r' 'd' 'x' 0 "range_";
     NUMRANGE -1 false 'R' false 'r' 'i' 'x' 0 "range_";
@@ -227,4 +229,7 @@ scalars! {
     SPARSEVEC -1 false 'U' false 'b' 'i' 'e' 0 "sparsevec_";
     CITEXT -1 false 'S' false 'b' 'i' 'x' 100 "citext";
     HSTORE -1 false 'U' false 'b' 'i' 'x' 0 "hstore_";
+    LTREE -1 false 'U' false 'b' 'i' 'x' 0 "ltree_";
+    LQUERY -1 false 'U' false 'b' 'i' 'x' 0 "lquery_";
+    LTXTQUERY -1 false 'U' false 'b' 'i' 'x' 0 "ltxtq_";
 }

@@ -40,7 +40,7 @@ impl Datum {
     pub fn is_large(&self) -> bool {
         match self {
             Datum::Text(text) => text.len() > LARGE_BYTES,
-            Datum::Bytea(bytes) => bytes.len() > LARGE_BYTES,
+            Datum::Bytea(bytes) | Datum::Packed(TypeId::TSVECTOR, bytes) => bytes.len() > LARGE_BYTES,
             Datum::Array(array) => array.elements.len() > LARGE_ELEMENTS,
             _ => false,
         }
@@ -51,6 +51,7 @@ impl Datum {
         match (self, other) {
             (Datum::Text(a), Datum::Text(b)) => Arc::ptr_eq(a, b) || a == b,
             (Datum::Bytea(a), Datum::Bytea(b)) => Arc::ptr_eq(a, b) || a == b,
+            (Datum::Packed(own, a), Datum::Packed(others, b)) => own == others && a == b,
             (Datum::Array(a), Datum::Array(b)) => {
                 Arc::ptr_eq(a, b)
                     || (a.element == b.element
@@ -107,6 +108,28 @@ impl Call {
         };
         let args = || self.args.iter().zip(&other.args).all(|(a, b)| a.is_same_as(b));
         same_callee && self.args.len() == other.args.len() && args()
+    }
+}
+
+/// Runs the body of `kernel`, whose time does not follow from the size of its arguments. The body calls its argument for
+/// each unit of work. If the host finds that the call takes too long, it calls the kernel again on another thread.
+pub(crate) fn run_interruptible(
+    context: &EvalContext<'_>,
+    kernel: ScalarFn,
+    args: &[Datum],
+    body: impl FnOnce(&mut dyn FnMut() -> Result<(), SqlError>) -> Result<Datum, SqlError>,
+) -> Result<Datum, SqlError> {
+    const UNITS_PER_CHECK: u64 = 256;
+    let (mut units, mut started) = (0_u64, None);
+    let result = body(&mut || {
+        units += 1;
+        if units.is_multiple_of(UNITS_PER_CHECK) { context.host.check_long_call(&mut started, true) } else { Ok(()) }
+    });
+    match result {
+        Err(error) if is_offloaded(&error) => {
+            context.host.compute(context, Call { callee: Callee::Scalar(kernel), args: args.to_vec() })
+        }
+        done => done,
     }
 }
 

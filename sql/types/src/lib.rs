@@ -51,6 +51,7 @@
 //! | [`inverted`] | tokens and queries of inverted indexes |
 //! | [`numeric`], [`datetime`], [`zone`] | arbitrary-precision decimals; dates, times and intervals; time zones |
 //! | [`packed`], [`range`] | network, bit string, money, geometric and vector types; ranges |
+//! | [`text_search`] | `tsvector` and `tsquery`, the parser, dictionaries, ranking and headlines |
 //! | [`user`], [`extension`] | enums, domains and composite types; objects that belong to extensions |
 //! | [`large`], [`memory_quota`] | offloading of slow calls; memory checks; memory accounting per role |
 //! | [`password`], [`secret`] | password verifiers; secure random bytes |
@@ -58,7 +59,6 @@
 //! ## Limits
 //!
 //! - Text is ordered bytewise, as in collation "C". Month and day names are English.
-//! - There are no text search types.
 //! - JSON values nest at most 127 levels deep.
 
 pub mod aggregates;
@@ -89,6 +89,7 @@ pub mod range;
 pub mod resolve;
 pub mod row;
 pub mod secret;
+pub mod text_search;
 pub mod ty;
 pub mod type_name;
 pub mod user;

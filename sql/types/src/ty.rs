@@ -177,6 +177,8 @@ type_ids! {
     REGCOLLATION = 4191, 4192, "regcollation";
     REGCONFIG = 3734, 3735, "regconfig";
     REGDICTIONARY = 3769, 3770, "regdictionary";
+    TSVECTOR = 3614, 3643, "tsvector";
+    TSQUERY = 3615, 3645, "tsquery";
     INT4RANGE = 3904, 3905, "int4range";
     INT8RANGE = 3926, 3927, "int8range";
     NUMRANGE = 3906, 3907, "numrange";
@@ -201,6 +203,9 @@ type_ids! {
     SPARSEVEC = 536870921, 536870922, "sparsevec";
     CITEXT = 536870913, 536870914, "citext";
     HSTORE = 536870915, 536870916, "hstore";
+    LTREE = 536870923, 536870924, "ltree";
+    LQUERY = 536870925, 536870926, "lquery";
+    LTXTQUERY = 536870927, 536870928, "ltxtquery";
 }
 
 impl TypeId {

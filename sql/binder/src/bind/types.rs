@@ -109,7 +109,7 @@ fn resolve_type_id(binder: &mut Binder<'_>, name: &TypeName) -> Result<TypeId, S
     });
     match (found, last) {
         (Some(id), _) => Ok(id),
-        (None, "tsvector" | "tsquery" | "gtsvector" | "cstring") => lacking(last),
+        (None, "gtsvector" | "cstring") => lacking(last),
         // This includes `serial`, which only column definitions accept.
         _ => Err(unknown()),
     }

@@ -69,7 +69,8 @@ fn is_coordinator_only(expr: &Expr) -> bool {
         {
             true
         }
-        _ => ty.element().unwrap_or(ty).is_oid_alias(),
+        // Text search configurations have the same OIDs everywhere.
+        _ => ty != TypeId::REGCONFIG && ty.element().unwrap_or(ty).is_oid_alias(),
     }
 }
 

@@ -75,6 +75,12 @@ impl Call<'_> {
             | "pg_opclass_is_visible"
             | "pg_opfamily_is_visible"
             | "pg_conversion_is_visible" => Datum::Bool(true),
+            "pg_ts_config_is_visible"
+            | "pg_ts_dict_is_visible"
+            | "pg_ts_parser_is_visible"
+            | "pg_ts_template_is_visible" => {
+                visible(crate::system::text_search::exists(self.catalog, name, self.oid(0)))
+            }
             "pg_collation_is_visible" => visible(self.is_visible_collation(self.oid(0))),
             "pg_get_function_result" => match self.catalog.routine(self.oid(0)) {
                 Some(own) if own.is_procedure() => Datum::Null,

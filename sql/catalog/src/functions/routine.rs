@@ -43,16 +43,16 @@ impl Call<'_> {
     /// Implements `pg_get_triggerdef`. The table is always schema-qualified, except in pretty mode.
     fn trigger_definition(&self) -> Option<String> {
         let (table, trigger) = self.catalog.find_trigger(self.oid(0))?;
-        let routine = self.catalog.routine(Oid(trigger.routine))?;
+        let (function_schema, function_name) = trigger.function_name(self.catalog)?;
         let in_schema = |schema: Oid, name: &str| {
             let schema = self.catalog.schema_by_oid(schema).map(|schema| quote_ident(&schema.name));
             format!("{}.{}", schema.unwrap_or_default(), quote_ident(name))
         };
         let path = &self.facts.search_path;
-        let found = path.iter().find(|schema| self.catalog.routines_named(**schema, &routine.name).next().is_some());
-        let function = match found.is_some_and(|schema| schema.0 == routine.schema) {
-            true => quote_ident(&routine.name),
-            false => in_schema(Oid(routine.schema), &routine.name),
+        let found = path.iter().find(|schema| self.catalog.routines_named(**schema, function_name).next().is_some());
+        let function = match found.map_or(Oid::PG_CATALOG, |schema| *schema) == function_schema {
+            true => quote_ident(function_name),
+            false => in_schema(function_schema, function_name),
         };
         let is_pretty = self.boolean(1);
         let name = match is_pretty {

@@ -190,23 +190,6 @@ empty! {
     3576, PG_CATALOG, "pg_transform", false => [
         ("oid", OID), ("trftype", OID), ("trflang", OID), ("trffromsql", REGPROC), ("trftosql", REGPROC),
     ];
-    3602, PG_CATALOG, "pg_ts_config", false => [
-        ("oid", OID), ("cfgname", NAME), ("cfgnamespace", OID), ("cfgowner", OID), ("cfgparser", OID),
-    ];
-    3603, PG_CATALOG, "pg_ts_config_map", false => [
-        ("mapcfg", OID), ("maptokentype", INT4), ("mapseqno", INT4), ("mapdict", OID),
-    ];
-    3600, PG_CATALOG, "pg_ts_dict", false => [
-        ("oid", OID), ("dictname", NAME), ("dictnamespace", OID), ("dictowner", OID), ("dicttemplate", OID),
-        ("dictinitoption", TEXT),
-    ];
-    3601, PG_CATALOG, "pg_ts_parser", false => [
-        ("oid", OID), ("prsname", NAME), ("prsnamespace", OID), ("prsstart", REGPROC), ("prstoken", REGPROC),
-        ("prsend", REGPROC), ("prsheadline", REGPROC), ("prslextype", REGPROC),
-    ];
-    3764, PG_CATALOG, "pg_ts_template", false => [
-        ("oid", OID), ("tmplname", NAME), ("tmplnamespace", OID), ("tmplinit", REGPROC), ("tmpllexize", REGPROC),
-    ];
     1418, PG_CATALOG, "pg_user_mapping", false => [
         ("oid", OID), ("umuser", OID), ("umserver", OID), ("umoptions", TEXT_ARRAY),
     ];

@@ -29,6 +29,7 @@ mod row;
 pub mod session;
 mod statistics;
 pub(crate) mod storage;
+pub(crate) mod text_search;
 mod triggers;
 mod types;
 pub mod unbuilt_indexes;
@@ -91,7 +92,10 @@ const fn with_rows(definition: c::Definition, rows: SystemRows) -> SystemRelatio
 /// Returns every relation of pg_catalog and information_schema.
 pub fn relations() -> impl Iterator<Item = &'static SystemRelation> {
     let more = [activity::RELATIONS, cluster::RELATIONS, databases::RELATIONS, statistics::RELATIONS, empty::RELATIONS];
-    [RELATIONS, OTHER_RELATIONS, unbuilt_indexes::RELATIONS, picodata::RELATIONS].into_iter().chain(more).flatten()
+    [RELATIONS, OTHER_RELATIONS, text_search::RELATIONS, unbuilt_indexes::RELATIONS, picodata::RELATIONS]
+        .into_iter()
+        .chain(more)
+        .flatten()
 }
 
 /// The commonly used relations.

@@ -44,8 +44,10 @@ pub(super) fn in_standard(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     for table in catalog.relations_with_triggers() {
         for own in &table.triggers {
             let schema = schema_name(catalog, table.schema);
-            let function = catalog.routine(Oid(own.routine));
-            let function = function.map(|own| format!("{}.{}", schema_name(catalog, Oid(own.schema)), own.name));
+            let function = own.function_name(catalog).map(|(schema, name)| match schema == Oid::PG_CATALOG {
+                true => name.to_owned(),
+                false => format!("{}.{name}", schema_name(catalog, schema)),
+            });
             let shown = |text: &String| Datum::text(catalog.shown_text(text, &facts.search_path));
             for event in Event::ALL.into_iter().filter(|event| own.events.has(*event)) {
                 let alike = |other: &&std::sync::Arc<Trigger>| {

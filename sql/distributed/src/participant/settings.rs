@@ -14,11 +14,12 @@ use crate::participant::pool::quote_string;
 use crate::state::RemoteStateExt;
 
 /// Settings that change what a statement means, or which resources it may use. Shards receive them unchanged.
-const FORWARDED: [&str; 12] = [
+const FORWARDED: [&str; 13] = [
     "TimeZone",
     "DateStyle",
     "IntervalStyle",
     "bytea_output",
+    "default_text_search_config",
     "extra_float_digits",
     "lock_timeout",
     "statement_timeout",

@@ -80,6 +80,11 @@ const fn system_setting(name: &'static str, description: &'static str) -> Defini
     definition
 }
 
+const fn in_category(category: &'static str, mut definition: Definition) -> Definition {
+    definition.category = category;
+    definition
+}
+
 /// Omits a setting from SHOW ALL and `pg_settings`.
 const fn hidden(mut definition: Definition) -> Definition {
     definition.hidden = true;
@@ -173,6 +178,15 @@ static DEFINITIONS: &[Definition] = &[
     ),
     setting("default_table_access_method", "memtx", Kind::Text, "Sets the engine of tables created without USING."),
     setting("default_tablespace", "", Kind::Only(""), "Tablespaces are not supported."),
+    in_category(
+        "Client Connection Defaults / Locale and Formatting",
+        setting(
+            "default_text_search_config",
+            "pg_catalog.english",
+            Kind::Checked(value::check_text_search_config),
+            "Sets default text search configuration.",
+        ),
+    ),
     setting(
         "default_transaction_deferrable",
         "off",

@@ -3,6 +3,7 @@
 use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::name_list::names;
 use cairn_sql_types::encoding::Encoding;
+use cairn_sql_types::text_search::dictionary::Language;
 use cairn_sql_types::zone::{DateFormat, DateOrder, DateStyle, IntervalStyle, Zone};
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -12,6 +13,12 @@ use crate::settings::Executor;
 /// Returns error 22023.
 pub(crate) fn invalid(name: &str, text: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid value for parameter \"{name}\": \"{text}\""))
+}
+
+/// Returns the qualified name of a text search configuration.
+pub(crate) fn check_text_search_config(text: &str) -> Result<String, SqlError> {
+    let language = Language::of_config_name(text)?.ok_or_else(|| invalid("default_text_search_config", text))?;
+    Ok(format!("pg_catalog.{}", language.name))
 }
 
 /// Parses on, off, true, false, yes, no, 1, 0, or a unique prefix of one.

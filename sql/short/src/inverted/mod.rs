@@ -1,4 +1,4 @@
-//! Inverted indexes: GIN, and GiST on trigrams or `hstore`.
+//! Inverted indexes: GIN, and GiST on trigrams, `hstore` or `tsvector`.
 //!
 //! A row has one entry for each token of each indexed value (see [`cairn_sql_types::inverted`]). An entry is an
 //! ordinary key with an empty value, protected by the row's lock, so the WAL, replication and recovery treat it like
@@ -15,6 +15,7 @@
 mod entries;
 mod postings;
 mod search;
+mod token_range;
 
 pub(crate) use entries::InvertedIndex;
 pub(crate) use postings::Postings;

@@ -8,12 +8,14 @@
 //! would add it to the result therefore conflicts with the read set.
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use cairn_base::SpaceId;
 use cairn_base::key::prefix_end;
 use cairn_txn::{Direction, KeyRange, Shard, Txn};
 
 use super::entries::{PREFIX_BYTES, Prefix};
+use super::token_range::TokenRange;
 use crate::api::Stop;
 
 /// The smallest and largest number of keys in a batch.
@@ -63,11 +65,13 @@ impl Node {
     }
 }
 
-/// A position in the entries of one token.
+/// A position in the entries of one token, or of a range of tokens.
 #[derive(Clone, Debug)]
 pub(super) struct PostingList {
     space: SpaceId,
     prefix: Prefix,
+    /// The source of the batches if the list covers a range of tokens. [`Postings::peek`] shares it.
+    range: Option<Arc<TokenRange>>,
     /// The concatenated primary keys of the batch.
     bytes: Vec<u8>,
     /// The end offset of each key in `bytes`.
@@ -82,7 +86,11 @@ pub(super) struct PostingList {
 
 impl PostingList {
     pub(super) fn new(space: SpaceId, prefix: Prefix) -> Self {
-        Self { space, prefix, bytes: Vec::new(), ends: Vec::new(), next: 0, moves: 0, is_last: false }
+        Self { space, prefix, range: None, bytes: Vec::new(), ends: Vec::new(), next: 0, moves: 0, is_last: false }
+    }
+
+    pub(super) fn of_range(space: SpaceId, first: Prefix, last: Prefix) -> Self {
+        Self { range: Some(Arc::new(TokenRange::new(first, last))), ..Self::new(space, first) }
     }
 
     fn head(&self) -> Option<&[u8]> {
@@ -119,6 +127,18 @@ impl PostingList {
         self.bytes.clear();
         self.ends.clear();
         (self.next, self.moves) = (0, 0);
+        if let Some(range) = &mut self.range {
+            if !range.is_complete() {
+                // A look-ahead stops instead of copying the keys.
+                return Arc::get_mut(range).ok_or(Stop::Pause)?.collect(shard, txn, self.space);
+            }
+            for key in range.keys_from(target).take(wanted) {
+                self.bytes.extend_from_slice(key);
+                self.ends.push(self.bytes.len());
+            }
+            self.is_last = self.ends.len() < wanted;
+            return Ok(());
+        }
         let (start, end) = ([&self.prefix[..], target].concat(), prefix_end(&self.prefix));
         let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let range = KeyRange { start: Bound::Included(start.as_slice()), end };

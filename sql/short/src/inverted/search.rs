@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cairn_sql_binder::implies;
 use cairn_sql_binder::tree::{Expr, RelId};
 use cairn_sql_catalog::schema::Index;
-use cairn_sql_types::inverted::{Class, Strategy};
+use cairn_sql_types::inverted::{Class, Strategy, Token, TokenTree};
 use cairn_sql_types::kernel::{EvalContext, Function};
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
@@ -142,14 +142,20 @@ impl Test {
         context: &EvalContext<'_>,
         lists: &mut Vec<PostingList>,
     ) -> Result<Option<Node>, SqlError> {
-        let query = self.class.query(self.strategy, operand, context)?;
-        if query.count == 0 {
-            return Ok(None);
-        }
-        let first = lists.len();
-        lists
-            .extend(query.tokens.iter().map(|token| PostingList::new(self.index.space, prefix(self.position, *token))));
-        Ok(Some(Node::at_least(query.count, (first..lists.len()).map(Node::List).collect())))
+        Ok(self.class.search(self.strategy, operand, context)?.map(|tree| self.add_lists(&tree, lists)))
+    }
+
+    fn add_lists(&self, tree: &TokenTree, lists: &mut Vec<PostingList>) -> Node {
+        let (space, prefix) = (self.index.space, |token: &Token| prefix(self.position, *token));
+        let list = match tree {
+            TokenTree::Token(token) => PostingList::new(space, prefix(token)),
+            TokenTree::Range(first, last) => PostingList::of_range(space, prefix(first), prefix(last)),
+            TokenTree::AtLeast(count, parts) => {
+                return Node::at_least(*count, parts.iter().map(|part| self.add_lists(part, lists)).collect());
+            }
+        };
+        lists.push(list);
+        Node::List(lists.len() - 1)
     }
 }
 

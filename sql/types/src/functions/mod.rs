@@ -46,6 +46,7 @@ mod template;
 #[cfg(test)]
 mod tests;
 mod text;
+mod text_search;
 pub(crate) mod types;
 mod variadic;
 mod window;

@@ -41,6 +41,7 @@ pub(super) fn families() -> impl Iterator<Item = &'static [Function]> {
         super::json::FUNCTIONS,
         super::datetime::FUNCTIONS,
         super::packed::FUNCTIONS,
+        super::text_search::FUNCTIONS,
     ];
     single.into_iter().chain(grouped.into_iter().flatten().copied())
 }
@@ -89,6 +90,6 @@ mod tests {
     fn implemented_functions_are_not_listed_as_unsupported() {
         let wrong: Vec<_> = all().map(|function| function.name).filter(|name| is_unsupported(name)).collect();
         assert!(wrong.is_empty(), "{wrong:?}");
-        assert!(is_unsupported("to_tsvector") && is_unsupported("xpath_exists") && !is_unsupported("nosuch"));
+        assert!(is_unsupported("ts_stat") && is_unsupported("xpath_exists") && !is_unsupported("nosuch"));
     }
 }

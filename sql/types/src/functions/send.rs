@@ -28,5 +28,7 @@ functions! {
     2471 time_send(TIME) -> BYTEA = SEND;
     2475 timestamp_send(TIMESTAMP) -> BYTEA = SEND;
     2477 timestamptz_send(TIMESTAMPTZ) -> BYTEA = SEND;
+    3640 tsquerysend(TSQUERY) -> BYTEA = SEND;
+    3638 tsvectorsend(TSVECTOR) -> BYTEA = SEND;
     2962 uuid_send(UUID) -> BYTEA = SEND;
 }

@@ -1,11 +1,12 @@
 //! Operator classes of inverted indexes. A [`Class`] converts a value to [`Token`]s, and the operand of a condition to
-//! a [`Query`] over tokens.
+//! a [`TokenTree`].
 //!
-//! If a value satisfies a condition, its tokens satisfy the condition's query. The converse does not hold, so the
+//! If a value satisfies a condition, its tokens satisfy the condition's tree. The converse does not hold, so the
 //! executor rechecks the condition on every row. Tokens are stored: `docs/formats/key.md` specifies them, and a change
 //! needs a new [`FORMAT`].
 
 mod json;
+mod text_search;
 mod trigram;
 
 use cairn_base::key::{KeyOrder, KeyWriter};
@@ -24,7 +25,7 @@ pub const FORMAT: u32 = 1;
 /// Maximum tokens in a conjunction. Omitting the others only adds rows to recheck.
 const CONJUNCTION_TOKENS_MAX: usize = 64;
 
-/// A part of a value by which an index finds rows: a packed trigram or a hash.
+/// A part of a value by which an index finds rows: a packed trigram, the start of a lexeme, or a hash.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Token(pub u64);
 
@@ -76,6 +77,17 @@ impl Query {
     }
 }
 
+/// A nested requirement on a row's tokens.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TokenTree {
+    /// The row has this token.
+    Token(Token),
+    /// The row has a token between these two, inclusive.
+    Range(Token, Token),
+    /// The row meets at least this many of the requirements. The number is positive.
+    AtLeast(usize, Vec<TokenTree>),
+}
+
 fn sort_distinct(tokens: &mut Vec<Token>) {
     tokens.sort_unstable();
     tokens.dedup();
@@ -94,6 +106,8 @@ pub enum Class {
     Hstore,
     /// `gin_trgm_ops` and `gist_trgm_ops`.
     Trigram,
+    /// `tsvector_ops`.
+    Tsvector,
     /// A class of `btree_gin` or `btree_gist` for this type. It supports only equality.
     Scalar(TypeId),
 }
@@ -115,6 +129,8 @@ pub enum Strategy {
     HasAnyKey,
     /// `?&`
     HasAllKeys,
+    /// `@@`
+    Matches,
     /// `LIKE` and `ILIKE`
     Like,
     /// `%`, `%>` and `%>>`
@@ -140,6 +156,7 @@ impl Class {
             ("jsonb_path_ops", TypeId::JSONB) => Some(Class::JsonbPath),
             ("gin_hstore_ops" | "gist_hstore_ops", TypeId::HSTORE) => Some(Class::Hstore),
             ("gin_trgm_ops" | "gist_trgm_ops", TypeId::TEXT | TypeId::VARCHAR | TypeId::CITEXT) => Some(Class::Trigram),
+            ("tsvector_ops", TypeId::TSVECTOR) => Some(Class::Tsvector),
             _ if !is_indexable(ty) || ty.subtype().is_some() => None,
             _ => Some(ty.element().map_or(Class::Scalar(ty), Class::Array)),
         }
@@ -173,6 +190,7 @@ impl Class {
             (Jsonb, "jsonb_exists", false) | (Hstore, "exist" | "isexists", false) => Strategy::HasKey,
             (Jsonb, "jsonb_exists_any", false) | (Hstore, "exists_any", false) => Strategy::HasAnyKey,
             (Jsonb, "jsonb_exists_all", false) | (Hstore, "exists_all", false) => Strategy::HasAllKeys,
+            (Class::Tsvector, "ts_match_vq", false) | (Class::Tsvector, "ts_match_qv", true) => Strategy::Matches,
             (Trigram, "textlike" | "texticlike", false) => Strategy::Like,
             (Trigram, "similarity_op", _) => Strategy::Similar(Similarity::Whole),
             (Trigram, "word_similarity_op", true) | (Trigram, "word_similarity_commutator_op", false) => {
@@ -201,6 +219,7 @@ impl Class {
                 hstore_pairs(bytes)?.into_iter().flat_map(|pair| [json::key_token(pair.0), pair_token(pair)]).collect()
             }
             (Class::Trigram, Datum::Text(text)) => trigram::tokens(text, context),
+            (Class::Tsvector, Datum::Packed(_, bytes)) => text_search::tokens(bytes)?,
             (Class::Scalar(ty), value) => key_tokens(std::slice::from_ref(value), ty)?,
             _ => return Err(self.wrong_type()),
         };
@@ -208,7 +227,21 @@ impl Class {
         Ok(tokens)
     }
 
-    /// Returns the query for a strategy of this class and its operand.
+    /// Returns the requirement for a strategy of this class and its operand, or `None` if every row is a candidate.
+    pub fn search(
+        self,
+        strategy: Strategy,
+        operand: &Datum,
+        context: &EvalContext<'_>,
+    ) -> Result<Option<TokenTree>, SqlError> {
+        if let (Strategy::Matches, Datum::Packed(_, query)) = (strategy, operand) {
+            return text_search::search(query);
+        }
+        let Query { count, tokens } = self.query(strategy, operand, context)?;
+        Ok((count > 0).then(|| TokenTree::AtLeast(count, tokens.into_iter().map(TokenTree::Token).collect())))
+    }
+
+    /// Like [`Class::search`], for the strategies that need no nesting, which are all but [`Strategy::Matches`].
     pub fn query(self, strategy: Strategy, operand: &Datum, context: &EvalContext<'_>) -> Result<Query, SqlError> {
         Ok(match (self, strategy, operand) {
             (_, _, Datum::Null) => Query::NOTHING,

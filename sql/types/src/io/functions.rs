@@ -1,6 +1,7 @@
 //! The `pg_proc` rows of type I/O functions (`typinput`, `typoutput`, `typreceive`, `typsend`). Drivers use their names
 //! and OIDs to classify types, as in `typinput = 'array_in'::regproc`. These rows are only metadata: [`super::input`]
-//! and the related functions do the conversions.
+//! and the related functions do the conversions. The support functions that `pg_ts_parser` and `pg_ts_template`
+//! name are listed in the same way.
 
 /// One I/O function.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -290,6 +291,21 @@ const FUNCTIONS: &[(u32, &str, &[u32], u32)] = &[
     (3507, "enum_out", &[3500], 2275),
     (3532, "enum_recv", &[2281, 26], 3500),
     (3533, "enum_send", &[3500], 17),
+    (3610, "tsvectorin", &[2275], 3614),
+    (3611, "tsvectorout", &[3614], 2275),
+    (3612, "tsqueryin", &[2275], 3615),
+    (3613, "tsqueryout", &[3615], 2275),
+    (3638, "tsvectorsend", &[3614], 17),
+    (3639, "tsvectorrecv", &[2281], 3614),
+    (3640, "tsquerysend", &[3615], 17),
+    (3641, "tsqueryrecv", &[2281], 3615),
+    (3717, "prsd_start", &[2281, 23], 2281),
+    (3718, "prsd_nexttoken", &[2281, 2281, 2281], 2281),
+    (3719, "prsd_end", &[2281], 2278),
+    (3720, "prsd_headline", &[2281, 2281, 3615], 2281),
+    (3721, "prsd_lextype", &[2281], 2281),
+    (3725, "dsimple_init", &[2281], 2281),
+    (3726, "dsimple_lexize", &[2281, 2281, 2281, 2281], 2281),
     (3803, "jsonb_send", &[3802], 17),
     (3804, "jsonb_out", &[3802], 2275),
     (3805, "jsonb_recv", &[2281], 3802),
@@ -338,6 +354,8 @@ const FUNCTIONS: &[(u32, &str, &[u32], u32)] = &[
     (5089, "anycompatiblearray_out", &[5078], 2275),
     (5090, "anycompatiblearray_recv", &[2281], 5078),
     (5091, "anycompatiblearray_send", &[5078], 17),
+    (13148, "dsnowball_init", &[2281], 2281),
+    (13149, "dsnowball_lexize", &[2281, 2281, 2281, 2281], 2281),
     (9_210_061, "citextin", &[2275], 536_870_913),
     (9_210_062, "citextout", &[536_870_913], 2275),
     (9_210_063, "citextrecv", &[2281], 536_870_913),
@@ -358,6 +376,18 @@ const FUNCTIONS: &[(u32, &str, &[u32], u32)] = &[
     (9_250_262, "sparsevec_out", &[536_870_921], 2275),
     (9_250_263, "sparsevec_recv", &[2281, 26, 23], 536_870_921),
     (9_250_264, "sparsevec_send", &[536_870_921], 17),
+    (9_270_061, "ltree_in", &[2275], 536_870_923),
+    (9_270_062, "ltree_out", &[536_870_923], 2275),
+    (9_270_063, "ltree_recv", &[2281], 536_870_923),
+    (9_270_064, "ltree_send", &[536_870_923], 17),
+    (9_270_065, "lquery_in", &[2275], 536_870_925),
+    (9_270_066, "lquery_out", &[536_870_925], 2275),
+    (9_270_067, "lquery_recv", &[2281], 536_870_925),
+    (9_270_068, "lquery_send", &[536_870_925], 17),
+    (9_270_069, "ltxtq_in", &[2275], 536_870_927),
+    (9_270_070, "ltxtq_out", &[536_870_927], 2275),
+    (9_270_071, "ltxtq_recv", &[2281], 536_870_927),
+    (9_270_072, "ltxtq_send", &[536_870_927], 17),
 ];
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
 use crate::kernel::EvalContext;
 use crate::numeric::Numeric;
+use crate::text_search::dictionary::Language;
 use crate::ty::{Type, TypeId};
 use crate::user::{self, UserKind};
 use crate::{packed, range};
@@ -109,7 +110,13 @@ fn oid_alias(context: &EvalContext<'_>, ty: TypeId, text: &str) -> Result<u32, S
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return int::oid(text, "oid");
     }
-    context.host.reg_in(ty, text)
+    // Built-in text search objects are found without a catalog, so index expressions can name them.
+    let built_in = match ty {
+        TypeId::REGCONFIG => Language::of_config_name(text)?.map(|language| language.config),
+        TypeId::REGDICTIONARY => Language::of_dictionary_name(text)?.map(|language| language.dictionary),
+        _ => None,
+    };
+    built_in.map_or_else(|| context.host.reg_in(ty, text), Ok)
 }
 
 /// Appends a value's text, or nothing for NULL. If the datum does not match `ty` (a bug), it is printed according to
@@ -163,10 +170,19 @@ fn oid(context: &EvalContext<'_>, ty: TypeId, value: u32, out: &mut Vec<u8>) {
     match (ty.is_oid_alias(), value) {
         (false, _) => int::print(i64::from(value), out),
         (true, 0) => out.push(b'-'),
-        (true, _) => match context.host.reg_out(ty, value) {
+        (true, _) => match text_search_name(ty, value).or_else(|| context.host.reg_out(ty, value)) {
             Some(name) => out.extend_from_slice(name.as_bytes()),
             None => int::print(i64::from(value), out),
         },
+    }
+}
+
+/// Returns the name of a built-in text search configuration or dictionary.
+fn text_search_name(ty: TypeId, oid: u32) -> Option<String> {
+    match ty {
+        TypeId::REGCONFIG => Language::of_config(oid).ok().map(|language| language.name.to_owned()),
+        TypeId::REGDICTIONARY => Language::of_dictionary(oid).map(Language::dictionary_name),
+        _ => None,
     }
 }
 

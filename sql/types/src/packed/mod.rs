@@ -15,6 +15,8 @@
 //!  tid           block u32 | row u16
 //!  vectors       see the `vector` module
 //!  hstore        see the `hstore` module
+//!  ltree         the text; lquery and ltxtquery are unordered
+//!  text search   see `crate::text_search`; tsquery is the exception whose order is not that of its bytes
 //!  geometric     the doubles of the binary wire format; a path starts with 1 (closed) or 0 (open); unordered
 //! ```
 //! All integers are big-endian. Rows store these bytes, so `docs/formats/row.md` has the same table.
@@ -23,6 +25,7 @@ mod areas;
 pub(crate) mod bits;
 pub mod geometry;
 pub(crate) mod hstore;
+pub(crate) mod ltree;
 pub(crate) mod money;
 pub mod network;
 pub(crate) mod number;
@@ -36,11 +39,19 @@ use std::sync::Arc;
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
 use crate::kernel::EvalSettings;
+use crate::text_search::parser::Ctype;
+use crate::text_search::query::Query;
+use crate::text_search::vector::Vector;
+use crate::text_search::{query_input, vector_io};
 use crate::ty::{Type, TypeId};
 
 /// Returns whether the type's values are [`Datum::Packed`].
 pub fn is_packed(ty: TypeId) -> bool {
-    has_order(ty) || is_geometric(ty)
+    has_order(ty) || is_geometric(ty) || matches!(ty, TypeId::TSQUERY | TypeId::LQUERY | TypeId::LTXTQUERY)
+}
+
+fn is_of_ltree(ty: TypeId) -> bool {
+    matches!(ty, TypeId::LTREE | TypeId::LQUERY | TypeId::LTXTQUERY)
 }
 
 fn is_geometric(ty: TypeId) -> bool {
@@ -69,6 +80,8 @@ pub fn has_order(ty: TypeId) -> bool {
             | TypeId::SPARSEVEC
             | TypeId::TID
             | TypeId::HSTORE
+            | TypeId::TSVECTOR
+            | TypeId::LTREE
     )
 }
 
@@ -95,6 +108,7 @@ pub(crate) fn packed(ty: TypeId, bytes: impl Into<Arc<[u8]>>) -> Datum {
 
 /// Parses a value from text. Returns `None` if the type is not a packed type.
 pub(crate) fn input(ty: Type, text: &str, settings: &EvalSettings) -> Option<Result<Datum, SqlError>> {
+    let ctype = Ctype { ascii: settings.ascii_ctype };
     let bytes: Result<Vec<u8>, SqlError> = match ty.id {
         TypeId::INET | TypeId::CIDR => network::parse(text, ty.id == TypeId::CIDR).map(|address| address.to_bytes()),
         TypeId::MACADDR => network::parse_mac(text).map(|bytes| bytes.to_vec()),
@@ -107,6 +121,9 @@ pub(crate) fn input(ty: Type, text: &str, settings: &EvalSettings) -> Option<Res
         TypeId::XID8 => number::parse_xid8(text).map(|number| number.to_be_bytes().to_vec()),
         TypeId::TID => number::parse_tid(text).map(|place| place.to_vec()),
         TypeId::HSTORE => hstore::parse(text),
+        TypeId::TSVECTOR => vector_io::parse(text, ctype),
+        TypeId::TSQUERY => query_input::parse(text, ctype, None).map(|query| query.to_bytes()),
+        _ if is_of_ltree(ty.id) => ltree::canonical(ty.id, text, ctype).map(String::into_bytes),
         _ if is_geometric(ty.id) => geometry::parse(ty.id, text),
         _ => return None,
     };
@@ -128,6 +145,9 @@ pub(crate) fn output(ty: TypeId, bytes: &[u8], settings: &EvalSettings, out: &mu
         TypeId::XID8 => number::from_bytes(bytes).map(|number| number.to_string()),
         TypeId::TID => number::show_tid(bytes),
         TypeId::HSTORE => hstore::show(bytes),
+        TypeId::TSVECTOR => Vector::from_bytes(bytes).map(vector_io::show),
+        TypeId::TSQUERY => Query::from_bytes(bytes).map(|query| query.show()),
+        _ if is_of_ltree(ty) => return out.extend_from_slice(bytes),
         _ => geometry::show(ty, bytes, settings.extra_float_digits),
     };
     out.extend_from_slice(text.unwrap_or_default().as_bytes());
@@ -151,6 +171,8 @@ pub(crate) fn send(ty: TypeId, bytes: &[u8], out: &mut Vec<u8>) {
         TypeId::BIT | TypeId::VARBIT => bits::send(bytes, out),
         TypeId::MONEY => out.extend_from_slice(&money::from_bytes(bytes).unwrap_or(0).to_be_bytes()),
         TypeId::HSTORE => hstore::send(bytes, out),
+        TypeId::TSVECTOR => Vector::from_bytes(bytes).into_iter().for_each(|value| vector_io::send(value, out)),
+        _ if is_of_ltree(ty) => ltree::send(bytes, out),
         TypeId::PATH | TypeId::POLYGON => geometry::send(ty, bytes, out),
         _ => out.extend_from_slice(bytes),
     }
@@ -173,6 +195,9 @@ pub(crate) fn receive(ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
         TypeId::PG_LSN | TypeId::XID8 => fixed(8),
         TypeId::TID => fixed(6),
         TypeId::HSTORE => hstore::receive(bytes)?,
+        TypeId::TSVECTOR => vector_io::receive(bytes).transpose()?,
+        TypeId::TSQUERY => Query::from_bytes(bytes).map(|query| query.to_bytes()),
+        _ if is_of_ltree(ty) => ltree::receive(ty, bytes).transpose()?,
         _ => geometry::receive(ty, bytes)?,
     };
     value.map(|value| packed(ty, value)).ok_or_else(malformed)
@@ -192,6 +217,9 @@ pub(crate) fn is_valid(ty: TypeId, bytes: &[u8]) -> bool {
         _ if vector::is_vector(ty) => vector::is_valid(ty, bytes),
         TypeId::TIMETZ => timetz::TimeTz::from_bytes(bytes).is_some(),
         TypeId::HSTORE => hstore::pairs(bytes).is_some(),
+        TypeId::TSVECTOR => Vector::from_bytes(bytes).is_some(),
+        TypeId::TSQUERY => Query::from_bytes(bytes).is_some(),
+        _ if is_of_ltree(ty) => std::str::from_utf8(bytes).is_ok(),
         TypeId::BIT | TypeId::VARBIT => bytes.iter().all(|bit| matches!(bit, b'0' | b'1')),
         _ => geometry::is_valid(ty, bytes),
     }

@@ -166,6 +166,11 @@ fn transition_table_names(
 }
 
 fn trigger_function(binder: &Binder<'_>, name: &ObjectName) -> Result<u32, SqlError> {
+    let in_catalog = name.parts.iter().rev().nth(1).is_none_or(|schema| &*schema.text == "pg_catalog");
+    let mut built_in = cairn_sql_types::functions::by_name(name.last()).iter();
+    if let Some(function) = built_in.find(|function| in_catalog && function.result == TypeId::TRIGGER) {
+        return Ok(function.oid);
+    }
     let found = find_routines(binder, name).into_iter().find(|own| own.signature().is_empty());
     let Some(found) = found else {
         let message = format!("function {}() does not exist", name.display());

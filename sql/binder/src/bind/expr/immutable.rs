@@ -24,6 +24,7 @@ fn has_immutable_io(ty: TypeId) -> bool {
     match ty {
         TypeId::DATE | TypeId::TIME | TypeId::TIMESTAMP | TypeId::TIMESTAMPTZ | TypeId::INTERVAL => false,
         TypeId::REGPROC | TypeId::REGCLASS | TypeId::REGTYPE | TypeId::REGNAMESPACE | TypeId::REGROLE => false,
+        TypeId::REGCONFIG | TypeId::REGDICTIONARY => false,
         // PostgreSQL marks the I/O functions of arrays and rows STABLE, regardless of their contents.
         TypeId::RECORD => false,
         ty => ty.element().is_none(),

@@ -170,7 +170,8 @@ fn output_position(syntax: &ast::Expr, columns: &[OutputColumn]) -> Result<usize
 
 fn has_no_operators(ty: TypeId) -> bool {
     let ty = ty.element().unwrap_or(ty);
-    let is_shape = cairn_sql_types::packed::is_packed(ty) && !cairn_sql_types::packed::has_order(ty);
+    let is_shape =
+        cairn_sql_types::packed::is_packed(ty) && !cairn_sql_types::packed::has_order(ty) && ty != TypeId::TSQUERY;
     is_shape
         || matches!(
             ty,

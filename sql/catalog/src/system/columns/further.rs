@@ -1,4 +1,4 @@
-//! Columns of the operator family catalogs, `pg_shadow` and `pg_group`.
+//! Columns of the operator family and text search catalogs, `pg_shadow` and `pg_group`.
 
 use super::*;
 
@@ -13,6 +13,23 @@ definitions! {
     ];
     PG_OPFAMILY = 2753, PG_CATALOG, "pg_opfamily", false => [
         ("oid", OID), ("opfmethod", OID), ("opfname", NAME), ("opfnamespace", OID), ("opfowner", OID),
+    ];
+    PG_TS_CONFIG = 3602, PG_CATALOG, "pg_ts_config", false => [
+        ("oid", OID), ("cfgname", NAME), ("cfgnamespace", OID), ("cfgowner", OID), ("cfgparser", OID),
+    ];
+    PG_TS_CONFIG_MAP = 3603, PG_CATALOG, "pg_ts_config_map", false => [
+        ("mapcfg", OID), ("maptokentype", INT4), ("mapseqno", INT4), ("mapdict", OID),
+    ];
+    PG_TS_DICT = 3600, PG_CATALOG, "pg_ts_dict", false => [
+        ("oid", OID), ("dictname", NAME), ("dictnamespace", OID), ("dictowner", OID), ("dicttemplate", OID),
+        ("dictinitoption", TEXT),
+    ];
+    PG_TS_PARSER = 3601, PG_CATALOG, "pg_ts_parser", false => [
+        ("oid", OID), ("prsname", NAME), ("prsnamespace", OID), ("prsstart", REGPROC), ("prstoken", REGPROC),
+        ("prsend", REGPROC), ("prsheadline", REGPROC), ("prslextype", REGPROC),
+    ];
+    PG_TS_TEMPLATE = 3764, PG_CATALOG, "pg_ts_template", false => [
+        ("oid", OID), ("tmplname", NAME), ("tmplnamespace", OID), ("tmplinit", REGPROC), ("tmpllexize", REGPROC),
     ];
     PG_SHADOW = 12005, PG_CATALOG, "pg_shadow", true => [
         ("usename", NAME), ("usesysid", OID), ("usecreatedb", BOOL), ("usesuper", BOOL), ("userepl", BOOL),

@@ -11,7 +11,7 @@ use crate::ty::TypeId;
 
 /// The bytes of a packed value of any type.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Bytes<'a>(pub(super) &'a [u8]);
+pub(crate) struct Bytes<'a>(pub(super) &'a [u8]);
 /// `money`
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Cents(pub(super) i64);

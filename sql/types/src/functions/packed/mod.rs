@@ -5,6 +5,7 @@ pub(crate) mod bits;
 mod compare;
 mod geometry;
 pub(crate) mod hstore;
+mod ltree;
 mod money;
 mod network;
 mod number;
@@ -13,6 +14,8 @@ mod snapshot;
 mod timetz;
 mod vector;
 
+pub(super) use args::Bytes;
+
 /// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
     bits::FUNCTIONS,
@@ -20,6 +23,7 @@ pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
     compare::FUNCTIONS,
     geometry::FUNCTIONS,
     hstore::FUNCTIONS,
+    ltree::FUNCTIONS,
     money::FUNCTIONS,
     network::FUNCTIONS,
     number::FUNCTIONS,

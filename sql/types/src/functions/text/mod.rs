@@ -10,7 +10,7 @@ mod pad;
 mod quote;
 pub(super) mod slice;
 pub(crate) mod trigram;
-mod unaccent;
+pub(super) mod unaccent;
 
 pub(crate) use basic::{lower, lower_by_ctype, translate, upper_by_ctype};
 pub use quote::{quote_ident, quote_literal};

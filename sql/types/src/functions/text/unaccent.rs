@@ -22,7 +22,7 @@ fn rules() -> &'static FxHashMap<char, &'static str> {
     })
 }
 
-fn unaccent(text: &str) -> String {
+pub(crate) fn unaccent(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match rules().get(&c) {
@@ -33,11 +33,11 @@ fn unaccent(text: &str) -> String {
     out
 }
 
-/// Implements the two-argument form. The dictionary must be `unaccent`, because no other exists.
+/// Implements the two-argument form. The dictionary must be `unaccent`.
 fn by_dictionary(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     match args {
         [Datum::Oid(UNACCENT), Datum::Text(text)] => Ok(Datum::text(unaccent(text))),
-        _ => Err(SqlError::unsupported("a text search dictionary other than unaccent")),
+        _ => Err(SqlError::unsupported("unaccent() with another text search dictionary")),
     }
 }
 

@@ -1,0 +1,37 @@
+//! Full text search: the types `tsvector` and `tsquery`, and the algorithms behind their functions.
+//!
+//! ```text
+//!   text ── parser ──> tokens ── dictionary ──> lexemes ──> vector ──┐
+//!                                                  │                 ├──> matching, rank, headline
+//!   query text ── query_input ─────────────────────┴──────> query ───┘
+//! ```
+//!
+//! Both types are [packed](crate::packed), and `docs/formats/row.md` specifies their bytes. Configurations and
+//! dictionaries are built in and have fixed OIDs, so no code in this module needs the catalog.
+//!
+//! Stored vectors and expression indexes contain the output of the parser, the stemmers and the stop word lists. That
+//! output must therefore never change for an existing configuration.
+
+pub mod dictionary;
+pub(crate) mod headline;
+pub(crate) mod headline_options;
+pub(crate) mod matching;
+pub mod parser;
+pub(crate) mod query;
+pub(crate) mod query_input;
+pub(crate) mod rank;
+pub(crate) mod rewrite;
+pub(crate) mod scanner;
+pub(crate) mod vector;
+pub(crate) mod vector_io;
+
+use crate::error::SqlError;
+
+/// The OID of `tsvector_update_trigger`. The only other built-in trigger function is `tsvector_update_trigger_column`.
+pub const UPDATE_TRIGGER: u32 = 3752;
+
+/// The maximum length of a lexeme in bytes.
+const LEXEME_BYTES_MAX: usize = 2046;
+
+/// Called for each unit of work by algorithms whose time is not linear in their input. An error ends the algorithm.
+pub(crate) type CheckInterrupt<'a> = &'a mut dyn FnMut() -> Result<(), SqlError>;
