@@ -1,16 +1,20 @@
 //! Handover of accepted connections to a running node.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use cairn_cluster::{Endpoint, Replica};
-use cairn_sql_session::Core;
+use cairn_sql_session::{Core, CumulativeStatistics};
 use cairn_sql_wire::{Admission, Auth, ClientAddress, Stream, TcpTransport, Verifier};
 use tokio::net::{TcpStream, UnixStream};
 
 /// Serves the connections that the caller of [`run`](crate::run) accepts. It exists only on the primary core, and each
 /// connection becomes a task on that core.
 #[derive(Clone)]
-pub struct Clients(Route);
+pub struct Clients {
+    route: Route,
+    pub(crate) statistics: Arc<CumulativeStatistics>,
+}
 
 #[derive(Clone)]
 enum Route {
@@ -40,17 +44,17 @@ impl PasswordLogin {
 }
 
 impl Clients {
-    pub(crate) fn local(endpoint: Rc<Endpoint>) -> Self {
-        Self(Route::Local(endpoint))
+    pub(crate) fn local(endpoint: Rc<Endpoint>, statistics: Arc<CumulativeStatistics>) -> Self {
+        Self { route: Route::Local(endpoint), statistics }
     }
 
-    pub(crate) fn replicated(replica: Rc<Replica>, name: MemberName) -> Self {
-        Self(Route::Replicated(replica, name))
+    pub(crate) fn replicated(replica: Rc<Replica>, name: MemberName, statistics: Arc<CumulativeStatistics>) -> Self {
+        Self { route: Route::Replicated(replica, name), statistics }
     }
 
     /// Returns the primary core of a standalone node.
     pub(crate) fn local_core(&self) -> Option<&Core> {
-        match &self.0 {
+        match &self.route {
             Route::Local(endpoint) => Some(endpoint.core()),
             Route::Replicated(..) => None,
         }
@@ -58,7 +62,7 @@ impl Clients {
 
     /// Returns the node's identity in its cluster, or `None` for a standalone node.
     pub fn member(&self) -> Option<&MemberName> {
-        match &self.0 {
+        match &self.route {
             Route::Local(_) => None,
             Route::Replicated(_, name) => Some(name),
         }
@@ -78,7 +82,7 @@ impl Clients {
     /// is set. On a leader or a standalone node it is an ordinary session.
     pub fn serve_locally(&self, stream: TcpStream) {
         let stream = Stream::Tcp(TcpTransport::Open(stream));
-        match &self.0 {
+        match &self.route {
             Route::Local(endpoint) => endpoint.serve(stream),
             Route::Replicated(replica, _) => replica.serve_read_only(stream),
         }
@@ -86,7 +90,7 @@ impl Clients {
 
     /// Serves a client without a password, in a reserved session if necessary. A follower forwards it to the leader.
     pub fn serve_admin(&self, stream: UnixStream) {
-        match &self.0 {
+        match &self.route {
             Route::Local(endpoint) => endpoint.serve_admin(Stream::Unix(stream)),
             Route::Replicated(replica, _) => replica.serve_admin(Stream::Unix(stream)),
         }
@@ -94,7 +98,7 @@ impl Clients {
 
     /// Like [`Self::serve_admin`], for a client in this process.
     pub(crate) fn serve_internal(&self, stream: UnixStream) {
-        match &self.0 {
+        match &self.route {
             Route::Local(endpoint) => endpoint.serve_internal(Stream::Unix(stream)),
             Route::Replicated(..) => self.serve_admin(stream),
         }
@@ -102,7 +106,7 @@ impl Clients {
 
     /// Makes a standalone node refuse the clients that have not logged in yet with 57P01, or admit them again.
     pub fn refuse_new_sessions(&self, refuses: bool) {
-        if let Route::Local(endpoint) = &self.0 {
+        if let Route::Local(endpoint) = &self.route {
             endpoint.refuse_new_sessions(refuses);
         }
     }
@@ -110,14 +114,14 @@ impl Clients {
     /// Serves a TCP client that needs `login` or the password of a role, whatever `instance.pg.auth` is. A cluster
     /// member closes the connection, because only the cluster's access rule admits its clients.
     pub fn serve_with_password(&self, stream: TcpStream, login: &PasswordLogin) {
-        if let Route::Local(endpoint) = &self.0 {
+        if let Route::Local(endpoint) = &self.route {
             endpoint.serve_with(Stream::Tcp(TcpTransport::Open(stream)), login.0.clone());
         }
     }
 
     /// Returns whether a client can be served now, by this node or by its leader.
     pub fn is_ready(&self) -> bool {
-        match &self.0 {
+        match &self.route {
             Route::Local(_) => true,
             Route::Replicated(replica, _) => replica.reaches_leader(),
         }
@@ -132,7 +136,7 @@ impl Clients {
 
     /// Reopens the file of the audit log, after it was renamed. Returns whether the node has an audit log.
     pub fn reopen_audit_log(&self) -> bool {
-        let log = match &self.0 {
+        let log = match &self.route {
             Route::Local(endpoint) => endpoint.services().audit.clone(),
             Route::Replicated(replica, _) => replica.audit_log(),
         };
@@ -145,7 +149,7 @@ impl Clients {
     }
 
     pub(crate) fn serve_from(&self, stream: Stream, address: ClientAddress) {
-        match &self.0 {
+        match &self.route {
             Route::Local(endpoint) => endpoint.serve_from(stream, address),
             Route::Replicated(replica, _) => replica.serve_client(stream, address),
         }

@@ -10,13 +10,14 @@ use cairn_cluster::{
 use cairn_config::Config;
 use cairn_engine_api::Persisted;
 use cairn_sql_analytics::Analytics;
-use cairn_sql_session::{AuditLog, Core, CoreConfig, ReplicaSetOverview};
+use cairn_sql_session::{AuditLog, Core, CoreConfig, CumulativeStatistics, ReplicaSetOverview};
 use cairn_sql_wire::{Auth, CancelRegistry, LeaderLease, ListenerContext, LoginServices, ReaderCores};
 use cairn_txn::{CommitLog, Shard};
 use tokio::sync::mpsc;
 
 use crate::backup::Backups;
 use crate::cores::Cores;
+use crate::metrics::InstanceMetrics;
 use crate::readers::Readers;
 use crate::recovery::Storage;
 use crate::resources::Resources;
@@ -38,6 +39,8 @@ pub(crate) struct Context {
     /// The registry of the primary core's sessions.
     pub(crate) cancels: CancelRegistry,
     pub(crate) resources: Resources,
+    pub(crate) statistics: Arc<CumulativeStatistics>,
+    pub(crate) metrics: Arc<InstanceMetrics>,
     /// Whether the engines are those of a baked file.
     pub(crate) is_baked: bool,
 }
@@ -83,7 +86,7 @@ impl Context {
     ) -> Result<Option<Rc<ReaderCores>>, Error> {
         tiers::start_maintenance(&self.remote, &primary.core)?;
         let own = (&*primary.core, primary.config.clone());
-        Ok(reader_cores::start(&self.config, own, &self.analytics, lease, (cores, &self.shards)))
+        Ok(reader_cores::start(self, own, lease, cores))
     }
 
     /// Returns the protocol settings for sessions on the primary core.
@@ -126,6 +129,7 @@ impl Context {
             shards: self.shards.clone(),
             backups: self.backups.clone(),
             lease,
+            statistics: self.statistics.clone(),
             dirty_bytes: self.config.memory.then(|| self.resources.dirty_bytes()),
         })
     }

@@ -2,10 +2,9 @@
 //! core.
 
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use cairn_sql_session::LocalFuture;
+use cairn_sql_session::{CumulativeStatistics, LocalFuture, prometheus_text};
 use cairn_sql_wire::{ClientAddress, Stream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -14,30 +13,38 @@ use crate::{Clients, Error};
 
 type Job = Box<dyn FnOnce(Clients) -> LocalFuture<()> + Send>;
 
+/// The statistics of the node, which are set when recovery has completed.
+type SharedStatistics = Arc<OnceLock<Arc<CumulativeStatistics>>>;
+
 /// Reaches a node from any thread. It does not keep the node running.
 #[derive(Clone, Debug)]
 pub struct Handle {
     jobs: mpsc::UnboundedSender<Job>,
-    has_started: Arc<AtomicBool>,
+    statistics: SharedStatistics,
 }
 
 /// The node's end of a [`Handle`].
 #[derive(Debug)]
 pub struct Inbox {
     jobs: mpsc::UnboundedReceiver<Job>,
-    has_started: Arc<AtomicBool>,
+    statistics: SharedStatistics,
 }
 
 impl Handle {
     /// Creates a handle for a node that has yet to start. The front end given to [`run`](crate::run) serves the inbox.
     pub fn channel() -> (Self, Inbox) {
-        let ((sender, receiver), has_started) = (mpsc::unbounded_channel(), Arc::<AtomicBool>::default());
-        (Self { jobs: sender, has_started: has_started.clone() }, Inbox { jobs: receiver, has_started })
+        let ((sender, receiver), statistics) = (mpsc::unbounded_channel(), SharedStatistics::default());
+        (Self { jobs: sender, statistics: statistics.clone() }, Inbox { jobs: receiver, statistics })
     }
 
     /// Returns whether recovery has completed.
     pub fn has_started(&self) -> bool {
-        self.has_started.load(Ordering::Acquire)
+        self.statistics.get().is_some()
+    }
+
+    /// Returns the node's metrics in Prometheus's text format, or `None` during recovery. It may read from the disk.
+    pub fn metrics(&self) -> Option<String> {
+        self.statistics.get().map(|statistics| prometheus_text(&statistics.metrics()))
     }
 
     /// Returns whether the node is running and can serve a client, itself or through its leader.
@@ -98,7 +105,7 @@ impl Handle {
 impl Inbox {
     /// Marks the node as started, and runs the handles' tasks until `front_end` completes.
     pub async fn serve_until<T>(mut self, clients: Clients, front_end: impl Future<Output = T>) -> T {
-        self.has_started.store(true, Ordering::Release);
+        self.statistics.get_or_init(|| clients.statistics.clone());
         let (mut tasks, mut front_end) = (JoinSet::new(), std::pin::pin!(front_end));
         loop {
             tokio::select! {

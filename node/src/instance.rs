@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cairn_cluster::{AccessControl, Endpoint, Packet, RemoteSets, Replica, ReplicaParts, RestartNeeded, SharedLease};
 use cairn_config::{Config, Durability};
-use cairn_sql_session::{InstanceOverview, LocalFuture, ReplicaSetOverview};
+use cairn_sql_session::{CumulativeStatistics, InstanceOverview, LocalFuture, ReplicaSetOverview};
 use cairn_sql_wire::{CancelRegistry, ListenerContext};
 use cairn_storage::Log;
 use tokio::sync::mpsc;
@@ -20,6 +20,7 @@ use crate::context::{Context, Primary};
 use crate::engines::Engines;
 use crate::location::Location;
 use crate::maintenance::{LocalShard, Maintenance, ReplicatedShard, ShardOwner};
+use crate::metrics::WriteTimer;
 use crate::readers::Readers;
 use crate::recovery::{self, Replayed, Reports};
 use crate::resources::Resources;
@@ -72,14 +73,20 @@ impl Instance {
         resources.hold_engines(&storage.engines);
         let readers = Readers::start(READERS).map_err(|error| Error::io("cannot start the reader threads", error))?;
         let (sender, requests) = mpsc::unbounded_channel();
+        let (cancels, sessions_max) = (CancelRegistry::new(config.pg_connections_max), config.pg_connections_max);
+        let (node_metrics, sessions) = (resources.metrics(), cancels.clone());
         let context = Rc::new(Context {
+            metrics: node_metrics.register(&storage.engines),
+            statistics: Arc::new(CumulativeStatistics::new(Box::new(move || {
+                node_metrics.collect(&sessions, sessions_max)
+            }))),
             analytics: settings::analytics(&config, location.path())?,
             readers: Rc::new(readers),
             requests: sender,
             remote: RemoteSets::new(&config, matches!(replayed, Replayed::Replicated(_)))?,
             backups: Backups::new(&config, engines, storage.engines.clone(), shards.clone()),
             shards,
-            cancels: CancelRegistry::new(config.pg_connections_max),
+            cancels,
             resources: resources.clone(),
             is_baked: engines.baked.is_some(),
             storage,
@@ -117,7 +124,7 @@ impl Instance {
                 (Mode::Replicated(running.replica.clone(), name), Rc::new(ReplicatedShard(running.replica)), None)
             }
         };
-        let maintenance = Maintenance::new(config, owner, storage, note)?;
+        let maintenance = Maintenance::new(config, owner, storage, note, context.metrics.clone())?;
         Ok((Rc::new(Self { context, mode, maintenance }), inputs))
     }
 
@@ -143,7 +150,8 @@ impl Instance {
         let primary = match &self.mode {
             Mode::Local(primary) => primary,
             Mode::Replicated(replica, name) => {
-                return Ok((Clients::replicated(replica.clone(), name.clone()), Box::pin(std::future::pending())));
+                let clients = Clients::replicated(replica.clone(), name.clone(), context.statistics.clone());
+                return Ok((clients, Box::pin(std::future::pending())));
             }
         };
         let cores = context.start_cores()?;
@@ -154,7 +162,7 @@ impl Instance {
         let dirty_bytes = context.resources.dirty_bytes();
         dirty_bytes.mark_dumped(dirty_bytes.committed());
         let endpoint = context.client_endpoint(reception, AccessControl::standalone(&context.config));
-        Ok((Clients::local(endpoint), shard_failure))
+        Ok((Clients::local(endpoint, context.statistics.clone()), shard_failure))
     }
 
     /// Creates the endpoint through which the database reaches a per-core shard.
@@ -181,6 +189,7 @@ impl Instance {
     ) -> impl Future<Output = Error> + use<> {
         let Context { config, storage, analytics, .. } = &*self.context;
         let (log, kick) = (storage.log.clone(), storage.kick.clone());
+        let timer = WriteTimer::new(self.context.metrics.clone());
         let driver = match &self.mode {
             Mode::Local(primary) => {
                 if config.durability == Durability::Os {
@@ -189,11 +198,18 @@ impl Instance {
                 // With a single processor, spinning would take it from the clients whose commits the group waits for.
                 let (spins, analytics) = (!busy_poll::duration(config.pg_busy_poll).is_zero(), analytics.clone());
                 let may_spin = move || spins && !analytics.uses_idle_cpu();
-                spawn_local(log_driver::drive_local(log, kick, primary.core.clone(), may_spin))
+                spawn_local(log_driver::drive_local(log, kick, timer, primary.core.clone(), may_spin))
             }
             Mode::Replicated(replica, _) => {
                 let packets = inputs.packets.expect("a cluster member receives Raft messages");
-                spawn_local(log_driver::drive_replicated(log, kick, replica.clone(), storage.appliers.clone(), packets))
+                spawn_local(log_driver::drive_replicated(
+                    log,
+                    kick,
+                    timer,
+                    replica.clone(),
+                    storage.appliers.clone(),
+                    packets,
+                ))
             }
         };
         tasks.spawn_local(self.maintenance.clone().run(inputs.requests));

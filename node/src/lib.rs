@@ -41,7 +41,7 @@
 //!
 //! 1. The API: `background`, `handle`, `options`, `clients`, `admin_socket`, `bake`, `error`.
 //! 2. Startup and shutdown: `lifecycle`, `location`, `instance`, `recovery`, `context`, `resources`.
-//! 3. Background work: `log_driver`, `applier`, `maintenance`, `checkpoint`, `readers`, `services`.
+//! 3. Background work: `log_driver`, `applier`, `maintenance`, `checkpoint`, `readers`, `services`, `metrics`.
 //! 4. More cores: `cores`, `reader_cores`, `io_offload`, `busy_poll`, `shards`, `shard`.
 //! 5. Configuration of the layers: `engines`, `settings`, `reception`, `tiers`, `machine`.
 
@@ -66,6 +66,7 @@ mod log_driver;
 mod login_services;
 mod machine;
 mod maintenance;
+mod metrics;
 mod options;
 mod reader_cores;
 mod readers;

@@ -18,6 +18,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::Error;
 use crate::applier::Appliers;
+use crate::metrics::WriteTimer;
 
 /// Interval of background syncs with `durability = os`. It is shorter than PostgreSQL's `wal_writer_delay` of 200 ms,
 /// because analytical queries wait for the engines, which receive only synced commits.
@@ -72,7 +73,13 @@ pub(crate) fn new_log() -> (Log, Rc<Notify>) {
 /// Drives a local WAL: submits the appended records as one group, and reports completed writes to the shard. Completes
 /// only when the WAL has failed, after poisoning the shard. `may_spin` returns whether the core may stay awake to wait
 /// for more commits or for the end of a write.
-pub(crate) async fn drive_local(log: Log, kicked: Rc<Notify>, core: Rc<Core>, may_spin: impl Fn() -> bool) -> Error {
+pub(crate) async fn drive_local(
+    log: Log,
+    kicked: Rc<Notify>,
+    mut timer: WriteTimer,
+    core: Rc<Core>,
+    may_spin: impl Fn() -> bool,
+) -> Error {
     let mut delay = CommitDelay::default();
     let wake = match watch(&log) {
         Ok(wake) => wake,
@@ -81,7 +88,9 @@ pub(crate) async fn drive_local(log: Log, kicked: Rc<Notify>, core: Rc<Core>, ma
     loop {
         let now = core.monotonic_nanos();
         delay.set_patient(may_spin());
-        match core.with_shard(|shard| log.turn(shard, &mut delay, now)) {
+        let turn = core.with_shard(|shard| log.turn(shard, &mut delay, now));
+        timer.observe(&log, || now);
+        match turn {
             // Sessions run while the group waits for more commits or for the disk.
             Ok(held) if held || delay.ends_soon(now) => {
                 tokio::task::yield_now().await;
@@ -111,6 +120,7 @@ pub(crate) async fn drive_local(log: Log, kicked: Rc<Notify>, core: Rc<Core>, ma
 pub(crate) async fn drive_replicated(
     log: Log,
     kicked: Rc<Notify>,
+    mut timer: WriteTimer,
     replica: Rc<Replica>,
     appliers: Rc<Appliers>,
     mut packets: mpsc::Receiver<Packet>,
@@ -143,6 +153,7 @@ pub(crate) async fn drive_replicated(
         if let Err(error) = replica.turn() {
             return error.into();
         }
+        timer.observe(&log, || replica.now());
         if replica.is_changing_role() {
             appliers.drained().await;
             replica.follow_again();

@@ -69,7 +69,17 @@ fn total(text: &str) -> Option<u64> {
 
 /// Returns the virtual memory size in bytes. It is the first number in `/proc/self/statm`, in pages.
 fn address_space() -> Option<u64> {
-    let pages: u64 = read_to_string("/proc/self/statm").ok()?.split(' ').next()?.parse().ok()?;
+    process_size(0)
+}
+
+/// Returns the resident memory of the process.
+pub(crate) fn resident_bytes() -> Option<u64> {
+    process_size(1)
+}
+
+/// Returns a field of `/proc/self/statm` in bytes.
+fn process_size(field: usize) -> Option<u64> {
+    let pages: u64 = read_to_string("/proc/self/statm").ok()?.split(' ').nth(field)?.parse().ok()?;
     Some(pages * 4096)
 }
 

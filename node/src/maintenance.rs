@@ -3,18 +3,20 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cairn_cluster::Replica;
 use cairn_config::Config;
-use cairn_sql_session::{Core, LocalFuture};
+use cairn_sql_session::{Core, LocalFuture, ReplicaSetOverview};
 use cairn_sql_types::large;
 use cairn_storage::{Log, LogNote, Noted, Registered};
-use cairn_txn::{LogIndex, Shard, Timestamp};
+use cairn_txn::{History, LogIndex, Shard, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::applier::Appliers;
+use crate::metrics::InstanceMetrics;
 use crate::recovery::Storage;
 use crate::services::Request;
 use crate::ticker::Ticker;
@@ -37,6 +39,8 @@ pub(crate) trait ShardOwner {
     fn on_shard(&self, work: &mut dyn FnMut(&mut Shard));
     /// Returns the core that accepts writes, unless this instance is a follower.
     fn primary(&self) -> Option<Rc<Core>>;
+    /// Returns the state of the replica set, or `None` with a local log.
+    fn replica_set(&self) -> Option<ReplicaSetOverview>;
     /// Reads the clock that the shard's deadlines refer to.
     fn monotonic_nanos(&self) -> u64;
     /// Makes all acknowledged commits durable, and hands them to the engines.
@@ -67,6 +71,10 @@ impl ShardOwner for LocalShard {
         Some(self.core.clone())
     }
 
+    fn replica_set(&self) -> Option<ReplicaSetOverview> {
+        None
+    }
+
     fn monotonic_nanos(&self) -> u64 {
         self.core.monotonic_nanos()
     }
@@ -92,6 +100,10 @@ impl ShardOwner for ReplicatedShard {
 
     fn primary(&self) -> Option<Rc<Core>> {
         self.0.core()
+    }
+
+    fn replica_set(&self) -> Option<ReplicaSetOverview> {
+        Some(self.0.cluster_view())
     }
 
     fn monotonic_nanos(&self) -> u64 {
@@ -137,6 +149,7 @@ pub(crate) struct Maintenance {
     appliers: Rc<Appliers>,
     ticker: Ticker,
     checkpointing: Checkpointing,
+    metrics: Arc<InstanceMetrics>,
 }
 
 impl Maintenance {
@@ -145,6 +158,7 @@ impl Maintenance {
         owner: Rc<dyn ShardOwner>,
         storage: &Storage,
         note: Option<LogNote>,
+        metrics: Arc<InstanceMetrics>,
     ) -> Result<Rc<Self>, Error> {
         let (log, engines, appliers) = (storage.log.clone(), storage.engines.clone(), storage.appliers.clone());
         let schedule = Schedule {
@@ -156,7 +170,7 @@ impl Maintenance {
         let ticker = Ticker::start(TICK, move || large::set_low_memory(memory.is_low()))
             .map_err(|error| Error::io("cannot start the maintenance ticker", error))?;
         let checkpointing = Checkpointing::default();
-        Ok(Rc::new(Self { schedule, owner, log, note, engines, appliers, ticker, checkpointing }))
+        Ok(Rc::new(Self { schedule, owner, log, note, engines, appliers, ticker, checkpointing, metrics }))
     }
 
     pub(crate) fn owner(&self) -> Rc<dyn ShardOwner> {
@@ -168,6 +182,7 @@ impl Maintenance {
         // Whether garbage remains to be collected on the core.
         let mut garbage = false;
         let mut last_checkpoint = Instant::now();
+        self.publish_metrics();
         let mut last_note = (Instant::now(), LogIndex::ZERO);
         loop {
             let deadline = self.next_deadline();
@@ -177,6 +192,7 @@ impl Maintenance {
                     if let Some(Err(error)) = self.owner.primary().map(|core| core.drop_expired_spaces()) {
                         tracing::debug!(%error, "cannot remove dropped tables from the history yet");
                     }
+                    self.publish_metrics();
                     self.collect_on_appliers();
                     garbage = self.collect_on_core();
                     if last_note.0.elapsed() >= NOTE_EVERY {
@@ -205,6 +221,11 @@ impl Maintenance {
                 },
             }
         }
+    }
+
+    fn publish_metrics(&self) {
+        let history_bytes = with_shard(&*self.owner, |shard| History::bytes(shard)).unwrap_or(0);
+        self.metrics.publish(&self.log, history_bytes, self.owner.replica_set(), self.owner.primary().is_some());
     }
 
     fn is_checkpoint_due(&self, last: Instant) -> bool {
@@ -236,7 +257,9 @@ impl Maintenance {
 
     /// Writes a checkpoint now, regardless of the schedule.
     pub(crate) async fn checkpoint(&self) -> Result<(), Error> {
-        checkpoint::run(&*self.owner, self.log.clone(), self.engines.clone()).await
+        checkpoint::run(&*self.owner, self.log.clone(), self.engines.clone()).await?;
+        self.metrics.count_checkpoint();
+        Ok(())
     }
 
     fn start_checkpoint(self: Rc<Self>, done: Option<oneshot::Sender<Result<(), Error>>>) {

@@ -6,15 +6,17 @@ use std::sync::Arc;
 
 use cairn_base::seam::{Clock, SystemClock};
 use cairn_cluster::SharedLease;
-use cairn_config::Config;
 use cairn_engine_api::{EngineError, Persisted};
 use cairn_sql_analytics::Analytics;
-use cairn_sql_session::{CatalogSnapshot, Core, CoreConfig, LocalFuture, PeerConnection, ReplicaSetOverview, Services};
+use cairn_sql_session::{
+    CatalogSnapshot, Core, CoreConfig, CumulativeStatistics, LocalFuture, PeerConnection, ReplicaSetOverview, Services,
+};
 use cairn_sql_types::SqlError;
 use cairn_sql_wire::{OffloadTask, ReaderCores, serve_reader_core};
 use cairn_txn::{Encoded, Engines, NoApplier, ReadTask, Shard, ShardConfig};
 use tokio::sync::mpsc;
 
+use crate::context::Context;
 use crate::cores::Cores;
 use crate::io_offload;
 use crate::log_driver::NoLog;
@@ -30,25 +32,24 @@ struct Setup {
     lease: Arc<SharedLease>,
     analytics: Arc<Analytics>,
     config: CoreConfig,
-    shards: Shards,
+    services: ReaderServices,
 }
 
-/// Starts a reader on every core but the first, for the primary `core` with settings `core_config`. The readers stop
+/// Starts a reader on every core but the first, for the primary `core` with settings `config`. The readers stop
 /// when the result is dropped. Returns `None` if there is only one core.
 pub(crate) fn start(
-    config: &Config,
-    (core, core_config): (&Core, CoreConfig),
-    analytics: &Arc<Analytics>,
+    context: &Context,
+    (core, config): (&Core, CoreConfig),
     lease: Arc<SharedLease>,
-    (cores, shards): (&Cores, &Shards),
+    cores: &Cores,
 ) -> Option<Rc<ReaderCores>> {
     let count = cores.count() - 1;
     if count == 0 {
         return None;
     }
     let (catalog, engines) = (core.publish_to_readers(count), core.with_shard(|shard| shard.engines().clone()));
-    let setup =
-        Setup { engines, catalog, lease, analytics: analytics.clone(), config: core_config, shards: shards.clone() };
+    let services = ReaderServices { shards: context.shards.clone(), statistics: context.statistics.clone() };
+    let setup = Setup { engines, catalog, lease, analytics: context.analytics.clone(), config, services };
     let mut senders = Vec::new();
     for number in 0..count {
         let (setup, (sender, sessions)) = (setup.clone(), mpsc::unbounded_channel());
@@ -60,12 +61,12 @@ pub(crate) fn start(
         senders.push(sender);
     }
     let hosts = Rc::new(ReaderCores::new(senders));
-    tokio::task::spawn_local(io_offload::run(config.pg_carriers, Rc::downgrade(&hosts)));
+    tokio::task::spawn_local(io_offload::run(context.config.pg_carriers, Rc::downgrade(&hosts)));
     Some(hosts)
 }
 
 async fn run(number: usize, setup: Setup, sessions: mpsc::UnboundedReceiver<OffloadTask>) -> Result<(), SqlError> {
-    let Setup { engines, catalog, lease, analytics, config, shards } = setup;
+    let Setup { engines, catalog, lease, analytics, config, services } = setup;
     let clock: Rc<dyn Clock> = Rc::new(SystemClock::new());
     let shard = Shard::new(
         ShardConfig::default(),
@@ -75,8 +76,7 @@ async fn run(number: usize, setup: Setup, sessions: mpsc::UnboundedReceiver<Offl
         clock.clone(),
         Persisted::default(),
     );
-    let core =
-        Core::open_reader(config, shard, &catalog, analytics, clock, Rc::new(ReaderServices(shards)), rand::random())?;
+    let core = Core::open_reader(config, shard, &catalog, analytics, clock, Rc::new(services), rand::random())?;
     let may_answer = Box::new(move || lease.holds());
     serve_reader_core(core, catalog, may_answer, number, sessions).await;
     Ok(())
@@ -84,7 +84,11 @@ async fn run(number: usize, setup: Setup, sessions: mpsc::UnboundedReceiver<Offl
 
 /// The services of a reader core. It can reach per-core shards; anything else sends the statement back to the primary
 /// core.
-struct ReaderServices(Shards);
+#[derive(Clone)]
+struct ReaderServices {
+    shards: Shards,
+    statistics: Arc<CumulativeStatistics>,
+}
 
 fn refused<T: 'static>() -> LocalFuture<Result<T, String>> {
     Box::pin(std::future::ready(Err(READ_ONLY.to_owned())))
@@ -111,14 +115,18 @@ impl Services for ReaderServices {
     }
 
     fn reach(&self, cluster: &str, _: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
-        match self.0.reach(cluster) {
+        match self.shards.reach(cluster) {
             Some(line) => Box::pin(std::future::ready(line)),
             None => refused(),
         }
     }
 
+    fn statistics(&self) -> Arc<CumulativeStatistics> {
+        self.statistics.clone()
+    }
+
     fn has_shard(&self, cluster: &str) -> bool {
-        self.0.has(cluster)
+        self.shards.has(cluster)
     }
 
     fn cluster(&self) -> ReplicaSetOverview {

@@ -13,6 +13,7 @@ use cairn_storage::Registered;
 use crate::Error;
 use crate::admin_socket::SocketFile;
 use crate::location::Location;
+use crate::metrics::NodeMetrics;
 
 /// How long a stopped node waits for its other threads, such as that of a cancelled analytical query.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,6 +29,7 @@ struct Held {
     locations: Vec<Location>,
     dirty_bytes: Arc<DirtyBytes>,
     login_services: LoginServices,
+    metrics: NodeMetrics,
 }
 
 impl Resources {
@@ -46,6 +48,10 @@ impl Resources {
     /// Returns the count of unsaved changes, to which all shards of an in-memory node add.
     pub(crate) fn dirty_bytes(&self) -> Arc<DirtyBytes> {
         self.held().dirty_bytes.clone()
+    }
+
+    pub(crate) fn metrics(&self) -> NodeMetrics {
+        self.held().metrics.clone()
     }
 
     pub(crate) fn hold_location(&self, location: Location) {

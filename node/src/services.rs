@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use cairn_cluster::{Lease, RemoteSets, remote_set_views};
 use cairn_engine_api::EngineError;
-use cairn_sql_session::{BackupRequest, Core, DirtyBytes, LocalFuture, PeerConnection, ReplicaSetOverview, Services};
+use cairn_sql_session::{
+    BackupRequest, Core, CumulativeStatistics, DirtyBytes, LocalFuture, PeerConnection, ReplicaSetOverview, Services,
+};
 use cairn_sql_types::SqlError;
 use cairn_storage::Log;
 use cairn_txn::{Encoded, ReadTask};
@@ -42,6 +44,7 @@ pub(crate) struct NodeServices {
     pub(crate) backups: Rc<Backups>,
     /// The leader's lease. `None` on a standalone node and on a follower.
     pub(crate) lease: Option<Lease>,
+    pub(crate) statistics: Arc<CumulativeStatistics>,
     /// `None` if commits are durable.
     pub(crate) dirty_bytes: Option<Arc<DirtyBytes>>,
 }
@@ -123,6 +126,10 @@ impl Services for NodeServices {
 
     fn dirty_bytes(&self) -> Option<&DirtyBytes> {
         self.dirty_bytes.as_deref()
+    }
+
+    fn statistics(&self) -> Arc<CumulativeStatistics> {
+        self.statistics.clone()
     }
 
     fn has_shard(&self, cluster: &str) -> bool {

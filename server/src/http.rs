@@ -27,6 +27,8 @@ pub(crate) fn start(config: &Config, node: Handle) -> Result<Option<Listener>, B
     anonymous.set("application_name", "http")?;
 
     let mut router = Router::default();
+    let measured = node.0.clone();
+    cairn_http::add_metrics_route(&mut router, move || measured.metrics());
     cairn_http::add_health_routes(&mut router, &(node as Arc<dyn Health>));
     cairn_http::add_query_routes(&mut router, anonymous);
     cairn_http::add_console_routes(&mut router);

@@ -22,11 +22,12 @@
 //!
 //! ## Reading order
 //!
-//! `router`, `listener`, `origin`, `health`, `console`, then `query` with `query_body` and `sessions`.
+//! `router`, `listener`, `origin`, `health`, `metrics`, `console`, then `query` with `query_body` and `sessions`.
 
 mod console;
 mod health;
 mod listener;
+mod metrics;
 mod origin;
 mod query;
 mod query_body;
@@ -37,5 +38,6 @@ pub use console::add_console_routes;
 pub use health::{Health, add_health_routes};
 pub use hyper::{Method, StatusCode, header};
 pub use listener::{Listener, Settings};
+pub use metrics::add_metrics_route;
 pub use query::add_query_routes;
 pub use router::{BoxFuture, Request, Response, Router, error_response, json_response};

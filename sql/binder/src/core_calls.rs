@@ -142,6 +142,7 @@ pub(crate) fn has_side_effect(function: &str) -> bool {
             | "pg_export_snapshot"
             | "pg_reload_conf"
             | "pg_stat_reset"
+            | "pg_stat_statements_reset"
             | "cairn_mark_dumped"
     ) || ["pg_sleep", "pg_advisory_", "pg_try_advisory_"].iter().any(|family| function.starts_with(family))
         || is_of_large_objects(function) && function != "lo_get"

@@ -174,6 +174,8 @@ pub struct Flags {
     pub activity_reader: Option<Oid>,
     /// Reads table sizes.
     pub sizes: bool,
+    /// Reads or resets the scan and write counters of tables.
+    pub relation_counts: bool,
     /// Reads the status of replica sets.
     pub clusters: bool,
     /// Reads the locks that sessions hold.

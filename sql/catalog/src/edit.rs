@@ -210,7 +210,7 @@ impl<'a> Edit<'a> {
         let row = stored::to_bytes(&StoredExtension::from(&extension))?;
         self.put(Kind::Extension, extension.oid, &row)?;
         self.record_plain_owner(class::EXTENSION, extension.oid)?;
-        self.catalog.extensions.push(Arc::new(extension));
+        self.catalog.add_extension(extension);
         Ok(())
     }
 
@@ -218,7 +218,7 @@ impl<'a> Edit<'a> {
     pub fn remove_extension(&mut self, oid: Oid) -> Result<(), CatalogError> {
         self.delete(Kind::Extension, oid)?;
         self.delete_object_metadata(class::EXTENSION, oid)?;
-        self.catalog.extensions.retain(|extension| extension.oid != oid);
+        self.catalog.remove_extension(oid);
         Ok(())
     }
 

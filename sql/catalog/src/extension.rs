@@ -8,8 +8,9 @@ use cairn_sql_types::TypeId;
 use cairn_sql_types::extension::TYPES;
 use serde::{Deserialize, Serialize};
 
-use crate::schema::Oid;
+use crate::schema::{Oid, Relation};
 use crate::snapshot::Catalog;
+use crate::system::monitoring::extension_views;
 
 /// An extension that was created.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,6 +43,11 @@ pub const AVAILABLE: &[Available] = &[
     Available { name: "hstore", version: "1.8", comment: "data type for storing sets of (key, value) pairs" },
     Available { name: "ltree", version: "1.2", comment: "data type for hierarchical tree-like structures" },
     Available {
+        name: "pg_stat_statements",
+        version: "1.10",
+        comment: "track planning and execution statistics of all SQL statements executed",
+    },
+    Available {
         name: "pg_trgm",
         version: "1.6",
         comment: "text similarity measurement and index searching based on trigrams",
@@ -59,6 +65,31 @@ pub fn available(name: &str) -> Option<&'static Available> {
 }
 
 impl Catalog {
+    /// Adds an extension and its views.
+    pub(crate) fn add_extension(&mut self, extension: Extension) {
+        extension_views(&extension.name).iter().for_each(|view| self.add(Relation::System(view)));
+        self.extensions.push(Arc::new(extension));
+    }
+
+    /// Removes an extension and its views.
+    pub(crate) fn remove_extension(&mut self, oid: Oid) {
+        let Some(at) = self.extensions.iter().position(|extension| extension.oid == oid) else { return };
+        let extension = self.extensions.remove(at);
+        extension_views(&extension.name).iter().for_each(|view| self.remove(view.oid));
+    }
+
+    /// Returns the OIDs of the views that an extension provides.
+    pub fn extension_view_oids(extension: &str) -> impl Iterator<Item = Oid> + use<> {
+        extension_views(extension).iter().map(|view| view.oid)
+    }
+
+    /// Finds an extension's view under the extension's schema. The view itself belongs to `pg_catalog`.
+    pub(crate) fn extension_view(&self, schema: Oid, name: &str) -> Option<&Relation> {
+        let extensions = self.extensions().filter(|extension| extension.schema == schema);
+        let view = extensions.flat_map(|extension| extension_views(&extension.name)).find(|view| view.name == name)?;
+        self.relation_by_oid(view.oid)
+    }
+
     /// Returns the extension of this name, if it was created.
     pub fn extension(&self, name: &str) -> Option<&Arc<Extension>> {
         self.extensions().find(|extension| &*extension.name == name)

@@ -32,7 +32,7 @@
 //! 4. Each database has its own catalog. [`shared`] and [`role`] hold what all databases share, and [`acl`] holds
 //!    owners and grants.
 //! 5. [`system`] computes `pg_catalog` and `information_schema`. [`functions`] implements the system information
-//!    functions.
+//!    functions. [`cumulative`] holds the counters that the statistics views show.
 //! 6. For clusters: [`replica_sets`], [`sharding`], [`remote_ddl`], [`prepared`], [`decision_log`], [`restore`] and
 //!    [`access`].
 
@@ -44,6 +44,7 @@ mod column_acl;
 pub mod comment;
 mod compat;
 mod counters;
+pub mod cumulative;
 pub mod decision_log;
 pub mod edit;
 pub mod error;

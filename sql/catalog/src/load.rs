@@ -56,7 +56,7 @@ pub fn load_from(shard: &Shard, txn: &Txn, home: CatalogLocation) -> Result<Cata
             }
             Kind::Extension => {
                 let extension = stored::from_bytes::<StoredExtension>(entry.value)?;
-                catalog.extensions.push(Arc::new(extension.into()));
+                catalog.add_extension(extension.into());
             }
             Kind::Collation => {
                 let collation = stored::from_bytes::<Collation>(entry.value)?;

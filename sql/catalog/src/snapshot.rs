@@ -75,7 +75,10 @@ impl Catalog {
 
     /// Returns the relation of this name in this schema.
     pub fn relation(&self, schema: Oid, name: &str) -> Option<&Relation> {
-        self.names.get(&schema)?.get(name).and_then(|oid| self.relations.get(oid))
+        match self.names.get(&schema).and_then(|names| names.get(name)) {
+            Some(oid) => self.relations.get(oid),
+            None => self.extension_view(schema, name),
+        }
     }
 
     /// Returns the table, view, sequence, index or system relation with this OID.

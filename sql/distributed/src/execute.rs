@@ -27,7 +27,7 @@ use crate::dml::{by_coordinator, global_tables, insert};
 use crate::participant::connection::ExecutionMode;
 use crate::participant::session_context;
 use crate::query::results::{self, RemoteResult};
-use crate::query::{fast_path, gather, partial, routing, sizes};
+use crate::query::{counters, fast_path, gather, partial, routing, sizes};
 use crate::schema::propagate;
 use crate::state::RemoteStateExt;
 use crate::transaction::{coordinator, snapshot};
@@ -55,6 +55,9 @@ pub async fn run_distributed(
     }
     if prepared.bound.as_ref().is_some_and(|bound| bound.flags.sizes) {
         Box::pin(sizes::refresh_remote_sizes(backend, deadline)).await?;
+    }
+    if prepared.bound.as_ref().is_some_and(|bound| bound.flags.relation_counts) {
+        Box::pin(counters::refresh_remote_counts(backend, deadline)).await?;
     }
     if !backend.accesses_remote_tables(&prepared) && !locality::writes_by_key(backend, &prepared, params) {
         return Ok(Err(prepared));

@@ -21,6 +21,7 @@ use crate::core::Core;
 use crate::core::activity::{self, Origin, SessionActivity};
 use crate::core::database::{Database, apply_stored_defaults};
 use crate::core::reader::OffloadedActivity;
+use crate::cumulative::BackendStatistics;
 use crate::dispatcher::Dispatcher;
 use crate::execute::offload::OffloadedCalls;
 use crate::functions::host::SessionSequences;
@@ -67,6 +68,8 @@ pub struct Backend {
     pub activity: Rc<SessionActivity>,
     /// The session's connection to the audit log.
     pub audit: SessionAudit,
+    /// Counts the session's transactions and times its statements.
+    pub statistics: BackendStatistics,
     /// The process ID, as `pg_backend_pid()` reports it.
     pub process: i32,
     /// The flag that cancel and termination requests set.
@@ -202,8 +205,14 @@ impl Backend {
         let identity = core.shared.borrow().identity(role, database.oid);
         core.backends.register(info.process, info.cancel.clone(), identity, memory.clone());
         let side_effects = SideEffects::new(info.process, database.oid, core.advisory.clone(), core.backends.clone());
+        let statistics = BackendStatistics::new(&core.cumulative, database.oid);
+        if !core.is_reader() {
+            statistics.count_session();
+        }
         let Layers { dispatcher, remote } = core.layers;
         Ok(Self {
+            statistics,
+            scratch: Scratch::new(core.cumulative.clone()),
             dispatcher,
             remote,
             session_state: dispatcher.new_session_state(),
@@ -229,7 +238,6 @@ impl Backend {
             transaction_locks: Vec::new(),
             pending_notifications: PendingNotifications::default(),
             notification_signal: None,
-            scratch: Scratch::default(),
             inherited_view: None,
             remote_views: Default::default(),
             remote_routines: Default::default(),
@@ -404,6 +412,7 @@ impl Backend {
         audit::close(self);
         if let Some(active) = self.state.take() {
             self.core.with_shard(|shard| shard.abort(active.txn));
+            self.count_rollback();
         }
         self.core.sessions.unregister(self.process);
         self.core.backends.unregister(self.process);
@@ -413,6 +422,13 @@ impl Backend {
         }
         // If the log has failed, the next startup removes them.
         let _ = temp_objects::drop_temporary_objects(self);
+    }
+
+    /// Counts an aborted transaction. A reader core counts none, because the primary core repeats the statement.
+    pub(crate) fn count_rollback(&self) {
+        if !self.core.is_reader() {
+            self.statistics.count_transaction(false);
+        }
     }
 
     /// Returns whether the next statement sees a catalog that other sessions do not share.

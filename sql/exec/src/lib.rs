@@ -34,6 +34,7 @@ pub mod client_ref;
 pub mod command_name;
 mod compat;
 pub mod core;
+pub mod cumulative;
 pub mod dispatcher;
 pub mod execute;
 pub mod failure;

@@ -74,6 +74,8 @@ pub struct Decoded {
     pub idle_session_timeout_ms: u64,
     /// The limits of the login role.
     pub(crate) quotas: Quotas,
+    /// `log_min_duration_statement` in microseconds, or `u64::MAX` if it is off.
+    pub(crate) slow_statement_micros: u64,
     /// `tcp_keepalives_idle`, `_interval` and `_count`.
     pub keepalive: [u32; 3],
     /// `default_table_access_method`.
@@ -425,6 +427,7 @@ impl Decoded {
             idle_in_transaction_timeout_ms: 0,
             idle_session_timeout_ms: 0,
             quotas: Quotas::default(),
+            slow_statement_micros: u64::MAX,
             keepalive: [0; 3],
             engine: "memtx".to_owned(),
             min_messages: Severity::Notice,
@@ -469,6 +472,8 @@ impl Decoded {
             "statement_timeout" => self.statement_timeout_ms = parse_duration_ms(value)?,
             "idle_in_transaction_session_timeout" => self.idle_in_transaction_timeout_ms = parse_duration_ms(value)?,
             "idle_session_timeout" => self.idle_session_timeout_ms = parse_duration_ms(value)?,
+            "log_min_duration_statement" if value.starts_with('-') => self.slow_statement_micros = u64::MAX,
+            "log_min_duration_statement" => self.slow_statement_micros = parse_duration_ms(value)? * 1000,
             "tcp_keepalives_idle" => self.keepalive[0] = seconds(value),
             "tcp_keepalives_interval" => self.keepalive[1] = seconds(value),
             "tcp_keepalives_count" => self.keepalive[2] = seconds(value),

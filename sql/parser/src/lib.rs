@@ -45,6 +45,7 @@ use std::sync::Arc;
 
 use cairn_sql_types::SqlError;
 
+pub use lexer::normalize::NormalizedQuery;
 pub use lexer::redact::{mentions_password, redact_passwords};
 pub use notice::Notice;
 pub use parameterize::{Literal, LiteralKind, Parameter, Parameterized, parameterize};

@@ -22,6 +22,7 @@ mod audit;
 mod backup;
 mod compat;
 mod core;
+mod cumulative;
 mod cursor;
 mod dispatch;
 mod dispatcher;
@@ -41,6 +42,7 @@ pub use cairn_sql_audit::{Actor, AuditLog, Event, EventKind};
 pub use cairn_sql_binder::RemoteTier;
 pub use cairn_sql_catalog::CatalogError;
 pub use cairn_sql_catalog::access::{AccessPolicy, AccessRule, FirstRolePassword, InheritedRules, Policies};
+pub use cairn_sql_catalog::cumulative::{CumulativeStatistics, Histogram, HistogramSnapshot, Metric, prometheus_text};
 pub use cairn_sql_catalog::replica_sets::{JoiningInstance, Release, ReplicaSet, SetAssignment, SetInstance};
 pub use cairn_sql_catalog::restore::RestoredCluster;
 pub use cairn_sql_catalog::system::cluster::{

@@ -49,6 +49,8 @@ pub(crate) struct Portal {
     pub(crate) progress: PortalState,
     /// Whether the portal is WITH HOLD.
     pub(crate) hold: bool,
+    /// The microseconds that its Execute messages have taken.
+    pub(crate) micros: u64,
     _memory: MemoryCharge,
 }
 
@@ -269,7 +271,8 @@ pub(crate) fn store_portal(
     formats: Formats,
 ) -> Result<(), SqlError> {
     let memory = charge_named(backend, name, || row_bytes(&params))?;
-    let portal = Portal { statement, params, formats, progress: PortalState::New, hold: false, _memory: memory };
+    let portal =
+        Portal { statement, params, formats, progress: PortalState::New, hold: false, micros: 0, _memory: memory };
     backend.session_state.get_mut().portals.insert(name, portal);
     Ok(())
 }

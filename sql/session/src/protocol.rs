@@ -6,6 +6,7 @@ use cairn_sql_exec::audit::is_audited;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats};
 use cairn_sql_exec::core::activity;
+use cairn_sql_exec::cumulative::record_fetch;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::execute::suspended::{self, PendingRows};
 use cairn_sql_exec::execute::{modify, point_read};
@@ -23,7 +24,7 @@ use crate::long_messages::{self, LONG_BYTES};
 use crate::portal::{NamedStatement, Portal, PortalState, no_portal};
 use crate::session::Session;
 use crate::state::SessionStateExt;
-use crate::{audit, dispatch, replan};
+use crate::{audit, cumulative, dispatch, replan};
 
 impl Session {
     /// Handles a Query message. Its statements share an implicit transaction unless they begin or end blocks.
@@ -78,20 +79,33 @@ impl Session {
         let statement = portal.statement.clone();
         let (params, formats) = (std::mem::take(&mut portal.params), std::mem::take(&mut portal.formats));
         let progress = std::mem::replace(&mut portal.progress, PortalState::Done);
+        let mut micros = portal.micros;
         let completed = match progress {
             PortalState::New => {
                 let prepared = replan::revalidate_statement(backend, &statement);
                 activity::report_active(backend, &prepared.text);
                 let options = ResultOptions { formats: &formats, rows_max, describe: false, alone: last };
-                match try_point_read(backend, &prepared, &params, options, client) {
+                let completed = match try_point_read(backend, &prepared, &params, options, client) {
                     Some(completed) => Ok(completed),
                     None => match prepared.non_transactional_command().filter(|_| !backend.core.is_reader()) {
-                        Some(command) => Box::pin(run_and_commit(backend, command, prepared, options, client)).await,
-                        None => dispatch::run_statement(backend, prepared, &params, options, client).await,
+                        Some(name) => Box::pin(run_and_commit(backend, name, prepared.clone(), options, client)).await,
+                        None => dispatch::run_statement(backend, prepared.clone(), &params, options, client).await,
                     },
+                };
+                if let Ok(completed) = &completed {
+                    micros =
+                        cumulative::record_execute(backend, prepared, cumulative::rows_of(completed, rows_max), last);
                 }
+                completed
             }
-            PortalState::Rows(pending) => resume_portal(backend, &statement, pending, &formats, rows_max, client).await,
+            PortalState::Rows(pending) => {
+                let completed = resume_portal(backend, &statement, pending, &formats, rows_max, client).await;
+                if let Ok(completed) = &completed {
+                    let rows = cumulative::rows_of(completed, rows_max);
+                    micros += record_fetch(backend, &statement.prepared.borrow(), micros, rows);
+                }
+                completed
+            }
             PortalState::Done => Ok(Completed::Tag(done_tag(&statement))),
         };
         // BEGIN, COMMIT and DISCARD may have closed the portal.
@@ -105,7 +119,7 @@ impl Session {
             Completed::Suspended(pending) => {
                 client.portal_suspended();
                 if let Some(portal) = portal {
-                    portal.progress = PortalState::Rows(pending);
+                    (portal.progress, portal.micros) = (PortalState::Rows(pending), micros);
                 }
             }
         }
@@ -117,7 +131,10 @@ impl Session {
     pub async fn sync(&mut self, failed: bool, client: &mut impl Client) -> Result<(), Failure> {
         let backend = &mut self.backend;
         debug_assert!(!failed || !matches!(backend.state, TransactionState::Implicit(_)), "the error has aborted it");
-        Ok(end_implicit_transaction(backend, client).await?)
+        let statement = backend.statistics.awaiting_commit.take();
+        end_implicit_transaction(backend, client).await?;
+        cumulative::record_committed(backend, statement);
+        Ok(())
     }
 }
 
@@ -141,8 +158,8 @@ pub(crate) async fn run_simple(
         None => match dispatch::run_statement(backend, prepared.clone(), params, options, client).await {
             Ok(completed) => completed,
             Err(failure) => {
-                Box::pin(replan::retry_if_invalidated(backend, (prepared, failure), (text, mark), options, client))
-                    .await?
+                let failed = (prepared.clone(), failure);
+                Box::pin(replan::retry_if_invalidated(backend, failed, (text, mark), options, client)).await?
             }
         },
     };
@@ -164,6 +181,7 @@ pub(crate) async fn run_simple(
         client.rewind(mark);
         return Err(error.into());
     }
+    cumulative::record(backend, &prepared, text, cumulative::rows_of(&completed, None), alone);
     match completed {
         Completed::Tag(tag) => client.command_complete(&tag),
         Completed::Empty => client.empty_query(),

@@ -1,8 +1,10 @@
 //! The services that the node provides to the sessions of a core.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
+use cairn_sql_catalog::cumulative::CumulativeStatistics;
 use cairn_sql_catalog::system::cluster::ReplicaSetOverview;
 use cairn_sql_exec::core::backup::BackupRequest;
 use cairn_sql_exec::core::dirty_bytes::DirtyBytes;
@@ -44,6 +46,10 @@ pub trait Services {
     /// Returns the count of unsaved changes, or `None` if commits are durable.
     fn dirty_bytes(&self) -> Option<&DirtyBytes> {
         None
+    }
+    /// Returns the statistics that the cores of this instance share. By default each core has its own.
+    fn statistics(&self) -> Arc<CumulativeStatistics> {
+        Arc::default()
     }
     /// Sleeps for `time`.
     fn pause(&self, time: Duration) -> LocalFuture<()> {
@@ -89,6 +95,10 @@ impl Runtime for Adapter {
 
     fn dirty_bytes(&self) -> Option<&DirtyBytes> {
         self.0.dirty_bytes()
+    }
+
+    fn statistics(&self) -> Arc<CumulativeStatistics> {
+        self.0.statistics()
     }
 
     fn has_shard(&self, name: &str) -> bool {

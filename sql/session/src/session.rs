@@ -138,6 +138,14 @@ impl Session {
         self.backend.statement_failed()
     }
 
+    /// Counts an error that is sent to the client. A reader core counts none, because the primary core repeats the
+    /// statement.
+    pub fn count_error(&self, error: &SqlError) {
+        if !self.backend.core.is_reader() {
+            self.backend.statistics.count_error(error);
+        }
+    }
+
     /// Replaces the type markers in an error. Call it while the failed transaction still has its catalog.
     #[inline]
     pub fn with_type_names_in_error<'e>(&self, error: &'e SqlError) -> Cow<'e, SqlError> {

@@ -98,9 +98,9 @@ impl Session {
         })
     }
 
-    /// Resumes the session on the primary core, and counts its offloaded reads as commits.
-    pub fn resume_on_primary(&mut self, reads: u64) {
-        self.backend.end_offload(reads);
+    /// Resumes the session on the primary core. The reader core has already counted its reads.
+    pub fn resume_on_primary(&mut self, _reads: u64) {
+        self.backend.end_offload();
     }
 
     /// Creates the offloaded session on a reader core. On an error the session must stay on the primary core.

@@ -14,6 +14,7 @@ use cairn_base::key::prefix_end;
 use cairn_sql_binder::tree::{Expr, RelId};
 use cairn_sql_binder::{BindSettings, Binder};
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_catalog::history::drop_or_retire;
 use cairn_sql_catalog::schema::{Check, Column, ForeignKey, Index, Table};
 use cairn_sql_types::kernel::EvalContext;
@@ -498,6 +499,8 @@ fn insert_rows(
         }
     }
     place.rows += done;
+    let counters = data.scratch.statistics.relation(data.catalog.home.database, table, table.oid);
+    counters.add(RelationCounter::Inserted, done as u64);
     Ok(if place.rows < rows.len() { Step::More } else { Step::Done })
 }
 

@@ -38,6 +38,7 @@ mod catalog_context;
 mod compat;
 mod constant;
 mod copy;
+mod counters;
 pub mod ddl;
 mod deferral;
 mod deparse;

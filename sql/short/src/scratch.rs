@@ -1,5 +1,8 @@
 //! Buffers that are reused across statements.
 
+use std::sync::Arc;
+
+use cairn_sql_catalog::cumulative::CoreStatistics;
 use cairn_sql_types::Datum;
 use cairn_txn::ReadView;
 
@@ -13,6 +16,8 @@ pub struct Scratch {
     pub execution: Option<Box<Execution>>,
     /// The view through which the next statement reads, if it must not see all of the transaction's writes.
     pub view: Option<ReadView>,
+    /// Receives the counts of scans and written rows.
+    pub(crate) statistics: Arc<CoreStatistics>,
 }
 
 /// Buffers for reading or writing one row.
@@ -34,6 +39,11 @@ pub(crate) struct WriteBuffers {
 }
 
 impl Scratch {
+    /// Creates the state of a session on the core that writes `statistics`.
+    pub fn new(statistics: Arc<CoreStatistics>) -> Self {
+        Self { write: WriteBuffers::default(), execution: None, view: None, statistics }
+    }
+
     /// Returns whether a statement is suspended, so that executing its plan resumes it.
     pub fn can_resume(&self) -> bool {
         self.execution.is_some()

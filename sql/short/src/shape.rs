@@ -1,6 +1,6 @@
 //! Table shapes: the encodings of a table's primary key and index entries.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use cairn_base::SpaceId;
 use cairn_base::key::{KEY_BYTES_MAX, KeyOrder, KeyReader, KeyWriter};
@@ -13,6 +13,7 @@ use cairn_sql_types::key::{KeyColumn, decode_key as decode_value};
 use cairn_sql_types::row::RowLayout;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
+use crate::counters::ShapeCounters;
 use crate::eval::Source;
 use crate::exclusion::Exclusion;
 use crate::index_expr::{IndexExpr, IndexExprs};
@@ -44,6 +45,7 @@ pub(crate) struct TableShape {
     pub(crate) inverted: Vec<InvertedIndex>,
     /// The indexed expressions. In key parts, expression `n` is column `table.columns.len() + n`.
     pub(crate) expressions: Vec<Arc<IndexExpr>>,
+    pub(crate) counters: OnceLock<ShapeCounters>,
 }
 
 /// A secondary index with the encoding of its entries.
@@ -87,7 +89,15 @@ impl TableShape {
         let indexes = kept.map(|index| IndexShape::new(table, index, catalog, &mut expressions)).collect();
         let inverted = table.indexes.iter().filter(|index| index.inverted);
         let inverted = inverted.map(|index| InvertedIndex::new(table, index, catalog)).collect();
-        Self { table: table.clone(), layout: table.layout.clone(), key, indexes, inverted, expressions }
+        Self {
+            table: table.clone(),
+            layout: table.layout.clone(),
+            key,
+            indexes,
+            inverted,
+            expressions,
+            counters: OnceLock::new(),
+        }
     }
 
     /// Returns whether the table is keyed by the hidden row id.

@@ -51,6 +51,7 @@ pub const fn provider_of(oid: u32) -> Option<&'static str> {
 /// of `pgcrypto` and `uuid-ossp` are always available.
 pub const fn of_number(oid: u32) -> Option<&'static str> {
     match oid {
+        9_190_000..9_200_000 => Some("pg_stat_statements"),
         9_210_000..9_220_000 => Some("citext"),
         9_220_000..9_230_000 => Some("hstore"),
         9_230_000..9_240_000 => Some("pg_trgm"),

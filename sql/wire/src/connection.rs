@@ -530,6 +530,7 @@ impl Connection {
         self.failed = true;
         self.session.audit_error(FailedMessage::Other, error);
         let error = self.session.with_type_names_in_error(error);
+        self.session.count_error(&error);
         self.session.statement_failed();
         // After a leader change, the new leader's log shows that the commit did not happen, so 40001 needs no lease.
         let proven = error.state() == SqlState::SERIALIZATION_FAILURE && self.buffered.discard_if_deposed();

@@ -40,14 +40,15 @@ pub(crate) fn offloaded_session(server: &Server, watcher: &mut Client) -> Client
     found.expect("the wait has succeeded")
 }
 
-/// Returns whether the session is offloaded. The primary core counts its commits only after it returns.
+/// Returns whether the session is offloaded, so that the primary core does not run its statements.
 fn is_offloaded(client: &mut Client, watcher: &mut Client) -> bool {
-    const COMMITS: &str = "select sum(xact_commit) from pg_stat_database";
-    let before = value(watcher, COMMITS);
+    const ON_PRIMARY: &str = "select sum(case name when 'cairn_statement_seconds_count' then value \
+                              when 'cairn_reader_core_statements_total' then -value end)::bigint from cairn_metric";
+    let before = value(watcher, ON_PRIMARY);
     for _ in 0..20 {
         client.ok("select n from account where id = 1");
     }
-    value(watcher, COMMITS) - before < 20
+    value(watcher, ON_PRIMARY) - before < 20
 }
 
 fn rows_by_shard(client: &mut Client) -> String {

@@ -276,6 +276,14 @@ impl History {
         HistoryStatus { retention, horizon, bytes: memory.total - memory.expired }
     }
 
+    /// Returns the memory that the history retains. Unlike [`Self::status`], it does not advance the horizon.
+    pub fn bytes(shard: &Shard) -> u64 {
+        shard.history.as_ref().map_or(0, |history| {
+            let memory = history.memory.borrow();
+            memory.total - memory.expired
+        })
+    }
+
     /// Returns a handle on the timestamp that later commits exceed.
     pub fn timestamp_floor(shard: &Shard) -> TimestampFloor {
         shard.floor.raise(shard.last.at);

@@ -40,6 +40,16 @@ pub(crate) struct Access {
 }
 
 impl Access {
+    /// Adds scans and the rows that they read to the cumulative statistics of the table or index.
+    pub(crate) fn count(&self, table: &Table, run: &Run, scans: u64, rows: usize) {
+        let relation = match &self.index {
+            Some(index) => index.oid,
+            None if self.is_whole_table() => table.oid,
+            None => table.key_relation(),
+        };
+        run.facts.statistics.count_scans(run.catalog.home.database, table, relation, scans, rows as u64);
+    }
+
     /// Returns whether this is a full scan in primary key order.
     pub(crate) fn is_whole_table(&self) -> bool {
         self.index.is_none() && self.equal == 0 && !self.ranged

@@ -258,6 +258,9 @@ impl Reading {
             (Source::Table(table), Some(cache), Some(view)) if reads_all => CacheScan::new(cache, view, table),
             _ => None,
         };
+        if let (Source::Table(table), Some(access)) = (source, access) {
+            access.count(table, run, 1, 0);
+        }
         Arc::new(Self { copy: copy.map(Arc::new), position: Mutex::default(), is_expected: AtomicBool::new(false) })
     }
 
@@ -425,6 +428,7 @@ impl Scan {
         if reads_all {
             self.run.progress.read(stored.len());
         }
+        self.access.iter().for_each(|access| access.count(table, &self.run, 0, stored.len()));
         let opened = stored.open(table)?;
         let mut picked = match self.picked(&opened, 0..stored.len()) {
             // The limit may be reached before the failing row, so retry without reading ahead.
@@ -471,11 +475,13 @@ impl Scan {
                 None => return Ok(None),
                 Some(Piece::Packed(part, mut rows)) => {
                     run.progress.read(part.block().rows());
+                    self.access.iter().for_each(|access| access.count(table, &run, 0, rows.len()));
                     self.wanted.retain(part.block(), &mut rows, &run)?;
                     self.wanted.retain_top(self.top.as_mut(), part.block(), &mut rows)?;
                     copied.part = Some((part, rows.into()));
                 }
                 Some(Piece::Stored(stored)) => {
+                    self.access.iter().for_each(|access| access.count(table, &run, 0, stored.len()));
                     let opened = stored.open(table)?;
                     let mut rows = (0..stored.len() as u32).collect();
                     self.wanted.retain(&opened, &mut rows, &run)?;

@@ -2,6 +2,7 @@
 //! read a catalog and a copy of the session's state, so they can run on any thread.
 
 mod comment;
+mod cumulative;
 pub(crate) mod default;
 pub(crate) mod definition;
 pub(crate) mod index_definition;
@@ -22,6 +23,7 @@ use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::Engines;
 use rustc_hash::FxHashMap;
 
+use crate::cumulative::CumulativeStatistics;
 use crate::role::{Identity, PREDEFINED};
 use crate::schema::{Oid, Relation, Table, TableKey};
 use crate::sequence::Position;
@@ -29,6 +31,7 @@ use crate::shared::Shared;
 use crate::snapshot::Catalog;
 use crate::system::DatabaseActivity;
 
+pub use cumulative::uses_relation_counts;
 pub use names::{reg_in, reg_out};
 pub use privilege::FOR_SUPERUSERS;
 
@@ -70,6 +73,8 @@ pub struct Facts {
     pub shared: Arc<Shared>,
     /// The current state of all databases.
     pub databases: Vec<DatabaseActivity>,
+    /// The instance's counters.
+    pub statistics: Arc<CumulativeStatistics>,
     /// The addresses of the client and the server. `None` for a Unix socket.
     pub addresses: [Option<SocketAddr>; 2],
     /// The current WAL position.
@@ -159,6 +164,7 @@ pub fn call(
     let call = Call { catalog, facts, args };
     let name = function.name;
     let answer = call.session(name).or_else(|| call.definition(name)).or_else(|| call.size(name));
+    let answer = answer.or_else(|| call.cumulative(name, context));
     if let Some(answer) =
         answer.or_else(|| call.comment(name)).or_else(|| call.routine(name)).or_else(|| call.statistics(name))
     {

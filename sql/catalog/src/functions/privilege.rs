@@ -15,7 +15,7 @@ use crate::system::database_names;
 const GRANTED_TO_PUBLIC: [&str; 3] = ["execute", "connect", "temporary"];
 
 /// Functions that PostgreSQL restricts to superusers by default.
-pub const FOR_SUPERUSERS: [&str; 3] = ["pg_reload_conf", "pg_stat_reset", "pg_switch_wal"];
+pub const FOR_SUPERUSERS: [&str; 4] = ["pg_reload_conf", "pg_stat_reset", "pg_stat_statements_reset", "pg_switch_wal"];
 
 impl Call<'_> {
     /// Returns whether a role has any of the listed privileges. The arguments are `[role,] object, [column,]

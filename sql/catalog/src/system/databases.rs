@@ -8,6 +8,7 @@ use super::columns::{PG_DATABASE, PG_DB_ROLE_SETTING, PG_STAT_DATABASE};
 use super::row::{Row, array};
 use super::session_dependent;
 use super::statistics::zeros;
+use crate::cumulative::{DatabaseCounter, RelationCounter};
 use crate::functions::Facts;
 use crate::schema::{Oid, SystemRelation};
 use crate::shared::{Database, FIRST_DATABASE, SYSTEM_DEFAULTS, ctype_name};
@@ -83,11 +84,24 @@ fn defaults(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     rows.collect()
 }
 
-/// pg_stat_database. Block and row counters are not tracked.
+/// pg_stat_database. Blocks, temporary files and session times are not tracked.
 fn statistics(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let row = || zeros(&PG_STAT_DATABASE).set("checksum_failures", Datum::Null);
     let rows = names(catalog, facts).map(|(oid, name)| {
-        let row = row().set("datid", oid).set("datname", name);
+        let (rows, [deadlocks]) = (
+            facts.statistics.relation_totals(oid),
+            facts.statistics.database_counts(oid, [DatabaseCounter::Deadlocks]),
+        );
+        let row = row()
+            .set("datid", oid)
+            .set("datname", name)
+            .set("tup_returned", rows.get(RelationCounter::SequentialRows) + rows.get(RelationCounter::IndexRows))
+            .set("tup_fetched", rows.get(RelationCounter::IndexRows))
+            .set("tup_inserted", rows.get(RelationCounter::Inserted))
+            .set("tup_updated", rows.get(RelationCounter::Updated))
+            .set("tup_deleted", rows.get(RelationCounter::Deleted))
+            .set("deadlocks", deadlocks)
+            .set("stats_reset", facts.statistics.database_reset_at(oid).map_or(Datum::Null, Datum::Timestamptz));
         match facts.databases.iter().find(|now| now.catalog.home.database == oid) {
             Some(now) => row
                 .set("numbackends", now.sessions)

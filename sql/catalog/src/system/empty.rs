@@ -12,7 +12,7 @@ macro_rules! type_names {
     ($($name:ident)*) => { $(const $name: TypeId = TypeId::$name;)* };
 }
 type_names! {
-    BOOL CHAR NAME INT8 INT2 INT4 REGPROC TEXT OID XID FLOAT4 FLOAT8 VARCHAR TIMESTAMPTZ
+    BOOL CHAR NAME INT8 INT2 INT4 REGPROC TEXT OID XID FLOAT4 FLOAT8 VARCHAR TIMESTAMPTZ PG_LSN
 }
 const ACLITEM_ARRAY: TypeId = TypeId(1034);
 const TEXT_ARRAY: TypeId = TypeId(1009);
@@ -65,12 +65,12 @@ empty! {
         ("roident", OID), ("roname", TEXT),
     ];
     12332, PG_CATALOG, "pg_replication_origin_status", true => [
-        ("local_id", OID), ("external_id", TEXT), ("remote_lsn", TEXT), ("local_lsn", TEXT),
+        ("local_id", OID), ("external_id", TEXT), ("remote_lsn", PG_LSN), ("local_lsn", PG_LSN),
     ];
     12257, PG_CATALOG, "pg_replication_slots", true => [
         ("slot_name", NAME), ("plugin", NAME), ("slot_type", TEXT), ("datoid", OID), ("database", NAME),
         ("temporary", BOOL), ("active", BOOL), ("active_pid", INT4), ("xmin", XID), ("catalog_xmin", XID),
-        ("restart_lsn", TEXT), ("confirmed_flush_lsn", TEXT), ("wal_status", TEXT), ("safe_wal_size", INT8),
+        ("restart_lsn", PG_LSN), ("confirmed_flush_lsn", PG_LSN), ("wal_status", TEXT), ("safe_wal_size", INT8),
         ("two_phase", BOOL),
     ];
     12023, PG_CATALOG, "pg_rules", true => [
@@ -123,8 +123,8 @@ empty! {
         ("stats_reset", TIMESTAMPTZ),
     ];
     12244, PG_CATALOG, "pg_stat_subscription", true => [
-        ("subid", OID), ("subname", NAME), ("pid", INT4), ("relid", OID), ("received_lsn", TEXT),
-        ("last_msg_send_time", TIMESTAMPTZ), ("last_msg_receipt_time", TIMESTAMPTZ), ("latest_end_lsn", TEXT),
+        ("subid", OID), ("subname", NAME), ("pid", INT4), ("relid", OID), ("received_lsn", PG_LSN),
+        ("last_msg_send_time", TIMESTAMPTZ), ("last_msg_receipt_time", TIMESTAMPTZ), ("latest_end_lsn", PG_LSN),
         ("latest_end_time", TIMESTAMPTZ),
     ];
     12336, PG_CATALOG, "pg_stat_subscription_stats", true => [
@@ -136,9 +136,9 @@ empty! {
         ("self_time", FLOAT8),
     ];
     12236, PG_CATALOG, "pg_stat_wal_receiver", true => [
-        ("pid", INT4), ("status", TEXT), ("receive_start_lsn", TEXT), ("receive_start_tli", INT4),
-        ("written_lsn", TEXT), ("flushed_lsn", TEXT), ("received_tli", INT4), ("last_msg_send_time", TIMESTAMPTZ),
-        ("last_msg_receipt_time", TIMESTAMPTZ), ("latest_end_lsn", TEXT), ("latest_end_time", TIMESTAMPTZ),
+        ("pid", INT4), ("status", TEXT), ("receive_start_lsn", PG_LSN), ("receive_start_tli", INT4),
+        ("written_lsn", PG_LSN), ("flushed_lsn", PG_LSN), ("received_tli", INT4), ("last_msg_send_time", TIMESTAMPTZ),
+        ("last_msg_receipt_time", TIMESTAMPTZ), ("latest_end_lsn", PG_LSN), ("latest_end_time", TIMESTAMPTZ),
         ("slot_name", TEXT), ("sender_host", TEXT), ("sender_port", INT4), ("conninfo", TEXT),
     ];
     12280, PG_CATALOG, "pg_stat_xact_user_functions", true => [

@@ -18,6 +18,7 @@ mod extensions;
 pub(crate) mod fixed;
 mod indexes;
 mod information;
+pub mod monitoring;
 mod objects;
 pub mod picodata;
 mod policies;

@@ -9,6 +9,7 @@ use super::columns::Definition;
 use crate::schema::Oid;
 
 /// A row being filled.
+#[derive(Clone)]
 pub(super) struct Row {
     columns: &'static [(&'static str, TypeId)],
     values: Vec<Datum>,

@@ -1,14 +1,15 @@
-//! Cumulative statistics views. Row counts come from the engines. Scans, blocks and writes are not tracked and are 0,
-//! as after a statistics reset in PostgreSQL.
+//! Cumulative statistics views of tables and indexes. Live rows come from the engines, and scans and writes from
+//! [`crate::cumulative`]. Blocks, vacuums and the counts of the current transaction are not tracked and are 0.
 
 use cairn_sql_types::{Datum, Numeric, TypeId};
 
 use super::columns as c;
 use super::row::Row;
-use super::{relation, session_dependent};
+use super::{monitoring, relation, session_dependent};
+use crate::cumulative::{RelationCounter, RelationCounts};
 use crate::functions::Facts;
 use crate::functions::size::rows;
-use crate::schema::{Oid, Relation, SystemRelation};
+use crate::schema::{Oid, Relation, SystemRelation, Table};
 use crate::snapshot::Catalog;
 
 /// Defines a view with the columns of another one.
@@ -39,26 +40,28 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
     relation(like(&c::PG_STATIO_ALL_TABLES, 12179, "pg_statio_user_tables"), |catalog| {
         plain_tables(catalog, &c::PG_STATIO_ALL_TABLES, Scope::User)
     }),
-    relation(c::PG_STAT_ALL_INDEXES, |catalog| indexes(catalog, &c::PG_STAT_ALL_INDEXES, Scope::All)),
-    relation(like(&c::PG_STAT_ALL_INDEXES, 12188, "pg_stat_sys_indexes"), |catalog| {
-        indexes(catalog, &c::PG_STAT_ALL_INDEXES, Scope::System)
+    session_dependent(c::PG_STAT_ALL_INDEXES, |catalog, facts| index_scans(catalog, facts, Scope::All)),
+    session_dependent(like(&c::PG_STAT_ALL_INDEXES, 12188, "pg_stat_sys_indexes"), |catalog, facts| {
+        index_scans(catalog, facts, Scope::System)
     }),
-    relation(like(&c::PG_STAT_ALL_INDEXES, 12192, "pg_stat_user_indexes"), |catalog| {
-        indexes(catalog, &c::PG_STAT_ALL_INDEXES, Scope::User)
+    session_dependent(like(&c::PG_STAT_ALL_INDEXES, 12192, "pg_stat_user_indexes"), |catalog, facts| {
+        index_scans(catalog, facts, Scope::User)
     }),
-    relation(c::PG_STATIO_ALL_INDEXES, |catalog| indexes(catalog, &c::PG_STATIO_ALL_INDEXES, Scope::All)),
+    relation(c::PG_STATIO_ALL_INDEXES, |catalog| index_blocks(catalog, Scope::All)),
     relation(like(&c::PG_STATIO_ALL_INDEXES, 12201, "pg_statio_sys_indexes"), |catalog| {
-        indexes(catalog, &c::PG_STATIO_ALL_INDEXES, Scope::System)
+        index_blocks(catalog, Scope::System)
     }),
     relation(like(&c::PG_STATIO_ALL_INDEXES, 12205, "pg_statio_user_indexes"), |catalog| {
-        indexes(catalog, &c::PG_STATIO_ALL_INDEXES, Scope::User)
+        index_blocks(catalog, Scope::User)
     }),
     relation(c::PG_STATIO_ALL_SEQUENCES, sequences),
     relation(like(&c::PG_STATIO_ALL_SEQUENCES, 12214, "pg_statio_sys_sequences"), |_| Vec::new()),
     relation(like(&c::PG_STATIO_ALL_SEQUENCES, 12218, "pg_statio_user_sequences"), sequences),
-    relation(c::PG_STAT_BGWRITER, |_| vec![zeros(&c::PG_STAT_BGWRITER).done()]),
-    relation(c::PG_STAT_ARCHIVER, |_| vec![zeros(&c::PG_STAT_ARCHIVER).done()]),
-    relation(c::PG_STAT_WAL, |_| vec![zeros(&c::PG_STAT_WAL).done()]),
+    session_dependent(c::PG_STAT_BGWRITER, |_, facts| untracked(&c::PG_STAT_BGWRITER, facts)),
+    session_dependent(c::PG_STAT_ARCHIVER, |_, facts| untracked(&c::PG_STAT_ARCHIVER, facts)),
+    session_dependent(c::PG_STAT_WAL, |_, facts| untracked(&c::PG_STAT_WAL, facts)),
+    monitoring::METRICS,
+    monitoring::STATEMENTS,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,6 +85,10 @@ pub(super) fn zeros(definition: &c::Definition) -> Row {
         TypeId::NUMERIC => row.set(name, Numeric::parse("0").map_or(Datum::Null, Datum::Numeric)),
         _ => row,
     })
+}
+
+fn untracked(definition: &c::Definition, facts: &Facts) -> Vec<Vec<Datum>> {
+    vec![zeros(definition).set("stats_reset", Datum::Timestamptz(facts.started_at)).done()]
 }
 
 fn named(catalog: &Catalog, definition: &c::Definition, schema: Oid, name: &str, oid: Oid) -> Row {
@@ -111,14 +118,35 @@ fn tables(catalog: &Catalog, facts: &Facts, scope: Scope) -> Vec<Vec<Datum>> {
         let (schema, name, oid) = relation.identity();
         let row = named(catalog, &c::PG_STAT_ALL_TABLES, schema, &name, oid);
         match relation {
-            Relation::Table(table) => row.set("n_live_tup", rows(facts, table)).done(),
+            Relation::Table(table) => with_table_counts(row, catalog, facts, table).done(),
             _ => row.done(),
         }
     };
     tables_of(catalog, scope).map(row).collect()
 }
 
-fn indexes(catalog: &Catalog, definition: &c::Definition, scope: Scope) -> Vec<Vec<Datum>> {
+fn with_table_counts(row: Row, catalog: &Catalog, facts: &Facts, table: &Table) -> Row {
+    let counts_of = |relation| facts.statistics.relation_counts(catalog.home.database, relation);
+    let primary = Some(table.key_relation()).filter(|primary| *primary != table.oid);
+    // The index counters are NULL for a table without indexes.
+    let mut of_indexes: Option<RelationCounts> = None;
+    for index in table.indexes.iter().map(|index| index.oid).chain(primary) {
+        of_indexes.get_or_insert_default().add_all(&counts_of(index));
+    }
+    let (own, indexed) =
+        (counts_of(table.oid), |counter| of_indexes.map_or(Datum::Null, |counts| Datum::Int8(counts.get(counter))));
+    row.set("seq_scan", own.get(RelationCounter::Scans))
+        .set("seq_tup_read", own.get(RelationCounter::SequentialRows))
+        .set("idx_scan", indexed(RelationCounter::Scans))
+        .set("idx_tup_fetch", indexed(RelationCounter::IndexRows))
+        .set("n_tup_ins", own.get(RelationCounter::Inserted))
+        .set("n_tup_upd", own.get(RelationCounter::Updated))
+        .set("n_tup_del", own.get(RelationCounter::Deleted))
+        .set("n_live_tup", rows(facts, table))
+}
+
+/// Returns the OID of each index in a scope, with the start of its row.
+fn indexes(catalog: &Catalog, definition: &c::Definition, scope: Scope) -> Vec<(Oid, Row)> {
     let rows = catalog.relations().filter_map(|relation| {
         let (Relation::Index(table, _) | Relation::PrimaryKey(table)) = relation else { return None };
         if !scope.has(table.schema) {
@@ -126,9 +154,24 @@ fn indexes(catalog: &Catalog, definition: &c::Definition, scope: Scope) -> Vec<V
         }
         let (_, name, oid) = relation.identity();
         let row = named(catalog, definition, table.schema, &table.name, table.oid);
-        Some(row.set("indexrelid", oid).set("indexrelname", &*name).done())
+        Some((oid, row.set("indexrelid", oid).set("indexrelname", &*name)))
     });
     rows.collect()
+}
+
+fn index_blocks(catalog: &Catalog, scope: Scope) -> Vec<Vec<Datum>> {
+    indexes(catalog, &c::PG_STATIO_ALL_INDEXES, scope).into_iter().map(|(_, row)| row.done()).collect()
+}
+
+fn index_scans(catalog: &Catalog, facts: &Facts, scope: Scope) -> Vec<Vec<Datum>> {
+    let with_counts = |(index, row): (Oid, Row)| {
+        let counts = facts.statistics.relation_counts(catalog.home.database, index);
+        row.set("idx_scan", counts.get(RelationCounter::Scans))
+            .set("idx_tup_read", counts.get(RelationCounter::IndexRows))
+            .set("idx_tup_fetch", counts.get(RelationCounter::IndexRows))
+            .done()
+    };
+    indexes(catalog, &c::PG_STAT_ALL_INDEXES, scope).into_iter().map(with_counts).collect()
 }
 
 fn sequences(catalog: &Catalog) -> Vec<Vec<Datum>> {

@@ -215,6 +215,7 @@ impl DdlContext<'_> {
                     self.defaults_on(sequence, &all, found);
                     self.views_on(*oid, &all, found);
                 }
+                Some(Relation::System(_)) => self.views_on(*oid, &all, found),
                 _ => {}
             }
         }

@@ -51,6 +51,8 @@ impl DdlContext<'_> {
             self.catalog().extensions().filter(|extension| extensions.contains(&extension.oid)).collect();
         let names: Vec<String> = names.into_iter().map(|extension| extension.name.to_string()).collect();
         self.add_indexes(&names, &mut dependents);
+        let views: Vec<Oid> = names.iter().flat_map(|name| Catalog::extension_view_oids(name)).collect();
+        self.add_dependents(&views, &mut dependents);
         if !cascade && !dependents.found.is_empty() {
             let object = if let [only] = names.as_slice() { format!("extension {only}") } else { String::new() };
             return Err(dependents.to_error(&object));

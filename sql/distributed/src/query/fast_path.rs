@@ -102,7 +102,8 @@ fn classify_for_fast_path(backend: &mut Backend, prepared: &Prepared) -> Option<
         return None;
     };
     let needs_primary = flags.volatile || flags.acts || flags.on_core || flags.procedures || flags.sequences;
-    let is_plain = !(needs_primary || flags.system || flags.sizes || flags.locking || flags.staged);
+    let is_plain =
+        !(needs_primary || flags.system || flags.sizes || flags.relation_counts || flags.locking || flags.staged);
     if !is_plain
         || !prepared.notices().is_empty()
         || !location.sets.iter().all(|set| backend.core.services.has_shard(set))
@@ -213,7 +214,8 @@ pub async fn run_fast_path(
         return Err(retry_on_primary_error().into());
     }
     backend.remote_state.get_mut().fast_path_outcome = FastPathOutcome::Answered;
-    let RowBatch { rows, tag } = response?;
+    backend.statistics.count_transaction(response.is_ok());
+    let RowBatch { rows, tag } = response.inspect_err(|error| backend.statistics.count_error(error))?;
     let mut answer = RemoteResult::begin(&prepared, options, client);
     let rows = results::decode_rows(backend, &rows, answer.columns.iter().map(|column| column.ty.id))?;
     backend.with_eval_context(|context| {

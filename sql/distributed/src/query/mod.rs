@@ -1,5 +1,6 @@
 //! Distributed queries: routing, fetching rows and merging results.
 
+pub(crate) mod counters;
 pub(crate) mod evaluate;
 pub(crate) mod explain;
 pub mod fast_path;

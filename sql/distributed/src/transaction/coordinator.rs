@@ -330,7 +330,7 @@ async fn commit_in_parallel(
     // leader resolves it.
     let decided = core.resolve_prepared(number, Decision::Commit);
     core.services.kick();
-    backend.database.count_transaction(true);
+    backend.statistics.count_transaction(true);
     backend.consecutive_reads = 0;
     control::clean_up_transaction(backend, true, client);
     core.release_locks(id).await;

@@ -200,7 +200,6 @@ pub struct Sessions(RefCell<BTreeMap<i32, Rc<SessionActivity>>>);
 impl Sessions {
     pub(crate) fn register(&self, activity: Rc<SessionActivity>) {
         let database = &activity.database;
-        database.total_sessions.set(database.total_sessions.get() + 1);
         database.session_count.set(database.session_count.get() + 1);
         self.0.borrow_mut().insert(activity.process, activity);
     }
@@ -560,7 +559,8 @@ pub fn take_activity_snapshot(backend: &mut Backend, prepared: &Prepared) {
 pub(crate) fn report_idle(backend: &Backend) {
     backend.side_effects.apply_unlocks();
     backend.time_recorded.set(false);
-    backend.activity.changed.set(backend.core.now());
+    let ended = backend.statistics.take_statement_end(backend.activity.statement_began.get());
+    backend.activity.changed.set(ended.unwrap_or_else(|| backend.core.now()));
     backend.activity.state.set(match backend.state {
         TransactionState::Idle => ActivityState::Idle,
         TransactionState::Failed(_) => ActivityState::InFailed,

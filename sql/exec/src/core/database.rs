@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_catalog::acl::Privileges;
+use cairn_sql_catalog::cumulative::DatabaseCounter;
 use cairn_sql_catalog::functions::size::SizesThere;
 use cairn_sql_catalog::shared::{CatalogLocation, FIRST_DATABASE, SYSTEM_DEFAULTS, Shared};
 use cairn_sql_catalog::system::DatabaseActivity;
@@ -27,12 +28,6 @@ pub struct Database {
     catalog: RefCell<Arc<Catalog>>,
     /// The number of connected sessions.
     pub(crate) session_count: Cell<i32>,
-    /// The total number of sessions so far.
-    pub(crate) total_sessions: Cell<i64>,
-    /// The number of committed transactions.
-    pub(crate) commits: Cell<i64>,
-    /// The number of aborted transactions.
-    pub(crate) rollbacks: Cell<i64>,
     /// The sizes of its tables on other replica sets, as last fetched.
     pub remote_sizes: RefCell<Arc<SizesThere>>,
 }
@@ -44,9 +39,6 @@ impl Database {
             catalog_spaces: catalog.home,
             catalog: RefCell::new(Arc::new(catalog)),
             session_count: Cell::default(),
-            total_sessions: Cell::default(),
-            commits: Cell::default(),
-            rollbacks: Cell::default(),
             remote_sizes: RefCell::default(),
         })
     }
@@ -66,13 +58,6 @@ impl Database {
     /// Publishes the catalog of a committed transaction.
     pub(crate) fn publish(&self, catalog: Catalog) {
         *self.catalog.borrow_mut() = Arc::new(catalog);
-    }
-
-    /// Counts a commit or rollback.
-    #[inline]
-    pub fn count_transaction(&self, committed: bool) {
-        let counter = if committed { &self.commits } else { &self.rollbacks };
-        counter.set(counter.get() + 1);
     }
 }
 
@@ -147,12 +132,11 @@ impl Core {
 
     /// Returns the current catalog and statistics of every database.
     pub(crate) fn database_stats(&self) -> Vec<DatabaseActivity> {
-        let now = |database: &Rc<Database>| DatabaseActivity {
-            catalog: database.catalog(),
-            sessions: database.session_count.get(),
-            visits: database.total_sessions.get(),
-            commits: database.commits.get(),
-            rollbacks: database.rollbacks.get(),
+        let now = |database: &Rc<Database>| {
+            let counters = [DatabaseCounter::Sessions, DatabaseCounter::Commits, DatabaseCounter::Rollbacks];
+            let [visits, commits, rollbacks] = self.cumulative.instance().database_counts(database.oid, counters);
+            let (catalog, sessions) = (database.catalog(), database.session_count.get());
+            DatabaseActivity { catalog, sessions, visits, commits, rollbacks }
         };
         self.databases.borrow().values().map(now).collect()
     }
@@ -166,6 +150,7 @@ impl Core {
             if !exists {
                 // Terminate the sessions that connected during the drop.
                 self.end_sessions_in(database);
+                self.cumulative.instance().remove_database(*oid);
             }
             exists
         });

@@ -26,6 +26,7 @@ use cairn_base::seam::Clock;
 use cairn_base::{CommitOutcome, EngineCode, LogIndex, Timestamp};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_binder::RemoteTier;
+use cairn_sql_catalog::cumulative::{CoreStatistics, CumulativeStatistics};
 use cairn_sql_catalog::sequence::Sequences;
 use cairn_sql_catalog::shared::Shared;
 use cairn_sql_catalog::system::cluster::ReplicaSetOverview;
@@ -96,6 +97,10 @@ pub trait Runtime {
     /// Returns the count of unsaved changes, or `None` if commits are durable.
     fn dirty_bytes(&self) -> Option<&DirtyBytes> {
         None
+    }
+    /// Returns the statistics that the cores of this instance share. By default each core has its own.
+    fn statistics(&self) -> Arc<CumulativeStatistics> {
+        Arc::default()
     }
     /// Sleeps for `time`.
     fn pause(&self, time: Duration) -> LocalFuture<()> {
@@ -176,6 +181,8 @@ pub struct Core {
     pub lock_order: LockOrder,
     /// The statistics of tables, for the planner.
     pub statistics: StatisticsCache,
+    /// This core's part of the instance's cumulative statistics.
+    pub cumulative: Arc<CoreStatistics>,
     /// The plan cache.
     pub plans: RefCell<PlanCache>,
     pub(crate) domains: Arc<Domains>,
@@ -307,6 +314,7 @@ impl Core {
             row_ids: RefCell::default(),
             lock_order: LockOrder::default(),
             statistics: StatisticsCache::default(),
+            cumulative: Arc::new(services.statistics().register_core(false)),
             plans: RefCell::default(),
             domains: Arc::default(),
             analytics,

@@ -101,11 +101,9 @@ impl Backend {
         offloaded
     }
 
-    /// Records that the session has returned from a reader core, and counts its offloaded reads as commits.
-    pub fn end_offload(&self, reads: u64) {
+    /// Records that the session has returned from a reader core.
+    pub fn end_offload(&self) {
         *self.activity.offloaded.borrow_mut() = None;
-        let commits = &self.database.commits;
-        commits.set(commits.get() + reads as i64);
     }
 
     /// Makes this backend, on a reader core, report its activity to the record from [`Self::begin_offload`].
@@ -189,7 +187,9 @@ impl Core {
             seed,
         );
         core.load_catalogs(&catalog_snapshot.lock_catalogs().clone());
-        Ok(Rc::new(Self { is_read_only: true, reader: Some(FastPathState::new(catalog_snapshot.clone())), ..core }))
+        let (reader, cumulative) =
+            (Some(FastPathState::new(catalog_snapshot.clone())), core.cumulative.instance().register_core(true));
+        Ok(Rc::new(Self { is_read_only: true, reader, cumulative: Arc::new(cumulative), ..core }))
     }
 
     /// Returns whether this is a reader core.

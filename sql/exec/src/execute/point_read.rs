@@ -67,7 +67,7 @@ pub fn run_point_read(
         return None;
     }
     prepared.point_read_backoff.succeed();
-    backend.database.count_transaction(true);
+    backend.statistics.count_transaction(true);
     backend.consecutive_reads += 1;
     Some(Completed::rows("SELECT", output.sent))
 }

@@ -71,14 +71,6 @@ impl<'a> LazyFacts<'a> {
         self.modes.access == Access::ReadOnly
     }
 
-    /// Resets the database's counters, for `pg_stat_reset`.
-    pub(crate) fn reset_counters(&self) {
-        let database = &self.activity.database;
-        database.total_sessions.set(0);
-        database.commits.set(0);
-        database.rollbacks.set(0);
-    }
-
     /// Returns the identifier with which other sessions can import the transaction's snapshot.
     pub(crate) fn snapshot(&self) -> Option<String> {
         // Append the process ID if the snapshot spans other replica sets.
@@ -114,6 +106,7 @@ impl<'a> LazyFacts<'a> {
             positions: rustc_hash::FxHashMap::default(),
             shared,
             databases: self.core.database_stats(),
+            statistics: self.core.cumulative.instance().clone(),
             addresses: [origin.client, origin.server],
             log: self.core.waits.durable_index().0,
             query: self.activity.whole_query(),

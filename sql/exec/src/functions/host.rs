@@ -12,10 +12,11 @@ use cairn_sql_catalog::functions::{self as catalog_functions, FOR_SUPERUSERS, Fa
 use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::{Relation, Sequence};
 use cairn_sql_catalog::sequence::{Exhausted, Position, Sequences};
+use cairn_sql_catalog::system::monitoring::pg_stat_statements;
 use cairn_sql_catalog::system::session::{SETTINGS, Setting, TIME_ZONES, time_zones};
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::functions::row_address::CURSOR_PLACES;
-use cairn_sql_types::functions::{is_of_large_objects, procedure};
+use cairn_sql_types::functions::{PG_STAT_STATEMENTS, is_of_large_objects, procedure};
 use cairn_sql_types::kernel::{EvalContext, Function, Host, ScalarFn, Volatility};
 use cairn_sql_types::large::{self, LARGE_BYTES};
 use cairn_sql_types::memory_quota::MemoryQuota;
@@ -150,10 +151,6 @@ impl SessionHost<'_> {
             "setval" => self.set_value(caller, args),
             "set_config" => self.set_config(caller, args),
             "transition_rows" => self.facts.activity.transition_rows(args),
-            "pg_stat_reset" => {
-                self.facts.reset_counters();
-                Ok(Datum::text(""))
-            }
             "pg_stat_get_dirty_bytes" => Ok(self.count_bytes(DirtyBytes::get)),
             "cairn_committed_bytes" => Ok(self.count_bytes(DirtyBytes::committed)),
             "cairn_tx" => Ok(Datum::Int8(self.core.transaction_boundary())),
@@ -432,7 +429,7 @@ impl Host for SessionHost<'_> {
 
     fn session_rows(&self, relation: &str) -> Vec<Vec<Datum>> {
         match relation {
-            SETTINGS | TIME_ZONES | PREPARED => {
+            SETTINGS | TIME_ZONES | PREPARED | PG_STAT_STATEMENTS => {
                 session_view_rows(relation, self.catalog, self.facts.get(), &self.core.prepared, self.core.now())
             }
             "pg_listening_channels" => {
@@ -557,7 +554,7 @@ impl Host for PoolHost {
 
     fn session_rows(&self, relation: &str) -> Vec<Vec<Datum>> {
         match relation {
-            SETTINGS | TIME_ZONES | PREPARED => {
+            SETTINGS | TIME_ZONES | PREPARED | PG_STAT_STATEMENTS => {
                 session_view_rows(relation, &self.catalog, &self.facts, &self.prepared, self.clock)
             }
             "pg_listening_channels" => channel_rows(&self.channels),
@@ -604,6 +601,7 @@ fn session_view_rows(
     match relation {
         SETTINGS => setting_rows(facts),
         TIME_ZONES => time_zones(clock),
+        PG_STAT_STATEMENTS => pg_stat_statements(facts),
         _ => prepared.rows(catalog, facts),
     }
 }

@@ -16,6 +16,7 @@ use cairn_sql_router::route::FastPathStatement;
 use cairn_sql_short::{NotShort, ShortPlan};
 use cairn_sql_types::Type;
 
+use crate::cumulative::CachedEntry;
 use crate::plan::backoff::Backoff;
 use crate::settings::Settings;
 
@@ -62,6 +63,8 @@ pub struct Prepared {
     pub(crate) routine_calls: OnceCell<crate::execute::remote_routines::RoutineCalls>,
     /// See [`Self::foreign_key_tables`].
     foreign_key_tables: OnceCell<Vec<Oid>>,
+    /// Its entry in `pg_stat_statements`.
+    pub(crate) statistics_entry: CachedEntry,
     /// Whether it has constant expressions to fold.
     pub has_constants: OnceCell<bool>,
     /// Whether a reader core can run it.
@@ -107,6 +110,7 @@ impl Prepared {
             calls_triggers: OnceCell::new(),
             routine_calls: OnceCell::new(),
             foreign_key_tables: OnceCell::new(),
+            statistics_entry: RefCell::default(),
             has_constants: OnceCell::new(),
             runs_on_reader: OnceCell::new(),
             fast_path: OnceCell::new(),

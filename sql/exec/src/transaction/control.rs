@@ -318,7 +318,7 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
         },
         Some(draft) => commit_large(backend, txn, draft).await,
     };
-    backend.database.count_transaction(result.is_ok());
+    backend.statistics.count_transaction(result.is_ok());
     if let Ok(commit) = &result {
         if let Some(shared) = shared {
             backend.core.publish_shared(shared);
@@ -366,7 +366,7 @@ pub async fn commit_plain_read(backend: &mut Backend) -> Result<(), SqlError> {
         Ok(commit) => Ok(commit),
         Err(error) => two_phase::retry_blocked_commit(backend, error, backend.statement_deadline()).await,
     };
-    backend.database.count_transaction(result.is_ok());
+    backend.statistics.count_transaction(result.is_ok());
     backend.consecutive_reads += 1;
     match result?.wait {
         None => Ok(()),
@@ -411,6 +411,7 @@ fn publish_catalog(backend: &mut Backend, catalog: std::sync::Arc<cairn_sql_cata
     let mut catalog = std::sync::Arc::unwrap_or_clone(catalog);
     catalog.stamp_rewrites(commit.at);
     catalog.commit_labels();
+    backend.core.cumulative.instance().remove_dropped_relations(&catalog);
     backend.database.publish(catalog);
     backend.core.record_catalog_commit(commit);
 }
@@ -444,7 +445,7 @@ pub fn abort_transaction(backend: &mut Backend, client: &mut impl Client) {
     backend.remote.on_abort(backend);
     if let Some(active) = backend.state.take() {
         backend.core.with_shard(|shard| shard.abort(active.txn));
-        backend.database.count_transaction(false);
+        backend.count_rollback();
     }
     backend.dispatcher.close_transaction_portals(backend);
     clean_up_transaction(backend, false, client);
@@ -468,13 +469,14 @@ impl Backend {
                 // No savepoint can recover the transaction, so release its locks now.
                 self.failed_block = active.chained.then(|| active.characteristics());
                 self.core.with_shard(|shard| shard.abort(active.txn));
+                self.count_rollback();
                 side_effects::release_transaction_locks(self, 0);
                 self.state = TransactionState::Failed(None);
             }
             TransactionState::Block(active) => self.state = TransactionState::Failed(Some(active)),
             TransactionState::Implicit(active) => {
                 self.core.with_shard(|shard| shard.abort(active.txn));
-                self.database.count_transaction(false);
+                self.count_rollback();
                 let restored = self.settings.end_transaction(false);
                 self.unreported_settings.extend(restored.into_iter().map(|(name, _)| name));
                 release_transaction_resources(self);

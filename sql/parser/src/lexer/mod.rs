@@ -5,6 +5,7 @@
 pub(crate) mod escaped;
 pub(crate) mod keyword;
 mod literal;
+pub(crate) mod normalize;
 pub(crate) mod redact;
 pub mod token;
 

@@ -8,6 +8,7 @@ use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
 use cairn_base::{SpaceId, Timestamp};
+use cairn_sql_catalog::cumulative::{RelationCounter, RelationCounters};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{Access, ColumnReadSet, Direction, Isolation, KeyRange, ReadTask, Shard, Txn};
 use rustc_hash::FxHashSet;
@@ -135,6 +136,7 @@ impl Scan {
                 self.spans.reverse();
             }
         }
+        plan.counters(cx.exec).0.add(RelationCounter::Scans, 1);
         self.is_started = true;
         Ok(())
     }
@@ -282,11 +284,25 @@ impl Scan {
     }
 
     fn next_row(&mut self, usage: &RowUsage, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
-        if self.plan.condition.is_point { self.next_point(usage, cx) } else { self.next_in_range(usage, cx) }
+        let is_found =
+            if self.plan.condition.is_point { self.next_point(usage, cx)? } else { self.next_in_range(usage, cx)? };
+        let (counters, rows) = self.plan.counters(cx.exec);
+        counters.add(rows, is_found.into());
+        Ok(is_found)
     }
 }
 
 impl ScanPlan {
+    /// Returns the counters of the scanned table or index, and the one among them that counts the rows.
+    #[inline]
+    fn counters(&self, exec: &ExecContext<'_>) -> (&RelationCounters, RelationCounter) {
+        let counters = self.target.shape.counters(exec);
+        match self.index == IndexRef::Primary && self.condition.is_whole() {
+            true => (&counters.table, RelationCounter::SequentialRows),
+            false => (counters.index(self.index), RelationCounter::IndexRows),
+        }
+    }
+
     fn open<'c>(&self, span: &'c Span, exec: &'c ExecContext<'_>) -> Result<cairn_txn::TxnCursor<'c>, Stop> {
         let end = span.end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let range = KeyRange { start: Bound::Included(span.start.as_slice()), end };
@@ -506,6 +522,9 @@ impl Operator for InvertedScan {
             none => {
                 let operands = std::mem::take(self.operands.values(cx)?);
                 let postings = self.plan.search.start(&operands, cx.exec.eval).map_err(Stop::Error)?;
+                for index in self.plan.search.indexes().iter().filter(|_| postings.is_some()) {
+                    self.plan.target.shape.counters(cx.exec).add_to_index(index.oid, RelationCounter::Scans);
+                }
                 none.insert(postings.map_or_else(|| Candidates::All(self.plan.fallback.start()), Candidates::Postings))
             }
         };
@@ -535,6 +554,7 @@ impl Operator for InvertedScan {
             read => read?,
         }
         cx.register(*output).set_stored(&self.key, &self.row);
+        shape.counters(cx.exec).add_to_index(self.plan.search.indexes()[0].oid, RelationCounter::IndexRows);
         self.has_key = false;
         Ok(true)
     }

@@ -38,9 +38,12 @@ fn read_in_view(plan: &SingleRead, context: &mut ExecContext<'_>, sink: &mut dyn
     {
         return Ok(Done::default());
     }
-    if !look_up((context.shard, context.txn), shape, lookup.index, columns.as_ref(), key, row)? {
+    let is_found = look_up((context.shard, context.txn), shape, lookup.index, columns.as_ref(), key, row)?;
+    shape.counters(context).count_lookup(lookup.index, is_found.into());
+    if !is_found {
         return Ok(Done::default());
     }
+    let (key, row) = (&context.scratch.write.key, &context.scratch.write.old);
     let sources = [Source::Row { layout: &shape.layout, key, row }];
     let frame = frame.with_sources(&sources);
     if !holds(&lookup.filter, &frame)? {

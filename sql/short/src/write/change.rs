@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_types::Datum;
 use cairn_txn::LockMode;
@@ -111,6 +112,8 @@ impl RowWriter {
             return Ok(false);
         }
         let (shape, buffers) = (&self.plan.schema.tables[change.table].shape, &cx.exec.scratch.write);
+        let counter = if change.values.is_some() { RelationCounter::Updated } else { RelationCounter::Deleted };
+        shape.counters(cx.exec).table.add(counter, 1);
         if change.origin != Origin::Action {
             let row = if change.values.is_some() { &buffers.new } else { &buffers.old };
             cx.state.registers[self.plan.target].set_stored(&buffers.key, row);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_eval::CallLog;
 use cairn_sql_types::Datum;
 use cairn_txn::Blocks;
@@ -101,6 +102,7 @@ impl RowWriter {
         match outcome {
             Outcome::Free => {
                 target.set_stored(&buffers.key, &buffers.new);
+                self.plan.schema.tables[0].shape.counters(cx.exec).table.add(RelationCounter::Inserted, 1);
                 self.queue_after_insert(row, cx);
             }
             Outcome::Conflicts => target.set_stored(&buffers.key, &buffers.old),

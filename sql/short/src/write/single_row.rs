@@ -1,6 +1,7 @@
 //! The fast path for a write of one row: INSERT ... VALUES, and UPDATE or DELETE by primary key. It is never suspended:
 //! after a wait or a fetch, the statement restarts.
 
+use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_types::Datum;
 use cairn_txn::LockMode;
 
@@ -20,7 +21,20 @@ pub(crate) fn single_row(
     let mut buffers = std::mem::take(&mut context.scratch.write);
     let done = write(plan, &mut Writer::new(context, &plan.schema), &mut buffers, sink);
     context.scratch.write = buffers;
-    done
+    done.inspect(|done| count(plan, context, done.rows))
+}
+
+/// Counts a completed write. An attempt that restarts is not counted.
+#[inline]
+fn count(plan: &SingleWrite, context: &ExecContext<'_>, rows: u64) {
+    let counters = plan.schema.tables[0].shape.counters(context);
+    let (counter, lookup) = match &plan.change {
+        SingleChange::Insert => return counters.table.add(RelationCounter::Inserted, rows),
+        SingleChange::Update(lookup, _) => (RelationCounter::Updated, lookup),
+        SingleChange::Delete(lookup) => (RelationCounter::Deleted, lookup),
+    };
+    counters.count_lookup(lookup.index, rows);
+    counters.table.add(counter, rows);
 }
 
 fn write(

@@ -55,6 +55,7 @@ mod xml_build;
 
 pub use call::call;
 pub use host::is_of_large_objects;
+pub use host::{PG_STAT_STATEMENTS, STATEMENT_COLUMNS};
 pub use json::record as json_record;
 pub(crate) use packed::bits;
 pub use parameters::{Missing, Parameters, parameters};

@@ -34,7 +34,7 @@ use cairn_sql_parser::ast::user_types::{AlterAttribute, AlterType, TypeStatement
 use cairn_sql_parser::ast::{Name, ObjectName};
 
 /// Extensions that only a superuser may create.
-const UNTRUSTED_EXTENSIONS: [&str; 1] = ["bloom"];
+const UNTRUSTED_EXTENSIONS: [&str; 2] = ["bloom", "pg_stat_statements"];
 
 pub(super) fn authorize_ddl(binder: &mut Binder<'_>, ddl: &Ddl) -> Checked {
     match ddl {

@@ -259,6 +259,7 @@ fn finish_call(
             binder.flags.large_objects |= cairn_sql_types::functions::is_of_large_objects(found.name);
             binder.flags.acts |= has_side_effect(found.name);
             binder.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(found.name);
+            binder.flags.relation_counts |= cairn_sql_catalog::functions::uses_relation_counts(found.name);
             binder.flags.sequences |= found.name == "pg_sequence_last_value";
             binder.flags.sessions |= found.name == "pg_blocking_pids";
             binder.flags.waits |= found.name == "pg_blocking_pids";

@@ -273,6 +273,7 @@ fn bind_system_item(
     binder.flags.sessions |= shows_sessions(relation);
     binder.flags.clusters |= cairn_sql_catalog::system::cluster::reads_other_sets(relation.name);
     binder.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(relation.name);
+    binder.flags.relation_counts |= cairn_sql_catalog::functions::uses_relation_counts(relation.name);
     binder.flags.locks |= relation.name == LOCKS;
     binder.flags.waits |= [LOCKS, cairn_sql_catalog::system::activity::ACTIVITY].contains(&relation.name);
     binder.flags.shares |= relation.name == cairn_sql_catalog::system::cluster::SHARES;

@@ -2,7 +2,20 @@
 
 use super::*;
 
+const JSONB: TypeId = TypeId::JSONB;
+
 definitions! {
+    CAIRN_METRIC = 16060, PG_CATALOG, "cairn_metric", true => [
+        ("name", TEXT), ("labels", JSONB), ("value", FLOAT8),
+    ];
+    CAIRN_STATEMENT = 16061, PG_CATALOG, "cairn_statement", true => [
+        ("userid", OID), ("dbid", OID), ("toplevel", BOOL), ("queryid", INT8), ("query", TEXT), ("calls", INT8),
+        ("total_exec_time", FLOAT8), ("min_exec_time", FLOAT8), ("max_exec_time", FLOAT8), ("mean_exec_time", FLOAT8),
+        ("stddev_exec_time", FLOAT8), ("rows", INT8),
+    ];
+    PG_STAT_STATEMENTS_INFO = 16063, PG_CATALOG, "pg_stat_statements_info", true => [
+        ("dealloc", INT8), ("stats_reset", TIMESTAMPTZ),
+    ];
     PG_STAT_ALL_TABLES = 12142, PG_CATALOG, "pg_stat_all_tables", true => [
         ("relid", OID), ("schemaname", NAME), ("relname", NAME), ("seq_scan", INT8), ("seq_tup_read", INT8),
         ("idx_scan", INT8), ("idx_tup_fetch", INT8), ("n_tup_ins", INT8), ("n_tup_upd", INT8), ("n_tup_del", INT8),

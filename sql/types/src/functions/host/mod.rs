@@ -7,8 +7,10 @@ mod large_object;
 mod listing;
 mod privilege;
 mod session;
+mod statement_statistics;
 
 pub use large_object::is_of_large_objects;
+pub use statement_statistics::{PG_STAT_STATEMENTS, STATEMENT_COLUMNS};
 
 /// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
@@ -18,4 +20,5 @@ pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
     listing::FUNCTIONS,
     privilege::FUNCTIONS,
     session::FUNCTIONS,
+    statement_statistics::FUNCTIONS,
 ];

@@ -1,0 +1,175 @@
+//! Metrics of the engines, the WAL, replication and the process.
+//!
+//! The maintenance task of each instance publishes a copy of what only its core can read. A scrape combines these
+//! copies on its own thread, so it succeeds on a follower, and while a core is busy.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Instant;
+
+use cairn_engine_api::{Engine, EngineStats};
+use cairn_sql_session::{Histogram, HistogramSnapshot, Metric, ReplicaSetOverview};
+use cairn_sql_wire::CancelRegistry;
+use cairn_storage::{Log, Registered};
+
+use crate::machine;
+
+/// The instances of a node: the database, and the per-core shards.
+#[derive(Clone, Default)]
+pub(crate) struct NodeMetrics(Arc<Mutex<Vec<Arc<InstanceMetrics>>>>);
+
+/// What one instance publishes.
+pub(crate) struct InstanceMetrics {
+    /// Weak, because a shutdown waits until nothing else uses the engines.
+    engines: Vec<(&'static str, Weak<dyn Engine>)>,
+    started: Instant,
+    wal_writes: Histogram,
+    published: Mutex<Published>,
+}
+
+#[derive(Clone, Default)]
+struct Published {
+    wal_bytes: u64,
+    history_bytes: u64,
+    checkpoints: u64,
+    last_checkpoint: Option<Instant>,
+    raft: Option<Raft>,
+}
+
+#[derive(Clone)]
+struct Raft {
+    is_leader: bool,
+    /// On the leader, the name of each other member and the log entries that it lacks.
+    lags: Vec<(String, u64)>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl InstanceMetrics {
+    /// Publishes the state of the log and the shard. `cluster` is the member's view of its replica set.
+    pub(crate) fn publish(&self, log: &Log, history_bytes: u64, cluster: Option<ReplicaSetOverview>, is_leader: bool) {
+        let raft = cluster.map(|set| {
+            let followers = set.instances.into_iter().filter(|member| is_leader && member.role != "leader");
+            let lags = followers.filter_map(|member| Some((member.name, set.last.saturating_sub(member.matched?))));
+            Raft { is_leader, lags: lags.collect() }
+        });
+        let mut published = lock(&self.published);
+        published.wal_bytes = log.with(|wal| wal.stats().written_bytes);
+        (published.history_bytes, published.raft) = (history_bytes, raft);
+    }
+
+    /// Records a completed checkpoint.
+    pub(crate) fn count_checkpoint(&self) {
+        let mut published = lock(&self.published);
+        published.checkpoints += 1;
+        published.last_checkpoint = Some(Instant::now());
+    }
+}
+
+impl NodeMetrics {
+    /// Adds an instance.
+    pub(crate) fn register(&self, engines: &[Registered]) -> Arc<InstanceMetrics> {
+        let instance = Arc::new(InstanceMetrics {
+            engines: engines.iter().map(|registered| (registered.name, Arc::downgrade(&registered.engine))).collect(),
+            started: Instant::now(),
+            wal_writes: Histogram::default(),
+            published: Mutex::default(),
+        });
+        lock(&self.0).push(instance.clone());
+        instance
+    }
+
+    /// Returns the metrics of all instances together. It may read from the disk.
+    pub(crate) fn collect(&self, sessions: &CancelRegistry, sessions_max: usize) -> Vec<Metric> {
+        let instances = lock(&self.0).clone();
+        let published: Vec<Published> = instances.iter().map(|instance| lock(&instance.published).clone()).collect();
+        let sum = |value: fn(&Published) -> u64| published.iter().map(value).sum::<u64>();
+        let mut wal_writes = HistogramSnapshot::default();
+        instances.iter().for_each(|instance| wal_writes.add(&instance.wal_writes.snapshot()));
+        let seconds_since = |oldest: Option<Instant>| oldest.map_or(0.0, |at| at.elapsed().as_secs_f64());
+        let started = instances.iter().map(|instance| instance.started).min();
+        // The database decides, because an idle shard writes no checkpoints.
+        let checkpoint = published.first().and_then(|database| database.last_checkpoint).or(started);
+        let mut metrics = vec![
+            Metric::gauge("cairn_connections", "Client sessions that this instance executes.", sessions.len() as f64),
+            Metric::gauge("cairn_max_connections", "The limit on client sessions.", sessions_max as f64),
+            Metric::histogram("cairn_wal_sync_seconds", "Duration of a WAL write with its sync.", &wal_writes),
+            Metric::counter("cairn_wal_bytes_total", "Bytes written to the WAL.", sum(|own| own.wal_bytes)),
+            Metric::counter("cairn_checkpoints_total", "Checkpoints completed.", sum(|own| own.checkpoints)),
+            Metric::gauge(
+                "cairn_checkpoint_age_seconds",
+                "Time since the last checkpoint, or since startup.",
+                seconds_since(checkpoint),
+            ),
+            Metric::gauge(
+                "cairn_history_bytes",
+                "Memory retained for time travel.",
+                sum(|own| own.history_bytes) as f64,
+            ),
+            Metric::gauge("cairn_uptime_seconds", "Time since recovery completed.", seconds_since(started)),
+        ];
+        let resident =
+            |bytes: u64| Metric::gauge("cairn_resident_memory_bytes", "Memory of the process.", bytes as f64);
+        metrics.extend(machine::resident_bytes().map(resident));
+        metrics.extend(engine_metrics(&instances));
+        metrics.extend(published.into_iter().find_map(|own| own.raft).into_iter().flat_map(raft_metrics));
+        metrics
+    }
+}
+
+fn engine_metrics(instances: &[Arc<InstanceMetrics>]) -> [Metric; 2] {
+    let mut engines: BTreeMap<&str, Vec<EngineStats>> = BTreeMap::new();
+    for (name, engine) in instances.iter().flat_map(|instance| &instance.engines) {
+        engines.entry(name).or_default().extend(engine.upgrade().map(|engine| engine.stats(None)));
+    }
+    let gauge = |name, help, value: fn(&EngineStats) -> u64| {
+        let values = engines.iter().map(|(engine, stats)| ((*engine).to_owned(), stats.iter().map(value).sum::<u64>()));
+        Metric::labelled_gauge(name, help, "engine", values)
+    };
+    [
+        gauge("cairn_engine_memory_bytes", "Memory of a storage engine.", |stats| stats.memory_bytes),
+        gauge("cairn_engine_disk_bytes", "Disk space of a storage engine.", |stats| stats.disk_bytes),
+    ]
+}
+
+/// The label is not `instance`, which Prometheus sets to the scraped address.
+fn raft_metrics(Raft { is_leader, lags }: Raft) -> [Metric; 2] {
+    [
+        Metric::gauge("cairn_raft_leader", "1 if this instance leads its replica set.", u8::from(is_leader).into()),
+        Metric::labelled_gauge(
+            "cairn_raft_lag_entries",
+            "Log entries that a follower lacks.",
+            "peer",
+            lags.into_iter(),
+        ),
+    ]
+}
+
+/// Times the WAL's writes, of which one is in flight at most.
+pub(crate) struct WriteTimer {
+    metrics: Arc<InstanceMetrics>,
+    /// The number of writes that had completed when the current one was submitted, and the time of that.
+    in_flight: Option<(u64, u64)>,
+}
+
+impl WriteTimer {
+    pub(crate) fn new(metrics: Arc<InstanceMetrics>) -> Self {
+        Self { metrics, in_flight: None }
+    }
+
+    /// Checks whether a write has completed or begun. The log driver calls it after each turn. `now` returns the
+    /// monotonic time in nanoseconds.
+    #[inline]
+    pub(crate) fn observe(&mut self, log: &Log, now: impl FnOnce() -> u64) {
+        let current = log.with(|wal| wal.is_in_flight().then(|| wal.stats().writes));
+        if current == self.in_flight.map(|(writes, _)| writes) {
+            return;
+        }
+        let now = now();
+        if let Some((_, submitted)) = std::mem::replace(&mut self.in_flight, current.map(|writes| (writes, now))) {
+            self.metrics.wal_writes.record(now.saturating_sub(submitted) / 1000);
+        }
+    }
+}

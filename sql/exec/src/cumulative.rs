@@ -1,0 +1,154 @@
+//! A backend's part in the cumulative statistics: it counts transactions and errors, records each successful statement
+//! of its client, and logs the slow ones.
+//!
+//! A statement's duration runs from the arrival of its message to its end, and includes the commit of an autocommit
+//! statement. Recording it costs one clock read and a few stores. The text is scanned only once for each plan.
+
+use std::cell::{Cell, RefCell};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::cumulative::{
+    CoreStatistics, DatabaseCounter, DatabaseCounters, StatementCounters, StatementKey,
+};
+use cairn_sql_parser::{NormalizedQuery, redact_passwords};
+use cairn_sql_types::{SqlError, SqlState};
+
+use crate::backend::Backend;
+use crate::plan::prepared::Prepared;
+
+/// Only this much of a statement's text is compared, stored and logged.
+const TEXT_BYTES_MAX: usize = 16 << 10;
+
+/// The counters of a backend's database on its core, and the timing of its statements.
+pub struct BackendStatistics {
+    database: Arc<DatabaseCounters>,
+    /// The time at which the last recorded statement ended.
+    statement_end: i64,
+    /// Whether that statement was the last of its message, and the session has not been idle since.
+    is_end_current: Cell<bool>,
+    /// A statement and its row count, to be recorded when the next Sync has committed it.
+    pub awaiting_commit: Option<(Rc<Prepared>, u64)>,
+}
+
+/// A plan's reference to its entry in `pg_stat_statements`, for the role that ran it last.
+pub(crate) type CachedEntry = RefCell<Option<(Oid, Arc<StatementCounters>)>>;
+
+impl BackendStatistics {
+    pub(crate) fn new(core: &CoreStatistics, database: Oid) -> Self {
+        let database = core.database(database);
+        Self { database, statement_end: 0, is_end_current: Cell::new(false), awaiting_commit: None }
+    }
+
+    /// Counts a new session.
+    pub(crate) fn count_session(&self) {
+        self.database.add(DatabaseCounter::Sessions, 1);
+    }
+
+    /// Counts a commit or rollback.
+    #[inline]
+    pub fn count_transaction(&self, committed: bool) {
+        self.database.add(if committed { DatabaseCounter::Commits } else { DatabaseCounter::Rollbacks }, 1);
+    }
+
+    /// Counts an error that the client receives.
+    pub fn count_error(&self, error: &SqlError) {
+        self.database.add(DatabaseCounter::Errors, 1);
+        match error.state() {
+            SqlState::SERIALIZATION_FAILURE => self.database.add(DatabaseCounter::SerializationFailures, 1),
+            SqlState::DEADLOCK_DETECTED => self.database.add(DatabaseCounter::Deadlocks, 1),
+            _ => {}
+        }
+    }
+
+    /// Returns the end of the statement that `began` if the session has only just finished it. This saves a clock read.
+    #[inline]
+    pub(crate) fn take_statement_end(&self, began: i64) -> Option<i64> {
+        (self.is_end_current.take() && self.statement_end >= began).then_some(self.statement_end)
+    }
+}
+
+/// Records a statement that has succeeded, and returns its duration in microseconds. `text` is what the client sent,
+/// and `is_last` means that the message has no further statement.
+#[inline]
+pub fn record_statement(backend: &mut Backend, prepared: &Prepared, text: &str, rows: u64, is_last: bool) -> u64 {
+    let micros = end_interval(backend, is_last);
+    backend.core.cumulative.latency().record(micros);
+    with_entry(backend, prepared, |entry| entry.record(micros, rows));
+    if micros >= backend.settings.decoded().slow_statement_micros {
+        log_slow_statement(backend, text, micros);
+    }
+    micros
+}
+
+/// Adds a further Execute of a suspended portal to its statement, which has taken `before` microseconds so far.
+/// Returns the duration of this Execute.
+pub fn record_fetch(backend: &mut Backend, prepared: &Prepared, before: u64, rows: u64) -> u64 {
+    let micros = end_interval(backend, false);
+    with_entry(backend, prepared, |entry| entry.extend(before, micros, rows));
+    if micros >= backend.settings.decoded().slow_statement_micros {
+        log_slow_statement(backend, &prepared.text, micros);
+    }
+    micros
+}
+
+/// Returns the microseconds since the message arrived, or since its previous statement ended.
+#[inline]
+fn end_interval(backend: &mut Backend, is_last: bool) -> u64 {
+    let (now, statistics) = (backend.core.now(), &mut backend.statistics);
+    let start = backend.settings.decoded().eval.statement_start.max(statistics.statement_end);
+    statistics.statement_end = now;
+    statistics.is_end_current.set(is_last);
+    // The wall clock may have gone back.
+    u64::try_from(now - start).unwrap_or(0)
+}
+
+#[inline]
+fn with_entry(backend: &Backend, prepared: &Prepared, update: impl FnOnce(&StatementCounters)) {
+    let decoded = backend.settings.decoded();
+    let role = match decoded.role.is_none() && decoded.login.is_none() {
+        true => backend.activity.role.get(),
+        false => backend.session_identity().identity.role,
+    };
+    let cached = &mut *prepared.statistics_entry.borrow_mut();
+    let (_, entry) = match cached {
+        Some(known) if known.0 == role && !known.1.is_removed() => known,
+        _ => cached.insert((role, find_entry(backend, prepared, role))),
+    };
+    update(entry);
+}
+
+/// As in PostgreSQL 15, a utility statement or DDL is identified by its exact text.
+#[cold]
+fn find_entry(backend: &Backend, prepared: &Prepared, role: Oid) -> Arc<StatementCounters> {
+    let text = truncate(&prepared.text).trim();
+    let key = |id: u64| StatementKey { role, database: backend.database.oid, query_id: id.max(1).cast_signed() };
+    let statistics = &backend.core.cumulative;
+    if matches!(prepared.statement(), Some(Statement::Utility(_) | Statement::Ddl(_)) | None) {
+        // The id must not allow a password to be guessed offline.
+        let (text, mut hasher) = (redact_passwords(text.trim_end_matches(';').trim_end()), DefaultHasher::new());
+        text.hash(&mut hasher);
+        return statistics.statement(key(hasher.finish()), || truncate(&text).into());
+    }
+    let query = NormalizedQuery::new(text);
+    statistics.statement(key(query.id()), || truncate(&query.text()).into())
+}
+
+#[cold]
+fn log_slow_statement(backend: &Backend, text: &str, micros: u64) {
+    tracing::info!(
+        duration_ms = micros as f64 / 1000.0,
+        pid = backend.process,
+        user = backend.activity.user.as_str(),
+        database = backend.activity.database_name.as_str(),
+        statement = &*redact_passwords(truncate(text)),
+        "slow statement"
+    );
+}
+
+fn truncate(text: &str) -> &str {
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+}
