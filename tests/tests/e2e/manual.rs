@@ -36,6 +36,7 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/files.md", 1),
     ("docs/user/http.md", 2),
     ("docs/user/install.md", 1),
+    ("docs/user/monitoring.md", 3),
     ("docs/user/picodata.md", 1),
     ("docs/user/quotas.md", 1),
     ("docs/user/replication.md", 7),
