@@ -1,4 +1,5 @@
--- The extension `vector`. The results are those of pgvector 0.8.1; see docs/testing.md for how to record them.
+-- The extension `vector`. The results are those of pgvector 0.8.1; `make record` skips this file unless
+-- the PostgreSQL in PG_BIN has the extension, as that of conda-forge's packages `postgresql` and `pgvector` does.
 create extension vector;
 select extversion from pg_extension where extname = 'vector';
 select amname from pg_am where amname in ('hnsw', 'ivfflat') order by 1;
@@ -75,6 +76,7 @@ select ('[' || repeat('1,', 16000) || '1]')::halfvec;
 select ('{' || repeat('1:1,', 16000) || '1:1}/2')::sparsevec;
 select array_fill(1, array[16000])::vector || '[1]';
 select '{}/16001'::sparsevec::vector;
+select 'vector(3)'::regtype, to_regtype('halfvec (2)[]'), format_type('vector[]'::regtype, 3);
 -- Binary formats
 select vector_send('[1,-2.5]'), halfvec_send('[1,-2.5]'), sparsevec_send('{1:1,3:-2.5}/4');
 -- Casts
@@ -151,7 +153,8 @@ select avg(v) from (values ('[3e38]'::vector), ('[3e38]')) t (v);
 create view near as select id, (embedding::halfvec(3) <-> '[1,1,1]')::real as distance from item;
 select * from near order by distance, id limit 2;
 drop view near;
--- Indexes
+-- Indexes. Cairn sends a notice that search is exact.
+set client_min_messages = warning;
 create index item_l2 on item using hnsw (embedding vector_l2_ops) with (m = 8, ef_construction = 32);
 create index item_lists on item using ivfflat (embedding) with (lists = 2);
 create index item_half on item using ivfflat (half halfvec_cosine_ops) with (lists = 2) where kind = 1;
@@ -159,7 +162,7 @@ create index item_sparse on item using hnsw (sparse sparsevec_ip_ops);
 create index item_bits on item using hnsw ((binary_quantize(embedding)::bit(3)) bit_hamming_ops);
 create index item_cast on item using hnsw ((loose::halfvec(3)) halfvec_l1_ops);
 create index item_btree on item (embedding);
-select pg_get_indexdef(indexrelid) from pg_index where indrelid = 'item'::regclass and not indisprimary order by 1;
+select indexdef from pg_indexes where tablename = 'item' and schemaname = current_schema and indexname !~ 'pkey|bits' order by 1;
 select id from item where embedding = '[1,-4,0.125]';
 create index on item using hnsw (embedding);
 create index on item using hnsw (half vector_l2_ops);
@@ -192,3 +195,4 @@ drop table item;
 drop extension vector;
 select '[1]'::vector;
 select b'1' <~> b'1';
+select l2_distance('[1]', '[2]');

@@ -54,6 +54,7 @@ select string_agg(t, u), string_agg(t, ',' order by n desc, id), string_agg(t, n
 select s, array_agg(i), array_agg(t order by f, id), array_agg(n), array_agg(v), array_agg(k) from part group by 1 order by 1
 select array_agg(c), array_agg(md5(t)::uuid), array_agg(t::bytea), array_agg(i order by i) filter (where false) from part
 select string_agg(t, ',' order by t), array_agg(t) from part where id < 0
+select s, bool_and(i > 0), bool_or(n > m) filter (where j > 0), every(t < u) from part group by rollup (1) order by 1, 2, 3, 4
 select i % 2, sum(v), avg(v) from part group by 1 order by 1
 select floor(n / 1000), round(m, -3), count(*) from part group by 1, 2 order by 1, 2
 select extract(year from d), extract(dow from z), count(*) from part group by rollup (1, 2) order by 1, 2, 3

@@ -77,8 +77,14 @@ fn vectors_round_trip() {
     let from = server();
     load(&from, "fixtures/vectors.sql");
     from.connect().ok("create view near as select id from memtx_item order by dense::halfvec(3) <=> '[1,2,3]' limit 1");
+    from.connect().ok("create view mean as select avg(dense), sum(avg(half)) over () from memtx_item");
     let before = dump(&from);
-    for expected in ["dense public.vector(3)", "USING hnsw (dense public.vector_cosine_ops) WITH (m='8')"] {
+    for expected in [
+        "public.avg(dense)",
+        "public.sum(",
+        "dense public.vector(3)",
+        "USING hnsw (dense public.vector_cosine_ops) WITH (m='8')",
+    ] {
         assert!(before.contains(expected), "{expected} is not in the dump:\n{before}");
     }
     assert_round_trip(&from, &before, METHODS[0].0, METHODS[0].1);

@@ -4,6 +4,7 @@
 mod collect;
 mod distinct;
 mod extremes;
+mod logic;
 mod ordered;
 mod statistics;
 mod typed;
@@ -244,7 +245,7 @@ pub(crate) fn size_of_datum(datum: &Datum) -> usize {
 pub(crate) fn ignores_order(function: &AggregateUDF) -> bool {
     let Some(function) = function.inner().downcast_ref::<Udaf>() else { return false };
     let is_extreme = match function.call.kernel {
-        Kernel::Library(aggregate) => matches!(aggregate.name, "min" | "max" | "bool_and" | "bool_or" | "every"),
+        Kernel::Library(aggregate) => matches!(aggregate.name, "min" | "max"),
         _ => false,
     };
     is_extreme || mergeable_slots(&Call { distinct: false, ..Call::clone(&function.call) }).is_some()

@@ -11,7 +11,7 @@ use datafusion::arrow::datatypes::{Int16Type, Int32Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::EmitTo;
 
-use super::{Call, Kernel, collect, distinct, extremes, ordered, size_of_datum, statistics};
+use super::{Call, Kernel, collect, distinct, extremes, logic, ordered, size_of_datum, statistics};
 use crate::columns::{array_of, numbers_of, reach, where_valid};
 use crate::decimal::{Decimal, SmallDecimal, array_of_decimals};
 use crate::value::{Reader, Writer};
@@ -133,6 +133,7 @@ fn of_library(aggregate: &Aggregate, call: &Call) -> Option<Box<dyn Slots>> {
     let input = call.args.first().copied();
     match (aggregate.name, input) {
         ("count", _) => Some(Box::new(Counts::default())),
+        ("bool_and" | "every" | "bool_or", _) => Some(logic::slots(aggregate.name == "bool_or")),
         ("sum" | "avg", Some(TypeId::INT2 | TypeId::INT4 | TypeId::INT8 | TypeId::NUMERIC)) => {
             let input = input.expect("matched above");
             Some(Box::new(Sums { input, result: call.ty, mean: aggregate.name == "avg", slots: Vec::new() }))

@@ -177,15 +177,22 @@ pub(super) fn type_named(catalog: &Catalog, facts: &Facts, name: &str) -> Result
     type_name::parse_type_name(name).map(|ty| ty.id).or_else(|error| find_type(catalog, facts, name).ok_or(error))
 }
 
-/// Looks up a user-defined type by name. An array type can be written as `mood[]` or `_mood`.
+/// Looks up a user-defined type by name. An array type can be written as `mood[]` or `_mood`, and a modifier as
+/// in `vector(3)`.
 fn find_type(catalog: &Catalog, facts: &Facts, name: &str) -> Option<TypeId> {
     let element = name.trim_end().strip_suffix("[]");
-    let parts = split_name(element.unwrap_or(name)).ok()?;
+    let written = element.unwrap_or(name);
+    let (plain, modifier) = match written.trim_end().strip_suffix(')').and_then(|rest| rest.rsplit_once('(')) {
+        Some((plain, number)) => (plain.trim_end(), Some(number.trim().parse().ok()?)),
+        None => (written, None),
+    };
+    let parts = split_name(plain).ok()?;
     let found = match parts.as_slice() {
         [name] => facts.search_path.iter().find_map(|schema| catalog.type_by_name(*schema, name)),
         [schema, name] => catalog.type_by_name(catalog.schema(schema)?.oid, name),
         _ => None,
     }?;
+    type_name::type_modifier(found, Option::as_slice(&modifier)).ok()?;
     if element.is_some() { found.array() } else { Some(found) }
 }
 

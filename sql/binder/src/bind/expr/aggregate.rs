@@ -14,6 +14,7 @@ use super::result_domain::call_result_domain;
 use super::{bind_condition, bind_expr, bind_value};
 use crate::bind::query::order::check_sortable;
 use crate::bind::scope::ScopeItem;
+use crate::bind::stored_text::rewrite_extension_name;
 use crate::bind::{Binder, Clause, clause_name, error_at};
 use crate::tree::{AggregateCall, Expr, ExprSort, RelId};
 use cairn_sql_parser::ast::{Call, SortBy};
@@ -157,6 +158,7 @@ fn resolve_aggregate(
         let message = format!("{name} is not an aggregate function");
         return Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, pos));
     };
+    rewrite_extension_name(binder, aggregate.oid, name, pos);
     match (aggregate.ordered_set.is_some(), call.within_group) {
         (true, false) => {
             let message = format!("WITHIN GROUP is required for ordered-set aggregate {name}");

@@ -4,7 +4,7 @@
 use cairn_sql_catalog::operator_class::{self, OperatorClass};
 use cairn_sql_catalog::schema::{Method, Oid};
 use cairn_sql_types::resolve::{self, Callable, FunctionMatch, ResolvedCall, ResolvedOperator, call_signature};
-use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, extension, functions, operators};
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, aggregates, extension, functions, operators};
 
 use super::coerce::{LocatedExpr, coerce_explicit};
 use super::fold::call_or_constant;
@@ -37,13 +37,15 @@ pub(crate) fn resolve_function(
     types: &[TypeId],
     variadic: bool,
 ) -> Result<FunctionMatch, SqlError> {
-    let found = resolve::function(name, types, variadic)?;
-    let extension = match &found {
-        FunctionMatch::Cast(ty) => ty.extension(),
-        FunctionMatch::Call(call) => extension::of_number(callable_oid(call.callable)),
+    let found = resolve::function(name, types, variadic);
+    let is_installed = |oid| binder.catalog.has_extension(extension::of_number(oid));
+    let is_visible = match &found {
+        Ok(FunctionMatch::Cast(ty)) => binder.catalog.has_extension(ty.extension()),
+        Ok(FunctionMatch::Call(call)) => is_installed(callable_oid(call.callable)),
+        Err(error) => error.state() != SqlState::AMBIGUOUS_FUNCTION || overloads(name).any(is_installed),
     };
-    if binder.catalog.has_extension(extension) {
-        return Ok(found);
+    if is_visible {
+        return found;
     }
     let message = format!("function {} does not exist", call_signature(name, types));
     Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).hint(NO_FUNCTION))
@@ -59,12 +61,16 @@ pub(super) fn resolve_operator(
     resolve::operator_among(symbol, left, right, &|name| binder.catalog.has_extension(Some(name)))
 }
 
-/// Returns whether an extension installed in the schema has a function of this name.
+/// Returns the OIDs of the built-in functions and aggregates of this name.
+fn overloads(name: &str) -> impl Iterator<Item = u32> {
+    let functions = functions::by_name(name).iter().map(|function| function.oid);
+    functions.chain(aggregates::by_name(name).iter().map(|aggregate| aggregate.oid))
+}
+
+/// Returns whether an extension installed in the schema has a function or aggregate of this name.
 pub(super) fn has_function_in(binder: &Binder<'_>, name: &str, schema: Oid) -> bool {
-    functions::by_name(name).iter().any(|function| {
-        let extension = extension::provider_of(function.oid);
-        extension.is_some() && binder.catalog.extension_schema(extension) == Some(schema)
-    })
+    let mut extensions = overloads(name).filter_map(extension::provider_of);
+    extensions.any(|extension| binder.catalog.extension_schema(Some(extension)) == Some(schema))
 }
 
 /// Raises 42704 for an operator class whose extension is not installed. `written` is its name in the statement.

@@ -11,6 +11,7 @@ use super::collation::{check_collation_known, function_collation_use};
 use super::result_domain::call_result_domain;
 use super::{bind_condition, bind_expr, bind_value};
 use crate::bind::query::order::{check_groupable, check_sortable};
+use crate::bind::stored_text::rewrite_extension_name;
 use crate::bind::{Binder, Clause, clause_name, error_at, type_name};
 use crate::tree::{Expr, ExprSort, Frame, FrameBound, FrameExclusion, FrameUnits, WindowCall, WindowFunction};
 use cairn_sql_parser::ast::{self, Call, Name, Over, SortBy, WindowSpec};
@@ -63,7 +64,10 @@ fn bind_window_parts(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos)
         FunctionMatch::Cast(_) => return Err(not_windowed(name, pos)),
     };
     let found = match resolved.callable {
-        Callable::Aggregate(aggregate) if aggregate.ordered_set.is_none() => WindowFunction::Aggregate(aggregate),
+        Callable::Aggregate(aggregate) if aggregate.ordered_set.is_none() => {
+            rewrite_extension_name(binder, aggregate.oid, name, pos);
+            WindowFunction::Aggregate(aggregate)
+        }
         Callable::Function(found) if matches!(found.body, Body::Window) => WindowFunction::Pure(found),
         _ => return Err(not_windowed(name, pos)),
     };
