@@ -59,6 +59,16 @@ fn golden_and_new_files_answer_like_their_source() {
 }
 
 #[test]
+fn policies_and_column_privileges_apply() {
+    let directory = directory();
+    bake(directory.path(), "notes", crate::row_security::NOTES);
+    assert_eq!(query(directory.path(), "notes.cairn", "select count(*) from note").trim(), "3");
+    assert_eq!(query(directory.path(), "notes.cairn", "set role bob; select id from note").trim(), "2");
+    let secret = "set role bob; select has_column_privilege('note', 'secret', 'select')";
+    assert_eq!(query(directory.path(), "notes.cairn", secret).trim(), "f");
+}
+
+#[test]
 fn writes_and_file_access_are_refused() {
     let (directory, golden) = (directory(), fixture("baked-1.cairn"));
     let writes = [

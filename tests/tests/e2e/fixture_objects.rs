@@ -1,5 +1,5 @@
 //! Fixtures of released versions with catalog objects (`objects-N`), inverted indexes (`inverted-N`), routines
-//! (`routines-N`) and sharded clusters (`tiers-N`).
+//! (`routines-N`), policies (`policies-N`) and sharded clusters (`tiers-N`).
 //!
 //! The expected answers follow from the scripts in `fixtures`, not from what the writing release printed.
 //! `tests/fixtures/README.md` describes the contents.
@@ -226,6 +226,22 @@ fn stored_routines_of_released_versions_run() {
         assert_eq!(client.err("call add(null, 3)"), "23505");
         assert_eq!(client.err("call add(null, 50)"), "23514");
         assert_eq!(client.err("drop table counter"), "2BP01");
+    }
+}
+
+#[test]
+fn policies_and_column_privileges_of_released_versions_apply() {
+    for fixture in fixtures("policies-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        server.restart().expect("the fixture opens");
+        let connect = |role| Client::connect_as(server.port(), role, "postgres").expect("the role logs in");
+        let mut reader = connect("reader");
+        assert_answers(&mut reader, &[("select id from note order by 1", "1;2")]);
+        assert_errors(&mut reader, &[("select body from note", "42501"), ("insert into note values (9)", "42501")]);
+        reader.ok("insert into note values (5, 'reader')");
+        assert_answers(&mut connect("keeper"), &[("select id from note order by 1", "2;4")]);
+        assert_errors(&mut server.connect(), &[("drop table share", "2BP01"), ("drop function me()", "2BP01")]);
     }
 }
 

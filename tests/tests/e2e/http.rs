@@ -225,6 +225,19 @@ fn logins_and_privileges_are_the_databases() {
 }
 
 #[test]
+fn policies_apply_to_the_role_of_each_request() {
+    let (server, http) = Http::start(&[]);
+    server.connect().ok(crate::row_security::NOTES);
+    let body = json!({"sql": "SELECT id FROM note ORDER BY id"}).to_string();
+    // The credentials are `alice:` and `bob:`.
+    for (credentials, id) in [("YWxpY2U6", 1), ("Ym9iOg==", 2), ("YWxpY2U6", 1)] {
+        let header = format!("Authorization: Basic {credentials}\r\n");
+        assert_eq!(http.request(QUERY, &header, &body).1["rows"], json!([[id]]));
+        assert_eq!(http.outcome(&header, r#"{"sql": "SELECT secret FROM note"}"#), "403 42501");
+    }
+}
+
+#[test]
 fn health_follows_startup_and_the_leader() {
     let mut cluster = Cluster::bootstrap(2);
     let mut follower = cluster.another(2);

@@ -86,6 +86,7 @@ mod remote_writes;
 mod resizing;
 mod restore_targets;
 mod routines;
+mod row_security;
 mod sharded_answers;
 mod sharded_tpc;
 mod shards;

@@ -1,7 +1,7 @@
-//! The privilege matrix: every role runs every action, and the outcomes must equal those recorded from PostgreSQL 15.
+//! The privilege matrices: every role runs every action, and the outcomes must equal those recorded from PostgreSQL 15.
 //!
-//! The files are in `tests/privileges`. `cluster.sql` and `objects.sql` create the roles and objects. Each line of
-//! `actions.txt` is a template:
+//! `tests/privileges` covers privileges on objects, and `tests/policies` row-level security and column privileges.
+//! In each, `cluster.sql` and `objects.sql` create the roles and objects, and each line of `actions.txt` is a template:
 //!
 //! | syntax | meaning |
 //! |---|---|
@@ -12,34 +12,49 @@
 //! | `[alone] ... ## undo` | run outside a transaction; if it succeeds, the superuser runs `undo` |
 //!
 //! Other actions run in a transaction that is rolled back. After changing these files, run `tests/privileges/record`,
-//! which rewrites `answers.txt`.
+//! which rewrites `answers.txt` in both directories.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use cairn_tests::{Client, Server};
 
-/// The roles that run each action, without their prefix `r_`.
-const ROLES: [&str; 16] = [
-    "super",
-    "owner",
-    "member",
-    "noinherit",
-    "schemaowner",
-    "dbowner",
-    "grantee",
-    "delegate",
-    "reader",
-    "writer",
-    "stranger",
-    "outsider",
-    "createrole",
-    "createdb",
-    "readall",
-    "writeall",
-];
+struct Suite {
+    directory: &'static str,
+    /// The roles that run each action, without their prefix `r_`.
+    roles: &'static str,
+    /// The values of `cairn.executor` under which the actions run.
+    executors: &'static [&'static str],
+}
 
-const ANSWERS: &str = "privileges/answers.txt";
+const PRIVILEGES: Suite = Suite {
+    directory: "privileges",
+    roles: "super owner member noinherit schemaowner dbowner grantee delegate reader writer stranger outsider \
+            createrole createdb readall writeall",
+    executors: &["auto"],
+};
+
+const POLICIES: Suite = Suite {
+    directory: "policies",
+    roles: "super owner bypass alice bob manager noinherit columns readall stranger",
+    executors: &["auto", "analytics", "stepwise"],
+};
+
+impl Suite {
+    fn roles(&self) -> Vec<&'static str> {
+        self.roles.split(' ').collect()
+    }
+
+    fn answer_file(&self) -> String {
+        format!("{}/answers.txt", self.directory)
+    }
+
+    /// The lines of a file, without empty lines and comments.
+    fn lines(&self, file: &str, comment: &str) -> Vec<String> {
+        let text = std::fs::read_to_string(format!("{}/{file}", self.directory)).expect("a file of the matrix");
+        text.lines().filter(|line| !line.is_empty() && !line.starts_with(comment)).map(str::to_owned).collect()
+    }
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
@@ -57,32 +72,46 @@ struct Action {
 
 #[test]
 fn outcomes_equal_those_of_postgresql() {
-    let actions = actions();
+    compare(&PRIVILEGES);
+}
+
+#[test]
+fn policy_outcomes_equal_those_of_postgresql() {
+    compare(&POLICIES);
+}
+
+fn compare(suite: &Suite) {
+    let (actions, roles) = (actions(suite), suite.roles());
     if let Ok(port) = std::env::var("CAIRN_RECORD_PORT") {
-        let mut matrix = Matrix::create(port.parse().expect("CAIRN_RECORD_PORT is a port"));
-        let answers: String = actions.iter().map(|action| record(action, &matrix.run(action))).collect();
-        return std::fs::write(ANSWERS, answers).expect("the answers can be written");
+        let mut matrix = Matrix::create(suite, port.parse().expect("CAIRN_RECORD_PORT is a port"));
+        let answers: String = actions.iter().map(|action| record(&roles, action, &matrix.run(action))).collect();
+        return std::fs::write(suite.answer_file(), answers).expect("the answers can be written");
     }
-    let recorded = recorded();
+    let recorded = recorded(suite);
     let server = Server::start(&["instance.memory=true"]);
-    let mut matrix = Matrix::create(server.port());
+    let mut matrix = Matrix::create(suite, server.port());
     let (mut report, mut differences) = (String::new(), 0);
-    for action in &actions {
-        let expected = recorded.get(&action.text).unwrap_or_else(|| panic!("not recorded: {}", action.text));
-        let mut wrong: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
-        for ((role, expected), outcome) in ROLES.iter().zip(expected).zip(matrix.run(action)) {
-            if !agrees(action.mode, expected, &outcome) {
-                differences += 1;
-                wrong.entry((expected.as_str(), outcome)).or_default().push(*role);
+    for executor in suite.executors {
+        for (_, session) in &mut matrix.sessions {
+            session.ok(&format!("SET cairn.executor = {executor}"));
+        }
+        for action in &actions {
+            let expected = recorded.get(&action.text).unwrap_or_else(|| panic!("not recorded: {}", action.text));
+            let mut wrong: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
+            for ((role, expected), outcome) in roles.iter().zip(expected).zip(matrix.run(action)) {
+                if !agrees(action.mode, expected, &outcome) {
+                    differences += 1;
+                    wrong.entry((expected.as_str(), outcome)).or_default().push(*role);
+                }
+            }
+            for ((expected, outcome), roles) in wrong {
+                let (text, roles) = (&action.text, roles.join(" "));
+                writeln!(report, "{text}\n  as {roles} ({executor})").expect("written");
+                writeln!(report, "  PostgreSQL: {expected}\n  Cairn:      {outcome}").expect("written");
             }
         }
-        for ((expected, outcome), roles) in wrong {
-            let (text, roles) = (&action.text, roles.join(" "));
-            writeln!(report, "{text}\n  as {roles}\n  PostgreSQL: {expected}\n  Cairn:      {outcome}")
-                .expect("written");
-        }
     }
-    let cases = actions.len() * ROLES.len();
+    let cases = actions.len() * roles.len() * suite.executors.len();
     println!("{} actions, {cases} outcomes compared", actions.len());
     assert!(differences == 0, "{differences} of {cases} outcomes differ:\n{report}");
 }
@@ -96,16 +125,10 @@ fn agrees(mode: Mode, expected: &str, outcome: &str) -> bool {
     }
 }
 
-/// The lines of a file, without empty lines and comments.
-fn lines(file: &str, comment: &str) -> Vec<String> {
-    let text = std::fs::read_to_string(format!("privileges/{file}")).expect("a file of the matrix");
-    text.lines().filter(|line| !line.is_empty() && !line.starts_with(comment)).map(str::to_owned).collect()
-}
-
-fn actions() -> Vec<Action> {
+fn actions(suite: &Suite) -> Vec<Action> {
     let modes = [("[code] ", Mode::Code), ("[stricter] ", Mode::Stricter), ("[alone] ", Mode::Alone)];
     let mut actions = Vec::new();
-    for line in lines("actions.txt", "#") {
+    for line in suite.lines("actions.txt", "#") {
         let marked = modes.into_iter().find_map(|(mark, mode)| Some((mode, line.strip_prefix(mark)?)));
         let (mode, rest) = marked.unwrap_or((Mode::Exact, line.as_str()));
         let (template, undo) = rest.split_once(" ## ").map_or((rest, None), |(action, undo)| (action, Some(undo)));
@@ -125,9 +148,9 @@ fn expand(template: &str) -> Vec<String> {
 }
 
 /// An action's entry in the answer file: its text, then each outcome with its roles. `*` stands for the largest group.
-fn record(action: &Action, outcomes: &[String]) -> String {
+fn record(roles: &[&str], action: &Action, outcomes: &[String]) -> String {
     let mut groups: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (role, outcome) in ROLES.iter().zip(outcomes) {
+    for (role, outcome) in roles.iter().zip(outcomes) {
         groups.entry(outcome.as_str()).or_default().push(*role);
     }
     let mut groups: Vec<_> = groups.into_iter().collect();
@@ -137,18 +160,18 @@ fn record(action: &Action, outcomes: &[String]) -> String {
     format!("{}\n{lines}", action.text)
 }
 
-/// The recorded outcomes of each action, in the order of [`ROLES`].
-fn recorded() -> BTreeMap<String, Vec<String>> {
-    let text = std::fs::read_to_string(ANSWERS).expect("run tests/privileges/record first");
-    let (mut all, mut action) = (BTreeMap::new(), "");
+/// The recorded outcomes of each action, in the order of the suite's roles.
+fn recorded(suite: &Suite) -> BTreeMap<String, Vec<String>> {
+    let text = std::fs::read_to_string(suite.answer_file()).expect("run tests/privileges/record first");
+    let (mut all, mut action, all_roles) = (BTreeMap::new(), "", suite.roles());
     for line in text.lines() {
         let Some(group) = line.strip_prefix("  ") else {
             action = line;
             continue;
         };
         let (roles, outcome) = group.split_once(": ").expect("roles and their outcome");
-        let outcomes = all.entry(action.to_owned()).or_insert_with(|| vec![String::new(); ROLES.len()]);
-        for (role, known) in ROLES.iter().zip(outcomes) {
+        let outcomes = all.entry(action.to_owned()).or_insert_with(|| vec![String::new(); all_roles.len()]);
+        for (role, known) in all_roles.iter().zip(outcomes) {
             if known.is_empty() && roles.split(' ').any(|named| named == *role || named == "*") {
                 outcome.clone_into(known);
             }
@@ -160,29 +183,32 @@ fn recorded() -> BTreeMap<String, Vec<String>> {
 /// A server with the roles and objects, and a session for each role.
 struct Matrix {
     admin: Client,
-    sessions: Vec<Client>,
+    sessions: Vec<(String, Client)>,
 }
 
 impl Matrix {
-    fn create(port: u16) -> Self {
+    fn create(suite: &Suite, port: u16) -> Self {
         let mut admin = Client::connect(port).expect("the server listens");
-        for statement in lines("cluster.sql", "--") {
+        for statement in suite.lines("cluster.sql", "--") {
             admin.ok(&statement);
         }
         let mut admin = Client::connect_to(port, "matrix").expect("the database exists");
-        for statement in lines("objects.sql", "--") {
+        for statement in suite.lines("objects.sql", "--") {
             admin.ok(&statement);
         }
-        let connect = |role| Client::connect_as(port, &format!("r_{role}"), "matrix").expect("the role logs in");
-        Self { admin, sessions: ROLES.into_iter().map(connect).collect() }
+        let connect = |role| {
+            let name = format!("r_{role}");
+            let session = Client::connect_as(port, &name, "matrix").expect("the role logs in");
+            (name, session)
+        };
+        Self { admin, sessions: suite.roles().into_iter().map(connect).collect() }
     }
 
     /// The action's outcome for each role.
     fn run(&mut self, action: &Action) -> Vec<String> {
-        let mut outcomes = Vec::with_capacity(ROLES.len());
-        for (role, session) in ROLES.iter().zip(&mut self.sessions) {
-            let name = format!("r_{role}");
-            let text = action.text.replace("$me", &name);
+        let mut outcomes = Vec::with_capacity(self.sessions.len());
+        for (name, session) in &mut self.sessions {
+            let text = action.text.replace("$me", name);
             let outcome = match action.mode {
                 Mode::Alone => outcome(session, &text),
                 _ => {
@@ -194,7 +220,7 @@ impl Matrix {
             if let Some(undo) = action.undo.as_ref().filter(|_| outcome.starts_with("ok")) {
                 self.admin.ok(undo);
             }
-            outcomes.push(outcome.replace(&name, "$me"));
+            outcomes.push(outcome.replace(name.as_str(), "$me"));
         }
         outcomes
     }
@@ -207,7 +233,7 @@ fn outcome(session: &mut Client, text: &str) -> String {
     let parts = match failure {
         Some(failure) => vec![failure.code, failure.message, failure.detail],
         None => {
-            let rows = answers.last().map(|answer| answer.text()).unwrap_or_default();
+            let rows = answers.last().map(|answer| answer.text() + &answer.copied).unwrap_or_default();
             let warnings = session.notices.iter().filter(|notice| notice.code.starts_with("01"));
             ["ok".to_owned(), rows].into_iter().chain(warnings.map(|warning| format!("({warning})"))).collect()
         }

@@ -1,0 +1,135 @@
+-- Definitions, catalogs and dependencies of policies and column privileges. tests/policies covers their enforcement.
+-- all in one place
+CREATE ROLE rs_reader;
+CREATE ROLE rs_writer;
+CREATE TABLE doc (id int PRIMARY KEY, spare int, author text, level int);
+CREATE TABLE share (doc int, reader text);
+CREATE VIEW docs AS SELECT id FROM doc;
+CREATE FUNCTION me() RETURNS text LANGUAGE sql STABLE AS 'SELECT current_user::text';
+INSERT INTO doc VALUES (1, 0, 'rs_reader', 1), (2, 0, 'rs_writer', 1), (3, 0, 'rs_writer', 7), (4, 0, 'rs_writer', 1);
+INSERT INTO share VALUES (2, 'rs_reader'), (3, 'rs_reader');
+DO $$ BEGIN EXECUTE format('GRANT USAGE ON SCHEMA %I TO rs_reader, rs_writer', current_schema()); END $$;
+GRANT SELECT ON doc, share TO rs_reader;
+-- Invalid definitions.
+CREATE POLICY p ON missing USING (true);
+CREATE POLICY p ON docs USING (true);
+CREATE POLICY p ON doc AS lenient USING (true);
+CREATE POLICY p ON doc FOR SELECT WITH CHECK (true);
+CREATE POLICY p ON doc FOR INSERT USING (true);
+CREATE POLICY p ON doc TO rs_missing USING (true);
+CREATE POLICY p ON doc USING (level);
+CREATE POLICY p ON doc USING (missing = 1);
+CREATE POLICY p ON doc USING (max(level) = 1);
+CREATE POLICY p ON doc USING (rank() OVER () = 1);
+CREATE POLICY p ON doc USING (generate_series(1, 2) = 1);
+CREATE POLICY p ON doc USING (id = $1);
+ALTER POLICY p ON doc USING (true);
+DROP POLICY p ON doc;
+DROP POLICY IF EXISTS p ON doc;
+DROP POLICY IF EXISTS p ON missing;
+ALTER TABLE docs ENABLE ROW LEVEL SECURITY;
+-- Catalogs.
+ALTER TABLE doc ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+CREATE POLICY own ON doc USING (author = me()) WITH CHECK (level > 0);
+CREATE POLICY own ON doc;
+CREATE POLICY shared ON doc FOR SELECT TO rs_reader, rs_writer USING (id IN (SELECT doc FROM share WHERE reader = me()));
+CREATE POLICY low ON doc AS RESTRICTIVE FOR SELECT TO rs_reader USING (level < 5);
+CREATE POLICY empty ON doc FOR INSERT TO rs_writer, PUBLIC;
+ALTER POLICY low ON doc WITH CHECK (true);
+ALTER POLICY empty ON doc USING (true);
+ALTER POLICY low ON doc RENAME TO own;
+COMMENT ON POLICY own ON doc IS 'by author';
+SELECT relrowsecurity, relforcerowsecurity FROM pg_class WHERE oid = 'doc'::regclass;
+SELECT tablename, rowsecurity FROM pg_tables WHERE schemaname = current_schema() ORDER BY 1;
+SELECT polname, polcmd, polpermissive, cardinality(polroles), obj_description(oid, 'pg_policy')
+FROM pg_policy WHERE polrelid = 'doc'::regclass ORDER BY 1;
+SELECT policyname, permissive, roles, cmd, qual IS NULL, with_check
+FROM pg_policies WHERE schemaname = current_schema() ORDER BY 1;
+SELECT pg_get_expr(polqual, polrelid) FROM pg_policy WHERE polrelid = 'doc'::regclass AND polname = 'low';
+SET ROLE rs_reader;
+SELECT id FROM doc ORDER BY 1;
+RESET ROLE;
+-- Policies follow renamed objects.
+ALTER TABLE doc DROP COLUMN spare;
+ALTER TABLE doc RENAME level TO rank;
+ALTER TABLE doc RENAME TO paper;
+ALTER TABLE share RENAME reader TO who;
+ALTER TABLE share RENAME TO access;
+ALTER FUNCTION me() RENAME TO myself;
+ALTER ROLE rs_reader RENAME TO rs_viewer;
+ALTER TABLE access ADD id int;
+SELECT roles, qual FROM pg_policies WHERE schemaname = current_schema() AND policyname = 'low';
+SET ROLE rs_viewer;
+SELECT id FROM paper ORDER BY 1;
+RESET ROLE;
+ALTER ROLE rs_viewer RENAME TO rs_reader;
+SET ROLE rs_reader;
+SELECT id FROM paper ORDER BY 1;
+RESET ROLE;
+CREATE TABLE copied (LIKE paper INCLUDING ALL);
+SELECT relrowsecurity FROM pg_class WHERE oid = 'copied'::regclass;
+-- Dependencies.
+ALTER TABLE paper DROP COLUMN author;
+ALTER TABLE paper ALTER rank TYPE bigint;
+ALTER TABLE access DROP COLUMN who;
+ALTER TABLE access ALTER who TYPE varchar;
+DROP TABLE access;
+DROP FUNCTION myself();
+DROP ROLE rs_writer;
+BEGIN;
+DROP TABLE access CASCADE;
+ALTER TABLE paper DROP COLUMN author CASCADE;
+SELECT policyname FROM pg_policies WHERE schemaname = current_schema() ORDER BY 1;
+ROLLBACK;
+BEGIN;
+DROP OWNED BY rs_reader;
+SELECT policyname, roles FROM pg_policies WHERE schemaname = current_schema() ORDER BY 1;
+ROLLBACK;
+DROP FUNCTION myself() CASCADE;
+CREATE TYPE state AS ENUM ('open');
+CREATE POLICY typed ON paper USING ('open'::state IS NOT NULL);
+DROP TYPE state;
+DROP TYPE state CASCADE;
+CREATE POLICY viewed ON access USING (doc IN (SELECT id FROM docs));
+DROP VIEW docs;
+DROP VIEW docs CASCADE;
+ALTER POLICY low ON paper TO rs_writer USING (rank < 9);
+ALTER POLICY low ON paper RENAME TO high;
+DROP POLICY empty ON paper;
+SELECT policyname, roles, qual FROM pg_policies WHERE schemaname = current_schema() ORDER BY 1;
+DROP TABLE paper;
+SELECT count(*) FROM pg_policies WHERE schemaname = current_schema();
+-- Column privileges.
+CREATE TABLE person (id int, spare int, name text);
+CREATE VIEW acl AS SELECT attname, a.grantee::regrole::text, a.grantor::regrole::text LIKE 'rs%' AS delegated,
+    a.privilege_type, a.is_grantable
+FROM pg_attribute, aclexplode(attacl) a WHERE attrelid = 'person'::regclass ORDER BY 1, 2, 4;
+GRANT SELECT (missing) ON person TO rs_reader;
+GRANT DELETE (id) ON person TO rs_reader;
+GRANT SELECT (id) ON SCHEMA public TO rs_reader;
+GRANT SELECT (id) ON person TO PUBLIC WITH GRANT OPTION;
+ALTER DEFAULT PRIVILEGES GRANT SELECT (id) ON TABLES TO rs_reader;
+GRANT SELECT (id, name), DELETE, UPDATE (spare) ON person TO rs_reader WITH GRANT OPTION;
+SET ROLE rs_reader;
+GRANT SELECT (name) ON person TO rs_writer;
+RESET ROLE;
+TABLE acl;
+REVOKE SELECT (name) ON person FROM rs_reader;
+REVOKE SELECT ON person FROM rs_reader;
+ALTER TABLE person DROP COLUMN spare;
+ALTER TABLE person RENAME name TO label;
+ALTER TABLE person ALTER label TYPE varchar(9);
+ALTER TABLE person ADD spare int;
+TABLE acl;
+REVOKE GRANT OPTION FOR SELECT (label) ON person FROM rs_reader CASCADE;
+GRANT ALL (id) ON person TO rs_writer;
+TABLE acl;
+DROP ROLE rs_writer;
+SELECT has_column_privilege('rs_reader', 'person', 'missing', 'select');
+SELECT has_column_privilege('rs_reader', 'person', 'id', 'delete');
+SELECT has_column_privilege('rs_reader', 'person', 9::int2, 'select');
+SELECT has_column_privilege('rs_reader', 'person', 'spare', 'select'),
+    has_any_column_privilege('rs_reader', 'person', 'select');
+DROP OWNED BY rs_reader, rs_writer;
+TABLE acl;
+DROP ROLE rs_reader, rs_writer;
