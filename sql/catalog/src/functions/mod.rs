@@ -6,6 +6,7 @@ mod cumulative;
 pub(crate) mod default;
 pub(crate) mod definition;
 pub(crate) mod index_definition;
+mod index_property;
 mod names;
 mod privilege;
 mod routine;
@@ -172,6 +173,7 @@ pub fn call(
     }
     match function.name {
         name if name.starts_with("has_") || name == "pg_has_role" => call.privilege(name),
+        "pg_index_column_has_property" => Ok(call.index_column_property().map_or(Datum::Null, Datum::Bool)),
         "row_security_active" => call.row_security_active(),
         // Cairn has none of the objects that these functions describe.
         "pg_get_partkeydef"
