@@ -1,6 +1,6 @@
 -- Row-level security and column privileges.
-CREATE ROLE keeper;
 CREATE ROLE "a ""b";
+CREATE ROLE keeper;
 CREATE ROLE lead BYPASSRLS;
 CREATE SCHEMA auth;
 GRANT USAGE ON SCHEMA auth TO PUBLIC;

@@ -51,6 +51,7 @@ ALTER TABLE whole ENABLE ROW LEVEL SECURITY
 CREATE POLICY p ON restricted AS RESTRICTIVE USING (true)
 CREATE POLICY p ON disabled USING (false)
 CREATE POLICY p ON circular USING (id IN (SELECT id FROM circular))
+GRANT ALL ON circular TO PUBLIC
 CREATE POLICY p ON tenant USING (n = nullif(current_setting('app.tenant', true), '')::int)
 CREATE FUNCTION is_small(w whole) RETURNS boolean LANGUAGE sql AS 'SELECT w.twice < 6'
 CREATE POLICY p ON whole USING (is_small(whole))
@@ -60,7 +61,6 @@ CREATE TABLE child (id int PRIMARY KEY, doc int REFERENCES doc ON DELETE CASCADE
 INSERT INTO child VALUES (1, 1, '[1,2)'), (9, 1, '[9,10)')
 ALTER TABLE child ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY
 CREATE POLICY p ON child USING (id <> 9)
-CREATE FUNCTION children() RETURNS bigint LANGUAGE sql SECURITY DEFINER AS 'SELECT count(*) FROM child'
 CREATE TABLE stamped (id int PRIMARY KEY, author text NOT NULL)
 CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.author := CASE NEW.id WHEN 1 THEN current_user ELSE 'other' END; RETURN NEW; END $$
 CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON stamped FOR EACH ROW EXECUTE FUNCTION stamp()

@@ -8,7 +8,7 @@ CREATE VIEW docs AS SELECT id FROM doc;
 CREATE FUNCTION me() RETURNS text LANGUAGE sql STABLE AS 'SELECT current_user::text';
 INSERT INTO doc VALUES (1, 0, 'rs_reader', 1), (2, 0, 'rs_writer', 1), (3, 0, 'rs_writer', 7), (4, 0, 'rs_writer', 1);
 INSERT INTO share VALUES (2, 'rs_reader'), (3, 'rs_reader');
-DO $$ BEGIN EXECUTE format('GRANT USAGE ON SCHEMA %I TO rs_reader, rs_writer', current_schema()); END $$;
+DO $$ BEGIN EXECUTE format('GRANT USAGE ON SCHEMA %I TO PUBLIC', current_schema()); END $$;
 GRANT SELECT ON doc, share TO rs_reader;
 -- Invalid definitions.
 CREATE POLICY p ON missing USING (true);
@@ -34,7 +34,7 @@ CREATE POLICY own ON doc USING (author = me()) WITH CHECK (level > 0);
 CREATE POLICY own ON doc;
 CREATE POLICY shared ON doc FOR SELECT TO rs_reader, rs_writer USING (id IN (SELECT doc FROM share WHERE reader = me()));
 CREATE POLICY low ON doc AS RESTRICTIVE FOR SELECT TO rs_reader USING (level < 5);
-CREATE POLICY empty ON doc FOR INSERT TO rs_writer, PUBLIC;
+CREATE POLICY empty ON doc FOR INSERT TO PUBLIC;
 ALTER POLICY low ON doc WITH CHECK (true);
 ALTER POLICY empty ON doc USING (true);
 ALTER POLICY low ON doc RENAME TO own;
@@ -103,7 +103,7 @@ SELECT count(*) FROM pg_policies WHERE schemaname = current_schema();
 CREATE TABLE person (id int, spare int, name text);
 CREATE VIEW acl AS SELECT attname, a.grantee::regrole::text, a.grantor::regrole::text LIKE 'rs%' AS delegated,
     a.privilege_type, a.is_grantable
-FROM pg_attribute, aclexplode(attacl) a WHERE attrelid = 'person'::regclass ORDER BY 1, 2, 4;
+FROM pg_attribute, aclexplode(attacl) a WHERE attrelid = 'person'::regclass AND NOT attisdropped ORDER BY 1, 2, 4;
 GRANT SELECT (missing) ON person TO rs_reader;
 GRANT DELETE (id) ON person TO rs_reader;
 GRANT SELECT (id) ON SCHEMA public TO rs_reader;
@@ -126,7 +126,7 @@ GRANT ALL (id) ON person TO rs_writer;
 TABLE acl;
 DROP ROLE rs_writer;
 SELECT has_column_privilege('rs_reader', 'person', 'missing', 'select');
-SELECT has_column_privilege('rs_reader', 'person', 'id', 'delete');
+SELECT has_column_privilege('rs_reader', 'person', 'id', 'DELETE');
 SELECT has_column_privilege('rs_reader', 'person', 9::int2, 'select');
 SELECT has_column_privilege('rs_reader', 'person', 'spare', 'select'),
     has_any_column_privilege('rs_reader', 'person', 'select');

@@ -34,6 +34,7 @@
 //! 4. [`remote`] and [`partial_aggregate`] analyze and rewrite statements for tables on other replica sets.
 //! 5. `deparse` and [`view_text`] turn expressions and views back into SQL.
 //! 6. [`plpgsql`] compiles PL/pgSQL bodies and binds their expressions.
+//! 7. `bind/row_security` adds a table's policies to a statement, with the nodes of `security`.
 //!
 //! Unsupported features are listed in `docs/user/compatibility.md`.
 

@@ -41,6 +41,7 @@ fn depends_on_user(function: &str) -> bool {
             | "pg_sequence_last_value"
             | "set_config"
             | "pg_has_role"
+            | "row_security_active"
             | "pg_cancel_backend"
             | "pg_terminate_backend"
     ) || function.starts_with("has_")

@@ -30,7 +30,7 @@
 //! 2. [`spaces`], `stored` and [`load`] store and load them. [`edit`] changes them.
 //! 3. [`sequence`] and [`temporary`] handle non-transactional and session-local state.
 //! 4. Each database has its own catalog. [`shared`] and [`role`] hold what all databases share, and [`acl`] holds
-//!    owners and grants.
+//!    owners and grants, which are stored with a table's [`policy`] definitions.
 //! 5. [`system`] computes `pg_catalog` and `information_schema`. [`functions`] implements the system information
 //!    functions. [`cumulative`] holds the counters that the statistics views show.
 //! 6. For clusters: [`replica_sets`], [`sharding`], [`remote_ddl`], [`prepared`], [`decision_log`], [`restore`] and

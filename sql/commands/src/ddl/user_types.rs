@@ -215,9 +215,7 @@ impl DdlContext<'_> {
                 found.push(Dependent::Check(table.oid, check.oid), subject, object);
             }
         }
-        self.add_policies(object, found, |table, condition| {
-            tables.iter().any(|kept| kept.oid == table.oid) && is_named(&condition.text, ty)
-        });
+        self.add_policies(object, found, |_, condition| is_named(&condition.text, ty));
         let tables: Vec<&Arc<Table>> =
             tables.iter().copied().filter(|table| columns_of(table, ty).next().is_some()).collect();
         let mut views: Vec<_> = self

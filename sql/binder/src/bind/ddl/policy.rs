@@ -137,10 +137,21 @@ fn define_condition(
     }
     columns.sort_unstable();
     columns.dedup();
-    let source = ViewSource { text: apply_rewrites(&binder.source, text, rewrites).into(), reads: reads.into() };
+    let text = apply_rewrites(&binder.source, text, rewrites);
+    let source = ViewSource { text: without_outer_parentheses(&text)?.into(), reads: reads.into() };
     let mut condition = PolicyCondition::new(&source, columns, expr.any(Expr::is_subquery));
     condition.shown = binder.policy_text(table, &condition)?;
     Ok(condition)
+}
+
+/// Removes the parentheses that `pg_get_expr` adds, so that they do not accumulate over dumps and restores.
+fn without_outer_parentheses(text: &str) -> Result<&str, SqlError> {
+    let tokens = cairn_sql_parser::lexer::tokenize(text)?;
+    let written: Vec<_> = tokens.iter().filter(|token| token.start < token.end).collect();
+    let [open, first, .., last, close] = written[..] else { return Ok(text) };
+    let inner = &text[first.start as usize..last.end as usize];
+    let is_enclosed = text[open.start as usize..].starts_with('(') && text[close.start as usize..].starts_with(')');
+    Ok(if is_enclosed && cairn_sql_parser::grammar::parse_expression(inner).is_ok() { inner } else { text })
 }
 
 impl Binder<'_> {
