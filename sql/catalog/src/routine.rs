@@ -233,6 +233,11 @@ impl Parameter {
 }
 
 impl Routine {
+    /// Returns whether the routine is in a session's temporary schema. Only a qualified name finds it there.
+    pub fn is_temporary(&self) -> bool {
+        Oid(self.schema).is_temporary_schema()
+    }
+
     /// Returns the OID.
     pub fn oid(&self) -> Oid {
         Oid(self.oid)
@@ -399,7 +404,15 @@ pub(crate) struct Routines(Arc<BTreeMap<Oid, Arc<Routine>>>);
 
 impl Routines {
     pub(crate) fn load(&mut self, routine: Routine) {
-        Arc::make_mut(&mut self.0).insert(routine.oid(), Arc::new(routine));
+        self.insert(Arc::new(routine));
+    }
+
+    pub(crate) fn insert(&mut self, routine: Arc<Routine>) {
+        Arc::make_mut(&mut self.0).insert(routine.oid(), routine);
+    }
+
+    pub(crate) fn remove(&mut self, oid: Oid) {
+        Arc::make_mut(&mut self.0).remove(&oid);
     }
 }
 
@@ -430,7 +443,7 @@ impl Catalog {
         let is_first =
             same_name.find(|found| found.signature() == signature).is_some_and(|found| found.oid == routine.oid);
         let built_in = cairn_sql_types::resolve::builtin_signatures(&routine.name, signature.len(), false);
-        let is_visible = is_first && built_in.iter().all(|(_, types)| *types != signature);
+        let is_visible = is_first && !routine.is_temporary() && built_in.iter().all(|(_, types)| *types != signature);
         match self.schema_by_oid(Oid(routine.schema)).filter(|_| !is_visible) {
             Some(schema) => format!("{}.{}", quote_ident(&schema.name), quote_ident(&routine.name)),
             None => quote_ident(&routine.name),
@@ -481,8 +494,9 @@ fn identifier_length(text: &str) -> usize {
 impl Edit<'_> {
     /// Adds or replaces a function.
     pub fn put_routine(&mut self, routine: Routine) -> Result<(), CatalogError> {
-        let row = stored::to_bytes(&routine)?;
-        self.put(Kind::Routine, routine.oid(), &row)?;
+        if !routine.is_temporary() {
+            self.put(Kind::Routine, routine.oid(), &stored::to_bytes(&routine)?)?;
+        }
         if self.catalog.routine(routine.oid()).is_none() {
             self.record_owner(AclKind::Function, Oid(routine.schema), routine.oid())?;
         }
@@ -492,9 +506,11 @@ impl Edit<'_> {
 
     /// Removes a function. The caller has checked that nothing uses it.
     pub fn remove_routine(&mut self, oid: Oid) -> Result<(), CatalogError> {
-        self.delete(Kind::Routine, oid)?;
-        self.delete_object_metadata(class::FUNCTION, oid)?;
-        Arc::make_mut(&mut self.catalog.routines.0).remove(&oid);
+        if !self.catalog.routine(oid).is_some_and(|routine| routine.is_temporary()) {
+            self.delete(Kind::Routine, oid)?;
+            self.delete_object_metadata(class::FUNCTION, oid)?;
+        }
+        self.catalog.routines.remove(oid);
         Ok(())
     }
 }

@@ -19,6 +19,7 @@ use cairn_txn::{BulkLoadDraft, Direction, KeyRange, Shard, Txn, TxnError};
 
 use crate::counters;
 use crate::error::CatalogError;
+use crate::routine::Routine;
 use crate::schema::{Oid, Relation, Schema, Table};
 use crate::snapshot::Catalog;
 use crate::spaces::{Kind, OBJECTS, SEQUENCES, object_key, parse_object_key, sequence_key};
@@ -49,6 +50,8 @@ pub struct Temporary {
     pub schema: Arc<Schema>,
     /// Tables, views and sequences.
     pub relations: Vec<Relation>,
+    /// Functions, procedures and aggregates.
+    pub routines: Vec<Arc<Routine>>,
     /// Unique among all states of temporary objects on a core, so that cached plans are not confused.
     pub stamp: u64,
 }
@@ -75,6 +78,7 @@ impl Catalog {
         for relation in &own.relations {
             catalog.add(relation.clone());
         }
+        own.routines.iter().for_each(|routine| catalog.routines.insert(routine.clone()));
         catalog
     }
 
@@ -93,8 +97,10 @@ impl Catalog {
         for relation in &relations {
             self.remove(relation.identity().2);
         }
+        let routines: Vec<_> = self.routines().filter(|routine| routine.is_temporary()).cloned().collect();
+        routines.iter().for_each(|routine| self.routines.remove(routine.oid()));
         self.remove_schema(schema);
-        Some(Temporary { schema: own, relations, stamp })
+        Some(Temporary { schema: own, relations, routines, stamp })
     }
 }
 

@@ -50,3 +50,33 @@ fn crash_removes_temporary_tables() {
     }
     assert_eq!(client.ok("select count(*) from stays").value(), "1");
 }
+
+#[test]
+fn temporary_routines_are_private_and_never_stored() {
+    let mut server = Server::start(&[]);
+    let (mut one, mut two) = (server.connect(), server.connect());
+    one.ok("begin; create function pg_temp.f() returns int language plpgsql immutable as 'begin return 1; end'");
+    two.ok("create function pg_temp.f() returns int language plpgsql as 'begin return 2; end'; create table t (a int)");
+    one.ok("commit; create function pg_temp.g() returns trigger language plpgsql as 'begin return new; end'");
+    assert_eq!([one.ok("select pg_temp.f()").text(), two.ok("select pg_temp.f()").text()], ["1", "2"]);
+    for refused in [
+        "create view v as select pg_temp.f()",
+        "create table u (a int default pg_temp.f())",
+        "create index on t ((a + pg_temp.f()))",
+        "create trigger g before insert on t for each row execute function pg_temp.g()",
+        "create policy p on t using (a = pg_temp.f())",
+        "create domain d as int check (value = pg_temp.f())",
+        "create function h() returns int return pg_temp.f()",
+        "alter function pg_temp.f() security definer",
+        "revoke execute on function pg_temp.f() from public",
+        "comment on function pg_temp.f() is 'mine'",
+    ] {
+        assert_eq!(one.err(refused), "0A000", "{refused}");
+    }
+    one.ok("create table u (a int)");
+    let count = "select count(*) from pg_proc where proname in ('f', 'g')";
+    assert_eq!(server.connect().ok(count).value(), "0");
+    server.kill();
+    server.restart().expect("the server starts");
+    assert_eq!(server.connect().ok(count).value(), "0");
+}

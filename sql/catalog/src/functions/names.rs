@@ -128,7 +128,7 @@ fn find_routine(catalog: &Catalog, facts: &Facts, text: &str) -> Result<Option<u
     let parts = split_name(name)?;
     let path = match parts.as_slice() {
         [schema, _] => catalog.schema(schema).map(|schema| schema.oid).into_iter().collect(),
-        _ => facts.search_path.clone(),
+        _ => facts.search_path.iter().copied().filter(|schema| !schema.is_temporary_schema()).collect::<Vec<_>>(),
     };
     let name = parts.last().map_or("", String::as_str);
     let fits = |own: &&std::sync::Arc<crate::routine::Routine>| {

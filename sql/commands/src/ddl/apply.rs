@@ -155,6 +155,7 @@ pub(crate) fn try_catalog_change(
             tasks: Vec::new(),
         };
         let tag = change(&mut ddl)?;
+        ddl.check_temporary_routines()?;
         let DdlContext { notices, sequences, new_counters, tasks, edit, .. } = ddl;
         Ok::<_, Stop>((
             ChangeResult { tag, notices, sequences, checks: Vec::new() },

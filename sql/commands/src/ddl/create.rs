@@ -233,7 +233,7 @@ impl DdlContext<'_> {
     }
 
     /// Creates the session's temporary schema with its first object.
-    fn ensure_temporary_schema(&mut self, schema: Oid) {
+    pub(crate) fn ensure_temporary_schema(&mut self, schema: Oid) {
         if schema == self.temporary_schema {
             self.edit.catalog.add_temporary_schema(schema);
         }

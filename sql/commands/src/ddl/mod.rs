@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::BindSettings;
-use cairn_sql_binder::ddl::{AlterTable, CollationDdl, Ddl, DropKind, SetTier};
+use cairn_sql_binder::ddl::{AlterTable, CollationDdl, Ddl, DropKind, RoutineDdl, SetTier};
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::schema::{Relation, Table, TableKind};
@@ -269,6 +269,10 @@ fn is_temporary_ddl(backend: &Backend, prepared: &Prepared) -> bool {
         }
         Ddl::CreateView { view, .. } => view.schema.is_temporary_schema(),
         Ddl::AlterView { view, .. } => view.schema.is_temporary_schema(),
+        Ddl::Routine(RoutineDdl::Put { routine, .. }) => routine.is_temporary(),
+        Ddl::Routine(RoutineDdl::Drop { routines, .. }) => {
+            routines.iter().all(|oid| catalog.routine(*oid).is_some_and(|routine| routine.is_temporary()))
+        }
         Ddl::Rename { relation, .. } => is_temporary(relation),
         Ddl::HandOver { class: class::RELATION, object, .. } => is_temporary(object),
         Ddl::Drop { relations, .. } => relations.iter().all(is_temporary),

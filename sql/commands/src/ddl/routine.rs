@@ -4,6 +4,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use cairn_sql_binder::ddl::RoutineDdl;
+use cairn_sql_catalog::comment::{Subject, class};
 use cairn_sql_catalog::routine::{Routine, called_routines};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Catalog, Oid};
@@ -26,6 +27,7 @@ impl DdlContext<'_> {
                     routine.oid = self.edit.new_oid().map_err(stop_from_catalog_error)?.0;
                 }
                 check_indexes_unaffected(self.catalog(), &routine)?;
+                self.ensure_temporary_schema(Oid(routine.schema));
                 self.edit.put_routine(routine).map_err(stop_from_catalog_error)?;
                 Ok((*tag).to_owned())
             }
@@ -43,6 +45,31 @@ impl DdlContext<'_> {
                 Ok((*tag).to_owned())
             }
         }
+    }
+
+    /// Fails with 0A000 if anything permanent refers to a temporary routine, or if such a routine needs an owner.
+    pub(crate) fn check_temporary_routines(&self) -> Result<(), SqlError> {
+        let catalog = self.catalog();
+        for routine in catalog.routines().filter(|routine| routine.is_temporary()) {
+            let oid = routine.oid();
+            if routine.definer {
+                return Err(SqlError::unsupported("SECURITY DEFINER on a temporary routine"));
+            }
+            if catalog.all_acls().any(|entry| entry.subject() == (class::FUNCTION, oid))
+                || catalog.comment(Subject { class: class::FUNCTION, object: oid, part: 0 }).is_some()
+            {
+                return Err(SqlError::unsupported("an owner, privilege or comment on a temporary routine"));
+            }
+            let own: Vec<Oid> = catalog.relations_of(self.temporary_schema).map(|own| own.identity().2).collect();
+            let (mut callers, mut outside) = (Dependents::default(), Dependents::default());
+            self.add_callers(oid, &[], &mut callers);
+            outside.append_outside(callers, &own);
+            let is_temporary = |caller: &Dependent| matches!(caller, Dependent::Routine(oid) if catalog.routine(*oid).is_some_and(|own| own.is_temporary()));
+            if let Some((_, detail)) = outside.found.into_iter().find(|(caller, _)| !is_temporary(caller)) {
+                return Err(SqlError::unsupported("a permanent object that calls a temporary routine").detail(detail));
+            }
+        }
+        Ok(())
     }
 
     /// Adds the functions for which `needs` holds, and their dependents.

@@ -332,7 +332,7 @@ fn authorize_create_routine(binder: &mut Binder<'_>, routine: &CreateRoutine) ->
         return Ok(());
     };
     let replaced = binder.catalog.routines_named(schema, routine.name.last()).find(|old| old.signature() == signature);
-    let replaced = replaced.map(|old| Object {
+    let replaced = replaced.filter(|old| !old.is_temporary()).map(|old| Object {
         kind: old.kind.name(),
         name: old.name.clone(),
         owner: binder.catalog.owner(class::FUNCTION, old.oid()),

@@ -215,5 +215,8 @@ pub(super) fn named_object(binder: &mut Binder<'_>, spec: &ObjectSpec) -> Result
         class::COLLATION => binder.catalog.collation(oid.0).map(|collation| Oid(collation.schema)),
         _ => None,
     };
-    Ok(Some(Object { kind, name, owner: binder.catalog.owner(class, oid), schema }))
+    // Temporary routines record no owner.
+    let is_temporary = schema.is_some_and(Oid::is_temporary_schema);
+    let owner = if is_temporary { binder.current_user().role } else { binder.catalog.owner(class, oid) };
+    Ok(Some(Object { kind, name, owner, schema }))
 }

@@ -27,11 +27,8 @@ pub(super) fn create_function(binder: &mut Binder<'_>, syntax: &CreateRoutine) -
     let language = if syntax.kind == "aggregate" { Language::Sql } else { language_of(syntax)? };
     let name = syntax.name.last();
     let schema = creation_schema(binder, &syntax.name)?;
-    if schema.is_temporary_schema() || schema == Oid::PG_CATALOG {
-        return Err(SqlError::unsupported(format!(
-            "CREATE {} in pg_catalog or in a temporary schema",
-            syntax.kind.to_uppercase()
-        )));
+    if schema == Oid::PG_CATALOG {
+        return Err(SqlError::unsupported(format!("CREATE {} in pg_catalog", syntax.kind.to_uppercase())));
     }
     let mut routine = Routine {
         oid: 0,
@@ -236,6 +233,9 @@ pub(super) fn alter_function(
             let schema = find_schema(binder, &to.text).ok_or_else(|| {
                 SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{}\" does not exist", to.text))
             })?;
+            if routine.is_temporary() || schema.is_temporary_schema() {
+                return Err(SqlError::unsupported_message("cannot move objects into or out of temporary schemas"));
+            }
             changed.schema = schema.0;
         }
         AlterRoutine::Options(_) if routine.aggregate().is_some() => {

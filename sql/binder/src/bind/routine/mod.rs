@@ -105,7 +105,7 @@ pub(super) fn find_routines(binder: &Binder<'_>, name: &ObjectName) -> Vec<Arc<R
         }
         [.., schema, _] => find_schema(binder, &schema.text).into_iter().collect(),
         _ if is_stored_text && binder.parameter_level.is_none() && is_builtin() => Vec::new(),
-        _ => binder.search_path(),
+        _ => binder.search_path().into_iter().filter(|schema| !schema.is_temporary_schema()).collect(),
     };
     path.into_iter().flat_map(|schema| binder.catalog.routines_named(schema, name.last()).cloned()).collect()
 }
