@@ -64,7 +64,6 @@ create function announce() returns trigger language plpgsql as $$ begin raise in
 insert into album values (1, 2), (2, 1), (3, 0);
 insert into photo values (1, 1), (2, 1), (3, 2);
 insert into tag values (1, 3);
-create trigger look after delete on album for each row execute function look();
 create trigger done after delete on album execute function look();
 create trigger look after delete on photo for each row execute function look();
 create trigger announce before delete on photo execute function announce();

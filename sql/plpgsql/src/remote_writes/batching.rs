@@ -74,14 +74,16 @@ fn references_later_row(parts: &Triggered, key: &ForeignKey, rows: &[Vec<Datum>]
             Some(wide) => (TypeId::INT8, wide),
             None => (type_of(column), value.clone()),
         });
-        key_of(values.collect::<Vec<_>>().iter().map(|(ty, value)| (*ty, value)))
+        let values: Vec<_> = values.collect();
+        let has_null = values.iter().any(|(_, value)| value.is_null());
+        (!has_null).then(|| key_of(values.iter().map(|(ty, value)| (*ty, value)))).transpose()
     };
     let mut referenced = BTreeSet::new();
     for row in rows {
-        if referenced.contains(&encode(&key.target_columns, row)?) {
+        if encode(&key.target_columns, row)?.is_some_and(|own| referenced.contains(&own)) {
             return Ok(true);
         }
-        referenced.insert(encode(&key.columns, row)?);
+        referenced.extend(encode(&key.columns, row)?);
     }
     Ok(false)
 }

@@ -22,7 +22,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use super::{FiringStatement, Rows};
 
-/// Encodes values so that equal ones have equal bytes.
+/// Encodes values that are not NULL, so that equal ones have equal bytes.
 pub(super) fn key_of<'a>(values: impl Iterator<Item = (TypeId, &'a Datum)>) -> Result<Vec<u8>, SqlError> {
     let mut key = Vec::new();
     for (ty, value) in values {
