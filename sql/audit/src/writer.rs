@@ -130,7 +130,7 @@ impl Writer {
         if let Err(error) = file.sync_data()
             && error.kind() != ErrorKind::InvalidInput
         {
-            tracing::error!(%error, path = %self.path.display(), "cannot sync the audit log; recent events may be lost");
+            tracing::error!(%error, path = %self.path.display(), "cannot sync the audit log; events may be lost");
         }
     }
 

@@ -49,6 +49,8 @@ pub struct SessionAudit {
     running: Option<RunningStatement>,
     /// Whether the transaction contains a recorded write.
     pub(crate) needs_outcome: bool,
+    /// Set while a DO or CALL runs, which unlike a function does not raise the call depth.
+    pub is_in_procedure: bool,
     /// Whether the error that is about to be sent to the client has an event.
     is_error_recorded: bool,
 }
@@ -105,13 +107,18 @@ pub fn is_audited(backend: &Backend) -> bool {
     backend.settings.decoded().audit_level != AuditLevel::Off && backend.audit.running.is_none()
 }
 
+/// Returns whether a routine or a DO block is running.
+pub fn is_nested(backend: &Backend) -> bool {
+    backend.audit.is_in_procedure || backend.call_depth() > 0
+}
+
 /// Creates an event of this session.
 pub fn new_event(backend: &Backend, kind: EventKind, statement: Option<&str>) -> Event {
     let mut event = Event::new(kind, backend.audit.log.as_ref().map(|(_, actor)| actor.clone()));
     let role = current_user(&backend.settings, &backend.activity);
     event.role = (role != backend.activity.user).then(|| role.to_owned());
     event.statement = statement.map(str::to_owned);
-    event.is_nested = backend.call_depth() > 0;
+    event.is_nested = is_nested(backend);
     event
 }
 
@@ -157,7 +164,7 @@ pub fn record_statement(backend: &mut Backend, event: Event, failure: Option<&Fa
     backend.audit.is_error_recorded = failure.is_some() && !event.is_nested;
     backend.audit.record_admitted(with_state(event, state_of(failure)));
     // The single-shard fast path commits without a local transaction, and a statement can fail before it has one.
-    if backend.audit.running.is_none() && matches!(backend.state, TransactionState::Idle) {
+    if backend.audit.running.is_none() && !is_nested(backend) && matches!(backend.state, TransactionState::Idle) {
         let kind = if failure.is_none() { EventKind::Commit } else { EventKind::Rollback };
         record_outcome(backend, kind, SqlState::SUCCESSFUL_COMPLETION);
     }
@@ -185,7 +192,7 @@ pub(crate) fn statement_failed(backend: &mut Backend, aborts: bool) {
 /// Commits a transaction that contains a recorded write, and records the outcome.
 pub(crate) async fn commit(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
     // A procedure can commit any number of times.
-    if backend.call_depth() > 0
+    if is_nested(backend)
         && let Err(failure) = admit(backend).await
     {
         control::abort_transaction(backend, client);
@@ -196,7 +203,7 @@ pub(crate) async fn commit(backend: &mut Backend, client: &mut impl Client) -> R
     let state = result.as_ref().map_or_else(SqlError::state, |()| SqlState::SUCCESSFUL_COMPLETION);
     let may_have_committed = result.is_ok() || state == SqlState::STATEMENT_COMPLETION_UNKNOWN;
     backend.audit.is_error_recorded |=
-        result.is_err() && state != SqlState::INSUFFICIENT_PRIVILEGE && backend.call_depth() == 0;
+        result.is_err() && state != SqlState::INSUFFICIENT_PRIVILEGE && !is_nested(backend);
     backend.audit.needs_outcome = true;
     record_outcome(backend, if may_have_committed { EventKind::Commit } else { EventKind::Rollback }, state);
     result

@@ -183,7 +183,7 @@ fn add_parameters(backend: &Backend, event: &mut Event, prepared: &Prepared, par
 /// Returns the kind of event of a dispatched statement that is recorded for every role, unless it has an event already.
 pub(crate) fn unrecorded_kind(backend: &Backend, statement: &Statement) -> Option<EventKind> {
     let kind = administrative_kind(backend, statement)?;
-    (backend.call_depth() > 0 || backend.audit.running_kind() != Some(kind)).then_some(kind)
+    (audit::is_nested(backend) || backend.audit.running_kind() != Some(kind)).then_some(kind)
 }
 
 /// Prepares the event of a dispatched administrative statement. The caller runs the statement, and passes the event to

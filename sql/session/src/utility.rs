@@ -61,10 +61,16 @@ pub(crate) async fn run_utility(
         Utility::Rollback { chain } => control::rollback_block(backend, *chain, client)?,
         Utility::Do(block) => {
             let may_commit = !options.is_one_of_several() && backend.call_depth() == 0;
-            return Box::pin(interpreter::run_do_block(backend, block, may_commit, client)).await;
+            let outer = std::mem::replace(&mut backend.audit.is_in_procedure, true);
+            let done = Box::pin(interpreter::run_do_block(backend, block, may_commit, client)).await;
+            backend.audit.is_in_procedure = outer;
+            return done;
         }
         Utility::Call(_) => {
-            return Box::pin(call::run_call_statement(backend, prepared, params, options, client)).await;
+            let outer = std::mem::replace(&mut backend.audit.is_in_procedure, true);
+            let done = Box::pin(call::run_call_statement(backend, prepared, params, options, client)).await;
+            backend.audit.is_in_procedure = outer;
+            return done;
         }
         Utility::PrepareTransaction(gid) => two_phase::prepare_transaction(backend, gid, client).await?,
         Utility::CommitPrepared(gid) => {

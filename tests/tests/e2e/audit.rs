@@ -1,13 +1,14 @@
 //! The audit log: its events on every execution path, redaction, a full disk, rotation and clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, BufReader};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use cairn_tests::client::frame;
 use cairn_tests::frames::{bind, bind_binary, execute, parse, parse_as, sync};
 use cairn_tests::server::free_port;
-use cairn_tests::tools::{program, require_program};
+use cairn_tests::tools::{program, require, require_program};
 use cairn_tests::{Client, Cluster, Server, eventually};
 use serde_json::{Value, json};
 
@@ -151,11 +152,11 @@ fn each_kind_of_message_is_recorded_once() {
     alice.run("select from closed");
     alice.run("create table own (id int unique deferrable initially deferred)");
     alice.run_extended("insert into own values (1), (1)", None);
-    // A suspended portal, a Bind that fails, and a FunctionCall of lo_create.
+    // A suspended portal, a Bind that fails, and a FunctionCall of version().
     for messages in [
         vec![parse("select id from t"), bind(), execute(1), execute(1), execute(0), sync()],
         vec![parse_as("", "select $1", &[23]), bind_binary("", "", &[Some(b"x")]), execute(0), sync()],
-        vec![frame(b'F', &[&715_u32.to_be_bytes()[..], b"\0\0\0\x01\0\0\0\x010\0\0"].concat())],
+        vec![frame(b'F', &[&89_u32.to_be_bytes()[..], &[0; 6]].concat())],
     ] {
         alice.write(&messages.concat()).and_then(|()| alice.read_to_ready()).expect("an answer");
     }
@@ -178,7 +179,7 @@ fn each_kind_of_message_is_recorded_once() {
         "rollback 00000",
         "statement 00000 select id from t",
         "statement 08P01 select $1",
-        "statement 00000 FUNCTION CALL lo_create",
+        "statement 00000 FUNCTION CALL version",
         "commit 00000",
     ];
     assert_eq!(log.of_session(&server, &alice), expected);
@@ -217,7 +218,8 @@ fn the_write_level_records_writes_and_their_outcomes() {
     let (server, log) = start("off", &[]);
     let mut admin = server.connect();
     admin.ok("audit policy dml_default by alice");
-    admin.ok("create procedure twice() language plpgsql as $$ begin delete from t where id = 9; commit; end $$");
+    admin.ok("create procedure commit_and_fail() language plpgsql
+        as $$ begin delete from t where id = 9; commit; perform 1 / 0; end $$");
     let mut alice = connect(&server, "alice");
     for text in [
         "select * from t",
@@ -229,7 +231,7 @@ fn the_write_level_records_writes_and_their_outcomes() {
         "rollback",
         "begin; update t set n = 4; prepare transaction 'g'",
         "commit prepared 'g'",
-        "call twice()",
+        "call commit_and_fail()",
         "set cairn.audit = off",
         "select set_config('cairn.audit', 'off', false)",
         "alter user alice reset cairn.audit",
@@ -255,8 +257,8 @@ fn the_write_level_records_writes_and_their_outcomes() {
         "statement 00000 commit prepared 'g'",
         // The procedure's own COMMIT.
         "commit 00000",
-        "statement 00000 call twice()",
-        "commit 00000",
+        "statement 22012 call commit_and_fail()",
+        "rollback 00000",
         "denied 42501 set cairn.audit = off",
         "denied 42501 select set_config('cairn.audit', 'off', false)",
         "denied 42501 alter user alice reset cairn.audit",
@@ -345,7 +347,7 @@ fn no_password_is_recorded() {
         ),
         ("select $$ 1x alter user a password 'hunter2' $$", "select $$ 1x alter user a password '<redacted>'$$"),
         ("select $$ alter user a password 'hunter2 $$", "select $$ alter user a password '<redacted>'$$"),
-        ("select 'a password', 'kept' /* password */", "select 'a password', 'kept' /* password */"),
+        ("select 'a password', /* password */ 'kept'", "select 'a password', /* password */ 'kept'"),
     ];
     for (text, _) in &cases {
         alice.run(text);
@@ -397,6 +399,29 @@ fn a_full_disk_blocks_only_audited_roles_and_loses_no_event() {
     for (index, line) in both.lines().enumerate() {
         assert!(line.contains(&format!(".{}\",\"event\"", index + 1)), "line {index}: {line}");
     }
+}
+
+#[test]
+fn audited_statements_wait_for_a_slow_disk() {
+    let (server, log) = start("all", &[]);
+    server.connect().ok("create user bob; audit policy dml_default by bob; alter user bob set statement_timeout = 50");
+    server.connect().ok("grant all on t to bob");
+    let (mut alice, mut bob) = (connect(&server, "alice"), connect(&server, "bob"));
+    log.flushed(&server);
+    std::fs::remove_file(log.path()).expect("the file exists");
+    require(Command::new("mkfifo").arg(log.path()));
+    server.signal(libc::SIGHUP);
+    // This returns once the writer has opened the pipe.
+    let pipe = std::fs::File::open(log.path()).expect("the pipe opens");
+    alice.ok(&format!("select /*{}*/ 1", " ".repeat(4 << 20)));
+    assert_eq!(bob.err("delete from t"), "57014");
+    alice.ask("update t set n = 7");
+    assert_eq!(server.connect().ok("select max(n) from t").value(), "0");
+
+    let mut lines = BufReader::new(pipe).lines().map(|line| line.expect("a line"));
+    assert!(lines.any(|line| line.contains(r#""update t set n = 7","sqlstate":"00000""#)));
+    assert_eq!(alice.outcome(), "ok");
+    assert_eq!(server.connect().ok("select max(n) from t").value(), "7");
 }
 
 #[test]

@@ -148,7 +148,7 @@ fn the_directory_checks_passwords_and_names_stay_names() {
 
     // Only a role that may alter others can take an LDAP role out of the directory.
     let mut alice = connect(&server, "alice", "wonderland").expect("a login");
-    assert_eq!(alice.execute("alter user alice password 'mine'").expect_err("it is refused").code(), "42501");
+    assert_eq!(alice.execute("alter user alice password 'rabbit'").expect_err("it is refused").code(), "42501");
     let mut admin = server.connect();
     assert_eq!(admin.ok("select rolpassword from pg_roles where rolname = 'alice'").value(), "ldap");
     let dump = cairn_tests::server::command(&cairn_tests::server::binary())
@@ -165,7 +165,7 @@ fn the_directory_checks_passwords_and_names_stay_names() {
     assert_eq!(events.iter().filter(|event| event["event"] == "login_failed").count(), 8);
     assert!(events.iter().any(|event| event["event"] == "login" && event["user"] == ODD_NAME));
     for text in [log.text(), server.stderr()] {
-        assert!(!text.contains("wonderland") && !text.contains("mine") && !text.contains("builder"), "{text}");
+        assert!(!text.contains("wonderland") && !text.contains("rabbit") && !text.contains("builder"), "{text}");
     }
 }
 
