@@ -36,7 +36,6 @@ create index concurrently r_conc on r (a);
 create temp table r_temp (a int);
 create unlogged table r_unlogged (a int);
 create table r_like (like r);
--- refused
 create table r_parted (a int) partition by range (a);
 -- refused
 create table r_kid () inherits (r);

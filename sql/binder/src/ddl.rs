@@ -15,6 +15,7 @@ use cairn_sql_catalog::trigger::Trigger;
 use cairn_sql_types::user::UserType;
 use cairn_sql_types::{Type, TypeId};
 
+use crate::partition::{NewPartitioning, PartitionAction};
 use crate::tree::{Expr, Query, RelId};
 
 /// One data definition statement.
@@ -437,6 +438,8 @@ pub struct CreateTable {
     pub checks: Vec<Check>,
     /// Foreign keys.
     pub foreign_keys: Vec<NewForeignKey>,
+    /// PARTITION BY and PARTITION OF
+    pub partitioning: NewPartitioning,
     /// USING, or `default_table_access_method`.
     pub engine: String,
     /// DISTRIBUTED BY / GLOBALLY, or by the primary key.
@@ -579,6 +582,8 @@ pub struct SetTier {
 pub enum AlterTable {
     /// OWNER TO
     Owner(Oid),
+    /// An action that only a partitioned table has.
+    Partition(PartitionAction),
     /// ADD COLUMN. Its CHECK constraints are separate actions.
     AddColumn {
         /// The column.
@@ -762,6 +767,14 @@ impl Ddl {
             Ddl::CreateIndex { concurrently: true, .. } => Some("CREATE INDEX CONCURRENTLY"),
             Ddl::Drop { concurrently: true, .. } => Some("DROP INDEX CONCURRENTLY"),
             Ddl::Maintained { alone, .. } | Ddl::Reindex { alone, .. } => *alone,
+            Ddl::AlterTable { actions, .. }
+                if matches!(
+                    actions[..],
+                    [AlterTable::Partition(PartitionAction::Detach { concurrently: true, .. })]
+                ) =>
+            {
+                Some("ALTER TABLE ... DETACH CONCURRENTLY")
+            }
             Ddl::SetTier(_) => Some("ALTER TABLE SET TIER"),
             _ => None,
         }

@@ -119,6 +119,7 @@ impl Source<'_> {
 /// Returns the expressions for a row's key: the primary key columns in key order, or the hidden row id.
 pub(crate) fn key_of(table: &Table, rel: RelId) -> Vec<Expr> {
     match &table.key {
+        _ if table.is_partitioned() => crate::partition::row_identity(rel),
         TableKey::RowId => vec![Expr::RowId(rel)],
         TableKey::Primary { columns, .. } => {
             columns.iter().map(|column| Expr::Column(rel, *column, table.columns[*column].ty)).collect()

@@ -50,6 +50,7 @@ mod labels;
 mod lock_query;
 pub mod merge;
 pub mod partial_aggregate;
+pub mod partition;
 mod planned;
 pub mod plpgsql;
 pub mod quantified;
@@ -67,6 +68,7 @@ mod walk;
 mod writes;
 
 pub use bind::access::relation_kind;
+pub use bind::partition_index_name;
 pub use bind::{Binder, collects_values, missing_result_error, routine_statement_text, rules_of};
 pub use compat::*;
 pub use core_calls::SplitCalls;

@@ -153,12 +153,24 @@ impl<'a> Edit<'a> {
         self.put_table(changed).map(drop)
     }
 
-    /// Adds or replaces a table.
-    pub fn put_table(&mut self, table: Table) -> Result<Arc<Table>, CatalogError> {
+    fn store_table(&mut self, table: &Table) -> Result<(), CatalogError> {
         match table.is_temporary() {
-            true => self.put(Kind::Temporary, table.oid, &temporary::spaces_row(&table))?,
-            false => self.put(Kind::Table, table.oid, &stored::to_bytes(&StoredTable::of(&table)?)?)?,
+            true => self.put(Kind::Temporary, table.oid, &temporary::spaces_row(table)),
+            false => self.put(Kind::Table, table.oid, &stored::to_bytes(&StoredTable::of(table)?)?),
         }
+    }
+
+    /// Writes the catalog rows of a partition's ancestors again. A statement that reaches the partition through one of
+    /// them locks only that row, so this makes it wait for the change, and detect it if its snapshot is older.
+    fn touch_ancestors(&mut self, table: &Table) -> Result<(), CatalogError> {
+        let ancestors: Vec<Arc<Table>> = self.catalog.ancestors(table).cloned().collect();
+        ancestors.iter().rev().try_for_each(|ancestor| self.store_table(ancestor))
+    }
+
+    /// Adds or replaces a table. For a partition, this also locks its ancestors.
+    pub fn put_table(&mut self, table: Table) -> Result<Arc<Table>, CatalogError> {
+        self.touch_ancestors(&table)?;
+        self.store_table(&table)?;
         let oid = table.oid;
         match self.catalog.table(oid).cloned() {
             Some(before) => self.delete_metadata_of_dropped_parts(&before, Some(&table))?,
@@ -283,6 +295,7 @@ impl<'a> Edit<'a> {
         }
         match self.catalog.relation_by_oid(oid).cloned() {
             Some(Relation::Table(table)) => {
+                self.touch_ancestors(&table)?;
                 self.delete(if table.is_temporary() { Kind::Temporary } else { Kind::Table }, oid)?;
                 for space in table.spaces() {
                     self.drop_space(space)?;

@@ -50,6 +50,7 @@ pub fn provide(
             checks: Vec::new(),
             foreign_keys: Vec::new(),
             referenced_by: Vec::new(),
+            partitioning: Default::default(),
             engine: engine.clone(),
             tier: None,
             options: Vec::new(),

@@ -26,7 +26,8 @@
 //!
 //! ## Reading order
 //!
-//! 1. [`schema`] defines tables, indexes and views, and [`Catalog`] looks them up.
+//! 1. [`schema`] defines tables, indexes and views, and [`Catalog`] looks them up. [`partition`] arranges tables in
+//!    trees.
 //! 2. [`spaces`], `stored` and [`load`] store and load them. [`edit`] changes them.
 //! 3. [`sequence`] and [`temporary`] handle non-transactional and session-local state.
 //! 4. Each database has its own catalog. [`shared`] and [`role`] hold what all databases share, and [`acl`] holds
@@ -58,6 +59,7 @@ pub mod load;
 pub mod name_list;
 pub mod notes;
 pub mod operator_class;
+pub mod partition;
 pub mod policy;
 pub mod prepared;
 pub mod remote_ddl;

@@ -10,6 +10,7 @@ use cairn_sql_types::row::RowLayout;
 pub use crate::index::{Deferral, IndexExpression, IndexKey, Method};
 use crate::notes::{ColumnNotes, ReplicaIdentity, Statistics};
 use crate::operator_class::OperatorClass;
+use crate::partition::Partitioning;
 use crate::sharding::BucketPlacement;
 use crate::trigger::Trigger;
 
@@ -63,6 +64,8 @@ pub struct Table {
     pub foreign_keys: Vec<ForeignKey>,
     /// Foreign keys of other tables that reference this one: (referencing table, constraint).
     pub referenced_by: Vec<(Oid, Oid)>,
+    /// The partition key, and the parent and bound of a partition.
+    pub partitioning: Partitioning,
     /// Engine name as registered: `memtx`, `vinyl`, ...
     pub engine: Arc<str>,
     /// The DISTRIBUTED clause.

@@ -10,6 +10,7 @@ use crate::acl::Acls;
 use crate::collation::Collation;
 use crate::comment::Comments;
 use crate::extension::Extension;
+use crate::partition::Partitions;
 use crate::routine::Routines;
 use crate::schema::{Oid, Relation, Schema, Sequence, Table, TableKey, TableKind, View};
 use crate::shared::CatalogLocation;
@@ -35,6 +36,8 @@ pub struct Catalog {
     used_by_defaults: SharedMap<Oid, Vec<Oid>>,
     /// The tables that depend on user-defined types, so that changing a type need not scan all tables.
     typed: SharedMap<Oid, Oid>,
+    /// For each partitioned table the bounds of its partitions.
+    pub(crate) partitions: SharedMap<Oid, Arc<Partitions>>,
     /// Stored queries: views, and those of materialized views.
     views: SharedMap<Oid, Arc<View>>,
     /// Tables marked by [`crate::Edit::mark_rewritten`] whose commit timestamp is not known yet.
@@ -208,6 +211,7 @@ impl Catalog {
     }
 
     fn add_parts(&mut self, table: &Arc<Table>) {
+        self.link_partition(table);
         for index in &table.indexes {
             self.name(table.schema, index.name.clone(), index.oid);
             self.relations.insert(index.oid, Relation::Index(table.clone(), index.clone()));
@@ -245,6 +249,7 @@ impl Catalog {
         self.typed.remove(&oid);
         match relation {
             Relation::Table(table) => {
+                self.unlink_partition(&table);
                 let primary = match &table.key {
                     TableKey::Primary { oid, .. } => Some(*oid),
                     TableKey::RowId => None,

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
 use crate::notes::{ColumnNotes, ReplicaIdentity, Statistics};
+use crate::partition::Partitioning;
+use crate::partition::stored::{StoredPartitionKey, StoredPartitionOf};
 use crate::schema::{
     Check, Column, Distribution, ForeignAction, ForeignKey, Identity, Index, Materialized, Oid, Schema, Sequence,
     Table, TableKey, TableKind, View, ViewRead, ViewSource,
@@ -147,6 +149,10 @@ pub(crate) struct StoredTable {
     indexes: Vec<StoredIndex>,
     checks: Vec<StoredCheck>,
     foreign_keys: Vec<StoredForeignKey>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    partition_key: Option<StoredPartitionKey>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    partition_of: Option<StoredPartitionOf>,
     engine: String,
     /// Absent for a global table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -324,7 +330,7 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
     pairs.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()).collect()
 }
 
-fn store_missing(ty: Type, value: &Datum) -> Result<String, CatalogError> {
+pub(crate) fn store_missing(ty: Type, value: &Datum) -> Result<String, CatalogError> {
     let mut bytes = Vec::new();
     RowLayout::new(&[ty])
         .encode(std::slice::from_ref(value), &mut bytes)
@@ -332,7 +338,7 @@ fn store_missing(ty: Type, value: &Datum) -> Result<String, CatalogError> {
     Ok(to_hex(&bytes))
 }
 
-fn load_missing(ty: Type, text: &str) -> Result<Datum, CatalogError> {
+pub(crate) fn load_missing(ty: Type, text: &str) -> Result<Datum, CatalogError> {
     let corrupt = || CatalogError::Corrupt("invalid missing value of a column".to_owned());
     let bytes = from_hex(text).ok_or_else(corrupt)?;
     RowLayout::new(&[ty]).decode_column(&bytes, 0).map_err(|_| corrupt())
@@ -442,6 +448,8 @@ impl StoredTable {
             indexes: table.indexes.iter().map(|index| StoredIndex::from(&**index)).collect(),
             checks: table.checks.iter().map(check).collect(),
             foreign_keys: table.foreign_keys.iter().map(StoredForeignKey::from).collect(),
+            partition_key: table.partition_key().map(StoredPartitionKey::of),
+            partition_of: table.partition_of().map(StoredPartitionOf::of).transpose()?,
             engine: table.engine.to_string(),
             distributed_by: match &table.distribution {
                 Distribution::By(columns) => Some(columns.clone()),
@@ -492,6 +500,10 @@ impl StoredTable {
             checks: self.checks.into_iter().map(check).collect(),
             foreign_keys: self.foreign_keys.into_iter().map(StoredForeignKey::load).collect::<Result<_, _>>()?,
             referenced_by: Vec::new(),
+            partitioning: Partitioning {
+                key: self.partition_key.map(StoredPartitionKey::load).transpose()?,
+                parent: self.partition_of.map(StoredPartitionOf::load).transpose()?,
+            },
             engine: self.engine.into(),
             distribution: self.distributed_by.map_or(Distribution::Globally, Distribution::By),
             tier: self.tier.map(Arc::from),

@@ -327,6 +327,7 @@ impl View {
             checks: Vec::new(),
             foreign_keys: Vec::new(),
             referenced_by: Vec::new(),
+            partitioning: Default::default(),
             engine: Arc::default(),
             distribution: Distribution::By(Vec::new()),
             tier: None,
@@ -399,11 +400,17 @@ impl Catalog {
         let acts = |action| !matches!(action, ForeignAction::NoAction | ForeignAction::Restrict);
         let mut keys: Vec<_> = self.keys_into(table).collect();
         keys.retain(|(_, key)| key.target_columns.iter().any(|column| changes(*column)));
+        // An update that moves a row to another partition deletes it, whichever columns it assigns.
+        if table.is_in_partition_tree() && table.live_columns().any(|(column, _)| changes(column)) {
+            let others = self.ancestors(table).chain(self.descendants(table));
+            keys.extend(others.flat_map(|other| self.keys_into(other)));
+        }
         let (mut reached, mut changed) = (BTreeSet::new(), BTreeSet::new());
         while let Some((child, key)) = keys.pop() {
             reached.insert(child.oid);
             if (acts(key.on_delete) || acts(key.on_update)) && changed.insert(child.oid) {
                 keys.extend(self.keys_into(child));
+                keys.extend(self.ancestors(child).flat_map(|ancestor| self.keys_into(ancestor)));
             }
         }
         reached.into_iter().collect()

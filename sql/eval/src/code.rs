@@ -31,6 +31,10 @@ pub enum Code {
     },
     /// The hidden row id of the given source, for a table without a primary key.
     RowId(u16),
+    /// The OID of the partition that stores the row of the given source.
+    PartitionOid(u16),
+    /// The key of the given source's row within its partition, as `bytea`.
+    PartitionRowKey(u16),
     /// A group key or an aggregate result: a position in [`crate::Frame::group`].
     GroupValue(usize),
     /// A non-volatile scalar kernel with two arguments. Most operators take this fast path.
@@ -262,6 +266,8 @@ impl Code {
             | Code::Column { .. }
             | Code::TextColumn { .. }
             | Code::RowId(_)
+            | Code::PartitionOid(_)
+            | Code::PartitionRowKey(_)
             | Code::GroupValue(_)
             | Code::Element
             | Code::SubValue(_)

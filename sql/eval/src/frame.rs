@@ -21,6 +21,11 @@ pub trait RowSource {
     fn row_id(&self) -> Result<Datum, SqlError> {
         Err(SqlError::internal("row has no row id"))
     }
+
+    /// For a row of a partitioned table, returns the OID of its partition and its key there.
+    fn partition_row(&self) -> Option<(u32, &[u8])> {
+        None
+    }
 }
 
 impl RowSource for &[Datum] {

@@ -29,6 +29,13 @@ impl Code {
                 frame.sources[usize::from(*source)].column(usize::from(*column))
             }
             Code::RowId(source) => frame.sources[usize::from(*source)].row_id(),
+            Code::PartitionOid(source) => {
+                Ok(frame.sources[usize::from(*source)].partition_row().map_or(Datum::Null, |(oid, _)| Datum::Oid(oid)))
+            }
+            Code::PartitionRowKey(source) => {
+                let row = frame.sources[usize::from(*source)].partition_row();
+                Ok(row.map_or(Datum::Null, |(_, key)| Datum::Bytea(key.into())))
+            }
             Code::GroupValue(index) => frame.group.get(*index).cloned().ok_or_else(|| out_of_scope("group value")),
             Code::Binary { kernel, strict, args } => binary(*kernel, *strict, args, frame),
             Code::Call { callee, strict, args } => call(callee, *strict, args, frame),

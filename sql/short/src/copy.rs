@@ -59,7 +59,12 @@ impl CopyPlan {
         let insert = Binder::new(catalog, settings, context, Vec::new()).table_insert(table, &columns)?;
         let calls = |expr: &Expr| expr.any(Expr::needs_query);
         let calls_routines = insert.defaults.iter().any(|(_, default)| calls(default))
-            || insert.checks.iter().any(|check| calls(&check.expr));
+            || insert.checks.iter().any(|check| calls(&check.expr))
+            || catalog
+                .descendants(table)
+                .iter()
+                .flat_map(|own| &own.checks)
+                .any(|check| cairn_sql_catalog::routine::called_routines(&check.expression).next().is_some());
         let plan = plan_given(insert, catalog, PlanOptions::default());
         let plan = plan.map_err(|reason| SqlError::unsupported(format_args!("COPY: {}", reason.0)))?;
         let one = |(rel, filter): &(RelId, Expr)| Ok((compile(filter, Some(*rel))?, table.columns.len()));

@@ -25,6 +25,7 @@ use crate::api::Stop;
 use crate::constant;
 use crate::eval::{Frame, Source, compile};
 use crate::inverted::InvertedIndex;
+use crate::partition::{PartitionConstraint, key_space, partition_space};
 use crate::plan::{NotShort, ParentKey, PlanOptions, Planner, is_volatile};
 use crate::row_ids::{self, RowIds};
 use crate::scratch::Scratch;
@@ -434,6 +435,30 @@ fn check_condition(
     })
 }
 
+/// Raises 23514 if a row of a partition violates its partition constraint.
+fn check_partition(
+    data: &mut DataContext<'_>,
+    table: &Arc<Table>,
+    is_default: bool,
+    place: &mut ScanPosition,
+) -> Result<Step, Stop> {
+    let Some(constraint) = PartitionConstraint::of(table, data.catalog)? else { return Ok(Step::Done) };
+    data.check_each(table, place, &mut |row| {
+        if constraint.holds(row, data.catalog, data.eval)? {
+            return Ok(());
+        }
+        let name = &table.name;
+        let message = match is_default {
+            true => {
+                format!("updated partition constraint for default partition \"{name}\" would be violated by some row")
+            }
+            false => format!("partition constraint of relation \"{name}\" is violated by some row"),
+        };
+        let error = SqlError::new(SqlState::CHECK_VIOLATION, message);
+        Err(messages::with_table(data.error_context(), error, table, None).into())
+    })
+}
+
 /// ADD FOREIGN KEY: raises 23503 if a row has no referenced row. The referenced keys are guarded against changes until
 /// the transaction ends.
 fn check_foreign_key(
@@ -447,9 +472,11 @@ fn check_foreign_key(
     }
     let planner = Planner::new(data.catalog, PlanOptions::default());
     let ParentKey { parent, which, columns, .. } = planner.parent(key).map_err(unsupported)?;
-    let space = parent.space(which);
     if place.is_start() {
-        data.shard.guard(data.txn, space, KeyRange::ALL)?;
+        data.shard.guard(data.txn, parent.space(which), KeyRange::ALL)?;
+        for partition in data.catalog.descendants(&parent.table) {
+            data.shard.guard(data.txn, partition_space(data.catalog, (&parent, which), partition)?, KeyRange::ALL)?;
+        }
     }
     let (mut wanted, mut last, mut found) = (Vec::new(), Vec::new(), Vec::new());
     data.check_each(table, place, &mut |row| {
@@ -466,7 +493,8 @@ fn check_foreign_key(
             return Ok(());
         }
         found.clear();
-        if !possible || !data.shard.get(data.txn, space, &wanted, &mut found)? {
+        let space = if possible { key_space(data.catalog, (&parent, which), &wanted)? } else { None };
+        if !space.map_or(Ok(false), |space| data.shard.get(data.txn, space, &wanted, &mut found))? {
             let name = &parent.table.name;
             return Err(messages::no_parent(data.error_context(), table, &key.name, &key.columns, &values, name).into());
         }

@@ -48,6 +48,7 @@ impl Names {
         match expr {
             Expr::Const(value, ty) => constant(value, ty.id),
             Expr::Param(index, _) => format!("${}", index + 1),
+            Expr::Column(_, cairn_sql_binder::partition::PARTITION_OID_COLUMN, _) => "tableoid".to_owned(),
             Expr::Column(rel, column, _) => self.column(*rel, *column),
             Expr::RowId(_) => "rowid".to_owned(),
             Expr::Call { function, args, .. } => self.call(function, args),

@@ -5,6 +5,7 @@
 //! copied when it is used as a value, but not when it is only sent to the client (see [`Cell`]).
 
 use cairn_base::key::{KeyOrder, KeyReader};
+use cairn_sql_binder::partition::{PARTITION_OID_COLUMN, PARTITION_ROW_KEY_COLUMN};
 use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId};
 pub(crate) use cairn_sql_eval::Code;
 use cairn_sql_eval::{RowSource, Scope, Unsupported};
@@ -105,6 +106,8 @@ pub(crate) fn column_code(source: usize, column: usize, ty: TypeId) -> Code {
     let (source, column) = (source as u16, column as u16);
     match ty {
         _ if usize::from(column) == ROW_ID_COLUMN => Code::RowId(source),
+        _ if usize::from(column) == PARTITION_OID_COLUMN => Code::PartitionOid(source),
+        _ if usize::from(column) == PARTITION_ROW_KEY_COLUMN => Code::PartitionRowKey(source),
         TypeId::TEXT
         | TypeId::VARCHAR
         | TypeId::BPCHAR

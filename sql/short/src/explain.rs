@@ -68,6 +68,11 @@ impl Explain {
         })
     }
 
+    /// Describes the scan of a partitioned table.
+    pub(crate) fn append(table: &Table, alias: &str, merges: bool) -> Self {
+        Self::new(format!("{}Append on {}", if merges { "Merge " } else { "" }, relation_name(table, alias)))
+    }
+
     /// Describes a scan that may use several indexes.
     pub(crate) fn multi_scan<'n>(
         kind: &str,

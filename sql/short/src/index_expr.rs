@@ -96,7 +96,7 @@ impl IndexExprs {
 }
 
 impl IndexExpr {
-    fn new(
+    pub(crate) fn new(
         text: &Arc<str>,
         catalog: &Catalog,
         bind: impl FnOnce(&mut Binder<'_>, RelId) -> Result<Expr, SqlError>,

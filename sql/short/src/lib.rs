@@ -30,7 +30,7 @@
 //! # Reading order
 //!
 //! `api`, `shape` (key and index encodings), `exec` (operators), `write`, `statistics`, `plan`, `build`, then `inverted`,
-//! `deferral`, `exclusion`, `copy`, [`ddl`] and [`distributed`].
+//! `deferral`, `exclusion`, `partition`, `copy`, [`ddl`] and [`distributed`].
 
 mod api;
 mod build;
@@ -49,6 +49,7 @@ mod exec;
 mod explain;
 mod index_expr;
 mod inverted;
+mod partition;
 mod plan;
 mod request;
 mod row_ids;

@@ -236,6 +236,7 @@ impl World {
             checks: Vec::new(),
             foreign_keys,
             referenced_by: Vec::new(),
+            partitioning: Default::default(),
             engine: "model".into(),
             distribution: Distribution::By(Vec::new()),
             tier: None,

@@ -216,6 +216,32 @@ fn stored_vectors_of_released_versions_are_read() {
 }
 
 #[test]
+fn partitioned_tables_of_released_versions_route_rows() {
+    for fixture in fixtures("partitions-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        server.restart().expect("the fixture opens");
+        let mut client = server.connect();
+        assert_answers(
+            &mut client,
+            &[
+                ("select id, tableoid::regclass from event order by id", "1,event_old;2,event_0;3,event_1"),
+                ("select kind from event where id = 3 and at = '2024-01-01'", "1"),
+                ("select count(*) from pg_partition_tree('event_kind')", "5"),
+                ("insert into word values ('ONE'), ('x') returning tableoid::regclass", "word_known;word_other"),
+                ("select count(*) from word where lower(body) is null", "1"),
+            ],
+        );
+        let inserts = [
+            ("insert into event values (2, '2024-01-01', 1)", "23505"),
+            ("insert into event values (4, '2024-01-01', 2)", "23503"),
+            ("insert into event_old values (4, '2024-01-01', 1)", "23514"),
+        ];
+        assert_errors(&mut client, &inserts);
+    }
+}
+
+#[test]
 fn stored_routines_of_released_versions_run() {
     for fixture in fixtures("routines-") {
         let mut server = Server::prepare(&SMALL_FILES);

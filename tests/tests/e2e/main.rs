@@ -64,6 +64,7 @@ mod notices;
 mod one_build;
 mod online_migration;
 mod oversized;
+mod partitions;
 mod pgbench;
 mod pgvector;
 mod picodata;

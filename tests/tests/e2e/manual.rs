@@ -37,6 +37,7 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/http.md", 2),
     ("docs/user/install.md", 1),
     ("docs/user/monitoring.md", 3),
+    ("docs/user/partitioning.md", 1),
     ("docs/user/picodata.md", 1),
     ("docs/user/quotas.md", 1),
     ("docs/user/replication.md", 7),

@@ -16,6 +16,7 @@ pub(crate) enum Stage {
     /// The first stage after the rows.
     Constraints,
     Indexes,
+    Partitions,
     Triggers,
     Defaults,
     Database,
@@ -35,6 +36,7 @@ impl Stage {
         Self::Views,
         Self::Constraints,
         Self::Indexes,
+        Self::Partitions,
         Self::Triggers,
         Self::Defaults,
     ];

@@ -182,9 +182,10 @@ WHERE USER_SCHEMA;
 
 -- rule: tables tables. The primary key precedes the rows, because it determines how they are stored.
 -- covers: Table
-SELECT c.name, CASE WHEN c.relkind = 'r' THEN concat('CREATE ', CASE c.relpersistence WHEN 'u' THEN 'UNLOGGED ' END,
-        'TABLE ', c.name, E' (\n', concat_ws(E',\n', a.columns,
+SELECT c.name, CASE WHEN c.relkind IN ('r', 'p') THEN concat('CREATE ',
+        CASE c.relpersistence WHEN 'u' THEN 'UNLOGGED ' END, 'TABLE ', c.name, E' (\n', concat_ws(E',\n', a.columns,
             '    CONSTRAINT ' || quote_ident(k.conname) || ' ' || pg_get_constraintdef(k.oid)), E'\n)',
+        CASE c.relkind WHEN 'p' THEN ' PARTITION BY ' || pg_get_partkeydef(c.oid) END,
         ' USING ' || nullif(m.amname, 'heap'), ' WITH (' || o.options || ')') END AS statement,
     'TABLE ' || c.name AS target, c.relowner AS owner, obj_description(c.oid, 'pg_class') AS comment,
     array_to_string(c.relacl, E'\n') AS acl, array_to_string(acldefault('r', c.relowner), E'\n') AS granted
@@ -199,7 +200,7 @@ FROM RELATIONS c LEFT JOIN pg_am m ON m.oid = c.relam LEFT JOIN OPTIONS o ON o.o
         FROM pg_attribute a JOIN pg_type y ON y.oid = a.atttypid LEFT JOIN COLLATIONS co ON co.oid = a.attcollation
             LEFT JOIN DEFAULTS d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
         WHERE a.attrelid >= 16384 AND a.attnum > 0 AND NOT a.attisdropped GROUP BY a.attrelid) a ON a.attrelid = c.oid
-WHERE c.relkind NOT IN ('v', 'm', 'S', 'i', 'c');
+WHERE c.relkind NOT IN ('v', 'm', 'S', 'i', 'I', 'c');
 
 -- rule: tables owned sequences
 SELECT t.name AS parent, format('ALTER SEQUENCE %s OWNED BY %s.%I', c.name, t.name, a.attname) AS statement
@@ -212,7 +213,7 @@ SELECT c.name AS parent, concat_ws(E';\n',
         CASE WHEN a.attgenerated = '' AND (c.relkind = 'v' OR strpos(d.expression, '.') > 0)
             THEN a.alter || 'SET DEFAULT ' || d.expression END,
         CASE WHEN a.attstattarget >= 0 THEN a.alter || 'SET STATISTICS ' || a.attstattarget END,
-        CASE WHEN a.attstorage <> y.typstorage AND c.relkind IN ('r', 'm') THEN a.alter || 'SET STORAGE '
+        CASE WHEN a.attstorage <> y.typstorage AND c.relkind IN ('r', 'p', 'm') THEN a.alter || 'SET STORAGE '
             || CASE a.attstorage WHEN 'p' THEN 'PLAIN' WHEN 'e' THEN 'EXTERNAL' WHEN 'm' THEN 'MAIN' ELSE 'EXTENDED'
                 END END,
         a.alter || 'SET COMPRESSION ' || CASE a.attcompression WHEN 'p' THEN 'pglz' WHEN 'l' THEN 'lz4' END,
@@ -221,7 +222,7 @@ SELECT c.name AS parent, concat_ws(E';\n',
 FROM RELATIONS c JOIN (SELECT a.*, format('ALTER TABLE %s ALTER COLUMN %I ', c.name, a.attname) AS alter
         FROM pg_attribute a JOIN RELATIONS c ON c.oid = a.attrelid) a ON a.attrelid = c.oid
     JOIN pg_type y ON y.oid = a.atttypid LEFT JOIN DEFAULTS d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
-WHERE c.relkind NOT IN ('i', 'S') AND a.attnum > 0 AND NOT a.attisdropped;
+WHERE c.relkind NOT IN ('i', 'I', 'S') AND a.attnum > 0 AND NOT a.attisdropped;
 
 -- rule: views views and materialized views
 -- covers: View
@@ -266,7 +267,7 @@ FROM pg_index i JOIN RELATIONS c ON c.oid = i.indrelid JOIN RELATIONS x ON x.oid
 SELECT c.name AS parent,
     format('ALTER TABLE %s REPLICA IDENTITY %s', c.name, CASE c.relreplident WHEN 'f' THEN 'FULL' ELSE 'NOTHING' END)
         AS statement
-FROM RELATIONS c WHERE c.relkind = 'r' AND c.relreplident IN ('f', 'n');
+FROM RELATIONS c WHERE c.relkind IN ('r', 'p') AND c.relreplident IN ('f', 'n');
 
 -- rule: indexes extended statistics
 SELECT concat_ws(E';\n', pg_get_statisticsobjdef(s.oid), CASE WHEN s.stxstattarget >= 0
@@ -275,18 +276,31 @@ SELECT concat_ws(E';\n', pg_get_statisticsobjdef(s.oid), CASE WHEN s.stxstattarg
     obj_description(s.oid, 'pg_statistic_ext') AS comment
 FROM pg_statistic_ext s JOIN pg_namespace n ON n.oid = s.stxnamespace WHERE USER_SCHEMA;
 
+-- rule: partitions partitions. Each has its own indexes and checks by now, and ATTACH matches them to the parent's.
+SELECT p.name AS parent, string_agg(format('ALTER TABLE %s ATTACH PARTITION %s %s', p.name, c.name, c.bound), E';\n'
+    ORDER BY c.bound = 'DEFAULT', c.name) AS statement
+FROM (SELECT oid, name, pg_get_expr(relpartbound, oid) AS bound FROM RELATIONS c WHERE relkind IN ('r', 'p')) c
+    JOIN pg_inherits i ON i.inhrelid = c.oid JOIN RELATIONS p ON p.oid = i.inhparent
+GROUP BY p.name;
+
 -- rule: triggers foreign keys
 SELECT c.name AS parent, format('ALTER TABLE %s ADD CONSTRAINT %I %s', c.name, k.conname, pg_get_constraintdef(k.oid))
     AS statement,
     format('CONSTRAINT %I ON %s', k.conname, c.name) AS target, obj_description(k.oid, 'pg_constraint') AS comment
-FROM pg_constraint k JOIN RELATIONS c ON c.oid = k.conrelid WHERE k.contype = 'f';
+FROM pg_constraint k JOIN RELATIONS c ON c.oid = k.conrelid WHERE k.contype = 'f' AND k.conparentid = 0;
 
 -- rule: triggers triggers
 SELECT c.name AS parent, concat_ws(E';\n', pg_get_triggerdef(t.oid), 'ALTER TABLE ' || c.name
         || CASE t.tgenabled WHEN 'D' THEN ' DISABLE' WHEN 'A' THEN ' ENABLE ALWAYS' WHEN 'R' THEN ' ENABLE REPLICA' END
         || ' TRIGGER ' || quote_ident(t.tgname)) AS statement,
     format('TRIGGER %I ON %s', t.tgname, c.name) AS target, obj_description(t.oid, 'pg_trigger') AS comment
-FROM pg_trigger t JOIN RELATIONS c ON c.oid = t.tgrelid WHERE NOT t.tgisinternal;
+FROM pg_trigger t JOIN RELATIONS c ON c.oid = t.tgrelid WHERE NOT t.tgisinternal AND t.tgparentid = 0;
+
+-- rule: defaults triggers of partitions, which may be enabled differently from the parent's
+SELECT c.name AS parent, format('ALTER TABLE ONLY %s %s TRIGGER %I', c.name, CASE t.tgenabled WHEN 'D' THEN 'DISABLE'
+    WHEN 'A' THEN 'ENABLE ALWAYS' WHEN 'R' THEN 'ENABLE REPLICA' ELSE 'ENABLE' END, t.tgname) AS statement
+FROM pg_trigger t JOIN RELATIONS c ON c.oid = t.tgrelid
+WHERE t.tgparentid <> 0 AND t.tgname IN (SELECT tgname FROM pg_trigger WHERE tgenabled <> 'O');
 
 -- rule: defaults policies
 SELECT concat_ws(E'\n    ', format('CREATE POLICY %I ON %s', p.polname, c.name),

@@ -8,7 +8,7 @@ use crate::commands::HELP;
 /// The names that start with `$1`, qualified if `$1` is.
 const NAMES: &str = "WITH schemas AS (SELECT oid, quote_ident(nspname) AS name FROM pg_catalog.pg_namespace),
     objects AS (SELECT oid, relnamespace AS schema, quote_ident(relname) AS name FROM pg_catalog.pg_class
-            WHERE relkind <> 'i' AND (oid >= 16384 OR strpos($1, '_') > 0)
+            WHERE relkind NOT IN ('i', 'I') AND (oid >= 16384 OR strpos($1, '_') > 0)
         UNION ALL SELECT oid, pronamespace, quote_ident(proname) FROM pg_catalog.pg_proc
             WHERE pronamespace <> 11 OR strpos($1, '_') > 0)
     SELECT name FROM (SELECT name FROM objects UNION SELECT name FROM schemas WHERE oid >= 2200

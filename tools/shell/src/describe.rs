@@ -8,16 +8,28 @@ use crate::shell::{Shell, output_error};
 use crate::table::Table;
 
 const KIND: &str = "CASE c.relkind WHEN 'r' THEN 'table' WHEN 'v' THEN 'view' WHEN 'm' THEN 'materialized view'
-    WHEN 'i' THEN 'index' WHEN 'S' THEN 'sequence' WHEN 'c' THEN 'composite type' END";
+    WHEN 'i' THEN 'index' WHEN 'S' THEN 'sequence' WHEN 'c' THEN 'composite type'
+    WHEN 'p' THEN 'partitioned table' WHEN 'I' THEN 'partitioned index' END";
 const RELATIONS: &str = "pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace";
 
 /// The sections below a table's columns, each with a query for its lines. `{oid}` is the table.
-const SECTIONS: [(&str, &str); 6] = [
+const SECTIONS: [(&str, &str); 9] = [
     (
         "Parameters",
         "SELECT concat('AS ', format_type(seqtypid, NULL), ' START ', seqstart, ' INCREMENT ', seqincrement,
             ' MINVALUE ', seqmin, ' MAXVALUE ', seqmax, CASE WHEN seqcycle THEN ' CYCLE' END)
         FROM pg_sequence WHERE seqrelid = {oid}",
+    ),
+    ("Partition key", "SELECT pg_get_partkeydef(partrelid) FROM pg_partitioned_table WHERE partrelid = {oid}"),
+    (
+        "Partition of",
+        "SELECT concat_ws(' ', inhparent::regclass, pg_get_expr(c.relpartbound, c.oid))
+        FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid WHERE inhrelid = {oid}",
+    ),
+    (
+        "Partitions",
+        "SELECT concat_ws(' ', c.oid::regclass, pg_get_expr(c.relpartbound, c.oid))
+        FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid WHERE inhparent = {oid} ORDER BY 1",
     ),
     (
         "Indexes",
@@ -182,8 +194,8 @@ fn list(command: &str, pattern: &Pattern, details: bool) -> Option<(&'static str
         ),
         _ => {
             let letters = command.strip_prefix('d').filter(|letters| letters.chars().all(|c| "tvmis".contains(c)))?;
-            let kinds =
-                if letters.is_empty() { "rvmS".to_owned() } else { letters.replace('t', "r").replace('s', "S") };
+            let letters = if letters.is_empty() { "tvms" } else { letters };
+            let kinds = letters.replace('t', "rp").replace('s', "S").replace('i', "iI");
             let table = match letters.contains('i') {
                 true => {
                     ", (SELECT t.relname FROM pg_index i JOIN pg_class t ON t.oid = i.indrelid

@@ -86,6 +86,10 @@ impl Lowerer {
     /// Plans an item that does not refer to other items. `open` is used only for the row estimate.
     fn unit(&mut self, item: &FromItem, rels: FxHashSet<RelId>, open: &[Tree]) -> Result<Unit, SqlError> {
         let (plan, rows) = match item {
+            FromItem::Table { rel, table, .. } if table.is_partitioned() => {
+                let is_mine = |condition: &&Tree| super::build::rels(condition).into_iter().eq([*rel]);
+                self.partitions(table, *rel, &open.iter().filter(is_mine).cloned().collect::<Vec<_>>())?
+            }
             FromItem::Table { rel, table, .. } => {
                 let source = Source::Table(table.clone());
                 let all = self.run.rows_of(&source, &[])?;
@@ -253,7 +257,7 @@ impl Lowerer {
         Ok(unit.plan)
     }
 
-    fn table(&mut self, table: &Arc<Table>, rel: RelId) -> Result<Plan, SqlError> {
+    pub(super) fn table(&mut self, table: &Arc<Table>, rel: RelId) -> Result<Plan, SqlError> {
         let mut columns: Vec<Type> = table.columns.iter().map(|column| column.ty).collect();
         if table.key == TableKey::RowId {
             columns.push(Type::plain(crate::leaf::source::ROW_ID));

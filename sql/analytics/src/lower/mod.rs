@@ -43,6 +43,7 @@ mod one_of;
 mod order;
 mod outer;
 mod outer_on;
+mod partitions;
 mod per_row;
 mod quantified;
 mod query;

@@ -182,6 +182,7 @@ impl World {
             checks: Vec::new(),
             foreign_keys: Vec::new(),
             referenced_by: Vec::new(),
+            partitioning: Default::default(),
             engine: "model".into(),
             distribution: Distribution::By(Vec::new()),
             tier: None,

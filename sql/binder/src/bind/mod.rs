@@ -69,6 +69,7 @@ use cairn_sql_parser::lexer::token::Pos;
 use cairn_sql_parser::stack::StackGuard;
 
 pub use self::ddl::domain::rules_of;
+pub use self::ddl::partition::partition_index_name;
 pub(crate) use self::expr::system_columns::equality;
 pub(crate) use self::query::target::output_name;
 pub use self::routine::aggregate::collects_values;
@@ -155,6 +156,7 @@ pub(crate) enum Clause {
     Transform,
     IndexExpression,
     IndexPredicate,
+    PartitionBound,
     Default,
     Execute,
     Call,
@@ -402,6 +404,7 @@ fn clause_name(clause: Clause) -> &'static str {
         Clause::TriggerCondition => "trigger WHEN conditions",
         Clause::IndexPredicate => "index predicates",
         Clause::Policy => "policy expressions",
+        Clause::PartitionBound => "partition bound",
         Clause::Default => "DEFAULT expressions",
         Clause::Execute => "EXECUTE parameters",
         Clause::AsOf => "AS OF SYSTEM TIME or BEFORE",

@@ -181,6 +181,7 @@ impl World {
             checks,
             foreign_keys,
             referenced_by: Vec::new(),
+            partitioning: Default::default(),
             engine: new.engine.into(),
             distribution: new.distribution,
             tier: new.tier.map(Into::into),

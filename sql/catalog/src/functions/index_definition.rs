@@ -77,8 +77,9 @@ fn create_index(
     let schema = catalog.schema_by_oid(table.schema).map(|schema| schema.name.clone()).unwrap_or_default();
     let unique = if unique { "UNIQUE " } else { "" };
     format!(
-        "CREATE {unique}INDEX {} ON {}.{} USING {} ({columns})",
+        "CREATE {unique}INDEX {} ON {}{}.{} USING {} ({columns})",
         quote_ident(name),
+        if table.is_partitioned() { "ONLY " } else { "" },
         quote_ident(&schema),
         quote_ident(&table.name),
         method.name()

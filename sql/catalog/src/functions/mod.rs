@@ -8,6 +8,7 @@ pub(crate) mod definition;
 pub(crate) mod index_definition;
 mod index_property;
 mod names;
+pub mod partition;
 mod privilege;
 mod routine;
 mod session;
@@ -164,6 +165,9 @@ pub fn call(
     }
     let call = Call { catalog, facts, args };
     let name = function.name;
+    if let Some(answer) = call.partition(name, context) {
+        return Ok(answer);
+    }
     let answer = call.session(name).or_else(|| call.definition(name)).or_else(|| call.size(name));
     let answer = answer.or_else(|| call.cumulative(name, context));
     if let Some(answer) =
@@ -176,12 +180,7 @@ pub fn call(
         "pg_index_column_has_property" => Ok(call.index_column_property().map_or(Datum::Null, Datum::Bool)),
         "row_security_active" => call.row_security_active(),
         // Cairn has none of the objects that these functions describe.
-        "pg_get_partkeydef"
-        | "pg_get_partition_constraintdef"
-        | "pg_partition_root"
-        | "pg_tablespace_location"
-        | "pg_relation_filepath"
-        | "pg_get_replica_identity_index" => Ok(Datum::Null),
+        "pg_tablespace_location" | "pg_relation_filepath" | "pg_get_replica_identity_index" => Ok(Datum::Null),
         name => Err(SqlError::unsupported(format!("function {name}()"))),
     }
 }

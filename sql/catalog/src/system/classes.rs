@@ -21,7 +21,7 @@ use crate::user_types::has_row_type;
 pub(super) fn classes(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let methods = Methods::new(catalog, facts);
     let relations = catalog.relations().map(|relation| {
-        let row = described(catalog, relation, &methods, facts);
+        let row = super::partitions::describe_class(catalog, relation, described(catalog, relation, &methods, facts));
         // An index has the owner of its table.
         let (grants, owned) = match relation {
             Relation::Index(table, _) | Relation::PrimaryKey(table) => (false, table.oid),
@@ -181,6 +181,9 @@ fn table_attributes(catalog: &Catalog, facts: &Facts, table: &Table, rows: &mut 
             .set("attgenerated", if column.generated { "s" } else { "" })
             .set("attacl", column_acl(catalog, facts, table.oid, at))
             .set("attisdropped", column.dropped);
+        if table.partition_of().is_some() && !column.dropped {
+            row = row.set("attislocal", false).set("attinhcount", 1);
+        }
         if column.dropped {
             row = row.set("atttypid", Oid(0));
         } else if let Some(domain) = column.domain {

@@ -3,6 +3,7 @@
 use cairn_sql_types::{Datum, TypeId, resolve};
 
 use super::columns::{PG_ATTRDEF, PG_CONSTRAINT};
+use super::partitions::describe_constraint;
 use super::primary_constraint;
 use super::row::{Row, array, attribute_numbers};
 use crate::check_text::columns;
@@ -17,6 +18,7 @@ pub(super) fn constraints(catalog: &Catalog) -> Vec<Vec<Datum>> {
     for table in catalog.tables().filter(|table| table.schema != Oid::PG_CATALOG) {
         if let TableKey::Primary { oid, name, columns } = &table.key {
             let row = constraint(table, primary_constraint(*oid), name, "p").set("conindid", *oid);
+            let row = describe_constraint(catalog, table, Ok(*oid), row);
             rows.push(row.set("conkey", attribute_numbers(columns.iter().copied())).done());
         }
         for index in &table.indexes {
@@ -29,6 +31,7 @@ pub(super) fn constraints(catalog: &Catalog) -> Vec<Vec<Datum>> {
                     false => "u",
                 };
                 let mut row = constraint(table, oid, &index.name, kind).set("conindid", index.oid);
+                row = describe_constraint(catalog, table, Ok(index.oid), row);
                 if index.is_exclusion() {
                     row = row.set("conexclop", exclusion_operators(table, index));
                 }
@@ -40,10 +43,11 @@ pub(super) fn constraints(catalog: &Catalog) -> Vec<Vec<Datum>> {
                 .set("conbin", &*check.expression)
                 .set("convalidated", !check.not_valid)
                 .set("connoinherit", check.no_inherit);
+            let row = describe_constraint(catalog, table, Err(&check.name), row);
             rows.push(row.set("conkey", attribute_numbers(columns(table, check).into_iter())).done());
         }
         for key in &table.foreign_keys {
-            rows.push(foreign(catalog, table, key).done());
+            rows.push(describe_constraint(catalog, table, Ok(key.oid), foreign(catalog, table, key)).done());
         }
         for own in table.triggers.iter().filter_map(|trigger| trigger.constraint.as_ref()) {
             rows.push(deferral(constraint(table, Oid(own.oid), &own.name, "t"), own.deferral()).done());

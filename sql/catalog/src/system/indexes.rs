@@ -13,19 +13,19 @@ use crate::snapshot::Catalog;
 /// pg_index
 pub(super) fn indexes(catalog: &Catalog) -> Vec<Vec<Datum>> {
     let rows = catalog.relations().filter_map(|relation| match relation {
-        Relation::Index(table, index) => Some(index_row(table, index).done()),
+        Relation::Index(table, index) => Some(index_row(catalog, table, index).done()),
         Relation::PrimaryKey(table) => {
             let columns = table.primary_key().iter().map(|column| IndexColumn::ascending(*column)).collect();
             let (_, name, oid) = relation.identity();
             let index = Index { oid, name, columns, unique: true, primary: true, ..Index::default() };
-            Some(index_row(table, &index).done())
+            Some(index_row(catalog, table, &index).done())
         }
         _ => None,
     });
     rows.collect()
 }
 
-fn index_row(table: &Table, index: &Index) -> Row {
+fn index_row(catalog: &Catalog, table: &Table, index: &Index) -> Row {
     let number = |column: usize| Datum::Int2(column as i16 + 1);
     let keys = index.columns.iter().map(|column| column.column().map_or(Datum::Int2(0), number));
     let keys = keys.chain(index.include.iter().map(|column| number(*column))).collect::<Vec<_>>();
@@ -48,7 +48,7 @@ fn index_row(table: &Table, index: &Index) -> Row {
         .set("indisclustered", table.clustered_on == Some(index.oid))
         .set("indisreplident", table.replica_identity == ReplicaIdentity::Index(index.oid.0))
         .set("indimmediate", !index.deferral.is_deferrable())
-        .set("indisvalid", true)
+        .set("indisvalid", catalog.is_index_valid(table, index.oid))
         .set("indisready", true)
         .set("indislive", true)
         .set("indkey", array(TypeId::INT2, 0, keys))

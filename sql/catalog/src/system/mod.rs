@@ -20,6 +20,7 @@ mod indexes;
 mod information;
 pub mod monitoring;
 mod objects;
+mod partitions;
 pub mod picodata;
 mod policies;
 mod privileges;
@@ -123,7 +124,7 @@ static RELATIONS: &[SystemRelation] = &[
     relation(c::PG_FOREIGN_TABLE, none),
     relation(c::PG_INDEX, indexes::indexes),
     session_dependent(c::PG_INDEXES, objects::index_view),
-    relation(c::PG_INHERITS, none),
+    relation(c::PG_INHERITS, partitions::inherits),
     relation(c::PG_LANGUAGE, fixed::languages),
     relation(c::PG_LARGEOBJECT, none),
     relation(c::PG_LARGEOBJECT_METADATA, none),
@@ -131,7 +132,7 @@ static RELATIONS: &[SystemRelation] = &[
     session_dependent(c::PG_NAMESPACE, objects::namespaces),
     relation(c::PG_OPCLASS, indexes::operator_classes),
     relation(c::PG_OPERATOR, types::operators),
-    relation(c::PG_PARTITIONED_TABLE, none),
+    relation(c::PG_PARTITIONED_TABLE, partitions::partitioned_tables),
     session_dependent(c::PG_POLICIES, policies::view),
     relation(c::PG_POLICY, policies::rows),
     with_rows(c::PG_PREPARED_XACTS, SystemRows::Session),

@@ -18,6 +18,7 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Vec<Datum>> {
         Row::of(&c::PG_TRIGGER)
             .set("oid", own.oid())
             .set("tgrelid", table.oid)
+            .set("tgparentid", table.parent_object(own.oid()).unwrap_or_default())
             .set("tgname", own.name.as_str())
             .set("tgfoid", Oid(own.routine))
             .set("tgtype", own.bits())

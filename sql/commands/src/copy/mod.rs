@@ -75,6 +75,15 @@ pub async fn run_copy(
         let hint = "Try the COPY (SELECT ...) TO variant.";
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).hint(hint).into());
     }
+    if let CopySource::Table(table, _) = &copy.source
+        && !copy.from
+        && table.is_partitioned()
+    {
+        let message = format!("cannot copy from partitioned table \"{}\"", table.name);
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+            .hint("Try the COPY (SELECT ...) TO variant.")
+            .into());
+    }
     let tag = match &copy.file {
         Some(path) if copy.from && copy.format.parquet => {
             parquet::copy_in_parquet(backend, copy, &prepared, path, deadline, client).await?

@@ -33,7 +33,14 @@ pub(crate) enum Insertion {
 impl Insertion {
     pub(crate) fn choose(backend: &Backend, table: &Table, plan: &CopyPlan) -> Result<Self, SqlError> {
         let replica = backend.settings.decoded().replica;
-        let triggers: Vec<_> = table.triggers.iter().filter(|trigger| trigger.fires(Event::Insert, replica)).collect();
+        let catalog = backend.catalog();
+        let of_partitions = catalog.descendants(table).into_iter().flat_map(|own| &own.triggers).filter(|own| own.row);
+        let triggers: Vec<_> = table
+            .triggers
+            .iter()
+            .chain(of_partitions)
+            .filter(|trigger| trigger.fires(Event::Insert, replica))
+            .collect();
         Ok(match table.clusters.is_empty() {
             true if triggers.iter().any(|trigger| !(trigger.before && trigger.row)) => {
                 Self::AtEnd { rows: Vec::new(), bytes: 0 }

@@ -60,6 +60,7 @@ pub(crate) async fn maybe_switch_spaces(
     let is_fixed = target.bulk_load.moved.is_some()
         || active.txn.created(target.table.space)
         || active.txn.has_savepoints()
+        || target.table.is_partitioned()
         || !bulk_load::allows_bulk_load(backend);
     // Do not lock a table that already has rows.
     if is_fixed || has_committed_rows(backend, &target.table, deadline).await? {
@@ -67,9 +68,13 @@ pub(crate) async fn maybe_switch_spaces(
     }
     let wait = if parts >= WAIT_PARTS { Wait::Wait } else { Wait::NoWait };
     backend.begin_statement()?;
-    match locks::lock_table_exclusive(backend, &target.table, wait, deadline).await {
-        Err(Failure::Sql(error)) if error.state() == SqlState::LOCK_NOT_AVAILABLE => return Ok(()),
-        locked => locked?,
+    // Other transactions reach a partition under the lock of any of its ancestors.
+    let ancestors: Vec<_> = backend.catalog().ancestors(&target.table).cloned().collect();
+    for table in ancestors.iter().rev().chain([&target.table]) {
+        match locks::lock_table_exclusive(backend, table, wait, deadline).await {
+            Err(Failure::Sql(error)) if error.state() == SqlState::LOCK_NOT_AVAILABLE => return Ok(()),
+            locked => locked?,
+        }
     }
     if has_committed_rows(backend, &target.table, deadline).await? {
         return Ok(());

@@ -23,13 +23,17 @@ impl DdlContext<'_> {
     /// Executes one action of ALTER TABLE.
     pub(crate) fn alter_table(&mut self, oid: Oid, action: &AlterTable) -> DdlResult {
         let table = self.table(oid)?;
-        self.alter(&table, action)?;
+        match table.is_in_partition_tree() {
+            true => self.alter_in_tree(&table, action)?,
+            false => self.alter(&table, action)?,
+        }
         Ok("ALTER TABLE".to_owned())
     }
 
-    fn alter(&mut self, table: &Arc<Table>, action: &AlterTable) -> Result<(), Stop> {
+    pub(crate) fn alter(&mut self, table: &Arc<Table>, action: &AlterTable) -> Result<(), Stop> {
         match action {
             AlterTable::Owner(owner) => self.change_owner(class::RELATION, table.oid, *owner),
+            AlterTable::Partition(action) => self.alter_partitions(table, action),
             AlterTable::AddColumn { column, exists } => {
                 // The binder has already issued the IF NOT EXISTS notice.
                 if *exists {
@@ -177,6 +181,7 @@ impl DdlContext<'_> {
     }
 
     pub(crate) fn drop_column(&mut self, table: &Arc<Table>, column: usize, cascade: bool) -> Result<(), Stop> {
+        super::recurse::check_not_in_partition_key(table, column, "drop")?;
         self.check_row_type_unused(table)?;
         let mut changed = (**table).clone();
         let has_key = table.primary_key().contains(&column);
@@ -234,6 +239,7 @@ impl DdlContext<'_> {
         for item in &mut changed.triggers {
             *item = Arc::new(item.with_column_renamed(old, name));
         }
+        changed.partitioning.key = table.partition_key().map(|key| Arc::new(key.with_column_renamed(old, name)));
         changed.columns[column].name = name.into();
         self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
         self.update_view_texts(&[table.oid])
@@ -251,7 +257,7 @@ impl DdlContext<'_> {
         self.edit.put_table(changed).map_err(stop_from_catalog_error).map(drop)
     }
 
-    fn add_check(&mut self, table: &Arc<Table>, check: &Check) -> Result<(), Stop> {
+    pub(crate) fn add_check(&mut self, table: &Arc<Table>, check: &Check) -> Result<(), Stop> {
         let oid = self.edit.new_oid().map_err(stop_from_catalog_error)?;
         let check = Check { oid, ..check.clone() };
         let mut changed = (**table).clone();
@@ -359,7 +365,13 @@ impl DdlContext<'_> {
         Ok(())
     }
 
-    fn drop_constraint(&mut self, table: &Arc<Table>, name: &str, if_exists: bool, cascade: bool) -> Result<(), Stop> {
+    pub(crate) fn drop_constraint(
+        &mut self,
+        table: &Arc<Table>,
+        name: &str,
+        if_exists: bool,
+        cascade: bool,
+    ) -> Result<(), Stop> {
         let mut changed = (**table).clone();
         if let TableKey::Primary { name: other, .. } = &table.key
             && **other == *name
@@ -433,7 +445,7 @@ impl DdlContext<'_> {
         Ok(())
     }
 
-    fn rename_constraint(&mut self, table: &Arc<Table>, from: &str, to: &str) -> Result<(), Stop> {
+    pub(crate) fn rename_constraint(&mut self, table: &Arc<Table>, from: &str, to: &str) -> Result<(), Stop> {
         let mut changed = (**table).clone();
         let mut found = false;
         let mut rename = |name: &mut Arc<str>| {

@@ -12,6 +12,7 @@ use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::comment::{Subject, class};
 use cairn_sql_catalog::functions::constraint_by_name;
 use cairn_sql_catalog::notes::{ReplicaIdentity, Statistics};
+use cairn_sql_catalog::partition::Partitioning;
 use cairn_sql_catalog::schema::{
     Check, Column, ForeignKey, Index, Materialized, Relation, Schema, Sequence, Table, TableKey, TableKind, View,
 };
@@ -35,7 +36,11 @@ impl DdlContext<'_> {
         if new.exists {
             return Ok("CREATE TABLE".to_owned());
         }
-        self.new_table(new)?;
+        let table = self.new_table(new)?;
+        match &new.partitioning.parent {
+            Some((parent, bound)) => self.attach(parent, table.oid, bound, true)?,
+            None => self.propagate(&table)?,
+        }
         Ok("CREATE TABLE".to_owned())
     }
 
@@ -74,6 +79,7 @@ impl DdlContext<'_> {
             checks: Vec::new(),
             foreign_keys: Vec::new(),
             referenced_by: Vec::new(),
+            partitioning: Partitioning { key: new.partitioning.key.clone(), parent: None },
             engine: engine.name,
             distribution: new.distribution.clone(),
             tier: new.tier.as_deref().map(Arc::from),
@@ -166,6 +172,9 @@ impl DdlContext<'_> {
 
     pub(crate) fn new_foreign_key(&mut self, new: &NewForeignKey, table: &Table) -> Result<ForeignKey, Stop> {
         let target = new.target.as_deref().unwrap_or(table);
+        if target.is_in_partition_tree() && !table.clusters.is_empty() {
+            return Err(super::partition::distributed_partitions());
+        }
         let key = ForeignKey {
             oid: self.edit.new_oid().map_err(stop_from_catalog_error)?,
             name: new.name.as_str().into(),

@@ -74,10 +74,14 @@ impl Dependents {
         self.subjects.push(subject);
     }
 
-    /// Adds the relations of a dropped schema. Sequences owned by columns are not listed.
+    /// Adds the relations of a dropped schema. Sequences owned by columns and partitions of its tables are not listed.
     pub(crate) fn add_members(&mut self, ddl: &DdlContext<'_>, schema: &str, members: &[Oid]) {
         let owned = |oid: &Oid| ddl.catalog().sequence(*oid).is_some_and(|sequence| sequence.owned_by.is_some());
-        for oid in members.iter().filter(|oid| !owned(oid)) {
+        let is_partition = |oid: &Oid| {
+            let parent = ddl.catalog().table(*oid).and_then(|table| table.partition_of());
+            parent.is_some_and(|link| members.contains(&link.parent))
+        };
+        for oid in members.iter().filter(|oid| !owned(oid) && !is_partition(oid)) {
             self.push(Dependent::Member, ddl.describe_relation(*oid), &format!("schema {schema}"));
         }
     }
@@ -191,7 +195,11 @@ impl DdlContext<'_> {
 
     /// Appends the dependents of the relations in `dropped` to `found`.
     pub(crate) fn add_dependents(&self, dropped: &[Oid], found: &mut Dependents) {
-        let all: BTreeSet<Oid> = dropped.iter().copied().collect();
+        // Partitions are dropped with their parent.
+        let mut all: BTreeSet<Oid> = dropped.iter().copied().collect();
+        let tables = dropped.iter().filter_map(|oid| self.catalog().table(*oid));
+        let partitions = tables.flat_map(|table| self.catalog().descendants(table)).map(|partition| partition.oid);
+        let dropped = &dropped.iter().copied().chain(partitions.filter(|oid| all.insert(*oid))).collect::<Vec<_>>();
         for oid in dropped {
             self.add_routines(&self.describe_relation(*oid), found, |routine| {
                 routine.standard_body.as_ref().is_some_and(|body| body.relations.contains(&oid.0))
@@ -266,9 +274,11 @@ impl DdlContext<'_> {
                 // A column that was dropped earlier in this loop has taken its indexes and views with it.
                 Dependent::View(oid) | Dependent::Index(_, oid) if self.catalog().relation_by_oid(*oid).is_none() => {}
                 Dependent::ForeignKey(table, key) => {
-                    let mut changed = (*self.table(*table)?).clone();
+                    let before = self.table(*table)?;
+                    let mut changed = (*before).clone();
                     changed.foreign_keys.retain(|foreign_key| foreign_key.oid != *key);
                     self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
+                    self.propagate(&before)?;
                 }
                 Dependent::View(view) => self.edit.remove(*view).map_err(stop_from_catalog_error)?,
                 Dependent::Extension(extension) => {
@@ -350,11 +360,16 @@ impl DdlContext<'_> {
     }
 
     fn foreign_keys_on(&self, table: &Table, dropped: &BTreeSet<Oid>, found: &mut Dependents) {
-        for (other, key) in &table.referenced_by {
+        // A foreign key that references a partitioned table depends on each of its partitions.
+        let ancestors = self.catalog().ancestors(table).filter(|ancestor| !dropped.contains(&ancestor.oid));
+        for (other, key) in table.referenced_by.iter().chain(ancestors.flat_map(|ancestor| &ancestor.referenced_by)) {
             if dropped.contains(other) {
                 continue;
             }
             let Some(other) = self.catalog().table(*other) else { continue };
+            if other.parent_object(*key).is_some() {
+                continue;
+            }
             let Some(key) = other.foreign_keys.iter().find(|foreign_key| foreign_key.oid == *key) else { continue };
             let subject = format!("constraint {} on table {}", key.name, self.relation_name(other.oid));
             found.push(Dependent::ForeignKey(other.oid, key.oid), subject, &self.describe_relation(table.oid));

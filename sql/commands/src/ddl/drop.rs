@@ -41,6 +41,12 @@ impl DdlContext<'_> {
                 check_not_identity(self.catalog(), sequence, &self.relation_name(*oid))?;
             }
         }
+        for oid in relations {
+            if let Some(Relation::Index(table, _) | Relation::PrimaryKey(table)) = self.catalog().relation_by_oid(*oid)
+            {
+                self.check_not_inherited(table, *oid)?;
+            }
+        }
         let dependents = self.dependents(relations);
         if !cascade && !dependents.found.is_empty() {
             let object = if let [only] = relations { self.describe_relation(*only) } else { String::new() };
@@ -57,6 +63,8 @@ impl DdlContext<'_> {
     pub(crate) fn drop_one(&mut self, oid: Oid) -> Result<(), Stop> {
         match self.catalog().relation_by_oid(oid).cloned() {
             Some(Relation::Table(table)) => {
+                let partitions: Vec<Oid> = self.catalog().partitions(&table).iter().map(|own| own.oid).collect();
+                partitions.into_iter().try_for_each(|partition| self.drop_one(partition))?;
                 self.drop_owned_sequences(table.oid)?;
                 self.edit.remove(table.oid).map_err(stop_from_catalog_error)
             }
@@ -71,7 +79,8 @@ impl DdlContext<'_> {
                 let mut changed = (*table).clone();
                 changed.indexes.retain(|other| other.oid != oid);
                 self.edit.drop_space(index.space).map_err(stop_from_catalog_error)?;
-                self.edit.put_table(changed).map_err(stop_from_catalog_error).map(drop)
+                self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
+                self.propagate(&table)
             }
             Some(Relation::PrimaryKey(table)) => {
                 let name = table_key_name(&table);
@@ -241,7 +250,8 @@ pub fn referencing_tables(catalog: &Catalog, tables: &[Arc<Table>]) -> Vec<(Arc<
     let mut all: Vec<Arc<Table>> = tables.iter().filter_map(|table| catalog.table(table.oid).cloned()).collect();
     let (mut referring, mut at) = (Vec::new(), 0);
     while let Some(table) = all.get(at).cloned() {
-        for other in table.referenced_by.iter().filter_map(|(other, _)| catalog.table(*other)) {
+        let keys = std::iter::once(&table).chain(catalog.ancestors(&table)).flat_map(|own| &own.referenced_by);
+        for other in keys.filter_map(|(other, _)| catalog.table(*other)) {
             if !all.iter().any(|known| known.oid == other.oid) {
                 all.push(other.clone());
                 referring.push((other.clone(), table.clone()));

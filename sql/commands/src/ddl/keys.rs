@@ -27,6 +27,7 @@ impl DdlContext<'_> {
         if !exists {
             let table = self.table(table.oid)?;
             self.add_index(&table, index, false)?;
+            self.propagate(&table)?;
         }
         Ok("CREATE INDEX".to_owned())
     }

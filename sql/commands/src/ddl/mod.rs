@@ -13,12 +13,15 @@ pub mod drop;
 pub(crate) mod engine;
 pub(crate) mod extension;
 pub(crate) mod identity;
+mod inherit;
 pub(crate) mod keys;
 pub(crate) mod materialized;
 pub(crate) mod move_schema;
 pub mod online;
+mod partition;
 mod policy;
 pub(crate) mod privileges;
+mod recurse;
 pub(crate) mod reindex;
 pub(crate) mod retype;
 pub(crate) mod routine;
@@ -238,18 +241,19 @@ pub(crate) async fn run_local_ddl(
 
 /// Fails with 55006 if the table has pending deferred constraint checks.
 fn check_ddl_pending_constraints(backend: &Backend, ddl: &Ddl) -> Result<(), SqlError> {
+    let catalog = backend.catalog();
+    let check = |command: &str, table: &Arc<Table>| {
+        let mut tables = std::iter::once(table).chain(catalog.descendants(table));
+        tables.try_for_each(|table| deferred::check_no_pending_constraints(backend, command, table))
+    };
     match ddl {
-        Ddl::AlterTable { table, .. } | Ddl::SetTier(SetTier { table, .. }) => {
-            deferred::check_no_pending_constraints(backend, "ALTER TABLE", table)
-        }
-        Ddl::CreateIndex { table, .. } => deferred::check_no_pending_constraints(backend, "CREATE INDEX", table),
+        Ddl::AlterTable { table, .. } | Ddl::SetTier(SetTier { table, .. }) => check("ALTER TABLE", table),
+        Ddl::CreateIndex { table, .. } => check("CREATE INDEX", table),
         Ddl::Truncate { tables, .. } => {
             tables.iter().try_for_each(|table| deferred::check_no_pending_constraints(backend, "TRUNCATE", table))
         }
         Ddl::Drop { kind: DropKind::Table, relations, .. } => {
-            let catalog = backend.catalog();
-            let mut tables = relations.iter().filter_map(|oid| catalog.table(*oid));
-            tables.try_for_each(|table| deferred::check_no_pending_constraints(backend, "DROP TABLE", table))
+            relations.iter().filter_map(|oid| catalog.table(*oid)).try_for_each(|table| check("DROP TABLE", table))
         }
         _ => Ok(()),
     }
@@ -286,6 +290,12 @@ fn is_temporary_ddl(backend: &Backend, prepared: &Prepared) -> bool {
 /// Returns the tables that the statement must lock exclusively.
 pub fn tables_to_lock(backend: &Backend, ddl: &Ddl) -> Vec<Arc<Table>> {
     let catalog = backend.catalog();
+    partition::tables_to_lock(&catalog, ddl, || changed_tables(&catalog, ddl))
+}
+
+/// Returns the tables whose definitions or rows the statement may change, without regard to partitions.
+fn changed_tables(catalog: &Arc<Catalog>, ddl: &Ddl) -> Vec<Arc<Table>> {
+    let catalog = catalog.clone();
     let of = |oid: &Oid| table_of(&catalog, *oid);
     match ddl {
         // Foreign keys of other tables may be affected by a type change or a dropped key.

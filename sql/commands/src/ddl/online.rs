@@ -36,7 +36,7 @@ pub(crate) const CHANGES_PER_STEP: usize = 2_048;
 fn can_run_online(ddl: &Ddl) -> bool {
     match ddl {
         Ddl::AlterTable { table, actions, .. } => {
-            matches!(actions[..], [AlterTable::SetEngine(_)]) && table.copies.is_empty()
+            matches!(actions[..], [AlterTable::SetEngine(_)]) && table.copies.is_empty() && !table.is_partitioned()
         }
         Ddl::SetTier(_) => true,
         _ => false,

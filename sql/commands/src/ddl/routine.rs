@@ -138,6 +138,12 @@ impl DdlContext<'_> {
                 false => found.push(Dependent::Default(table.oid, at), format!("default value for {subject}"), object),
             }
         }
+        // CASCADE fails too, because a column of the partition key cannot be dropped.
+        if let Some(key) = table.partition_key().filter(|key| key.expressions().any(calls))
+            && let Some((at, _)) = table.live_columns().find(|(at, _)| key.uses(table, *at))
+        {
+            found.push(Dependent::Column(table.oid, at), format!("table {}", *name), object);
+        }
         for check in table.checks.iter().filter(|check| calls(&check.expression)) {
             let subject = format!("constraint {} on table {}", check.name, *name);
             found.push(Dependent::Check(table.oid, check.oid), subject, object);

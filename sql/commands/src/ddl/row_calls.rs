@@ -35,6 +35,12 @@ pub(super) async fn evaluate_defaults(
         let ty = default.ty();
         let is_volatile = default
             .any(|part| matches!(part, Expr::Call { function, .. } if function.volatility == Volatility::Volatile));
+        if is_volatile && table.is_partitioned() {
+            return Err(SqlError::unsupported(
+                "a new column of a partitioned table whose volatile default runs statements",
+            )
+            .into());
+        }
         require_all_rows_visible(backend, table.oid)?;
         // The rows of a remote table get their values when the change is propagated.
         let rows = match is_volatile && !table.clusters.is_empty() {

@@ -13,6 +13,7 @@ use cairn_sql_exec::client::NullClient;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::transaction::{deferred, locks};
 use cairn_sql_short::{Stop, TriggerEvent};
+use cairn_sql_types::SqlError;
 use cairn_txn::Wait;
 
 use crate::ddl::depend::{Dependent, Dependents};
@@ -57,7 +58,18 @@ impl DdlContext<'_> {
                 constraint.oid = self.edit.new_oid().map_err(stop_from_catalog_error)?.0;
             }
         }
-        self.replace_trigger(change.table.oid, change.before, after)
+        let Some(table) = self.catalog().table(change.table.oid).cloned() else {
+            return self.replace_trigger(change.table.oid, change.before, after);
+        };
+        match (change.before.filter(|own| table.parent_object(*own).is_some()), &after) {
+            (Some(own), None) => self.check_not_inherited(&table, own)?,
+            (Some(_), Some(_)) => {
+                return Err(SqlError::unsupported("changing a trigger that a partition inherits").into());
+            }
+            (None, _) => {}
+        }
+        self.replace_trigger(table.oid, change.before, after)?;
+        self.propagate(&table)
     }
 
     /// Removes a trigger, unless its relation has already been dropped.

@@ -392,12 +392,15 @@ fn check_tables_unchanged(plan: &ShortPlan, before: &Arc<Catalog>, now: &Arc<Cat
     if Arc::ptr_eq(before, now) {
         return Ok(());
     }
-    for table in plan.tables().iter().filter_map(|oid| before.table(*oid)) {
+    let tables = plan.tables().iter().filter_map(|oid| before.table(*oid));
+    let partitions = |catalog: &Catalog, table| catalog.partition_bounds(table).map(|bounds| bounds.tables());
+    for table in tables.flat_map(|table| std::iter::once(table).chain(before.descendants(table))) {
         let command = match now.table(table.oid) {
             None => "DROP TABLE",
             Some(new) if new.columns.len() != table.columns.len() => "ALTER TABLE",
             Some(new) if new.space != table.space => "TRUNCATE",
             Some(new) if !new.spaces().eq(table.spaces()) => "ALTER TABLE",
+            Some(new) if partitions(now, &**new) != partitions(before, &**table) => "ALTER TABLE",
             Some(_) => continue,
         };
         let message =

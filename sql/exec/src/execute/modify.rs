@@ -313,6 +313,15 @@ pub fn fires_triggers(backend: &Backend, prepared: &Prepared) -> bool {
         return matches!(statement, Statement::Ddl(ddl) if matches!(**ddl, Ddl::Truncate { .. }))
             && backend.catalog().tables().any(|table| table.calls_triggers(Event::Truncate));
     };
+    if table.is_in_partition_tree() {
+        // An update that moves a row also deletes and inserts it, so any trigger may fire.
+        return *prepared.calls_triggers.get_or_init(|| {
+            let catalog = backend.catalog();
+            let followers = catalog.followers(table, |_| true).into_iter().filter_map(|oid| catalog.table(oid));
+            !table.triggers.is_empty()
+                || followers.chain(catalog.descendants(table)).any(|own| !own.triggers.is_empty())
+        });
+    }
     if table.triggers.is_empty() && table.referenced_by.is_empty() {
         return false;
     }

@@ -178,6 +178,7 @@ async fn start_planned(
         .tables()
         .iter()
         .filter_map(|used| catalog.table(used.table))
+        .flat_map(|table| std::iter::once(table).chain(catalog.descendants(table)))
         .flat_map(|table| table.spaces())
         .collect();
     let active = backend.state.active().expect("a transaction is running");

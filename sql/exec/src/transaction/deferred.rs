@@ -6,8 +6,8 @@
 
 use std::time::Instant;
 
-use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{Deferral, Table};
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_short::ddl::Step;
 use cairn_sql_short::{Due, DueCheck, Stop};
 use cairn_sql_types::{SqlError, SqlState};
@@ -113,7 +113,7 @@ pub fn resolve_constraints(backend: &Backend, names: &[Vec<String>], deferred: b
         };
         let in_schema = |schema: &Oid| -> Vec<(Oid, Deferral)> {
             let tables = catalog.tables().filter(|table| table.schema == *schema);
-            tables.flat_map(|table| constraints_of(table, name)).collect()
+            tables.flat_map(|table| constraints_with_partitions(&catalog, table, name)).collect()
         };
         let matches = schemas.iter().map(in_schema).find(|matches| !matches.is_empty()).ok_or_else(|| {
             SqlError::new(SqlState::UNDEFINED_OBJECT, format!("constraint \"{name}\" does not exist"))
@@ -128,6 +128,24 @@ pub fn resolve_constraints(backend: &Backend, names: &[Vec<String>], deferred: b
         }
     }
     Ok(found)
+}
+
+/// Returns the table's constraints with this name, and those of its partitions that are attached to them.
+fn constraints_with_partitions(catalog: &Catalog, table: &Table, name: &str) -> Vec<(Oid, Deferral)> {
+    fn named_objects(table: &Table) -> impl Iterator<Item = (Oid, &str)> {
+        let indexes = table.indexes.iter().map(|index| (index.oid, &*index.name));
+        let keys = table.foreign_keys.iter().map(|key| (key.oid, &*key.name));
+        let triggers = table.triggers.iter().filter_map(|own| Some((own.oid(), &*own.constraint.as_ref()?.name)));
+        indexes.chain(keys).chain(triggers)
+    }
+    let mut found = constraints_of(table, name);
+    for (object, _) in named_objects(table).filter(|(_, own)| *own == name) {
+        for partition in catalog.partitions(table) {
+            let attached = named_objects(partition).filter(|(own, _)| partition.parent_object(*own) == Some(object));
+            found.extend(attached.flat_map(|(_, own)| constraints_with_partitions(catalog, partition, own)));
+        }
+    }
+    found
 }
 
 /// Returns the table's constraints with this name.

@@ -141,7 +141,8 @@ pub(crate) fn check_snapshot_covers_resolved_commits(backend: &Backend, prepared
 fn tables_have_in_doubt_writes(backend: &Backend, prepared: &Prepared) -> bool {
     let catalog = backend.catalog();
     let in_doubt = backend.core.in_doubt.transactions.borrow();
-    let spaces = prepared.tables().iter().filter_map(|used| Some(catalog.table(used.table)?.space));
+    let tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
+    let spaces = tables.flat_map(|table| std::iter::once(table).chain(catalog.descendants(table))).map(|own| own.space);
     backend.core.with_shard(|shard| {
         spaces.into_iter().any(|space| in_doubt.iter().any(|one| shard.may_write(&prepared::place(*one), space)))
     })

@@ -218,6 +218,8 @@ pub struct CreateTable {
     pub persistence: Persistence,
     pub on_commit: Option<cairn_sql_catalog::schema::OnCommit>,
     pub likes: Vec<Like>,
+    pub partition_by: Option<super::partition::PartitionBy>,
+    pub partition_of: Option<super::partition::PartitionOf>,
 }
 
 impl CreateTable {
@@ -235,6 +237,8 @@ impl CreateTable {
             persistence,
             on_commit: None,
             likes: Vec::new(),
+            partition_by: None,
+            partition_of: None,
         }
     }
 }
@@ -402,6 +406,8 @@ pub enum AlterIndex {
     Reset(Vec<(Name, Option<String>)>),
     /// SET TABLESPACE
     Tablespace(Name),
+    /// ATTACH PARTITION
+    Attach(ObjectName),
 }
 
 /// REINDEX
@@ -501,6 +507,8 @@ pub enum AlterAction {
     },
     Owner(Name),
     SetOptions(Vec<(Name, Option<String>)>),
+    /// ATTACH PARTITION, DETACH PARTITION
+    Partition(ObjectName, super::partition::PartitionAction),
     ResetOptions(Vec<Name>),
     SetLogged(bool),
     /// SET ACCESS METHOD, SET USING

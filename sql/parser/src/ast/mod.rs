@@ -9,6 +9,7 @@
 pub mod collation;
 pub mod ddl;
 pub mod object;
+pub mod partition;
 pub mod policy;
 pub mod routine;
 pub mod tables;
@@ -30,9 +31,16 @@ pub struct Name {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectName {
     pub parts: Vec<Name>,
+    /// ONLY precedes the name of a table, so its partitions are excluded.
+    pub only: bool,
 }
 
 impl ObjectName {
+    /// Creates a name from its parts.
+    pub fn of(parts: Vec<Name>) -> Self {
+        Self { parts, only: false }
+    }
+
     /// Returns the position of the first part.
     #[inline]
     pub fn pos(&self) -> Pos {
@@ -241,7 +249,7 @@ pub struct Call {
 impl Call {
     /// Builds the call `name(args)`.
     pub fn plain(name: &str, args: impl IntoIterator<Item = Expr>, pos: Pos) -> Self {
-        Self::of(ObjectName { parts: vec![Name { text: name.into(), pos }] }, args)
+        Self::of(ObjectName::of(vec![Name { text: name.into(), pos }]), args)
     }
 
     /// Builds a call of a possibly qualified function.

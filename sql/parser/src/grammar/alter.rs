@@ -6,6 +6,7 @@ use super::ddl::{drop_behavior, unsupported_object};
 use super::expr::expr;
 use super::grant::default_privileges;
 use super::maintenance::{alter_constraint, alter_index};
+use super::partition::{partition_action, relation_name};
 use super::routine::alter_function;
 use super::sequence::{sequence_option, sequence_options};
 use super::statistics::alter_statistics;
@@ -74,11 +75,7 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Ddl> {
     }
     p.skip(1);
     let if_exists = kind != ObjectKind::Schema && p.eat_words(&["if", "exists"]);
-    if kind == ObjectKind::Table {
-        p.eat_word("only");
-    }
-    let name = p.object_name()?;
-    p.eat_operator("*");
+    let name = if kind == ObjectKind::Table { relation_name(p)? } else { p.object_name()? };
     if p.eat_words(&["rename", "to"]) {
         return Ok(Ddl::Rename { kind, name, if_exists, to: p.name()? });
     }
@@ -110,7 +107,11 @@ fn alter_sequence(p: &mut Parser<'_>, name: ObjectName, if_exists: bool) -> Pars
 }
 
 fn alter_relation(p: &mut Parser<'_>, kind: ObjectKind, name: ObjectName, if_exists: bool) -> Parsed<Ddl> {
-    let actions = if p.is_word("rename") { vec![rename_action(p)?] } else { p.list(alter_action)? };
+    let actions = match p.word_ahead(0) {
+        Some("rename") => vec![rename_action(p)?],
+        Some("attach" | "detach") => vec![partition_action(p)?],
+        _ => p.list(alter_action)?,
+    };
     Ok(Ddl::AlterTable { kind, name, if_exists, actions })
 }
 
@@ -161,7 +162,7 @@ fn alter_action(p: &mut Parser<'_>) -> Parsed<AlterAction> {
             p.skip(1);
             Ok(AlterAction::SetTrigger(letter, which))
         }
-        // Rules, inheritance, partitions and typed tables are not supported.
+        // Rules, inheritance and typed tables are not supported.
         "enable" | "disable" | "inherit" | "attach" | "detach" | "validate" | "force" | "no" | "of" | "not" => {
             let second = p.word_ahead(1).unwrap_or_default().to_uppercase();
             p.unsupported(format!("ALTER TABLE {} {second}", word.to_uppercase()).trim_end(), pos)

@@ -13,7 +13,7 @@ use crate::lexer::token::{Pos, TokenKind};
 /// Builds a call of a function in `pg_catalog`.
 pub(super) fn system_call(name: &str, args: Vec<Expr>, pos: Pos) -> Expr {
     let part = |text: &str| Name { text: text.into(), pos };
-    let call = Call::of(ObjectName { parts: vec![part("pg_catalog"), part(name)] }, args);
+    let call = Call::of(ObjectName::of(vec![part("pg_catalog"), part(name)]), args);
     Expr { kind: ExprKind::Call(Box::new(call)), pos }
 }
 
@@ -36,7 +36,7 @@ pub(super) fn function_call(p: &mut Parser<'_>) -> Parsed<Option<Expr>> {
         1 if p.is_word("char") || p.is_word("interval") || p.is_word("timestamp") || p.is_word("time") => {
             return Err(p.unexpected_at(&p.ahead(2).clone()));
         }
-        1 => ObjectName { parts: vec![p.function_or_type_name()?] },
+        1 => ObjectName::of(vec![p.function_or_type_name()?]),
         _ => {
             let first = p.name()?;
             p.object_name_from(first)?

@@ -21,13 +21,13 @@ fn collation_option(p: &mut Parser<'_>) -> Parsed<CollationOption> {
     let name = p.label()?;
     let pos = p.pos();
     let value = match p.eat_operator("=") {
-        false => ObjectName { parts: vec![Name { text: "true".into(), pos }] },
+        false => ObjectName::of(vec![Name { text: "true".into(), pos }]),
         true => match p.attempt(Parser::text_constant) {
-            Some(text) => ObjectName { parts: vec![Name { text, pos }] },
+            Some(text) => ObjectName::of(vec![Name { text, pos }]),
             None if let Some(number) = p.attempt(Parser::signed_integer) => {
-                ObjectName { parts: vec![Name { text: number.to_string().into(), pos }] }
+                ObjectName::of(vec![Name { text: number.to_string().into(), pos }])
             }
-            None => p.any_name().or_else(|_| p.label().map(|word| ObjectName { parts: vec![word] }))?,
+            None => p.any_name().or_else(|_| p.label().map(|word| ObjectName::of(vec![word])))?,
         },
     };
     Ok(CollationOption { name, value })

@@ -16,10 +16,7 @@ pub(super) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parsed<Ddl> {
         false => (false, Some(p.name()?)),
     };
     p.expect_word("on")?;
-    // ONLY has no effect, because there are no partitions and no inheritance.
-    p.eat_word("only");
-    let table = p.object_name()?;
-    p.eat_operator("*");
+    let table = super::partition::relation_name(p)?;
     let method = if p.eat_word("using") { Some(p.name()?) } else { None };
     let columns = p.parenthesized(index_item)?;
     let mut options = KeyOptions::default();

@@ -8,6 +8,7 @@ use super::alter::{generated_when, identity_options};
 use super::constraint_attributes::{column_attributes, table_attributes};
 use super::create_index::{index_item, key_options, nulls_not_distinct};
 use super::expr::{expr, operator_name, restricted_expr};
+use super::partition::{partition_by, partition_of};
 use super::query::query;
 use super::types::type_name;
 use super::view::with_data_clause;
@@ -28,8 +29,10 @@ pub(super) fn create_table(p: &mut Parser<'_>, persistence: Persistence) -> Pars
     if p.is_word("of") {
         return p.unsupported("CREATE TABLE OF", pos);
     }
-    if p.are_words(&["partition", "of"]) {
-        return p.unsupported("table partitioning", pos);
+    if p.eat_words(&["partition", "of"]) {
+        partition_of(p, &mut table)?;
+        table_clauses(p, &mut table)?;
+        return Ok(Ddl::CreateTable(table));
     }
     let mut names = Vec::new();
     if p.is('(') {
@@ -39,7 +42,7 @@ pub(super) fn create_table(p: &mut Parser<'_>, persistence: Persistence) -> Pars
         }
     }
     table_clauses(p, &mut table)?;
-    if p.eat_word("as") {
+    if table.partition_by.is_none() && p.eat_word("as") {
         return create_table_as(p, table, names);
     }
     if !names.is_empty() {
@@ -124,7 +127,7 @@ pub(super) fn table_clauses(p: &mut Parser<'_>, table: &mut CreateTable) -> Pars
         let pos = p.pos();
         match p.word_ahead(0) {
             Some("inherits") => return p.unsupported("table inheritance", pos),
-            Some("partition") => return p.unsupported("table partitioning", pos),
+            Some("partition") if table.partition_by.is_none() => table.partition_by = Some(partition_by(p)?),
             Some("on") if p.are_words(&["on", "commit"]) => {
                 p.skip(2);
                 let actions = [

@@ -161,12 +161,7 @@ pub(super) fn drop_behavior(p: &mut Parser<'_>) -> bool {
 pub(super) fn truncate(p: &mut Parser<'_>) -> Parsed<Ddl> {
     p.skip(1);
     p.eat_word("table");
-    let tables = p.list(|p| {
-        p.eat_word("only");
-        let name = p.object_name()?;
-        p.eat_operator("*");
-        Ok(name)
-    })?;
+    let tables = p.list(super::partition::relation_name)?;
     let restart_identity = p.eat_words(&["restart", "identity"]);
     if !restart_identity {
         p.eat_words(&["continue", "identity"]);

@@ -145,9 +145,7 @@ pub(super) fn delete(p: &mut Parser<'_>, with: Option<With>) -> Parsed<Delete> {
 
 /// `[ONLY] name [*] [[AS] alias]`. A word in `stops` is not read as an alias.
 pub(super) fn target_table(p: &mut Parser<'_>, stops: &[&str]) -> Parsed<(ObjectName, Option<Name>)> {
-    p.eat_word("only");
-    let table = p.object_name()?;
-    p.eat_operator("*");
+    let table = super::partition::relation_name(p)?;
     let stop = stops.iter().any(|word| p.is_word(word));
     let alias = if stop { None } else { alias_name(p)? };
     Ok((table, alias))

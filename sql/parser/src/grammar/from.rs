@@ -92,12 +92,7 @@ fn table_primary(p: &mut Parser<'_>) -> Parsed<TableRef> {
     if lateral {
         return Err(p.unexpected());
     }
-    let only_parens = p.eat_word("only") && p.eat('(');
-    let name = p.object_name()?;
-    if only_parens {
-        p.expect(')')?;
-    }
-    p.eat_operator("*");
+    let name = super::partition::relation_name(p)?;
     let alias = table_alias(p)?;
     let pos = name.pos();
     let kind = match p.is_word("tablesample") {

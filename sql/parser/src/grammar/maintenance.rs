@@ -80,7 +80,10 @@ pub(super) fn alter_index(p: &mut Parser<'_>, name: ObjectName, if_exists: bool)
             p.skip(1);
             AlterIndex::Reset(storage_options(p)?)
         }
-        (Some("attach"), _) => return p.unsupported("ALTER INDEX ATTACH PARTITION", pos),
+        (Some("attach"), Some("partition")) => {
+            p.skip(2);
+            AlterIndex::Attach(p.object_name()?)
+        }
         (Some("depends" | "no"), _) => return p.unsupported("ALTER INDEX DEPENDS ON EXTENSION", pos),
         (Some("alter"), _) => return p.unsupported("ALTER INDEX ALTER COLUMN", pos),
         _ => return Err(p.unexpected()),

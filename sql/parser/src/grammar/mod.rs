@@ -29,6 +29,7 @@ mod merge;
 mod notify;
 mod object;
 mod parser;
+mod partition;
 mod policy;
 mod primary;
 mod query;

@@ -265,11 +265,11 @@ impl<'a> Parser<'a> {
         }
         if parts.len() > 4 {
             parts.pop();
-            let name = ObjectName { parts }.display().to_string();
+            let name = ObjectName::of(parts).display().to_string();
             let message = format!("improper relation name (too many dotted names): {name}");
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        Ok(ObjectName { parts })
+        Ok(ObjectName::of(parts))
     }
 
     pub(super) fn object_name_from(&mut self, first: Name) -> Parsed<ObjectName> {
@@ -278,14 +278,14 @@ impl<'a> Parser<'a> {
             parts.push(self.label()?);
         }
         if parts.len() > 3 {
-            let name = ObjectName { parts };
+            let name = ObjectName::of(parts);
             return Err(SqlError::new(
                 SqlState::SYNTAX_ERROR,
                 format!("improper qualified name (too many dotted names): {}", name.display()),
             )
             .at(name.pos() + 1));
         }
-        Ok(ObjectName { parts })
+        Ok(ObjectName::of(parts))
     }
 
     /// Parses an integer literal with an optional sign.
@@ -323,7 +323,7 @@ impl<'a> Parser<'a> {
         while self.eat('.') {
             parts.push(self.label()?);
         }
-        Ok(ObjectName { parts })
+        Ok(ObjectName::of(parts))
     }
 
     /// Returns whether the current token is an integer or a sign.

@@ -59,7 +59,7 @@ fn routine_kind(p: &mut Parser<'_>) -> Parsed<&'static str> {
 
 /// `func_name`. An unqualified name may be a keyword such as `is` or `left`.
 pub(super) fn routine_name(p: &mut Parser<'_>) -> Parsed<ObjectName> {
-    if p.is_name() { p.object_name() } else { Ok(ObjectName { parts: vec![p.function_or_type_name()?] }) }
+    if p.is_name() { p.object_name() } else { Ok(ObjectName::of(vec![p.function_or_type_name()?])) }
 }
 
 /// A type name, or `table.column%TYPE`.

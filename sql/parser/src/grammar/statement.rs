@@ -228,12 +228,7 @@ fn vacuum(p: &mut Parser<'_>) -> Parsed<Utility> {
 fn lock_table(p: &mut Parser<'_>) -> Parsed<Utility> {
     p.skip(1);
     p.eat_word("table");
-    let tables = p.list(|p| {
-        p.eat_word("only");
-        let name = p.object_name()?;
-        p.eat_operator("*");
-        Ok(name)
-    })?;
+    let tables = p.list(super::partition::relation_name)?;
     let (mut mode, mut wanted) = (TableLock::Exclusive, CHANGE);
     if p.eat_word("in") {
         let modes = TABLE_LOCKS.iter().find(|(words, ..)| p.are_words(words));

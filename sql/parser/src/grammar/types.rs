@@ -113,7 +113,7 @@ fn sql_type(p: &mut Parser<'_>, word: &str, pos: Pos) -> Parsed<Option<TypeName>
         }
         _ => return Ok(None),
     };
-    let name = ObjectName { parts: vec![Name { text: name.into(), pos }] };
+    let name = ObjectName::of(vec![Name { text: name.into(), pos }]);
     Ok(Some(TypeName { name, system: true, modifiers, interval_fields: None, dimensions: 0, setof: false, pos }))
 }
 

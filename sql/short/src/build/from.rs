@@ -95,6 +95,10 @@ impl Builder<'_> {
                 let FromItem::Table { alias, .. } = item_of(from, *rel)? else { return Err(NotShort("no table")) };
                 self.table((*rel, alias, shape), (&access.method, used), may_stop)?
             }
+            Source::Partitions(scan) => {
+                let FromItem::Table { alias, .. } = item_of(from, scan.rel)? else { return Err(NotShort("no table")) };
+                self.partitions(scan, alias, may_stop)?
+            }
             Source::Query(rel, path) => {
                 let (stream, alias, columns) = match item_of(from, *rel)? {
                     FromItem::Subquery { subquery, alias, .. } => {

@@ -7,6 +7,7 @@
 mod expression;
 mod from;
 mod grouping;
+mod partitions;
 mod query;
 mod select;
 mod table;
@@ -29,8 +30,10 @@ use crate::explain::{Explain, Names};
 use crate::plan::query::Demand;
 use crate::plan::{Kind, NotShort, Planned, Planner};
 
+pub(crate) use partitions::BranchTemplate;
 pub(crate) use select::row_locks;
 pub(crate) use table::column_read_set;
+pub(crate) use write::arbiters;
 
 /// Who finds the rows of a write.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,24 +111,7 @@ struct Mark {
 
 /// Plans and builds a query or a write.
 pub(crate) fn statement(planner: &Planner<'_>, statement: &Statement, rows: Rows) -> Planned<Built> {
-    let mut builder = Builder {
-        planner,
-        registers: Vec::new(),
-        relations: FxHashMap::default(),
-        aliases: Vec::new(),
-        reads: RefCell::default(),
-        subplans: Vec::new(),
-        own_subplans: Vec::new(),
-        subplan_nodes: Vec::new(),
-        epoch: None,
-        ctes: Vec::new(),
-        cte_slots: FxHashMap::default(),
-        tables: Vec::new(),
-        effects: 0,
-        may_nest: false,
-        names: Names::default(),
-        profile: Profile::default(),
-    };
+    let mut builder = Builder::new(planner);
     let (root, row_query) = match statement {
         Statement::Query(query) => (builder.top_query(query)?, None),
         write => builder.write(write, rows)?,
@@ -159,7 +145,28 @@ impl Stream {
     }
 }
 
-impl Builder<'_> {
+impl<'p> Builder<'p> {
+    fn new(planner: &'p Planner<'p>) -> Self {
+        Self {
+            planner,
+            registers: Vec::new(),
+            relations: FxHashMap::default(),
+            aliases: Vec::new(),
+            reads: RefCell::default(),
+            subplans: Vec::new(),
+            own_subplans: Vec::new(),
+            subplan_nodes: Vec::new(),
+            epoch: None,
+            ctes: Vec::new(),
+            cte_slots: FxHashMap::default(),
+            tables: Vec::new(),
+            effects: 0,
+            may_nest: false,
+            names: Names::default(),
+            profile: Profile::default(),
+        }
+    }
+
     /// Plans and builds a query that is not nested in an expression or in FROM.
     fn top_query(&mut self, query: &Query) -> Planned<Stream> {
         let path = self.planner.query(query, &Demand::all(false))?;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use cairn_sql_binder::tree::{LockWait, ROW_ID_COLUMN, RelId};
+use cairn_sql_binder::tree::{LockWait, RelId};
 use cairn_sql_types::row::RowLayout;
 use cairn_txn::ColumnReadSet;
 
@@ -26,6 +26,12 @@ pub(super) struct ScannedTable {
     pub(super) lock: Option<LockWait>,
 }
 
+impl ScannedTable {
+    pub(super) fn without_index(target: Arc<ScanTarget>) -> Self {
+        Self { target, index: None, lock: None }
+    }
+}
+
 /// A set of columns of a row. A query depends only on the columns that it uses of a looked-up row, so a concurrent
 /// change of other columns is not a conflict. For example, TPC-C's New-Order reads a warehouse's tax rate while every
 /// Payment updates the same row's year-to-date total.
@@ -43,7 +49,7 @@ impl ColumnReadSet for Columns {
 
 /// Returns the read set of these columns, or `None` if they are the whole row.
 pub(crate) fn column_read_set(shape: &TableShape, read: impl Iterator<Item = usize>) -> Option<Arc<dyn ColumnReadSet>> {
-    let mut columns: Vec<usize> = read.filter(|column| *column != ROW_ID_COLUMN).collect();
+    let mut columns: Vec<usize> = read.filter(|column| *column < shape.layout.len()).collect();
     columns.sort_unstable();
     columns.dedup();
     (columns.len() < shape.layout.len())
@@ -69,7 +75,13 @@ impl Builder<'_> {
         Ok(self.with_subplans(Stream { explain, ..stream }))
     }
 
-    fn access(&mut self, target: &Arc<ScanTarget>, alias: &str, method: &Method, may_stop: bool) -> Planned<Stream> {
+    pub(super) fn access(
+        &mut self,
+        target: &Arc<ScanTarget>,
+        alias: &str,
+        method: &Method,
+        may_stop: bool,
+    ) -> Planned<Stream> {
         let (shape, output) = (&*target.shape, target.output);
         let (node, explain) = match method {
             Method::Index(scan) => {

@@ -27,6 +27,7 @@ use crate::plan::{NotShort, Planned, inserted_values, lock_for};
 use crate::shape::{IndexRef, TableShape};
 use crate::write::operator::{Action, Conflict, ConflictUpdate, Write, WritePlan};
 use crate::write::policies::PolicyPlan;
+use crate::write::routing::RoutingPlan;
 
 /// A write that lacks only its constraints and RETURNING.
 struct Draft<'s> {
@@ -58,6 +59,9 @@ impl Builder<'_> {
             Statement::Merge(merge) => (self.merge(merge, rows)?, &merge.checks, &[]),
             _ => return Err(NotShort("this statement in WITH")),
         };
+        if draft.table.is_partitioned() && draft.row_query.is_some() && !matches!(statement, Statement::Insert(_)) {
+            return Err(NotShort("a change of a partitioned table whose rows the analytics executor finds"));
+        }
         let Draft { input, row_query, table, rel, target, actions, merge, conflict } = draft;
         let schema = self.planner.write_schema(table, actions.iter().any(|action| action.event != Event::Insert))?;
         self.may_nest |= schema.tables.iter().any(|own| own.fires_triggers)
@@ -67,8 +71,11 @@ impl Builder<'_> {
         if conflict.is_some() {
             explain = explain.with_text("Conflict Resolution");
         }
-        let (policies, checks) = (self.policy_checks(checks, rel)?, compile_checks(checks, rel)?);
-        let plan = WritePlan { schema, checks, policies, input: input.output(), target, actions, merge, conflict };
+        let policies = self.policy_checks(checks, rel)?;
+        let routing = table.is_partitioned().then(|| self.routing(statement, table, (rel, checks)));
+        let checks = if routing.is_some() { Vec::new() } else { compile_checks(checks, rel)? };
+        let plan =
+            WritePlan { schema, checks, policies, input: input.output(), target, actions, merge, conflict, routing };
         let stream = Stream {
             node: Write::plan(input.node, plan),
             explain: explain.over(input.explain),
@@ -94,6 +101,26 @@ impl Builder<'_> {
             |event| checks.iter().filter(move |check| check.policy_event() == Some(event)).map(|check| &check.expr);
         let (on_insert, on_update) = (self.expressions(of(Event::Insert))?, self.expressions(of(Event::Update))?);
         Ok(Some(PolicyPlan { row, on_insert, on_update }))
+    }
+
+    fn routing(
+        &mut self,
+        statement: &Statement,
+        table: &Table,
+        (rel, checks): (RelId, &[BoundCheck]),
+    ) -> Arc<RoutingPlan> {
+        let may_nest =
+            |own: &&Arc<Table>| !(own.triggers.is_empty() && own.checks.is_empty() && own.referenced_by.is_empty());
+        self.may_nest |= self.planner.catalog.descendants(table).iter().any(may_nest);
+        let arbiter = match statement {
+            Statement::Insert(insert) => insert.on_conflict.as_ref().and_then(|conflict| conflict.arbiter),
+            // Only the core can identify the rows of a partitioned table.
+            _ => {
+                self.profile.has_row_source = false;
+                None
+            }
+        };
+        Arc::new(RoutingPlan::new(self.planner, (rel, checks.to_vec()), arbiter, self.new_register()))
     }
 
     /// Starts a write with the rows of a query.
@@ -222,7 +249,7 @@ fn pairs(values: &[(usize, Expr)]) -> impl Iterator<Item = (usize, &Expr)> {
 }
 
 /// Returns the unique keys and the exclusion constraints whose conflicts are handled.
-fn arbiters(shape: &TableShape, arbiter: Option<Oid>) -> (Vec<IndexRef>, Vec<usize>) {
+pub(crate) fn arbiters(shape: &TableShape, arbiter: Option<Oid>) -> (Vec<IndexRef>, Vec<usize>) {
     let is_chosen = |which: IndexRef| {
         arbiter.is_none_or(|arbiter| match (shape.index(which), &shape.table.key) {
             (Some(own), _) => own.index.oid == arbiter,

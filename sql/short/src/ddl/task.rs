@@ -10,8 +10,8 @@ use cairn_sql_types::Datum;
 use super::domain::check_domain;
 use super::rewrite::{NewValues, fill_generated, retype_rows};
 use super::{
-    DataContext, ScanPosition, Step, check_empty, check_foreign_key, check_not_null, check_rows, copy_space,
-    fill_column, fill_index, insert_rows, move_rows,
+    DataContext, ScanPosition, Step, check_empty, check_foreign_key, check_not_null, check_partition, check_rows,
+    copy_space, fill_column, fill_index, insert_rows, move_rows,
 };
 use crate::api::Stop;
 
@@ -104,6 +104,13 @@ pub enum Task {
         /// The constraint.
         key: ForeignKey,
     },
+    /// ATTACH PARTITION: raises 23514 if a row of a leaf partition belongs to another one.
+    CheckPartition {
+        /// The partition.
+        table: Arc<Table>,
+        /// Whether it is in the default partition, which a new sibling narrows.
+        is_default: bool,
+    },
     /// CREATE DATABASE ... TEMPLATE: copies a space unchanged.
     CopySpace {
         /// The source space.
@@ -132,6 +139,7 @@ impl Task {
             | Task::CheckEmpty { table, .. }
             | Task::Check { table, .. }
             | Task::CheckDomain { table, .. }
+            | Task::CheckPartition { table, .. }
             | Task::CheckForeignKey { table, .. } => Some(table),
             Task::CopySpace { .. } | Task::InsertRows { .. } => None,
         }
@@ -163,6 +171,7 @@ impl Task {
             Task::Check { table, check } => check_rows(data, table, check, place),
             Task::CheckDomain { table, column, altered } => check_domain(data, table, *column, *altered, place),
             Task::CheckForeignKey { table, key } => check_foreign_key(data, table, key, place),
+            Task::CheckPartition { table, is_default } => check_partition(data, table, *is_default, place),
             Task::CopySpace { from, to } => copy_space(data, *from, *to, place),
             Task::InsertRows { table, rows } => insert_rows(data, table, rows, place),
         }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use cairn_base::SpaceId;
 use cairn_sql_binder::NamedLock;
 use cairn_sql_binder::tree::{LockStrength, LockWait};
+use cairn_sql_catalog::partition::ColumnMap;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::Datum;
 use cairn_txn::{Lock, LockMode, ReadView, Shard, Txn, TxnError, Wait};
@@ -17,6 +18,7 @@ use super::register::RegisterId;
 use super::{Context, Node, Operator};
 use crate::api::{ExecContext, Stop, sql_error};
 use crate::eval::Source;
+use crate::partition::locate;
 use crate::shape::TableShape;
 use crate::write::encode_given;
 
@@ -32,6 +34,12 @@ impl RowLock {
     /// Locks a row. Returns `false` if SKIP LOCKED skipped it.
     #[inline]
     pub(crate) fn acquire(&self, shard: &mut Shard, txn: &mut Txn, key: &[u8]) -> Result<bool, Stop> {
+        self.acquire_in(&self.table, shard, txn, key)
+    }
+
+    /// Locks a row that `table` stores, which is the lock's own table or one of its partitions.
+    #[inline]
+    fn acquire_in(&self, table: &Table, shard: &mut Shard, txn: &mut Txn, key: &[u8]) -> Result<bool, Stop> {
         let mode = match self.strength {
             LockStrength::KeyShare => LockMode::KeyShare,
             LockStrength::Share => LockMode::Share,
@@ -43,14 +51,13 @@ impl RowLock {
             LockWait::NoWait => Wait::NoWait,
             LockWait::SkipLocked => Wait::SkipLocked,
         };
-        match shard.lock(txn, self.table.space, key, mode, wait) {
+        match shard.lock(txn, table.space, key, mode, wait) {
             Ok(Lock::Granted) => Ok(true),
             Ok(Lock::Skipped) => Ok(false),
             Ok(Lock::Queued(ticket)) => Err(Stop::Wait(ticket)),
             Err(error @ TxnError::LockNotAvailable) => {
                 let mut error = sql_error(&error);
-                error.fields_mut().message =
-                    format!("could not obtain lock on row in relation \"{}\"", self.table.name);
+                error.fields_mut().message = format!("could not obtain lock on row in relation \"{}\"", table.name);
                 Err(error.into())
             }
             Err(error) => Err(error.into()),
@@ -108,6 +115,25 @@ pub(crate) fn check_unchanged(
     Err(Stop::Restart)
 }
 
+/// Like [`check_unchanged`], for a partition's row that the statement has read in the parent's format.
+fn check_converted(
+    (shard, txn): (&Shard, &mut Txn),
+    view: ReadView,
+    map: &ColumnMap,
+    key: &[u8],
+    seen: &[u8],
+) -> Result<(), Stop> {
+    let mut converted = Vec::new();
+    if let Some(row) = read_in_view((shard, txn), view.at_current_snapshot(), map.partition.space, key)? {
+        map.convert(&row, &mut converted)?;
+        if converted == seen {
+            return Ok(());
+        }
+    }
+    txn.mark_stale();
+    Err(Stop::Restart)
+}
+
 /// Locks the table rows of each input row.
 pub(crate) struct LockRows {
     input: Box<dyn Operator>,
@@ -134,12 +160,18 @@ impl Operator for LockRows {
                 return Ok(true);
             };
             if let Source::Row { key, row, .. } = cx.state.registers[*register].source() {
-                if !lock.acquire(cx.exec.shard, cx.exec.txn, key)? {
+                let (table, key) =
+                    if lock.table.is_partitioned() { locate(cx.exec.catalog, key)? } else { (&lock.table, key) };
+                if !lock.acquire_in(table, cx.exec.shard, cx.exec.txn, key)? {
                     self.next = None;
                     continue;
                 }
                 if lock.wait == LockWait::SkipLocked || cx.exec.txn.is_ahead_of(&cx.state.view) {
-                    check_unchanged((cx.exec.shard, cx.exec.txn), cx.state.view, (lock.table.space, key), Some(row))?;
+                    let reader = (&*cx.exec.shard, &mut *cx.exec.txn);
+                    match lock.table.is_partitioned() {
+                        true => check_converted(reader, cx.state.view, &ColumnMap::new(&lock.table, table), key, row)?,
+                        false => check_unchanged(reader, cx.state.view, (table.space, key), Some(row))?,
+                    }
                 }
                 // Locking takes the core for each row anyway.
                 cx.work.allow(8);

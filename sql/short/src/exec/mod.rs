@@ -17,6 +17,7 @@ pub(crate) mod function;
 pub(crate) mod join;
 pub(crate) mod lock;
 pub(crate) mod materialize;
+pub(crate) mod partitions;
 pub(crate) mod register;
 pub(crate) mod scan;
 pub(crate) mod sets;

@@ -87,6 +87,13 @@ impl Register {
         self.row.extend_from_slice(row);
     }
 
+    /// Changes the layout of stored rows, for a register that the partitions of a table share.
+    pub(crate) fn set_layout(&mut self, layout: &Arc<RowLayout>) {
+        if !self.layout.as_ref().is_some_and(|own| Arc::ptr_eq(own, layout)) {
+            self.layout = Some(layout.clone());
+        }
+    }
+
     /// Makes every column NULL, as on the nullable side of an outer join.
     pub(crate) fn clear(&mut self) {
         self.change(Content::Empty);
@@ -109,6 +116,11 @@ impl RowSource for Register {
 
     fn row_id(&self) -> Result<Datum, SqlError> {
         self.source().row_id()
+    }
+
+    fn partition_row(&self) -> Option<(u32, &[u8])> {
+        let (partition, key) = crate::partition::split_key(&self.key).filter(|_| self.content == Content::Stored)?;
+        Some((partition.0, key))
     }
 }
 

@@ -35,6 +35,8 @@ pub(crate) struct Input {
 pub(crate) enum Source {
     /// A table, with the conjuncts that bound its scan.
     Table(RelId, Arc<TableShape>, Access, Conjuncts),
+    /// A partitioned table.
+    Partitions(Box<super::partitions::PartitionScan>),
     /// A subquery or an inlined CTE.
     Query(RelId, QueryPath),
     /// An item for which there is nothing to decide.
@@ -131,6 +133,9 @@ impl Planner<'_> {
     ) -> Planned<Vec<Rc<Input>>> {
         let plain = |rel: &RelId, cost: Cost| Ok(vec![Input::new(Source::Plain(*rel), conjuncts, cost, 0)]);
         match item.from {
+            FromItem::Table { rel, table, .. } if table.is_partitioned() => {
+                Ok(self.partition_inputs(*rel, table, conjuncts, goal.order))
+            }
             FromItem::Table { rel, table, .. } => Ok(self.table_inputs(*rel, table, conjuncts, goal.order)),
             FromItem::Subquery { rel, subquery, .. } => {
                 self.query_inputs(*rel, conjuncts, goal, |demand| self.closed_query(subquery, demand))
@@ -166,7 +171,7 @@ impl Planner<'_> {
         }
     }
 
-    fn table_inputs(
+    pub(super) fn table_inputs(
         &self,
         rel: RelId,
         table: &Arc<Table>,

@@ -250,7 +250,11 @@ impl JoinSearch<'_, '_> {
 
 /// Returns whether an input looks up its rows in an index by the values of other relations, or has a single row.
 fn is_found_by_key(input: &Input, item: &Item<'_>) -> bool {
-    let Source::Table(_, _, access, used) = &input.source else { return false };
+    let (access, used) = match &input.source {
+        Source::Table(_, _, access, used) => (access, used),
+        Source::Partitions(scan) => (&scan.sample.1, &scan.sample.2),
+        _ => return false,
+    };
     let is_join = |conjunct: &Rc<Conjunct>| conjunct.relations.iter().any(|rel| !item.provides.contains(rel));
     access.is_single() || used.iter().any(|conjunct| is_join(conjunct) && equality(&conjunct.expr).is_some())
 }

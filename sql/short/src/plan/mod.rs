@@ -10,6 +10,7 @@ pub(crate) mod cte;
 mod from;
 pub(crate) mod input;
 pub(crate) mod join_order;
+pub(crate) mod partitions;
 pub(crate) mod query;
 pub(crate) mod references;
 pub(crate) mod select;
@@ -249,7 +250,12 @@ impl<'a> Planner<'a> {
     /// Returns the shape of a table, which is built once per statement.
     pub(crate) fn shape(&self, table: &Arc<Table>) -> Arc<TableShape> {
         let mut shapes = self.shapes.borrow_mut();
-        shapes.entry(table.oid).or_insert_with(|| Arc::new(TableShape::new(table, self.catalog))).clone()
+        let new = || Arc::new(TableShape::new(table, self.catalog));
+        match shapes.entry(table.oid).or_insert_with(new) {
+            // The statement names a partitioned table both with and without ONLY.
+            known if known.table.is_partitioned() != table.is_partitioned() => new(),
+            known => known.clone(),
+        }
     }
 
     fn statistics(&self, table: &Arc<Table>) -> Arc<TableStatistics> {

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::{BoundCheck, RelId};
 use cairn_sql_binder::{BindSettings, Binder};
+use cairn_sql_catalog::partition::ColumnMap;
 use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Oid, Table};
 use cairn_txn::LockMode;
 
 use super::{NotShort, Planner};
 use crate::catalog_context;
 use crate::eval::{Code, compile};
+use crate::partition::PartitionConstraint;
 use crate::shape::{IndexRef, TableShape};
 
 /// The written table, followed by all tables that referential actions can modify.
@@ -31,6 +33,8 @@ pub(crate) struct WriteTable {
     pub(crate) checks: Vec<Check>,
     /// Generated columns. Source 0 is the new row.
     pub(crate) generated: Vec<(usize, Code)>,
+    /// The partition constraint, if the table is a partition.
+    pub(crate) partition: Option<Box<PartitionConstraint>>,
     /// Whether the table has triggers that the write must ask the session to fire.
     pub(crate) fires_triggers: bool,
 }
@@ -60,6 +64,12 @@ pub(crate) struct ChildKey {
     pub(crate) child: usize,
     /// The index for finding referencing rows. Without one, the table is scanned.
     pub(crate) index: Option<ChildIndex>,
+    /// If the key references an ancestor of the table: the key as declared, through which that ancestor is searched.
+    /// The referenced columns in `key` are then the table's own.
+    pub(crate) declared: Option<Box<ParentKey>>,
+    /// If the referencing table is a partition that inherits the key: its columns in the ancestor that declares the key.
+    /// The statement triggers of an action are that ancestor's.
+    pub(crate) inherited: Option<ColumnMap>,
     /// The defaults of the referencing columns, for SET DEFAULT.
     pub(crate) defaults: Vec<(usize, Code)>,
 }
@@ -75,6 +85,9 @@ impl Planner<'_> {
     /// Collects the tables that a write to `table` can affect. `removes` is set if the write can delete or change keys,
     /// so that referencing tables matter.
     pub(crate) fn write_schema(&self, table: &Arc<Table>, removes: bool) -> Result<WriteSchema, NotShort> {
+        if !table.is_partitioned() && self.catalog.table(table.oid).is_some_and(|own| own.is_partitioned()) {
+            return Err(NotShort("a write through a view that reads ONLY a partitioned table"));
+        }
         let mut schema = WriteSchema { tables: Vec::new() };
         let mut pending = vec![table.oid];
         let mut at = 0;
@@ -93,12 +106,23 @@ impl Planner<'_> {
             let not_null = table.live_columns().filter(|(_, column)| column.not_null).map(|(at, _)| at).collect();
             // The statement carries the checks of its own table. Referential actions need them for other tables, and
             // for a self-referencing one.
-            let follows = at > 1 || table.referenced_by.iter().any(|(child, _)| *child == table.oid);
+            let follows = at > 1 || children.iter().any(|child| child.child == 0);
             let checks = if removes && follows { self.table_checks(table)? } else { Vec::new() };
             let generated = self.generated(table)?;
             let (shape, fires_triggers) =
                 (self.shape(table), !self.options.triggers_called && !table.triggers.is_empty());
-            schema.tables.push(WriteTable { shape, parents, children, not_null, checks, generated, fires_triggers });
+            let partition = PartitionConstraint::of(table, self.catalog);
+            let partition = partition.map_err(|_| NotShort("a partition key that cannot be bound"))?;
+            schema.tables.push(WriteTable {
+                shape,
+                parents,
+                children,
+                not_null,
+                checks,
+                generated,
+                partition,
+                fires_triggers,
+            });
         }
         Ok(schema)
     }
@@ -173,7 +197,8 @@ impl Planner<'_> {
 
     fn children(&self, table: &Arc<Table>, pending: &mut Vec<Oid>) -> Result<Vec<ChildKey>, NotShort> {
         let mut children = Vec::new();
-        for (child, constraint) in &table.referenced_by {
+        let targets = std::iter::once(table).chain(self.catalog.ancestors(table));
+        for (target, (child, constraint)) in targets.flat_map(|own| own.referenced_by.iter().map(move |by| (own, by))) {
             let child_table = self.table(*child)?;
             let Some(key) = child_table.foreign_keys.iter().find(|key| key.oid == *constraint) else { continue };
             if key.apart {
@@ -187,11 +212,22 @@ impl Planner<'_> {
                 }
             };
             let shape = self.shape(child_table);
+            let (mut own, mut declared) = (key.clone(), None);
+            if target.oid != table.oid {
+                own.target_columns = ColumnMap::new(target, table).positions(&key.target_columns);
+                declared = Some(Box::new(self.parent(key)?));
+            }
+            let (mut owner, mut oid) = (child_table, key.oid);
+            while let Some((of, parent)) = owner.parent_object(oid).zip(self.catalog.ancestors(owner).next()) {
+                (owner, oid) = (parent, of);
+            }
             children.push(ChildKey {
-                key: key.clone(),
                 child: position,
-                index: child_index(&shape, key),
+                index: child_index(&shape, &own),
+                declared,
+                inherited: (owner.oid != *child).then(|| ColumnMap::new(owner, child_table)),
                 defaults: self.set_defaults(child_table, key)?,
+                key: own,
             });
         }
         Ok(children)

@@ -105,6 +105,9 @@ impl Planner<'_> {
 
     fn single_write(&self, written: Written<'_>, change: SingleChange) -> Option<SingleWrite> {
         let Written { table, rel, event, values, checks, returning } = written;
+        if table.is_partitioned() {
+            return None;
+        }
         let schema = self.write_schema(table, event != Event::Insert).ok()?;
         let is_changed = |column: &usize| {
             event == Event::Delete || table.columns[*column].generated || values.iter().any(|(own, _)| own == column)
@@ -160,6 +163,9 @@ impl Planner<'_> {
         locks: bool,
         names: &mut Names,
     ) -> Option<(Lookup, Explain)> {
+        if table.is_partitioned() {
+            return None;
+        }
         let (shape, conjuncts) =
             (self.shape(table), filter.filter(|filter| !filter.any(Expr::needs_query))?.conjuncts());
         let given = Restrictions { conjuncts: &conjuncts, set_sizes: &[] };

@@ -10,6 +10,7 @@ use cairn_txn::LockMode;
 
 use super::change::{Change, Origin};
 use super::references::{Referring, RemovedKey};
+use super::routing::capture_for_parent;
 use super::row_writer::RowWriter;
 use super::rows::Writer;
 use crate::api::Stop;
@@ -50,10 +51,16 @@ impl Cascade {
         let columns: Arc<[usize]> = columns[..].into();
         let shape = &plan.schema.tables[reference.child].shape;
         let lock = if event == Event::Update { lock_for(shape, &columns) } else { LockMode::Update };
-        writer.fire_before_statement(reference.child, event, &columns, cx)?;
+        if reference.inherited.is_none() {
+            writer.fire_before_statement(reference.child, event, &columns, cx)?;
+        }
         loop {
             if let Some(change) = &mut self.current {
-                writer.change(change, cx)?;
+                if writer.change(change, cx)?
+                    && let Some(map) = &reference.inherited
+                {
+                    capture_for_parent(map, event, cx)?;
+                }
                 self.current = None;
             }
             writer.test_conditions(cx)?;
@@ -81,7 +88,9 @@ impl Cascade {
                 false => Ok(()),
             })?;
         }
-        writer.queue_after_statement(reference.child, event, &columns, cx);
+        if reference.inherited.is_none() {
+            writer.queue_after_statement(reference.child, event, &columns, cx);
+        }
         Ok(())
     }
 

@@ -21,15 +21,17 @@ use crate::scratch::WriteBuffers;
 pub(super) struct Change {
     /// The position of the table in the write's schema.
     table: usize,
-    key: Vec<u8>,
+    pub(super) key: Vec<u8>,
     /// The new values, or `None` for a deletion.
-    values: Option<Vec<(usize, Datum)>>,
-    assigned: Arc<[usize]>,
-    lock: LockMode,
-    origin: Origin,
+    pub(super) values: Option<Vec<(usize, Datum)>>,
+    pub(super) assigned: Arc<[usize]>,
+    pub(super) lock: LockMode,
+    pub(super) origin: Origin,
     stage: Stage,
     /// Whether the new row has passed the policy checks.
     is_checked: bool,
+    /// If the deletion moves the row to another partition, its new version.
+    pub(super) moved_to: Option<Vec<Datum>>,
 }
 
 /// How the row was found.
@@ -60,7 +62,22 @@ impl Change {
         (assigned, lock): (&Arc<[usize]>, LockMode),
         origin: Origin,
     ) -> Self {
-        Self { table, key, values, assigned: assigned.clone(), lock, origin, stage: Stage::Start, is_checked: false }
+        Self {
+            table,
+            key,
+            values,
+            assigned: assigned.clone(),
+            lock,
+            origin,
+            stage: Stage::Start,
+            is_checked: false,
+            moved_to: None,
+        }
+    }
+
+    /// Turns an update into the deletion that moves its row to another partition.
+    pub(super) fn become_move(&mut self, new: Vec<Datum>) {
+        (self.values, self.lock, self.stage, self.moved_to) = (None, LockMode::Update, Stage::Start, Some(new));
     }
 
     fn event(&self) -> Event {
@@ -103,9 +120,10 @@ impl RowWriter {
             }
             let checks =
                 if change.origin == Origin::Action { &plan.schema.tables[change.table].checks } else { &plan.checks };
-            match &change.values {
-                Some(values) => writer.update_row(change.table, values, checks, buffers).map(|()| true),
-                None => writer.delete_row(change.table, buffers).map(|()| true),
+            match (&change.values, &change.moved_to) {
+                (Some(values), _) => writer.update_row(change.table, values, checks, buffers).map(|()| true),
+                (None, Some(new)) => writer.delete_moved_row(new, buffers).map(|()| true),
+                (None, None) => writer.delete_row(change.table, buffers).map(|()| true),
             }
         })?;
         if !is_found {
@@ -131,7 +149,7 @@ impl RowWriter {
     }
 
     /// Fires the BEFORE ROW triggers, if there are any. Returns `false` if the row is skipped.
-    fn fire_before_change(&mut self, change: &mut Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+    pub(super) fn fire_before_change(&mut self, change: &mut Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         let timing = Timing::before_row(change.event(), &change.assigned);
         if matches!(change.stage, Stage::Apply)
             || !timing.has_triggers(&self.plan.schema.tables[change.table], cx.exec.replica)

@@ -34,6 +34,19 @@ pub(crate) fn check(errors: ErrorContext<'_>, table: &Table, constraint: &str, r
     with_table(errors, error, table, Some(constraint))
 }
 
+/// Builds the violation of a partition constraint (23514), or refuses the referential action that causes it.
+#[cold]
+pub(crate) fn partition(errors: ErrorContext<'_>, table: &Table, is_action: bool, row: &Source<'_>) -> SqlError {
+    let error = match is_action {
+        true => SqlError::unsupported("a referential action that moves a row to another partition"),
+        false => {
+            let message = format!("new row for relation \"{}\" violates partition constraint", table.name);
+            SqlError::new(SqlState::CHECK_VIOLATION, message)
+        }
+    };
+    with_table(errors, failing_row(errors, error, table, row), table, None)
+}
+
 /// Builds a check option violation (44000).
 pub(crate) fn check_option(errors: ErrorContext<'_>, table: &Table, view: &str, row: &Source<'_>) -> SqlError {
     let message = format!("new row violates check option for view \"{view}\"");

@@ -27,6 +27,7 @@ pub(crate) mod messages;
 pub(crate) mod operator;
 pub(crate) mod policies;
 mod references;
+pub(crate) mod routing;
 mod row_writer;
 mod rows;
 mod single_row;
@@ -47,6 +48,12 @@ pub(crate) use single_row::single_row;
 /// Appends the key encoded from the leading values of an input row.
 pub(crate) fn encode_given(shape: &TableShape, row: &[Datum], out: &mut Vec<u8>) -> Result<(), SqlError> {
     let missing = || SqlError::internal("input row does not start with the key of the target table");
+    if shape.table.is_partitioned() {
+        let [Datum::Oid(partition), Datum::Bytea(key), ..] = row else { return Err(missing()) };
+        out.extend_from_slice(key);
+        crate::partition::append_partition(out, cairn_sql_catalog::Oid(*partition));
+        return Ok(());
+    }
     if shape.has_row_id() {
         let Some(Datum::Int8(id)) = row.first() else { return Err(missing()) };
         row_ids::encode(*id, out);

@@ -9,6 +9,7 @@ use cairn_txn::LockMode;
 use super::change::{Change, Origin};
 use super::conflict::Outcome;
 use super::encode_given;
+use super::routing::{Routed, Router, RoutingPlan};
 use super::row_writer::RowWriter;
 use super::triggers::ViewRow;
 use crate::api::Stop;
@@ -32,6 +33,8 @@ pub(crate) struct WritePlan {
     /// For MERGE, receives the fields of the input's last column: a record with the clause's position and its inputs.
     pub(crate) merge: Option<RegisterId>,
     pub(crate) conflict: Option<Conflict>,
+    /// Present if the target is partitioned.
+    pub(crate) routing: Option<Arc<RoutingPlan>>,
 }
 
 /// What happens to one input row.
@@ -73,6 +76,7 @@ pub(crate) struct Write {
     writer: Option<Box<RowWriter>>,
     values: Vec<Evaluator>,
     conflict_filter: Option<Evaluator>,
+    router: Option<Box<Router>>,
     step: Step,
 }
 
@@ -83,6 +87,8 @@ enum Step {
     Fetch,
     /// Evaluating the values of this action.
     Evaluate(usize),
+    /// Finding the partition of a new row.
+    Route(Vec<Datum>),
     BeforeInsert(Vec<Datum>),
     CheckPolicies(Vec<Datum>),
     Insert(Vec<Datum>),
@@ -100,6 +106,7 @@ impl Write {
             writer: Some(Box::new(RowWriter::new(plan.clone()))),
             values: plan.actions.iter().map(|action| Evaluator::new(&action.values)).collect(),
             conflict_filter: plan.conflict_update().map(|update| Evaluator::new(&update.filter)),
+            router: Router::new(&plan),
             step: Step::Start(0),
             plan: plan.clone(),
         })
@@ -137,7 +144,7 @@ impl WritePlan {
         if action.event == Event::Insert {
             let mut row = vec![Datum::Null; shape.table.columns.len()];
             values.for_each(|(column, value)| row[column] = value);
-            return Ok(Step::BeforeInsert(row));
+            return Ok(if self.routing.is_some() { Step::Route(row) } else { Step::BeforeInsert(row) });
         }
         let mut key = Vec::new();
         match cx.state.registers[self.target].source().key().filter(|_| self.conflict.is_some()) {
@@ -177,27 +184,46 @@ impl Operator for Write {
                 },
                 Step::Fetch if self.input.next(cx)? => plan.select_action(cx)?.map_or(Step::Fetch, Step::Evaluate),
                 Step::Fetch => break,
-                Step::Evaluate(action) => plan.begin(&plan.actions[*action], self.values[*action].values(cx)?, cx)?,
+                Step::Evaluate(action) => {
+                    let mut step = plan.begin(&plan.actions[*action], self.values[*action].values(cx)?, cx)?;
+                    if let Some(router) = &mut self.router {
+                        router.next_row();
+                        if let Step::Change(change) = &mut step {
+                            router.route_change(change, writer, cx)?;
+                        }
+                    }
+                    step
+                }
+                Step::Route(row) => match &mut self.router {
+                    Some(router) => Step::BeforeInsert(router.route_insert(row, writer, cx)?),
+                    None => Step::BeforeInsert(std::mem::take(row)),
+                },
                 Step::BeforeInsert(row) => match writer.fire_before_insert(row, cx)? {
                     true if plan.policies.is_some() => Step::CheckPolicies(std::mem::take(row)),
                     true => Step::Insert(std::mem::take(row)),
                     false => Step::Fetch,
                 },
                 Step::CheckPolicies(row) => {
-                    writer.check_inserted_row(row, cx)?;
+                    let is_moved = self.router.as_ref().is_some_and(|router| router.is_moving);
+                    writer.check_inserted_row(row, is_moved, cx)?;
                     Step::Insert(std::mem::take(row))
                 }
-                Step::Insert(row) => match (writer.insert(row, cx)?, plan.conflict_update()) {
-                    (Outcome::Conflicts, Some(update)) => {
-                        cx.register(update.excluded).values_mut().append(row);
-                        Step::Conflict
+                Step::Insert(row) => {
+                    self.router.iter().try_for_each(|router| router.check_triggers_kept(row, cx))?;
+                    match (writer.insert(row, cx)?, plan.conflict_update()) {
+                        (Outcome::Conflicts, Some(update)) => {
+                            self.router.iter().try_for_each(|router| router.conflicted(row, cx))?;
+                            cx.register(update.excluded).values_mut().append(row);
+                            Step::Conflict
+                        }
+                        (outcome, _) => {
+                            is_written = outcome == Outcome::Free;
+                            self.router.iter_mut().filter(|_| is_written).try_for_each(|router| router.inserted(cx))?;
+                            plan.set_xmax(false, cx);
+                            Step::Fetch
+                        }
                     }
-                    (outcome, _) => {
-                        is_written = outcome == Outcome::Free;
-                        plan.set_xmax(false, cx);
-                        Step::Fetch
-                    }
-                },
+                }
                 Step::Conflict => match self.conflict_filter.as_mut().zip(plan.conflict_update()) {
                     Some((filter, update)) => filter.holds(cx)?.then_some(update.action),
                     None => None,
@@ -208,14 +234,26 @@ impl Operator for Write {
                     Step::Fetch
                 }
                 Step::Change(change) => {
-                    is_written = writer.change(change, cx)?;
-                    plan.set_xmax(true, cx);
-                    Step::Fetch
+                    let routed = match &mut self.router {
+                        Some(router) => router.change(change, writer, cx)?,
+                        None => Routed::Done(writer.change(change, cx)?),
+                    };
+                    match routed {
+                        Routed::Moves(row) => Step::Route(row),
+                        Routed::Done(is_changed) => {
+                            is_written = is_changed;
+                            plan.set_xmax(true, cx);
+                            Step::Fetch
+                        }
+                    }
                 }
             };
             if is_written {
                 return Ok(true);
             }
+        }
+        if let Some(router) = &mut self.router {
+            router.finish(writer, cx);
         }
         for (event, assigned) in writer.statement_events().iter().rev() {
             writer.queue_after_statement(0, *event, assigned, cx);

@@ -1,9 +1,12 @@
 //! The checks of row-level security policies on new rows. As in PostgreSQL, they follow the BEFORE triggers and precede
 //! the constraints. They run outside the write's atomic step, because they may contain subqueries.
 
+use std::sync::Arc;
+
 use cairn_sql_types::Datum;
 
 use super::change::Change;
+use super::routing::PartitionWrite;
 use super::row_writer::RowWriter;
 use crate::api::Stop;
 use crate::exec::Context;
@@ -25,24 +28,34 @@ pub(super) struct PolicyChecks {
     on_update: Evaluator,
     /// Whether the register has the current row.
     is_loaded: bool,
+    /// The partition that is being written, whose rows must be converted to the columns of its parent.
+    pub(super) partition: Option<Arc<PartitionWrite>>,
 }
 
 impl PolicyChecks {
     pub(super) fn new(plan: &PolicyPlan) -> Box<Self> {
         let (on_insert, on_update) = (Evaluator::new(&plan.on_insert), Evaluator::new(&plan.on_update));
-        Box::new(Self { row: plan.row, on_insert, on_update, is_loaded: false })
+        Box::new(Self { row: plan.row, on_insert, on_update, is_loaded: false, partition: None })
     }
 }
 
 impl RowWriter {
-    /// Checks a row that is proposed for insertion.
-    pub(super) fn check_inserted_row(&mut self, row: &[Datum], cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+    /// Checks a row that is proposed for insertion. A row that `is_moved` from another partition counts as updated.
+    pub(super) fn check_inserted_row(
+        &mut self,
+        row: &[Datum],
+        is_moved: bool,
+        cx: &mut Context<'_, '_>,
+    ) -> Result<(), Stop> {
         if self.policies.as_ref().is_some_and(|checks| !checks.is_loaded) {
             let mut row = row.to_vec();
             self.step(cx, |_, writer, _| Ok(writer.compute_generated(&mut row)?))?;
             self.load_row(row, cx);
         }
-        self.run_checks(|checks| &mut checks.on_insert, cx)
+        match is_moved {
+            true => self.run_checks(|checks| &mut checks.on_update, cx),
+            false => self.run_checks(|checks| &mut checks.on_insert, cx),
+        }
     }
 
     /// Locks the row of an update and checks its new version. Returns `false` if the row no longer exists.
@@ -75,7 +88,10 @@ impl RowWriter {
 
     fn load_row(&mut self, row: Vec<Datum>, cx: &mut Context<'_, '_>) {
         if let Some(checks) = &mut self.policies {
-            *cx.register(checks.row).values_mut() = row;
+            *cx.register(checks.row).values_mut() = match &checks.partition {
+                Some(partition) => partition.map.to_parent(row),
+                None => row,
+            };
             checks.is_loaded = true;
         }
     }

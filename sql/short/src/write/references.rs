@@ -25,6 +25,7 @@ use super::triggers::QueuedTriggers;
 use crate::api::Stop;
 use crate::deferral::{Due, DueReason};
 use crate::eval::Source;
+use crate::partition::key_space;
 use crate::plan::ChildKey;
 use crate::scratch::WriteBuffers;
 use crate::shape::{IndexRef, TableShape};
@@ -77,8 +78,11 @@ impl Writer<'_> {
                 && same(self.shape(table), &key.columns, &old, &values)
             {
                 let mut key = Vec::new();
-                if has_moved && reference.parent.key_from(reference.which, &reference.columns, row, &mut key)? {
-                    self.events.push(Event::MovedChild { space: reference.parent.space(reference.which), key });
+                if has_moved
+                    && reference.parent.key_from(reference.which, &reference.columns, row, &mut key)?
+                    && let Some(space) = key_space(self.catalog, (&reference.parent, reference.which), &key)?
+                {
+                    self.events.push(Event::MovedChild { space, key });
                 }
                 continue;
             }
@@ -133,29 +137,38 @@ impl Writer<'_> {
         before: &Source<'_>,
         after: Option<&Source<'_>>,
     ) -> Result<(), Stop> {
+        (0..self.schema.tables[table].children.len())
+            .try_for_each(|child| self.queue_child_action(table, child, before, after))
+    }
+
+    /// Queues the referential action of the foreign key at position `child` among those that reference the table.
+    pub(super) fn queue_child_action(
+        &mut self,
+        table: usize,
+        child: usize,
+        before: &Source<'_>,
+        after: Option<&Source<'_>>,
+    ) -> Result<(), Stop> {
         if self.replica {
             return Ok(());
         }
-        for (child, reference) in self.schema.tables[table].children.iter().enumerate() {
-            let columns = &reference.key.target_columns;
-            let Some(old) = values_of(before, columns)? else { continue };
-            let new = match after {
-                None => None,
-                Some(after) => {
-                    let new = columns.iter().map(|column| after.column(*column)).collect::<Result<Vec<_>, _>>()?;
-                    if same(self.shape(table), columns, &old, &new) {
-                        continue;
-                    }
-                    Some(new)
+        let key = &self.schema.tables[table].children[child].key;
+        let columns = &key.target_columns;
+        let Some(old) = values_of(before, columns)? else { return Ok(()) };
+        let new = match after {
+            None => None,
+            Some(after) => {
+                let new = columns.iter().map(|column| after.column(*column)).collect::<Result<Vec<_>, _>>()?;
+                if same(self.shape(table), columns, &old, &new) {
+                    return Ok(());
                 }
-            };
-            let action = if new.is_some() { reference.key.on_update } else { reference.key.on_delete };
-            let key = &reference.key;
-            if action == ForeignAction::NoAction && self.deferrals.is_deferred(key.oid, key.deferral) {
-                self.defer_check(table, key.oid, key.deferral, DueReason::IsReferred);
-                continue;
+                Some(new)
             }
-            self.events.push(Event::Child(RemovedKey { table, child, old, new }));
+        };
+        let action = if new.is_some() { key.on_update } else { key.on_delete };
+        match action == ForeignAction::NoAction && self.deferrals.is_deferred(key.oid, key.deferral) {
+            true => self.defer_check(table, key.oid, key.deferral, DueReason::IsReferred),
+            false => self.events.push(Event::Child(RemovedKey { table, child, old, new })),
         }
         Ok(())
     }
@@ -184,7 +197,7 @@ impl Writer<'_> {
         key: &[u8],
         buffers: &mut WriteBuffers,
     ) -> Result<bool, Stop> {
-        let space = parent.space(which);
+        let Some(space) = key_space(self.catalog, (parent, which), key)? else { return Ok(false) };
         self.lock_check(space, key, LockMode::KeyShare)?;
         buffers.found.clear();
         Ok(self.shard.get_locked(self.txn, space, key, &mut buffers.found)?)
@@ -199,7 +212,13 @@ impl Writer<'_> {
 
     pub(super) fn still_referenced(&self, table: usize, reference: &ChildKey, old: &[Datum]) -> SqlError {
         let (own, key) = (&self.shape(table).table, &reference.key);
-        let child = &self.shape(reference.child).table;
+        // The error names the partitioned table from which the referencing table inherits the key.
+        let (mut child, mut constraint) = (&self.shape(reference.child).table, key.oid);
+        while let (Some(inherited), Some(parent)) =
+            (child.parent_object(constraint), self.catalog.ancestors(child).next())
+        {
+            (child, constraint) = (parent, inherited);
+        }
         messages::still_referenced(self.error_context(), own, &key.target_columns, old, child, &key.name)
     }
 
@@ -211,8 +230,10 @@ impl Writer<'_> {
         old: &[Datum],
         buffers: &mut WriteBuffers,
     ) -> Result<bool, Stop> {
-        let shape = self.shape(table);
-        let columns = &reference.key.target_columns;
+        let (shape, columns) = match &reference.declared {
+            Some(declared) => (&*declared.parent, &declared.key.target_columns),
+            None => (self.shape(table), &reference.key.target_columns),
+        };
         let unique = shape.all_indexes();
         let fits = |which: &IndexRef| {
             let parts = shape.parts(*which);

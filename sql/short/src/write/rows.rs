@@ -9,7 +9,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{Blocks, Lock, LockMode, Shard, Txn, Wait};
 
 use super::messages::{self, ErrorContext};
-use super::references::Event;
+use super::references::{Event, same, values_of};
 use crate::api::{ExecContext, Stop};
 use crate::deferral::Deferrals;
 use crate::eval::{Frame, Source};
@@ -88,6 +88,11 @@ impl<'a> Writer<'a> {
             if target.not_null.contains(&column) && row.column(column)?.is_null() {
                 return Err(messages::not_null(self.error_context(), &target.shape.table, column, &row));
             }
+        }
+        if let Some(constraint) = &target.partition
+            && !constraint.holds(&row, self.catalog, self.context)?
+        {
+            return Err(messages::partition(self.error_context(), &target.shape.table, table > 0, &row));
         }
         if checks.is_empty() {
             return Ok(());
@@ -290,6 +295,28 @@ impl<'a> Writer<'a> {
 
     /// Deletes the locked row in `buffers.old`, whose key is `buffers.key`.
     pub(crate) fn delete_row(&mut self, table: usize, buffers: &mut WriteBuffers) -> Result<(), Stop> {
+        self.remove_row(table, buffers)?;
+        let row = Source::Row { layout: &self.shape(table).layout, key: &buffers.key, row: &buffers.old };
+        self.queue_child_actions(table, &row, None)
+    }
+
+    /// Deletes the locked row of the target table, which an update moves to another partition as `new`. For a foreign key
+    /// that references an ancestor, a change of the referenced columns is an update and not a deletion.
+    pub(super) fn delete_moved_row(&mut self, new: &[Datum], buffers: &mut WriteBuffers) -> Result<(), Stop> {
+        self.remove_row(0, buffers)?;
+        let (shape, new) = (self.shape(0), Source::Values(new));
+        let old = Source::Row { layout: &shape.layout, key: &buffers.key, row: &buffers.old };
+        for (child, reference) in self.schema.tables[0].children.iter().enumerate() {
+            let columns = &reference.key.target_columns;
+            let pair = values_of(&old, columns)?.zip(values_of(&new, columns)?);
+            let is_update = reference.declared.is_some() && !pair.is_some_and(|(a, b)| same(shape, columns, &a, &b));
+            self.queue_child_action(0, child, &old, is_update.then_some(&new))?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn remove_row(&mut self, table: usize, buffers: &mut WriteBuffers) -> Result<(), Stop> {
         let shape = self.shape(table);
         let WriteBuffers { key, old, entry, .. } = buffers;
         let row = Source::Row { layout: &shape.layout, key, row: old };
@@ -302,8 +329,7 @@ impl<'a> Writer<'a> {
         for index in &shape.inverted {
             index.replace((self.shard, self.txn), self.context, Some((&key[..], &row)), None)?;
         }
-        self.shard.delete(self.txn, shape.table.space, key)?;
-        self.queue_child_actions(table, &row, None)
+        Ok(self.shard.delete(self.txn, shape.table.space, key)?)
     }
 
     fn remove_entry(&mut self, space: SpaceId, entry: &[u8], was: Entry) -> Result<(), Stop> {

@@ -105,8 +105,27 @@ pub(super) fn live_values(shape: &TableShape, row: &[u8]) -> Result<Vec<Datum>, 
     shape.table.live_columns().map(|(column, _)| Ok(shape.layout.decode_column(row, column)?)).collect()
 }
 
-fn live_part(table: &Table, row: &[Datum]) -> Vec<Datum> {
+pub(super) fn live_part(table: &Table, row: &[Datum]) -> Vec<Datum> {
     table.live_columns().map(|(column, _)| row[column].clone()).collect()
+}
+
+/// Adds the old and the new version of a row to the transition tables of a table. Returns the position of their group.
+pub(super) fn capture_rows(
+    table: &Table,
+    event: Event,
+    [old, new]: &[Option<Vec<Datum>>; 2],
+    cx: &mut Context<'_, '_>,
+) -> usize {
+    let (replica, groups) = (cx.exec.replica, &mut cx.state.statement_events);
+    let group = groups.open(table.oid, event);
+    let firing = || table.triggers.iter().filter(|trigger| trigger.fires(event, replica));
+    if let Some(old) = old.as_ref().filter(|_| firing().any(|trigger| trigger.old_table.is_some())) {
+        groups.group(group).capture(table, false, old);
+    }
+    if let Some(new) = new.as_ref().filter(|_| firing().any(|trigger| trigger.new_table.is_some())) {
+        groups.group(group).capture(table, true, new);
+    }
+    group
 }
 
 impl RowWriter {
@@ -203,20 +222,13 @@ impl RowWriter {
         &mut self,
         table: usize,
         timing: Timing<'_>,
-        [old, new]: [Option<Vec<Datum>>; 2],
+        rows: [Option<Vec<Datum>>; 2],
         cx: &mut Context<'_, '_>,
     ) {
-        let (target, replica, groups) =
-            (&self.plan.schema.tables[table], cx.exec.replica, &mut cx.state.statement_events);
+        let (target, replica) = (&self.plan.schema.tables[table], cx.exec.replica);
         let table = &target.shape.table;
-        let group = groups.open(table.oid, timing.event);
-        let firing = || table.triggers.iter().filter(|trigger| trigger.fires(timing.event, replica));
-        if let Some(old) = old.as_ref().filter(|_| firing().any(|trigger| trigger.old_table.is_some())) {
-            groups.group(group).capture(table, false, old);
-        }
-        if let Some(new) = new.as_ref().filter(|_| firing().any(|trigger| trigger.new_table.is_some())) {
-            groups.group(group).capture(table, true, new);
-        }
+        let group = capture_rows(table, timing.event, &rows, cx);
+        let [old, new] = rows;
         if !timing.has_triggers(target, replica) {
             return;
         }

@@ -208,3 +208,65 @@ functions! {
     422 hashinet(INET) -> INT4 = PLAIN;
     779 hashinetextended(INET, INT8) -> INT8 = SEEDED;
 }
+
+/// The seed of hash partitioning, PostgreSQL's `HASH_PARTITION_SEED`.
+const PARTITION_SEED: u64 = 0x7a5b_2236_7996_dcfd;
+
+/// Returns whether [`partition_hash`] supports a type.
+pub fn has_partition_hash(ty: TypeId) -> bool {
+    const TYPES: [TypeId; 26] = [
+        TypeId::BOOL,
+        TypeId::INT2,
+        TypeId::INT4,
+        TypeId::INT8,
+        TypeId::OID,
+        TypeId::FLOAT4,
+        TypeId::FLOAT8,
+        TypeId::NUMERIC,
+        TypeId::TEXT,
+        TypeId::VARCHAR,
+        TypeId::BPCHAR,
+        TypeId::CITEXT,
+        TypeId::NAME,
+        TypeId::CHAR,
+        TypeId::BYTEA,
+        TypeId::DATE,
+        TypeId::TIME,
+        TypeId::TIMESTAMP,
+        TypeId::TIMESTAMPTZ,
+        TypeId::INTERVAL,
+        TypeId::UUID,
+        TypeId::INET,
+        TypeId::CIDR,
+        TypeId::MACADDR,
+        TypeId::MACADDR8,
+        TypeId::PG_LSN,
+    ];
+    TYPES.contains(&ty) || ty.is_enum()
+}
+
+/// Hashes a partition key as PostgreSQL does, so that a dump's rows belong to the same partitions. Only the hash of an
+/// enum differs, which in PostgreSQL depends on the OID of its label.
+pub fn partition_hash<'a>(key: impl Iterator<Item = (TypeId, &'a Datum)>) -> u64 {
+    let seed = PARTITION_SEED;
+    let hashes = key.filter(|(_, value)| !value.is_null()).map(|(ty, value)| match value {
+        Datum::Bool(value) => word(u32::from(*value), seed),
+        Datum::Int2(value) => long(i64::from(*value), seed),
+        Datum::Int4(value) | Datum::Date(value) => long(i64::from(*value), seed),
+        Datum::Int8(value) | Datum::Enum(_, value) => long(*value, seed),
+        Datum::Oid(value) => word(*value, seed),
+        Datum::Float4(value) => float(f64::from(*value), seed),
+        Datum::Float8(value) => float(*value, seed),
+        Datum::Interval(value) => interval(*value, seed),
+        Datum::Text(text) => match ty {
+            TypeId::BPCHAR => bytes(unpadded(text), seed),
+            TypeId::CHAR => word(character(text), seed),
+            TypeId::CITEXT => bytes(super::lower(text).as_bytes(), seed),
+            _ => bytes(text.as_bytes(), seed),
+        },
+        value => other(ty, value, seed),
+    });
+    hashes.fold(0, |all, hash| {
+        all ^ hash.wrapping_add(0x49a0_f4dd_15e5_a8e3).wrapping_add(all << 54).wrapping_add(all >> 7)
+    })
+}

@@ -24,11 +24,13 @@ use crate::bind::ddl::routine::column_type;
 use crate::bind::namespace::{creation_schema, find_schema};
 use crate::bind::routine::find_routines;
 use cairn_sql_parser::ast::collation::{AlterCollation, CollationStatement};
+use cairn_sql_parser::ast::ddl::AlterIndex;
 use cairn_sql_parser::ast::ddl::{
     AlterAction, AlterStatistics, Constraint, ConstraintKind, CreateTable, Ddl, ObjectKind, Persistence, ReindexWhat,
     SequenceOption, TriggerName,
 };
 use cairn_sql_parser::ast::object::{CommentOn, GrantOn, ObjectSpec};
+use cairn_sql_parser::ast::partition::PartitionAction;
 use cairn_sql_parser::ast::routine::{AlterRoutine, CreateRoutine, Mode, RoutineOptions, RoutineType};
 use cairn_sql_parser::ast::user_types::{AlterAttribute, AlterType, TypeStatement};
 use cairn_sql_parser::ast::{Name, ObjectName};
@@ -42,6 +44,7 @@ pub(super) fn authorize_ddl(binder: &mut Binder<'_>, ddl: &Ddl) -> Checked {
         Ddl::CreateTable(table) => {
             // PostgreSQL reports a position for this command only.
             require_new_table(binder, table).map_err(|error| error.at(table.name.pos() + 1))?;
+            table.partition_of.iter().try_for_each(|of| require_on_relation(binder, &of.parent, Change::Alter))?;
             table.columns.iter().try_for_each(|column| require_type(binder, &column.ty))
         }
         Ddl::CreateTableAs { table, .. } | Ddl::CreateMaterialized { table, .. } => require_new_table(binder, table),
@@ -105,6 +108,9 @@ pub(super) fn authorize_ddl(binder: &mut Binder<'_>, ddl: &Ddl) -> Checked {
         Ddl::AlterSequence { name, options, .. } => {
             require_on_relation(binder, name, Change::Alter)?;
             require_linked_table(binder, options)
+        }
+        Ddl::AlterIndex { name, action: AlterIndex::Attach(attached), .. } => {
+            [name, attached].into_iter().try_for_each(|name| require_on_relation(binder, name, Change::Alter))
         }
         Ddl::AlterIndex { name, .. }
         | Ddl::Refresh { name, .. }
@@ -206,7 +212,7 @@ fn require_linked_table(binder: &Binder<'_>, options: &[SequenceOption]) -> Chec
         if let SequenceOption::OwnedBy(Some(column), _) = option
             && let [table @ .., _] = column.parts.as_slice()
             && !table.is_empty()
-            && let Some(table) = named_relation(binder, &ObjectName { parts: table.to_vec() })?
+            && let Some(table) = named_relation(binder, &ObjectName::of(table.to_vec()))?
             && !binder.current_user().has(table.owner)
         {
             let message = "sequence must have same owner as table it is linked to";
@@ -221,6 +227,8 @@ fn authorize_alter_action(binder: &mut Binder<'_>, relation: &Relation, action: 
     let object = relation_object(binder, relation);
     let require = |binder: &Binder<'_>, change: Change<'_>| require_change(binder, Some(&object), change);
     match action {
+        AlterAction::Partition(name, PartitionAction::Attach(_)) => require_on_relation(binder, name, Change::Alter),
+        AlterAction::Partition(..) => Ok(()),
         AlterAction::AddColumn { column, .. } => {
             require_type(binder, &column.ty)?;
             match serial_type(column).is_some() || column.constraints.iter().any(creates_relation) {
@@ -388,7 +396,7 @@ fn authorize_comment(binder: &mut Binder<'_>, on: &CommentOn) -> Checked {
         CommentOn::Column(column) => match column.parts.as_slice() {
             [] | [_] => None,
             [parent @ .., _] => {
-                let parent = ObjectName { parts: parent.to_vec() };
+                let parent = ObjectName::of(parent.to_vec());
                 let object = match named_relation(binder, &parent)? {
                     None => named_type(binder, &parent)?,
                     relation @ Some(_) => relation,
@@ -447,5 +455,5 @@ fn creates_relation(constraint: &Constraint) -> bool {
 }
 
 fn unqualified(name: &Name) -> ObjectName {
-    ObjectName { parts: vec![name.clone()] }
+    ObjectName::of(vec![name.clone()])
 }

@@ -195,7 +195,7 @@ fn retyped_sequence(
         _ => "int8",
     };
     let ty = TypeName {
-        name: ObjectName { parts: vec![Name { text: name.into(), pos: 0 }] },
+        name: ObjectName::of(vec![Name { text: name.into(), pos: 0 }]),
         system: true,
         modifiers: Vec::new(),
         interval_fields: None,

@@ -20,6 +20,7 @@ use super::grant::resolve_role;
 use super::identity::{add_identity, drop_identity, set_identity};
 use super::keys::{NewKey, bind_key, bind_key_using_index};
 use super::maintenance::clusterable_index;
+use super::partition::bind_partition_action;
 use super::placement::{is_sharded_once_keyed, set_tier};
 use super::trigger::set_triggers_enabled;
 use crate::bind::defaults::domain_default;
@@ -27,10 +28,12 @@ use crate::bind::expr::is_system_column;
 use crate::bind::namespace::{find_relation, missing_relation, system_catalog_denied};
 use crate::bind::{Binder, error_at};
 use crate::ddl::{AlterTable, Ddl, NewType};
+use crate::partition::PartitionAction;
 use crate::tree::RelId;
 use cairn_sql_parser::ast::ddl::{
     AlterAction, ColumnDefinition, Constraint, ConstraintKind, ObjectKind, TriggerName, Tuning,
 };
+use cairn_sql_parser::ast::partition::PartitionAction as PartitionSyntax;
 use cairn_sql_parser::ast::{Name, ObjectName};
 
 /// The table's definition as the subcommands bound so far leave it.
@@ -111,6 +114,12 @@ pub(super) fn alter_table(
     if let Some(AlterAction::SetTier { tier, distribution }) =
         actions.iter().find(|action| matches!(action, AlterAction::SetTier { .. }))
     {
+        let targets = table.foreign_keys.iter().map(|key| key.target);
+        let related = table.referenced_by.iter().map(|(other, _)| *other).chain(targets).chain([table.oid]);
+        if related.filter_map(|oid| binder.catalog.table(oid)).any(|table| table.is_in_partition_tree()) {
+            let what = "SET TIER on a partitioned table, a partition or a table that shares a foreign key with one";
+            return Err(SqlError::unsupported(what));
+        }
         return match actions.len() {
             1 if binder.catalog.row_security(table.oid).is_some() => {
                 Err(SqlError::unsupported("SET TIER on a table with row-level security"))
@@ -143,6 +152,13 @@ pub(super) fn alter_table(
     };
     if bound.iter().any(gets_key) && is_sharded_once_keyed(binder, &table)? {
         bound.push(AlterTable::SpreadByKey);
+    }
+    if name.only && table.is_partitioned() {
+        let only = |action| match action {
+            AlterTable::Partition(_) => action,
+            other => AlterTable::Partition(PartitionAction::Only(Box::new(other))),
+        };
+        bound = bound.into_iter().map(only).collect();
     }
     Ok(Ddl::AlterTable { table, actions: bound, tag })
 }
@@ -285,6 +301,9 @@ fn bind_alter_action(
             bound.extend(drop_expression(binder, altered, column, *if_exists)?);
         }
         AlterAction::Owner(name) => bound.push(AlterTable::Owner(resolve_role(binder, name)?)),
+        AlterAction::Partition(name, action) => {
+            bound.push(bind_partition_action(binder, &altered.table, name, action)?)
+        }
         AlterAction::SetOptions(options) => {
             let notices = binder.notices.len();
             let new = bind_storage_parameters(binder, options, true)?;
@@ -533,6 +552,8 @@ fn action_name(action: &AlterAction) -> &'static str {
         AlterAction::DropIdentity { .. } => "ALTER COLUMN ... DROP IDENTITY",
         AlterAction::DropExpression { .. } => "ALTER COLUMN ... DROP EXPRESSION",
         AlterAction::Owner(_) => "OWNER TO",
+        AlterAction::Partition(_, PartitionSyntax::Attach(_)) => "ATTACH PARTITION",
+        AlterAction::Partition(..) => "DETACH PARTITION",
         AlterAction::SetOptions(_) => "SET",
         AlterAction::ResetOptions(_) => "RESET",
         AlterAction::SetEngine(_) => "SET ACCESS METHOD",

@@ -47,7 +47,7 @@ pub(super) fn choose_constraint_name(parts: (&str, &str), label: &str, used_name
     name
 }
 
-fn first_free((table, columns): (&str, &str), label: &str, taken: impl Fn(&str) -> bool) -> String {
+pub(super) fn first_free((table, columns): (&str, &str), label: &str, taken: impl Fn(&str) -> bool) -> String {
     let numbered = |number: u32| match number {
         0 => make_object_name(table, columns, label),
         number => make_object_name(table, columns, &format!("{label}{number}")),

@@ -96,7 +96,7 @@ fn column_subject(binder: &mut Binder<'_>, name: &ObjectName) -> Result<Subject,
     let Some((column, relation_name)) = name.parts.split_last().filter(|(_, relation)| !relation.is_empty()) else {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, "column name must be qualified"));
     };
-    let relation_name = ObjectName { parts: relation_name.to_vec() };
+    let relation_name = ObjectName::of(relation_name.to_vec());
     if find_relation(binder, &relation_name)?.is_none()
         && let Some(ty) = find_user_type(binder, &relation_name)?
         && let Some((known, object)) = binder.catalog.user_type(ty).zip(ty.object())

@@ -15,6 +15,7 @@ use super::default_storage::with_default_storage;
 use super::generated::bind_generation_expression;
 use super::grant::resolve_role;
 use super::like::{copy_like_columns, copy_like_constraints};
+use super::partition::{copy_parent_columns, finish_partitioning};
 use super::placement::{is_remote_tier, place_table};
 use crate::bind::access::check_type_usage;
 use crate::bind::expr::collation::COLLATE_HINT;
@@ -64,7 +65,7 @@ pub(super) fn check_column_count(columns: usize) -> Result<(), SqlError> {
 }
 
 pub(super) fn create_table(binder: &mut Binder<'_>, syntax: &CreateTableSyntax) -> Result<CreateTable, SqlError> {
-    let syntax = &*with_default_storage(binder, syntax, &[])?;
+    let (written, syntax) = (syntax, &*with_default_storage(binder, syntax, &[])?);
     let mut table = table_shell(binder, syntax).map_err(|error| match error.state() {
         SqlState::INSUFFICIENT_PRIVILEGE => error.at(syntax.name.pos() + 1),
         _ => error,
@@ -76,6 +77,9 @@ pub(super) fn create_table(binder: &mut Binder<'_>, syntax: &CreateTableSyntax) 
     let mut used_names = UsedNames::default();
     used_names.relations.push(table.name.clone());
     let mut constraints: Vec<Constraint> = Vec::new();
+    if let Some(partition_of) = &syntax.partition_of {
+        constraints = copy_parent_columns(binder, partition_of, &mut table)?;
+    }
     let mut copied = Vec::new();
     for at in 0..=syntax.columns.len() {
         for like in syntax.likes.iter().filter(|like| like.at == at) {
@@ -102,6 +106,11 @@ pub(super) fn create_table(binder: &mut Binder<'_>, syntax: &CreateTableSyntax) 
     }
     constraints.extend(syntax.constraints.iter().cloned());
     bind_table_constraints(binder, &mut table, &constraints, &mut used_names)?;
+    if syntax.partition_by.is_some() || syntax.partition_of.is_some() {
+        finish_partitioning(binder, written, &mut table, &mut used_names)?;
+        table.distribution = bind_distribution(written, &table)?;
+        return Ok(table);
+    }
     table.distribution = bind_distribution(syntax, &table)?;
     place_table(binder, syntax, &mut table)?;
     Ok(table)
@@ -139,6 +148,7 @@ fn table_shell(binder: &mut Binder<'_>, syntax: &CreateTableSyntax) -> Result<Cr
         uniques: Vec::new(),
         checks: Vec::new(),
         foreign_keys: Vec::new(),
+        partitioning: Default::default(),
         engine,
         distribution: Distribution::By(Vec::new()),
         tier,
@@ -341,6 +351,9 @@ pub(super) fn table_from_query(
     names: &[Name],
     bound: &Query,
 ) -> Result<CreateTable, SqlError> {
+    if syntax.partition_by.is_some() {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "a table that a query defines cannot be partitioned"));
+    }
     if names.len() > bound.columns.len() {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, "too many column names were specified"));
     }

@@ -151,11 +151,18 @@ pub(super) fn bind_truncate(
         if table.materialized().is_some() {
             return Err(wrong_relation_kind("table", name));
         }
-        binder.record_table_use(table.oid, true);
-        if !tables.iter().any(|known: &std::sync::Arc<cairn_sql_catalog::schema::Table>| known.oid == table.oid) {
-            tables.push(table);
+        if name.only && table.is_partitioned() {
+            let hint = "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.";
+            return Err(
+                SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table").hint(hint)
+            );
         }
+        binder.record_table_use(table.oid, true);
+        let partitions = binder.catalog.descendants(&table).into_iter().cloned();
+        tables.extend(std::iter::once(table).chain(partitions));
     }
+    let mut seen = std::collections::BTreeSet::new();
+    tables.retain(|table| seen.insert(table.oid));
     Ok(Ddl::Truncate { tables, restart_identity, cascade })
 }
 

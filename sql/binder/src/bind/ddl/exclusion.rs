@@ -116,7 +116,7 @@ fn check_operator(
 }
 
 /// Builds a placeholder table for binding index expressions, because the real table may not exist yet.
-fn provisional_table(schema: Oid, name: &str, columns: &[KeyColumn]) -> Arc<Table> {
+pub(super) fn provisional_table(schema: Oid, name: &str, columns: &[KeyColumn]) -> Arc<Table> {
     let column = |column: &KeyColumn| Column {
         name: column.name.clone(),
         ty: column.ty,
@@ -142,6 +142,7 @@ fn provisional_table(schema: Oid, name: &str, columns: &[KeyColumn]) -> Arc<Tabl
         checks: Vec::new(),
         foreign_keys: Vec::new(),
         referenced_by: Vec::new(),
+        partitioning: Default::default(),
         engine: "".into(),
         distribution: Distribution::Globally,
         tier: None,

@@ -21,7 +21,8 @@ use crate::bind::expr::{bind_condition, bind_value, is_system_column};
 use crate::bind::namespace::resolve_table;
 use crate::bind::query::target::output_name;
 use crate::bind::{Binder, Clause, error_at, type_name};
-use crate::ddl::Ddl;
+use crate::ddl::{AlterTable, Ddl};
+use crate::partition::PartitionAction;
 use crate::tree::{Expr, RelId};
 use cairn_sql_parser::ast::ddl::{CreateIndex as CreateIndexSyntax, IndexItem};
 use cairn_sql_parser::ast::{self, ExprKind, ObjectName};
@@ -76,6 +77,14 @@ pub(super) fn create_index(binder: &mut Binder<'_>, syntax: &CreateIndexSyntax) 
         ));
     }
     index.name = name.into();
+    if table.is_partitioned() && syntax.concurrently {
+        let message = format!("cannot create index on partitioned table \"{}\" concurrently", table.name);
+        return Err(SqlError::unsupported_message(message));
+    }
+    if table.is_partitioned() && syntax.table.only && !exists {
+        let actions = vec![AlterTable::Partition(PartitionAction::IndexOnly(index))];
+        return Ok(Ddl::AlterTable { table, actions, tag: "CREATE INDEX" });
+    }
     Ok(Ddl::CreateIndex { table, index, exists, concurrently: syntax.concurrently })
 }
 

@@ -111,6 +111,7 @@ pub(super) fn alter_index(
     let method = index.as_ref().map_or(Method::Btree, |index| index.method);
     let known = index.as_ref().map(|index| index.options.clone()).unwrap_or_default();
     let options = match action {
+        AlterIndex::Attach(attached) => return super::partition::bind_attach_index(binder, name, attached),
         AlterIndex::Tablespace(space) => {
             check_tablespace(space)?;
             return Ok(Ddl::Maintained { tag: "ALTER INDEX", alone: None });

@@ -29,6 +29,7 @@ mod keys;
 mod like;
 mod maintenance;
 pub(super) mod object_address;
+pub(super) mod partition;
 mod placement;
 mod policy;
 pub(super) mod routine;

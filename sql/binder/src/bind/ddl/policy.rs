@@ -133,7 +133,7 @@ fn define_condition(
     let mut columns: Vec<usize> = references.iter().map(|(column, _)| *column).collect();
     columns.retain(|column| *column < table.columns.len());
     if columns.len() < references.len() {
-        return Err(SqlError::unsupported("ctid or xmin of a table without a primary key in a policy"));
+        return Err(SqlError::unsupported("a system column of this table in a policy"));
     }
     columns.sort_unstable();
     columns.dedup();

@@ -89,7 +89,7 @@ pub(crate) fn column_type(binder: &Binder<'_>, name: &ObjectName) -> Result<Type
         let message = format!("improper %TYPE reference (too few dotted names): {}", name.display());
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     };
-    let relation = resolve_relation(binder, &ObjectName { parts: table.to_vec() })?.clone();
+    let relation = resolve_relation(binder, &ObjectName::of(table.to_vec()))?.clone();
     let found = match &relation {
         Relation::Table(table) => table.column(&column.text).map(|(_, column)| column.declared()),
         Relation::View(view) => view.columns.iter().find(|(name, _)| **name == *column.text).map(|(_, ty)| *ty),

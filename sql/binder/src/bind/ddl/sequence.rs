@@ -220,8 +220,7 @@ fn resolve_owned_by(
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid OWNED BY option")
             .hint("Specify OWNED BY table.column or OWNED BY NONE."));
     };
-    let table =
-        resolve_table(binder, &ObjectName { parts: table.to_vec() }).map_err(cairn_sql_parser::position::strip)?;
+    let table = resolve_table(binder, &ObjectName::of(table.to_vec())).map_err(cairn_sql_parser::position::strip)?;
     if table.schema != sequence.schema {
         let message = "sequence must be in same schema as table it is linked to";
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));

@@ -48,6 +48,9 @@ fn bind_merge_in_level(binder: &mut Binder<'_>, syntax: &ast::Merge) -> Result<M
             .detail(format!("This operation is not supported for {kind}.")));
     }
     let table = resolve_target_table(binder, &syntax.table, "merge into")?;
+    if syntax.table.only && table.is_partitioned() {
+        return Err(SqlError::unsupported("MERGE INTO ONLY a partitioned table"));
+    }
     for clause in &syntax.clauses {
         let wanted = match clause.action {
             ast::MergeAction::Insert(_) => Privileges::INSERT,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_types::SqlError;
+use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use super::updatable_view::{WriteTarget, resolve_write_target};
 use crate::bind::expr::bind_condition;
@@ -47,7 +47,9 @@ pub(super) fn bind_target_rows(
         Some(filter) => Some(binder.in_clause(Clause::Where, |binder| bind_condition(binder, filter, "WHERE"))?),
         None => None,
     };
-    let filter = written.filter(filter);
+    let no_rows =
+        (name.only && written.table.is_partitioned()).then(|| Expr::Const(Datum::Bool(false), TypeId::BOOL.into()));
+    let filter = written.filter(no_rows.or(filter));
     others.splice(..0, written.view.as_mut().and_then(|view| view.old_rows.take()));
     Ok(TargetRows { table: written.table.clone(), rel: written.rel, written, alias, others, filter })
 }

@@ -33,6 +33,7 @@ static CURRENT_ROW: Function = Function {
 
 fn has_cheap_ctid(table: &Table) -> bool {
     match &table.key {
+        _ if table.is_partitioned() => false,
         TableKey::RowId => true,
         TableKey::Primary { columns, .. } => {
             let small = |column: &usize| {

@@ -73,7 +73,7 @@ impl AstBuilder<'_> {
     }
 
     fn name(&self, text: &str) -> ObjectName {
-        ObjectName { parts: vec![Name { text: text.into(), pos: self.pos }] }
+        ObjectName::of(vec![Name { text: text.into(), pos: self.pos }])
     }
 
     fn float(&self, value: ast::Expr) -> ast::Expr {

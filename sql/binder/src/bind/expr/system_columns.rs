@@ -14,6 +14,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, resolve};
 use crate::bind::scope::{FoundColumn, ScopeColumn, find_item, find_unqualified, record_column_use};
 use crate::bind::{Binder, Clause, error_at};
 use crate::key_query::{ROW_ID_TYPE, key_of};
+use crate::partition::PARTITION_OID_COLUMN;
 use crate::tree::{Expr, ROW_ID_COLUMN, RelId};
 use cairn_sql_parser::ast::Name;
 use cairn_sql_parser::lexer::token::Pos;
@@ -33,8 +34,8 @@ pub(super) fn is_system_reference(binder: &Binder<'_>, parts: &[Name]) -> Result
     Ok(item.table.is_some() && !item.columns.iter().any(|column| *column.name == *name.text))
 }
 
-/// Binds a system column. `tableoid` is a constant. `xmax` is 0, except for a row that ON CONFLICT has updated, so
-/// that `RETURNING xmax = 0` distinguishes inserted rows from updated ones.
+/// Binds a system column. `tableoid` is a constant unless the table is partitioned. `xmax` is 0, except for a row that ON
+/// CONFLICT has updated, so that `RETURNING xmax = 0` distinguishes inserted rows from updated ones.
 pub(super) fn bind_system_column(
     binder: &mut Binder<'_>,
     parts: &[Name],
@@ -62,7 +63,9 @@ pub(super) fn bind_system_column(
         return Err(SqlError::internal("system column does not belong to a table"));
     };
     let number = |value: u32, ty| Ok(Expr::Const(Datum::Oid(value), Type::plain(ty)));
+    let is_partitioned = binder.catalog.table(oid).is_some_and(|table| table.is_partitioned());
     let expr = match &*name.text {
+        "tableoid" if is_partitioned => Expr::Column(rel, PARTITION_OID_COLUMN, Type::plain(TypeId::OID)),
         "tableoid" => return number(oid.0, TypeId::OID),
         "xmax" => {
             return match binder.conflict_rel.filter(|_| binder.clause == Clause::Returning) {
@@ -78,6 +81,7 @@ pub(super) fn bind_system_column(
     let found = FoundColumn { level, column };
     record_column_use(binder, &found, pos);
     binder.uses_ctid |= &*name.text == "ctid";
+    binder.flags.on_core |= is_partitioned && &*name.text == "ctid";
     Ok(found.column.expr)
 }
 
@@ -133,8 +137,8 @@ fn ctid_expr(table: &Table, rel: RelId) -> Expr {
 /// it as an outer reference.
 pub(crate) fn row_key_exprs(table: &Table, rel: RelId) -> Vec<Expr> {
     match &table.key {
-        TableKey::RowId => vec![Expr::Column(rel, ROW_ID_COLUMN, ROW_ID_TYPE)],
-        TableKey::Primary { .. } => key_of(table, rel),
+        TableKey::RowId if !table.is_partitioned() => vec![Expr::Column(rel, ROW_ID_COLUMN, ROW_ID_TYPE)],
+        _ => key_of(table, rel),
     }
 }
 

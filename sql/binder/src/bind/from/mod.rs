@@ -132,6 +132,10 @@ fn bind_relation_item(
 ) -> Result<(FromItem, ScopeItem), SqlError> {
     check_columns(binder, relation, Privileges::SELECT, &[])?;
     let (item, scope) = match relation {
+        // Without its partition key, the table is scanned in its own spaces, which are empty.
+        Relation::Table(table) if name.only && table.is_partitioned() => {
+            bind_table_item(binder, &Arc::new(Table { partitioning: Default::default(), ..(**table).clone() }), alias)
+        }
         Relation::Table(table) => bind_table_item(binder, table, alias),
         Relation::View(view) => bind_view_item(binder, view, alias),
         Relation::Sequence(sequence) => bind_sequence_item(binder, sequence, alias),

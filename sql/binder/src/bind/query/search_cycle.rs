@@ -182,7 +182,7 @@ impl Rewriter<'_> {
     }
 
     fn call(&self, name: &str, args: Vec<Expr>) -> Expr {
-        self.expr(ExprKind::Call(Box::new(Call::of(ObjectName { parts: vec![self.name(name)] }, args))))
+        self.expr(ExprKind::Call(Box::new(Call::of(ObjectName::of(vec![self.name(name)]), args))))
     }
 
     /// Builds `SELECT x.columns, values FROM (term) x`. `carried` names additional output columns of the term.

@@ -12,6 +12,7 @@ use cairn_sql_types::{Datum, SqlError};
 use super::{SecuredTable, guard_condition, restrict};
 use crate::bind::Binder;
 use crate::key_query::ROW_ID_TYPE;
+use crate::partition::PARTITION_OID_COLUMN;
 use crate::tree::{
     Body, Expr, FromItem, JoinKind, Locking, OutputColumn, Query, ROW_ID_COLUMN, RelId, Subquery, Target,
 };
@@ -50,7 +51,12 @@ pub(crate) fn record_table(binder: &mut Binder<'_>, table: &Arc<Table>, item: &F
 /// policies, or `None` if this relation is not such a table.
 pub(crate) fn row_id_of_barrier(binder: &Binder<'_>, rel: RelId) -> Option<Expr> {
     let table = &binder.row_security.reads.iter().find(|read| read.rel == rel)?.table.table;
-    (table.key == TableKey::RowId).then(|| Expr::Column(rel, table.columns.len(), ROW_ID_TYPE))
+    has_hidden_key(table).then(|| Expr::Column(rel, table.columns.len(), ROW_ID_TYPE))
+}
+
+/// Returns whether the table's rows are identified by hidden columns, which a barrier does not expose.
+fn has_hidden_key(table: &Table) -> bool {
+    table.key == TableKey::RowId || table.is_partitioned()
 }
 
 /// Applies the policies of the tables in a SELECT, whose locking clauses have been bound.
@@ -108,7 +114,8 @@ fn secure_items(
         let is_locked = locking.iter().any(|clause| clause.relations.contains(&rel));
         (read.is_pending, read.is_locked) = (false, is_locked);
         let commands = &[PolicyCommand::Select, PolicyCommand::Update][..1 + usize::from(is_locked)];
-        let reads_row_id = binder.level().uses.iter().any(|(own, column, _)| (*own, *column) == (rel, ROW_ID_COLUMN));
+        let is_hidden = |column| matches!(column, ROW_ID_COLUMN | PARTITION_OID_COLUMN);
+        let reads_row_id = binder.level().uses.iter().any(|(own, column, _)| *own == rel && is_hidden(*column));
         if (is_lookup || is_locked || reads_row_id) && !is_nullable && !lateral.contains(&rel) {
             filtered.push((rel, table.filter(binder, rel, commands)?));
             continue;
@@ -130,7 +137,7 @@ fn secure_items(
 
 /// Returns the error for a row id that a security barrier hides.
 pub(crate) fn unsupported_row_id() -> SqlError {
-    SqlError::unsupported("ctid or xmin of a table without a primary key in this join under row-level security")
+    SqlError::unsupported("a system column of this table in this join under row-level security")
 }
 
 /// Collects the items that are not joins, each with whether it is on the nullable side of an outer join.
@@ -167,7 +174,7 @@ fn replace_by_barrier(
     locking: &mut [Locking],
 ) -> Result<(), SqlError> {
     let mut scan = item.clone();
-    let is_keyless = matches!(scan, FromItem::Table { .. }) && table.key == TableKey::RowId;
+    let is_keyless = matches!(scan, FromItem::Table { .. }) && table.key == TableKey::RowId && !table.is_partitioned();
     let (FromItem::Table { rel, alias, .. } | FromItem::Subquery { rel, alias, .. }) = &mut scan else {
         return Err(SqlError::internal("policies apply to an item that is not a table"));
     };
@@ -181,7 +188,7 @@ fn replace_by_barrier(
         false => Expr::Const(Datum::Int8(0), ROW_ID_TYPE),
     };
     let (columns, targets) = columns
-        .chain((table.key == TableKey::RowId).then(|| ("ctid".into(), row_id)))
+        .chain(has_hidden_key(table).then(|| ("ctid".into(), row_id)))
         .map(|(name, expr)| (OutputColumn { name, ty: expr.ty(), source: None }, Target { expr, hidden: false }))
         .unzip();
     let mut query = Query::select(vec![scan], Some(visible), targets, columns);

@@ -5,6 +5,7 @@ mod copy;
 use std::sync::Arc;
 
 use cairn_sql_catalog::schema::{Oid, Relation, Table};
+use cairn_sql_parser::utility::TableLock;
 use cairn_sql_types::{SqlError, SqlState};
 
 use self::copy::bind_copy;
@@ -87,7 +88,7 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
         }
         UtilitySyntax::LockTable { tables, mode, nowait, .. } => {
             binder.flags.locking = true;
-            Utility::LockTable { tables: tables_to_lock(binder, tables)?, mode: *mode, nowait: *nowait }
+            Utility::LockTable { tables: tables_to_lock(binder, tables, *mode)?, mode: *mode, nowait: *nowait }
         }
         UtilitySyntax::DeclareChanges { name, table } => {
             let table = resolve_table(binder, table)?;
@@ -123,14 +124,21 @@ fn bind_explained(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result
 }
 
 /// Returns the tables of LOCK TABLE: those named, and those that the named views read.
-fn tables_to_lock(binder: &mut Binder<'_>, names: &[ObjectName]) -> Result<Vec<Arc<Table>>, SqlError> {
+fn tables_to_lock(binder: &mut Binder<'_>, names: &[ObjectName], mode: TableLock) -> Result<Vec<Arc<Table>>, SqlError> {
     let mut tables = Vec::new();
     for name in names {
         let relation = resolve_relation(binder, name).map_err(cairn_sql_parser::position::strip)?.clone();
         match &relation {
             Relation::Table(_) | Relation::View(_) => {
-                let mut seen = Vec::new();
-                collect_base_tables(binder, &relation, &mut seen, &mut tables);
+                let mut named = Vec::new();
+                collect_base_tables(binder, &relation, &mut Vec::new(), &mut named);
+                for table in named {
+                    // A statement that reaches a partition through an ancestor locks only that ancestor.
+                    let above: Vec<_> =
+                        binder.catalog.ancestors(&table).filter(|_| mode == TableLock::Exclusive).collect();
+                    let below = if name.only { Vec::new() } else { binder.catalog.descendants(&table) };
+                    tables.extend(above.into_iter().rev().chain([&table]).chain(below).cloned());
+                }
             }
             Relation::System(relation) => return Err(system_catalog_denied(relation.name)),
             _ => return Err(wrong_relation_kind("table or view", name)),

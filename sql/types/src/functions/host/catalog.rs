@@ -5,9 +5,6 @@ use crate::kernel::Body;
 
 const HOST: Body = Body::Host;
 
-/// No table is a partition, so none has ancestors.
-const NO_ANCESTORS: Body = Body::Set(|_, _| Ok(Vec::new()), &[("relid", crate::ty::TypeId::REGCLASS)]);
-
 functions! {
     1081 format_type(OID, INT4) -> TEXT [stable, lax] = HOST;
     1716 pg_get_expr(PG_NODE_TREE, OID) -> TEXT [stable] = HOST;
@@ -32,7 +29,6 @@ functions! {
     3808 pg_get_function_arg_default(OID, INT4) -> TEXT [stable] = HOST;
     6197 pg_get_function_sqlbody(OID) -> TEXT [stable] = HOST;
     3424 pg_partition_root(REGCLASS) -> REGCLASS [stable] = HOST;
-    3425 pg_partition_ancestors(REGCLASS) -> REGCLASS [stable] = NO_ANCESTORS;
     3352 pg_get_partkeydef(OID) -> TEXT [stable] = HOST;
     3408 pg_get_partition_constraintdef(OID) -> TEXT [stable] = HOST;
     3415 pg_get_statisticsobjdef(OID) -> TEXT [stable] = HOST;

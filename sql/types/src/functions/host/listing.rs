@@ -21,9 +21,18 @@ fn options(_: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlEr
 
 const OPTION: &[(&str, TypeId)] = &[("option_name", TypeId::TEXT), ("option_value", TypeId::TEXT)];
 
-/// No table has partitions.
-const NO_TREE: Body = Body::Set(
-    |_, _| Ok(Vec::new()),
+/// Asks the host for the rows of the function with this OID, which it returns as an array of records.
+fn host_rows(oid: u32, context: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
+    let function = crate::functions::by_oid(oid).ok_or_else(|| SqlError::internal("function is not registered"))?;
+    let Datum::Array(rows) = context.host.call(function, context, args)? else { return Ok(Vec::new()) };
+    let fields = |row: &Datum| if let Datum::Record(fields) = row { fields.to_vec() } else { Vec::new() };
+    Ok(rows.elements.iter().map(fields).collect())
+}
+
+const ANCESTORS: Body = Body::Set(|context, args| host_rows(3425, context, args), &[("relid", TypeId::REGCLASS)]);
+
+const TREE: Body = Body::Set(
+    |context, args| host_rows(3423, context, args),
     &[
         ("relid", TypeId::REGCLASS),
         ("parentrelid", TypeId::REGCLASS),
@@ -34,5 +43,6 @@ const NO_TREE: Body = Body::Set(
 
 functions! {
     2289 pg_options_to_table(TEXT_ARRAY) -> RECORD [stable] = Body::Set(options, OPTION);
-    3423 pg_partition_tree(REGCLASS) -> RECORD [volatile] = NO_TREE;
+    3423 pg_partition_tree(REGCLASS) -> RECORD [volatile] = TREE;
+    3425 pg_partition_ancestors(REGCLASS) -> REGCLASS [stable] = ANCESTORS;
 }

@@ -1,0 +1,176 @@
+//! Planning of a scan of a partitioned table.
+//!
+//! The join is planned with the estimates of one representative partition. The access path of each partition is chosen
+//! only when an execution first reaches it, so that planning and memory do not grow with the number of partitions, and
+//! each partition can use indexes of its own.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_sql_binder::tree::{Expr, ExprSort, RelId};
+use cairn_sql_catalog::partition::ColumnMap;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_types::{SqlError, Type};
+
+use super::Planner;
+use super::access::{Access, AccessPlanner, Method, OPEN_RANGE, Restrictions};
+use super::conjunct::{Conjunct, Conjuncts, is_movable, relations};
+use super::cost::Cost;
+use super::input::{Input, Source, in_test_order};
+use super::terms::{TermFinder, Test};
+use crate::shape::TableShape;
+use crate::statistics::TableStatistics;
+
+/// The relation whose columns are the values of [`PartitionScan::subqueries`]. It is above those of a bound statement.
+pub(crate) const SUBQUERY_VALUES: RelId = RelId((3 << 30) - 1);
+
+/// The decisions for a scan of a partitioned table.
+pub(crate) struct PartitionScan {
+    pub(crate) rel: RelId,
+    pub(crate) table: Arc<Table>,
+    /// The conjuncts that each partition's scan enforces, as they were written.
+    pub(crate) pushed: Conjuncts,
+    /// The same conjuncts without subqueries, each with whether it must be tested or only serves to find rows.
+    pub(crate) conditions: Vec<(Expr, bool)>,
+    /// The subqueries that were taken from them. They are evaluated once, before the first partition is read.
+    pub(crate) subqueries: Vec<Expr>,
+    /// The order of the returned rows, by columns of the table.
+    pub(crate) order: Vec<ExprSort>,
+    /// The representative partition, its access path and the conjuncts that bound it.
+    pub(crate) sample: (Arc<Table>, Access, Conjuncts),
+}
+
+/// The access path of one partition.
+pub(crate) struct BranchPath {
+    pub(crate) method: Method,
+    /// The positions of the conditions that the method enforces.
+    pub(crate) enforced: Vec<usize>,
+    /// Whether the method returns the rows in the requested order.
+    pub(crate) is_sorted: bool,
+}
+
+/// Chooses the access path of one partition.
+pub(crate) fn branch_path(shape: &TableShape, rel: RelId, conjuncts: &[&Expr], order: &[ExprSort]) -> BranchPath {
+    let statistics = TableStatistics::default();
+    let (planner, given) = (AccessPlanner::new(shape, rel, &statistics), Restrictions { conjuncts, set_sizes: &[] });
+    // A choice among sorted scans needs registers of its own, which the running plan does not have.
+    let is_usable =
+        |path: &Access| path.sorted == order.len() && (order.is_empty() || !matches!(path.method, Method::Choice(_)));
+    let (path, is_sorted) = match planner.paths(given, order).into_iter().find(is_usable) {
+        Some(path) => (path, true),
+        None => (planner.paths(given, &[]).swap_remove(0), false),
+    };
+    BranchPath { method: path.method, enforced: path.enforced, is_sorted }
+}
+
+/// Replaces the subqueries and routine calls that do not read `rel` with columns of [`SUBQUERY_VALUES`].
+fn without_subqueries(expr: Expr, rel: RelId, taken: &mut Vec<Expr>) -> Result<Expr, SqlError> {
+    fn over_elements(test: Expr) -> Result<Expr, SqlError> {
+        match test {
+            Expr::SubColumn(_, ty) => Ok(Expr::Element(ty)),
+            other => other.map_children(&mut over_elements),
+        }
+    }
+    let reads_element = |part: &Expr| matches!(part, Expr::Element(_) | Expr::Operand(_) | Expr::SubColumn(..));
+    match expr {
+        Expr::QuantifiedSubquery { subquery, test, all: false }
+            if let [column] = &subquery.query.columns[..]
+                && let Some(ty) = column.ty.id.array().filter(|_| !column.ty.id.nests())
+                && subquery.outer.iter().all(|(own, ..)| *own != rel)
+                && !test.any(|part| matches!(part, Expr::Element(_))) =>
+        {
+            let array = without_subqueries(Expr::ArraySubquery(subquery, Type::plain(ty)), rel, taken)?;
+            Ok(Expr::Quantified { array: Box::new(array), test: Box::new(over_elements(*test)?), all: false })
+        }
+        value if value.needs_query() && !relations(&value).contains(&rel) && !value.any(reads_element) => {
+            let column = Expr::Column(SUBQUERY_VALUES, taken.len(), value.ty());
+            taken.push(value);
+            Ok(column)
+        }
+        other => other.map_children(&mut |child| without_subqueries(child, rel, taken)),
+    }
+}
+
+impl Planner<'_> {
+    /// Returns the cheapest plan for a partitioned table, followed by alternatives that provide more of the order.
+    pub(super) fn partition_inputs(
+        &self,
+        rel: RelId,
+        table: &Arc<Table>,
+        conjuncts: &[Rc<Conjunct>],
+        order: &[ExprSort],
+    ) -> Vec<Rc<Input>> {
+        let is_stored = |own: RelId, column: usize| own == rel && column < table.columns.len();
+        let is_hidden = |(own, column, _): &(RelId, usize, Type)| *own == rel && !is_stored(*own, *column);
+        let (hidden, plain): (Conjuncts, Conjuncts) =
+            conjuncts.iter().cloned().partition(|conjunct| conjunct.expr.columns().iter().any(is_hidden));
+        let is_column = |key: &&ExprSort| matches!(key.expr, Expr::Column(own, column, _) if is_stored(own, column));
+        let order = &order[..order.iter().take_while(is_column).count()];
+        let (sample, visited) = (self.representative(table), self.partitions_visited(rel, table, &plain));
+        let input = |of_sample: Rc<Input>| {
+            let Input { source: Source::Table(_, _, access, used), cost, sorted, .. } = Rc::into_inner(of_sample)?
+            else {
+                return None;
+            };
+            let (mut pushed, mut conditions, mut subqueries, mut rest) =
+                (Vec::new(), Vec::new(), Vec::new(), hidden.clone());
+            for conjunct in &plain {
+                let (is_used, before) = (used.iter().any(|own| Rc::ptr_eq(own, conjunct)), subqueries.len());
+                let expr = match is_used {
+                    true => without_subqueries(conjunct.expr.clone(), rel, &mut subqueries).ok(),
+                    false => Some(conjunct.expr.clone()),
+                };
+                if let Some(expr) = expr.filter(is_movable) {
+                    conditions.push((expr, !conjunct.is_implied));
+                    pushed.push(conjunct.clone());
+                } else {
+                    subqueries.truncate(before);
+                    rest.push(conjunct.clone());
+                }
+            }
+            let startup = if sorted > 0 { cost.startup * visited } else { cost.startup };
+            // A unique key of the parent finds one row, however many partitions are searched.
+            let rows = if access.is_single() { cost.rows } else { cost.rows * visited };
+            let cost = Cost { rows, startup, total: cost.total * visited, once: cost.once };
+            let (table, order, sample) = (table.clone(), order[..sorted].to_vec(), (sample.clone(), access, used));
+            let scan = PartitionScan { rel, table, pushed, conditions, subqueries, order, sample };
+            Some(Rc::new(Input {
+                source: Source::Partitions(Box::new(scan)),
+                filter: in_test_order(&rest),
+                cost,
+                sorted,
+            }))
+        };
+        self.table_inputs(rel, &sample, &plain, order).into_iter().filter_map(input).collect()
+    }
+
+    /// Returns the largest of the first, a middle and the last partition. It must have the parent's column positions;
+    /// otherwise the parent stands in for it.
+    fn representative(&self, table: &Arc<Table>) -> Arc<Table> {
+        let leaf = |halves: usize| {
+            let mut own = table;
+            while own.is_partitioned() {
+                let partitions = self.catalog.partitions(own);
+                own = *partitions.get(partitions.len().saturating_sub(1) * halves / 2)?;
+            }
+            ColumnMap::new(table, own).is_identity().then_some(own)
+        };
+        (0..3).filter_map(leaf).max_by_key(|own| self.statistics(own).row_count()).unwrap_or(table).clone()
+    }
+
+    /// Estimates the number of partitions that remain after pruning by the table's own key.
+    fn partitions_visited(&self, rel: RelId, table: &Arc<Table>, conjuncts: &[Rc<Conjunct>]) -> f64 {
+        let exprs: Vec<&Expr> = conjuncts.iter().map(|conjunct| &conjunct.expr).collect();
+        let terms = TermFinder::new(&self.shape(table), rel).terms(&exprs);
+        let first = table.partition_key().and_then(|key| key.columns.first()?.column());
+        let all = self.catalog.partitions(table).len() as f64;
+        let remaining = |test: &Test<'_>| match test {
+            Test::Equal(_) | Test::IsNull => 1.0,
+            Test::OneOf(values) => values.len() as f64,
+            Test::NotNull | Test::Like(_) => all,
+            _ => all * OPEN_RANGE,
+        };
+        let on_key = terms.iter().filter(|term| Some(term.column) == first);
+        on_key.map(|term| remaining(&term.test)).fold(all, f64::min).max(1.0)
+    }
+}
