@@ -312,7 +312,7 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.http_listen",
         "CAIRN_HTTP_LISTEN",
         "",
-        "Address for the web console, SQL over HTTP and health checks. Empty: none.",
+        "Address for the web console, SQL over HTTP, metrics and health checks. Empty: none.",
         |config, text| optional_address(text).map(|address| config.http_listen = address),
     ),
     key(

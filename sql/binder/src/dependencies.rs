@@ -97,6 +97,7 @@ impl CurrentNames {
     fn of(read: &ViewRead, catalog: &Catalog) -> Option<Self> {
         let relation = catalog.relation_by_oid(read.oid)?;
         let (schema, name, _) = relation.identity();
+        let schema = catalog.extension_view_schema(read.oid).unwrap_or(schema);
         let columns: Vec<(usize, Arc<str>)> = match relation {
             Relation::Table(table) => table.live_columns().map(|(at, column)| (at, column.name.clone())).collect(),
             Relation::View(view) => view.columns.iter().enumerate().map(|(at, (name, _))| (at, name.clone())).collect(),

@@ -83,6 +83,12 @@ impl Catalog {
         extension_views(extension).iter().map(|view| view.oid)
     }
 
+    /// Returns the schema of the extension that provides this view, if one does.
+    pub fn extension_view_schema(&self, view: Oid) -> Option<Oid> {
+        let provides = |extension: &&Arc<Extension>| Self::extension_view_oids(&extension.name).any(|own| own == view);
+        self.extensions().find(provides).map(|extension| extension.schema)
+    }
+
     /// Finds an extension's view under the extension's schema. The view itself belongs to `pg_catalog`.
     pub(crate) fn extension_view(&self, schema: Oid, name: &str) -> Option<&Relation> {
         let extensions = self.extensions().filter(|extension| extension.schema == schema);

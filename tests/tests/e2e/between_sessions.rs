@@ -189,6 +189,10 @@ fn role_can_cancel_its_own_sessions_but_not_a_superusers() {
         assert_eq!(stops.ok(&cancel(&own)).value(), "t");
         assert_eq!(own.outcome(), "57014");
     }
+    admin.ok("alter role ann superuser");
+    assert_eq!(cop.err(&cancel(&own)), "42501");
+    admin.ok("alter role ann nosuperuser");
+    assert_eq!(cop.ok(&cancel(&own).replace("cancel", "terminate")).value(), "t");
 }
 
 /// Connects to the named database, or returns the error message.

@@ -318,6 +318,7 @@ fn postgres_exporter_collects_without_errors() {
         (free_port(), format!("postgres://exporter@127.0.0.1:{}/postgres?sslmode=disable", server.port()));
     let mut exporter = Command::new(program("prometheus-postgres-exporter"));
     exporter.arg(format!("--web.listen-address=127.0.0.1:{port}")).env("DATA_SOURCE_NAME", source);
+    exporter.arg("--log.level=warn");
     let _exporter = Killed(exporter.spawn().expect("the exporter starts"));
     eventually(60, "the exporter listens", || TcpStream::connect(("127.0.0.1", port)).is_ok());
     let metrics = samples(port);

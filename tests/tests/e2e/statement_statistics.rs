@@ -1,7 +1,6 @@
-//! `pg_stat_statements` and the write counters. The expected values are those of PostgreSQL 15, which needs the
-//! extension's library preloaded and therefore cannot record them for the corpus.
+//! `pg_stat_statements` and the write counters. The corpus cannot cover them, because its sessions share one server.
 
-use cairn_tests::{Client, Server};
+use cairn_tests::{Client, Server, frames};
 
 fn entries(client: &mut Client, condition: &str) -> String {
     let query = format!(
@@ -43,7 +42,7 @@ fn statements_are_normalized_and_reset() {
     assert_eq!(client.ok(times).value(), "t");
     assert_eq!(client.ok("select count(query) = 0 and count(*) > 5 from pg_stat_statements(false)").value(), "t");
 
-    client.ok("select pg_stat_statements_reset(0, 0, queryid) from pg_stat_statements where query like 'insert%'");
+    client.ok("select pg_stat_statements_reset(queryid => queryid) from pg_stat_statements where query like 'insert%'");
     client.ok("insert into t values (5, 'e')");
     assert_eq!(entries(&mut client, "query ~ '^(insert|begin)'"), "1 0 begin\n1 1 insert into t values ($1, $2)");
 
@@ -52,6 +51,7 @@ fn statements_are_normalized_and_reset() {
     server.restart().expect("the server restarts");
     let mut client = server.connect();
     assert_eq!(client.ok("select count(*) from top").value(), "0");
+    assert!(client.ok("select pg_get_viewdef('top')").value().contains("ext.pg_stat_statements"));
     assert_eq!(client.err("drop extension pg_stat_statements"), "2BP01");
     client.ok("drop extension pg_stat_statements cascade");
     for gone in ["top", "ext.pg_stat_statements", "pg_stat_statements_info"] {
@@ -72,6 +72,9 @@ fn other_roles_statements_are_hidden() {
     assert_eq!(ann.err("create extension pg_stat_statements"), "42501");
     admin.ok("create extension pg_stat_statements");
     assert_eq!(ann.err("select pg_stat_statements_reset()"), "42501");
+    admin.write(&frames::query("grant execute on function pg_stat_statements_reset to ann")).expect("it is sent");
+    let messages = admin.read_to_ready().expect("the server answers");
+    assert!(messages.iter().any(|message| String::from_utf8_lossy(&message.body).contains("no privileges were")));
     assert_eq!(eve.err("select pg_stat_reset()"), "42501");
 
     ann.ok("select 1 as secret");

@@ -280,6 +280,11 @@ impl SignalTargets {
         self.all().values().for_each(|target| target.cancel.request_reload());
     }
 
+    /// Updates which sessions belong to superusers, after roles have changed.
+    pub(crate) fn update_superusers(&self, is_superuser: impl Fn(Oid) -> bool) {
+        self.all().values_mut().for_each(|target| target.user.superuser = is_superuser(target.user.role));
+    }
+
     /// Returns the session's login role.
     pub(crate) fn user(&self, process: i32) -> Option<Identity> {
         self.all().get(&process).map(|backend| backend.user.clone())

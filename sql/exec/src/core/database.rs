@@ -179,6 +179,7 @@ impl Core {
         if self.shared.borrow().system_settings() != shared.system_settings() {
             self.backends.request_reload();
         }
+        self.backends.update_superusers(|role| shared.is_superuser(role));
         *self.shared.borrow_mut() = shared;
     }
 }

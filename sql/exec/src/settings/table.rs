@@ -383,6 +383,8 @@ impl Definition {
         match &self.kind {
             Kind::Bool => ("bool", &[]),
             Kind::Int(..) | Kind::Duration | Kind::Counted(..) => ("integer", &[]),
+            Kind::Fixed if matches!(self.default, "on" | "off") => ("bool", &[]),
+            Kind::Fixed if self.default.parse::<i32>().is_ok() => ("integer", &[]),
             Kind::Real(..) => ("real", &[]),
             Kind::Enum(words) => ("enum", words),
             Kind::Words(words) => ("enum", words),

@@ -91,6 +91,8 @@ const TABLE: &[(u32, &[&str], &[Missing])] = &[
     (4008, JSON_PATH, JSON_PATH_DEFAULTS),
     (4009, JSON_PATH, JSON_PATH_DEFAULTS),
     (5054, &["jsonb_in", "path", "replacement", "create_if_missing", "null_value_treatment"], &[Bool(true), Text("use_json_null")]),
+    (9190000, &["showtext"], &[]),
+    (9190001, &["userid", "dbid", "queryid"], &[ZERO, ZERO, ZERO]),
 ];
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use cairn_sql_catalog::acl::{Kind, Privileges};
 use cairn_sql_catalog::comment::class;
-use cairn_sql_catalog::functions::OWNER;
+use cairn_sql_catalog::functions::{FOR_SUPERUSERS, OWNER};
 use cairn_sql_catalog::schema::{Oid, Relation};
 use cairn_sql_catalog::shared::FIRST_DATABASE;
 use cairn_sql_types::{SqlError, SqlState};
@@ -261,7 +261,17 @@ fn grant_built_in(binder: &Binder<'_>, grant: &Grant) -> Result<Ddl, SqlError> {
     if grant.revoke && !binder.settings.shared.roles.is_empty() {
         return Err(SqlError::unsupported("REVOKE on built-in objects"));
     }
-    Ok(Ddl::Accepted { tag: grant.tag })
+    let specs = if let GrantOn::Objects(specs) = &grant.on { specs.as_slice() } else { &[] };
+    let restricted = specs.iter().find_map(|spec| match spec {
+        ObjectSpec::Routine { name, .. } if !grant.revoke => {
+            Some(name.last()).filter(|name| FOR_SUPERUSERS.contains(name))
+        }
+        _ => None,
+    });
+    let Some(name) = restricted else { return Ok(Ddl::Accepted { tag: grant.tag }) };
+    // An error would stop the restore of a dump.
+    let message = format!("no privileges were granted for \"{name}\", which only superusers can execute");
+    Ok(Ddl::Nothing { notice: cairn_sql_parser::Notice::new(SqlState::WARNING, message), tag: grant.tag })
 }
 
 fn granted_databases(binder: &Binder<'_>, specs: &[ObjectSpec]) -> Result<Vec<Granted>, SqlError> {

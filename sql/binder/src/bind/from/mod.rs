@@ -171,7 +171,11 @@ fn record_relation_name(binder: &mut Binder<'_>, relation: &Relation, name: &Obj
         Relation::Table(table) => table.schema,
         Relation::View(view) => view.schema,
         Relation::Sequence(sequence) => sequence.schema,
-        Relation::System(_) | Relation::Index(..) | Relation::PrimaryKey(_) => return,
+        Relation::System(view) => match binder.catalog.extension_view_schema(view.oid) {
+            Some(schema) => schema,
+            None => return,
+        },
+        Relation::Index(..) | Relation::PrimaryKey(_) => return,
     };
     let Some(schema) = binder.catalog.schema_by_oid(schema).map(|schema| schema.name.clone()) else { return };
     if binder.view_edits.is_some() {
