@@ -9,7 +9,7 @@ use cairn_sql_exec::client::Client;
 use cairn_sql_exec::failure::Failure;
 use cairn_txn::Access;
 
-use crate::ddl::{DdlContext, apply};
+use crate::ddl::{DdlContext, apply, stop_from_catalog_error};
 
 /// Runs the ON COMMIT actions, just before the commit.
 pub async fn run_on_commit_actions(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), Failure> {
@@ -50,7 +50,14 @@ pub async fn discard_temporary(
     backend.ensure_transaction(None)?;
     backend.begin_statement()?;
     let all: Vec<Oid> = objects.relations.iter().map(|relation| relation.identity().2).collect();
-    let change = |ddl: &mut DdlContext<'_>| ddl.drop_quietly(&all).map(|()| String::new());
+    let change = |ddl: &mut DdlContext<'_>| {
+        ddl.drop_quietly(&all)?;
+        let routines = ddl.edit.catalog.routines().filter(|routine| routine.is_temporary());
+        for routine in routines.map(|routine| routine.oid()).collect::<Vec<_>>() {
+            ddl.edit.remove_routine(routine).map_err(stop_from_catalog_error)?;
+        }
+        Ok(String::new())
+    };
     apply::change_catalog(backend, deadline, client, true, &[change]).await?;
     Ok(())
 }

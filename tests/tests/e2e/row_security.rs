@@ -107,8 +107,9 @@ fn past_queries_use_the_current_policies_and_column_privileges() {
 
     // The past contents of `member` could grant what has been withdrawn since.
     admin.ok("create table member (id int); grant select on member to alice");
+    let later = format!("select id from note before {}", admin.ok("select cairn_tx()").text());
     admin.ok("alter policy own on note using (id in (select id from member))");
-    assert_eq!(alice.err(&past), "0A000");
+    assert_eq!([alice.err(&past), alice.err(&later)], ["0A000"; 2]);
     admin.ok("alter table note add level int; alter policy own on note using (level is null)");
     assert_eq!(alice.err(&past), "0A000");
 }

@@ -191,7 +191,7 @@ pub(crate) fn find_object(binder: &mut Binder<'_>, spec: &ObjectSpec) -> Result<
 /// Returns the schema of a qualified name if that schema does not exist.
 pub(super) fn missing_schema<'n>(binder: &Binder<'_>, name: &'n ObjectName) -> Option<&'n str> {
     let [.., schema, _] = name.parts.as_slice() else { return None };
-    binder.catalog.schema(&schema.text).is_none().then_some(&*schema.text)
+    find_schema(binder, &schema.text).is_none().then_some(&*schema.text)
 }
 
 fn find_named(binder: &Binder<'_>, kind: &str, name: &ObjectName) -> Result<(Oid, Oid), Missing> {

@@ -128,7 +128,13 @@ impl SecuredTable {
             let message = format!("infinite recursion detected in policy for relation \"{}\"", self.table.name);
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         };
-        let (expr, _) = binder.in_scope(scope, |binder| bind_stored_condition(binder, &self.table, rel, condition))?;
+        let bound = binder.in_scope(scope, |binder| bind_stored_condition(binder, &self.table, rel, condition));
+        let (expr, _) = bound.map_err(|error| match error.state() {
+            SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN if self.is_past => {
+                unsupported_in_past(&self.table, "Its policies read a table or column that did not exist then.")
+            }
+            _ => error,
+        })?;
         // The policy would read the past too, and so restore access that has been withdrawn.
         if self.is_past && expr.any(Expr::needs_query) && reads_tables(&expr) {
             return Err(unsupported_in_past(&self.table, "Its policies read tables or run statements."));
