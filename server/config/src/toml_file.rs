@@ -1,5 +1,5 @@
-//! The TOML configuration file. It has the keys of the YAML file, and HeliosDB's sections for sessions, quotas and users,
-//! which are translated to those keys.
+//! The TOML configuration file. It has the keys of the YAML file, and HeliosDB's sections for sessions, quotas and
+//! users, which are translated to those keys.
 
 use std::path::Path;
 
@@ -71,8 +71,8 @@ fn parse(text: &str) -> Result<Value, String> {
     })
 }
 
-/// Replaces HeliosDB's keys, and puts them first, so that Cairn's own keys override them. If two set the same limit, the
-/// smaller one applies, where 0 means no limit.
+/// Replaces HeliosDB's keys, and puts them first, so that Cairn's own keys override them. If two set the same limit,
+/// the smaller one applies, where 0 means no limit.
 fn translate(written: Vec<Assignment>) -> Result<Vec<Assignment>, ConfigError> {
     let (mut translated, mut own) = (Vec::<Assignment>::new(), Vec::new());
     for assignment in written {

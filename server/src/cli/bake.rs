@@ -18,7 +18,7 @@ pub(super) struct Bake {
     /// The file to create. It must not exist.
     #[arg(short = 'o', long, value_name = "FILE")]
     output: PathBuf,
-    /// Bake the database as it was at a timestamp (UTC by default), an interval such as '-10 min', or a cairn_tx() value.
+    /// Bake the state at a timestamp (UTC by default), an interval such as '-10 min', or a cairn_tx() value.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     as_of: Option<String>,
     #[command(flatten)]

@@ -32,7 +32,7 @@ pub(super) struct Dump {
     /// Dump all databases, with their properties and default settings.
     #[arg(long)]
     all: bool,
-    /// Dump the database as it was at a timestamp (UTC by default), an interval such as '-10 min', or a cairn_tx() value.
+    /// Dump the state at a timestamp (UTC by default), an interval such as '-10 min', or a cairn_tx() value.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "all")]
     as_of: Option<String>,
     #[command(flatten)]

@@ -11,7 +11,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use cairn_sql_types::memory_quota::{MemoryCharge, MemoryQuota};
 use datafusion::common::{DataFusionError, Result};
@@ -52,7 +52,7 @@ impl Budget {
             }
         };
         let operators = FairSpillPool::new(most);
-        QueryMemory { operators, budget: self.clone(), fixed, taken: Mutex::new(fixed), role: None }
+        QueryMemory { operators, budget: self.clone(), fixed, taken: Mutex::new(fixed), role: Weak::new() }
     }
 }
 
@@ -65,14 +65,33 @@ pub(crate) struct QueryMemory {
     fixed: usize,
     /// Bytes of the budget that it currently holds.
     taken: Mutex<usize>,
-    /// The quota of the query's role, and the memory charged to it.
-    role: Option<(MemoryQuota, Mutex<MemoryCharge>)>,
+    /// The charge to the query's role, while the attempt lasts.
+    role: Weak<RoleCharge>,
+}
+
+/// The memory that one attempt of a query has charged to its role. Dropping it releases the charge at once, although
+/// the attempt's other threads may free their memory a little later.
+#[derive(Debug)]
+pub(crate) struct RoleCharge {
+    pub(crate) quota: MemoryQuota,
+    charge: Mutex<MemoryCharge>,
+}
+
+impl RoleCharge {
+    pub(crate) fn new(quota: MemoryQuota) -> Arc<Self> {
+        Arc::new(Self { quota, charge: Mutex::default() })
+    }
+
+    /// Returns `false` if the role's limit does not allow this size.
+    fn resize(&self, bytes: usize) -> bool {
+        self.charge.lock().unwrap_or_else(PoisonError::into_inner).resize(&self.quota, bytes).is_ok()
+    }
 }
 
 impl QueryMemory {
     /// Charges the query's memory to a role.
-    pub(crate) fn with_quota(mut self, quota: Option<MemoryQuota>) -> Self {
-        self.role = quota.map(|quota| (quota, Mutex::default()));
+    pub(crate) fn charged_to(mut self, role: Option<&Arc<RoleCharge>>) -> Self {
+        self.role = role.map(Arc::downgrade).unwrap_or_default();
         self
     }
 
@@ -88,9 +107,7 @@ impl QueryMemory {
             let more = needed - *taken;
             *taken += self.budget.take(|free| more.min(free));
         }
-        let fits_quota = self.role.as_ref().is_none_or(|(quota, charge)| {
-            charge.lock().unwrap_or_else(PoisonError::into_inner).resize(quota, self.operators.reserved()).is_ok()
-        });
+        let fits_quota = self.role.upgrade().is_none_or(|role| role.resize(self.operators.reserved()));
         *taken == needed && fits_quota
     }
 }

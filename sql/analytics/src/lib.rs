@@ -356,7 +356,7 @@ fn no_thread(error: std::io::Error) -> SqlError {
 /// Plans a query without data: parameters are NULL, and nothing is read.
 fn prepare(query: Arc<Query>, params: usize, resources: &Resources) -> Result<Arc<PreparedQuery>, SqlError> {
     let run = Arc::new(Run::without_data(params));
-    let session = run::session(resources, MemoryMode::Fit, false)?;
+    let session = run::session(resources, None, MemoryMode::Fit, false)?;
     let (plan, _) = run::plan(&query, &run, &session, MemoryMode::Fit)?;
     Ok(Arc::new(PreparedQuery { explain: explain::lines(&plan, &session), query, plan: CachedPlan::default() }))
 }

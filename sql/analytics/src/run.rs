@@ -29,7 +29,7 @@ use futures::StreamExt;
 use tokio::sync::mpsc;
 
 use crate::PreparedQuery;
-use crate::budget::Budget;
+use crate::budget::{Budget, RoleCharge};
 use crate::build_side::ChooseBuildSide;
 use crate::context::Run;
 use crate::error::unwrap;
@@ -104,7 +104,12 @@ pub(crate) enum MemoryMode {
 
 /// Creates the DataFusion session of one query, with its own memory pool, one partition, and only the rules that Cairn
 /// relies on. No rule resolves names, coerces types or folds constants.
-pub(crate) fn session(resources: &Resources, tables: MemoryMode, is_measured: bool) -> Result<SessionState, SqlError> {
+pub(crate) fn session(
+    resources: &Resources,
+    role: Option<&Arc<RoleCharge>>,
+    tables: MemoryMode,
+    is_measured: bool,
+) -> Result<SessionState, SqlError> {
     let mut config = SessionConfig::new().with_target_partitions(1).with_batch_size(BATCH);
     let options = config.options_mut();
     // Enable dynamic filters only for joins.
@@ -113,8 +118,7 @@ pub(crate) fn session(resources: &Resources, tables: MemoryMode, is_measured: bo
     options.optimizer.enable_topk_dynamic_filter_pushdown = false;
     options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
     options.optimizer.skip_failed_rules = false;
-    let most =
-        resources.query_memory_bytes_max.min(resources.quota.as_ref().map_or(usize::MAX, MemoryQuota::available));
+    let most = resources.query_memory_bytes_max.min(role.map_or(usize::MAX, |role| role.quota.available()));
     if most < resources.query_memory_bytes_max {
         // Every sort reserves this much, however few rows it has.
         let reserved = &mut options.execution.sort_spill_reservation_bytes;
@@ -124,7 +128,7 @@ pub(crate) fn session(resources: &Resources, tables: MemoryMode, is_measured: bo
     // 1/32 of the query's memory or at least 2% of the values occur.
     options.execution.perfect_hash_join_small_build_threshold = most / 32 / 4;
     options.execution.perfect_hash_join_min_key_density = 0.02;
-    let memory = resources.budget.lend(most, tables).with_quota(resources.quota.clone());
+    let memory = resources.budget.lend(most, tables).charged_to(role);
     let runtime = RuntimeEnvBuilder::from_runtime_env(&resources.disk).with_memory_pool(Arc::new(memory));
     let rules: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
         Arc::new(ExtractEquijoinPredicate::new()),
@@ -203,7 +207,8 @@ async fn produce(
     reader: &mut Reader,
 ) -> Result<(), SqlError> {
     run.check_cancel()?;
-    let session = session(resources, tables, run.measured.is_some())?;
+    let role = resources.quota.clone().map(RoleCharge::new);
+    let session = session(resources, role.as_ref(), tables, run.measured.is_some())?;
     let anew = || plan(&query.query, run, &session, tables);
     let (plan, types) = match tables {
         MemoryMode::Fit => query.plan.or_plan(run, anew)?,

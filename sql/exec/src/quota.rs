@@ -158,7 +158,8 @@ pub(crate) fn limit_buffers(backend: &Backend, bytes_max: usize) -> usize {
 /// Returns the value of [`MEMORY_BUDGET`] for the session's participants, or `None` without a limit.
 pub fn participant_memory_budget(backend: &Backend) -> Option<String> {
     let limit = Some(backend.settings.decoded().quotas.memory_bytes).filter(|limit| *limit > 0)?;
-    // A reader core sends its settings only once. Elsewhere each change costs a round trip, so the value is rounded.
+    // A reader core sends its settings only once. On the primary core each change costs a round trip, so the value is
+    // rounded.
     let left = match backend.core.is_reader() {
         true => limit,
         false => backend.memory_quota().available().next_multiple_of(limit / 16).min(limit),

@@ -4,6 +4,7 @@ use cairn_tests::client::{cancel, failure};
 use cairn_tests::{Client, Server, eventually};
 
 use crate::shards;
+use crate::shell::{cairn, directory, fails};
 
 /// Starts a server with the table `t`, which the role `alice` may use with these settings.
 fn start(settings: &[&str]) -> (Server, Client) {
@@ -211,4 +212,13 @@ fn quotas_apply_on_reader_cores_and_shards() {
     let mut offloaded = shards::offloaded_session(&server, &mut admin);
     offloaded.ask("select count(*) from account, generate_series(1, 100000000000) where id = 1");
     assert_eq!(last_error(&mut offloaded), "25P04");
+}
+
+#[test]
+fn quotas_apply_in_an_embedded_database() {
+    let directory = directory();
+    let embedded = |setting, sql| cairn(directory.path(), &["sql", "--memory", "-c", setting, "-c", sql]);
+    let large = "create table t as select repeat('x', 1000) from generate_series(1, 3000)";
+    fails(&mut embedded("alter system set cairn.role_memory_limit = '1MB'", large), "memory limit exceeded");
+    fails(&mut embedded("set transaction_timeout = 100", "select pg_sleep(600)"), "transaction timeout");
 }

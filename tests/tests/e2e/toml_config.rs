@@ -4,6 +4,7 @@ use std::path::Path;
 
 use cairn_tests::{Cluster, Server, eventually};
 
+use crate::ldap::ARGON2;
 use crate::shell::{directory, fails, outcome, succeeds};
 
 const FILE: &str = r#"
@@ -79,11 +80,15 @@ fn sections_become_settings_and_users_become_roles() {
 }
 
 #[test]
-fn a_cluster_member_creates_the_users() {
+fn a_cluster_member_creates_a_user_with_an_argon2_hash() {
     let (mut server, directory) = (Cluster::default().another(2), directory());
-    configure(&mut server, &directory.path().join("cairn.toml"), "[[auth.users]]\nname = 'app'\npassword = 'word'");
+    configure(
+        &mut server,
+        &directory.path().join("cairn.toml"),
+        &format!("[[auth.users]]\nname = 'app'\npassword_hash = '{ARGON2}'"),
+    );
     server.restart().expect("the server starts");
-    eventually(60, "the role exists", || outcome(&mut psql(&server, "app", "word", "select user")).1 == "app\n");
+    eventually(60, "the role exists", || outcome(&mut psql(&server, "app", "password", "select user")).1 == "app\n");
 }
 
 #[test]

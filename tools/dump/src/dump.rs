@@ -68,8 +68,8 @@ pub enum Scope {
     Database,
     /// All databases with their properties and default settings, each from its own snapshot.
     AllDatabases,
-    /// Also password verifiers, the values of ALTER SYSTEM, and databases that refuse connections, which the dump opens.
-    /// This is for a server that is shutting down.
+    /// Also password verifiers, the values of ALTER SYSTEM, and databases that refuse connections, which the dump
+    /// opens. This is for a server that is shutting down.
     Server,
 }
 
