@@ -19,6 +19,7 @@ FAST_OPTIONS := --config .cargo/fast.toml --release --workspace \
 FAST_CAIRN := $(CARGO_TARGET_DIR)/fast/release/cairn
 NEXTEST := CAIRN_BIN=$(FAST_CAIRN) $(FAST) nextest run $(FAST_OPTIONS)
 TEST_BINDINGS := scripts/install-tools bindings && scripts/test-bindings $(FAST_CAIRN) $(dir $(FAST_CAIRN))$(LIBRARY)
+TEST_CONSOLE := scripts/install-tools console && scripts/console check && scripts/console test $(FAST_CAIRN)
 
 # Runs end-to-end tests against the release build, for long runs. Append a filter and test harness options.
 E2E := CAIRN_BIN=$(CAIRN) cargo test --release --workspace --test e2e --
@@ -53,6 +54,7 @@ help:
 	@echo "  test T=crash::                run the tests whose names contain this text"
 	@echo "  test SQL=joins                run only tests/sql/joins.sql"
 	@echo "  test-bindings [PARTS=python]  check and test the packages only: c, go, python, node, deb"
+	@echo "  test-console [PARTS=cluster]  check the web console and run all its tests: data, security, pages, cluster"
 	@echo "  record SQL=joins              record PostgreSQL's output for that file"
 	@echo "  smoke                         run a few end-to-end tests against the release build"
 	@echo "  fmt, clippy                   check the formatting; run the linter"
@@ -131,12 +133,17 @@ else
 	$(NEXTEST) $(TEST_TARGETS) --final-status-level skip
 	$(FAST) test $(FAST_OPTIONS) --doc --quiet
 	$(TEST_BINDINGS)
+	$(TEST_CONSOLE) data security
 endif
 
 # With an end-to-end test among the targets, Cargo selects the same features as for `make test`.
 test-bindings: tools
 	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e --lib
 	$(TEST_BINDINGS) $(PARTS)
+
+test-console: tools
+	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
+	$(TEST_CONSOLE) $(PARTS)
 
 check: test-tools fmt clippy
 	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e

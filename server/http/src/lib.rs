@@ -1,9 +1,10 @@
 //! # cairn-http: the HTTP listener
 //!
 //! A [`Listener`] serves HTTP/1.1 on its own thread and passes each request to a [`Router`]. Features add their routes
-//! to the router before the listener starts: [`add_query_routes`] adds SQL with JSON, and [`add_health_routes`] the
-//! health checks. The crate reaches the database only through [`cairn_client`], so the server decides about logins and
-//! privileges, and a follower forwards the session to its leader.
+//! to the router before the listener starts: [`add_query_routes`] adds SQL with JSON, [`add_health_routes`] the
+//! health checks, and [`add_console_routes`] the web console. The crate reaches the database only through
+//! [`cairn_client`], so the server decides about logins and privileges, and a follower forwards the session to its
+//! leader.
 //!
 //! ```text
 //!   socket --> TLS --> Host and Origin check --> body limit --> router --> handler

@@ -32,6 +32,7 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/baked.md", 2),
     ("docs/user/compatibility.md", 1),
     ("docs/user/configuration.md", 1),
+    ("docs/user/console.md", 1),
     ("docs/user/embedded.md", 0),
     ("docs/user/files.md", 1),
     ("docs/user/http.md", 2),

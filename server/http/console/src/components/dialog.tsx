@@ -19,8 +19,10 @@ export function Dialog({ title, actions, onClose, children }: Props) {
     element?.showModal();
     return () => element?.close();
   }, []);
+  // Unmounting also raises the close event, which the owner must not receive.
+  const onEscape = () => dialog.current && onClose();
   return (
-    <dialog ref={dialog} aria-labelledby={id} onClose={onClose}>
+    <dialog ref={dialog} aria-labelledby={id} onClose={onEscape}>
       <h2 id={id}>{title}</h2>
       {children}
       <footer>

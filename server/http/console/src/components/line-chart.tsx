@@ -50,7 +50,7 @@ function optionsOf(props: Props, element: HTMLElement, onCursor: (index?: number
     scales: {
       x: {
         time: xKind !== "number",
-        ...(xSpanMin && { range: (_, min, max) => [Math.min(min, max - xSpanMin), max] }),
+        ...(xSpanMin && { range: (plot) => spanOf(plot.data[0], xSpanMin) }),
       },
       y: { range: (_, min, max) => (min || max ? [Math.min(min * 1.1, 0), Math.max(max * 1.1, 0)] : [0, 1]) },
     },
@@ -83,6 +83,11 @@ function optionsOf(props: Props, element: HTMLElement, onCursor: (index?: number
     ],
     hooks: { setCursor: [(plot) => onCursor(plot.cursor.idx ?? undefined)] },
   };
+}
+
+function spanOf(x: ArrayLike<number>, spanMin: number): [number, number] {
+  const last = x[x.length - 1] ?? 0;
+  return [Math.min(x[0] ?? 0, last - spanMin), last];
 }
 
 function isolatedValues(plot: uPlot, series: number): number[] {

@@ -54,7 +54,12 @@ export class Client {
 
   /** Runs one of the console's own queries, and returns each row as an object. */
   async select<Row>(sql: string, params: unknown[] = [], signal?: AbortSignal): Promise<Row[]> {
-    const { columns, rows } = JSON.parse(await this.post({ sql: `${MARKER} ${sql}`, params }, signal)) as Result;
+    // A user's statement can raise any SQLSTATE, so only these queries tell that the login has failed.
+    const json = await this.post({ sql: `${MARKER} ${sql}`, params }, signal).catch((error: unknown) => {
+      if (error instanceof QueryError && error.fields.code?.startsWith("28")) this.onRejected?.(error);
+      throw error;
+    });
+    const { columns, rows } = JSON.parse(json) as Result;
     return rows.map((row) => Object.fromEntries(columns.map((name, index) => [name, row[index]])) as Row);
   }
 
@@ -96,9 +101,7 @@ export class Client {
     }
     if (response.ok) return text;
     const isJson = response.headers.get("content-type") === "application/json";
-    const error = new QueryError(isJson ? (JSON.parse(text) as ErrorFields) : { error: `HTTP ${response.status}` });
-    if (response.status === 401) this.onRejected?.(error);
-    throw error;
+    throw new QueryError(isJson ? (JSON.parse(text) as ErrorFields) : { error: `HTTP ${response.status}` });
   }
 }
 

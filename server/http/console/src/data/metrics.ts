@@ -85,7 +85,6 @@ export function pointOf(now: Reading, previous?: Reading) {
     resident: total(now, "cairn_resident_memory_bytes"),
     memtx: total(now, "cairn_engine_memory_bytes", "memtx"),
     vinyl: total(now, "cairn_engine_memory_bytes", "vinyl"),
-    disk: total(now, "cairn_engine_disk_bytes"),
     connections: total(now, "cairn_connections"),
     connectionsMax: total(now, "cairn_max_connections"),
     uptime: total(now, "cairn_uptime_seconds"),

@@ -46,7 +46,8 @@ export const loadActivity: Load<Activity> = async (client, signal) => {
     {
       sessions: `SELECT pid, usename, datname, application_name, host(client_addr) AS client, state, wait_event,
           coalesce(query, '') AS query, query_start::text, pg_blocking_pids(pid) AS blocked_by,
-          extract(epoch FROM now() - CASE state WHEN 'active' THEN query_start ELSE state_change END)::float8 AS seconds,
+          extract(epoch FROM now() - CASE state WHEN 'active' THEN query_start ELSE state_change END)::float8
+            AS seconds,
           extract(epoch FROM now() - xact_start)::float8 AS transaction_seconds
         FROM pg_stat_activity WHERE pid <> pg_backend_pid()`,
       locks: `SELECT pid, locktype, mode, granted,

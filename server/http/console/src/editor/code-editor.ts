@@ -1,7 +1,15 @@
 // The text editor, on CodeMirror. It lives in a shadow root, where CodeMirror uses constructed style sheets. In the
 // document it would add a <style> element, which the content security policy forbids.
 
-import { autocompletion, closeBrackets, closeBracketsKeymap } from "@codemirror/autocomplete";
+import {
+  acceptCompletion,
+  autocompletion,
+  closeBrackets,
+  closeBracketsKeymap,
+  closeCompletion,
+  moveCompletionSelection,
+  selectedCompletion,
+} from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { bracketMatching, HighlightStyle, syntaxHighlighting } from "@codemirror/language";
 import { Compartment } from "@codemirror/state";
@@ -41,7 +49,13 @@ const THEME = EditorView.theme({
   ".cm-completionMatchedText": { textDecoration: "none", fontWeight: "700" },
 });
 
-/** An editor that leaves the Tab key to the browser, so that it never traps the focus. */
+/** Accepts the selected completion, or else the first. */
+function acceptAnyCompletion(view: EditorView): boolean {
+  if (!selectedCompletion(view.state)) moveCompletionSelection(true)(view);
+  return acceptCompletion(view);
+}
+
+/** Unless a completion list is open, the Tab key is left to the browser, so the editor never traps the focus. */
 export class CodeEditor {
   private readonly language = new Compartment();
   private readonly view: EditorView;
@@ -53,9 +67,16 @@ export class CodeEditor {
       root,
       parent: root,
       extensions: [
-        keymap.of([{ key: "Mod-Enter", run }, ...closeBracketsKeymap, ...defaultKeymap, ...historyKeymap]),
+        keymap.of([
+          { key: "Mod-Enter", run },
+          { key: "Tab", run: acceptAnyCompletion },
+          ...closeBracketsKeymap,
+          ...defaultKeymap,
+          ...historyKeymap,
+        ]),
         this.language.of(sqlLanguage([])),
-        autocompletion({ icons: false }),
+        // With a selected entry, Enter after a short alias would insert a keyword instead of a line break.
+        autocompletion({ icons: false, selectOnOpen: false }),
         bracketMatching(),
         closeBrackets(),
         history(),
@@ -63,6 +84,7 @@ export class CodeEditor {
         placeholder("SELECT * FROM cairn_instance;"),
         syntaxHighlighting(HIGHLIGHTING),
         EditorView.contentAttributes.of({ "aria-label": "SQL" }),
+        EditorView.lineWrapping,
         THEME,
       ],
     });
@@ -91,6 +113,10 @@ export class CodeEditor {
     const { doc } = this.view.state;
     const line = doc.lineAt(Math.min(offset, doc.length));
     return `line ${line.number}, column ${offset - line.from + 1}`;
+  }
+
+  closeCompletion() {
+    closeCompletion(this.view);
   }
 
   focus() {

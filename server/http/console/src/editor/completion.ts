@@ -42,7 +42,7 @@ function namespaceOf(relations: Relation[]): SQLNamespace {
   const tables = (members: Relation[]) =>
     members.map((it): [string, SQLNamespace] => [
       keyOf(it.name),
-      { self: completionOf(it.name, "class", "table"), children: columnsOf(it) },
+      { self: completionOf(it.name, "class", it.schema), children: columnsOf(it) },
     ]);
   const schemas = groupBy(relations, (it) => it.schema).map(([schema, members]): [string, SQLNamespace] => [
     keyOf(schema),

@@ -22,6 +22,7 @@ export async function execute(client: Client, script: string, mode: Mode, signal
   } catch (thrown) {
     if (signal.aborted) return { error: new Error("stopped; a write that was about to finish may have committed") };
     if (!(thrown instanceof QueryError)) return { error: toError(thrown) };
+    if (!thrown.fields.code) return { error: new Error(`${thrown.message}; a write may have committed`) };
     const { position, statement: index } = thrown.fields;
     const statement = statements[(index ?? setup.length) - setup.length];
     if (!statement || (position === undefined && (index === undefined || mode !== "run"))) return { error: thrown };

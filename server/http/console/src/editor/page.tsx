@@ -34,6 +34,7 @@ export function EditorPage({ isVisible, draft, onCatalogChange }: Props) {
 
   const start = async (mode: Mode) => {
     if (!editor.current || running.current) return;
+    editor.current.closeCompletion();
     const { text, from } = editor.current.script();
     running.current = new AbortController();
     setOutcome("running");
@@ -97,7 +98,7 @@ export function EditorPage({ isVisible, draft, onCatalogChange }: Props) {
           )}
           <span class="grow" />
           <span class="muted">
-            <kbd>{RUN_KEYS}</kbd> runs the selection or everything · <kbd>Ctrl+Space</kbd> completes
+            <kbd>{RUN_KEYS}</kbd> runs the selection or everything · <kbd>Tab</kbd> accepts a completion
           </span>
         </footer>
       </div>

@@ -2,6 +2,7 @@
 
 import { Badge, type Tone } from "../components/basics";
 import { Icon } from "../components/icon";
+import { QueryError } from "../data/client";
 import { type Cluster, type Health, healthOf } from "../data/cluster";
 import { plural } from "../data/format";
 import type { Polled } from "../data/poll";
@@ -13,7 +14,8 @@ const STATES: Record<Health["state"], { tone: Tone; name: string; summary: strin
 };
 
 export function HealthBadge({ cluster: { data, error, isLate } }: { cluster: Polled<Cluster> }) {
-  if (error) return <Badge tone="bad">Not connected</Badge>;
+  const hasAnswered = error instanceof QueryError && error.fields.code !== undefined;
+  if (error) return <Badge tone="bad">{hasAnswered ? "Unavailable" : "Not connected"}</Badge>;
   if (isLate) return <Badge tone="warning">Waiting for the server</Badge>;
   if (!data) return null;
   const { tone, name } = STATES[healthOf(data).state];
@@ -23,11 +25,12 @@ export function HealthBadge({ cluster: { data, error, isLate } }: { cluster: Pol
 export function HealthSummary({ cluster }: { cluster: Cluster }) {
   const { state, problems } = healthOf(cluster);
   const online = cluster.instances.filter((instance) => instance.online).length;
+  const instances = plural(cluster.instances.length, "instance");
   return (
     <div class={`note ${STATES[state].tone}`}>
       <Icon name={state === "healthy" ? "check" : "alert"} />
       <div>
-        <strong>{STATES[state].summary}.</strong> {online} of {plural(cluster.instances.length, "instance")} online in{" "}
+        <strong>{STATES[state].summary}.</strong> {online} of {instances} online in{" "}
         {plural(cluster.replicasets.length, "replica set")}.{cluster.moves.length > 0 && " Buckets are being moved."}
         {problems.map((problem) => (
           <p key={problem}>{problem}</p>

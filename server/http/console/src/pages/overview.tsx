@@ -111,7 +111,7 @@ export function Overview({ cluster, metrics }: { cluster: Polled<Cluster>; metri
               value={formatCount(last?.connections)}
               note={`of ${formatCount(last?.connectionsMax)}`}
             />
-            <Figure name="Memory" value={formatBytes(last?.resident)} note={`${formatBytes(last?.disk)} on disk`} />
+            <Figure name="Memory" value={formatBytes(last?.resident)} note={`${formatBytes(last?.memtx)} in memtx`} />
             <Figure name="Leader" value={metrics.instance ?? "–"} note={`up ${formatSeconds(last?.uptime)}`} />
           </dl>
           <div class="toolbar">

@@ -89,7 +89,7 @@ function columnsOf(rows: Row[], onEdit: (sql: string) => void): Column<Row>[] {
       ),
     },
     {
-      title: "Indexes",
+      title: "Secondary indexes",
       kind: "number",
       value: (row) => row.index_bytes ?? null,
       render: (row) => formatBytes(row.index_bytes),

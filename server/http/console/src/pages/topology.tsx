@@ -42,7 +42,7 @@ function Instances({ instances, noteOf }: { instances: Instance[]; noteOf: (inst
 function ReplicaSetCard({ set, instances }: { set: ReplicaSet; instances: Instance[] }) {
   const contents = [
     set.buckets !== null && plural(set.buckets, "bucket"),
-    set.rows !== null && plural(set.rows, "row"),
+    set.rows !== null && `~${plural(set.rows, "row")}`,
   ];
   const state =
     set.leader === null ? (
