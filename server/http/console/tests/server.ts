@@ -79,7 +79,11 @@ export class Server {
       "instance.pg.password": SUPERUSER.password,
     };
     const flags = Object.entries(settings).flatMap(([key, value]) => ["-c", `${key}=${value}`]);
-    const child = spawn(binary, ["run", "--data-dir", join(this.directory, "data"), ...flags, ...this.options]);
+    // The server would read these variables as its configuration.
+    const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("CAIRN_")));
+    const child = spawn(binary, ["run", "--data-dir", join(this.directory, "data"), ...flags, ...this.options], {
+      env,
+    });
     process.once("exit", () => child.kill("SIGKILL"));
     [this.process, this.log] = [child, ""];
     await new Promise<void>((resolve, reject) => {
