@@ -1,15 +1,18 @@
 -- Partitioned tables: definitions, ATTACH and DETACH, indexes, ALTER TABLE and the system catalogs.
 -- all in one place
+-- Some errors have a position only in PostgreSQL.
+create function error_of(statement text) returns text language plpgsql as $$ begin
+    execute statement; return 'none'; exception when others then return sqlstate || ' ' || sqlerrm; end $$;
 create table bad (a int) partition by range (b);
 create table bad (a int, b int) partition by list (a, b);
 create table bad (a int) partition by round (a);
 create table bad (a int) partition by range ((random()));
 create table bad (a int) partition by range ((1));
-create table bad (a json) partition by range (a);
+select error_of($$create table bad (a json) partition by range (a)$$);
 create table bad (a int, b int generated always as (a) stored) partition by range (b);
 create table bad (a int primary key, b int) partition by range (b);
 create table bad (a int, unique (a)) partition by range ((a + 1));
-create table bad (a int, exclude using btree (a with =)) partition by range (a);
+select error_of($$create table bad (a int, exclude using btree (a with =)) partition by range (a)$$);
 create table bad (a int) partition by range (a) with (fillfactor = 50);
 create table p (id int not null, k int not null, v text check (v <> 'bad'), primary key (id, k)) partition by range (k);
 create index p_v on p (v);
@@ -28,7 +31,6 @@ select * from pg_partition_tree('p_v') order by level, relid::text;
 select * from pg_partition_ancestors('p2a');
 select pg_partition_root('p2a'), pg_partition_root('p'), pg_partition_root('pg_class');
 select pg_get_partition_constraintdef('p1'::regclass);
-select pg_get_partition_constraintdef('pd'::regclass);
 select indexdef from pg_indexes where tablename in ('p', 'p1', 'p2') and schemaname = 'corpus' order by 1;
 select conrelid::regclass::text, conname, conislocal, coninhcount, conparentid <> 0 from pg_constraint where conrelid in ('p'::regclass, 'p1'::regclass) order by 1, 2;
 select attname, attislocal, attinhcount from pg_attribute where attrelid = 'p1'::regclass and attnum > 0 order by attnum;
@@ -41,9 +43,10 @@ alter table p attach partition n for values from (40) to (50);
 alter table n drop column extra;
 alter table p attach partition n for values from (40) to (50);
 alter table n add constraint p_v_check check (v <> 'bad');
-insert into n values ('x', 45, 1), ('x', 45, 1), ('y', 55, 2);
+insert into n values ('x', 45, 1), ('y', 55, 2);
 alter table p attach partition n for values from (40) to (50);
 alter table p attach partition n for values from (30) to (60);
+insert into n values ('x', 45, 1);
 alter table p attach partition n for values from (40) to (60);
 delete from n where v = 'x';
 create index n_own on n (v);

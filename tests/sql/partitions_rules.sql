@@ -1,5 +1,8 @@
 -- Partitioned tables: foreign keys, triggers, privileges and row-level security.
 -- all in one place
+-- PostgreSQL's messages name a hidden copy of the foreign key for each referenced partition.
+create function state_of(statement text) returns text language plpgsql as $$ begin
+    execute statement; set constraints all immediate; return 'none'; exception when others then return sqlstate; end $$;
 create table kind (id int primary key);
 insert into kind values (1), (2), (3);
 create table item (id int primary key, kind int references kind on delete cascade on update cascade) partition by range (id);
@@ -21,8 +24,8 @@ create table part (id int primary key, item int references item on update cascad
 insert into part values (1, 1), (2, 10), (3, null);
 insert into part values (4, 5);
 insert into part values (4, 500);
-delete from item where id = 1;
-delete from item2 where id = 10;
+select state_of($$delete from item where id = 1$$);
+select state_of($$delete from item2 where id = 10$$);
 update item set id = 15 where id = 1;
 update item2 set id = 16 where id = 10;
 select * from part order by id;
@@ -37,7 +40,7 @@ insert into note values (1, 11), (2, 7);
 alter table note add foreign key (item) references item;
 delete from note where id = 2;
 alter table note add foreign key (item) references item deferrable initially deferred;
-update item set id = 4 where id = 11;
+select state_of($$update item set id = 4 where id = 11$$);
 begin;
 delete from item where id = 11;
 insert into note values (3, 5);
@@ -107,9 +110,11 @@ create trigger m before insert on t1 for each row execute function moved();
 insert into t values (1, 'lost');
 insert into t1 values (1, 'lost');
 alter table t detach partition t2;
-select tgname from pg_trigger where tgrelid = 't2'::regclass order by 1;
+select tgname from pg_trigger where tgrelid = 't2'::regclass and not tgisinternal order by 1;
+set client_min_messages = warning;
 drop function logged cascade;
-select count(*) from pg_trigger where tgrelid = 't1'::regclass;
+reset client_min_messages;
+select count(*) from pg_trigger where tgrelid = 't1'::regclass and not tgisinternal;
 -- Privileges and policies are those of the table that the statement names.
 create role partition_user;
 grant usage, create on schema corpus to partition_user;

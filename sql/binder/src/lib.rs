@@ -36,6 +36,8 @@
 //! 6. [`plpgsql`] compiles PL/pgSQL bodies and binds their expressions.
 //! 7. `bind/row_security` adds a table's policies to a statement, with the nodes of `security`.
 //!
+//! [`partition`] finds the conditions that prune partitions.
+//!
 //! Unsupported features are listed in `docs/user/compatibility.md`.
 
 mod bind;

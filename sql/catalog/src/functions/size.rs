@@ -87,6 +87,7 @@ impl Call<'_> {
     fn relation_size(&self, of_table: impl Fn(&Table) -> Vec<SpaceId>, own: bool) -> Datum {
         let spaces = match self.catalog.relation_by_oid(self.oid(0)) {
             None => return Datum::Null,
+            Some(Relation::Table(table) | Relation::Index(table, _)) if table.is_partitioned() => Vec::new(),
             Some(Relation::Table(table)) => of_table(table),
             Some(Relation::Index(_, index)) if own => vec![index.space],
             Some(_) => Vec::new(),

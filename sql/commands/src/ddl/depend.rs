@@ -241,7 +241,9 @@ impl DdlContext<'_> {
                 found.push(Dependent::ForeignKey(*table, key.oid), subject, &object);
             }
         }
-        let this_table = BTreeSet::from([before.oid]);
+        // The column is dropped from the partitions too.
+        let partitions = self.catalog().descendants(before).into_iter().map(|partition| partition.oid);
+        let this_table: BTreeSet<Oid> = partitions.chain([before.oid]).collect();
         // The sequences have already been removed from the private catalog.
         for sequence in owned_sequences(self.before, before.oid, Some(column)) {
             if let Some(sequence) = self.before.sequence(sequence) {

@@ -238,12 +238,14 @@ impl Router {
         (self.is_moving, self.moved_from) = (false, None);
     }
 
-    /// Raises 0A000 if BEFORE triggers have changed a routed row so that it belongs to another partition.
+    /// Raises 0A000 if inherited BEFORE triggers have changed a routed row so that it belongs to another partition.
     pub(super) fn check_triggers_kept(&self, row: &[Datum], cx: &Context<'_, '_>) -> Result<(), SqlError> {
         let own = self.partition()?;
         let target = &own.plan.schema.tables[0];
         let Some(constraint) = &target.partition else { return Ok(()) };
-        if !Timing::before_row(Event::Insert, &[]).has_triggers(target, cx.exec.replica)
+        let (table, timing) = (&own.map.partition, Timing::before_row(Event::Insert, &[]));
+        let mut inherited = table.triggers.iter().filter(|trigger| table.parent_object(trigger.oid()).is_some());
+        if !inherited.any(|trigger| timing.matches(table, trigger, cx.exec.replica))
             || constraint.holds(&Source::Values(row), &self.routing.catalog, cx.exec.eval)?
         {
             return Ok(());

@@ -95,6 +95,9 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
             if super::row_security::active_row_security(binder, &table)?.is_some() {
                 return Err(SqlError::unsupported("a cursor for changes under row-level security"));
             }
+            if table.is_partitioned() {
+                return Err(SqlError::unsupported("CHANGES OF a partitioned table"));
+            }
             Utility::DeclareChanges { name: name.text.to_string(), table: table.oid }
         }
         UtilitySyntax::Declare { name, query, hold, scroll, binary } => {
