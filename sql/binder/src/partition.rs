@@ -1,5 +1,5 @@
-//! Partitioned tables in bound statements: their DDL, the hidden columns that identify their rows, and the conditions by
-//! which both executors prune their partitions.
+//! Partitioned tables in bound statements: their DDL, the hidden columns that identify their rows, and the conditions
+//! by which both executors prune their partitions.
 //!
 //! A partitioned table stays one [`FromItem::Table`](crate::tree::FromItem), so privileges, policies and locks apply to
 //! it alone. The executors find its partitions when a scan starts.

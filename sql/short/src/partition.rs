@@ -1,5 +1,5 @@
-//! What scans, writes and DDL share for partitioned tables: partition keys of rows, partition constraints, the spaces of
-//! unique keys, and the cache of per-partition plans.
+//! What scans, writes and DDL share for partitioned tables: partition keys of rows, partition constraints, the spaces
+//! of unique keys, and the cache of per-partition plans.
 //!
 //! A register of a partitioned table holds the row in the parent's format. Its key is the row's key within the
 //! partition, followed by the partition's OID.

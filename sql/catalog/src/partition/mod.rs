@@ -1,7 +1,8 @@
 //! Declarative partitioning: partition keys, partition bounds and the tree that they form.
 //!
-//! A partitioned table has the definition and the spaces of an ordinary table, but its spaces stay empty. Each partition
-//! records its parent and its bound. The catalog derives each parent's sorted [`Partitions`] from those records.
+//! A partitioned table has the definition and the spaces of an ordinary table, but its spaces stay empty. Each
+//! partition records its parent and its bound. The catalog derives each parent's sorted [`Partitions`] from those
+//! records.
 //!
 //! **Invariants**
 //! - A partition has the same live columns as its parent, by name and type, but possibly at other positions. A

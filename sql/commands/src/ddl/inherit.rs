@@ -1,7 +1,8 @@
 //! The inheritance of indexes, constraints and row triggers by partitions.
 //!
-//! A command changes only the partitioned table. [`DdlContext::propagate`] then compares it with its previous definition,
-//! and makes the same change to every partition. Attaching a partition is the case without a previous definition.
+//! A command changes only the partitioned table. [`DdlContext::propagate`] then compares it with its previous
+//! definition, and makes the same change to every partition. Attaching a partition is the case without a previous
+//! definition.
 
 use std::sync::Arc;
 
@@ -64,167 +65,28 @@ impl DdlContext<'_> {
         for (own, _) in
             old.partition_of().iter().flat_map(|link| &link.inherited).filter(|(_, of)| !has_object(parent, *of))
         {
-            self.drop_inherited(partition, *own)?;
+            drop_inherited(self, partition, *own)?;
         }
         if let TableKey::Primary { oid, columns, .. } = &parent.key
             && is_new(*oid)
         {
-            self.inherit_primary_key(partition, *oid, &map.positions(columns))?;
+            inherit_primary_key(self, partition, *oid, &map.positions(columns))?;
         }
         for index in parent.indexes.iter().filter(|index| is_new(index.oid)) {
-            self.inherit_index(partition, mapped_index(index, &map))?;
+            inherit_index(self, partition, mapped_index(index, &map))?;
         }
-        self.inherit_checks(parent, before, partition)?;
+        inherit_checks(self, parent, before, partition)?;
         for key in
             parent.foreign_keys.iter().filter(|key| before.is_none_or(|before| !before.foreign_keys.contains(key)))
         {
-            self.inherit_foreign_key(partition, key, &map)?;
+            inherit_foreign_key(self, partition, key, &map)?;
         }
         for trigger in
             parent.triggers.iter().filter(|own| own.row && before.is_none_or(|before| !before.triggers.contains(own)))
         {
-            self.inherit_trigger(partition, trigger, &map)?;
+            inherit_trigger(self, partition, trigger, &map)?;
         }
         self.propagate(&old)
-    }
-
-    /// Stores a changed partition. `link` attaches one of its objects to one of the parent.
-    fn put_partition(&mut self, mut table: Table, link: Option<(Oid, Oid)>) -> Result<Arc<Table>, Stop> {
-        if let Some(mut parent) = table.partitioning.parent.take() {
-            let inherited = &mut Arc::make_mut(&mut parent).inherited;
-            inherited.retain(|known| has_object(&table, known.0) && Some(*known) != link);
-            inherited.extend(link);
-            table.partitioning.parent = Some(parent);
-        }
-        self.edit.put_table(table).map_err(stop_from_catalog_error)
-    }
-
-    /// Drops the object of a partition whose counterpart in the parent no longer exists.
-    fn drop_inherited(&mut self, partition: Oid, own: Oid) -> Result<(), Stop> {
-        let table = self.table(partition)?;
-        match self.catalog().relation_by_oid(own).cloned() {
-            Some(Relation::Index(_, index)) if index.constraint.is_none() => self.drop_one(own)?,
-            Some(index) => self.drop_constraint(&table, &index.identity().1, false, false)?,
-            None => {}
-        }
-        let mut changed = (*self.table(partition)?).clone();
-        changed.foreign_keys.retain(|key| key.oid != own);
-        changed.triggers.retain(|trigger| trigger.oid() != own);
-        self.put_partition(changed, None).map(drop)
-    }
-
-    fn inherit_primary_key(&mut self, partition: Oid, of_parent: Oid, columns: &[usize]) -> Result<(), Stop> {
-        let mut table = self.table(partition)?;
-        if table.primary_key() != columns {
-            check_no_primary_key(&table)?;
-            self.add_primary_key(&table, &partition_index_name(self.catalog(), &table, &[], "pkey"), columns)?;
-            table = self.table(partition)?;
-        }
-        let own = Relation::PrimaryKey(table.clone()).identity().2;
-        self.put_partition((*table).clone(), Some((own, of_parent))).map(drop)
-    }
-
-    /// Attaches an equivalent index of the partition to the parent's, or else builds one.
-    fn inherit_index(&mut self, partition: Oid, wanted: Index) -> Result<(), Stop> {
-        let mut table = self.table(partition)?;
-        let is_free = |own: &&Arc<Index>| table.parent_object(own.oid).is_none() && is_equivalent(own, &wanted);
-        let own = match table.indexes.iter().find(is_free).map(|own| own.oid) {
-            Some(own) => own,
-            None => {
-                let (columns, label) = match wanted.constraint {
-                    _ if wanted.primary => check_no_primary_key(&table).map(|()| (Vec::new(), "pkey"))?,
-                    Some(_) => (wanted.column_names(&table), "key"),
-                    None => (wanted.column_names(&table), "idx"),
-                };
-                let name = partition_index_name(self.catalog(), &table, &columns, label).into();
-                table = self.add_index(&table, &Index { name, ..wanted.clone() }, wanted.constraint.is_some())?;
-                table.indexes.last().map(|own| own.oid).unwrap_or_default()
-            }
-        };
-        self.put_partition((*table).clone(), Some((own, wanted.oid))).map(drop)
-    }
-
-    fn inherit_checks(&mut self, parent: &Table, before: Option<&Table>, partition: Oid) -> Result<(), Stop> {
-        let old = before.map_or(&[][..], |before| &before.checks);
-        for check in old.iter().filter(|check| !parent.checks.contains(check)) {
-            let table = self.table(partition)?;
-            match parent.checks.iter().find(|now| now.oid == check.oid) {
-                None => self.drop_constraint(&table, &check.name, true, false)?,
-                Some(now) if now.name != check.name => self.rename_constraint(&table, &check.name, &now.name)?,
-                Some(now) if !now.not_valid => self.validate_constraint(&table, &now.name)?,
-                Some(_) => {}
-            }
-        }
-        for check in parent.checks.iter().filter(|check| old.iter().all(|known| known.oid != check.oid)) {
-            let table = self.table(partition)?;
-            let is_same = |own: &Check| own.expression == check.expression && !own.no_inherit;
-            match table.checks.iter().find(|own| own.name == check.name) {
-                None => self.add_check(&table, check)?,
-                Some(own) if is_same(own) && own.not_valid && !check.not_valid => {
-                    self.validate_constraint(&table, &own.name)?
-                }
-                Some(own) if is_same(own) => {}
-                Some(own) => {
-                    let message = format!("constraint \"{}\" for relation \"{}\" already exists", own.name, table.name);
-                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message).into());
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Updates the partition's copy of a foreign key, attaches an equivalent key, or adds and validates one.
-    fn inherit_foreign_key(&mut self, partition: Oid, key: &ForeignKey, map: &ColumnMap) -> Result<(), Stop> {
-        let table = self.table(partition)?;
-        let mut changed = (*table).clone();
-        let (columns, set_on_delete) = (map.positions(&key.columns), map.positions(&key.set_on_delete));
-        let wanted = ForeignKey { columns, set_on_delete, ..key.clone() };
-        let like = |own: &ForeignKey| ForeignKey { oid: own.oid, name: own.name.clone(), ..wanted.clone() };
-        let attached = table.attached_object(key.oid);
-        let fits = |own: &&mut ForeignKey| match attached {
-            Some(oid) => own.oid == oid,
-            None => table.parent_object(own.oid).is_none() && **own == like(own),
-        };
-        if let Some(own) = changed.foreign_keys.iter_mut().find(fits) {
-            *own = like(own);
-            let link = (own.oid, key.oid);
-            return self.put_partition(changed, Some(link)).map(drop);
-        }
-        let is_taken = |name: &String| cairn_sql_catalog::functions::constraint_by_name(&table, name).is_some();
-        let names = std::iter::once(key.name.to_string()).chain((1..).map(|number| format!("{}{number}", key.name)));
-        let name = { names }.find(|name| !is_taken(name)).unwrap_or_default().into();
-        let own = ForeignKey { oid: self.edit.new_oid().map_err(stop_from_catalog_error)?, name, ..wanted };
-        changed.foreign_keys.push(own.clone());
-        let table = self.put_partition(changed, Some((own.oid, key.oid)))?;
-        // A table that the statement creates has no rows.
-        if self.before.table(partition).is_some() {
-            self.tasks.push(Task::CheckForeignKey { table, key: own });
-        }
-        Ok(())
-    }
-
-    /// Adds or replaces the partition's copy of a row trigger.
-    fn inherit_trigger(&mut self, partition: Oid, trigger: &Trigger, map: &ColumnMap) -> Result<(), Stop> {
-        let table = self.table(partition)?;
-        let attached = table.attached_object(trigger.oid());
-        let (old, mut triggers): (Vec<_>, Vec<_>) =
-            table.triggers.iter().cloned().partition(|own| Some(own.oid()) == attached);
-        if triggers.iter().any(|own| own.name == trigger.name) {
-            let message = format!("trigger \"{}\" for relation \"{}\" already exists", trigger.name, table.name);
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message).into());
-        }
-        let mut own = Trigger { columns: map.positions(&trigger.columns), ..trigger.clone() };
-        let mut oid = |old: Option<u32>| {
-            old.map_or_else(|| self.edit.new_oid().map(|oid| oid.0), Ok).map_err(stop_from_catalog_error)
-        };
-        own.oid = oid(old.first().map(|old| old.oid))?;
-        if let Some(constraint) = &mut own.constraint {
-            constraint.oid = oid(old.first().and_then(|old| Some(old.constraint.as_ref()?.oid)))?;
-        }
-        let link = (own.oid(), trigger.oid());
-        triggers.push(Arc::new(own));
-        triggers.sort_by(|a, b| a.name.cmp(&b.name));
-        self.put_partition(Table { triggers, ..(*table).clone() }, Some(link)).map(drop)
     }
 
     /// Executes ALTER INDEX ATTACH PARTITION.
@@ -251,7 +113,7 @@ impl DdlContext<'_> {
                 (not_ready, format!("Another index is already attached for partition \"{}\".", partition.name))
             }
             _ if !is_match => (invalid, "The index definitions do not match.".to_owned()),
-            _ => return self.put_partition((**partition).clone(), Some((own, index))).map(drop),
+            _ => return put_partition(self, (**partition).clone(), Some((own, index))).map(drop),
         };
         let message = format!("cannot attach index \"{name}\" as a partition of index \"{of}\"");
         Err(SqlError::new(state, message).detail(detail).into())
@@ -271,6 +133,159 @@ impl DdlContext<'_> {
         let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message);
         Err(error.hint(format!("You can drop {whole} instead.")).into())
     }
+}
+
+/// Stores a changed partition. `link` attaches one of its objects to one of the parent.
+fn put_partition(ddl: &mut DdlContext<'_>, mut table: Table, link: Option<(Oid, Oid)>) -> Result<Arc<Table>, Stop> {
+    if let Some(mut parent) = table.partitioning.parent.take() {
+        let inherited = &mut Arc::make_mut(&mut parent).inherited;
+        inherited.retain(|known| has_object(&table, known.0) && Some(*known) != link);
+        inherited.extend(link);
+        table.partitioning.parent = Some(parent);
+    }
+    ddl.edit.put_table(table).map_err(stop_from_catalog_error)
+}
+
+/// Drops the object of a partition whose counterpart in the parent no longer exists.
+fn drop_inherited(ddl: &mut DdlContext<'_>, partition: Oid, own: Oid) -> Result<(), Stop> {
+    let table = ddl.table(partition)?;
+    match ddl.catalog().relation_by_oid(own).cloned() {
+        Some(Relation::Index(_, index)) if index.constraint.is_none() => ddl.drop_one(own)?,
+        Some(index) => ddl.drop_constraint(&table, &index.identity().1, false, false)?,
+        None => {}
+    }
+    let mut changed = (*ddl.table(partition)?).clone();
+    changed.foreign_keys.retain(|key| key.oid != own);
+    changed.triggers.retain(|trigger| trigger.oid() != own);
+    put_partition(ddl, changed, None).map(drop)
+}
+
+fn inherit_primary_key(
+    ddl: &mut DdlContext<'_>,
+    partition: Oid,
+    of_parent: Oid,
+    columns: &[usize],
+) -> Result<(), Stop> {
+    let mut table = ddl.table(partition)?;
+    if table.primary_key() != columns {
+        check_no_primary_key(&table)?;
+        ddl.add_primary_key(&table, &partition_index_name(ddl.catalog(), &table, &[], "pkey"), columns)?;
+        table = ddl.table(partition)?;
+    }
+    let own = Relation::PrimaryKey(table.clone()).identity().2;
+    put_partition(ddl, (*table).clone(), Some((own, of_parent))).map(drop)
+}
+
+/// Attaches an equivalent index of the partition to the parent's, or else builds one.
+fn inherit_index(ddl: &mut DdlContext<'_>, partition: Oid, wanted: Index) -> Result<(), Stop> {
+    let mut table = ddl.table(partition)?;
+    let is_free = |own: &&Arc<Index>| table.parent_object(own.oid).is_none() && is_equivalent(own, &wanted);
+    let own = match table.indexes.iter().find(is_free).map(|own| own.oid) {
+        Some(own) => own,
+        None => {
+            let (columns, label) = match wanted.constraint {
+                _ if wanted.primary => check_no_primary_key(&table).map(|()| (Vec::new(), "pkey"))?,
+                Some(_) => (wanted.column_names(&table), "key"),
+                None => (wanted.column_names(&table), "idx"),
+            };
+            let name = partition_index_name(ddl.catalog(), &table, &columns, label).into();
+            table = ddl.add_index(&table, &Index { name, ..wanted.clone() }, wanted.constraint.is_some())?;
+            table.indexes.last().map(|own| own.oid).unwrap_or_default()
+        }
+    };
+    put_partition(ddl, (*table).clone(), Some((own, wanted.oid))).map(drop)
+}
+
+fn inherit_checks(
+    ddl: &mut DdlContext<'_>,
+    parent: &Table,
+    before: Option<&Table>,
+    partition: Oid,
+) -> Result<(), Stop> {
+    let old = before.map_or(&[][..], |before| &before.checks);
+    for check in old.iter().filter(|check| !parent.checks.contains(check)) {
+        let table = ddl.table(partition)?;
+        match parent.checks.iter().find(|now| now.oid == check.oid) {
+            None => ddl.drop_constraint(&table, &check.name, true, false)?,
+            Some(now) if now.name != check.name => ddl.rename_constraint(&table, &check.name, &now.name)?,
+            Some(now) if !now.not_valid => ddl.validate_constraint(&table, &now.name)?,
+            Some(_) => {}
+        }
+    }
+    for check in parent.checks.iter().filter(|check| old.iter().all(|known| known.oid != check.oid)) {
+        let table = ddl.table(partition)?;
+        let is_same = |own: &Check| own.expression == check.expression && !own.no_inherit;
+        match table.checks.iter().find(|own| own.name == check.name) {
+            None => ddl.add_check(&table, check)?,
+            Some(own) if is_same(own) && own.not_valid && !check.not_valid => {
+                ddl.validate_constraint(&table, &own.name)?
+            }
+            Some(own) if is_same(own) => {}
+            Some(own) => {
+                let message = format!("constraint \"{}\" for relation \"{}\" already exists", own.name, table.name);
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message).into());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Updates the partition's copy of a foreign key, attaches an equivalent key, or adds and validates one.
+fn inherit_foreign_key(
+    ddl: &mut DdlContext<'_>,
+    partition: Oid,
+    key: &ForeignKey,
+    map: &ColumnMap,
+) -> Result<(), Stop> {
+    let table = ddl.table(partition)?;
+    let mut changed = (*table).clone();
+    let (columns, set_on_delete) = (map.positions(&key.columns), map.positions(&key.set_on_delete));
+    let wanted = ForeignKey { columns, set_on_delete, ..key.clone() };
+    let like = |own: &ForeignKey| ForeignKey { oid: own.oid, name: own.name.clone(), ..wanted.clone() };
+    let attached = table.attached_object(key.oid);
+    let fits = |own: &&mut ForeignKey| match attached {
+        Some(oid) => own.oid == oid,
+        None => table.parent_object(own.oid).is_none() && **own == like(own),
+    };
+    if let Some(own) = changed.foreign_keys.iter_mut().find(fits) {
+        *own = like(own);
+        let link = (own.oid, key.oid);
+        return put_partition(ddl, changed, Some(link)).map(drop);
+    }
+    let is_taken = |name: &String| cairn_sql_catalog::functions::constraint_by_name(&table, name).is_some();
+    let names = std::iter::once(key.name.to_string()).chain((1..).map(|number| format!("{}{number}", key.name)));
+    let name = { names }.find(|name| !is_taken(name)).unwrap_or_default().into();
+    let own = ForeignKey { oid: ddl.edit.new_oid().map_err(stop_from_catalog_error)?, name, ..wanted };
+    changed.foreign_keys.push(own.clone());
+    let table = put_partition(ddl, changed, Some((own.oid, key.oid)))?;
+    // A table that the statement creates has no rows.
+    if ddl.before.table(partition).is_some() {
+        ddl.tasks.push(Task::CheckForeignKey { table, key: own });
+    }
+    Ok(())
+}
+
+/// Adds or replaces the partition's copy of a row trigger.
+fn inherit_trigger(ddl: &mut DdlContext<'_>, partition: Oid, trigger: &Trigger, map: &ColumnMap) -> Result<(), Stop> {
+    let table = ddl.table(partition)?;
+    let attached = table.attached_object(trigger.oid());
+    let (old, mut triggers): (Vec<_>, Vec<_>) =
+        table.triggers.iter().cloned().partition(|own| Some(own.oid()) == attached);
+    if triggers.iter().any(|own| own.name == trigger.name) {
+        let message = format!("trigger \"{}\" for relation \"{}\" already exists", trigger.name, table.name);
+        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message).into());
+    }
+    let mut own = Trigger { columns: map.positions(&trigger.columns), ..trigger.clone() };
+    let mut oid =
+        |old: Option<u32>| old.map_or_else(|| ddl.edit.new_oid().map(|oid| oid.0), Ok).map_err(stop_from_catalog_error);
+    own.oid = oid(old.first().map(|old| old.oid))?;
+    if let Some(constraint) = &mut own.constraint {
+        constraint.oid = oid(old.first().and_then(|old| Some(old.constraint.as_ref()?.oid)))?;
+    }
+    let link = (own.oid(), trigger.oid());
+    triggers.push(Arc::new(own));
+    triggers.sort_by(|a, b| a.name.cmp(&b.name));
+    put_partition(ddl, Table { triggers, ..(*table).clone() }, Some(link)).map(drop)
 }
 
 fn check_no_primary_key(table: &Table) -> Result<(), SqlError> {

@@ -203,7 +203,7 @@ impl DdlContext<'_> {
     pub(crate) fn alter_partitions(&mut self, table: &Arc<Table>, action: &PartitionAction) -> Result<(), Stop> {
         match action {
             PartitionAction::Attach(partition, bound) => self.attach(table, partition.oid, bound, false),
-            PartitionAction::Detach { partition, concurrently } => self.detach(table, partition.oid, *concurrently),
+            PartitionAction::Detach { partition, concurrently } => detach(self, table, partition.oid, *concurrently),
             PartitionAction::AttachIndex { index, partition, attached } => {
                 self.attach_index((table, *index), (partition, *attached))
             }
@@ -224,8 +224,8 @@ impl DdlContext<'_> {
         is_new: bool,
     ) -> Result<(), Stop> {
         let (parent, table) = (self.table(parent.oid)?, self.table(table)?);
-        self.check_attachable(&parent, &table, is_new)?;
-        let bound = Arc::new(self.new_bound(&parent, &table, bound)?);
+        check_attachable(self, &parent, &table, is_new)?;
+        let bound = Arc::new(new_bound(self, &parent, &table, bound)?);
         let mut changed = (*table).clone();
         match is_new {
             // With the parent's missing values, the stored rows need no conversion.
@@ -251,96 +251,97 @@ impl DdlContext<'_> {
         }
         self.inherit(&parent, None, table.oid)
     }
+}
 
-    fn check_attachable(&self, parent: &Table, table: &Table, is_new: bool) -> Result<(), Stop> {
-        let catalog = self.catalog();
-        if table.partition_of().is_some() {
-            return Err(refusal(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is already a partition", table.name)));
-        }
-        if parent.oid == table.oid || catalog.ancestors(parent).any(|ancestor| ancestor.oid == table.oid) {
-            let detail = format!("\"{}\" is already a child of \"{}\".", parent.name, table.name);
-            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed")
-                .detail(detail)
-                .into());
-        }
-        if parent.is_temporary() != table.is_temporary() {
-            let kind = |table: &Table| if table.is_temporary() { "temporary" } else { "permanent" };
-            let (verb, own, of) = (if is_new { "create" } else { "attach" }, kind(table), kind(parent));
-            let message = format!("cannot {verb} a {own} relation as partition of {of} relation \"{}\"", parent.name);
-            return Err(refusal(SqlState::WRONG_OBJECT_TYPE, message));
-        }
-        let below = catalog.descendants(table).into_iter().map(|own| catalog.ancestors(own).count()).max();
-        if catalog.ancestors(parent).count() + 1 + below.unwrap_or(0) > LEVELS_MAX {
-            let message = format!("a partitioned table can have at most {LEVELS_MAX} levels of partitions");
-            return Err(refusal(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
-        }
-        Ok(())
+fn check_attachable(ddl: &DdlContext<'_>, parent: &Table, table: &Table, is_new: bool) -> Result<(), Stop> {
+    let catalog = ddl.catalog();
+    if table.partition_of().is_some() {
+        return Err(refusal(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is already a partition", table.name)));
     }
+    if parent.oid == table.oid || catalog.ancestors(parent).any(|ancestor| ancestor.oid == table.oid) {
+        let detail = format!("\"{}\" is already a child of \"{}\".", parent.name, table.name);
+        return Err(SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed").detail(detail).into());
+    }
+    if parent.is_temporary() != table.is_temporary() {
+        let kind = |table: &Table| if table.is_temporary() { "temporary" } else { "permanent" };
+        let (verb, own, of) = (if is_new { "create" } else { "attach" }, kind(table), kind(parent));
+        let message = format!("cannot {verb} a {own} relation as partition of {of} relation \"{}\"", parent.name);
+        return Err(refusal(SqlState::WRONG_OBJECT_TYPE, message));
+    }
+    let below = catalog.descendants(table).into_iter().map(|own| catalog.ancestors(own).count()).max();
+    if catalog.ancestors(parent).count() + 1 + below.unwrap_or(0) > LEVELS_MAX {
+        let message = format!("a partitioned table can have at most {LEVELS_MAX} levels of partitions");
+        return Err(refusal(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok(())
+}
 
-    /// Evaluates a bound, and checks it against those of the other partitions.
-    fn new_bound(&self, parent: &Table, table: &Table, written: &BoundSpec<Expr>) -> Result<Bound, SqlError> {
-        let invalid = |message: String| SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message);
-        let types: Vec<_> = parent.partition_key().into_iter().flat_map(|key| key.types(parent)).collect();
-        let spec = written.try_map(|_, expr| match eval_constant(expr, expr.ty(), &[], self.eval)? {
-            value if value.is_null() && matches!(written, BoundSpec::Range(..)) => {
-                Err(invalid("cannot specify NULL in range bound".to_owned()))
-            }
-            value => Ok(value),
-        })?;
-        let (bound, name) = (Bound::new(spec, types)?, &table.name);
-        if let (BoundSpec::Range(from, to), true) = (&bound.spec, bound.is_empty_range()) {
-            let [from, to] = [from, to].map(|values| range_text(self.eval, &bound.types, values));
-            return Err(invalid(format!("empty range bound specified for partition \"{name}\""))
-                .detail(format!("Specified lower bound {from} is greater than or equal to upper bound {to}.")));
+/// Evaluates a bound, and checks it against those of the other partitions.
+fn new_bound(
+    ddl: &DdlContext<'_>,
+    parent: &Table,
+    table: &Table,
+    written: &BoundSpec<Expr>,
+) -> Result<Bound, SqlError> {
+    let invalid = |message: String| SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message);
+    let types: Vec<_> = parent.partition_key().into_iter().flat_map(|key| key.types(parent)).collect();
+    let spec = written.try_map(|_, expr| match eval_constant(expr, expr.ty(), &[], ddl.eval)? {
+        value if value.is_null() && matches!(written, BoundSpec::Range(..)) => {
+            Err(invalid("cannot specify NULL in range bound".to_owned()))
         }
-        let Some(others) = self.catalog().partition_bounds(parent) else { return Ok(bound) };
-        let name_of = |oid: Oid| self.catalog().table(oid).map(|other| other.name.clone()).unwrap_or_default();
-        if let BoundSpec::Hash { modulus, .. } = bound.spec
-            && let Some((other, oid)) =
-                others.moduli().find(|(other, _)| modulus.max(*other) % modulus.min(*other) != 0)
-        {
-            let relation = if modulus > other { "divisible by" } else { "a factor of" };
-            return Err(invalid("every hash partition modulus must be a factor of the next larger modulus".to_owned())
-                .detail(format!(
-                    "The new modulus {modulus} is not {relation} {other}, the modulus of existing partition \"{}\".",
-                    name_of(oid)
-                )));
-        }
-        let conflict = if bound.is_default() { "conflicts with existing default" } else { "would overlap" };
-        match others.overlapping(&bound).map(name_of) {
-            Some(other) => Err(invalid(format!("partition \"{name}\" {conflict} partition \"{other}\""))),
-            None => Ok(bound),
-        }
+        value => Ok(value),
+    })?;
+    let (bound, name) = (Bound::new(spec, types)?, &table.name);
+    if let (BoundSpec::Range(from, to), true) = (&bound.spec, bound.is_empty_range()) {
+        let [from, to] = [from, to].map(|values| range_text(ddl.eval, &bound.types, values));
+        return Err(invalid(format!("empty range bound specified for partition \"{name}\""))
+            .detail(format!("Specified lower bound {from} is greater than or equal to upper bound {to}.")));
     }
+    let Some(others) = ddl.catalog().partition_bounds(parent) else { return Ok(bound) };
+    let name_of = |oid: Oid| ddl.catalog().table(oid).map(|other| other.name.clone()).unwrap_or_default();
+    if let BoundSpec::Hash { modulus, .. } = bound.spec
+        && let Some((other, oid)) = others.moduli().find(|(other, _)| modulus.max(*other) % modulus.min(*other) != 0)
+    {
+        let relation = if modulus > other { "divisible by" } else { "a factor of" };
+        return Err(invalid("every hash partition modulus must be a factor of the next larger modulus".to_owned())
+            .detail(format!(
+                "The new modulus {modulus} is not {relation} {other}, the modulus of existing partition \"{}\".",
+                name_of(oid)
+            )));
+    }
+    let conflict = if bound.is_default() { "conflicts with existing default" } else { "would overlap" };
+    match others.overlapping(&bound).map(name_of) {
+        Some(other) => Err(invalid(format!("partition \"{name}\" {conflict} partition \"{other}\""))),
+        None => Ok(bound),
+    }
+}
 
-    /// Makes a partition an independent table, which keeps its indexes and constraints but not its inherited triggers.
-    fn detach(&mut self, parent: &Arc<Table>, table: Oid, concurrently: bool) -> Result<(), Stop> {
-        let table = self.table(table)?;
-        if table.partition_of().is_none_or(|link| link.parent != parent.oid) {
-            let message = format!("relation \"{}\" is not a partition of relation \"{}\"", table.name, parent.name);
-            return Err(refusal(SqlState::UNDEFINED_TABLE, message));
-        }
-        if concurrently && self.catalog().partition_bounds(parent).is_some_and(|own| own.default_partition().is_some())
-        {
-            let message = "cannot detach partitions concurrently when a default partition exists";
-            return Err(refusal(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-        }
-        let mut changed = (*table).clone();
-        changed.triggers.retain(|trigger| table.parent_object(trigger.oid()).is_none());
-        changed.partitioning.parent = None;
-        self.edit.put_table((**parent).clone()).map_err(stop_from_catalog_error)?;
-        self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
-        self.propagate(&table)?;
-        // No row may reference the rows that leave.
-        let catalog = self.catalog();
-        let references = std::iter::once(parent).chain(catalog.ancestors(parent)).flat_map(|own| &own.referenced_by);
-        let task = |(other, key): &(Oid, Oid)| {
-            let other = catalog.table(*other)?;
-            let key = other.foreign_keys.iter().find(|own| own.oid == *key)?.clone();
-            Some(Task::CheckForeignKey { table: other.clone(), key })
-        };
-        let tasks: Vec<Task> = references.filter_map(task).collect();
-        self.tasks.extend(tasks);
-        Ok(())
+/// Makes a partition an independent table, which keeps its indexes and constraints but not its inherited triggers.
+fn detach(ddl: &mut DdlContext<'_>, parent: &Arc<Table>, table: Oid, concurrently: bool) -> Result<(), Stop> {
+    let table = ddl.table(table)?;
+    if table.partition_of().is_none_or(|link| link.parent != parent.oid) {
+        let message = format!("relation \"{}\" is not a partition of relation \"{}\"", table.name, parent.name);
+        return Err(refusal(SqlState::UNDEFINED_TABLE, message));
     }
+    if concurrently && ddl.catalog().partition_bounds(parent).is_some_and(|own| own.default_partition().is_some()) {
+        let message = "cannot detach partitions concurrently when a default partition exists";
+        return Err(refusal(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    let mut changed = (*table).clone();
+    changed.triggers.retain(|trigger| table.parent_object(trigger.oid()).is_none());
+    changed.partitioning.parent = None;
+    ddl.edit.put_table((**parent).clone()).map_err(stop_from_catalog_error)?;
+    ddl.edit.put_table(changed).map_err(stop_from_catalog_error)?;
+    ddl.propagate(&table)?;
+    // No row may reference the rows that leave.
+    let catalog = ddl.catalog();
+    let references = std::iter::once(parent).chain(catalog.ancestors(parent)).flat_map(|own| &own.referenced_by);
+    let task = |(other, key): &(Oid, Oid)| {
+        let other = catalog.table(*other)?;
+        let key = other.foreign_keys.iter().find(|own| own.oid == *key)?.clone();
+        Some(Task::CheckForeignKey { table: other.clone(), key })
+    };
+    let tasks: Vec<Task> = references.filter_map(task).collect();
+    ddl.tasks.extend(tasks);
+    Ok(())
 }

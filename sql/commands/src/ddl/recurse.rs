@@ -35,8 +35,8 @@ impl DdlContext<'_> {
         if let AlterTable::Partition(action) = action {
             return self.alter_partitions(table, action);
         }
-        self.check_alterable(table, action)?;
-        self.alter_with_partitions(table, action)?;
+        check_alterable(self, table, action)?;
+        alter_with_partitions(self, table, action)?;
         self.propagate(table)
     }
 
@@ -88,122 +88,126 @@ impl DdlContext<'_> {
             | AlterTable::AlterConstraint { .. }
             | AlterTable::ValidateConstraint { .. } => self.alter_in_tree(table, action),
             _ => {
-                self.check_alterable(table, action)?;
+                check_alterable(self, table, action)?;
                 self.alter(table, action)?;
                 check_definition(self.catalog(), &*self.table(table.oid)?)
             }
         }
     }
+}
 
-    /// Rejects an action that needs storage on a partitioned table, or that makes a partition differ from its parent.
-    fn check_alterable(&self, table: &Table, action: &AlterTable) -> Result<(), Stop> {
-        let wrong_type = |message: &str| Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).into());
-        let unsupported = |message: &str| Err(SqlError::unsupported_message(message).into());
-        match action {
-            _ if !table.is_partitioned() => {}
-            AlterTable::SetEngine(_) => return wrong_type("cannot change access method of a partitioned table"),
-            AlterTable::SetOptions(options) if !options.is_empty() => {
-                return wrong_type("cannot specify storage parameters for a partitioned table");
-            }
-            AlterTable::ClusterOn(Some(_)) => return unsupported("cannot mark index clustered in partitioned table"),
-            AlterTable::AddKeyUsing { .. } => {
-                return unsupported("ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables");
-            }
-            AlterTable::AddColumn { column, exists: false }
-                if column.identity.is_some() && self.catalog().partition_bounds(table).is_some() =>
-            {
-                return Err(invalid("cannot recursively add identity column to table that has child tables"));
-            }
-            _ => {}
+/// Rejects an action that needs storage on a partitioned table, or that makes a partition differ from its parent.
+fn check_alterable(ddl: &DdlContext<'_>, table: &Table, action: &AlterTable) -> Result<(), Stop> {
+    let wrong_type = |message: &str| Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).into());
+    let unsupported = |message: &str| Err(SqlError::unsupported_message(message).into());
+    match action {
+        _ if !table.is_partitioned() => {}
+        AlterTable::SetEngine(_) => return wrong_type("cannot change access method of a partitioned table"),
+        AlterTable::SetOptions(options) if !options.is_empty() => {
+            return wrong_type("cannot specify storage parameters for a partitioned table");
         }
-        let Some(parent) = self.catalog().ancestors(table).next() else { return Ok(()) };
-        let name_of = |column: &usize| &table.columns[*column].name;
-        let is_inherited_check = |name: &str| parent.checks.iter().any(|check| *check.name == *name);
-        let is_inherited = |name: &str| {
-            let index = self.catalog().relation(table.schema, name).map(|index| index.identity().2);
-            let mut objects = index.into_iter().chain(constraint_by_name(table, name));
-            is_inherited_check(name) || objects.any(|own| table.parent_object(own).is_some())
-        };
-        Err(invalid(match action {
-            AlterTable::AddColumn { exists: false, .. } => return wrong_type("cannot add column to a partition"),
-            AlterTable::DropColumn { column: Some(_), name, .. } => format!("cannot drop inherited column \"{name}\""),
-            AlterTable::RenameColumn { column, .. } => {
-                format!("cannot rename inherited column \"{}\"", name_of(column))
-            }
-            AlterTable::SetTypes { columns, .. } if let Some(new) = columns.first() => {
-                format!("cannot alter inherited column \"{}\"", name_of(&new.column))
-            }
-            AlterTable::DropExpression { .. } => "cannot drop generation expression from inherited column".to_owned(),
-            AlterTable::SetNotNull { column, not_null: false }
-                if parent.column(name_of(column)).is_some_and(|(_, own)| own.not_null) =>
-            {
-                format!("column \"{}\" is marked NOT NULL in parent table", name_of(column))
-            }
-            AlterTable::DropConstraint { name, .. } if is_inherited(name) => {
-                format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)
-            }
-            AlterTable::AlterConstraint { name, .. } if is_inherited(name) => {
-                format!("cannot alter constraint \"{name}\" on relation \"{}\"", table.name)
-            }
-            AlterTable::RenameConstraint { from, .. } if is_inherited_check(from) => {
-                format!("cannot rename inherited constraint \"{from}\"")
-            }
-            AlterTable::AddKeyUsing { index, .. } if table.parent_object(*index).is_some() => {
-                return unsupported("ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on an attached index");
-            }
-            _ => return Ok(()),
-        }))
+        AlterTable::ClusterOn(Some(_)) => return unsupported("cannot mark index clustered in partitioned table"),
+        AlterTable::AddKeyUsing { .. } => {
+            return unsupported("ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables");
+        }
+        AlterTable::AddColumn { column, exists: false }
+            if column.identity.is_some() && ddl.catalog().partition_bounds(table).is_some() =>
+        {
+            return Err(invalid("cannot recursively add identity column to table that has child tables"));
+        }
+        _ => {}
     }
+    let Some(parent) = ddl.catalog().ancestors(table).next() else { return Ok(()) };
+    let name_of = |column: &usize| &table.columns[*column].name;
+    let is_inherited_check = |name: &str| parent.checks.iter().any(|check| *check.name == *name);
+    let is_inherited = |name: &str| {
+        let index = ddl.catalog().relation(table.schema, name).map(|index| index.identity().2);
+        let mut objects = index.into_iter().chain(constraint_by_name(table, name));
+        is_inherited_check(name) || objects.any(|own| table.parent_object(own).is_some())
+    };
+    Err(invalid(match action {
+        AlterTable::AddColumn { exists: false, .. } => return wrong_type("cannot add column to a partition"),
+        AlterTable::DropColumn { column: Some(_), name, .. } => format!("cannot drop inherited column \"{name}\""),
+        AlterTable::RenameColumn { column, .. } => {
+            format!("cannot rename inherited column \"{}\"", name_of(column))
+        }
+        AlterTable::SetTypes { columns, .. } if let Some(new) = columns.first() => {
+            format!("cannot alter inherited column \"{}\"", name_of(&new.column))
+        }
+        AlterTable::DropExpression { .. } => "cannot drop generation expression from inherited column".to_owned(),
+        AlterTable::SetNotNull { column, not_null: false }
+            if parent.column(name_of(column)).is_some_and(|(_, own)| own.not_null) =>
+        {
+            format!("column \"{}\" is marked NOT NULL in parent table", name_of(column))
+        }
+        AlterTable::DropConstraint { name, .. } if is_inherited(name) => {
+            format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)
+        }
+        AlterTable::AlterConstraint { name, .. } if is_inherited(name) => {
+            format!("cannot alter constraint \"{name}\" on relation \"{}\"", table.name)
+        }
+        AlterTable::RenameConstraint { from, .. } if is_inherited_check(from) => {
+            format!("cannot rename inherited constraint \"{from}\"")
+        }
+        AlterTable::AddKeyUsing { index, .. } if table.parent_object(*index).is_some() => {
+            return unsupported("ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on an attached index");
+        }
+        _ => return Ok(()),
+    }))
+}
 
-    fn alter_with_partitions(&mut self, table: &Arc<Table>, action: &AlterTable) -> Result<(), Stop> {
-        if let AlterTable::SetTypes { columns, .. } = action {
-            columns.iter().try_for_each(|new| check_not_in_partition_key(table, new.column, "alter"))?;
-        }
-        let partitions: Vec<Arc<Table>> = self.catalog().partitions(table).into_iter().cloned().collect();
-        self.alter(table, action)?;
-        for partition in partitions {
-            let Some(action) = self.action_for_partition(action, &ColumnMap::new(table, &partition))? else { break };
-            self.alter_with_partitions(&self.table(partition.oid)?, &action)?;
-        }
-        Ok(())
+fn alter_with_partitions(ddl: &mut DdlContext<'_>, table: &Arc<Table>, action: &AlterTable) -> Result<(), Stop> {
+    if let AlterTable::SetTypes { columns, .. } = action {
+        columns.iter().try_for_each(|new| check_not_in_partition_key(table, new.column, "alter"))?;
     }
+    let partitions: Vec<Arc<Table>> = ddl.catalog().partitions(table).into_iter().cloned().collect();
+    ddl.alter(table, action)?;
+    for partition in partitions {
+        let Some(action) = action_for_partition(ddl, action, &ColumnMap::new(table, &partition))? else { break };
+        let partition = ddl.table(partition.oid)?;
+        alter_with_partitions(ddl, &partition, &action)?;
+    }
+    Ok(())
+}
 
-    /// Returns the action that repeats a parent's change of columns on a partition, or `None` for any other action.
-    /// `map` describes both tables before the change.
-    fn action_for_partition(&self, action: &AlterTable, map: &ColumnMap) -> Result<Option<AlterTable>, Stop> {
-        let mut action = action.clone();
-        match &mut action {
-            AlterTable::AddColumn { column, exists: false } => self.adapt_new_column(column, map)?,
-            AlterTable::DropColumn { column: Some(column), .. }
-            | AlterTable::RenameColumn { column, .. }
-            | AlterTable::SetDefault { column, .. }
-            | AlterTable::SetNotNull { column, .. }
-            | AlterTable::DropExpression { column }
-            | AlterTable::TuneColumn { column, .. } => *column = map.position(*column),
-            AlterTable::SetTypes { rel, columns, sequences, .. } => {
-                for NewType { column, value, .. } in columns {
-                    (*column, *value) = (map.position(*column), value.clone().over_partition(*rel, map)?);
-                }
-                sequences.clear();
+/// Returns the action that repeats a parent's change of columns on a partition, or `None` for any other action.
+/// `map` describes both tables before the change.
+fn action_for_partition(
+    ddl: &DdlContext<'_>,
+    action: &AlterTable,
+    map: &ColumnMap,
+) -> Result<Option<AlterTable>, Stop> {
+    let mut action = action.clone();
+    match &mut action {
+        AlterTable::AddColumn { column, exists: false } => adapt_new_column(ddl, column, map)?,
+        AlterTable::DropColumn { column: Some(column), .. }
+        | AlterTable::RenameColumn { column, .. }
+        | AlterTable::SetDefault { column, .. }
+        | AlterTable::SetNotNull { column, .. }
+        | AlterTable::DropExpression { column }
+        | AlterTable::TuneColumn { column, .. } => *column = map.position(*column),
+        AlterTable::SetTypes { rel, columns, sequences, .. } => {
+            for NewType { column, value, .. } in columns {
+                (*column, *value) = (map.position(*column), value.clone().over_partition(*rel, map)?);
             }
-            AlterTable::SetReferences(_) => {}
-            _ => return Ok(None),
+            sequences.clear();
         }
-        Ok(Some(action))
+        AlterTable::SetReferences(_) => {}
+        _ => return Ok(None),
     }
+    Ok(Some(action))
+}
 
-    /// Makes a new column of a partition use the parent's sequence, and the partition's column positions.
-    fn adapt_new_column(&self, column: &mut NewColumn, map: &ColumnMap) -> Result<(), Stop> {
-        if column.sequence.take().is_some() {
-            let parent = self.table(map.parent.oid)?;
-            let at = parent.columns.len() - 1;
-            column.default = parent.columns[at].default.as_deref().map(str::to_owned);
-            column.default_expr =
-                Some(prepare::bind_column_default(self.catalog(), self.bind, self.eval, &parent, at)?);
-        }
-        if let (Some(rel), Some(value)) = (column.rel, &mut column.default_expr) {
-            *value = value.clone().over_partition(rel, map)?;
-        }
-        Ok(())
+/// Makes a new column of a partition use the parent's sequence, and the partition's column positions.
+fn adapt_new_column(ddl: &DdlContext<'_>, column: &mut NewColumn, map: &ColumnMap) -> Result<(), Stop> {
+    if column.sequence.take().is_some() {
+        let parent = ddl.table(map.parent.oid)?;
+        let at = parent.columns.len() - 1;
+        column.default = parent.columns[at].default.as_deref().map(str::to_owned);
+        column.default_expr = Some(prepare::bind_column_default(ddl.catalog(), ddl.bind, ddl.eval, &parent, at)?);
     }
+    if let (Some(rel), Some(value)) = (column.rel, &mut column.default_expr) {
+        *value = value.clone().over_partition(rel, map)?;
+    }
+    Ok(())
 }

@@ -67,8 +67,8 @@ pub(crate) struct ChildKey {
     /// If the key references an ancestor of the table: the key as declared, through which that ancestor is searched.
     /// The referenced columns in `key` are then the table's own.
     pub(crate) declared: Option<Box<ParentKey>>,
-    /// If the referencing table is a partition that inherits the key: its columns in the ancestor that declares the key.
-    /// The statement triggers of an action are that ancestor's.
+    /// If the referencing table is a partition that inherits the key: its columns in the ancestor that declares the
+    /// key. The statement triggers of an action are that ancestor's.
     pub(crate) inherited: Option<ColumnMap>,
     /// The defaults of the referencing columns, for SET DEFAULT.
     pub(crate) defaults: Vec<(usize, Code)>,

@@ -300,8 +300,8 @@ impl<'a> Writer<'a> {
         self.queue_child_actions(table, &row, None)
     }
 
-    /// Deletes the locked row of the target table, which an update moves to another partition as `new`. For a foreign key
-    /// that references an ancestor, a change of the referenced columns is an update and not a deletion.
+    /// Deletes the locked row of the target table, which an update moves to another partition as `new`. For a foreign
+    /// key that references an ancestor, a change of the referenced columns is an update and not a deletion.
     pub(super) fn delete_moved_row(&mut self, new: &[Datum], buffers: &mut WriteBuffers) -> Result<(), Stop> {
         self.remove_row(0, buffers)?;
         let (shape, new) = (self.shape(0), Source::Values(new));

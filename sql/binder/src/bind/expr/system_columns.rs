@@ -34,8 +34,8 @@ pub(super) fn is_system_reference(binder: &Binder<'_>, parts: &[Name]) -> Result
     Ok(item.table.is_some() && !item.columns.iter().any(|column| *column.name == *name.text))
 }
 
-/// Binds a system column. `tableoid` is a constant unless the table is partitioned. `xmax` is 0, except for a row that ON
-/// CONFLICT has updated, so that `RETURNING xmax = 0` distinguishes inserted rows from updated ones.
+/// Binds a system column. `tableoid` is a constant unless the table is partitioned. `xmax` is 0, except for a row that
+/// ON CONFLICT has updated, so that `RETURNING xmax = 0` distinguishes inserted rows from updated ones.
 pub(super) fn bind_system_column(
     binder: &mut Binder<'_>,
     parts: &[Name],
