@@ -77,6 +77,18 @@ GRANT SELECT (id) ON person TO users
 GRANT UPDATE (name), DELETE ON person TO r_alice
 GRANT INSERT, UPDATE ON person TO r_bob
 
+-- A partitioned table. Its policies and column privileges apply, unless a statement names a partition.
+CREATE TABLE parted (id int PRIMARY KEY, author text DEFAULT current_user, n int CHECK (n >= 0)) PARTITION BY RANGE (id)
+CREATE TABLE parted_low PARTITION OF parted FOR VALUES FROM (0) TO (5)
+CREATE TABLE parted_high (n int CONSTRAINT parted_n_check CHECK (n >= 0), author text, id int NOT NULL)
+ALTER TABLE parted ATTACH PARTITION parted_high FOR VALUES FROM (5) TO (20)
+INSERT INTO parted VALUES (1, 'r_alice', 1), (2, 'r_columns', 2), (6, 'r_bob', 6), (7, 'r_alice', 7), (9, 'nobody', 9)
+ALTER TABLE parted ENABLE ROW LEVEL SECURITY
+ALTER TABLE parted_high ENABLE ROW LEVEL SECURITY
+CREATE POLICY p ON parted USING (author = current_user) WITH CHECK (author = (SELECT me()) AND id <> 8)
+CREATE POLICY p ON parted_high USING (id = 6)
+GRANT SELECT (id), INSERT (id), UPDATE (id, n), DELETE ON parted TO r_columns
+
 -- Views and routines.
 CREATE VIEW by_owner AS SELECT id, author, level FROM doc
 CREATE VIEW by_invoker WITH (security_invoker) AS SELECT id, author, level FROM doc

@@ -1,8 +1,8 @@
 //! The nodes of the [typed tree](crate::tree) that enforce row-level security.
 //!
 //! A *security barrier* is a query whose hidden rows must not reach a function that could reveal them, through an error
-//! or a side effect. The planners push only [leakproof](Expr::is_leakproof) conditions into it. It is marked by a special
-//! `OFFSET 0`, so code that does not know barriers pushes nothing into it.
+//! or a side effect. The planners push only [leakproof](Expr::is_leakproof) conditions into it. It is marked by a
+//! special `OFFSET 0`, so code that does not know barriers pushes nothing into it.
 //!
 //! A *policy check* is a [`BoundCheck`] that raises its own error. It precedes the table's constraints, and may contain
 //! subqueries.

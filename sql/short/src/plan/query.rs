@@ -111,7 +111,7 @@ impl Planner<'_> {
             let columns = demand.conditions.iter().flat_map(Expr::columns);
             needed.extend(columns.filter(|(rel, ..)| *rel == demand.rel).map(|(_, column, _)| column));
         }
-        // LIMIT and OFFSET count the rows before the consumer's conditions, and a security barrier hides rows from them.
+        // LIMIT and OFFSET count the rows before the consumer's conditions, and a security barrier hides its rows.
         let is_withheld = |condition: &mut Expr| {
             limit.is_some() || offset.is_some() || is_barrier && !condition.is_leakproof(Some(demand.rel))
         };

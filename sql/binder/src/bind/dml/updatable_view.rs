@@ -354,8 +354,8 @@ fn substitute_view_columns(expr: Expr, outer: RelId, through: &UpdatableView) ->
     }
 }
 
-/// Combines a view's condition with one that is applied to the view. `hidden` is the base table's relation if the view is
-/// a security barrier.
+/// Combines a view's condition with one that is applied to the view. `hidden` is the base table's relation if the view
+/// is a security barrier.
 fn conjunction(view: Option<Expr>, above: Option<Expr>, hidden: Option<RelId>) -> Option<Expr> {
     match (view, above, hidden) {
         (Some(view), above, Some(rel)) => Some(restrict(above, view, rel)),

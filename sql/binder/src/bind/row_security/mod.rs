@@ -82,8 +82,8 @@ impl SecuredTable {
         Ok(Some(Self { table: table.clone(), scope: binder.access_scope(), policies, is_past }))
     }
 
-    /// Binds what the policies for a command require of the row `rel`: one permissive policy, then each restrictive one.
-    /// `is_new_row` selects WITH CHECK, which defaults to USING.
+    /// Binds what the policies for a command require of the row `rel`: one permissive policy, then each restrictive
+    /// one. `is_new_row` selects WITH CHECK, which defaults to USING.
     fn requirements(
         &self,
         binder: &mut Binder<'_>,

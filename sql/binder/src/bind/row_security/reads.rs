@@ -164,8 +164,8 @@ fn add_filter(from: &mut [FromItem], filter: &mut Option<Expr>, rel: RelId, visi
     *filter = Some(restrict(filter.take(), visible, rel));
 }
 
-/// Replaces a table by a security barrier that reads it as `inner`, and moves its locking clauses there. The barrier has
-/// the table's columns, followed by its row id if it has no primary key.
+/// Replaces a table by a security barrier that reads it as `inner`, and moves its locking clauses there. The barrier
+/// has the table's columns, followed by its row id if it has no primary key.
 fn replace_by_barrier(
     item: &mut FromItem,
     table: &Table,

@@ -68,7 +68,7 @@ impl TargetPolicies {
         format!("{row} row violates row-level security policy{policy}{clause} for table \"{}\"", self.table.table.name)
     }
 
-    /// Adds the checks of an INSERT. ON CONFLICT DO UPDATE fails for a row that it may not change, instead of skipping it.
+    /// Adds the checks of an INSERT. ON CONFLICT DO UPDATE fails for a row that it may not change.
     pub(crate) fn secure_insert(&self, binder: &mut Binder<'_>, insert: &mut Insert) -> Result<(), SqlError> {
         insert.checks.extend(self.checks(binder, Event::Insert)?);
         let action = insert.on_conflict.as_mut().map(|conflict| &mut conflict.action);
