@@ -10,7 +10,7 @@ SELECT (testfunc.response).name, testfunc.caught FROM pg_temp.testfunc();
 SELECT (testfunc.response).name, testfunc.caught FROM pg_temp.testfunc();
 DROP FUNCTION IF EXISTS pg_temp.testfunc();
 COMMIT;
-SELECT pg_temp.testfunc();
+SELECT count(*) FROM pg_proc WHERE proname = 'testfunc';
 -- Only a qualified name finds them.
 CREATE FUNCTION pg_temp.twice(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 2 * n; END';
 CREATE FUNCTION pg_temp.lower(name) RETURNS text LANGUAGE sql AS $$ SELECT 'captured' $$;

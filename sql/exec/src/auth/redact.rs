@@ -21,6 +21,8 @@ use crate::plan::prepared::Prepared;
 const CHECKED: &str = "ExecConstraints";
 
 const FAILING_ROW: &str = "Failing row contains (";
+const KEY: &str = "Key (";
+const PARTITION_KEY: &str = "Partition key of the failing row contains (";
 
 /// Removes the values that the current user may not read from a failure's DETAIL. `prepared` is the failed statement;
 /// deferred constraints have none.
@@ -29,7 +31,8 @@ pub fn redact(backend: &Backend, prepared: Option<&Prepared>, mut failure: Failu
     let Failure::Sql(error) = &mut failure else { return failure };
     let fields = error.fields_mut();
     let state = fields.state;
-    let shows_values = |detail: &String| detail.starts_with(FAILING_ROW) || detail.starts_with("Key (");
+    let shows_values =
+        |detail: &String| [FAILING_ROW, KEY, PARTITION_KEY].iter().any(|start| detail.starts_with(start));
     let is_violation = matches!(state.as_str(), "23502" | "23503" | "23505" | "23514" | "23P01" | "44000");
     // RAISE can produce any text, but the errors of constraints name their table, except for WITH CHECK OPTION.
     let is_raised = fields.table.is_none() && state.as_str() != "44000";
@@ -50,7 +53,17 @@ pub fn redact(backend: &Backend, prepared: Option<&Prepared>, mut failure: Failu
     };
     let target = prepared.and_then(Prepared::statement).and_then(assigned_columns);
     let table = table_of_values(&catalog, fields);
+    // A row that is written through a partitioned table is also subject to that table's privileges and policies.
+    let mut written = prepared.iter().flat_map(|prepared| prepared.tables()).filter(|used| used.write);
+    let is_hidden_by_parent = fields.detail.as_ref().is_some_and(|detail| !detail.starts_with(KEY))
+        && written.any(|used| {
+            let is_parent = |parent: &Arc<Table>| {
+                parent.is_partitioned() && Some(parent.oid) != table.as_ref().map(|table| table.oid)
+            };
+            catalog.table(used.table).is_some_and(is_parent) && !may_read(used.table)
+        });
     let is_readable = match &table {
+        Some(_) if is_hidden_by_parent => false,
         Some(table) => may_read(table.oid) || shows_key_within(fields, table, &readable_columns(table)),
         None if fields.table.is_some() => false,
         None => {
@@ -86,7 +99,10 @@ pub fn redact(backend: &Backend, prepared: Option<&Prepared>, mut failure: Failu
 
 /// Returns whether the error shows a key, and all of the key's columns are among `columns`.
 fn shows_key_within(fields: &ErrorFields, table: &Table, columns: &[usize]) -> bool {
-    let key = fields.detail.as_deref().and_then(|detail| detail.strip_prefix("Key (")?.split_once(")=("));
+    let detail = fields.detail.as_deref().unwrap_or_default();
+    let key = [(KEY, ")=("), (PARTITION_KEY, ") = (")]
+        .into_iter()
+        .find_map(|(start, separator)| detail.strip_prefix(start)?.split_once(separator));
     let is_listed = |name: &str| table.column(name).is_some_and(|(at, _)| columns.contains(&at));
     let has_plain_names = table.columns.iter().all(|column| !column.name.contains([',', '(', ')']));
     has_plain_names && key.is_some_and(|(names, _)| names.split(", ").all(is_listed))

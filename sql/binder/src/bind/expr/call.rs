@@ -26,6 +26,7 @@ use super::result_domain::call_result_domain;
 use super::user_types::{add_domain_check, bind_populate_recordset};
 use super::window::bind_window_call;
 use crate::bind::from::file::file_function_format;
+use crate::bind::namespace::find_schema;
 use crate::bind::routine::bind_routine_call;
 use crate::bind::stored_text::rewrite_extension_name;
 use crate::bind::{Binder, Clause, clause_name, error_at};
@@ -135,8 +136,8 @@ pub(crate) fn is_builtin_in_schema(binder: &Binder<'_>, name: &str, schema: Oid)
 
 fn check_call(binder: &Binder<'_>, call: &Call, name: &str, pos: Pos) -> Result<(), SqlError> {
     if let [.., schema, _] = call.name.parts.as_slice() {
-        let found = binder.catalog.schema(&schema.text);
-        if found.is_some_and(|found| is_builtin_in_schema(binder, name, found.oid)) {
+        let found = find_schema(binder, &schema.text);
+        if found.is_some_and(|found| is_builtin_in_schema(binder, name, found)) {
             return check_arguments(call, name, pos);
         }
         if found.is_none() {
