@@ -51,3 +51,20 @@ CREATE TABLE no_key (a int PRIMARY KEY, b int);
 ALTER TABLE no_key DROP CONSTRAINT no_key_pkey;
 CREATE TABLE no_key_column (a int PRIMARY KEY, b int);
 ALTER TABLE no_key_column DROP a;
+
+CREATE EXTENSION ltree SCHEMA ext;
+CREATE TABLE article (
+    id int PRIMARY KEY,
+    body text,
+    config regconfig DEFAULT 'german',
+    words tsvector,
+    stems tsvector GENERATED ALWAYS AS (setweight(to_tsvector(config, body), 'A')) STORED,
+    alert tsquery DEFAULT 'a:* & !b',
+    topic ltree CHECK (topic ~ 'top.*' AND nlevel(topic) < 5)
+);
+CREATE INDEX ON article USING gin (to_tsvector('english', body)) WHERE words @@ 'cat';
+CREATE INDEX ON article USING gist (words);
+CREATE INDEX ON article USING gist (topic);
+CREATE TRIGGER words BEFORE INSERT OR UPDATE ON article FOR EACH ROW
+    EXECUTE FUNCTION tsvector_update_trigger(words, 'pg_catalog.english', body);
+INSERT INTO article (id, body, topic) VALUES (1, 'It''s cats\ and dogs', 'top.pets');

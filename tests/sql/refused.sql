@@ -11,7 +11,6 @@ select '12.50'::money;
 select '192.168.0.1'::inet;
 select '(1,2)'::point;
 select '[1,5)'::int4range;
--- refused
 select to_tsvector('english', 'a cat');
 select '<a/>'::xml;
 -- refused

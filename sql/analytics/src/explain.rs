@@ -178,7 +178,8 @@ fn text(tree: &Tree, table: Option<&Table>) -> String {
             format!("({} IS {}NULL)", text(arg, table), if *negated { "NOT " } else { "" })
         }
         Tree::Call { function, args, .. } => {
-            let operator = operators::all().find(|operator| operator.function.oid == function.oid);
+            let operator =
+                operators::all().find(|operator| operator.function.oid == function.oid && operator.name != "@@@");
             match (operator, args.as_slice()) {
                 (Some(operator), [left, right]) => {
                     format!("({} {} {})", text(left, table), operator.name, text(right, table))

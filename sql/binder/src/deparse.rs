@@ -296,6 +296,6 @@ fn operator_of(function: &'static Function, args: &[Expr]) -> Option<&'static Op
     operators::all().find(|operator| {
         std::ptr::eq(operator.function, function)
             && usize::from(operator.left.is_some()) + 1 == args.len()
-            && !matches!(operator.name, "!=")
+            && !matches!(operator.name, "!=" | "@@@")
     })
 }

@@ -8,9 +8,12 @@ use cairn_sql_types::text_search::dictionary::{Analyzer, Language};
 use cairn_sql_types::text_search::parser::Ctype;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
+const TRIGGER_PROTOCOL_VIOLATED: SqlState = SqlState::of(b"39P01");
+
 /// Returns the new row with its `tsvector` column computed. An UPDATE that assigns no text column leaves it unchanged.
 pub(crate) fn fire(trigger: &Trigger, event: &TriggerEvent, ascii_ctype: bool) -> Result<Vec<Datum>, SqlError> {
-    let misused = |what: &str| Err(SqlError::internal(format!("tsvector_update_trigger: {what}")));
+    let misused =
+        |what: &str| Err(SqlError::new(TRIGGER_PROTOCOL_VIOLATED, format!("tsvector_update_trigger: {what}")));
     let (row, target, config, sources) = match (&event.new, trigger.args.as_slice()) {
         _ if !event.row => return misused("must be fired for row"),
         _ if !event.before || trigger.instead => return misused("must be fired BEFORE event"),

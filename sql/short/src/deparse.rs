@@ -151,7 +151,12 @@ fn constant(value: &Datum, ty: TypeId) -> String {
 /// Returns the name of the operator that a function implements.
 fn operator(function: &'static Function) -> Option<&'static str> {
     static NAMES: OnceLock<FxHashMap<u32, &'static str>> = OnceLock::new();
-    let names = NAMES.get_or_init(|| operators::all().map(|operator| (operator.function.oid, operator.name)).collect());
+    let names = NAMES.get_or_init(|| {
+        operators::all()
+            .filter(|own| own.name != "@@@")
+            .map(|operator| (operator.function.oid, operator.name))
+            .collect()
+    });
     names.get(&function.oid).copied()
 }
 

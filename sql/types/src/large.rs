@@ -3,9 +3,6 @@
 //! A call on a large value can block its thread for too long. The [`Host`] of a latency-sensitive thread therefore
 //! hands the call to a worker in [`Host::compute`] and returns the [`offloaded`] error. The statement stops, and reuses
 //! the worker's result when it is restarted.
-//!
-//! [`Host`]: crate::kernel::Host
-//! [`Host::compute`]: crate::kernel::Host::compute
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +11,7 @@ use std::time::Duration;
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
 use crate::io;
-use crate::kernel::{EvalContext, ScalarFn, TypedFn};
+use crate::kernel::{EvalContext, Host, ScalarFn, TypedFn};
 use crate::ty::{Type, TypeId};
 
 pub use crate::compat::large::*;
@@ -111,25 +108,14 @@ impl Call {
     }
 }
 
-/// Runs the body of `kernel`, whose time does not follow from the size of its arguments. The body calls its argument for
-/// each unit of work. If the host finds that the call takes too long, it calls the kernel again on another thread.
-pub(crate) fn run_interruptible(
-    context: &EvalContext<'_>,
-    kernel: ScalarFn,
-    args: &[Datum],
-    body: impl FnOnce(&mut dyn FnMut() -> Result<(), SqlError>) -> Result<Datum, SqlError>,
-) -> Result<Datum, SqlError> {
+/// Returns a function for a kernel whose time does not follow from the size of its arguments. The kernel calls it for
+/// each unit of work and returns its error, which is [`offloaded`] if the call should move to another thread.
+pub(crate) fn interrupt_check(host: &dyn Host) -> impl FnMut() -> Result<(), SqlError> {
     const UNITS_PER_CHECK: u64 = 256;
     let (mut units, mut started) = (0_u64, None);
-    let result = body(&mut || {
+    move || {
         units += 1;
-        if units.is_multiple_of(UNITS_PER_CHECK) { context.host.check_long_call(&mut started, true) } else { Ok(()) }
-    });
-    match result {
-        Err(error) if is_offloaded(&error) => {
-            context.host.compute(context, Call { callee: Callee::Scalar(kernel), args: args.to_vec() })
-        }
-        done => done,
+        if units.is_multiple_of(UNITS_PER_CHECK) { host.check_long_call(&mut started, true) } else { Ok(()) }
     }
 }
 

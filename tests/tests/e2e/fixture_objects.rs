@@ -287,6 +287,35 @@ fn the_history_of_released_versions_is_readable() {
 }
 
 #[test]
+fn stored_text_search_values_of_released_versions_are_found() {
+    for fixture in fixtures("search-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        server.restart().expect("the fixture opens");
+        let mut client = server.connect();
+        for table in ["memtx_item", "vinyl_item"] {
+            let row = "8,Die Häuser 8,'bare' 'international8':1A,300 'w8':2,'a':*B <2> !( 'b' | 'c' & 'd' ),german,\
+                top.n8,top.!x|y@{1,2}.*,top & !x*";
+            assert_answers(&mut client, &[(&format!("select * from {table} where id = 8"), row)]);
+            for (condition, rows) in [
+                ("words @@ 'international8:A <-> w8'", "8"),
+                ("words @@ 'w29:* & !w29'", "291;292;293;294;295;296;297;298;299"),
+                ("to_tsvector('german', body) @@ 'haus & 8'", "8"),
+                ("words = 'bare international8:1A,300 w8:2'", "8"),
+                ("path = 'top.n8'", "8"),
+            ] {
+                let query = format!("select id from {table} where {condition} order by id + 0");
+                assert_eq!(client.ok(&query).text(), rows, "{query}");
+                let plan = client.ok(&format!("explain {query}")).text();
+                assert!(plan.contains("_idx"), "{query}: {plan}");
+            }
+        }
+        let insert = "insert into memtx_item (id, body) values (0, 'The stones') returning words";
+        assert_answers(&mut client, &[(insert, "'stone':2")]);
+    }
+}
+
+#[test]
 fn stored_tokens_of_released_versions_are_found() {
     for fixture in fixtures("inverted-").iter().filter(|fixture| !fixture.ends_with("inverted-1.tar.gz")) {
         let mut server = Server::prepare(&SMALL_FILES);

@@ -11,7 +11,7 @@ const EXTENSIONS: &str = "create extension if not exists pg_trgm; create extensi
 const COLUMNS: &str =
     "id int primary key, owner int, tags text[], nums numeric[], doc jsonb, pairs hstore, title text, note varchar";
 
-const INDEXES: [&str; 8] = [
+const INDEXES: [&str; 10] = [
     "gin (owner, tags)",
     "gin (nums)",
     "gin (doc)",
@@ -20,6 +20,8 @@ const INDEXES: [&str; 8] = [
     "gin (title gin_trgm_ops)",
     "gist (note gist_trgm_ops) where owner > 2",
     "gin (upper(note) gin_trgm_ops)",
+    "gin (to_tsvector('simple', title))",
+    "gist (to_tsvector('simple', doc))",
 ];
 
 const ROWS: u32 = 120;
@@ -92,6 +94,19 @@ impl Generator {
         format!("'{}{middle}{}'", self.pick(&["%", "%", ""]), self.pick(&["%", "%", ""]))
     }
 
+    fn tsquery(&mut self, depth: u32) -> String {
+        match self.random.random_range(0..=depth.min(1) * 4) {
+            0 => self.pick(&["ab", "abc", "c", "1", "a", "a:*", "abab:*", "ababcab:*", "b:*", "c:A"]).to_owned(),
+            1 => format!("!{}", self.tsquery(depth - 1)),
+            _ => format!(
+                "({} {} {})",
+                self.tsquery(depth - 1),
+                self.pick(&["&", "|", "|", "<->"]),
+                self.tsquery(depth - 1)
+            ),
+        }
+    }
+
     fn row(&mut self, id: u32) -> String {
         let owner = self.random.random_range(1..=9);
         let values = [self.tags(), self.nums(), self.doc(3), self.pairs(), self.text(), self.text()];
@@ -104,7 +119,7 @@ impl Generator {
 
     fn test(&mut self) -> String {
         let like = self.pick(&["like", "ilike"]);
-        match self.random.random_range(0..16) {
+        match self.random.random_range(0..19) {
             0 => format!("tags {} {}", self.pick(&["@>", "&&", "=", "<@"]), self.tags()),
             1 => format!("{} {} nums", self.nums(), self.pick(&["@>", "&&", "=", "<@"])),
             2 | 3 => format!("doc @> {}", self.doc(2)),
@@ -118,6 +133,8 @@ impl Generator {
             12 => format!("title {like} any (array[{}, {}])", self.pattern(), self.pattern()),
             13 => format!("title {} {}", self.pick(&["=", "%", "%>", "%>>", "<%"]), self.text()),
             14 => format!("{} {} title", self.text(), self.pick(&["%", "<%", "<<%"])),
+            15 | 16 => format!("to_tsvector('simple', title) @@ '{}'", self.tsquery(2)),
+            17 => format!("'{}' @@ to_tsvector('simple', doc)", self.tsquery(1)),
             _ => format!("owner in (3, {})", self.pick(&["1", "null", "5000000000"])),
         }
     }
@@ -276,6 +293,7 @@ fn create_items(client: &mut Client, engine: &str) {
          create table item (id int primary key, tags text[], doc jsonb, title text, n int) using {engine};
          create index on item using gin (tags); create index on item using gin (doc);
          create index on item using gin (title gin_trgm_ops);
+         create index item_words_idx on item using gin (to_tsvector('english', title));
          insert into item select i, array['all', 't' || i], jsonb_build_object('k' || i, i), 'w' || i, 0
          from generate_series(10, 5000, 10) i; analyze item"
     ));
@@ -294,12 +312,16 @@ fn explain_names_the_searched_indexes() {
         ("select b.id from item a join item b on b.doc @> a.doc where a.id = 20", &["doc"]),
         ("update item set n = 1 where title % 'w4200'", &["title"]),
         ("delete from item where tags && '{t20,t30}'", &["tags"]),
+        ("select id from item where to_tsvector('english', title) @@ to_tsquery('w42:*')", &["words"]),
+        ("select id from item, plainto_tsquery('w20') q where q @@ to_tsvector('english', title)", &["words"]),
+        ("select id from item where to_tsvector('simple', title) @@ 'w20'", &[]),
         ("select id from item where doc ? 'k20' or n = 1", &[]),
         ("select id from item where not doc ? 'k20'", &[]),
         ("select id from item where id = 20 and doc ? 'k20'", &[]),
     ] {
         let plan = client.ok(&format!("explain {statement}")).text();
-        let used = ["tags", "doc", "title"].into_iter().filter(|column| plan.contains(&format!("item_{column}_idx")));
+        let used =
+            ["tags", "doc", "title", "words"].into_iter().filter(|column| plan.contains(&format!("item_{column}_idx")));
         assert_eq!(used.collect::<Vec<_>>(), indexes, "{statement}: {plan}");
     }
 }
@@ -322,6 +344,8 @@ fn a_concurrent_write_conflicts_if_it_could_change_the_result() {
             ("title % 'w4990'", "insert into item (id, title) values (2, 'w4991')", true),
             // The row's tokens stay the same, and only the recheck rejects it before the write.
             ("title like '%W900%'", "update item set title = 'W900' where id = 900", true),
+            ("to_tsvector('english', title) @@ 'w12:*'", "insert into item (id, title) values (4, 'w12x')", true),
+            ("to_tsvector('english', title) @@ 'w13:*'", "insert into item (id, title) values (5, 'z')", false),
             ("tags @> '{t100}'", "insert into item (id, tags) values (3, '{all,other}')", false),
             ("doc ? 'k110'", "update item set doc = '{\"k\": 1}' where id = 120", false),
         ] {
@@ -339,12 +363,14 @@ fn a_search_resumes_after_reads_from_disk() {
     let mut server = Server::start(&["instance.vinyl.cache=1M"]);
     server.connect().ok(
         "create table t (id int primary key, nums int[], pad text) using vinyl; create index on t using gin (nums);
+         create index on t using gin (to_tsvector('simple', 'w' || id));
          insert into t select i, array[i % 2, 10 + i % 3, 100 + i], repeat(md5(i::text), 30)
          from generate_series(1, 3000) i",
     );
     server.connect().ok("checkpoint");
     for (statement, expected) in [
         ("select count(*), sum(id) from t where nums @> '{0,10}'", "500,751500"),
+        ("select count(*), min(id) from t where to_tsvector('simple', 'w' || id) @@ 'w2:* | w7'", "1112,2"),
         ("select id from t where nums && '{3100,1600,107}' order by id limit 2", "7;1500"),
         ("with gone as (delete from t where nums @> '{1,11}' returning id) select count(*) from gone", "500"),
         ("select count(*) from t where nums && '{11}'", "500"),

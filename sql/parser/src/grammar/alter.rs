@@ -65,7 +65,7 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Ddl> {
         "function" | "procedure" | "aggregate" | "routine" => return alter_function(p),
         "trigger" => return alter_trigger(p),
         "policy" => return super::policy::policy(p, false),
-        "database" | "default" | "extension" | "operator" => {
+        "database" | "default" | "extension" | "operator" | "text" => {
             return unsupported_object(p, "ALTER", &word, pos);
         }
         _ => return Err(p.unexpected()),

@@ -108,7 +108,11 @@ pub(super) fn persistence_clause(p: &mut Parser<'_>) -> Persistence {
 }
 
 pub(super) fn unsupported_object<T>(p: &mut Parser<'_>, verb: &str, word: &str, pos: u32) -> Parsed<T> {
-    p.unsupported(&format!("{verb} {}", word.to_uppercase()), pos)
+    let kind = match word {
+        "text" => format!("text search {}", p.word_ahead(2).unwrap_or_default()),
+        word => word.to_owned(),
+    };
+    p.unsupported(&format!("{verb} {}", kind.trim_end().to_uppercase()), pos)
 }
 
 fn create_schema(p: &mut Parser<'_>) -> Parsed<Ddl> {

@@ -46,7 +46,7 @@ impl TokenRange {
             };
             self.keys.insert(entry.key[PREFIX_BYTES..].into());
             resume.clear();
-            resume.extend_from_slice(&entry.key[..]);
+            resume.extend_from_slice(entry.key);
             resume.push(0);
         }
         Ok(())

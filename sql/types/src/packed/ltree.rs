@@ -144,6 +144,10 @@ struct Level<'a> {
 impl<'a> Level<'a> {
     fn parse(scanner: &mut Scanner<'a>) -> Result<Self, SqlError> {
         let (negated, mut alternatives) = (scanner.eat('!'), Vec::new());
+        if negated && !scanner.peek().is_some_and(|c| is_label_char(scanner.ctype, c)) {
+            let message = format!("lquery syntax error at character {}", column(scanner));
+            return Err(syntax_error(&message).detail("Empty labels are not allowed."));
+        }
         if negated || !scanner.eat('*') {
             while alternatives.is_empty() || scanner.eat('|') {
                 alternatives.push(LabelPattern::parse(scanner)?);
@@ -155,19 +159,25 @@ impl<'a> Level<'a> {
 
     /// Parses `n}`, `n,}`, `,m}` or `n,m}`.
     fn quantifier(scanner: &mut Scanner<'_>) -> Result<(usize, usize), SqlError> {
-        let invalid = |state, detail: String| SqlError::new(state, "lquery syntax error").detail(detail);
+        // Reports an error at the start of the digits that were read last.
+        let invalid = |scanner: &Scanner<'_>, state, detail: String| {
+            let read = &scanner.text[..scanner.text.len() - scanner.rest.len()];
+            let at = read.trim_end_matches(|c: char| c.is_ascii_digit()).chars().count() + 1;
+            SqlError::new(state, "lquery syntax error").detail(format!("{detail}, at character {at}."))
+        };
         let limit = |scanner: &mut Scanner<'_>, which: &str| match scanner.take_while(|c| c.is_ascii_digit()) {
             "" => Ok(None),
             digits => digits.parse::<u16>().map(|limit| Some(usize::from(limit))).map_err(|_| {
-                let detail = format!("{which} limit ({digits}) exceeds the maximum allowed ({LEVELS_MAX}).");
-                invalid(SqlState::PROGRAM_LIMIT_EXCEEDED, detail)
+                let detail = format!("{which} limit ({digits}) exceeds the maximum allowed ({LEVELS_MAX})");
+                invalid(scanner, SqlState::PROGRAM_LIMIT_EXCEEDED, detail)
             }),
         };
         let low = limit(scanner, "Low")?;
         let high = if scanner.eat(',') { limit(scanner, "High")?.or(Some(LEVELS_MAX)) } else { low };
         match (low.unwrap_or(0), high) {
             (low, Some(high)) if low > high => {
-                Err(invalid(SqlState::SYNTAX_ERROR, format!("Low limit ({low}) is greater than high limit ({high}).")))
+                let detail = format!("Low limit ({low}) is greater than high limit ({high})");
+                Err(invalid(scanner, SqlState::SYNTAX_ERROR, detail))
             }
             (low, Some(high)) if scanner.eat('}') => Ok((low, high)),
             _ => Err(unexpected(scanner)),

@@ -16,6 +16,10 @@ use crate::functions::lower;
 /// Longer words are only converted to lower case.
 const STEMMED_BYTES_MAX: usize = 1000;
 
+/// The number of occurrences at which a document's duplicates are removed. All positions beyond the greatest one are
+/// equal, so a document that then has more than half as many exceeds the size limit of `tsvector`.
+const OCCURRENCES_MAX: usize = 1 << 20;
+
 /// A built-in configuration with its main dictionary.
 #[derive(Debug)]
 pub struct Language {
@@ -67,6 +71,11 @@ pub static LANGUAGES: [Language; 19] = [
 const UNSUPPORTED: &[&str] =
     &["armenian", "basque", "catalan", "hindi", "indonesian", "irish", "lithuanian", "nepali", "serbian", "yiddish"];
 
+/// Returns error 42704 for a text search object with this name or OID.
+pub(crate) fn undefined(kind: &str, name: impl std::fmt::Display) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("text search {kind} \"{name}\" does not exist"))
+}
+
 /// Finds a language by a configuration's name, or by a dictionary's if `suffix` is `_stem`. The name has SQL syntax.
 fn find(name: &str, suffix: &str) -> Result<Option<&'static Language>, SqlError> {
     let identifier = |part: &str| match part.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
@@ -102,14 +111,13 @@ impl Language {
 
     /// Like [`Language::of_config_name`], but fails with 42704 if there is no such configuration.
     pub fn named(name: &str) -> Result<&'static Language, SqlError> {
-        let missing = || format!("text search configuration \"{name}\" does not exist");
-        find(name, "")?.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, missing()))
+        find(name, "")?.ok_or_else(|| undefined("configuration", name))
     }
 
     /// Finds a configuration by its OID.
     pub fn of_config(oid: u32) -> Result<&'static Language, SqlError> {
         let found = LANGUAGES.iter().find(|language| language.config == oid);
-        found.ok_or_else(|| SqlError::internal(format!("cache lookup failed for text search configuration {oid}")))
+        found.ok_or_else(|| undefined("configuration", oid))
     }
 
     /// Finds a dictionary by its OID.
@@ -129,7 +137,7 @@ impl Language {
         self.stemmer.map(|_| format!("language = '{name}'{stop_words}"))
     }
 
-    /// Returns the language whose dictionary this configuration uses for a token type, or `None` if it ignores the type.
+    /// Returns the language whose dictionary handles a token type, or `None` if the configuration ignores the type.
     pub fn dictionary_for(&self, ty: TokenType) -> Option<&Language> {
         use TokenType::{AsciiHyphenated, AsciiPart, AsciiWord, Blank, Entity, Hyphenated, Part, Protocol, Tag, Word};
         match ty {
@@ -199,11 +207,18 @@ impl Analyzer {
     /// skipped, so that a phrase cannot span two texts.
     pub fn to_vector<'t>(self, texts: impl IntoIterator<Item = &'t str>, gap: usize) -> Result<Vec<u8>, SqlError> {
         let (mut words, mut position) = (Vec::new(), 0);
-        for text in texts {
+        'texts: for text in texts {
             let before = words.len();
             for lexeme in self.lexemes(text) {
                 position += 1;
                 words.extend(lexeme.map(|lexeme| (lexeme, Position::new(position, 0))));
+                if words.len() == OCCURRENCES_MAX {
+                    words.sort_unstable();
+                    words.dedup();
+                    if words.len() > OCCURRENCES_MAX / 2 {
+                        break 'texts;
+                    }
+                }
             }
             position += if words.len() > before { gap } else { 0 };
         }

@@ -56,6 +56,7 @@ pub(crate) fn headline(
     check: CheckInterrupt<'_>,
     grow: &mut dyn FnMut(usize) -> Result<(), SqlError>,
 ) -> Result<String, SqlError> {
+    super::check_memory(text)?;
     let mut operands = BTreeMap::<_, i64>::new();
     query.operands().for_each(|operand| *operands.entry(operand).or_default() += 1);
     let (mut tokens, mut occurrences, mut position) = (Vec::new(), Occurrences::new(), 0);

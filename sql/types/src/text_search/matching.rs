@@ -35,7 +35,7 @@ impl Document for Vector<'_> {
     }
 }
 
-/// For each operand, its occurrences in a sequence of words: the index of the word and its position, in ascending order.
+/// For each operand, its occurrences in a sequence of words, in ascending order: the word's index and its position.
 pub(crate) type Occurrences<'q> = BTreeMap<&'q Operand<'q>, Vec<(usize, u16)>>;
 
 /// A range of words, as a document.

@@ -35,3 +35,8 @@ const LEXEME_BYTES_MAX: usize = 2046;
 
 /// Called for each unit of work by algorithms whose time is not linear in their input. An error ends the algorithm.
 pub(crate) type CheckInterrupt<'a> = &'a mut dyn FnMut() -> Result<(), SqlError>;
+
+/// Fails with 53200 unless there is memory for a token or node for every few bytes of a text.
+pub(crate) fn check_memory(text: &str) -> Result<(), SqlError> {
+    crate::large::check_memory(text.len().saturating_mul(16))
+}

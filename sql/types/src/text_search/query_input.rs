@@ -60,6 +60,7 @@ impl Fragment {
 
 /// Parses the operator syntax. With an analyzer, each operand is normalized, as in `to_tsquery`.
 pub(crate) fn parse(text: &str, ctype: Ctype, analyzer: Option<Analyzer>) -> Result<Query<'static>, SqlError> {
+    super::check_memory(text)?;
     let mut scanner = Scanner::new(text, ctype, "tsquery");
     if scanner.skip_space().is_none() {
         return Ok(Query(None));
@@ -165,6 +166,7 @@ pub(crate) fn parse_plain(text: &str, analyzer: Analyzer, operator: Operator) ->
 
 /// Parses the syntax of `websearch_to_tsquery`: words, quoted phrases, `or` and `-`. It has no syntax errors.
 pub(crate) fn parse_web(text: &str, analyzer: Analyzer) -> Result<Query<'static>, SqlError> {
+    super::check_memory(text)?;
     let (ctype, mut stack) = (analyzer.ctype, Stack::default());
     let mut scanner = Scanner::new(text, ctype, "tsquery");
     let is_ignored = |c| ctype.is_space(c) || OPERATOR_CHARS.contains(c);

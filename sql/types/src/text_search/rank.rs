@@ -81,7 +81,7 @@ impl Ranking<'_> {
         Ok(self.normalize(rank.into(), std::f64::consts::LN_2, 1.0, |rank| f64::from(rank as f32)) as f32)
     }
 
-    /// Averages the ranks of the operands. The n-th occurrence of a lexeme counts `1 / n^2`, and its heaviest one fully.
+    /// Averages the ranks of the operands. A lexeme's n-th occurrence counts `1 / n^2`, and its heaviest one fully.
     fn of_lexemes(&self, operands: &[&Operand<'_>]) -> f32 {
         let mut rank = 0.0_f32;
         for entry in operands.iter().flat_map(|operand| self.vector.find(&operand.text, operand.prefix)) {
@@ -140,8 +140,8 @@ impl Ranking<'_> {
         (hits, occurrences)
     }
 
-    /// Implements `ts_rank_cd`. A cover is a shortest run of hits that satisfies the query. Each cover adds the harmonic
-    /// mean of its weights, divided by one more than the number of other words inside it.
+    /// Implements `ts_rank_cd`. A cover is a shortest run of hits that satisfies the query. Each cover adds the
+    /// harmonic mean of its weights, divided by one more than the number of other words inside it.
     pub(crate) fn by_cover_density(&self, check: CheckInterrupt<'_>) -> Result<f32, SqlError> {
         let (hits, occurrences) = self.hits();
         let mut satisfies = |first, last| check().map(|()| matches(self.query, &Window(&occurrences, first..=last)));

@@ -19,6 +19,7 @@ pub(crate) fn check_length(lexeme: &str) -> Result<(), SqlError> {
 
 /// Parses text such as `'fat':2,4A cat`.
 pub(crate) fn parse(text: &str, ctype: Ctype) -> Result<Vec<u8>, SqlError> {
+    super::check_memory(text)?;
     let (mut scanner, mut lexemes) = (Scanner::new(text, ctype, "tsvector"), Vec::new());
     while scanner.skip_space().is_some() {
         let lexeme = scanner.lexeme("")?;

@@ -6,6 +6,7 @@ use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::routine::Routine;
 use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::functions::{self, quote_ident};
+use cairn_sql_types::text_search::dictionary::Language;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId, aggregates};
 
 use super::statistics::find_statistics;
@@ -35,6 +36,10 @@ fn is_built_in(kind: &str, name: &str) -> bool {
         "access method" => &["heap", "btree", "hash", "gist", "gin", "spgist", "brin", "memtx", "vinyl"],
         "language" => &["internal", "c", "sql", "plpgsql"],
         "tablespace" => &["pg_default", "pg_global"],
+        "text search configuration" => return matches!(Language::of_config_name(name), Ok(Some(_))),
+        "text search dictionary" => return matches!(Language::of_dictionary_name(name), Ok(Some(_))),
+        "text search parser" => &["default"],
+        "text search template" => &["simple", "snowball"],
         _ => &[],
     };
     known.contains(&name)

@@ -139,10 +139,9 @@ fn operator<const TEST: u8, const PATHS: usize, const EXTRACTS: bool>(
     args: &[Datum],
 ) -> Result<Datum, SqlError> {
     let operands = (<&Datum>::get(args.get(PATHS))?, <&Datum>::get(args.get(1 - PATHS))?);
-    large::run_interruptible(context, operator::<TEST, PATHS, EXTRACTS>, args, |check| {
-        let found = first_passing(TEST, operands, Ctype { ascii: context.settings.ascii_ctype }, check)?;
-        if EXTRACTS { found.answer() } else { found.is_some().answer() }
-    })
+    let check = &mut large::interrupt_check(context.host);
+    let found = first_passing(TEST, operands, Ctype { ascii: context.settings.ascii_ctype }, check)?;
+    if EXTRACTS { found.answer() } else { found.is_some().answer() }
 }
 
 const CONTAINS: Body = raw(operator::<ANCESTOR, 0, false>);
@@ -160,8 +159,10 @@ functions! {
     9270005 ltree_ge(LTREE, LTREE) -> BOOL = f!(|a: Bytes, b: Bytes| a >= b);
     9270006 ltree_gt(LTREE, LTREE) -> BOOL = f!(|a: Bytes, b: Bytes| a > b);
     9270007 ltree_ne(LTREE, LTREE) -> BOOL = f!(|a: Bytes, b: Bytes| a != b);
-    9270008 subltree(LTREE, INT4, INT4) -> LTREE = f!(|a: Path, start: i32, end: i32| slice(a, start.into(), end.into()));
-    9270009 subpath(LTREE, INT4, INT4) -> LTREE = f!(|a: Path, offset: i32, length: i32| subpath(a, offset, Some(length)));
+    9270008 subltree(LTREE, INT4, INT4) -> LTREE =
+        f!(|a: Path, start: i32, end: i32| slice(a, start.into(), end.into()));
+    9270009 subpath(LTREE, INT4, INT4) -> LTREE =
+        f!(|a: Path, offset: i32, length: i32| subpath(a, offset, Some(length)));
     9270010 subpath(LTREE, INT4) -> LTREE = f!(|a: Path, offset: i32| subpath(a, offset, None));
     9270011 index(LTREE, LTREE) -> INT4 = f!(|a: Path, b: Path| position(a, b, 0));
     9270012 index(LTREE, LTREE, INT4) -> INT4 = f!(|a: Path, b: Path, offset: i32| position(a, b, offset));
@@ -172,7 +173,13 @@ functions! {
     9270017 ltree_addtext(LTREE, TEXT) -> LTREE = raw(concat);
     9270018 ltree_textadd(TEXT, LTREE) -> LTREE = raw(concat);
     9270019 lca(LTREE_ARRAY) -> LTREE = raw(common_ancestor);
-    9270020 lca(LTREE, LTREE) -> LTREE [variadic] = raw(common_ancestor);
+    9270020 lca(LTREE, LTREE) -> LTREE = raw(common_ancestor);
+    9270043 lca(LTREE, LTREE, LTREE) -> LTREE = raw(common_ancestor);
+    9270044 lca(LTREE, LTREE, LTREE, LTREE) -> LTREE = raw(common_ancestor);
+    9270045 lca(LTREE, LTREE, LTREE, LTREE, LTREE) -> LTREE = raw(common_ancestor);
+    9270046 lca(LTREE, LTREE, LTREE, LTREE, LTREE, LTREE) -> LTREE = raw(common_ancestor);
+    9270047 lca(LTREE, LTREE, LTREE, LTREE, LTREE, LTREE, LTREE) -> LTREE = raw(common_ancestor);
+    9270048 lca(LTREE, LTREE, LTREE, LTREE, LTREE, LTREE, LTREE, LTREE) -> LTREE = raw(common_ancestor);
     9270021 ltree_isparent(LTREE, LTREE) -> BOOL = CONTAINS;
     9270022 ltree_risparent(LTREE, LTREE) -> BOOL = CONTAINED;
     9270023 ltq_regex(LTREE, LQUERY) -> BOOL = MATCHES_PATH;

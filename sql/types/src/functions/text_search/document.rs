@@ -1,7 +1,5 @@
 //! Functions that parse a document, which is a text or the strings of a JSON value: `to_tsvector` and `ts_headline`.
 
-use std::borrow::Cow;
-
 use super::{split_config, tsvector};
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
@@ -78,9 +76,9 @@ fn write_json(
     replace: &mut dyn FnMut(&str) -> Result<String, SqlError>,
     out: &mut String,
 ) -> Result<(), SqlError> {
-    let (brackets, members): (_, Vec<(Option<&Cow<'_, str>>, &Value<'_>)>) = match value {
+    let (brackets, members): (_, Vec<_>) = match value {
         Value::Array(elements) => (['[', ']'], elements.iter().map(|element| (None, element)).collect()),
-        Value::Object(members) => (['{', '}'], members.iter().map(|(key, member)| (Some(key), member)).collect()),
+        Value::Object(members) => (['{', '}'], members.iter().map(|(key, member)| (Some(&**key), member)).collect()),
         scalar => {
             match scalar {
                 Value::String(text) => write_string(out, &replace(text)?),
@@ -115,24 +113,24 @@ fn highlight<const DOCUMENT: u8>(context: &EvalContext<'_>, args: &[Datum]) -> R
     let (analyzer, rest) = split_config(context, args)?;
     let options = Options::parse(<Option<&str> as Arg>::get(rest.get(2))?.unwrap_or_default())?;
     let query = Query::get(rest.get(1))?;
-    large::run_interruptible(context, highlight::<DOCUMENT>, args, |check| {
-        let mut size = 0;
-        let mut grow = |bytes: usize| {
-            size += bytes;
-            context.host.grow(size)
-        };
-        let mut of = |text: &str| headline((analyzer, text), &query, &options, check, &mut grow);
-        if DOCUMENT == TEXT {
-            return of(Arg::get(rest.first())?).answer();
-        }
-        let mut out = String::new();
-        write_json(&Value::get(rest.first())?, if DOCUMENT == JSONB { " " } else { "" }, &mut of, &mut out)?;
-        out.answer()
-    })
+    let check = &mut large::interrupt_check(context.host);
+    let mut size = 0;
+    let mut grow = |bytes: usize| {
+        size += bytes;
+        context.host.grow(size)
+    };
+    let mut of = |text: &str| headline((analyzer, text), &query, &options, check, &mut grow);
+    if DOCUMENT == TEXT {
+        return of(Arg::get(rest.first())?).answer();
+    }
+    let mut out = String::new();
+    write_json(&Value::get(rest.first())?, if DOCUMENT == JSONB { " " } else { "" }, &mut of, &mut out)?;
+    out.answer()
 }
 
-/// The body of the trigger functions outside a trigger. The trigger manager implements them itself.
-const TRIGGER_ONLY: Body = raw(|_, _| Err(SqlError::internal("tsvector_update_trigger: not fired by trigger manager")));
+/// The body of the trigger functions outside a trigger. `cairn-sql-plpgsql` implements them as triggers.
+const TRIGGER_ONLY: Body =
+    raw(|_, _| Err(SqlError::unsupported_message("trigger functions can only be called as triggers")));
 
 functions! {
     3745 to_tsvector(REGCONFIG, TEXT) -> TSVECTOR = raw(of_text);

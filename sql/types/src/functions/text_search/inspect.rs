@@ -2,7 +2,7 @@
 
 use super::{ctype, default_language, split_config};
 use crate::datum::{Array, Datum};
-use crate::error::{SqlError, SqlState};
+use crate::error::SqlError;
 use crate::extension::UNACCENT;
 use crate::functions::args::{Answer, Arg, Oid};
 use crate::functions::array::texts;
@@ -10,7 +10,8 @@ use crate::functions::declare::{f, functions};
 use crate::functions::text::unaccent::unaccent;
 use crate::functions::types::{INT4, REGDICTIONARY, REGDICTIONARY_ARRAY, TEXT, TEXT_ARRAY};
 use crate::kernel::{Body, EvalContext};
-use crate::text_search::dictionary::Language;
+use crate::text_search::check_memory;
+use crate::text_search::dictionary::{Language, undefined};
 use crate::text_search::parser::{self, Parser, TOKEN_TYPES};
 
 type Rows = Result<Vec<Vec<Datum>>, SqlError>;
@@ -20,8 +21,7 @@ fn lexize(context: &EvalContext<'_>, dictionary: u32, token: &str) -> Result<Opt
     if dictionary == UNACCENT {
         return Ok(Some(unaccent(token)).filter(|plain| plain != token).map(|plain| texts([plain.as_str()])));
     }
-    let missing = || SqlError::internal(format!("cache lookup failed for text search dictionary {dictionary}"));
-    let language = Language::of_dictionary(dictionary).ok_or_else(missing)?;
+    let language = Language::of_dictionary(dictionary).ok_or_else(|| undefined("dictionary", dictionary))?;
     Ok(Some(texts(language.lexize(token, ctype(context)).as_deref())))
 }
 
@@ -29,12 +29,10 @@ fn lexize(context: &EvalContext<'_>, dictionary: u32, token: &str) -> Result<Opt
 fn check_parser(name: Option<&Datum>) -> Result<(), SqlError> {
     match name {
         Some(Datum::Oid(parser::OID)) => Ok(()),
-        Some(Datum::Oid(oid)) => Err(SqlError::internal(format!("cache lookup failed for text search parser {oid}"))),
+        Some(Datum::Oid(oid)) => Err(undefined("parser", oid)),
         name => match <&str>::get(name)? {
             "default" | "pg_catalog.default" => Ok(()),
-            name => {
-                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("text search parser \"{name}\" does not exist")))
-            }
+            name => Err(undefined("parser", name)),
         },
     }
 }
@@ -47,15 +45,20 @@ fn token_types(_: &EvalContext<'_>, args: &[Datum]) -> Rows {
     Ok(rows.collect())
 }
 
+fn tokens<'a>(context: &EvalContext<'_>, text: Option<&'a Datum>) -> Result<Parser<'a>, SqlError> {
+    let text = <&str>::get(text)?;
+    check_memory(text).map(|()| Parser::new(text, ctype(context)))
+}
+
 fn parse(context: &EvalContext<'_>, args: &[Datum]) -> Rows {
     check_parser(args.first())?;
-    let tokens = Parser::new(Arg::get(args.get(1))?, ctype(context));
+    let tokens = tokens(context, args.get(1))?;
     Ok(tokens.map(|(ty, token)| vec![Datum::Int4(ty as i32), Datum::text(token)]).collect())
 }
 
 fn debug(context: &EvalContext<'_>, args: &[Datum]) -> Rows {
     let ((analyzer, args), mut rows) = (split_config(context, args)?, Vec::new());
-    for (ty, token) in Parser::new(Arg::get(args.first())?, analyzer.ctype) {
+    for (ty, token) in tokens(context, args.first())? {
         let (_, alias, description) = TOKEN_TYPES[ty as usize - 1];
         let dictionary = analyzer.language.dictionary_for(ty).map(|language| language.dictionary);
         rows.push(vec![

@@ -1,5 +1,8 @@
 //! Functions that build, compare and combine `tsquery` values, and the match operator `@@`.
 
+use std::cell::RefCell;
+use std::sync::Arc;
+
 use rustc_hash::FxHashSet;
 
 use super::split_config;
@@ -8,25 +11,59 @@ use crate::error::SqlError;
 use crate::functions::args::{Answer, Arg};
 use crate::functions::declare::{f, functions, raw};
 use crate::kernel::{Body, EvalContext};
-use crate::text_search::dictionary::Analyzer;
 use crate::text_search::matching::matches;
 use crate::text_search::query::{Node, Operator, Query};
 use crate::text_search::query_input::{parse, parse_plain, parse_web};
 use crate::text_search::rewrite::rewrite;
 use crate::text_search::vector::Vector;
 
-type Parse = fn(&str, Analyzer) -> Result<Query<'static>, SqlError>;
-
-fn convert(context: &EvalContext<'_>, args: &[Datum], parse: Parse) -> Result<Datum, SqlError> {
-    let (analyzer, args) = split_config(context, args)?;
-    parse(Arg::get(args.first())?, analyzer).answer()
+/// The syntax of a function that converts text to a query.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Syntax {
+    Operators,
+    Plain(Operator),
+    Web,
 }
 
-const OPERATORS: Body = raw(|context, args| convert(context, args, |text, with| parse(text, with.ctype, Some(with))));
-const PLAIN: Body = raw(|context, args| convert(context, args, |text, with| parse_plain(text, with, Operator::And)));
-const PHRASE: Body =
-    raw(|context, args| convert(context, args, |text, with| parse_plain(text, with, Operator::Phrase(1))));
-const WEB: Body = raw(|context, args| convert(context, args, parse_web));
+/// The number of conversions that a thread remembers, and the length of the longest text among them.
+const RECENT_MAX: usize = 4;
+const RECENT_BYTES_MAX: usize = 4096;
+
+/// The syntax, the configuration, whether `LC_CTYPE` is `C`, and the text.
+type Conversion = (Syntax, u32, bool, Arc<str>);
+
+thread_local! {
+    /// The latest conversions. A condition such as `words @@ to_tsquery($1)` repeats the same one for every row.
+    static RECENT: RefCell<Vec<(Conversion, Datum)>> = const { RefCell::new(Vec::new()) };
+}
+
+fn convert(context: &EvalContext<'_>, args: &[Datum], syntax: Syntax) -> Result<Datum, SqlError> {
+    let (analyzer, [Datum::Text(text)]) = split_config(context, args)? else {
+        return Err(SqlError::internal("kernel expected text"));
+    };
+    let key = (syntax, analyzer.language.config, analyzer.ctype.ascii, text.clone());
+    if let Some(query) = RECENT.with_borrow(|recent| recent.iter().find(|own| own.0 == key).map(|own| own.1.clone())) {
+        return Ok(query);
+    }
+    let parsed = match syntax {
+        Syntax::Operators => parse(text, analyzer.ctype, Some(analyzer)),
+        Syntax::Plain(operator) => parse_plain(text, analyzer, operator),
+        Syntax::Web => parse_web(text, analyzer),
+    };
+    let query = parsed.answer()?;
+    if text.len() <= RECENT_BYTES_MAX {
+        RECENT.with_borrow_mut(|recent| {
+            recent.truncate(RECENT_MAX - 1);
+            recent.insert(0, (key, query.clone()));
+        });
+    }
+    Ok(query)
+}
+
+const OPERATORS: Body = raw(|context, args| convert(context, args, Syntax::Operators));
+const PLAIN: Body = raw(|context, args| convert(context, args, Syntax::Plain(Operator::And)));
+const PHRASE: Body = raw(|context, args| convert(context, args, Syntax::Plain(Operator::Phrase(1))));
+const WEB: Body = raw(|context, args| convert(context, args, Syntax::Web));
 
 fn is_match(vector: Vector<'_>, query: &Query<'_>) -> bool {
     query.0.as_ref().is_some_and(|root| matches(root, &vector))

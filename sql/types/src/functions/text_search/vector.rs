@@ -23,11 +23,14 @@ fn lexemes(array: &Array) -> FxHashSet<&str> {
     array.elements.iter().filter_map(|element| <&str>::get(Some(element)).ok()).collect()
 }
 
+fn parse_weight(label: &str) -> Result<u8, SqlError> {
+    let unknown = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized weight: \"{label}\""));
+    label.chars().next().and_then(weight_of).ok_or_else(unknown)
+}
+
 /// Sets the weight of the listed lexemes, or of all.
 fn set_weight(vector: Vector<'_>, label: &str, only: Option<&Array>) -> Result<Datum, SqlError> {
-    let (label, only) = (label.chars().next().unwrap_or_default(), only.map(lexemes));
-    let unknown = || SqlError::internal(format!("unrecognized weight: {}", u32::from(label)));
-    let weight = weight_of(label).ok_or_else(unknown)?;
+    let (weight, only) = (parse_weight(label)?, only.map(lexemes));
     tsvector(vector.map(|entry| {
         let is_listed = only.as_ref().is_none_or(|only| only.contains(entry.text()));
         Some(entry.positions().map(move |old| if is_listed { Position { weight, ..old } } else { old }))
@@ -44,8 +47,7 @@ fn filter(vector: Vector<'_>, labels: &Array) -> Result<Datum, SqlError> {
         let Datum::Text(label) = label else {
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "weight array may not contain nulls"));
         };
-        let unknown = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized weight: \"{label}\""));
-        wanted[usize::from(label.chars().next().and_then(weight_of).ok_or_else(unknown)?)] = true;
+        wanted[usize::from(parse_weight(label)?)] = true;
     }
     tsvector(vector.map(|entry| {
         let positions: Vec<Position> = entry.positions().filter(|own| wanted[usize::from(own.weight)]).collect();
@@ -116,9 +118,8 @@ fn rank<const COVERS: bool>(context: &EvalContext<'_>, args: &[Datum]) -> Result
     let Some(query) = query.0.as_ref().filter(|_| vector.len() > 0) else { return Ok(Datum::Float4(0.0)) };
     let ranking =
         Ranking { vector, query, weights, normalization: <Option<i32> as Arg>::get(rest.get(2))?.unwrap_or(0) };
-    large::run_interruptible(context, rank::<COVERS>, args, |check| {
-        if COVERS { ranking.by_cover_density(check).answer() } else { ranking.by_frequency(check).answer() }
-    })
+    let check = &mut large::interrupt_check(context.host);
+    if COVERS { ranking.by_cover_density(check).answer() } else { ranking.by_frequency(check).answer() }
 }
 
 functions! {
