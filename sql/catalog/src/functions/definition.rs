@@ -226,7 +226,10 @@ impl Call<'_> {
         check_text::without_schemas(&text, &|schema, name| {
             let named = self.catalog.schema(schema).and_then(|schema| self.catalog.relation(schema.oid, name));
             let found = self.catalog.resolve(&self.facts.search_path, name);
-            named.is_some_and(|named| found.is_some_and(|found| found.identity().2 == named.identity().2))
+            // PostgreSQL finds an extension's view only in the extension's schema.
+            let extension_schema = named.and_then(|named| self.catalog.extension_view_schema(named.identity().2));
+            extension_schema.is_none_or(|schema| self.facts.search_path.contains(&schema))
+                && named.is_some_and(|named| found.is_some_and(|found| found.identity().2 == named.identity().2))
         })
     }
 
