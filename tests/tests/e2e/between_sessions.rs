@@ -271,3 +271,24 @@ fn database_created_from_a_template_is_an_independent_copy() {
     server.restart().expect("the server restarts");
     assert_eq!(connect_to(&server, "copy").expect("copy").ok("select count(*) from memtx_t").value(), "1501");
 }
+
+#[test]
+fn deleting_a_referenced_row_waits_for_the_deletion_of_the_referencing_row() {
+    let server = Server::start(&[]);
+    let (mut first, mut second) = (server.connect(), server.connect());
+    second.ok("set default_transaction_isolation = 'read committed'");
+    for (mode, index) in [("", ""), ("", "unique"), ("deferrable initially deferred", "unique")] {
+        first.ok(&format!("create table p (id int primary key); create table c (p int {index} references p {mode})"));
+        first.ok("insert into p values (1); insert into c values (1)");
+        for (end, left) in [("rollback", "1"), ("commit", "0")] {
+            first.ok("begin; delete from c");
+            second.ask("delete from p");
+            server.connect().until_one_waits(30);
+            first.ok(end);
+            let outcome = second.outcome();
+            assert_eq!(outcome == "23503", end == "rollback", "{mode} {index}: {outcome}");
+            assert_eq!(first.ok("select count(*) from p").value(), left);
+        }
+        first.ok("drop table c, p");
+    }
+}

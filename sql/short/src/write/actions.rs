@@ -103,7 +103,7 @@ impl Cascade {
     ) -> Result<(), Stop> {
         loop {
             self.after = writer.step(cx, |_, writer, buffers| {
-                match writer.referring_after(reference, &self.removed.old, true, self.after.as_deref())? {
+                match writer.lock_first_referring(reference, &self.removed.old, self.after.as_deref())? {
                     Referring { keys, last } if keys.is_empty() => Ok(last),
                     _ => self.refuse(reference, action, writer, buffers).map(|()| None),
                 }

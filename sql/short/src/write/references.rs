@@ -251,12 +251,27 @@ impl Writer<'_> {
     }
 
     /// Returns whether any row references these values.
-    pub(super) fn is_referred(&self, reference: &ChildKey, old: &[Datum]) -> Result<bool, Stop> {
-        let mut batch = self.referring_after(reference, old, true, None)?;
+    pub(super) fn is_referred(&mut self, reference: &ChildKey, old: &[Datum]) -> Result<bool, Stop> {
+        let mut batch = self.lock_first_referring(reference, old, None)?;
         while let (true, Some(last)) = (batch.keys.is_empty(), &batch.last) {
-            batch = self.referring_after(reference, old, true, Some(last))?;
+            batch = self.lock_first_referring(reference, old, Some(last))?;
         }
         Ok(!batch.keys.is_empty())
+    }
+
+    /// Searches one batch for a referencing row and locks it. The check therefore waits for a transaction that is deleting
+    /// that row, and is repeated afterwards.
+    pub(super) fn lock_first_referring(
+        &mut self,
+        reference: &ChildKey,
+        old: &[Datum],
+        after: Option<&[u8]>,
+    ) -> Result<Referring, Stop> {
+        let batch = self.referring_after(reference, old, true, after)?;
+        if let Some(key) = batch.keys.first() {
+            self.lock_check(self.shape(reference.child).table.space, key, LockMode::KeyShare)?;
+        }
+        Ok(batch)
     }
 
     /// Searches one batch of rows after the index key `after` for referencing rows. `one` stops at the first.
