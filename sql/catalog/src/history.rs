@@ -97,22 +97,29 @@ pub fn fingerprint(shard: &Shard, txn: &Txn, home: CatalogLocation) -> Result<Op
 
 /// Loads the catalog that a transaction in the past sees, with the privileges and policies of the `current` one.
 ///
-/// Only its former owner may use an object that has been dropped. So it is with a view or routine that has changed
-/// owners, because its old definition must not run with the privileges of the new owner.
+/// Only its former owner may use an object that has been dropped. The same holds for a view or routine that has another
+/// owner now, and for one that ran as its owner and has been redefined: the current grants do not cover what it read.
 pub fn load_past(shard: &Shard, txn: &Txn, current: &Catalog) -> Result<Catalog, CatalogError> {
     let mut past = load_from(shard, txn, current.home)?;
     let is_reassigned = |class, object| past.owner(class, object) != current.owner(class, object);
     let mut private: Vec<(Oid, Oid)> = Vec::new();
     for relation in past.relations() {
         let oid = relation.identity().2;
-        let is_view = matches!(relation, Relation::View(_));
-        if current.relation_by_oid(oid).is_none() || is_view && is_reassigned(class::RELATION, oid) {
+        let is_private = match (relation, current.relation_by_oid(oid)) {
+            (Relation::View(then), Some(Relation::View(now))) => {
+                is_reassigned(class::RELATION, oid) || (&then.query, &then.options) != (&now.query, &now.options)
+            }
+            (_, now) => now.is_none(),
+        };
+        if is_private {
             private.push((class::RELATION, oid));
         }
     }
-    let routines = past.routines().map(|routine| routine.oid());
-    let routines = routines.filter(|oid| current.routine(*oid).is_none() || is_reassigned(class::FUNCTION, *oid));
-    private.extend(routines.map(|oid| (class::FUNCTION, oid)));
+    let routines = past.routines().filter(|then| {
+        current.routine(then.oid()).is_none_or(|now| then.definer && now != *then)
+            || is_reassigned(class::FUNCTION, then.oid())
+    });
+    private.extend(routines.map(|routine| (class::FUNCTION, routine.oid())));
     let schemas = past.schemas().filter(|schema| current.schema_by_oid(schema.oid).is_none());
     private.extend(schemas.map(|schema| (class::SCHEMA, schema.oid)));
     let mut acls = current.acls.clone();

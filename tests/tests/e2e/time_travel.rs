@@ -267,6 +267,25 @@ fn the_past_has_the_current_privileges() {
 }
 
 #[test]
+fn current_grants_do_not_cover_earlier_definitions() {
+    let server = Server::start(&[HOUR]);
+    let mut client = server.connect();
+    client.ok("create role bob; create table secret as select 7 as n;
+        create view narrowed as table secret; create view invoked as table secret; create view same as table secret;
+        create function peek() returns int language sql security definer as 'table secret'");
+    let then = tx(&mut client);
+    client.ok("create or replace view narrowed as select * from secret where false;
+        alter view invoked set (security_invoker = true); grant select on narrowed, invoked, same to bob;
+        create or replace function peek() returns int language sql as 'select 0'");
+    client.ok("set role bob");
+    for (source, expected) in
+        [("n from narrowed", "42501"), ("n from invoked", "42501"), ("peek() from same", "42501"), ("n from same", "7")]
+    {
+        assert_answers(&mut client, &[(&format!("select {source} before {then}"), expected)]);
+    }
+}
+
+#[test]
 fn history_ends_at_its_limits_and_an_open_transaction_outlives_them() {
     let server = Server::start(&[]);
     let (mut client, mut reader) = (server.connect(), server.connect());

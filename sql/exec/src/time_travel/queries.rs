@@ -24,6 +24,7 @@ use crate::execute::statements::{self, Completed, ResultOptions};
 use crate::failure::Failure;
 use crate::plan::prepared::Prepared;
 use crate::plan::{prepare, revalidate};
+use crate::quota;
 use crate::transaction::state::TransactionState;
 
 /// The maximum number of values that a past query may pass to the rest of its statement.
@@ -135,6 +136,10 @@ async fn run_queries(
         let bound = Bound { params: found.params().to_vec(), ..bound };
         let query = Rc::new(Prepared::new(queries.text.clone(), Some(bound), version));
         let past = snapshot::begin_past(backend, at, catalog).await?;
+        // The query counts towards the timeout of the session's own transaction.
+        if let Some((end, timeout)) = quota::transaction_deadline(backend).zip(quota::transaction_timeout(backend)) {
+            past.timer.get_or_init(|| end - timeout);
+        }
         let outer = std::mem::replace(&mut backend.state, TransactionState::Implicit(past));
         if streams {
             let done = match begin_query(backend, &query) {
