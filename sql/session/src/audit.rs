@@ -232,10 +232,14 @@ fn administrative_kind(backend: &Backend, statement: &Statement) -> Option<Event
 }
 
 /// Returns the prepared statement that an EXECUTE runs.
-fn executed_statement(backend: &Backend, statement: &Statement) -> Option<Rc<Prepared>> {
+fn executed_statement(backend: &mut Backend, statement: &Statement) -> Option<Rc<Prepared>> {
     let Statement::Utility(utility) = statement else { return None };
     match &**utility {
-        Utility::Execute { name, .. } => Some(portal::find_statement(backend, name).ok()?.prepared.borrow().clone()),
+        Utility::Execute { name, .. } => {
+            // DDL may have turned a read into a write.
+            let statement = portal::find_statement(backend, name).ok()?;
+            Some(replan::revalidate_statement(backend, &statement))
+        }
         Utility::Explain { statement, .. } => executed_statement(backend, statement),
         _ => None,
     }

@@ -468,3 +468,15 @@ fn the_leader_records_forwarded_clients_and_cluster_commands() {
         count("join ") >= 2 && count("expel stranger: ") == 1
     });
 }
+
+#[test]
+fn a_prepared_read_that_ddl_turns_into_a_write_is_recorded() {
+    let (server, log) = start("write", &[]);
+    let mut alice = connect(&server, "alice");
+    alice.ok("create function f() returns int language sql as 'select 1'");
+    alice.ok("prepare p as select f()");
+    alice.ok("create or replace function f() returns int language sql as 'insert into t values (3, 0) returning id'");
+    assert_eq!(alice.ok("execute p").value(), "3");
+    let events = log.of_session(&server, &alice);
+    assert!(events.iter().any(|event| event == "statement 00000 execute p"), "{events:?}");
+}
