@@ -61,9 +61,12 @@ pub(crate) fn bake(
     let settings = cairn_dump::database_settings(&mut properties)?;
     drop(properties);
     copy(DumpSource { config: &source, ..from }, &target, &bar("reading"))?;
+    // A new session would have the earlier settings, which may make it read-only.
+    let mut session = Connection::connect(&target)?;
     for assignment in settings {
-        Connection::connect(&target)?.execute(&format!("ALTER DATABASE {DATABASE} SET {assignment}"))?;
+        session.execute(&format!("ALTER DATABASE {DATABASE} SET {assignment}"))?;
     }
+    drop(session);
 
     let node = scratch.0.source.handle().ok_or(cairn_node::Error::Stopped).map_err(node_error)?;
     node.write_baked(output, &bar("baking")).map_err(node_error)?;

@@ -44,6 +44,12 @@ const TABLES_QUERY: &str = "SELECT c.name, a.columns, k.columns
         WHERE k.contype = 'p' GROUP BY k.conrelid) k ON k.conrelid = c.oid
     WHERE c.relkind = 'r' ORDER BY 1";
 
+/// The search path for the bodies of routines. Calls of built-in functions are not qualified, so it omits the schemas
+/// that overload one, except for `public`, which is on the default path.
+const PATH_QUERY: &str = "SELECT string_agg(quote_ident(nspname), ', ' ORDER BY nspname <> 'public', nspname)
+    FROM pg_namespace n WHERE USER_SCHEMA AND (nspname = 'public' OR n.oid NOT IN (SELECT pronamespace FROM pg_proc
+        WHERE prolang NOT IN (12, 13) AND proname IN (SELECT proname FROM pg_proc WHERE pronamespace = 11)))";
+
 /// How often a dump reads a schema that keeps changing before it gives up.
 const ATTEMPTS: usize = 20;
 
@@ -206,11 +212,9 @@ impl Dump<'_> {
         let definitions = Definitions::new(&entries);
         let all = definitions.sorted()?;
         let sorted = if self.contents == Contents::DataOnly { &[] } else { &all[..] };
-        // The body of a routine may rely on the search path, and creating a view or a constraint can resolve it.
+        // The body of a routine may rely on the search path, and validating a constraint can resolve it.
         let has_routines = entries.iter().any(|entry| entry.stage == Stage::Routines);
-        let query = "SELECT string_agg(quote_ident(nspname), ', ' ORDER BY nspname <> 'public', nspname)
-            FROM pg_namespace n WHERE USER_SCHEMA";
-        let schemas = select(connection, &expand(query))?;
+        let schemas = select(connection, &expand(PATH_QUERY))?;
         let path = schemas.first().and_then(|row| row.text(0)).filter(|_| has_routines).unwrap_or_default();
         let mut writer = Writer { output: &mut *writer.output, directory: writer.directory, path: "" };
         let (before, after) = sorted.split_at(sorted.partition_point(|entry| entry.stage < Stage::Constraints));

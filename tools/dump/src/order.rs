@@ -81,7 +81,7 @@ impl<'a> Definitions<'a> {
     /// Returns whether running an entry may resolve the names in a routine's body.
     pub(crate) fn calls_routine(&self, entry: &Entry) -> bool {
         let mut used = mentions(&entry.uses, 0).into_iter().flat_map(|mention| self.find(&mention));
-        entry.stage == Stage::Views || entry.stage != Stage::Routines && used.any(|at| self.is_routine(at))
+        !matches!(entry.stage, Stage::Views | Stage::Routines) && used.any(|at| self.is_routine(at))
     }
 
     /// Returns the dependencies of an entry, and whether each is hard.

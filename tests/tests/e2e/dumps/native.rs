@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cairn_tests::server::{binary, command};
-use cairn_tests::{Server, Tiers, number, seed};
+use cairn_tests::{Server, Tiers, eventually, number, seed};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -133,6 +133,26 @@ fn every_catalog_kind_has_a_dump_rule() {
 }
 
 #[test]
+fn an_overload_in_another_schema_does_not_capture_a_restored_call() {
+    let (from, to, directory) = (server(), server(), tempfile::tempdir().expect("a temporary directory"));
+    from.connect().ok("create table t as select 'A'::varchar as v; create view w as select lower(v) from t;
+        alter table t add check (lower(v) = 'a');
+        create schema other; create function other.lower(varchar) returns text language sql as 'select ''other'''");
+    via_file(&from, &to, directory.path());
+    assert_eq!(to.connect().ok("table w").text(), "a");
+}
+
+#[test]
+fn a_read_only_database_can_be_baked() {
+    let (from, directory) = (server(), tempfile::tempdir().expect("a temporary directory"));
+    let baked = file(directory.path(), "all.cairn");
+    from.connect().ok("alter database postgres set default_transaction_read_only = on;
+        alter database postgres set work_mem = '9MB'");
+    run(&mut cairn(&from, &["bake", "--output", &baked]));
+    assert!(run(command(&binary()).args(["sql", &baked, "-c", "show work_mem"])).contains("9MB"));
+}
+
+#[test]
 fn a_dump_is_one_snapshot() {
     let (from, stop) = (server(), AtomicBool::new(false));
     let mut client = from.connect();
@@ -143,6 +163,7 @@ fn a_dump_is_one_snapshot() {
                 client.ok("update a set n = n + 1; update b set n = n + 1");
             }
         });
+        eventually(60, "the writer has committed", || from.connect().ok("table a").value() != "0");
         let output = cairn(&from, &["dump"]).output();
         stop.store(true, Ordering::Relaxed);
         String::from_utf8(output.expect("cairn can be run").stdout).expect("UTF-8")
