@@ -193,7 +193,8 @@ fn cycles_return_threads_descriptors_and_memory(directory: &Path) {
     let cycle = |number: usize| {
         let db = if number.is_multiple_of(2) { Database::open(directory) } else { Database::open_memory() }.unwrap();
         fill_both_engines(&db);
-        // This query needs the analytics pool.
+        // A query on the catalog needs the analytics pool.
+        assert_eq!(count(&db, "pg_tables WHERE tablename = 'memtx_t'"), 1);
         let ranked = "(SELECT rank() OVER (ORDER BY id) FROM memtx_t JOIN vinyl_t USING (id)) ranked";
         assert_eq!(count(&db, ranked), 100);
         db.execute("DROP TABLE memtx_t, vinyl_t").unwrap();

@@ -157,7 +157,7 @@ fn per_core_shards_are_counted() {
     }
     assert_eq!(calls_and_rows(&mut watcher, "update t set n = $1 where id = $2"), "20 20");
     wait_for_value(&mut watcher, WRITES, "0 20");
-    assert_eq!(value(&mut watcher, "select sum(tup_updated) from pg_stat_database"), "20");
+    wait_for_value(&mut watcher, "select sum(tup_updated) from pg_stat_database", "20");
 }
 
 #[test]

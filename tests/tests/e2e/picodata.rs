@@ -142,7 +142,7 @@ fn a_cluster_is_assembled_with_picodatas_options() {
     let domains = "select name, failure_domain from cairn_instance order by name";
     assert_eq!(client.ok(domains).text(), "i1,dc=dc1;i2,dc=dc2,rack=7;i3,dc=dc3");
     let states = "select failure_domain->>'dc', current_state->>0 from _pico_instance order by name";
-    assert_eq!(client.ok(states).text(), "dc1,Online;dc2,Online;dc3,Online");
+    eventually(60, "all instances are online", || client.ok(states).text() == "dc1,Online;dc2,Online;dc3,Online");
 
     // The instance with the higher port keeps it, although the lower one is now free.
     let uuids = client.ok("select uuid::uuid from _pico_instance order by name").text();

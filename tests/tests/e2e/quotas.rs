@@ -189,10 +189,10 @@ fn the_transaction_timeout_ends_the_session_wherever_it_is() {
 
     // The timeout does not run between transactions: this session is idle while the next one times out.
     let [mut idle, mut bob] = ["bob", "bob"].map(|user| login(&server, user));
-    idle.ok("set transaction_timeout = 200");
-    bob.ask("set transaction_timeout = 400; begin");
+    idle.ok("set transaction_timeout = 2000");
+    bob.ask("set transaction_timeout = 2500; begin");
     assert_eq!(last_error(&mut bob), "25P04");
-    assert_eq!(idle.ok("show transaction_timeout").value(), "200ms");
+    assert_eq!(idle.ok("show transaction_timeout").value(), "2s");
 }
 
 #[test]

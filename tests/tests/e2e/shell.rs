@@ -192,10 +192,10 @@ fn a_terminal_completes_cancels_and_remembers() {
     press("create table customer as\r\tselect 40 + 2 as balance;\r", "SELECT 1", false);
     press("sele\t bala\t * 2 from cust\t;\r", "\n84", false);
     press("\x1b[A\r", "\n84", false);
+    press("create role r password 'secret';\r", "CREATE ROLE", false);
     // The result of the first statement appears when the shell starts the second.
     press("select 6 * 7; select pg_sleep(600);\r", "\n42", true);
     press("\x03", "cancel", false);
-    press("create role r password 'secret';\r", "CREATE ROLE", false);
     press("\x04", "bytes of changes are in no dump", true);
     assert!(child.0.wait().expect("it is our child").success());
     let history = fs::read_to_string(directory.path().join(".cairn_history")).expect("the history");
@@ -239,8 +239,8 @@ fn a_server_keeps_all_databases_across_a_restart() {
     client.ok("insert into t default values");
     signal(&server.0, libc::SIGTERM);
     let mut inserted = 1;
-    while client.send(b'Q', b"insert into t default values\0").and_then(|()| client.read_to_ready()).is_ok() {
-        inserted += 1;
+    while let Ok(reply) = client.send(b'Q', b"insert into t default values\0").and_then(|()| client.read_to_ready()) {
+        inserted += reply.iter().filter(|message| message.kind == b'C').count();
     }
     assert!(server.0.wait().expect("it is our child").success());
     let _server = start();
