@@ -147,3 +147,12 @@ fn partitions_cannot_be_distributed() {
     let joined = "select far.id, t.tableoid::regclass from far join t on t.id = far.v order by 1";
     assert_eq!(client.ok(joined).text(), "1,high;2,rest");
 }
+
+#[test]
+fn an_enum_cannot_be_a_hash_key() {
+    let server = Server::start(&[]);
+    assert_eq!(
+        server.connect().err("create type e as enum ('a'); create table t (k e) partition by hash (k)"),
+        "0A000"
+    );
+}

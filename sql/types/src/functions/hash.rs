@@ -242,18 +242,18 @@ pub fn has_partition_hash(ty: TypeId) -> bool {
         TypeId::MACADDR8,
         TypeId::PG_LSN,
     ];
-    TYPES.contains(&ty) || ty.is_enum()
+    // An enum has no hash that both a restore and the renaming of a label preserve.
+    TYPES.contains(&ty)
 }
 
-/// Hashes a partition key as PostgreSQL does, so that a dump's rows belong to the same partitions. Only the hash of an
-/// enum differs, which in PostgreSQL depends on the OID of its label.
+/// Hashes a partition key as PostgreSQL does, so that a dump's rows belong to the same partitions.
 pub fn partition_hash<'a>(key: impl Iterator<Item = (TypeId, &'a Datum)>) -> u64 {
     let seed = PARTITION_SEED;
     let hashes = key.filter(|(_, value)| !value.is_null()).map(|(ty, value)| match value {
         Datum::Bool(value) => word(u32::from(*value), seed),
         Datum::Int2(value) => long(i64::from(*value), seed),
         Datum::Int4(value) | Datum::Date(value) => long(i64::from(*value), seed),
-        Datum::Int8(value) | Datum::Enum(_, value) => long(*value, seed),
+        Datum::Int8(value) => long(*value, seed),
         Datum::Oid(value) => word(*value, seed),
         Datum::Float4(value) => float(f64::from(*value), seed),
         Datum::Float8(value) => float(*value, seed),
