@@ -171,7 +171,7 @@ troubles: build
 # WRITER is the server binary that writes the fixture. The default is this commit's release build.
 fixture: $(if $(WRITER),tools,build)
 	CAIRN_BIN=$(or $(WRITER),$(CAIRN)) CAIRN_FIXTURE=$(NAME) $(FAST) test $(FAST_OPTIONS) --test e2e -- --ignored \
-		$(if $(filter history-% inverted-% logins-% objects-% policies-% routines-% search-% tiers-% vectors-%,$(NAME)),fixture_objects,fixture)::write_a_fixture
+		$(if $(filter collations-% history-% inverted-% logins-% objects-% partitions-% policies-% routines-% search-% tiers-% vectors-%,$(NAME)),fixture_objects,fixture)::write_a_fixture
 
 QUERIES ?= 200000
 SPREAD_QUERIES ?= 20000

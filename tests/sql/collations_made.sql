@@ -16,15 +16,13 @@ create collation c_from (from = "C");
 create collation c_from2 (from = "C", locale = 'C');
 create collation c_ver (locale = 'C', version = '1');
 create collation c_no (locale = 'C', provider = nosuch);
--- refused
 create collation c_no (locale = 'nosuch_XX');
 create collation c_from3 from nosuch;
 create collation c_from4 from "default";
 create collation c_from5 from bytes;
 create collation c_from6 from "POSIX";
 create collation c_from7 from "ucs_basic";
--- refused
-create collation c_from8 from "C.UTF-8";
+create collation c_from8 from "C.utf8";
 create collation "Mixed Case" from "C";
 create collation nosuch.x from "C";
 create collation "C" from "C";

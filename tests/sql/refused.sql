@@ -18,8 +18,7 @@ select xmlexists('//a' passing xml '<a/>');
 select make_date(year => 2024, month => 1, day => 2);
 select ctid from r where false;
 select xmin from r where false;
--- refused
-select 'a' < 'B' collate "en_US";
+select 'a' < 'B' collate "xx_XX";
 select current_time is not null;
 merge into r using (values (1)) v (x) on r.id = v.x when matched then do nothing;
 alter table r alter column a type int;
@@ -75,3 +74,5 @@ set session authorization postgres;
 lock table only r in share mode;
 create view r_view as select id, a from r;
 alter table r rename column a to c;
+-- refused
+with recursive t (n) as (with r as (select 1) table r union all select n + 1 from t where n < 2) table t;

@@ -1,6 +1,7 @@
 //! Deparsing: prints a bound expression as SQL, in the style of `pg_get_expr`, with parenthesized operators and typed
 //! constants. The output binds to the same expression again.
 
+use cairn_sql_catalog::collation;
 use cairn_sql_catalog::functions::stored_text::extension_tag;
 use cairn_sql_catalog::routine::{Parameter, stored_name};
 use cairn_sql_catalog::schema::Oid;
@@ -8,7 +9,8 @@ use cairn_sql_types::functions::{procedure, quote_ident};
 use cairn_sql_types::kernel::{Function, Operator};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, casts, operators};
 
-use crate::bind::Binder;
+use crate::bind::{Binder, collate_clause};
+use crate::sort_key::is_key_function;
 use crate::tree::{Expr, RelId, Subscript};
 
 /// Returns the quoted name of a column.
@@ -28,6 +30,17 @@ struct Deparser<'d, 'b> {
 
 impl Deparser<'_, '_> {
     fn expr(&self, expr: &Expr) -> Result<String, SqlError> {
+        let text = self.without_collation(expr)?;
+        Ok(match collate_clause(expr) {
+            None => text,
+            Some(oid) if Oid(oid) >= Oid::FIRST_USER => format!("({text} COLLATE {})", collation::stored_name(oid)),
+            Some(oid) => {
+                format!("({text} COLLATE {})", self.binder.catalog.collation_text(oid, &[]).unwrap_or_default())
+            }
+        })
+    }
+
+    fn without_collation(&self, expr: &Expr) -> Result<String, SqlError> {
         Ok(match expr {
             Expr::Const(value, ty) => self.constant(value, *ty)?,
             Expr::Column(rel, column, _) => match (self.column)(*rel, *column) {
@@ -36,7 +49,10 @@ impl Deparser<'_, '_> {
             },
             // Outside an array test, this node occurs only in a domain's check.
             Expr::Element(_) => "VALUE".to_owned(),
-            Expr::Call { function, args, ty } => self.call(function, args, *ty)?,
+            Expr::Call { function, args, .. } if is_key_function(function) => self.expr(&args[0])?,
+            Expr::Call { ty, .. } if let Some((function, args)) = expr.as_written_call() => {
+                self.call(function, args, *ty)?
+            }
             Expr::SetCall { function, args, .. } => format!("{}({})", function.name, self.list(args)?),
             Expr::Relabel(arg, ty) if arg.ty() == *ty && is_now(arg) => clock_keyword(*ty),
             Expr::Relabel(arg, ty) | Expr::ViaText(arg, ty) => format!("{}::{}", self.operand(arg)?, ty.name()),
@@ -181,10 +197,10 @@ impl Deparser<'_, '_> {
     }
 
     fn quantified(&self, array: &Expr, test: &Expr, all: bool) -> Result<String, SqlError> {
-        let Expr::Call { function, args, .. } = test else {
+        let Some((function, args)) = test.as_written_call() else {
             return Err(SqlError::unsupported("this expression in a stored definition"));
         };
-        let (Some(operator), [left, _]) = (operator_of(function, args), args.as_slice()) else {
+        let (Some(operator), [left, _]) = (operator_of(function, args), args) else {
             return Err(SqlError::unsupported("this expression in a stored definition"));
         };
         let word = if all { "ALL" } else { "ANY" };

@@ -36,7 +36,7 @@
 //! 6. [`plpgsql`] compiles PL/pgSQL bodies and binds their expressions.
 //! 7. `bind/row_security` adds a table's policies to a statement, with the nodes of `security`.
 //!
-//! [`partition`] finds the conditions that prune partitions.
+//! [`partition`] finds the conditions that prune partitions, and [`sort_key`] has the nodes for collations.
 //!
 //! Unsupported features are listed in `docs/user/compatibility.md`.
 
@@ -60,6 +60,7 @@ pub mod remote;
 pub mod run_as;
 mod security;
 mod settings;
+pub mod sort_key;
 pub mod stages;
 pub mod time_travel;
 pub mod tree;

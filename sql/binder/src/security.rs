@@ -103,7 +103,8 @@ impl Expr {
 
 fn is_leakproof_node(node: &Expr, is_hidden: &dyn Fn(&RelId) -> bool) -> bool {
     match node {
-        Expr::Call { function, .. } | Expr::InList { equal: function, .. } | Expr::Distinct { equal: function, .. } => {
+        Expr::Call { .. } => node.as_written_call().is_some_and(|(function, _)| is_leakproof_function(function)),
+        Expr::InList { equal: function, .. } | Expr::Distinct { equal: function, .. } => {
             is_leakproof_function(function)
         }
         Expr::QuantifiedSubquery { subquery, .. } => !subquery.outer.iter().any(|(own, ..)| is_hidden(own)),
@@ -141,5 +142,6 @@ fn is_leakproof_function(function: &'static Function) -> bool {
             && ["@>", "<@", "&&", "?", "->", "->>"].into_iter().any(is_operator)
         || takes(&[TypeId::TEXT]) && matches!(function.name, "lower" | "upper")
         || matches!(function.name, "ts_match_vq" | "ts_match_qv")
+        || crate::sort_key::is_key_function(function)
         || is_widening
 }

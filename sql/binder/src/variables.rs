@@ -15,6 +15,8 @@ use cairn_sql_parser::plpgsql::VariableConflict;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
+use crate::bind::IMPLICIT_COLLATION;
+
 /// The variables in scope for a statement, and the references to them that binding has found.
 #[derive(Debug, Default)]
 pub struct Variables {
@@ -152,6 +154,15 @@ impl Variables {
 
     /// Returns the text with parameters in place of the recorded references, and the variable for each parameter.
     pub fn as_parameters(&self, text: &str) -> (String, Vec<usize>) {
+        self.as_collated_parameters(text, &|_| None)
+    }
+
+    /// Like [`Self::as_parameters`]. `collation` returns the name of the collation that a parameter must have.
+    pub(crate) fn as_collated_parameters(
+        &self,
+        text: &str,
+        collation: &dyn Fn(Type) -> Option<String>,
+    ) -> (String, Vec<usize>) {
         let mut uses = self.uses.borrow().clone();
         uses.sort_unstable();
         let (mut out, mut from) = (String::with_capacity(text.len()), 0);
@@ -165,9 +176,15 @@ impl Variables {
                     parameters.len() - 1
                 });
                 let name = self.known[variable].0.last().map_or("", String::as_str);
+                let parameter = match collation(self.known[variable].1) {
+                    Some(collation) => {
+                        format!("(pg_catalog.{IMPLICIT_COLLATION}(${} COLLATE {collation}))", number + 1)
+                    }
+                    None => format!("${}", number + 1),
+                };
                 places.push(match part.record.is_some() || is_column {
-                    true => format!("${} AS {}", number + 1, quote_ident(name)),
-                    false => format!("${}", number + 1),
+                    true => format!("{parameter} AS {}", quote_ident(name)),
+                    false => parameter,
                 });
             }
             out.push_str(text.get(from..start_of_reference(text, part.from, part.to)).unwrap_or_default());

@@ -102,15 +102,16 @@ pub(crate) fn without_schemas(text: &str, leads_to: &dyn Fn(&str, &str) -> bool)
     out
 }
 
-/// Copies a text and calls `f` for each name that can be a column, which excludes types after `::` and functions before
-/// a parenthesis. A name is replaced if `f` returns a text.
+/// Copies a text and calls `f` for each name that can be a column, which excludes types, collations and
+/// functions. A name is replaced if `f` returns a text.
 fn scan(text: &str, f: &mut dyn FnMut(&str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
         let (token, after) = rest.split_at(token_length(rest, first));
         let name = name_of(token, first);
-        let is_type = out.trim_end().ends_with("::") || out.ends_with(cairn_sql_types::user::MARK);
+        let is_type =
+            out.trim_end().ends_with("::") || out.ends_with(" COLLATE ") || out.ends_with(cairn_sql_types::user::MARK);
         let is_call = after.trim_start().starts_with('(');
         match name.filter(|_| !is_type && !is_call).and_then(|name| f(&name)) {
             Some(instead) => out.push_str(&instead),

@@ -163,7 +163,10 @@ impl IndexColumn {
 
     /// Returns the OID of the key's own collation, or 0 if it is not collatable.
     pub fn own_collation(&self, table: &Table) -> u32 {
-        let noted = self.column().and_then(|column| table.columns[column].notes.collation);
+        let noted = match &self.key {
+            IndexKey::Column(column) => table.columns[*column].notes.collation,
+            IndexKey::Expression(expression) => expression.ty.said.collation.oid(),
+        };
         noted.unwrap_or_else(|| TypeInfo::of(self.ty(table).id).map_or(0, |info| info.collation))
     }
 
@@ -200,7 +203,7 @@ impl Index {
 
     /// Returns whether the index stores entries, instead of being only a definition.
     pub fn has_entries(&self) -> bool {
-        self.method.has_entries() || self.is_exclusion() || self.inverted
+        self.method.has_entries() && !self.has_outdated_sort_keys() || self.is_exclusion() || self.inverted
     }
 
     /// Returns the class that computes the tokens of each key, if the key can have any in an inverted index.
@@ -229,7 +232,7 @@ impl Index {
 
     /// Returns whether every row of the table can be found through the index.
     pub fn is_total(&self) -> bool {
-        self.method.has_entries() && self.predicate.is_none() && !self.is_exclusion()
+        self.method.has_entries() && self.predicate.is_none() && !self.is_exclusion() && !self.has_outdated_sort_keys()
     }
 
     /// Returns whether non-null keys are unique at all times. A deferrable unique index can have duplicates
@@ -259,6 +262,15 @@ impl Index {
                 IndexKey::Column(_) => false,
                 IndexKey::Expression(expression) => in_text(&expression.text),
             })
+    }
+
+    /// Returns the stored text of the index's expressions and predicate.
+    pub fn texts(&self) -> impl Iterator<Item = &str> {
+        let expressions = self.columns.iter().filter_map(|column| match &column.key {
+            IndexKey::Expression(expression) => Some(&*expression.text),
+            IndexKey::Column(_) => None,
+        });
+        expressions.chain(self.predicate.as_deref())
     }
 
     /// Returns whether the index depends on this column of its table.
@@ -307,6 +319,7 @@ impl Default for Index {
             exclusion: Vec::new(),
             deferral: Deferral::default(),
             inverted: false,
+            sort_keys: None,
             created_at: Timestamp::ZERO,
         }
     }

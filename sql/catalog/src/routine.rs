@@ -15,7 +15,7 @@ use crate::acl::Kind as AclKind;
 use crate::comment::class;
 use crate::edit::Edit;
 use crate::error::CatalogError;
-use crate::schema::{Index, IndexKey, Oid};
+use crate::schema::{Index, Oid};
 use crate::snapshot::Catalog;
 use crate::spaces::Kind;
 use crate::stored;
@@ -70,6 +70,9 @@ pub struct Routine {
     /// Present if the body was written as `RETURN` or `BEGIN ATOMIC`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standard_body: Option<StandardBody>,
+    /// In the instance for a call, the arguments' collation if it has a locale. Parameters and variables take it.
+    #[serde(skip)]
+    pub input_collation: Option<u32>,
 }
 
 /// `pg_proc.prokind`
@@ -151,11 +154,7 @@ pub fn called_routines(text: &str) -> impl Iterator<Item = Oid> + '_ {
 impl Index {
     /// Returns the routines that the index's expressions and predicate call.
     pub fn called_routines(&self) -> Vec<Oid> {
-        let expressions = self.columns.iter().filter_map(|column| match &column.key {
-            IndexKey::Expression(expression) => Some(&*expression.text),
-            _ => None,
-        });
-        expressions.chain(self.predicate.as_deref()).flat_map(called_routines).collect()
+        self.texts().flat_map(called_routines).collect()
     }
 }
 

@@ -302,6 +302,8 @@ pub struct Index {
     pub deferral: Deferral,
     /// Whether the space holds the entries of an inverted index. CREATE INDEX and REINDEX set this when they fill it.
     pub inverted: bool,
+    /// Present if the entries contain sort keys of linguistic collations. Set whenever the index is built.
+    pub sort_keys: Option<crate::collation::SortKeys>,
     /// See [`Table::rewritten_at`]: snapshots older than this must not use the index.
     pub created_at: Timestamp,
 }

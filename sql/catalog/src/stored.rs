@@ -247,10 +247,7 @@ struct StoredAnnotations {
 
 impl StoredAnnotations {
     fn of(column: usize, said: TypeAnnotations) -> Option<Self> {
-        let collation = match said.collation {
-            Collated::Implicit(collation) | Collated::Explicit(collation) => Some(collation),
-            Collated::Derived | Collated::Unknown => None,
-        };
+        let collation = said.collation.oid();
         let domain = said.domain.map(|domain| domain.0);
         (domain.is_some() || collation.is_some()).then_some(Self { column, domain, collation })
     }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use cairn_base::{SpaceId, Timestamp};
+use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{Type, TypeId, inverted};
 use serde::{Deserialize, Serialize};
 
+use crate::collation::SortKeys;
 use crate::error::CatalogError;
 use crate::operator_class;
 use crate::schema::{Deferral, Index, IndexColumn, IndexExpression, IndexKey, Method, Oid};
@@ -52,6 +54,8 @@ pub(crate) struct StoredIndex {
     /// The format of an inverted index's entries. Absent: the index has no such entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     inverted_format: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sort_keys: Option<SortKeys>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -63,6 +67,8 @@ struct StoredExpression {
     text: String,
     ty: u32,
     modifier: i32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    collation: Option<u32>,
 }
 
 pub(crate) fn deferral_word(deferral: Deferral) -> Option<String> {
@@ -93,6 +99,7 @@ impl From<&Index> for StoredIndex {
                 text: expression.text.to_string(),
                 ty: expression.ty.id.0,
                 modifier: expression.ty.modifier,
+                collation: expression.ty.said.collation.oid(),
             }),
         };
         Self {
@@ -114,6 +121,7 @@ impl From<&Index> for StoredIndex {
             exclusion: index.exclusion.iter().map(ToString::to_string).collect(),
             deferrable: deferral_word(index.deferral),
             inverted_format: index.inverted.then_some(inverted::FORMAT),
+            sort_keys: index.sort_keys.clone(),
         }
     }
 }
@@ -138,9 +146,9 @@ impl TryFrom<StoredIndex> for Index {
             collation: None,
         };
         let mut columns: Vec<IndexColumn> = stored.columns.into_iter().map(column).collect();
-        for StoredExpression { at, name, text, ty, modifier } in stored.expressions {
+        for StoredExpression { at, name, text, ty, modifier, collation } in stored.expressions {
             let column = columns.get_mut(at).ok_or_else(|| corrupt("an expression for a nonexistent column"))?;
-            let ty = Type::new(TypeId(ty), modifier);
+            let ty = Type::new(TypeId(ty), modifier).collated(Collated::declared(collation));
             column.key = IndexKey::Expression(Arc::new(IndexExpression { text: text.into(), ty, name: name.into() }));
         }
         for (at, name) in stored.classes {
@@ -168,6 +176,7 @@ impl TryFrom<StoredIndex> for Index {
             exclusion: stored.exclusion.into_iter().map(Arc::from).collect(),
             deferral: deferral_from(stored.deferrable.as_deref())?,
             inverted: stored.inverted_format.is_some(),
+            sort_keys: stored.sort_keys,
             created_at: Timestamp::ZERO,
         })
     }

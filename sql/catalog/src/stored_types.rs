@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cairn_sql_types::ty::Collated;
 use cairn_sql_types::user::{Attribute, Domain, DomainCheck, Form, Label, Labels, UserKind, UserType};
 use cairn_sql_types::{Type, TypeId};
 use serde::{Deserialize, Serialize};
@@ -69,6 +70,8 @@ struct StoredAttribute {
     modifier: i32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     domain: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    collation: Option<u32>,
 }
 
 impl From<&UserType> for StoredType {
@@ -94,6 +97,7 @@ impl From<&UserType> for StoredType {
                     ty: attribute.ty.id.0,
                     modifier: attribute.ty.modifier,
                     domain: attribute.domain.map(|domain| domain.0),
+                    collation: attribute.ty.said.collation.oid(),
                 };
                 stored.attributes = Some(attributes.iter().map(attribute).collect());
             }
@@ -153,7 +157,8 @@ impl StoredType {
             (None, None, Some(attributes)) => {
                 let attribute = |attribute: StoredAttribute| Attribute {
                     name: attribute.name.into(),
-                    ty: Type::new(TypeId(attribute.ty), attribute.modifier),
+                    ty: Type::new(TypeId(attribute.ty), attribute.modifier)
+                        .collated(Collated::declared(attribute.collation)),
                     domain: attribute.domain.map(TypeId),
                 };
                 (UserKind::Composite, Form::Composite(attributes.into_iter().map(attribute).collect()))

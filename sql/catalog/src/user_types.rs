@@ -32,7 +32,7 @@ impl Catalog {
         let object = Oid(ty.object()?);
         match self.types.by_object.get(&object) {
             Some(found) => (found.id == ty).then(|| found.clone()),
-            None if kind == UserKind::Composite => row_type(self.relation_by_oid(object)?).map(Arc::new),
+            None if kind == UserKind::Composite => row_type(self, self.relation_by_oid(object)?).map(Arc::new),
             None => None,
         }
     }
@@ -168,17 +168,21 @@ impl Catalog {
 
 /// Returns whether a relation has a row type.
 pub fn has_row_type(relation: &Relation) -> bool {
-    matches!(relation, Relation::Table(_) | Relation::View(_))
+    matches!(relation, Relation::Table(_) | Relation::View(_) | Relation::System(_))
 }
 
 /// Builds the row type of a relation.
-fn row_type(relation: &Relation) -> Option<UserType> {
+fn row_type(catalog: &Catalog, relation: &Relation) -> Option<UserType> {
     let attribute = |name: &Arc<str>, ty: Type, domain| Attribute { name: name.clone(), ty, domain };
     let attributes = match relation {
         Relation::Table(table) => {
-            table.live_columns().map(|(_, column)| attribute(&column.name, column.ty, column.domain)).collect()
+            let ty = |column| catalog.column_type(column).of_domain(None);
+            table.live_columns().map(|(_, column)| attribute(&column.name, ty(column), column.domain)).collect()
         }
         Relation::View(view) => view.columns.iter().map(|(name, ty)| attribute(name, *ty, ty.said.domain)).collect(),
+        Relation::System(own) => {
+            own.columns.iter().map(|(name, ty)| attribute(&(*name).into(), (*ty).into(), None)).collect()
+        }
         _ => return None,
     };
     let (schema, name, oid) = relation.identity();

@@ -7,6 +7,7 @@ use cairn_sql_binder::collects_values;
 use cairn_sql_catalog::routine::Routine;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_types::collation::compares_strings;
 use cairn_sql_types::kernel::{Body, Function};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, functions, io};
 
@@ -23,12 +24,15 @@ enum Support {
 }
 
 impl Support {
-    fn find(backend: &mut Backend, oid: u32, types: &[TypeId]) -> Result<Self, SqlError> {
+    fn find(backend: &mut Backend, aggregate: &Routine, oid: u32, types: &[TypeId]) -> Result<Self, SqlError> {
         if let Some(function) = functions::by_oid(oid) {
+            if aggregate.input_collation.is_some() && compares_strings(function) {
+                return Err(SqlError::unsupported(format!("function {} with a linguistic collation", function.name)));
+            }
             return Ok(Self::BuiltIn(function, types.to_vec()));
         }
         let declared = find_routine(backend, oid)?;
-        instantiate(backend, declared, types.to_vec()).map(Self::UserDefined)
+        instantiate(backend, declared, types.to_vec(), aggregate.input_collation).map(Self::UserDefined)
     }
 
     fn is_strict(&self) -> bool {
@@ -62,7 +66,7 @@ pub(crate) async fn run_aggregate(
     let catalog = backend.catalog();
     let base = |ty: TypeId| catalog.user_type(ty).and_then(|found| Some(found.domain()?.base.id)).unwrap_or(ty);
     let types: Vec<TypeId> = std::iter::once(TypeId(definition.state)).chain(aggregate.signature()).map(base).collect();
-    let transition = Support::find(backend, definition.transition, &types)?;
+    let transition = Support::find(backend, aggregate, definition.transition, &types)?;
     let parse = |text: &str| backend.with_eval_context(|context| io::input(context, Type::plain(types[0]), text));
     // `None` until the first input if there is no initial value.
     let mut state = definition.initial.as_deref().map(parse).transpose()?;
@@ -103,5 +107,5 @@ pub(crate) async fn run_aggregate(
     let types = if definition.final_extra { &types[..] } else { &types[..1] };
     let mut args = vec![state];
     args.resize(types.len(), Datum::Null);
-    Support::find(backend, finalize, types)?.call(backend, &args, deadline).await
+    Support::find(backend, aggregate, finalize, types)?.call(backend, &args, deadline).await
 }

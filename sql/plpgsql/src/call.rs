@@ -40,20 +40,21 @@ use crate::sql_body::{SqlBody, run_sql_body};
 /// of its callers, so the cost of a recursion is quadratic in its depth.
 const DEPTH_MAX: usize = 2000;
 
-/// A polymorphic routine as declared, and with its types resolved.
+/// A routine as declared, and with its polymorphic types and input collation resolved.
 type Instance = (Arc<Routine>, Arc<Routine>);
 
 /// A session's state for calls.
 #[derive(Default)]
 pub(crate) struct CallState {
     depth: usize,
-    /// The instance of each polymorphic routine for each list of input types.
-    instances: FxHashMap<(u32, Vec<TypeId>), Instance>,
+    /// The instance of each routine for each list of input types and input collation.
+    instances: FxHashMap<(u32, Vec<TypeId>, Option<u32>), Instance>,
     /// The parsed bodies of SQL routines, by OID.
     pub(crate) sql_bodies: FxHashMap<u32, Rc<SqlBody>>,
 }
 
-/// Executes a `procedure::CALL` node. The first argument is the routine's OID.
+/// Executes a `procedure::CALL` node. The routine's own arguments follow its OID. After them come their types if it is
+/// polymorphic, and their collation if that has a locale.
 pub async fn call_procedure(
     backend: &mut Backend,
     args: &[Datum],
@@ -63,10 +64,11 @@ pub async fn call_procedure(
         return Err(SqlError::internal("function call has no function OID").into());
     };
     let declared = find_routine(backend, *oid)?;
-    let (routine, args) = match args {
-        [args @ .., types] if declared.is_polymorphic() => (instantiate(backend, declared, decode_types(types))?, args),
-        _ => (declared, args),
-    };
+    let count = if declared.aggregate().is_some() { 1 } else { declared.inputs().count() };
+    let (args, rest) = args.split_at(count.min(args.len()));
+    let types = rest.first().map(decode_types).unwrap_or_default();
+    let collation = if let Some(Datum::Oid(oid)) = rest.last() { Some(*oid) } else { None };
+    let routine = instantiate(backend, declared, types, collation)?;
     match args {
         [inputs] if routine.aggregate().is_some() => Box::pin(run_aggregate(backend, &routine, inputs, deadline)).await,
         _ => call_routine(backend, &routine, args, false, deadline).await,
@@ -78,20 +80,22 @@ pub(crate) fn find_routine(backend: &Backend, oid: u32) -> Result<Arc<Routine>, 
     found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist")))
 }
 
-/// Resolves a routine's polymorphic types. Calls with the same types share the result, and so its compiled body.
+/// Resolves a routine's polymorphic types and input collation. Equal calls share the result, and so its compiled body.
 pub(crate) fn instantiate(
     backend: &mut Backend,
     declared: Arc<Routine>,
     types: Vec<TypeId>,
+    input_collation: Option<u32>,
 ) -> Result<Arc<Routine>, SqlError> {
-    if !declared.is_polymorphic() {
+    if !declared.is_polymorphic() && input_collation.is_none() {
         return Ok(declared);
     }
-    let (instances, key) = (&mut backend.routine_cache.calls().instances, (declared.oid, types));
+    let (instances, key) = (&mut backend.routine_cache.calls().instances, (declared.oid, types, input_collation));
     if let Some((_, resolved)) = instances.get(&key).filter(|(known, _)| Arc::ptr_eq(known, &declared)) {
         return Ok(resolved.clone());
     }
-    let resolved = Arc::new(declared.with_input_types(&key.1)?);
+    let typed = if declared.is_polymorphic() { declared.with_input_types(&key.1)? } else { Routine::clone(&declared) };
+    let resolved = Arc::new(Routine { input_collation, ..typed });
     instances.insert(key, (declared, resolved.clone()));
     Ok(resolved)
 }
@@ -209,7 +213,7 @@ pub(crate) async fn execute_call(
     };
     let args = evaluate_arguments(backend, prepared, call, params).await?;
     let declared = find_routine(backend, call.routine.oid)?;
-    let routine = instantiate(backend, declared, call.routine.signature())?;
+    let routine = instantiate(backend, declared, call.routine.signature(), call.routine.input_collation)?;
     call_routine(backend, &routine, &args, may_commit, backend.statement_deadline()).await
 }
 

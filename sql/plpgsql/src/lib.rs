@@ -29,6 +29,7 @@ pub mod call;
 mod cursors;
 mod frame;
 pub mod interpreter;
+mod redundant_updates;
 pub mod remote_writes;
 mod sql;
 mod sql_body;

@@ -58,7 +58,7 @@ impl CompiledTrigger {
         if let Some(known) = triggers.get(&key).filter(is_current) {
             return Ok(known.clone());
         }
-        let fields = table.live_columns().map(|(_, column)| (column.name.clone(), column.ty.of_domain(column.domain)));
+        let fields = table.live_columns().map(|(_, column)| (column.name.clone(), catalog.column_type(column)));
         let elements: Vec<Datum> = trigger.args.iter().map(|arg| Datum::text(arg.as_str())).collect();
         let count = elements.len() as i32;
         // `TG_ARGV` is indexed from 0, and is NULL without arguments.
@@ -123,6 +123,9 @@ impl CompiledTrigger {
         frame: &mut Frame,
     ) -> Result<Option<Vec<Datum>>, Failure> {
         let Some(routine) = &self.routine else {
+            if self.trigger.routine == functions::trigger::SUPPRESS_REDUNDANT_UPDATES {
+                return Ok(crate::redundant_updates::fire(&self.trigger, event)?);
+            }
             return Ok(Some(tsvector_trigger::fire(&self.trigger, event, backend.catalog().home.ascii_ctype)?));
         };
         let call = enter_routine(backend, routine, deadline).await?;

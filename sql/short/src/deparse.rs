@@ -51,7 +51,13 @@ impl Names {
             Expr::Column(_, cairn_sql_binder::partition::PARTITION_OID_COLUMN, _) => "tableoid".to_owned(),
             Expr::Column(rel, column, _) => self.column(*rel, *column),
             Expr::RowId(_) => "rowid".to_owned(),
-            Expr::Call { function, args, .. } => self.call(function, args),
+            Expr::Call { function, args, .. } => match expr.as_sort_key() {
+                Some((value, _)) => format!("sort_key({})", self.expr(value)),
+                None => {
+                    let (function, args) = expr.as_written_call().unwrap_or((function, args));
+                    self.call(function, args)
+                }
+            },
             Expr::Relabel(arg, ty) | Expr::ViaText(arg, ty) => format!("({})::{}", self.expr(arg), ty.id.sql_name()),
             Expr::Length { arg, .. } => self.expr(arg),
             Expr::And(args) => format!("({})", self.list(args, " AND ")),

@@ -1,5 +1,5 @@
 //! Expression indexes and partial indexes. The catalog stores their expressions as text, which is bound once, when the
-//! table's shape is built.
+//! table's shape is built. A key with a linguistic collation is the expression that computes its sort key.
 
 use std::sync::Arc;
 
@@ -42,18 +42,28 @@ impl IndexExprs {
         catalog: &Catalog,
         known: &mut Vec<Arc<IndexExpr>>,
     ) -> Option<Box<Self>> {
-        if index.predicate.is_none() && index.plain_columns().is_some() {
+        if index.predicate.is_none() && index.plain_columns().is_some() && index.sort_keys.is_none() {
             return None;
         }
         let mut expressions = Vec::new();
-        for column in &index.columns {
-            let IndexKey::Expression(expression) = &column.key else { continue };
-            let at = known.iter().position(|known| known.text == expression.text).unwrap_or_else(|| {
-                let bind = |binder: &mut Binder<'_>, rel| binder.bound_index_expression(table, rel, expression);
-                known.push(Arc::new(IndexExpr::new(&expression.text, catalog, bind)));
-                known.len() - 1
-            });
-            expressions.push((table.columns.len() + at, known[at].clone()));
+        for (position, column) in index.columns.iter().enumerate() {
+            let value = |binder: &mut Binder<'_>, rel| match &column.key {
+                IndexKey::Column(at) => Ok(Expr::Column(rel, *at, table.columns[*at].ty)),
+                IndexKey::Expression(expression) => binder.bound_index_expression(table, rel, expression),
+            };
+            // An expression gets a number even if only its sort key is stored, so that equalities can match it.
+            let mut number = match &column.key {
+                IndexKey::Column(at) => *at,
+                IndexKey::Expression(own) => table.columns.len() + intern(known, &own.text, catalog, value),
+            };
+            if let Some(locale) = index.sort_locale(position) {
+                let key = |binder: &mut Binder<'_>, rel| Ok(value(binder, rel)?.sort_key(locale));
+                number =
+                    table.columns.len() + intern(known, &format!("sort key {number} {locale}").into(), catalog, key);
+            }
+            if let Some(at) = number.checked_sub(table.columns.len()) {
+                expressions.push((number, known[at].clone()));
+            }
         }
         let predicate = index
             .predicate
@@ -93,6 +103,19 @@ impl IndexExprs {
             None => row.column(column),
         }
     }
+}
+
+/// Returns the position of the expression with this text, and binds and adds it if it is new.
+fn intern(
+    known: &mut Vec<Arc<IndexExpr>>,
+    text: &Arc<str>,
+    catalog: &Catalog,
+    bind: impl FnOnce(&mut Binder<'_>, RelId) -> Result<Expr, SqlError>,
+) -> usize {
+    known.iter().position(|known| known.text == *text).unwrap_or_else(|| {
+        known.push(Arc::new(IndexExpr::new(text, catalog, bind)));
+        known.len() - 1
+    })
 }
 
 impl IndexExpr {

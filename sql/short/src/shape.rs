@@ -4,9 +4,11 @@ use std::sync::{Arc, OnceLock};
 
 use cairn_base::SpaceId;
 use cairn_base::key::{KEY_BYTES_MAX, KeyOrder, KeyReader, KeyWriter};
+use cairn_sql_binder::sort_key::key_type;
 use cairn_sql_binder::tree::ROW_ID_COLUMN;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Index, Table, TableKey};
+use cairn_sql_types::collation::sort_key;
 use cairn_sql_types::comparison::KeyValue;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::key::{KeyColumn, decode_key as decode_value};
@@ -127,6 +129,22 @@ impl TableShape {
         }
     }
 
+    /// Returns the table column from which a key part is computed, unless it is an indexed expression.
+    pub(crate) fn source_column(&self, which: IndexRef, at: usize) -> Option<usize> {
+        match self.index(which).filter(|own| own.index.sort_keys.is_some()) {
+            Some(own) => own.index.columns.get(at)?.column(),
+            None => self.parts(which).get(at).map(|part| part.column).filter(|at| *at < self.table.columns.len()),
+        }
+    }
+
+    /// Converts a value of [`Self::source_column`] to the value that the key part stores.
+    pub(crate) fn stored_value(&self, which: IndexRef, at: usize, value: Datum) -> Result<Datum, SqlError> {
+        match self.index(which).and_then(|own| Some((own.index.sort_locale(at)?, &own.index.columns[at]))) {
+            Some((locale, column)) => sort_key(&value, column.ty(&self.table).id, locale),
+            None => Ok(value),
+        }
+    }
+
     /// Returns whether the key columns identify at most one row, provided that none is NULL.
     pub(crate) fn is_unique(&self, which: IndexRef) -> bool {
         match which {
@@ -198,15 +216,19 @@ impl IndexShape {
     ) -> Self {
         let computed = IndexExprs::of(table, index, catalog, expressions);
         let mut own = computed.iter().flat_map(|computed| &computed.expressions).map(|(column, _)| *column);
-        let part = |column: &cairn_sql_catalog::schema::IndexColumn| KeyPart {
-            column: column.column().or_else(|| own.next()).unwrap_or(usize::MAX),
+        let part = |(at, column): (usize, &cairn_sql_catalog::schema::IndexColumn)| KeyPart {
+            column: column
+                .column()
+                .filter(|_| index.sort_locale(at).is_none())
+                .or_else(|| own.next())
+                .unwrap_or(usize::MAX),
             encoding: KeyColumn {
-                ty: column.ty(table).id,
+                ty: index.sort_locale(at).map_or(column.ty(table).id, |_| key_type(column.ty(table).id)),
                 order: KeyOrder { descending: column.descending, nulls_first: column.nulls_first },
                 nullable: true,
             },
         };
-        let mut parts: Vec<KeyPart> = index.columns.iter().map(part).collect();
+        let mut parts: Vec<KeyPart> = index.columns.iter().enumerate().map(part).collect();
         let exclusion = Exclusion::new(index, &parts).map(|(exclusion, entry)| {
             parts = entry;
             Box::new(exclusion)

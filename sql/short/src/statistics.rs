@@ -97,7 +97,10 @@ impl TableStatistics {
 
     /// Estimates the fraction of the rows that have one given value in a column.
     pub(crate) fn equal_fraction(&self, shape: &TableShape, column: usize) -> f64 {
-        let leads = |which: &IndexRef| shape.is_total(*which) && shape.parts(*which)[0].column == column;
+        let leads = |which: &IndexRef| {
+            shape.is_total(*which)
+                && (shape.parts(*which)[0].column == column || shape.source_column(*which, 0) == Some(column))
+        };
         let rows = match shape.all_indexes().find(leads) {
             Some(which) => self.group_rows(shape.space(which), 1),
             None => self.columns.get(column).copied().flatten().unwrap_or(GROUP_ROWS),

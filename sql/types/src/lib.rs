@@ -47,6 +47,7 @@
 //! | [`resolve`] | PostgreSQL's overload resolution and coercion rules |
 //! | [`io`], [`mod@format`], [`encoding`] | text and binary formats; `to_char` and its relatives; client encodings |
 //! | [`compare`], [`key`], [`row`] | ordering and hashing; index keys; rows (`docs/formats/row.md`) |
+//! | [`collation`] | sort keys and case conversion for ICU locales |
 //! | [`comparison`], [`members`] | indexable comparisons; hashed `IN` sets |
 //! | [`inverted`] | tokens and queries of inverted indexes |
 //! | [`numeric`], [`datetime`], [`zone`] | arbitrary-precision decimals; dates, times and intervals; time zones |
@@ -58,11 +59,12 @@
 //!
 //! ## Limits
 //!
-//! - Text is ordered bytewise, as in collation "C". Month and day names are English.
+//! - Month and day names are English.
 //! - JSON values nest at most 127 levels deep.
 
 pub mod aggregates;
 pub mod casts;
+pub mod collation;
 pub mod compare;
 pub mod comparison;
 mod compat;

@@ -46,6 +46,21 @@ pub enum Collated {
     Unknown,
 }
 
+impl Collated {
+    /// Returns the OID of an implicit or explicit collation.
+    pub const fn oid(self) -> Option<u32> {
+        match self {
+            Self::Implicit(oid) | Self::Explicit(oid) => Some(oid),
+            Self::Derived | Self::Unknown => None,
+        }
+    }
+
+    /// Returns the collation of a column that was declared with this one, or without any.
+    pub fn declared(oid: Option<u32>) -> Self {
+        oid.map_or(Self::Derived, Self::Implicit)
+    }
+}
+
 impl Type {
     /// Creates a type with a modifier.
     pub const fn new(id: TypeId, modifier: i32) -> Self {

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
 use crate::kernel::EvalContext;
-use crate::ty::{Type, TypeId};
+use crate::ty::{Collated, Type, TypeId};
 
 /// The kind of a user-defined type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -146,7 +146,7 @@ pub struct Domain {
     pub default: Option<Arc<str>>,
     /// CHECK constraints.
     pub checks: Vec<DomainCheck>,
-    /// The `pg_collation` OID from COLLATE, or 0 for the base type's collation. All collations sort bytewise.
+    /// The `pg_collation` OID from COLLATE, or 0 for the base type's collation.
     pub collation: u32,
 }
 
@@ -172,6 +172,13 @@ pub struct Attribute {
     pub ty: Type,
     /// The domain that it was declared with.
     pub domain: Option<TypeId>,
+}
+
+impl Domain {
+    /// Returns the base type with the domain's collation.
+    pub fn value_type(&self) -> Type {
+        self.base.collated(Collated::declared(Some(self.collation).filter(|oid| *oid != 0)))
+    }
 }
 
 /// One label of an enum.

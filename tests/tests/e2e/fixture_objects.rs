@@ -198,6 +198,29 @@ fn inverted_indexes_without_entries_are_unused_until_reindex() {
     assert_searches(&mut client, true);
 }
 
+/// The searches fail if sort keys change while `collation::VERSION` does not.
+#[test]
+fn collated_indexes_of_released_versions_find_their_rows() {
+    for fixture in fixtures("collations-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        server.restart().expect("the fixture opens");
+        let mut client = server.connect();
+        for table in ["memtx_item", "vinyl_item"] {
+            for (rest, rows) in [
+                ("where name = 'Äpfel'", "2"),
+                ("where lower(name) = 'zoo'", "1"),
+                ("where name > 'a' order by name", "2;3;1"),
+                ("where code >= 'v9' order by code", "3;1"),
+            ] {
+                assert_answers(&mut client, &[(&format!("select id from {table} {rest}"), rows)]);
+            }
+            assert_eq!(client.err(&format!("insert into {table} values (100, 'x', 'x')")), "23514");
+        }
+        assert_answers(&mut client, &[("select (row('ä')::person).name < 'B'", "t")]);
+    }
+}
+
 #[test]
 fn stored_vectors_of_released_versions_are_read() {
     for fixture in fixtures("vectors-") {

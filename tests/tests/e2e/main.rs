@@ -20,6 +20,7 @@ mod cluster_commands;
 mod cluster_network;
 mod cluster_readers;
 mod cluster_tls;
+mod collations;
 mod column_cache;
 mod columnar;
 mod commit_model;

@@ -77,7 +77,8 @@ WHERE e.extname <> 'plpgsql';
 -- rule: extensions collations
 -- covers: Collation
 SELECT concat('CREATE COLLATION ', QUALIFIED(c.collname),
-        format(' (lc_collate = %L, lc_ctype = %L', c.collcollate, c.collctype),
+        CASE c.collprovider WHEN 'i' THEN format(' (provider = icu, locale = %L', c.colliculocale)
+            ELSE format(' (lc_collate = %L, lc_ctype = %L', c.collcollate, c.collctype) END,
         ', version = ' || quote_literal(c.collversion), ')') AS statement,
     'COLLATION ' || QUALIFIED(c.collname) AS target, c.collowner AS owner,
     obj_description(c.oid, 'pg_collation') AS comment

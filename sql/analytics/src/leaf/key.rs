@@ -80,6 +80,7 @@ pub(crate) fn choose(table: &Table, conditions: &[Condition], run: &Run) -> Resu
     let usable = |index: &&Arc<Index>| {
         index.is_total()
             && index.plain_columns().is_some()
+            && index.sort_keys.is_none()
             && run.view.as_ref().is_none_or(|view| index.created_at <= view.at())
     };
     for index in table.indexes.iter().filter(usable) {

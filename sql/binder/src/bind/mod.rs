@@ -70,6 +70,7 @@ use cairn_sql_parser::stack::StackGuard;
 
 pub use self::ddl::domain::rules_of;
 pub use self::ddl::partition::partition_index_name;
+pub(crate) use self::expr::collation::{IMPLICIT_COLLATION, collate_clause};
 pub(crate) use self::expr::system_columns::equality;
 pub(crate) use self::query::target::output_name;
 pub use self::routine::aggregate::collects_values;

@@ -1,8 +1,10 @@
 //! Statement parameters. A parameter's type is declared, or inferred from its first use as in PostgreSQL's
 //! `parse_param.c`.
 
+use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
+use super::expr::collation::is_collatable;
 use super::{error_at, type_name};
 use cairn_sql_parser::Parameter;
 use cairn_sql_parser::lexer::token::Pos;
@@ -40,6 +42,13 @@ impl Params {
             self.specs.resize(index + 1, Parameter::Infer);
         }
         Ok((index, self.types[index].unwrap_or(Type::plain(TypeId::UNKNOWN))))
+    }
+
+    /// Gives each parameter of a collatable type this implicit collation.
+    pub(crate) fn set_collation(&mut self, collation: u32) {
+        for ty in self.types.iter_mut().flatten().filter(|ty| is_collatable(ty.id)) {
+            *ty = ty.collated(Collated::Implicit(collation));
+        }
     }
 
     /// Returns the number of parameters so far.

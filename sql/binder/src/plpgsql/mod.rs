@@ -53,6 +53,8 @@ pub struct Signature {
     pub result: TypeId,
     /// Whether the result is a set.
     pub set: bool,
+    /// See [`Routine::input_collation`].
+    pub input_collation: Option<u32>,
 }
 
 /// The kind of a body, which determines what RETURN accepts.
@@ -78,6 +80,7 @@ impl Signature {
             outputs: Vec::new(),
             result: TypeId::VOID,
             set: false,
+            input_collation: None,
         }
     }
 
@@ -97,6 +100,7 @@ impl Signature {
             outputs: positions.filter(|at| routine.parameters[*at].is_output()).collect(),
             result: TypeId(routine.result),
             set: routine.set,
+            input_collation: routine.input_collation,
             ..named
         }
     }

@@ -5,11 +5,13 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::collation::DEFAULT;
 use cairn_sql_catalog::schema::{Column, Oid, Relation, Table};
 use cairn_sql_parser::lexer::token::TokenKind;
 use cairn_sql_parser::lexer::tokenize;
 use cairn_sql_types::functions::row_address;
 use cairn_sql_types::kernel::{Body as Kernel, Function};
+use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{Datum, TypeId};
 
 use crate::stages::Visit;
@@ -69,9 +71,17 @@ fn is_coordinator_only(expr: &Expr) -> bool {
         {
             true
         }
+        _ if matches!(expr.ty().said.collation, Collated::Explicit(oid) if Oid(oid) >= Oid::FIRST_USER) => true,
+        // A deparsed value has no implicit collation.
+        _ if expr.applies_locale() && expr.any(is_collated_value) => true,
         // Text search configurations have the same OIDs everywhere.
         _ => ty != TypeId::REGCONFIG && ty.element().unwrap_or(ty).is_oid_alias(),
     }
+}
+
+fn is_collated_value(expr: &Expr) -> bool {
+    matches!(expr, Expr::Const(..) | Expr::Param(..))
+        && matches!(expr.ty().said.collation, Collated::Implicit(oid) if oid != DEFAULT)
 }
 
 /// Returns whether this is the time zone or a custom setting. Remote sessions have the coordinator's values of these,
@@ -90,7 +100,7 @@ fn names_local_object(text: &str, catalog: &Catalog, tables: &[Arc<Table>], view
     }
     let needed = catalog.types_needed(tables);
     let types = catalog.user_types().filter(|ty| needed.iter().all(|known| known.id != ty.id)).map(|ty| &*ty.name);
-    let collations = catalog.collations().filter(|own| own.schema != Oid::PG_CATALOG.0).map(|own| own.name.as_str());
+    let collations = catalog.user_collations().map(|own| own.name.as_str());
     let own: Vec<&str> = types.chain(collations).chain(catalog.routines().map(|own| own.name.as_str())).collect();
     let is_view =
         |name: &str| catalog.named(name).any(|oid| matches!(catalog.relation_by_oid(oid), Some(Relation::View(_))));

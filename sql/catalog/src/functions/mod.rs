@@ -178,6 +178,12 @@ pub fn call(
     match function.name {
         name if name.starts_with("has_") || name == "pg_has_role" => call.privilege(name),
         "pg_index_column_has_property" => Ok(call.index_column_property().map_or(Datum::Null, Datum::Bool)),
+        "pg_collation_actual_version" => {
+            let locale = call.catalog.sort_locale(call.oid(0).0);
+            Ok(locale.map_or(Datum::Null, |_| Datum::text(cairn_sql_types::collation::VERSION)))
+        }
+        // The default collation sorts by bytes, and so has no version.
+        "pg_database_collation_actual_version" => Ok(Datum::Null),
         "row_security_active" => call.row_security_active(),
         // Cairn has none of the objects that these functions describe.
         "pg_tablespace_location" | "pg_relation_filepath" | "pg_get_replica_identity_index" => Ok(Datum::Null),

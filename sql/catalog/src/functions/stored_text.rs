@@ -8,6 +8,7 @@
 //! | `#1073793014#` | the name of a user-defined type |
 //! | `#1073793014:0#` | an enum label |
 //! | `#f16401#.name` | the name of a user-defined function |
+//! | `#c16402#` | the name of a user-defined collation |
 //! | `'16390'::regclass` | the name of a relation |
 //! | `/*#9220001#*/` before an operator or a function | the schema of its extension, unless the search path has it |
 
@@ -53,7 +54,7 @@ impl Catalog {
         let text = match text.contains(MARK) {
             true => {
                 let text = self.with_routine_names(&self.with_nested_labels(text), path);
-                let text = self.with_tags_resolved(&text, path);
+                let text = self.with_tags_resolved(&self.with_collation_names(&text, path), path);
                 Cow::Owned(self.with_type_names(&text, path).into_owned())
             }
             false => Cow::Borrowed(text),

@@ -10,6 +10,7 @@ use cairn_sql_types::user::{Attribute, Domain, DomainCheck, Form, Labels, UserTy
 use cairn_sql_types::{SqlError, Type, TypeId};
 
 use super::{RemoteSchema, literal, needs_coordinator};
+use crate::collation::Collation;
 use crate::schema::{IndexKey, Oid, Table};
 use crate::snapshot::Catalog;
 
@@ -97,14 +98,33 @@ impl RemoteSchema<'_> {
             commands.push(format!("DO {}", literal(&make_room)));
             commands.push(format!("CREATE EXTENSION IF NOT EXISTS {name} SCHEMA {schema}"));
         }
-        for collation in self.catalog.collations().filter(|collation| collation.schema != Oid::PG_CATALOG.0) {
-            let name = self.name_in(Oid(collation.schema), &collation.name);
-            let (collate, ctype) = (literal(&collation.collate), literal(&collation.ctype));
-            commands.push(self.provide_schema(Oid(collation.schema)));
-            commands
-                .push(format!("CREATE COLLATION IF NOT EXISTS {name} (LC_COLLATE = {collate}, LC_CTYPE = {ctype})"));
-        }
+        commands.extend(self.catalog.user_collations().flat_map(|collation| self.make_collation(collation)));
         commands
+    }
+
+    /// Builds the commands that create a collation. A leftover one with another locale is renamed, because the tables
+    /// of another database may use it.
+    fn make_collation(self, collation: &Collation) -> [String; 3] {
+        let name = self.name_in(Oid(collation.schema), &collation.name);
+        let (collate, ctype) = (literal(&collation.collate), literal(&collation.ctype));
+        let (options, is_same) = match collation.icu_locale.as_deref().map(literal) {
+            Some(locale) => (format!("PROVIDER = icu, LOCALE = {locale}"), format!("colliculocale = {locale}")),
+            None => (
+                format!("LC_COLLATE = {collate}, LC_CTYPE = {ctype}"),
+                format!("collcollate = {collate} AND collctype = {ctype}"),
+            ),
+        };
+        let make_room = format!(
+            "DECLARE leftover oid := to_regcollation({0}); BEGIN \
+             IF EXISTS (SELECT FROM pg_collation WHERE oid = leftover AND ({is_same}) IS NOT TRUE) THEN \
+             EXECUTE format('ALTER COLLATION %s RENAME TO replaced_%s', {0}, leftover); END IF; END",
+            literal(&name)
+        );
+        [
+            self.provide_schema(Oid(collation.schema)),
+            format!("DO {}", literal(&make_room)),
+            format!("CREATE COLLATION IF NOT EXISTS {name} ({options})"),
+        ]
     }
 
     /// Returns the types that these tables need and that no other table on the replica set does. Existing types of
@@ -130,8 +150,9 @@ impl RemoteSchema<'_> {
                 commands.push(format!("CREATE TYPE {name} AS ENUM ({})", labels.join(", ")));
             }
             Form::Composite(attributes) => {
-                let attribute =
-                    |own: &Attribute| format!("{} {}", quote_ident(&own.name), self.type_text(declared(own), None));
+                let attribute = |own: &Attribute| {
+                    format!("{} {}", quote_ident(&own.name), self.type_text(declared(own), own.ty.said.collation.oid()))
+                };
                 let attributes: Vec<String> = attributes.iter().map(attribute).collect();
                 commands.push(format!("CREATE TYPE {name} AS ({})", attributes.join(", ")));
             }

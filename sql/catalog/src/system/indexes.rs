@@ -31,7 +31,7 @@ fn index_row(catalog: &Catalog, table: &Table, index: &Index) -> Row {
     let keys = keys.chain(index.include.iter().map(|column| number(*column))).collect::<Vec<_>>();
     let option = |column: &IndexColumn| i16::from(column.descending) | (i16::from(column.nulls_first) << 1);
     let options = index.columns.iter().map(|column| Datum::Int2(option(column))).collect();
-    let collation = |column: &IndexColumn| column.collation.unwrap_or_else(|| column.own_collation(table));
+    let collation = |column: &IndexColumn| catalog.key_collation(table, column);
     let collations = index.columns.iter().map(|column| Datum::Oid(collation(column))).collect();
     let class = |column: &IndexColumn| column.operator_class(table, index.method).map_or(0, |class| class.oid.0);
     let classes = index.columns.iter().map(|column| Datum::Oid(class(column))).collect();

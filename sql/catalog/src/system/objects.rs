@@ -57,9 +57,10 @@ pub(super) fn collations(catalog: &Catalog) -> Vec<Vec<Datum>> {
             .set("collisdeterministic", true)
             .set("collencoding", if collation.utf8 { 6 } else { -1 })
             .set("collversion", collation.version.as_deref().map_or(Datum::Null, Datum::text));
-        match is_default {
-            true => row.done(),
-            false => row.set("collcollate", &*collation.collate).set("collctype", &*collation.ctype).done(),
+        match &collation.icu_locale {
+            _ if is_default => row.done(),
+            Some(locale) => row.set("collprovider", "i").set("colliculocale", &**locale).done(),
+            None => row.set("collcollate", &*collation.collate).set("collctype", &*collation.ctype).done(),
         }
     };
     catalog.collations().map(row).collect()

@@ -1,5 +1,6 @@
-//! `cairn_unbuilt_index`: inverted indexes that an earlier release stored without entries. They are neither maintained
-//! nor used until REINDEX builds them. Startup does not build them, because that could exhaust memory.
+//! `cairn_unbuilt_index`: inverted indexes that an earlier release stored without entries, and indexes with the sort
+//! keys of another ICU version. They are neither maintained nor used until REINDEX builds them. Startup does not build
+//! them, because that could exhaust memory.
 
 use cairn_sql_types::Datum;
 use cairn_sql_types::functions::quote_ident;
@@ -22,7 +23,10 @@ pub fn reindex_commands(catalog: &Catalog) -> Vec<String> {
 fn unbuilt(catalog: &Catalog) -> impl Iterator<Item = (&str, &Table, &Index)> {
     catalog.tables().flat_map(move |table| {
         let schema = catalog.schema_by_oid(table.schema).map_or("", |schema| &*schema.name);
-        let unbuilt = table.indexes.iter().filter(move |index| !index.inverted && index.can_be_inverted(table));
+        let unbuilt = table
+            .indexes
+            .iter()
+            .filter(move |index| !index.inverted && index.can_be_inverted(table) || index.has_outdated_sort_keys());
         unbuilt.map(move |index| (schema, &**table, &**index))
     })
 }

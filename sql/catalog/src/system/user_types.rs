@@ -20,8 +20,7 @@ use crate::user_types::has_row_type;
 
 /// Adds the pg_type rows of user-defined types, of row types, and of their array types.
 pub(super) fn types(catalog: &Catalog, facts: &Facts, rows: &mut Vec<Vec<Datum>>) {
-    let relations =
-        catalog.relations().filter(|relation| has_row_type(relation) && !matches!(relation, Relation::System(_)));
+    let relations = catalog.relations().filter(|relation| has_row_type(relation));
     let row_types = relations.filter_map(|relation| {
         let (schema, name, oid) = relation.identity();
         TypeId::user(UserKind::Composite, oid.0).map(|id| (id, schema, name))

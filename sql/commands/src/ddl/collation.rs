@@ -1,9 +1,9 @@
-//! CREATE, ALTER and DROP COLLATION. Columns, domains, indexes and views can depend on a collation.
+//! CREATE, ALTER and DROP COLLATION. Columns, types, indexes, stored expressions and views can depend on a collation.
 
 use std::sync::Arc;
 
 use cairn_sql_binder::ddl::CollationDdl;
-use cairn_sql_catalog::collation::Collation;
+use cairn_sql_catalog::collation::{Collation, stored_name};
 use cairn_sql_catalog::schema::{Table, View};
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_short::Stop;
@@ -13,11 +13,16 @@ use cairn_sql_types::{SqlError, TypeId};
 use crate::ddl::depend::{Dependent, Dependents};
 use crate::ddl::{DdlContext, DdlResult, stop_from_catalog_error};
 
-/// Returns the tables whose columns or indexes use these collations.
+/// Returns the tables whose columns, indexes or stored expressions use these collations.
 pub(crate) fn tables_with(catalog: &Catalog, collations: &[Oid]) -> Vec<Arc<Table>> {
     let uses = |table: &&Arc<Table>| {
         let other = |collation: Option<u32>| collation.is_some_and(|other| collations.contains(&Oid(other)));
-        table.live_columns().any(|(_, column)| other(column.notes.collation))
+        let in_text = |text: &str| collations.iter().any(|oid| text.contains(&stored_name(oid.0)));
+        table
+            .live_columns()
+            .any(|(_, column)| other(column.notes.collation) || column.default.as_deref().is_some_and(in_text))
+            || table.checks.iter().any(|check| in_text(&check.expression))
+            || table.indexes.iter().any(|index| index.texts().any(in_text))
             || table.indexes.iter().any(|index| index.columns.iter().any(|column| other(column.collation)))
     };
     let mut tables: Vec<_> = catalog.tables().filter(uses).cloned().collect();
@@ -98,6 +103,15 @@ impl DdlContext<'_> {
             for index in table.indexes.iter().filter(|index| index.columns.iter().any(|column| other(column.collation)))
             {
                 found.push(Dependent::Index(table.oid, index.oid), self.describe_relation(index.oid), &object);
+            }
+        }
+        let in_text = |text: &str| text.contains(&stored_name(collation.0));
+        tables.iter().for_each(|table| self.add_table_expressions(table, &in_text, &object, found));
+        self.add_domain_expressions(&in_text, &object, found);
+        for ty in self.catalog().user_types().filter(|ty| !schemas.contains(&Oid(ty.schema))) {
+            for attribute in ty.attributes().into_iter().flatten().filter(|own| other(own.ty.said.collation.oid())) {
+                let subject = format!("column {} of composite type {}", attribute.name, self.type_name(ty.id));
+                found.push(Dependent::Attribute(ty.id, attribute.name.clone()), subject, &object);
             }
         }
         let readers = self.views_with_collations();

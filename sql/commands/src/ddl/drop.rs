@@ -141,7 +141,7 @@ impl DdlContext<'_> {
         for schema in schemas {
             let (relations, name) = (self.relations_in(*schema), self.schema_name(*schema));
             dependents.add_extensions(self, *schema, &name);
-            let in_schema = self.catalog().collations().filter(|collation| collation.schema == schema.0);
+            let in_schema = self.catalog().user_collations().filter(|collation| collation.schema == schema.0);
             for oid in in_schema.map(|collation| Oid(collation.oid)).collect::<Vec<_>>() {
                 dependents.add_collation(format!("collation {}", self.collation_name(oid)), &name);
                 collations.push(oid);

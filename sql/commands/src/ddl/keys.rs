@@ -20,7 +20,8 @@ impl DdlContext<'_> {
         let space = self.edit.new_space(engine, &options).map_err(stop_from_catalog_error)?;
         let oid = self.edit.new_oid().map_err(stop_from_catalog_error)?;
         let constraint = constraint.then(|| self.edit.new_oid()).transpose().map_err(stop_from_catalog_error)?;
-        Ok(Index { oid, space, constraint, inverted: index.can_be_inverted(table), ..index.clone() })
+        let sort_keys = self.catalog().sort_keys_for(table, index);
+        Ok(Index { oid, space, constraint, sort_keys, inverted: index.can_be_inverted(table), ..index.clone() })
     }
 
     pub(crate) fn create_index(&mut self, table: &Arc<Table>, index: &Index, exists: bool) -> DdlResult {

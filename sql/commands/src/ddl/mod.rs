@@ -11,6 +11,7 @@ pub(crate) mod create;
 pub(crate) mod depend;
 pub mod drop;
 pub(crate) mod engine;
+mod expression_depend;
 pub(crate) mod extension;
 pub(crate) mod identity;
 mod inherit;

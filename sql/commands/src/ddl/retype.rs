@@ -52,6 +52,10 @@ impl DdlContext<'_> {
         // The rewrite stores every column, so no missing values remain.
         changed.columns.iter_mut().for_each(|column| column.missing = None);
         changed.layout = Table::layout_of(&changed.columns);
+        for at in 0..changed.indexes.len() {
+            let sort_keys = self.catalog().sort_keys_for(&changed, &changed.indexes[at]);
+            Arc::make_mut(&mut changed.indexes[at]).sort_keys = sort_keys;
+        }
         self.give_new_spaces(&mut changed)?;
         let new = self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
         let values = columns.iter().map(|new| (new.column, new.value.clone())).collect();

@@ -86,24 +86,12 @@ impl DdlContext<'_> {
     fn add_callers(&self, oid: Oid, dropped: &[Oid], found: &mut Dependents) {
         let (with, object) = (self.catalog(), self.describe_routine(oid));
         let calls = |text: &str| called_routines(text).any(|called| called == oid);
-        for ty in with.user_types() {
-            let Some(domain) = ty.domain() else { continue };
-            for check in domain.checks.iter().filter(|check| calls(&check.expression)) {
-                found.push(
-                    Dependent::DomainCheck(ty.id, Oid(check.oid)),
-                    format!("constraint {}", check.name),
-                    &object,
-                );
-            }
-            if domain.default.as_deref().is_some_and(calls) && !found.has_type(ty.id) {
-                found.push(Dependent::Type(ty.id), format!("type {}", ty.name), &object);
-                self.add_type_dependents(ty.id, &[], found);
-            }
-        }
+        self.add_domain_expressions(&calls, &object, found);
         let mut tables: Vec<&Arc<Table>> = with.tables().collect();
         tables.sort_by_key(|table| table.oid);
         for table in tables {
-            self.add_table_callers(table, oid, &object, found);
+            self.add_table_expressions(table, &calls, &object, found);
+            self.add_table_triggers(table, oid, &object, found);
         }
         for view in with.stored_queries().filter(|view| !view.triggers.is_empty()) {
             self.add_table_triggers(&view.as_table(), oid, &object, found);
@@ -124,37 +112,6 @@ impl DdlContext<'_> {
         self.add_policies(&object, found, |_, condition| calls(&condition.text));
         let requires = |other: &Routine| other.oid != oid.0 && other.required_routines().contains(&oid);
         self.add_routines(&object, found, |other| !dropped.contains(&other.oid()) && requires(other));
-    }
-
-    /// Adds the defaults, generated columns, constraints, indexes and triggers of a table that call a routine.
-    fn add_table_callers(&self, table: &Arc<Table>, oid: Oid, object: &str, found: &mut Dependents) {
-        let calls = |text: &str| called_routines(text).any(|called| called == oid);
-        let name = LazyCell::new(|| self.relation_name(table.oid));
-        for (at, column) in table.live_columns().filter(|(_, column)| column.default.as_deref().is_some_and(calls)) {
-            let subject = format!("column {} of table {}", column.name, *name);
-            match column.generated {
-                true if found.has_column(table.oid, at) => {}
-                true => found.push(Dependent::Column(table.oid, at), subject, object),
-                false => found.push(Dependent::Default(table.oid, at), format!("default value for {subject}"), object),
-            }
-        }
-        // CASCADE fails too, because a column of the partition key cannot be dropped.
-        if let Some(key) = table.partition_key().filter(|key| key.expressions().any(calls))
-            && let Some((at, _)) = table.live_columns().find(|(at, _)| key.uses(table, *at))
-        {
-            found.push(Dependent::Column(table.oid, at), format!("table {}", *name), object);
-        }
-        for check in table.checks.iter().filter(|check| calls(&check.expression)) {
-            let subject = format!("constraint {} on table {}", check.name, *name);
-            found.push(Dependent::Check(table.oid, check.oid), subject, object);
-        }
-        for index in table.indexes.iter().filter(|index| index.called_routines().contains(&oid)) {
-            if !found.found.iter().any(|(known, _)| matches!(known, Dependent::Index(_, own) if *own == index.oid)) {
-                let subject = format!("index {}", self.relation_name(index.oid));
-                found.push(Dependent::Index(table.oid, index.oid), subject, object);
-            }
-        }
-        self.add_table_triggers(table, oid, object, found);
     }
 
     /// Adds the triggers of a table or view that call a routine.

@@ -529,6 +529,7 @@ pub struct FunctionRef {
 pub struct ColumnDefinition {
     pub name: Name,
     pub ty: TypeName,
+    pub collation: Option<ObjectName>,
 }
 
 /// `table TABLESAMPLE method (args) [REPEATABLE (seed)]`

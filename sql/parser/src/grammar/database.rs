@@ -71,7 +71,7 @@ fn create_database(p: &mut Parser<'_>) -> Parsed<DatabaseCommand> {
             "tablespace" if value != "pg_default" => {
                 return refused(SqlState::UNDEFINED_OBJECT, format!("tablespace \"{value}\" does not exist"));
             }
-            // These have no effect: templates are always copied row by row, and text is always compared bytewise.
+            // These have no effect: templates are always copied row by row, and the default collation is "C".
             "strategy" | "locale_provider" | "collation_version" | "tablespace" | "oid" => {}
             _ => common_option(&option, &value, &mut options)?,
         }

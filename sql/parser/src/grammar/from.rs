@@ -201,11 +201,9 @@ fn function_alias(p: &mut Parser<'_>) -> Parsed<(Option<Alias>, Option<Vec<Colum
 /// `(a int, b text)`
 fn column_definitions(p: &mut Parser<'_>) -> Parsed<Vec<ColumnDefinition>> {
     p.parenthesized(|p| {
-        let definition = ColumnDefinition { name: p.name()?, ty: type_name(p)? };
-        if p.eat_word("collate") {
-            p.any_name()?;
-        }
-        Ok(definition)
+        let (name, ty) = (p.name()?, type_name(p)?);
+        let collation = p.eat_word("collate").then(|| p.any_name()).transpose()?;
+        Ok(ColumnDefinition { name, ty, collation })
     })
 }
 

@@ -91,10 +91,10 @@ impl Lexer<'_> {
     }
 
     /// Returns the length of a marked OID at the current offset. Stored definitions refer to user-defined types in this
-    /// form, and to functions with an `f` before the digits.
+    /// form, to functions with an `f` before the digits, and to collations with a `c`.
     fn marked_type(&self) -> Option<usize> {
         let inside = self.text[self.at..].strip_prefix(MARK)?;
-        let prefix = usize::from(inside.starts_with('f'));
+        let prefix = usize::from(inside.starts_with(['f', 'c']));
         let end = prefix + inside[prefix..].find(|c: char| !c.is_ascii_digit())?;
         (end > prefix && inside[end..].starts_with(MARK)).then_some(end + 2 * MARK.len_utf8())
     }

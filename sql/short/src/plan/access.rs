@@ -345,7 +345,7 @@ impl IndexScan {
             _ => (Equal::Null, Vec::new(), 1.0),
         };
         self.condition.equal.push(equal);
-        self.operands.extend(operands);
+        self.operands.extend(operands.into_iter().map(|operand| term.locale.iter().fold(operand, Expr::sort_key)));
         values
     }
 

@@ -235,20 +235,13 @@ impl Planner<'_> {
 }
 
 fn child_index(shape: &TableShape, key: &ForeignKey) -> Option<ChildIndex> {
-    let count = key.columns.len();
-    let fits = |which: &IndexRef| {
-        let parts = shape.parts(*which);
-        shape.is_total(*which)
-            && parts.len() >= count
-            && parts[..count].iter().all(|part| key.columns.contains(&part.column))
-    };
-    let which = shape.all_indexes().find(fits)?;
-    let referenced = |column: usize| {
-        let at = key.columns.iter().position(|own| *own == column);
-        key.target_columns[at.expect("the index's columns are the key's")]
-    };
-    let columns = shape.parts(which)[..count].iter().map(|part| referenced(part.column)).collect();
-    Some(ChildIndex { which, columns })
+    shape.all_indexes().filter(|which| shape.is_total(*which)).find_map(|which| {
+        let referenced = |at: usize| {
+            let column = shape.source_column(which, at)?;
+            Some(key.target_columns[key.columns.iter().position(|own| *own == column)?])
+        };
+        Some(ChildIndex { which, columns: (0..key.columns.len()).map(referenced).collect::<Option<_>>()? })
+    })
 }
 
 /// Compiles CHECK constraints in PostgreSQL's order: the table's by name, then the check options of views. Policy

@@ -1,6 +1,7 @@
 //! Terms: the conditions on single columns that an index can enforce.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use cairn_sql_binder::quantified::{Compared, QuantifiedTest};
 use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Subquery};
@@ -16,9 +17,12 @@ pub(super) struct Term<'e> {
     pub(super) conjunct: usize,
     pub(super) column: usize,
     pub(super) test: Test<'e>,
+    /// Set if the column is a sort key, but the test's values are plain strings.
+    pub(super) locale: Option<Arc<str>>,
 }
 
 /// The test that a term applies to its column. The values do not depend on the scanned row.
+#[derive(Clone)]
 pub(super) enum Test<'e> {
     Equal(Cow<'e, Expr>),
     /// Equal to one of these values.
@@ -59,9 +63,26 @@ impl TermFinder {
     /// Returns the terms among the conjuncts.
     pub(super) fn terms<'e>(&self, conjuncts: &[&'e Expr]) -> Vec<Term<'e>> {
         let term = |(conjunct, expr): (usize, &&'e Expr)| {
-            self.find(expr).map(|(column, test)| Term { conjunct, column, test })
+            self.find(expr).map(|(column, test)| Term { conjunct, column, test, locale: None })
         };
-        conjuncts.iter().enumerate().filter_map(term).collect()
+        let mut terms: Vec<Term<'e>> = conjuncts.iter().enumerate().filter_map(term).collect();
+        // Values are equal if and only if their sort keys are, so an index of sort keys also serves equalities.
+        for (column, indexed) in &self.expressions {
+            let Some((value, locale)) = indexed.as_sort_key() else { continue };
+            let source = self.column(value).map(|(source, _)| source);
+            let applies = |term: &&Term<'e>| {
+                Some(term.column) == source
+                    && !matches!(term.test, Test::Range(..) | Test::RowRange(..) | Test::Like(_))
+            };
+            let on_key = |term: &Term<'e>| Term {
+                column: *column,
+                test: term.test.clone(),
+                locale: Some(locale.clone()),
+                ..*term
+            };
+            terms.extend(terms.iter().filter(applies).map(on_key).collect::<Vec<_>>());
+        }
+        terms
     }
 
     fn find<'e>(&self, expr: &'e Expr) -> Option<(usize, Test<'e>)> {
@@ -165,7 +186,13 @@ impl TermFinder {
             return None;
         };
         let (tied, Comparison::Equal, same) = self.comparison(equal)? else { return None };
-        if direction == Comparison::Equal || tied != column || !same.is_same(value) {
+        // Under a linguistic collation, only the first arm compares sort keys.
+        let indexed = self.expressions.iter().find(|(own, _)| *own == column).and_then(|(_, own)| own.as_sort_key());
+        let (compared, bound) = match indexed {
+            Some((source, _)) => (self.column(source)?.0, value.as_sort_key()?.0),
+            None => (column, value),
+        };
+        if direction == Comparison::Equal || tied != compared || !same.is_same(bound) {
             return None;
         }
         let mut bounds = vec![(column, value)];

@@ -309,8 +309,8 @@ impl Writer<'_> {
             return Ok(Referring { keys, last: None });
         };
         let mut prefix = Vec::new();
-        for (part, column) in child.parts(index.which).iter().zip(&index.columns) {
-            match KeyValue::of(value_of(*column), part.encoding.ty) {
+        for (at, (part, column)) in child.parts(index.which).iter().zip(&index.columns).enumerate() {
+            match KeyValue::of(child.stored_value(index.which, at, value_of(*column))?, part.encoding.ty) {
                 KeyValue::Exact(value) => part.encoding.encode(&value, &mut KeyWriter::new(&mut prefix))?,
                 _ => return Ok(Referring { keys, last: None }),
             }

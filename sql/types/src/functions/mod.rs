@@ -47,6 +47,7 @@ mod template;
 mod tests;
 mod text;
 mod text_search;
+pub mod trigger;
 pub(crate) mod types;
 mod variadic;
 mod window;

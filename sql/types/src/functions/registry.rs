@@ -27,6 +27,7 @@ pub(super) fn families() -> impl Iterator<Item = &'static [Function]> {
         super::series::FUNCTIONS,
         super::variadic::FUNCTIONS,
         super::template::FUNCTIONS,
+        super::trigger::FUNCTIONS,
         super::window::FUNCTIONS,
         super::xml::FUNCTIONS,
         super::xml_build::FUNCTIONS,

@@ -27,7 +27,7 @@ pub(crate) mod vector_io;
 
 use crate::error::SqlError;
 
-/// The OID of `tsvector_update_trigger`. The only other built-in trigger function is `tsvector_update_trigger_column`.
+/// The OID of `tsvector_update_trigger`.
 pub const UPDATE_TRIGGER: u32 = 3752;
 
 /// The maximum length of a lexeme in bytes.

@@ -46,7 +46,7 @@ pub(super) fn add_type_change(
         return Err(SqlError::unsupported("ALTER COLUMN TYPE to a domain"));
     }
     let collation = match collation {
-        Some(collation) => column_collation_override(binder, &collation.parts, ty.id)?,
+        Some(collation) => column_collation_override(binder, &collation.parts, ty)?,
         None => None,
     };
     if matches!(ty.id, TypeId::RECORD | TypeId::VOID | TypeId::UNKNOWN) {
@@ -76,9 +76,12 @@ pub(super) fn add_type_change(
     };
     let value = try_coerce(binder, value, ty, CastContext::Assignment)?;
     let value = value.ok_or_else(|| no_cast(column, ty, using.is_some()))?;
-    let keeps = is_binary_compatible(&value, (altered.rel, index), definition.ty, ty);
+    // Another locale changes sort keys, and the results of checks and index expressions.
+    let linguistic = |oid: Option<u32>| oid.filter(|oid| binder.catalog.has_locale(*oid));
+    let keeps = linguistic(collation) == linguistic(binder.catalog.column_type(definition).said.collation.oid())
+        && is_binary_compatible(&value, (altered.rel, index), definition.ty, ty);
     let known = &mut altered.columns[index];
-    known.ty = ty;
+    (known.ty, known.domain) = (ty, None);
     known.notes = ColumnNotes { collation, storage: None, compression: None, ..std::mem::take(&mut known.notes) };
     let notes = known.notes.clone();
     altered.retyped.push(NewType { column: index, ty, value, keeps, notes });

@@ -1,13 +1,14 @@
-//! CREATE COLLATION and ALTER COLLATION. Only collations that use byte order can be created.
+//! CREATE COLLATION and ALTER COLLATION. Only deterministic collations can be created.
 
 use cairn_sql_catalog::collation::{Collation, DEFAULT};
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::schema::Oid;
+use cairn_sql_types::collation::{from_icu_name, from_libc_name, is_byte_order};
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::create_table::check_writable_schema;
 use super::grant::alter_owner;
-use crate::bind::expr::collation::{resolve_collation, unsupported_collation};
+use crate::bind::expr::collation::resolve_collation;
 use crate::bind::namespace::{creation_schema, find_schema};
 use crate::bind::{Binder, error_at};
 use crate::ddl::{CollationDdl, Ddl};
@@ -101,25 +102,48 @@ fn collation_from_options(binder: &mut Binder<'_>, options: &[CollationOption]) 
         return copied_collation(binder, &from.value);
     }
     let text = |option: &CollationOption| option.value.last().to_owned();
-    match given.provider.map(text).as_deref() {
-        None | Some("libc") => {}
-        Some("icu") => return Err(unsupported_collation("provider icu")),
+    let is_icu = match given.provider.map(text).as_deref() {
+        None => false,
+        Some(name) if name.eq_ignore_ascii_case("libc") => false,
+        Some(name) if name.eq_ignore_ascii_case("icu") => true,
         Some(other) => return Err(SqlError::new(INVALID, format!("unrecognized collation provider: {other}"))),
-    }
+    };
+    let is_deterministic = match given.deterministic.map(|option| text(option).to_ascii_lowercase()).as_deref() {
+        None | Some("true" | "on" | "1") => true,
+        Some("false" | "off" | "0") => false,
+        Some(_) => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "deterministic requires a Boolean value")),
+    };
+    let version = given.version.map(text);
     let locale = |own: Option<&CollationOption>, name: &str| {
         let found = own.or(given.locale).map(text);
         found.ok_or_else(|| SqlError::new(INVALID, format!("parameter \"{name}\" must be specified")))
     };
+    if is_icu {
+        let name = locale(None, "locale")?;
+        from_icu_name(&name)?;
+        if !is_deterministic {
+            return Err(
+                SqlError::unsupported("a nondeterministic collation").hint("Use the type citext to ignore case.")
+            );
+        }
+        return Ok(Collation { icu_locale: Some(name), version, ..Collation::default() });
+    }
     let (collate, ctype) = (locale(given.collate, "lc_collate")?, locale(given.ctype, "lc_ctype")?);
-    if given.deterministic.map(text).is_some_and(|word| matches!(&*word, "false" | "off" | "0")) {
+    if !is_deterministic {
         let message = "nondeterministic collations not supported with this provider";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    if let Some(other) = [&collate, &ctype].into_iter().find(|locale| !matches!(locale.as_str(), "C" | "POSIX")) {
-        return Err(unsupported_collation(&format!("locale \"{other}\"")));
+    let exists = |name: &str| {
+        let base = name.split('.').next().unwrap_or_default();
+        is_byte_order(name)
+            || from_libc_name(name).is_some() && binder.catalog.collation_named(Oid::PG_CATALOG, base).is_some()
+    };
+    if let Some(name) = [&collate, &ctype].into_iter().find(|name| !exists(name)) {
+        let message = format!("could not create locale \"{name}\": No such file or directory");
+        let detail = format!("The operating system could not find any locale data for the locale name \"{name}\".");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).detail(detail));
     }
-    let version = given.version.map(text);
-    Ok(Collation { oid: 0, schema: 0, name: String::new(), collate, ctype, utf8: true, version })
+    Ok(Collation { collate, ctype, utf8: true, version, ..Collation::default() })
 }
 
 fn copied_collation(binder: &mut Binder<'_>, from: &ObjectName) -> Result<Collation, SqlError> {
@@ -128,7 +152,8 @@ fn copied_collation(binder: &mut Binder<'_>, from: &ObjectName) -> Result<Collat
         return Err(SqlError::new(INVALID, format!("collation \"{}\" cannot be copied", from.last())));
     }
     let found = binder.catalog.collation(oid).ok_or_else(|| SqlError::internal("cache lookup failed for collation"))?;
-    Ok(Collation::clone(found))
+    // Indexes record the version of their own sort keys.
+    Ok(Collation { version: None, ..Collation::clone(found) })
 }
 
 fn alter_collation(binder: &mut Binder<'_>, name: &ObjectName, action: &AlterCollation) -> Result<Ddl, SqlError> {

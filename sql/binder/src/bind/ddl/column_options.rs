@@ -4,7 +4,7 @@
 use cairn_sql_catalog::notes::{ColumnNotes, ReplicaIdentity};
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_types::info::TypeInfo;
-use cairn_sql_types::{SqlError, SqlState, TypeId};
+use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::alter_table::AlterTableState;
 use crate::bind::expr::collation::resolve_collation;
@@ -30,10 +30,10 @@ pub(super) fn collation_for_type(binder: &mut Binder<'_>, name: &[Name], ty: Typ
 pub(super) fn column_collation_override(
     binder: &mut Binder<'_>,
     name: &[Name],
-    ty: TypeId,
+    ty: Type,
 ) -> Result<Option<u32>, SqlError> {
-    let own = TypeInfo::of(ty).map_or(0, |info| info.collation);
-    Ok(Some(collation_for_type(binder, name, ty)?).filter(|number| *number != own))
+    let own = ty.said.collation.oid().unwrap_or_else(|| TypeInfo::of(ty.id).map_or(0, |info| info.collation));
+    Ok(Some(collation_for_type(binder, name, ty.id)?).filter(|number| *number != own))
 }
 
 /// Applies one option to the options of a column of type `ty`.

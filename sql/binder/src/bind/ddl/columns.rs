@@ -41,8 +41,9 @@ pub(super) fn bind_column_definition(
     check_column_type(definition, ty)?;
     let mut column = NewColumn::plain(&definition.name.text, ty);
     if let Some((collation, pos)) = &definition.collation {
+        let ty = binder.catalog.annotated_type(ty, domain, None);
         column.notes.collation =
-            column_collation_override(binder, &collation.parts, ty.id).map_err(|error| error.at(*pos + 1))?;
+            column_collation_override(binder, &collation.parts, ty).map_err(|error| error.at(*pos + 1))?;
     }
     for tuning in &definition.tuning {
         column.notes = apply_column_option(binder, column.notes, ty.id, tuning)?;
@@ -241,6 +242,10 @@ fn check_column_type(definition: &ColumnDefinition, ty: Type) -> Result<(), SqlE
         let shown = type_name(ty.id);
         let message = format!("column \"{}\" has pseudo-type {shown}", definition.name.text);
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    // A later release may add columns to the relation.
+    if ty.id.object().is_some_and(|object| object < cairn_sql_catalog::Oid::FIRST_USER.0) {
+        return Err(SqlError::unsupported("a column that has the row type of a system relation"));
     }
     Ok(())
 }

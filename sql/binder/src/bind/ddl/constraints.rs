@@ -32,22 +32,30 @@ use cairn_sql_parser::ast::{self, Name};
 pub(crate) struct KeyColumn {
     pub(crate) name: Arc<str>,
     pub(crate) ty: Type,
+    pub(crate) domain: Option<TypeId>,
     pub(crate) dropped: bool,
     pub(crate) generated: bool,
     pub(crate) notes: ColumnNotes,
 }
 
+impl KeyColumn {
+    /// Returns the type of a reference to the column, with its collation.
+    pub(super) fn value_type(&self, binder: &Binder<'_>) -> Type {
+        binder.catalog.annotated_type(self.ty, self.domain, self.notes.collation).of_domain(None)
+    }
+}
+
 impl From<&NewColumn> for KeyColumn {
     fn from(column: &NewColumn) -> Self {
         let (ty, generated, notes) = (column.ty, column.generated, column.notes.clone());
-        Self { name: Arc::from(column.name.as_str()), ty, dropped: false, generated, notes }
+        Self { name: Arc::from(column.name.as_str()), ty, domain: column.domain, dropped: false, generated, notes }
     }
 }
 
 impl From<&Column> for KeyColumn {
     fn from(column: &Column) -> Self {
         let (name, notes) = (column.name.clone(), column.notes.clone());
-        Self { name, ty: column.ty, dropped: column.dropped, generated: column.generated, notes }
+        Self { name, ty: column.ty, domain: column.domain, dropped: column.dropped, generated: column.generated, notes }
     }
 }
 
@@ -208,7 +216,7 @@ pub(super) fn bind_check_constraint(
             .filter(|(_, column)| !column.dropped)
             .map(|(index, column)| ScopeColumn {
                 name: column.name.clone(),
-                expr: Expr::Column(rel, index, column.ty),
+                expr: Expr::Column(rel, index, column.value_type(binder)),
                 source: None,
             })
             .collect(),

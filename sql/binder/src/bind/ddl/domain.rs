@@ -27,7 +27,7 @@ pub(super) fn bind_domain(binder: &mut Binder<'_>, syntax: &CreateDomain) -> Res
     }
     let collation = match &syntax.collation {
         Some(collation) => collation_for_type(binder, &collation.parts, base.id)?,
-        None => 0,
+        None => binder.catalog.annotated_type(base, parent, None).said.collation.oid().unwrap_or(0),
     };
     let mut domain = plain_domain(base, parent);
     domain.collation = collation;
@@ -97,7 +97,9 @@ fn add_check(
         Some(own) => own.text.to_string(),
         None => choose_constraint_name((name, ""), "check", &mut used_names),
     };
-    let expr = binder.without_folding(|binder| bind_value_condition(binder, condition, Expr::Element(domain.base)))?;
+    let expr = binder.without_folding(|binder| {
+        bind_value_condition(binder, condition, Expr::Element(checked_type(binder, domain)))
+    })?;
     crate::bind::routine::check_synchronous(binder, &expr, "a domain constraint")?;
     if expr.any(|part| {
         matches!(
@@ -115,6 +117,11 @@ fn add_check(
         not_valid: constraint.attributes.not_valid,
     });
     Ok(())
+}
+
+/// Returns the type of VALUE. As in PostgreSQL, it has the collation of the underlying type, not that of the domain.
+fn checked_type(binder: &Binder<'_>, domain: &Domain) -> cairn_sql_types::Type {
+    binder.catalog.annotated_type(domain.base, domain.parent, None).of_domain(None)
 }
 
 /// Binds a condition in which VALUE refers to `value`.
@@ -139,7 +146,9 @@ impl Binder<'_> {
     /// Binds a domain's stored CHECK constraint as a condition on `$1`, which has the domain's base type.
     pub fn domain_check(&mut self, domain: &Domain, check: &DomainCheck) -> Result<Expr, SqlError> {
         let syntax = cairn_sql_parser::grammar::parse_expression(&check.expression)?;
-        self.in_stored_expression(|binder| bind_value_condition(binder, &syntax, Expr::Param(0, domain.base)))
+        self.in_stored_expression(|binder| {
+            bind_value_condition(binder, &syntax, Expr::Param(0, checked_type(binder, domain)))
+        })
     }
 }
 

@@ -87,7 +87,7 @@ pub(super) fn bind_over_columns(
         columns: live
             .map(|(index, column)| ScopeColumn {
                 name: column.name.clone(),
-                expr: Expr::Column(rel, index, column.ty),
+                expr: Expr::Column(rel, index, column.value_type(binder)),
                 source: None,
             })
             .collect(),

@@ -115,7 +115,7 @@ pub(super) fn bind_index_column(
     let ty = column.ty(table).id;
     if let Some(collation) = collation {
         let number = collation_for_type(binder, &collation.parts, ty)?;
-        column.collation = Some(number).filter(|number| *number != column.own_collation(table));
+        column.collation = Some(number).filter(|number| *number != binder.catalog.key_collation(table, &column));
     }
     column.class = item.class.as_ref().map(|name| resolve_operator_class(method, name, ty)).transpose()?;
     check_indexable(method, ty, column.class)?;

@@ -6,7 +6,6 @@ use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::comment::{Subject, class};
 use cairn_sql_catalog::notes::{ColumnNotes, Statistics};
 use cairn_sql_catalog::schema::{Check, Index, IndexColumn, IndexKey, Oid, Relation, Sequence, Table, TableKey};
-use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{SqlError, SqlState, Type};
 
 use super::choose_name::{UsedNames, choose_relation_name, join_column_names};
@@ -21,10 +20,7 @@ use cairn_sql_parser::ast::ddl::Like;
 impl NewColumn {
     /// Returns a nullable column without a default.
     pub(crate) fn plain(name: &str, ty: Type) -> Self {
-        let collation = match ty.said.collation {
-            Collated::Implicit(collation) | Collated::Explicit(collation) => Some(collation),
-            Collated::Derived | Collated::Unknown => None,
-        };
+        let collation = ty.said.collation.oid();
         Self {
             name: name.to_owned(),
             ty,

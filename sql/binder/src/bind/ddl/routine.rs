@@ -49,6 +49,7 @@ pub(super) fn create_function(binder: &mut Binder<'_>, syntax: &CreateRoutine) -
         kind: if syntax.kind == "procedure" { RoutineKind::Procedure } else { RoutineKind::Function },
         config: Vec::new(),
         standard_body: None,
+        input_collation: None,
     };
     let tag = match syntax.kind {
         "aggregate" => {

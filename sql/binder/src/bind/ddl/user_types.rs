@@ -8,10 +8,10 @@ use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::user::{Attribute, Domain, Form, Label, Labels, UserKind, UserType};
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
+use super::column_options::collation_for_type;
 use super::create_table::check_writable_schema;
 use super::domain::{alter_domain, bind_domain};
 use super::grant::alter_owner;
-use crate::bind::expr::collation::resolve_collation;
 use crate::bind::namespace::creation_schema;
 use crate::bind::types::{base_type, find_user_type, get_user_type, resolve_type};
 use crate::bind::{Binder, type_name};
@@ -78,9 +78,9 @@ fn check_free_type(binder: &Binder<'_>, schema: Oid, name: &str) -> Result<(), S
 fn new_attribute(binder: &mut Binder<'_>, definition: &AttributeDefinition) -> Result<Attribute, SqlError> {
     let declared = resolve_type(binder, &definition.ty).map_err(cairn_sql_parser::position::strip)?;
     let (ty, domain) = base_type(binder, declared)?;
-    if let Some(collation) = &definition.collation {
-        resolve_collation(binder, &collation.parts)?;
-    }
+    let collation =
+        definition.collation.as_ref().map(|name| collation_for_type(binder, &name.parts, ty.id)).transpose()?;
+    let ty = binder.catalog.annotated_type(ty, domain, collation).of_domain(None);
     if matches!(ty.id, TypeId::RECORD | TypeId::VOID | TypeId::UNKNOWN) || ty.id.element() == Some(TypeId::RECORD) {
         let message = format!("column \"{}\" has pseudo-type {}", definition.name.text, type_name(ty.id));
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));

@@ -2,14 +2,17 @@
 
 use cairn_sql_types::kernel::{Aggregate, Volatility};
 use cairn_sql_types::resolve::{Callable, FunctionMatch, ResolvedCall};
+use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId, aggregates};
 
 use super::call::{bind_call_arguments, coerce_arguments};
 use super::coerce::LocatedExpr;
 use super::collation::{
-    CollationState, check_collation_known, check_one_collation, expr_collation, function_collation_use, is_collatable,
+    CollationState, check_collation_known, check_one_collation, common_collation, function_collation_use,
+    is_collatable, with_collation,
 };
 use super::extensions::resolve_function;
+use super::locale::{aggregate_sort_keys, sort_locale, sort_operand};
 use super::result_domain::call_result_domain;
 use super::{bind_condition, bind_expr, bind_value};
 use crate::bind::query::order::check_sortable;
@@ -30,7 +33,13 @@ pub(super) fn is_aggregate_call(call: &Call, name: &str) -> bool {
 
 /// Binds an aggregate call. If it uses only columns of enclosing queries, it belongs to the innermost of those.
 pub(super) fn bind_aggregate(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos) -> Result<Expr, SqlError> {
-    place_aggregate(binder, pos, |binder| bind_aggregate_parts(binder, call, name, pos))
+    let mut value_type = None;
+    let result = place_aggregate(binder, pos, |binder| {
+        let (mut bound, mut ty) = bind_aggregate_parts(binder, call, name, pos)?;
+        value_type = aggregate_sort_keys(binder, &mut bound.aggregate, &mut bound.args, &mut ty)?;
+        Ok((AggregateCall { ty, ..bound }, ty))
+    })?;
+    Ok(value_type.into_iter().fold(result, Expr::key_value))
 }
 
 /// Stores the aggregate call that `bind` returns in its query level, and returns the reference to its result.
@@ -123,7 +132,7 @@ fn bind_aggregate_parts(
         check_collation_known(binder, purpose, &args)?;
     }
     let order_by = match aggregate.ordered_set {
-        Some(direct) => ordered_set_sort_keys(args[direct.min(args.len())..].to_vec(), &call.order_by),
+        Some(direct) => ordered_set_sort_keys(binder, &args[direct.min(args.len())..], &call.order_by)?,
         None => bind_aggregate_order(binder, call, &args, &written, pos)?,
     };
     let filter = bind_aggregate_filter(binder, call)?;
@@ -188,16 +197,29 @@ pub(crate) fn bind_aggregate_order(
         let argument = |list: &[Expr]| list.iter().position(|arg| crate::walk::same(arg, &expr));
         let argument = argument(args).or_else(|| argument(written));
         if let Some(argument) = argument.filter(|_| call.distinct) {
+            // A COLLATE clause on the sort key alone still applies.
+            let collation = expr.ty().said.collation;
             expr = args[argument].clone();
+            if matches!(collation, Collated::Explicit(_)) && is_collatable(expr.ty().id) {
+                expr = with_collation(expr, collation);
+            }
         } else if call.distinct {
             let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
             return Err(error_at(SqlState::INVALID_COLUMN_REFERENCE, message, sort.expr.pos));
         }
-        order.push(ExprSort { expr, descending: sort.descending, nulls_first: sort.nulls_first });
+        order.push(sort_by(binder, expr, sort)?);
     }
     if call.distinct {
         for arg in args {
             check_sortable(binder, arg, pos)?;
+        }
+        // PostgreSQL finds duplicates by sorting, and applications rely on the resulting order.
+        if order.is_empty()
+            && !matches!(call.name.last(), "count" | "min" | "max")
+            && let Some(first) = args.get(..1)
+            && let Some(locale) = sort_locale(binder, first)?
+        {
+            order.push(ExprSort { expr: first[0].clone().sort_key(&locale), descending: false, nulls_first: false });
         }
     }
     Ok(order)
@@ -226,17 +248,25 @@ pub(super) fn is_hypothetical(name: &str) -> bool {
 }
 
 /// Returns the sort keys of an ordered-set aggregate, which are its aggregated arguments.
-fn ordered_set_sort_keys(args: Vec<Expr>, order: &[SortBy]) -> Vec<ExprSort> {
-    let pairs = args.into_iter().zip(order);
-    pairs.map(|(expr, sort)| ExprSort { expr, descending: sort.descending, nulls_first: sort.nulls_first }).collect()
+fn ordered_set_sort_keys(binder: &Binder<'_>, args: &[Expr], order: &[SortBy]) -> Result<Vec<ExprSort>, SqlError> {
+    args.iter().zip(order).map(|(arg, sort)| sort_by(binder, arg.clone(), sort)).collect()
+}
+
+/// Builds a sort key of an aggregate or a window, under the value's collation.
+pub(super) fn sort_by(binder: &Binder<'_>, value: Expr, sort: &SortBy) -> Result<ExprSort, SqlError> {
+    Ok(ExprSort { expr: sort_operand(binder, value)?, descending: sort.descending, nulls_first: sort.nulls_first })
 }
 
 /// Returns the result type of an aggregate or window function. The type records the arguments' collation, because the
 /// expression that refers to the result does not contain them.
 pub(super) fn aggregate_result_type(result: TypeId, domain: Option<TypeId>, args: &[Expr]) -> Type {
-    let order = args.iter().map(expr_collation).fold(CollationState::None, CollationState::with);
+    let order = common_collation(args);
     let ty = Type::plain(result).of_domain(domain);
-    if is_collatable(result) && order != CollationState::None { ty.collated(order.into()) } else { ty }
+    match order {
+        CollationState::Explicit(_) => order.note(ty),
+        _ if is_collatable(result) && order != CollationState::None => ty.collated(order.into()),
+        _ => ty,
+    }
 }
 
 fn same_aggregate(left: &AggregateCall, right: &AggregateCall) -> bool {

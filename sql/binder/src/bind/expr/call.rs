@@ -8,19 +8,21 @@ use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::functions::record::row_type;
 use cairn_sql_types::kernel::{Body, Function};
 use cairn_sql_types::resolve::{Callable, FunctionMatch, ResolvedCall, call_signature, function};
+use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, aggregates};
 
 use super::aggregate::{bind_aggregate, is_aggregate_call, is_hypothetical};
 use super::bind_expr;
 use super::coerce::{LocatedExpr, coerce_explicit, coerce_implicit, resolve_unknown};
 use super::collation::{
-    CollationState, bind_pg_collation_for, check_collation_known, expr_collation, function_collation_use,
-    merge_collations,
+    IMPLICIT_COLLATION, bind_pg_collation_for, check_collation_known, common_collation, expr_collation,
+    function_collation_use, merge_collations, with_collation,
 };
 use super::extensions::{bind_hstore_of_row, has_function_in, resolve_function};
 use super::fold::call_or_constant;
 use super::hypothetical::bind_hypothetical;
 use super::json_row::{bind_json_argument, bind_row_to_json, writes_json};
+use super::locale::localized_call;
 use super::named_args::to_positional_call;
 use super::result_domain::call_result_domain;
 use super::user_types::{add_domain_check, bind_populate_recordset};
@@ -180,6 +182,11 @@ pub(crate) fn bind_plain_call(
     if let ("pg_collation_for", [value]) = (name, args.as_slice()) {
         return bind_pg_collation_for(binder, &value.expr);
     }
+    if let (IMPLICIT_COLLATION, [value]) = (name, args.as_slice())
+        && let Some(collation) = value.expr.ty().said.collation.oid()
+    {
+        return Ok(with_collation(value.expr.clone(), Collated::Implicit(collation)));
+    }
     let refused = |error: SqlError| match (call.variadic && error.state() == SqlState::DATATYPE_MISMATCH, args.last()) {
         (true, Some(array)) => error.at(array.pos + 1),
         _ => error.at(pos + 1),
@@ -210,8 +217,7 @@ pub(crate) fn bind_plain_call(
         *arg = Expr::Relabel(Box::new(value), Type::plain(domain));
     }
     let domain = call_result_domain(found.args, found.result, &actual);
-    let order = args.iter().map(expr_collation).fold(CollationState::None, CollationState::with);
-    let ty = order.note(Type::plain(resolved.result).of_domain(domain));
+    let ty = common_collation(&args).note(Type::plain(resolved.result).of_domain(domain));
     let call = finish_call(binder, found, args, ty, pos)?;
     // A row populated from JSON must satisfy the domain of the first argument.
     Ok(match domain {
@@ -264,7 +270,7 @@ fn finish_call(
             binder.flags.sequences |= found.name == "pg_sequence_last_value";
             binder.flags.sessions |= found.name == "pg_blocking_pids";
             binder.flags.waits |= found.name == "pg_blocking_pids";
-            Ok(call_or_constant(binder, found, args, ty))
+            Ok(localized_call(binder, found, &args, ty)?.unwrap_or_else(|| call_or_constant(binder, found, args, ty)))
         }
     }
 }
@@ -309,7 +315,8 @@ pub(super) fn bind_system_call(
         Ok(FunctionMatch::Call(ResolvedCall { callable: Callable::Function(found), args: wanted, result, gather })) => {
             let resolved = ResolvedCall { callable: Callable::Function(found), args: wanted, result, gather };
             let args = coerce_arguments(binder, args, &resolved)?;
-            finish_call(binder, found, args, Type::plain(result), pos)
+            let ty = common_collation(&args).note(Type::plain(result));
+            finish_call(binder, found, args, ty, pos)
         }
         Ok(_) => Err(SqlError::internal(format!("could not find function {name}"))),
         Err(error) => Err(qualify_function_in_error(error, name, &types).at(pos + 1)),

@@ -4,7 +4,7 @@ use cairn_sql_types::kernel::CastContext;
 use cairn_sql_types::resolve::{Coercion, cannot_cast, coercion, common_type, length_needed};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
-use super::collation::{expr_collation, merge_collations};
+use super::collation::{expr_collation, is_collatable, merge_collations};
 use super::fold::{call_or_constant, length_or_constant};
 use super::literal::{depends_on_session, input_value};
 use super::result_domain::common_domain;
@@ -62,6 +62,9 @@ pub(crate) fn try_coerce(
     }
     let same_id = matches!(way, Coercion::Same);
     let keeps = same_id && !length_needed(from, to);
+    // A folded constant has no operand from which to derive its collation.
+    let is_collated_constant = matches!(arg.expr, Expr::Const(..)) && is_collatable(to.id);
+    let [plain, to] = [plain, to].map(|ty| if is_collated_constant { ty.collated(from.said.collation) } else { ty });
     let value = apply_coercion(binder, arg.expr, &way, plain)?;
     if keeps {
         return Ok(Some(value));

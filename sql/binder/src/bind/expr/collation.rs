@@ -1,14 +1,14 @@
 //! Collation derivation. PostgreSQL's counterpart is `parse_collate.c`.
 //!
-//! Every supported collation orders text by its bytes, so derivation never changes a result. It exists to raise the
-//! same errors as PostgreSQL for conflicting or indeterminate collations.
+//! Derivation finds the collation that [`super::locale`] applies, and raises the same errors as PostgreSQL for
+//! conflicting or indeterminate collations.
 //!
 //! A collation is *explicit* if COLLATE names it and *implicit* if it comes from a column. An explicit collation
 //! propagates to the enclosing expressions, and two explicit collations must not differ. Conflicting implicit
 //! collations are an error only where an operation needs a collation. A query's output columns have implicit
 //! collations, which their types carry ([`Said`](cairn_sql_types::ty::Said)).
 
-use cairn_sql_catalog::collation::DEFAULT;
+use cairn_sql_catalog::collation::{DEFAULT, parse_stored_name};
 use cairn_sql_types::info::TypeInfo;
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
@@ -20,6 +20,9 @@ use cairn_sql_parser::ast::Name;
 use cairn_sql_parser::lexer::token::Pos;
 
 pub(crate) const COLLATE_HINT: &str = "Use the COLLATE clause to set the collation explicitly.";
+
+/// The pseudo-function that makes its argument's collation implicit. PL/pgSQL uses it for variables in SQL statements.
+pub(crate) const IMPLICIT_COLLATION: &str = "cairn_implicit_collation";
 
 /// The derived collation of an expression. Collations are `pg_collation` OIDs.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -35,6 +38,14 @@ pub(crate) enum CollationState {
 }
 
 impl CollationState {
+    /// Returns the collation, unless it is indeterminate.
+    pub(crate) fn oid(self) -> Option<u32> {
+        match self {
+            Self::Implicit(collation, _) | Self::Explicit(collation) => Some(collation),
+            Self::None | Self::Conflict(..) => None,
+        }
+    }
+
     pub(crate) fn with(self, other: Self) -> Self {
         match (self, other) {
             (Self::None | Self::Implicit(DEFAULT, _), other) if other != Self::None => other,
@@ -110,6 +121,35 @@ pub(crate) fn expr_collation(expr: &Expr) -> CollationState {
     if all == CollationState::None { CollationState::Implicit(DEFAULT, None) } else { all }
 }
 
+/// Derives the collation of an operation on these operands.
+pub(crate) fn common_collation(operands: &[Expr]) -> CollationState {
+    operands.iter().map(expr_collation).fold(CollationState::None, CollationState::with)
+}
+
+/// Sets the collation of an expression of a collatable type.
+pub(crate) fn with_collation(mut value: Expr, collation: Collated) -> Expr {
+    let ty = value.ty().collated(collation);
+    let Some(annotations) = value.annotations_mut() else { return Expr::Relabel(Box::new(value), ty) };
+    annotations.collation = collation;
+    value
+}
+
+/// Returns the collation that a COLLATE clause gave this node, as opposed to one that its operands did.
+pub(crate) fn collate_clause(expr: &Expr) -> Option<u32> {
+    let Collated::Explicit(collation) = expr.ty().said.collation else { return None };
+    let mut is_inherited = false;
+    expr.for_each_child(&mut |child| is_inherited |= expr_collation(child) == CollationState::Explicit(collation));
+    // The operands of GREATEST and LEAST are below their sort keys.
+    if let Expr::Call { args, .. } = expr
+        && expr.applies_locale()
+        && let Expr::Extreme { args: keys, .. } = &args[0]
+    {
+        let mut values = keys.iter().filter_map(|key| key.as_written_call()?.1.first());
+        is_inherited = values.any(|value| expr_collation(value) == CollationState::Explicit(collation));
+    }
+    (!is_inherited).then_some(collation)
+}
+
 /// Returns the type, with its collation, of an output column that this expression computes.
 pub(crate) fn column_type(expr: &Expr) -> Type {
     let ty = expr.ty();
@@ -128,11 +168,11 @@ pub(crate) fn column_collation(query: &Query, index: usize) -> CollationState {
     }
 }
 
-/// Resolves a collation name. Raises 42704 if it does not exist, or 0A000 if it looks like a locale, because only
-/// byte order is supported.
+/// Resolves a collation name. Raises 42704 if it does not exist.
 pub(crate) fn resolve_collation(binder: &mut Binder<'_>, name: &[Name]) -> Result<u32, SqlError> {
     let Some(last) = name.last() else { return Err(SqlError::internal("collation name is empty")) };
     let found = match name {
+        [_] if let Some(oid) = parse_stored_name(&last.text) => binder.catalog.collation(oid),
         [_] => binder.search_path().into_iter().find_map(|schema| binder.catalog.collation_named(schema, &last.text)),
         [.., schema, _] => {
             let found = find_schema(binder, &schema.text).ok_or_else(|| {
@@ -153,9 +193,6 @@ pub(crate) fn resolve_collation(binder: &mut Binder<'_>, name: &[Name]) -> Resul
             rewrites.push((last.pos, last.pos, format!("{}.", cairn_sql_types::functions::quote_ident(&schema.name))));
         }
         return Ok(oid);
-    }
-    if is_locale(&last.text) {
-        return Err(unsupported_collation(&format!("collation \"{}\"", last.text)));
     }
     let shown: Vec<&str> = name.iter().map(|part| &*part.text).collect();
     let message = format!("collation \"{}\" for encoding \"UTF8\" does not exist", shown.join("."));
@@ -196,15 +233,13 @@ pub(super) fn bind_pg_collation_for(binder: &Binder<'_>, value: &Expr) -> Result
         let message = format!("collations are not supported by type {}", type_name(ty));
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
-    let known = match expr_collation(value) {
-        CollationState::Implicit(collation, _) | CollationState::Explicit(collation) => Some(collation),
-        CollationState::None | CollationState::Conflict(..) => None,
-    };
-    let name = known.and_then(|collation| binder.catalog.collation_text(collation, &binder.search_path()));
+    let name = expr_collation(value)
+        .oid()
+        .and_then(|collation| binder.catalog.collation_text(collation, &binder.search_path()));
     Ok(Expr::Const(name.map_or(Datum::Null, Datum::text), Type::plain(TypeId::TEXT)))
 }
 
-fn collation_name(binder: &Binder<'_>, collation: u32) -> String {
+pub(crate) fn collation_name(binder: &Binder<'_>, collation: u32) -> String {
     binder.catalog.collation(collation).map_or_else(String::new, |found| found.name.clone())
 }
 
@@ -260,17 +295,6 @@ pub(crate) fn implicit_collation_mismatch(binder: &Binder<'_>, one: u32, two: u3
 pub(crate) fn indeterminate_collation(what: &str) -> SqlError {
     SqlError::new(SqlState::of(b"42P22"), format!("could not determine which collation to use for {what}"))
         .hint(COLLATE_HINT)
-}
-
-/// Returns the 0A000 error for a collation that does not use byte order.
-pub(crate) fn unsupported_collation(what: &str) -> SqlError {
-    SqlError::unsupported(what).detail("Text is always sorted in byte order, as with collation \"C\".")
-}
-
-/// Returns whether a name looks like a locale, such as `en_US.utf8`, `de-x-icu` or `C.UTF-8`.
-fn is_locale(name: &str) -> bool {
-    let language = name.find(['_', '-', '.', '@']).map_or("", |end| &name[..end]);
-    language == "C" || matches!(language.len(), 2 | 3) && language.bytes().all(|byte| byte.is_ascii_lowercase())
 }
 
 /// Returns what an operator needs a collation for, in the words of the 42P22 error.

@@ -4,6 +4,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use super::coerce::{LocatedExpr, coerce_to_boolean, coerce_to_common_type};
 use super::collation::check_collation_known;
+use super::locale::replace_with_sort_keys;
 use super::once::with_operand;
 use super::operator::{make_operator, resolve_equality};
 use super::{bind_condition, bind_expr, bind_value};
@@ -113,7 +114,10 @@ pub(super) fn bind_greatest_least(
     args: &[ast::Expr],
 ) -> Result<Expr, SqlError> {
     let args = args.iter().map(|arg| bind_expr(binder, arg)).collect::<Result<Vec<_>, _>>()?;
-    let (args, ty) = coerce_to_common_type(binder, if greatest { "GREATEST" } else { "LEAST" }, args)?;
+    let (mut args, ty) = coerce_to_common_type(binder, if greatest { "GREATEST" } else { "LEAST" }, args)?;
     check_collation_known(binder, "string comparison", &args)?;
-    Ok(Expr::Extreme { greatest, args, ty })
+    Ok(match replace_with_sort_keys(binder, &mut args)? {
+        Some(key_type) => Expr::Extreme { greatest, args, ty: key_type }.key_value(ty),
+        None => Expr::Extreme { greatest, args, ty },
+    })
 }

@@ -16,6 +16,7 @@ mod hypothetical;
 pub(super) mod immutable;
 mod json_row;
 pub(super) mod literal;
+pub(super) mod locale;
 mod named_args;
 mod once;
 pub(super) mod operator;
@@ -35,7 +36,7 @@ use self::call::{bind_call, bind_system_call};
 use self::coerce::{
     LocatedExpr, coerce_explicit, coerce_implicit, coerce_to_boolean, coerce_to_common_type, resolve_unknown,
 };
-use self::collation::{is_collatable, record_collate_clause, resolve_collation};
+use self::collation::{is_collatable, record_collate_clause, resolve_collation, with_collation};
 use self::conditional::{bind_case, bind_coalesce, bind_greatest_least, bind_nullif};
 use self::current_of::bind_current_of;
 use self::fold::length_or_constant;
@@ -310,10 +311,10 @@ fn bind_cast(binder: &mut Binder<'_>, arg: &ast::Expr, name: &ast::TypeName, pos
     coerce_explicit(binder, arg, ty, pos)
 }
 
-/// Binds COLLATE. It affects only collation derivation, because all collations use byte order.
+/// Binds COLLATE.
 fn bind_collate(binder: &mut Binder<'_>, arg: &ast::Expr, collation: &[Name], pos: Pos) -> Result<Expr, SqlError> {
     let placed = bind_expr(binder, arg)?;
-    let mut value = resolve_unknown(binder, placed)?;
+    let value = resolve_unknown(binder, placed)?;
     let collation = resolve_collation(binder, collation).map_err(|error| error.at(pos + 1))?;
     if !is_collatable(value.ty().id) {
         let shown = type_name(value.ty().id);
@@ -321,10 +322,7 @@ fn bind_collate(binder: &mut Binder<'_>, arg: &ast::Expr, collation: &[Name], po
         return Err(error_at(SqlState::DATATYPE_MISMATCH, message, pos));
     }
     record_collate_clause(binder, collation, pos);
-    if let Some(said) = value.annotations_mut() {
-        said.collation = Collated::Explicit(collation);
-    }
-    Ok(value)
+    Ok(with_collation(value, Collated::Explicit(collation)))
 }
 
 /// Binds `current_date`, `current_user` and the other SQL value functions.

@@ -8,6 +8,7 @@ use super::coerce::{LocatedExpr, coerce_implicit};
 use super::collation::{check_collation_known, expr_collation, merge_collations, operator_collation_use};
 use super::extensions::{has_operator_in, resolve_operator};
 use super::fold::{call_or_constant, is_null_constant};
+use super::locale::localized_call;
 use super::once::with_operand;
 use super::result_domain::call_result_domain;
 use super::row::row_comparison_function;
@@ -103,7 +104,8 @@ pub(crate) fn make_operator(
         None => merge_collations(binder, [&left, &right].map(expr_collation))?,
     };
     let ty = order.note(Type::plain(resolved.result).of_domain(domain));
-    Ok(call_or_constant(binder, function, vec![left, right], ty))
+    let args = vec![left, right];
+    Ok(localized_call(binder, function, &args, ty)?.unwrap_or_else(|| call_or_constant(binder, function, args, ty)))
 }
 
 /// Expands `(a, b) op (c, d)` into comparisons of fields, with PostgreSQL's NULL semantics.
@@ -316,8 +318,9 @@ fn bind_quantified_array(
     let function = resolved.operator.function;
     binder.record_volatility(function.volatility);
     rewrite_extension_name(binder, resolved.operator.oid, &op.symbol, op.pos);
-    let args = vec![left, Expr::Element(Type::plain(resolved.right))];
-    let test = Expr::Call { function, args, ty: Type::plain(TypeId::BOOL) };
+    let (element, ty) = (expr_collation(&array).note(Type::plain(resolved.right)), Type::plain(TypeId::BOOL));
+    let args = vec![left, Expr::Element(element)];
+    let test = localized_call(binder, function, &args, ty)?.unwrap_or(Expr::Call { function, args, ty });
     Ok(Expr::Quantified { array: Box::new(array), test: Box::new(test), all: quantified.all })
 }
 

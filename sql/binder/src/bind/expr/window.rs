@@ -4,10 +4,11 @@ use cairn_sql_types::kernel::{Body, CastContext};
 use cairn_sql_types::resolve::{Callable, FunctionMatch, function};
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
-use super::aggregate::{aggregate_result_type, is_hypothetical};
+use super::aggregate::{aggregate_result_type, is_hypothetical, sort_by};
 use super::call::coerce_arguments;
 use super::coerce::{LocatedExpr, coerce_to_bigint, try_coerce};
 use super::collation::{check_collation_known, function_collation_use};
+use super::locale::aggregate_sort_keys;
 use super::result_domain::call_result_domain;
 use super::{bind_condition, bind_expr, bind_value};
 use crate::bind::query::order::{check_groupable, check_sortable};
@@ -18,7 +19,15 @@ use cairn_sql_parser::ast::{self, Call, Name, Over, SortBy, WindowSpec};
 use cairn_sql_parser::lexer::token::Pos;
 
 pub(super) fn bind_window_call(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos) -> Result<Expr, SqlError> {
-    place_window_call(binder, call, name, pos, |binder| bind_window_parts(binder, call, name, pos))
+    let mut value_type = None;
+    let result = place_window_call(binder, call, name, pos, |binder| {
+        let mut bound = bind_window_parts(binder, call, name, pos)?;
+        if let WindowFunction::Aggregate(aggregate) = &mut bound.function {
+            value_type = aggregate_sort_keys(binder, aggregate, &mut bound.args, &mut bound.ty)?;
+        }
+        Ok(bound)
+    })?;
+    Ok(value_type.into_iter().fold(result, Expr::key_value))
 }
 
 /// Stores the window call that `bind` returns in the current query level, and returns the reference to its result.
@@ -197,7 +206,7 @@ fn bind_window_order(binder: &mut Binder<'_>, order: &[SortBy]) -> Result<Vec<Ex
     for sort in order {
         let expr = bind_value(binder, &sort.expr)?;
         check_sortable(binder, &expr, sort.expr.pos)?;
-        sorts.push(ExprSort { expr, descending: sort.descending, nulls_first: sort.nulls_first });
+        sorts.push(sort_by(binder, expr, sort)?);
     }
     Ok(sorts)
 }

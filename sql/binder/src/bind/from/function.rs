@@ -18,6 +18,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 use super::file::bind_file_item;
 use super::{make_scope_item, with_siblings};
 use crate::bind::expr::coerce::coerce_implicit;
+use crate::bind::expr::collation::{column_type, resolve_collation};
 use crate::bind::expr::user_types::{add_domain_check, attribute_of, rows_of_set};
 use crate::bind::expr::{bind_expr, bind_value};
 use crate::bind::query::target::output_name;
@@ -52,7 +53,7 @@ struct InlinedFunction {
 /// A column that the query sees: an output column of the function, or a part of one.
 enum FunctionColumn {
     Own(Arc<str>),
-    Defined(Arc<str>, Type),
+    Defined(Attribute),
     /// An attribute of a composite result.
     Attribute(Attribute),
 }
@@ -112,10 +113,9 @@ pub(super) fn bind_function_item(
                     let (place, ty) = (types.len() + number, member.types[number]);
                     ScopeColumn { name, expr: Expr::Column(rel, place, ty), source: None }
                 }
-                FunctionColumn::Defined(name, ty) => {
+                FunctionColumn::Defined(Attribute { name, ty, domain }) => {
                     let object = Expr::Column(rel, types.len(), member.types[0]);
-                    let (base, domain) = base_type(binder, ty)?;
-                    let value = json_member(object, &name, base);
+                    let value = json_member(object, &name, ty);
                     let expr = domain.map_or(value.clone(), |domain| add_domain_check(binder, value, domain));
                     ScopeColumn { expr, name, source: None }
                 }
@@ -174,16 +174,21 @@ fn user_function_fields(
         (false, true, false) => "is redundant for a function returning a named composite type",
         (false, false, false) => "is only allowed for functions returning \"record\"",
         (false, false, true) => {
-            let field = |definition: &ColumnDefinition| {
-                let declared = resolve_type(binder, &definition.ty)?;
-                let (ty, domain) = base_type(binder, declared)?;
-                Ok(Attribute { name: Arc::from(&*definition.name.text), ty, domain })
-            };
+            let field = |definition| defined_column(binder, definition);
             return definitions.iter().map(field).collect::<Result<_, SqlError>>().map(Some);
         }
     };
     let pos = definitions.first().map_or(function.call.pos, |first| first.name.pos);
     Err(error_at(SqlState::SYNTAX_ERROR, format!("a column definition list {problem}"), pos))
+}
+
+/// Resolves one entry of a column definition list.
+fn defined_column(binder: &mut Binder<'_>, definition: &ColumnDefinition) -> Result<Attribute, SqlError> {
+    let declared = resolve_type(binder, &definition.ty)?;
+    let (ty, domain) = base_type(binder, declared)?;
+    let collation = definition.collation.as_ref().map(|name| resolve_collation(binder, &name.parts)).transpose()?;
+    let ty = binder.catalog.annotated_type(ty, domain, collation).of_domain(None);
+    Ok(Attribute { name: Arc::from(&*definition.name.text), ty, domain })
 }
 
 /// Returns the column name of a scalar function: that of its output parameter, the table alias, or its own.
@@ -229,7 +234,7 @@ fn bind_user_function(
             fields.into_iter().map(FunctionColumn::Attribute).collect()
         }
     };
-    Ok(FromFunction { types: vec![call.ty()], call, columns, scalar })
+    Ok(FromFunction { types: vec![column_type(&call)], call, columns, scalar })
 }
 
 fn bind_from_function(
@@ -298,7 +303,7 @@ fn bind_record_function(
     };
     let mut columns = Vec::with_capacity(definitions.len());
     for definition in definitions {
-        columns.push(FunctionColumn::Defined(Arc::from(&*definition.name.text), resolve_type(binder, &definition.ty)?));
+        columns.push(FunctionColumn::Defined(defined_column(binder, definition)?));
     }
     Ok(FromFunction { call, types: vec![json], columns, scalar: false })
 }
@@ -343,7 +348,7 @@ fn json_member(object: Expr, name: &str, ty: Type) -> Expr {
         Expr::Const(Datum::text(name), Type::plain(TypeId::TEXT)),
         Expr::Const(Datum::Null, Type::plain(ty.id)),
     ];
-    let member = Expr::Call { function: &json_record::MEMBER, args, ty: Type::plain(ty.id) };
+    let member = Expr::Call { function: &json_record::MEMBER, args, ty: Type { modifier: -1, ..ty } };
     match ty.modifier {
         -1 => member,
         _ => Expr::Length { arg: Box::new(member), ty, explicit: false },
@@ -354,15 +359,17 @@ fn json_member(object: Expr, name: &str, ty: Type) -> Expr {
 fn function_columns(call: &Expr, own_name: &Arc<str>, alias: Option<&Alias>) -> Vec<(Arc<str>, Type)> {
     let single = alias.map_or_else(|| own_name.clone(), |alias| Arc::from(&*alias.name.text));
     match call {
-        Expr::SetCall { function, ty, .. } => match function.body {
+        Expr::SetCall { function, .. } => match function.body {
             KernelBody::Set(_, columns) if columns.len() > 1 => {
                 columns.iter().map(|(name, ty)| (Arc::from(*name), Type::plain(*ty))).collect()
             }
             // A named output parameter, such as `value`, keeps its name despite a table alias.
-            KernelBody::Set(_, [(column, _)]) if *column != function.name => vec![(Arc::from(*column), *ty)],
-            _ => vec![(single, *ty)],
+            KernelBody::Set(_, [(column, _)]) if *column != function.name => {
+                vec![(Arc::from(*column), column_type(call))]
+            }
+            _ => vec![(single, column_type(call))],
         },
-        call => vec![(single, call.ty())],
+        call => vec![(single, column_type(call))],
     }
 }
 

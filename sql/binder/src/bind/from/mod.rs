@@ -14,7 +14,7 @@ pub(super) mod view;
 use std::sync::Arc;
 
 use cairn_sql_catalog::acl::Privileges;
-use cairn_sql_catalog::schema::{Column, Oid, Relation, Sequence, SystemRelation, Table};
+use cairn_sql_catalog::schema::{Oid, Relation, Sequence, SystemRelation, Table};
 use cairn_sql_catalog::system::activity::{LOCKS, shows_sessions};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
@@ -24,7 +24,6 @@ use self::join::bind_join;
 use self::sample::bind_sample_item;
 use self::view::{bind_view_dependency, bind_view_item, find_view_dependency, record_view_dependency};
 use super::access::{check_columns, record_read};
-use super::expr::user_types::domain_value_type;
 use super::namespace::resolve_relation;
 use super::query::{QueryMode, bind_subquery};
 use super::scope::{CteState, ScopeColumn, ScopeItem};
@@ -205,13 +204,6 @@ fn bind_table_item(
     Ok((FromItem::Table { rel, table: table.clone(), alias: shown }, scope))
 }
 
-fn type_of_column(binder: &Binder<'_>, column: &Column) -> Type {
-    match column.domain {
-        Some(domain) if column.notes.collation.is_none() => domain_value_type(binder, column.ty, domain),
-        _ => column.value(),
-    }
-}
-
 /// Returns the scope item of a table.
 pub(super) fn table_scope(
     binder: &Binder<'_>,
@@ -223,7 +215,7 @@ pub(super) fn table_scope(
     let columns = columns
         .map(|(index, column)| ScopeColumn {
             name: column.name.clone(),
-            expr: Expr::Column(rel, index, type_of_column(binder, column)),
+            expr: Expr::Column(rel, index, binder.catalog.column_type(column)),
             source: Some((table.oid, index as i16 + 1)),
         })
         .collect();

@@ -43,7 +43,8 @@ pub(super) fn bind_transition_table(
         ty: Type::plain(TypeId::RECORD.array().unwrap_or(TypeId::RECORD)),
     };
     let column = |(at, (_, column)): (usize, (usize, &Column))| {
-        let attribute = Attribute { name: column.name.clone(), ty: column.ty, domain: column.domain };
+        let attribute =
+            Attribute { name: column.name.clone(), ty: binder.catalog.column_type(column), domain: column.domain };
         ScopeColumn { expr: attribute_of(Expr::Column(rel, 0, ty), at, &attribute), name: attribute.name, source: None }
     };
     let columns = table.live_columns().enumerate().map(column).collect();

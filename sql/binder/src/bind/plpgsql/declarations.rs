@@ -5,10 +5,12 @@ use std::sync::Arc;
 use cairn_sql_parser::grammar::parse_expression;
 use cairn_sql_parser::parse;
 use cairn_sql_parser::position::strip;
+use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{SqlError, SqlState, Type};
 
 use super::BodyBinder;
 use crate::bind::expr::bind_expr;
+use crate::bind::expr::collation::is_collatable;
 use crate::bind::types::base_type;
 use crate::plpgsql::{Shape, TypeSpec, name_parts};
 use crate::tree::OutputColumn;
@@ -27,7 +29,7 @@ impl BodyBinder<'_> {
         let ty = match ty {
             TypeSpec::Known(id) => {
                 let (base, domain) = base_type(&self.binder(Vec::new()), Type::plain(*id))?;
-                base.of_domain(domain)
+                self.catalog.annotated_type(base, domain, None)
             }
             TypeSpec::Named(name) => self.named_type(name)?,
             TypeSpec::Variable(variable, None) => return Ok(earlier[*variable].clone()),
@@ -40,11 +42,15 @@ impl BodyBinder<'_> {
             TypeSpec::Column(text) => self.column_type(text)?,
             TypeSpec::Row(table) => match self.named_type(table) {
                 Ok(ty) if ty.id.is_record() => ty,
-                // System relations have no row type.
+                // A sequence has no row type.
                 _ => return Ok(Shape::of_columns(&self.columns(&format!("SELECT * FROM {table}"))?)),
             },
         };
-        Ok(self.shape_of_type(ty))
+        let collation = match ty.said.collation {
+            Collated::Explicit(declared) => Some(declared),
+            own => self.program.signature.input_collation.filter(|_| is_collatable(ty.id)).or(own.oid()),
+        };
+        Ok(self.shape_of_type(ty.collated(Collated::declared(collation))))
     }
 
     fn named_type(&self, name: &str) -> Result<Type, SqlError> {

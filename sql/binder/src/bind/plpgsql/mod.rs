@@ -167,7 +167,10 @@ impl<'a> BodyBinder<'a> {
             })?;
             columns = bound.columns.unwrap_or_default();
         }
-        let ((text, used), types) = (variables.as_parameters(text), variables.types());
+        let collation = |ty: Type| {
+            self.catalog.collation_text(ty.said.collation.oid().filter(|oid| self.catalog.has_locale(*oid))?, &[])
+        };
+        let ((text, used), types) = (variables.as_collated_parameters(text, &collation), variables.types());
         let (inputs, types) = used.into_iter().map(|at| (inputs[at], types[at])).unzip();
         Ok(BoundSql { text, inputs, types, dependencies, columns })
     }

@@ -66,7 +66,8 @@ pub(crate) struct PureNesting(Option<Rc<Level>>);
 struct Level {
     outer: PureNesting,
     oid: u32,
-    types: Vec<TypeId>,
+    /// The types and the collation of the arguments.
+    inputs: (Vec<TypeId>, Option<u32>),
     routine: Weak<PureRoutine>,
     /// The number of bodies bound for the outermost call.
     bodies: Rc<Cell<usize>>,
@@ -88,8 +89,8 @@ pub(crate) fn bind_pure_call(binder: &mut Binder<'_>, routine: &Routine, args: &
     if routine.definer || !routine.config.is_empty() || binder.definer().is_some() {
         return None;
     }
-    let types = routine.signature();
-    let enclosing = binder.pure_nesting.levels().find(|level| level.oid == routine.oid && level.types == types);
+    let inputs = (routine.signature(), routine.input_collation);
+    let enclosing = binder.pure_nesting.levels().find(|level| level.oid == routine.oid && level.inputs == inputs);
     let attached: Arc<dyn Any + Send + Sync> = match enclosing {
         // A strong reference would form a cycle.
         Some(level) => Arc::new(level.routine.clone()),
@@ -117,8 +118,8 @@ fn bind_routine(binder: &Binder<'_>, routine: &Routine) -> Option<Arc<PureRoutin
         return None;
     }
     let pure = Arc::new(PureRoutine::default());
-    let (outer, types) = (binder.pure_nesting.clone(), routine.signature());
-    let level = Level { outer, oid: routine.oid, types, routine: Arc::downgrade(&pure), bodies };
+    let (outer, inputs) = (binder.pure_nesting.clone(), (routine.signature(), routine.input_collation));
+    let level = Level { outer, oid: routine.oid, inputs, routine: Arc::downgrade(&pure), bodies };
     let nesting = PureNesting(Some(Rc::new(level)));
     let body = BodyBinder { nesting, ..BodyBinder::new(binder.catalog, binder.settings, binder.context, &program) };
     let shapes = body.declared_shapes().ok()?;

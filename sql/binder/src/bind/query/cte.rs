@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::collation::DEFAULT;
 use cairn_sql_types::{SqlError, SqlState, Type};
 
 use super::search_cycle::expand_search_cycle;
 use super::setop::{target_pos, unify_operands};
 use super::{QueryMode, bind_subquery};
+use crate::bind::expr::collation::collation_name;
 use crate::bind::scope::{CteState, ScopeCte};
 use crate::bind::{Binder, bind_statement, error_at, type_name};
 use crate::tree::{Body, Cte, CteId, OutputColumn, Query, SetKind, Subquery};
@@ -194,6 +196,7 @@ fn check_recursive(item: &ast::Cte, left: &ast::Query) -> Result<(), SqlError> {
     }
     let clause = match () {
         () if !syntax.order_by.is_empty() => "ORDER BY",
+        () if syntax.with.is_some() => "WITH",
         () if syntax.offset.is_some() => "OFFSET",
         () if syntax.limit.is_some() => "LIMIT",
         () if !syntax.locking.is_empty() => "FOR UPDATE/SHARE",
@@ -218,6 +221,18 @@ fn recursive_union(
     for (index, (before, after)) in before.iter().zip(&base.columns).enumerate() {
         if before.id != after.ty.id {
             return Err(recursive_type_mismatch(item, index, before, &after.ty, target_pos(left, index)));
+        }
+        let [own, overall] = [before, &after.ty].map(|ty| ty.said.collation.oid().unwrap_or(DEFAULT));
+        if own != overall && (binder.catalog.has_locale(own) || binder.catalog.has_locale(overall)) {
+            let message = format!(
+                "recursive query \"{}\" column {} has collation \"{}\" in non-recursive term but collation \"{}\" overall",
+                item.name.text,
+                index + 1,
+                collation_name(binder, own),
+                collation_name(binder, overall)
+            );
+            return Err(error_at(SqlState::of(b"42P21"), message, target_pos(left, index))
+                .hint("Use the COLLATE clause to set the collation of the non-recursive term."));
         }
     }
     let columns = base.columns.iter().zip(names);

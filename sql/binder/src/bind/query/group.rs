@@ -10,6 +10,7 @@ use super::direct_args::AggregateResults;
 use super::order::{check_groupable, named_target, position_target};
 use super::select::TargetEntry;
 use crate::bind::expr::bind_value;
+use crate::bind::expr::collation::expr_collation;
 use crate::bind::scope::find_unqualified;
 use crate::bind::{Binder, Clause, error_at};
 use crate::tree::{Expr, ExprSort, FrameBound, FromItem, Grouping, RelId, Select};
@@ -210,7 +211,7 @@ pub(super) fn rewrite_grouped_exprs(
     stage.results = stage.direct_arguments()?;
     for (index, target) in select.targets.iter_mut().enumerate() {
         match targets.iter().position(|known| *known == Some(index)) {
-            Some(key) => target.expr = Expr::Group(key, target.expr.ty()),
+            Some(key) => target.expr = group_reference(key, &target.expr),
             None => stage.rewrite(&mut target.expr)?,
         }
     }
@@ -262,7 +263,7 @@ impl GroupRewriter<'_, '_> {
         if !matches!(expr, Expr::Const(..) | Expr::Param(..))
             && let Some(index) = self.grouping.keys.iter().position(|key| crate::walk::alike(key, &expr))
         {
-            return Ok(Expr::Group(index, expr.ty()));
+            return Ok(group_reference(index, &expr));
         }
         match &expr {
             Expr::Column(rel, column, ty) if self.rels.contains(rel) => {
@@ -373,6 +374,11 @@ impl GroupRewriter<'_, '_> {
             None => error,
         }
     }
+}
+
+/// Builds the reference that replaces an expression that is a group key. It has the expression's collation.
+fn group_reference(key: usize, expr: &Expr) -> Expr {
+    Expr::Group(key, expr_collation(expr).note(expr.ty()))
 }
 
 /// Returns the 42803 error for an argument of GROUPING that is not a key.

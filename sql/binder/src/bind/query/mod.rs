@@ -3,6 +3,7 @@
 //! Each query is bound in its own level of the scope. A bound [`Subquery`] lists the columns of enclosing queries that
 //! it uses.
 
+mod collated_order;
 pub(super) mod cte;
 pub(super) mod direct_args;
 pub(super) mod group;
@@ -73,6 +74,9 @@ fn bind_query_in_level(binder: &mut Binder<'_>, syntax: &ast::Query, mode: Query
             bind_set_operation(binder, syntax, *kind, *all, left, right, mode)?
         }
     };
+    if !matches!(query.body, Body::Select(_)) && !query.order_by.is_empty() {
+        query = collated_order::sort_in_outer_query(binder, query)?;
+    }
     count_references(binder, &mut with);
     query.with = with;
     if !syntax.locking.is_empty() {

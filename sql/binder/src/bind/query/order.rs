@@ -4,6 +4,7 @@ use cairn_sql_types::{SqlError, SqlState, TypeId};
 
 use super::select::TargetEntry;
 use crate::bind::expr::collation::check_one_collation;
+use crate::bind::expr::locale::linguistic_collation;
 use crate::bind::expr::{bind_value, leftmost_pos};
 use crate::bind::{Binder, Clause, error_at, type_name};
 use crate::tree::{Expr, OutputColumn, SortKey};
@@ -75,10 +76,13 @@ fn expression_target(
     targets: &mut Vec<TargetEntry>,
 ) -> Result<usize, SqlError> {
     let expr = bind_value(binder, syntax)?;
-    if let Some(index) = targets.iter().position(|target| crate::walk::same(&target.expr, &expr)) {
+    let collation = |expr: &Expr| linguistic_collation(binder, std::slice::from_ref(expr));
+    let is_same =
+        |target: &TargetEntry| crate::walk::same(&target.expr, &expr) && collation(&target.expr) == collation(&expr);
+    if let Some(index) = targets.iter().position(is_same) {
         return Ok(index);
     }
-    targets.push(TargetEntry { expr, name: "?column?".into(), source: None, hidden: true, pos: syntax.pos });
+    targets.push(TargetEntry { expr, name: "?column?".into(), source: None, hidden: true, pos: leftmost_pos(syntax) });
     Ok(targets.len() - 1)
 }
 

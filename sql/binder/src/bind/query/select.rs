@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::{SqlError, SqlState};
 
+use super::collated_order::{add_sort_keys, sort_in_outer_query};
 use super::group::{bind_group_by, rewrite_grouped_exprs};
 use super::locking::bind_locking;
 use super::order::{bind_order_by, check_groupable, sort_target};
@@ -52,10 +53,11 @@ pub(super) fn bind_select(
         Some(having) => Some(binder.in_clause(Clause::Having, |binder| bind_condition(binder, having, "HAVING"))?),
         None => None,
     };
-    let order_by = bind_order_by(binder, &syntax.order_by, &mut targets)?;
+    let mut order_by = bind_order_by(binder, &syntax.order_by, &mut targets)?;
     let (keys, sets) = bind_group_by(binder, &select.group_by, select.group_distinct, &targets)?;
     let (keys, key_targets) = keys.into_parts();
-    let distinct = bind_distinct(binder, &select.distinct, &order_by, &mut targets)?;
+    let mut distinct = bind_distinct(binder, &select.distinct, &order_by, &mut targets)?;
+    let has_sort_keys = add_sort_keys(binder, &mut order_by, &mut distinct, &mut targets)?;
     let columns = output_columns(&targets);
     let mut bound = Select { from, filter, grouping: None, having, windows: Vec::new(), targets: Vec::new(), distinct };
     let grouped = !select.group_by.is_empty() || bound.having.is_some() || !binder.level().aggregates.is_empty();
@@ -72,7 +74,7 @@ pub(super) fn bind_select(
     bind_limit(binder, syntax, &mut query)?;
     bind_locking(binder, syntax, &mut query)?;
     crate::bind::row_security::reads::secure_select(binder, &mut query, place)?;
-    Ok(query)
+    if has_sort_keys { Ok(query) } else { sort_in_outer_query(binder, query) }
 }
 
 fn bind_distinct(

@@ -2,10 +2,12 @@
 //!
 //! The session prepares each statement of a routine like any other text, so the plan cache and revalidation apply to
 //! it. A comment before the statement names the routine ([`routine_statement_text`]). The routine's input parameters
-//! are then the statement's parameters, and a name that matches no column refers to one of them.
+//! are then the statement's parameters, and a name that matches no column refers to one of them. A second comment names
+//! the arguments' collation if it has a locale.
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::collation::{parse_stored_name, stored_name};
 use cairn_sql_catalog::routine::{Routine, parse_stored_qualifier, stored_qualifier};
 use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
@@ -24,7 +26,8 @@ const RESULT: &str = " result";
 /// Returns the text to prepare for a statement of a SQL routine. The parameter types are the routine's input types.
 /// If `is_result` is set, the statement returns one column: the routine's result, or an element of its set.
 pub fn routine_statement_text(routine: &Routine, statement: &str, is_result: bool) -> String {
-    format!("/*{}{}*/{statement}", stored_qualifier(routine.oid()), if is_result { RESULT } else { "" })
+    let collation = routine.input_collation.map_or_else(String::new, |oid| format!("/*{}*/", stored_name(oid)));
+    format!("/*{}{}*/{collation}{statement}", stored_qualifier(routine.oid()), if is_result { RESULT } else { "" })
 }
 
 /// Returns the routine whose statement this text is, and whether the statement computes its result.
@@ -43,6 +46,10 @@ pub(super) fn enter_body(binder: &mut Binder<'_>, text: &str) -> Result<bool, Sq
     let types = (1..=declared.inputs().count()).map(|number| Ok(binder.params.reference(number as u32, 0)?.1.id));
     let types = types.collect::<Result<Vec<_>, SqlError>>()?;
     binder.routines.body_of = Some(Arc::new(declared.with_input_types(&types)?));
+    if let Some(collation) = text.split("*/").nth(1).and_then(|comment| parse_stored_name(comment.strip_prefix("/*")?))
+    {
+        binder.params.set_collation(collation);
+    }
     Ok(is_result)
 }
 

@@ -12,15 +12,18 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::collation::DEFAULT;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::routine::{Language, Parameter, Routine};
 use cairn_sql_types::kernel::Volatility;
+use cairn_sql_types::ty::Collated;
 use cairn_sql_types::user::Attribute;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use super::resolve::ResolvedRoutine;
 use super::result::{coerce_fields, is_whole_row, result_value, returns_row};
 use crate::bind::expr::bind_expr;
+use crate::bind::expr::collation::{CollationState, common_collation, expr_collation, is_collatable, with_collation};
 use crate::bind::from::make_scope_item;
 use crate::bind::query::{QueryMode, bind_subquery};
 use crate::bind::scope::{Level, ScopeColumn};
@@ -117,7 +120,21 @@ pub(super) fn inline_scalar(binder: &mut Binder<'_>, call: &ResolvedRoutine) -> 
         }
         result_value(binder, routine, vec![value]).map(Some)
     })?;
+    let value = value.map(|value| with_result_collation(binder, value, common_collation(args)));
     Ok(value.map(|value| if routine.strict { add_null_guard(args, value) } else { value }))
+}
+
+/// Gives the result of an inlined body the collation that the result of a call would have, unless its domain has one.
+fn with_result_collation(binder: &Binder<'_>, value: Expr, collation: CollationState) -> Expr {
+    let ty = value.ty();
+    let has_locale = |state: CollationState| state.oid().is_some_and(|oid| binder.catalog.has_locale(oid));
+    match is_collatable(ty.id)
+        && ty.said.domain.is_none()
+        && (has_locale(collation) || has_locale(expr_collation(&value)))
+    {
+        true => with_collation(value, collation.note(ty).said.collation),
+        false => value,
+    }
 }
 
 /// Wraps an inlined body so that it yields NULL if one of `args` is NULL.
@@ -164,7 +181,13 @@ pub(crate) fn inline_query(
             Some(fields) => coerce_fields(binder, routine, fields, columns)?,
             None => vec![result_value(binder, routine, columns)?],
         };
-        Ok(Some((subquery, values)))
+        let collation = |at: usize| match fields {
+            Some(fields) => expr_collation(&Expr::Element(fields[at].ty)),
+            None => CollationState::Implicit(routine.input_collation.unwrap_or(DEFAULT), None),
+        };
+        let values =
+            values.into_iter().enumerate().map(|(at, value)| with_result_collation(binder, value, collation(at)));
+        Ok(Some((subquery, values.collect())))
     })
 }
 
@@ -179,8 +202,12 @@ fn in_body<T>(
     binder.stack.check()?;
     let routine = &call.routine;
     let columns = routine.inputs().zip(&call.args);
+    let value = |arg: &Expr| match routine.input_collation.filter(|_| is_collatable(arg.ty().id)) {
+        Some(collation) => with_collation(arg.clone(), Collated::Implicit(collation)),
+        None => arg.clone(),
+    };
     let columns =
-        columns.map(|(own, arg)| ScopeColumn { name: own.name.as_str().into(), expr: arg.clone(), source: None });
+        columns.map(|(own, arg)| ScopeColumn { name: own.name.as_str().into(), expr: value(arg), source: None });
     let rel = binder.new_rel();
     let item = make_scope_item(binder, rel, &routine.name.as_str().into(), None, columns.collect(), None)?;
     binder.levels.push(Level { items: vec![item], ..Level::default() });

@@ -173,6 +173,7 @@ fn make_call(binder: &mut Binder<'_>, routine: &Routine, args: Vec<Expr>) -> Res
         if binder.catalog.routine(routine.oid()).is_some_and(|declared| declared.is_polymorphic()) {
             args.push(types_constant(routine.signature())?);
         }
+        args.extend(routine.input_collation.map(|oid| Expr::Const(Datum::Oid(oid), Type::plain(TypeId::OID))));
     }
     let ty = result_type(binder, routine)?;
     let role = binder.definer();

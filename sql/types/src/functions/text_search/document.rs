@@ -6,7 +6,7 @@ use crate::error::{SqlError, SqlState};
 use crate::functions::args::{Answer, Arg};
 use crate::functions::declare::{functions, raw};
 use crate::functions::json::{Value, write_string};
-use crate::kernel::{Body, EvalContext};
+use crate::kernel::EvalContext;
 use crate::large;
 use crate::text_search::headline::headline;
 use crate::text_search::headline_options::Options;
@@ -128,10 +128,6 @@ fn highlight<const DOCUMENT: u8>(context: &EvalContext<'_>, args: &[Datum]) -> R
     out.answer()
 }
 
-/// The body of the trigger functions outside a trigger. `cairn-sql-plpgsql` implements them as triggers.
-const TRIGGER_ONLY: Body =
-    raw(|_, _| Err(SqlError::unsupported_message("trigger functions can only be called as triggers")));
-
 functions! {
     3745 to_tsvector(REGCONFIG, TEXT) -> TSVECTOR = raw(of_text);
     3749 to_tsvector(TEXT) -> TSVECTOR [stable] = raw(of_text);
@@ -155,6 +151,4 @@ functions! {
     4206 ts_headline(REGCONFIG, JSON, TSQUERY) -> JSON = raw(highlight::<JSON>);
     4207 ts_headline(JSON, TSQUERY, TEXT) -> JSON [stable] = raw(highlight::<JSON>);
     4208 ts_headline(JSON, TSQUERY) -> JSON [stable] = raw(highlight::<JSON>);
-    3752 tsvector_update_trigger() -> TRIGGER [volatile, lax] = TRIGGER_ONLY;
-    3753 tsvector_update_trigger_column() -> TRIGGER [volatile, lax] = TRIGGER_ONLY;
 }

@@ -1,0 +1,125 @@
+//! Linguistic collations, implemented with ICU sort keys.
+//!
+//! Executors and indexes compare text only by its bytes. To order by a locale, the binder wraps each operand in
+//! [`SORT_KEY`], whose result is text that has the locale's order:
+//!
+//! ```text
+//!   ICU's sort key, with byte b as the character b + 2 | U+0001 | the value
+//! ```
+//! The value breaks ties, so two keys are equal only if their values are. All collations are therefore deterministic,
+//! and equality, hashing and uniqueness need no sort keys.
+
+mod ctype;
+mod locale;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+pub use ctype::{IN_LOCALE, depends_on_locale};
+pub use locale::{from_icu_name, from_libc_name, is_byte_order};
+
+use crate::compare::unpadded;
+use crate::datum::{Array, Datum};
+use crate::error::SqlError;
+use crate::functions::declare::{Row, raw, typed};
+use crate::functions::lower;
+use crate::kernel::{EvalContext, Function};
+use crate::ty::TypeId;
+
+/// The version of the sort keys. It must change whenever a key can, because indexes store keys.
+pub const VERSION: &str = "icu4x-2.4.1";
+
+/// Ends ICU's part of a key, and sorts before each character of that part.
+const SEPARATOR: char = '\u{1}';
+
+const VALUE_AND_LOCALE: &[TypeId] = &[TypeId::ANY, TypeId::TEXT];
+
+/// `(value, locale)`: the sort key of a string, or an array of the keys of an array's elements.
+pub static SORT_KEY: Function = Row::new(0, "sort_key", VALUE_AND_LOCALE, TypeId::ANYELEMENT, typed(call::<false>)).0;
+
+/// Like [`SORT_KEY`], but retains the padding of `char(n)` and the case of `citext`, for [`KEY_VALUE`].
+pub static LOSSLESS_SORT_KEY: Function =
+    Row::new(0, "lossless_sort_key", VALUE_AND_LOCALE, TypeId::ANYELEMENT, typed(call::<true>)).0;
+
+/// `(key, type)`: the value from which a sort key was computed.
+pub static KEY_VALUE: Function =
+    Row::new(0, "sort_key_value", &[TypeId::ANY, TypeId::OID], TypeId::ANYELEMENT, raw(key_value)).0;
+
+/// Returns whether a function on strings orders them itself, and so supports only byte order.
+pub fn compares_strings(function: &Function) -> bool {
+    ["cmp", "_larger", "_smaller", "width_bucket"].iter().any(|suffix| function.name.ends_with(suffix))
+}
+
+/// Evaluates [`SORT_KEY`] for a value of type `ty`.
+pub fn sort_key(value: &Datum, ty: TypeId, locale: &str) -> Result<Datum, SqlError> {
+    encode(value, ty, locale, false)
+}
+
+fn call<const LOSSLESS: bool>(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, SqlError> {
+    let ([ty, _], [value, Datum::Text(locale)]) = (types, args) else {
+        return Err(SqlError::internal("invalid arguments to sort_key"));
+    };
+    if let Datum::Text(text) = value {
+        context.host.grow(4 * text.len())?;
+    }
+    encode(value, *ty, locale, LOSSLESS)
+}
+
+fn encode(value: &Datum, ty: TypeId, locale: &str, lossless: bool) -> Result<Datum, SqlError> {
+    let (locale, ty) = (locale::load(locale)?, ty.element().unwrap_or(ty));
+    Ok(map_strings(value, TypeId::TEXT, &|text| {
+        let compared: Cow<'_, str> = match ty {
+            TypeId::BPCHAR => unpadded(text).into(),
+            TypeId::CITEXT => lower(text).into(),
+            _ => text.into(),
+        };
+        let mut weights: Vec<u8> = Vec::with_capacity(2 * text.len() + 8);
+        let Ok(()) = locale.collator.write_sort_key_to(&compared, &mut weights);
+        let mut key = String::with_capacity(2 * weights.len() + text.len());
+        key.extend(weights.iter().filter_map(|byte| char::from_u32(u32::from(*byte) + 2)));
+        key.push(SEPARATOR);
+        key.push_str(if lossless { text } else { &compared });
+        Datum::text(key)
+    }))
+}
+
+fn key_value(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
+    let [key, Datum::Oid(ty)] = args else { return Err(SqlError::internal("invalid arguments to sort_key_value")) };
+    let element = TypeId(*ty).element().unwrap_or(TypeId::TEXT);
+    Ok(map_strings(key, element, &|key| Datum::text(key.split_once(SEPARATOR).map_or(key, |(_, value)| value))))
+}
+
+/// Converts a string, or each string of an array. The new array's elements have the type `element`.
+fn map_strings(value: &Datum, element: TypeId, convert: &dyn Fn(&str) -> Datum) -> Datum {
+    match value {
+        Datum::Text(text) => convert(text),
+        Datum::Array(array) => {
+            let elements = array.elements.iter().map(|value| map_strings(value, element, convert)).collect();
+            Datum::Array(Arc::new(Array { element, dimensions: array.dimensions.clone(), elements }))
+        }
+        other => other.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::compare::compare;
+
+    #[test]
+    fn the_version_is_that_of_the_library() {
+        let pinned = format!("icu_collator = \"={}\"", VERSION.trim_start_matches("icu4x-"));
+        assert!(include_str!("../../../../Cargo.toml").contains(&pinned));
+    }
+
+    proptest! {
+        #[test]
+        fn keys_are_ordered_by_the_collator_and_then_by_bytes(a in "[aAbäß1 \u{1}-]{0,6}", b in "[aAbäß1 \u{1}-]{0,6}") {
+            let key = |text: &str| sort_key(&Datum::text(text), TypeId::TEXT, "de").unwrap();
+            let expected = locale::load("de").unwrap().collator.compare(&a, &b).then(a.cmp(&b));
+            prop_assert_eq!(compare(TypeId::TEXT, &key(&a), &key(&b)), expected);
+        }
+    }
+}
