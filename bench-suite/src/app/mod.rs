@@ -40,7 +40,7 @@ const POSTGRES_SETTINGS: &str = "set jit = off; set random_page_cost = 1.1";
 /// Options of the workload.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// Size of the shop. Scale 1 has 100,000 customers and 1.7 million rows.
+    /// Size of the shop. Scale 1 has 100,000 customers and 1.9 million rows.
     #[arg(long, default_value_t = 1.0)]
     pub scale: f64,
     /// Runs only the statements whose names contain one of these texts.

@@ -15,6 +15,10 @@ create table price_band (low int primary key, high int not null, name text not n
 create table job (id int primary key, queue text not null, run_at timestamptz not null, done boolean not null);
 create table audit (id bigserial primary key, order_id int, note text);
 create table cart (customer_id int, product_id int, quantity int not null, primary key (customer_id, product_id));
+create table review (id int primary key, words tsvector not null);
+create table visit (id int primary key, page text not null) partition by range (id);
+do $$ begin for i in 0..({customers} - 1) / 100 loop execute format(
+    'create table visit_%s partition of visit for values from (%s) to (%s)', i, i * 100 + 1, i * 100 + 101); end loop; end $$;
 
 insert into country select g, 'country ' || g from generate_series(1, 200) g;
 insert into category select g, nullif(g / 4, 0), 'category ' || g from generate_series(1, {customers} / 5) g;
@@ -37,7 +41,14 @@ insert into price_band select g * 10, g * 10 + 9, 'band ' || g from generate_ser
 insert into job
     select g, 'q' || g % 5, timestamptz '2025-01-01' + g * interval '1 s', g <= {customers} * 2 - {customers} / 20
     from generate_series(1, {customers} * 2) g;
+insert into review
+    select g, to_tsvector('english', format('The %s of model%s was %s', (array['delivery', 'colour', 'price'])[1 + g % 3],
+        g % ({customers} / 50), (array['great', 'disappointing', 'as promised', 'a surprise'])[1 + g % 4]))
+    from generate_series(1, {customers}) g;
+insert into visit select g, '/product/' || g from generate_series(1, {customers}) g;
 
+create index on review using gin (words);
+create index on customer (name collate "en-x-icu");
 create index on category (parent_id);
 create index on customer (lower(email));
 create index on customer (country_id);

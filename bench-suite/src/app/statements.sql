@@ -140,6 +140,13 @@ select id from product where attrs @> '{"sku": "S{n}"}';
 select id from product where tags && array['t' || {n} / 20] order by id;
 -- ILIKE with trigrams
 select id from product where title ilike '%' || substr(md5(({n} * 7)::text), 5, 8) || '%' order by id;
+-- ranked text search
+select id from review, websearch_to_tsquery('english', 'deliveries model' || {n} / 50) q where words @@ q
+order by ts_rank(words, q) desc, id limit 10;
+-- row of a partitioned table
+select page from visit where id = {n};
+-- page in collated order
+select id from customer where name collate "en-x-icu" > md5({n}::text) order by name collate "en-x-icu" limit 20;
 -- count of all
 select count(*) from orders where status = 'paid';
 -- report by month
@@ -147,12 +154,12 @@ select date_trunc('month', o.placed_at), sum(i.quantity * p.price)
 from orders o join item i on i.order_id = o.id join product p on p.id = i.product_id group by 1 order by 1;
 -- function on 100 rows
 select sum(with_tax(price)) from product where id between {n} and {n} + 99;
--- function on 5,000 rows
-select sum(with_tax(price)) from product where id between {n} and {n} + 4999;
+-- function on all products
+select sum(with_tax(price)) from product;
 -- function with a query
 select id, order_count(id) from customer where id between {n} and {n} + 24 order by id;
 -- PL/pgSQL loop
-select sum_to(100000);
+select sum_to({customers} * 10);
 -- take a job
 update job set done = true
 where id = (select id from job where queue = 'q1' and not done order by run_at limit 1 for update skip locked) returning id;
