@@ -57,7 +57,10 @@ fn a_child_cannot_evade_the_search_by_changing_its_key() {
     thread::scope(|scope| {
         let moving = scope.spawn(move || {
             for id in [30_000, -30_000].into_iter().cycle().take(200) {
-                mover.ok(&format!("update child set id = -id where id = {id}"));
+                // The update is the victim if the search reaches the row before the update locks the parent.
+                while let Err(failure) = mover.query(&format!("update child set id = -id where id = {id}")) {
+                    assert_eq!(failure.code, "40P01");
+                }
             }
         });
         while !moving.is_finished() {

@@ -269,7 +269,12 @@ impl Writer<'_> {
     ) -> Result<Referring, Stop> {
         let batch = self.referring_after(reference, old, true, after)?;
         if let Some(key) = batch.keys.first() {
-            self.lock_check(self.shape(reference.child).table.space, key, LockMode::KeyShare)?;
+            match self.lock_check(self.shape(reference.child).table.space, key, LockMode::KeyShare) {
+                // A child that changes its primary key waits for this search ([`Event::MovedChild`]), and still counts.
+                Err(Stop::Error(error))
+                    if reference.index.is_none() && error.state() == cairn_sql_types::SqlState::DEADLOCK_DETECTED => {}
+                locked => locked?,
+            }
         }
         Ok(batch)
     }
