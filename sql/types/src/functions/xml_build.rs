@@ -236,7 +236,7 @@ functions! {
     9000030 xmlelement(ANY) -> XML [stable, lax, variadic] = typed(element);
     9000031 xmlforest(ANY) -> XML [stable, lax, variadic] = typed(forest);
     9000032 xmlconcat(XML_ARRAY) -> XML [variadic] = f!(|parts: &Array| concatenated(parts));
-    9000033 xmlroot(XML, TEXT, INT4) -> XML [lax] = f!(|text: Option<&str>, version: Option<&str>, standalone: i32| text.map(|text| root(text, version, standalone)));
+    9000033 xmlroot(XML, TEXT, INT4) -> XML [lax] = f!(|text: Option<&str>, version: Option<&str>, standalone: Option<i32>| text.zip(standalone).map(|(text, standalone)| root(text, version, standalone)));
     9000034 xmlpi(TEXT) -> XML = f!(|name: &str| instruction(name, None));
     9000035 xmlpi(TEXT, TEXT) -> XML = f!(|name: &str, content: &str| instruction(name, Some(content)));
     9000036 xmlparse(TEXT, BOOL) -> XML = f!(|text: &str, document: bool| parsed(text, document));
