@@ -14,7 +14,13 @@ LIBRARY := libcairn_c.so
 # The test build (.cargo/fast.toml) shares dependencies with the release build but has its own output directory.
 # The deliberate bugs are compiled in but disabled, so that their tests need no second build.
 FAST := CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/fast cargo
-FAST_OPTIONS := --config .cargo/fast.toml --release --workspace \
+FAST_CONFIG := .cargo/fast.toml
+# CI compiles each crate once. Without incremental compilation and line tables, that takes a third less time.
+ifdef CI
+FAST_CONFIG := target/fast-ci.toml
+$(shell mkdir -p target && sed 's/incremental = true, codegen-units = 256/debug = false, codegen-units = 1/' .cargo/fast.toml >$(FAST_CONFIG))
+endif
+FAST_OPTIONS := --config $(FAST_CONFIG) --release --workspace \
 	--features cairn-negative/deliberate-bugs,cairn-sim-tiers/deliberate-bugs
 FAST_CAIRN := $(CARGO_TARGET_DIR)/fast/release/cairn
 NEXTEST := CAIRN_BIN=$(FAST_CAIRN) $(FAST) nextest run $(FAST_OPTIONS)
