@@ -78,6 +78,8 @@ pub struct BindSettings {
     pub check_bodies: bool,
     /// `row_security`
     pub row_security: bool,
+    /// The table whose expired rows the session deletes. Neither expiry nor policies hide its rows.
+    pub expiring_table: Option<Oid>,
     /// Access to server files. `None` on a thread that must not block.
     pub files: Option<Arc<dyn Files>>,
     /// The running trigger and its table, if the statement can read the trigger's transition tables.
@@ -102,6 +104,7 @@ impl Default for BindSettings {
             temporary: Oid::temporary_schema(1),
             check_bodies: true,
             row_security: true,
+            expiring_table: None,
             files: None,
             transition_tables: None,
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_parser::plpgsql::Block;
+use cairn_sql_parser::plugin::PluginCommand;
 use cairn_sql_parser::utility::PlainUtility;
 use cairn_sql_types::Type;
 
@@ -210,6 +211,8 @@ pub enum Utility {
     AlterSystem(DefaultsChange),
     /// BACKUP, with the directory after TO.
     Backup(Option<String>),
+    /// CREATE, ALTER and DROP PLUGIN
+    Plugin(Arc<PluginCommand>),
 }
 
 impl From<&PlainUtility> for Utility {
@@ -235,6 +238,7 @@ impl From<&PlainUtility> for Utility {
             PlainUtility::Database(command) => Utility::Database(command),
             PlainUtility::Role(command) => Utility::Role(command),
             PlainUtility::AlterSystem(change) => Utility::AlterSystem(change),
+            PlainUtility::Plugin(command) => Utility::Plugin(command),
             PlainUtility::Backup(directory) => Utility::Backup(directory),
             PlainUtility::SetDefaults { database, role, change } => Utility::SetDefaults { database, role, change },
         }

@@ -167,6 +167,10 @@ pub enum Language {
     Sql,
     /// PL/pgSQL.
     Plpgsql,
+    /// A WebAssembly module without imports, in base64 or in the text format.
+    Wasm,
+    /// A handler of a plugin, as `plugin.handler`.
+    Plugin,
 }
 
 impl Language {
@@ -175,6 +179,8 @@ impl Language {
         match self {
             Self::Sql => "sql",
             Self::Plpgsql => "plpgsql",
+            Self::Wasm => "wasm",
+            Self::Plugin => "plugin",
         }
     }
 
@@ -183,7 +189,14 @@ impl Language {
         match self {
             Self::Sql => Oid(14),
             Self::Plpgsql => Oid(13_563),
+            Self::Wasm => Oid(16_190),
+            Self::Plugin => Oid(16_191),
         }
+    }
+
+    /// Returns whether the plugin host runs the routines of this language.
+    pub fn is_external(self) -> bool {
+        matches!(self, Self::Wasm | Self::Plugin)
     }
 
     fn is_sql(&self) -> bool {

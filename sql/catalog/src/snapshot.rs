@@ -25,6 +25,8 @@ pub struct Catalog {
     pub version: u64,
     /// The database that the catalog belongs to.
     pub home: CatalogLocation,
+    /// In a past catalog, the `timestamptz` at which rows are tested for expiry.
+    pub expiry_time: Option<i64>,
     schemas: SharedMap<Oid, Arc<Schema>>,
     schema_names: SharedMap<Arc<str>, Oid>,
     relations: SharedMap<Oid, Relation>,

@@ -58,6 +58,7 @@ fn authorize_utility(backend: &Backend, utility: &Utility) -> Checked {
             authorize_defaults(backend, database.as_deref(), role.as_deref(), change)
         }
         Utility::AlterSystem(_) => authorize_superuser(backend, "ALTER SYSTEM"),
+        Utility::Plugin(command) => authorize_superuser(backend, command.tag()),
         Utility::Backup(directory) => {
             authorize_superuser(backend, "BACKUP")?;
             if directory.is_some() { check_file_access(backend) } else { Ok(()) }

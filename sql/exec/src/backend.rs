@@ -1,10 +1,13 @@
 //! The backend: the execution state of one connection, which consists of its transaction, settings and locks.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_base::LogIndex;
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::functions::OWNER;
 use cairn_sql_short::Scratch;
 use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::memory_quota::SessionMemory;
@@ -13,7 +16,7 @@ use cairn_txn::ReadView;
 use tokio::sync::Notify;
 
 use crate::audit::{self, SessionAudit};
-use crate::auth::current_role::{IS_SUPERUSER, compute_identity};
+use crate::auth::current_role::{CachedStamp, IS_SUPERUSER, compute_identity};
 use crate::auth::parameters::check_parameter;
 use crate::cancel::CancelFlag;
 use crate::client::Severity;
@@ -134,6 +137,11 @@ pub struct Backend {
     pub consecutive_reads: u32,
     /// An internal statement is being bound, with the privileges of the bootstrap superuser.
     pub binds_as_owner: bool,
+    /// The table whose expired rows this internal session deletes. It sees all rows of that table.
+    pub expiring_table: Option<Oid>,
+    pub(crate) privileges_stamp: RefCell<Option<CachedStamp>>,
+    /// The state of the plugin host, once the session has called it.
+    pub plugin_state: Option<Rc<dyn Any>>,
     /// Runs nested statements, commands and routines.
     pub dispatcher: &'static dyn Dispatcher,
     /// Reaches tables on other replica sets.
@@ -165,6 +173,37 @@ impl Backend {
         let role = core.login_role(&info.user)?;
         let database = core.find_database(&database_name, &info.user)?;
         core.check_connect_privilege(role, &database, &database_name)?;
+        Self::open_as(core, info, role, database, database_name)
+    }
+
+    /// Opens a session for the server's own work. The role needs neither LOGIN nor CONNECT.
+    pub fn open_internal(
+        core: &Rc<Core>,
+        database: Oid,
+        role: Oid,
+        settings: &[(&str, &str)],
+    ) -> Result<Self, SqlError> {
+        let dropped = |kind| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("the {kind} has been dropped"));
+        let user = core.shared.borrow().role_by_oid(role).map(|role| role.name.clone());
+        let info = ConnectInfo {
+            user: user.or_else(|| (role == OWNER).then(|| core.config.owner.clone())).ok_or_else(|| dropped("role"))?,
+            database: None,
+            settings: settings.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            origin: Origin::default(),
+            process: (core.next_random() >> 34) as i32 | 1 << 30,
+            cancel: CancelFlag::default(),
+        };
+        let found = core.databases.borrow().get(&database).cloned().ok_or_else(|| dropped("database"))?;
+        Self::open_as(core.clone(), info, role, found, core.database_name(database))
+    }
+
+    fn open_as(
+        core: Rc<Core>,
+        info: ConnectInfo,
+        role: Oid,
+        database: Rc<Database>,
+        database_name: String,
+    ) -> Result<Self, SqlError> {
         let mut settings = core.settings.clone();
         settings.database.clone_from(&database_name);
         settings.use_ctype(database.catalog_spaces.ascii_ctype);
@@ -220,6 +259,9 @@ impl Backend {
             remote_state: remote.new_state(),
             audit: SessionAudit::default(),
             binds_as_owner: false,
+            expiring_table: None,
+            plugin_state: None,
+            privileges_stamp: RefCell::default(),
             database,
             activity,
             core,
@@ -266,6 +308,11 @@ impl Backend {
         let user = &self.activity.user;
         self.memory = self.core.role_counters.open_session(MemoryOwner::RemoteUser(user.clone()), user);
         self.core.backends.set_memory(self.process, self.memory.clone());
+    }
+
+    /// Returns whether this is a participant session.
+    pub fn is_participant(&self) -> bool {
+        self.activity.participant.get()
     }
 
     /// Denies the session the server's files, even if this instance's configuration allows them.

@@ -10,7 +10,7 @@
 //!   distributed      coordinator, rebalancer         implements Remote
 //!   commands         DDL, roles, COPY
 //!   plpgsql          interpreter, trigger driver
-//!   exec             this crate; calls upward only through Dispatcher and Remote
+//!   exec             this crate; calls upward only through Dispatcher, Remote and PluginHost
 //! ```
 //!
 //! **Invariants**
@@ -42,6 +42,7 @@ pub mod functions;
 pub mod layers;
 pub mod names;
 pub mod plan;
+pub mod plugins;
 pub mod quota;
 pub mod remote;
 pub mod settings;

@@ -35,6 +35,7 @@ pub mod lexer;
 mod notice;
 mod parameterize;
 pub mod plpgsql;
+pub mod plugin;
 pub mod position;
 pub mod stack;
 pub mod utility;

@@ -7,6 +7,7 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState};
 
 use crate::plpgsql::Block;
+use crate::plugin::PluginCommand;
 
 /// A utility statement that contains no expression and no name for the binder to resolve.
 #[derive(Clone, Debug)]
@@ -85,6 +86,8 @@ pub enum PlainUtility {
     AlterSystem(DefaultsChange),
     /// BACKUP, with the directory after TO.
     Backup(Option<String>),
+    /// CREATE, ALTER and DROP PLUGIN
+    Plugin(Arc<PluginCommand>),
 }
 
 /// The output format of EXPLAIN.

@@ -117,6 +117,10 @@ pub(crate) async fn call_routine(
     let result = match routine.language {
         Language::Sql => Box::pin(run_sql_body(backend, routine, args)).await,
         Language::Plpgsql => Box::pin(run_plpgsql(backend, routine, args, may_commit, deadline)).await,
+        Language::Wasm | Language::Plugin => match backend.core.plugins() {
+            Ok(plugins) => plugins.call(backend, routine, args, deadline).await.map_err(Failure::from),
+            Err(error) => Err(error.into()),
+        },
     };
     call.leave(backend, routine);
     result

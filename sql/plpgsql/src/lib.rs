@@ -22,6 +22,7 @@
 //!
 //! **Reading order:** `call`, `interpreter`, `cache`, `statements`, `cursors`, `sql`, `frame`, `trigger_call`,
 //! `triggers`, `remote_writes`. `sql_body` and `aggregate` run SQL-language routines and user-defined aggregates.
+//! `spi` runs the statements of plugins and background tasks.
 
 mod aggregate;
 pub mod cache;
@@ -31,6 +32,7 @@ mod frame;
 pub mod interpreter;
 mod redundant_updates;
 pub mod remote_writes;
+pub mod spi;
 mod sql;
 mod sql_body;
 mod statements;

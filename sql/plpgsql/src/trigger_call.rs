@@ -149,6 +149,9 @@ impl CompiledTrigger {
         deadline: Option<Instant>,
         frame: &mut Frame,
     ) -> Result<Option<Vec<Datum>>, Failure> {
+        if routine.language.is_external() {
+            return Ok(backend.core.plugins()?.fire(backend, routine, &self.trigger, event, deadline).await?);
+        }
         let known = self.function.borrow().clone().filter(|body| body.is_current(backend));
         let body = match known {
             Some(body) => body,

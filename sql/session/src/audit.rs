@@ -217,7 +217,7 @@ fn administrative_kind(backend: &Backend, statement: &Statement) -> Option<Event
     Some(match &**utility {
         Utility::Role(RoleCommand::Grant { .. } | RoleCommand::Members { .. }) => EventKind::Privilege,
         Utility::Role(_) | Utility::SetDefaults { role: Some(_), .. } => EventKind::Role,
-        Utility::Database(_) | Utility::SetDefaults { .. } => EventKind::Ddl,
+        Utility::Database(_) | Utility::Plugin(_) | Utility::SetDefaults { .. } => EventKind::Ddl,
         Utility::AlterSystem(_) => EventKind::System,
         Utility::Backup(_) => EventKind::Backup,
         // Without these, a reader of the log could not tell which writes of the transaction have committed.

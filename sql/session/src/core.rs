@@ -129,12 +129,9 @@ impl Core {
 
     /// Returns the REINDEX command of each index in `cairn_unbuilt_index`, with the name of its database.
     pub fn unbuilt_indexes(&self) -> Vec<(String, String)> {
-        let shared = self.inner.shared.borrow();
         let mut all = Vec::new();
         for database in self.inner.databases.borrow().values() {
-            let entry = shared.databases.iter().find(|entry| entry.oid() == database.oid);
-            let name =
-                entry.map(|entry| &*entry.name).or(shared.name_of_first()).unwrap_or(&self.inner.config.database);
+            let name = self.inner.database_name(database.oid);
             all.extend(reindex_commands(&database.catalog()).into_iter().map(|command| (name.to_owned(), command)));
         }
         all
@@ -269,6 +266,13 @@ impl Core {
     #[inline]
     pub fn take_shard(&self, placeholder: Shard) -> Shard {
         self.inner.take_shard(placeholder)
+    }
+
+    /// Places the services of plugins and runs their jobs, in the background. The server calls this every second.
+    pub fn maintain_plugins(&self) {
+        if let Ok(plugins) = self.inner.plugins() {
+            plugins.maintain(&self.inner);
+        }
     }
 
     /// Rebalances all databases until no work is left. The server calls this periodically.

@@ -10,6 +10,7 @@ use cairn_sql_exec::core::backup::BackupRequest;
 use cairn_sql_exec::core::dirty_bytes::DirtyBytes;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
 use cairn_sql_exec::core::{Core as ExecCore, LocalFuture, Runtime};
+use cairn_sql_exec::plugins::PluginHost;
 use cairn_sql_types::SqlError;
 use cairn_txn::{Encoded, EngineError, ReadTask};
 
@@ -42,6 +43,10 @@ pub trait Services {
     /// Fetches the status of the other replica sets.
     fn other_clusters(&self, _: &Core) -> LocalFuture<Vec<ReplicaSetOverview>> {
         Box::pin(std::future::ready(Vec::new()))
+    }
+    /// Returns the plugins of this core, if it can run any.
+    fn plugins(&self) -> Option<Rc<dyn PluginHost>> {
+        None
     }
     /// Returns the count of unsaved changes, or `None` if commits are durable.
     fn dirty_bytes(&self) -> Option<&DirtyBytes> {
@@ -99,6 +104,10 @@ impl Runtime for Adapter {
 
     fn statistics(&self) -> Arc<CumulativeStatistics> {
         self.0.statistics()
+    }
+
+    fn plugins(&self) -> Option<Rc<dyn PluginHost>> {
+        self.0.plugins()
     }
 
     fn has_shard(&self, name: &str) -> bool {

@@ -188,6 +188,15 @@ pub(crate) async fn run_utility(
             audit::warn_without_log(backend, change, client);
             Box::pin(databases::alter_system(backend, change, options, deadline, client)).await?
         }
+        Utility::Plugin(command) => {
+            // One query may contain several of these, as long as no other statement has begun a transaction.
+            let alone = backend.state.active_ref().is_none();
+            databases::check_maintenance_command(backend, command.tag(), ResultOptions { alone, ..options })?;
+            for notice in backend.core.plugins()?.execute(backend, command.clone()).await? {
+                client.notice(Severity::Notice, &notice);
+            }
+            command.tag()
+        }
         Utility::Backup(directory) => {
             return Box::pin(backup::run_backup(backend, &prepared, directory.clone(), options, client)).await;
         }

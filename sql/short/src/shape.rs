@@ -47,6 +47,8 @@ pub(crate) struct TableShape {
     pub(crate) inverted: Vec<InvertedIndex>,
     /// The indexed expressions. In key parts, expression `n` is column `table.columns.len() + n`.
     pub(crate) expressions: Vec<Arc<IndexExpr>>,
+    /// The column with the time at which a row expires.
+    pub(crate) expiry_column: Option<usize>,
     pub(crate) counters: OnceLock<ShapeCounters>,
 }
 
@@ -98,6 +100,7 @@ impl TableShape {
             indexes,
             inverted,
             expressions,
+            expiry_column: table.expiry_column(),
             counters: OnceLock::new(),
         }
     }

@@ -236,7 +236,7 @@ impl Part {
     }
 }
 
-/// Returns the storage parameters that apply to a table's engine.
+/// Returns the storage parameters that apply where a table's rows are stored.
 fn engine_options(table: &Table) -> Vec<&(String, String)> {
     table.options.iter().filter(|(name, _)| crate::system::storage::is_own(table, name)).collect()
 }

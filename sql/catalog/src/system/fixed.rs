@@ -3,6 +3,7 @@
 use cairn_sql_types::{Datum, TypeId};
 
 use super::columns as c;
+use crate::routine::Language;
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
 
@@ -34,9 +35,15 @@ pub(super) fn family_functions(_: &Catalog) -> Vec<Vec<Datum>> {
     read(&c::PG_AMPROC, include_str!("fixed/pg_amproc.txt"))
 }
 
-/// pg_language
-pub(super) fn languages(_: &Catalog) -> Vec<Vec<Datum>> {
-    read(&c::PG_LANGUAGE, include_str!("fixed/pg_language.txt"))
+/// pg_language. Cairn's own languages appear once a routine uses them.
+pub(super) fn languages(catalog: &Catalog) -> Vec<Vec<Datum>> {
+    let mut text = include_str!("fixed/pg_language.txt").to_owned();
+    for language in [Language::Wasm, Language::Plugin] {
+        if catalog.routines().any(|routine| routine.language == language) {
+            text += &format!("{}\t{}\t10\tf\tt\t0\t0\t0\t\\N\n", language.oid().0, language.name());
+        }
+    }
+    read(&c::PG_LANGUAGE, &text)
 }
 
 /// PostgreSQL's predefined roles.

@@ -1,5 +1,5 @@
 //! Picodata's system tables, as views that every role may read. A column without an equivalent in Cairn is NULL. The
-//! plugin tables are empty, because Cairn has no plugins.
+//! binder replaces the empty plugin tables by views, once the database has the schema `cairn_plugin`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -118,9 +118,9 @@ fn own_options(table: &Table) -> impl Iterator<Item = &(String, String)> {
     table.options.iter().filter(|(name, _)| is_own(table, name))
 }
 
-/// Returns whether a storage parameter belongs to the table's engine.
+/// Returns whether a storage parameter belongs to Cairn or to the table's engine.
 pub(crate) fn is_own(table: &Table, option: &str) -> bool {
-    option.strip_prefix(&*table.engine).is_some_and(|rest| rest.starts_with('.'))
+    option == crate::expiry::EXPIRES || option.strip_prefix(&*table.engine).is_some_and(|rest| rest.starts_with('.'))
 }
 
 /// pg_am: PostgreSQL's index methods, and the engines.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cairn_base::SpaceId;
 use cairn_sql_binder::ddl::AlterTable;
 use cairn_sql_catalog::comment::class;
+use cairn_sql_catalog::expiry::EXPIRES;
 use cairn_sql_catalog::notes::ColumnNotes;
 use cairn_sql_catalog::schema::{Check, Column, Distribution, Table, TableKey, TableKind};
 use cairn_sql_catalog::sharding::{BucketMap, BucketPlacement, can_shard_by};
@@ -240,6 +241,9 @@ impl DdlContext<'_> {
             *item = Arc::new(item.with_column_renamed(old, name));
         }
         changed.partitioning.key = table.partition_key().map(|key| Arc::new(key.with_column_renamed(old, name)));
+        for (_, expires) in changed.options.iter_mut().filter(|(option, value)| option == EXPIRES && **value == **old) {
+            name.clone_into(expires);
+        }
         changed.columns[column].name = name.into();
         self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
         self.update_view_texts(&[table.oid])

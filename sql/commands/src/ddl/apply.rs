@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::tree::Query;
+use cairn_sql_catalog::expiry::check_expiring_tables;
 use cairn_sql_catalog::routine::called_routines;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::sequence::Position;
@@ -114,6 +115,10 @@ async fn try_catalog_changes(
                 _ => run_ddl_task(backend, task, deadline).await?,
             }
         }
+    }
+    // A participant receives one change as several statements, and its coordinator has checked the result.
+    if !backend.is_participant() {
+        check_expiring_tables(&backend.catalog())?;
     }
     Ok(all)
 }

@@ -110,6 +110,11 @@ pub async fn run_ddl_statement(
         let message = format!("{command} cannot run inside a transaction block");
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).into());
     }
+    if let Ddl::Routine(RoutineDdl::Put { routine, .. }) = ddl_of(&prepared)?
+        && routine.language.is_external()
+    {
+        backend.interruptible(deadline, backend.core.plugins()?.validate(backend, routine)).await??;
+    }
     let locked = lock_catalog_and_rebind(backend, prepared, deadline).await?;
     let ddl = ddl_of(&locked.prepared)?;
     Box::pin(trigger::fire_truncate_triggers(backend, ddl, true, deadline)).await?;

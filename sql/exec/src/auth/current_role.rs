@@ -109,17 +109,38 @@ pub fn is_bootstrap_superuser(settings: &Settings, activity: &SessionActivity) -
 
 /// Hashes the current user's privileges, for plan cache keys. Returns 0 for a superuser.
 pub(crate) fn privileges_stamp(backend: &Backend) -> u64 {
-    use std::hash::{Hash, Hasher};
-    if is_bootstrap_superuser(&backend.settings, &backend.activity) {
+    if backend.expiring_table.is_none() && is_bootstrap_superuser(&backend.settings, &backend.activity) {
         return 0;
     }
+    let (shared, switched) =
+        (backend.shared_catalog(), backend.activity.switched.borrow().as_ref().map(|own| own.role));
+    let inputs =
+        (backend.settings.decoded().stamps.binding(), backend.activity.role.get(), switched, backend.expiring_table);
+    let mut cached = backend.privileges_stamp.borrow_mut();
+    match &*cached {
+        Some(known) if known.inputs == inputs && Arc::ptr_eq(&known.shared, &shared) => known.stamp,
+        _ => cached.insert(CachedStamp { shared, inputs, stamp: hash_privileges(backend) }).stamp,
+    }
+}
+
+/// The last result of [`privileges_stamp`], which each statement needs several times.
+pub(crate) struct CachedStamp {
+    shared: Arc<Shared>,
+    /// The settings that name roles, the authenticated role, the switched role and the expiring table.
+    inputs: (u64, Oid, Option<Oid>, Option<Oid>),
+    stamp: u64,
+}
+
+fn hash_privileges(backend: &Backend) -> u64 {
+    use std::hash::{Hash, Hasher};
+    let is_ordinary = backend.expiring_table.is_none();
     let who = backend.session_identity();
     // During a role switch, `$user` and CURRENT_USER in DDL name another role even for a superuser.
-    if who.identity.superuser && backend.activity.switched.borrow().is_none() {
+    if is_ordinary && who.identity.superuser && backend.activity.switched.borrow().is_none() {
         return 0;
     }
     let mut hasher = rustc_hash::FxHasher::default();
-    (&who.identity, &who.name).hash(&mut hasher);
+    (&who.identity, &who.name, backend.expiring_table).hash(&mut hasher);
     hasher.finish() | 1
 }
 

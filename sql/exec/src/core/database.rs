@@ -100,6 +100,13 @@ impl Core {
         Ok(found.clone())
     }
 
+    /// Returns the name of an existing database.
+    pub fn database_name(&self, database: Oid) -> String {
+        let shared = self.shared.borrow();
+        let entry = shared.databases.iter().find(|entry| entry.oid() == database);
+        entry.map(|entry| &*entry.name).or(shared.name_of_first()).unwrap_or(&self.config.database).to_owned()
+    }
+
     /// Fails with 42501 if the role lacks the CONNECT privilege.
     pub(crate) fn check_connect_privilege(
         &self,

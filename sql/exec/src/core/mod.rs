@@ -50,6 +50,7 @@ use crate::functions::domains::Domains;
 use crate::layers::{CoreSlot, Layers, Slot};
 use crate::plan::cache::PlanCache;
 use crate::plan::statistics::StatisticsCache;
+use crate::plugins::PluginHost;
 use crate::quota::RoleCounters;
 use crate::settings::Settings;
 use crate::settings::value::show_duration_ms;
@@ -93,6 +94,10 @@ pub trait Runtime {
     /// Fetches the status of the other replica sets.
     fn other_clusters(&self, _: &Rc<Core>) -> LocalFuture<Vec<ReplicaSetOverview>> {
         Box::pin(std::future::ready(Vec::new()))
+    }
+    /// Returns the plugins of this core, if it can run any.
+    fn plugins(&self) -> Option<Rc<dyn PluginHost>> {
+        None
     }
     /// Returns the count of unsaved changes, or `None` if commits are durable.
     fn dirty_bytes(&self) -> Option<&DirtyBytes> {

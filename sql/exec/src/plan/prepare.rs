@@ -194,6 +194,7 @@ impl Backend {
             heap_engine: self.core.settings.decoded().engine.clone(),
             check_bodies: self.settings.get("check_function_bodies").is_ok_and(|checks| checks == "on"),
             row_security: self.settings.get("row_security").is_ok_and(|applies| applies == "on"),
+            expiring_table: self.expiring_table,
             files: None,
             transition_tables: self
                 .activity

@@ -160,6 +160,7 @@ impl Prepared {
                 Utility::Database(DatabaseCommand::Drop { .. }) => Some("DROP DATABASE"),
                 Utility::Discard(Discard::All) => Some("DISCARD ALL"),
                 Utility::AlterSystem(_) => Some("ALTER SYSTEM"),
+                Utility::Plugin(command) => Some(command.tag()),
                 Utility::Backup(_) => Some("BACKUP"),
                 Utility::Vacuum { vacuum: true, .. } => Some("VACUUM"),
                 _ => None,

@@ -124,9 +124,19 @@ pub(super) fn catalog_at(backend: &Backend, at: Timestamp) -> Result<Arc<Catalog
             cached.push_front((key, catalog.clone()));
             Ok(catalog)
         };
-        let catalog = load();
+        let catalog = load().map(|catalog| with_expiry_time(catalog, at));
         shard.commit(txn).map_err(txn_error).and(catalog)
     })
+}
+
+/// Makes a past catalog hide only the rows that had expired at `at`.
+fn with_expiry_time(mut catalog: Arc<Catalog>, at: Timestamp) -> Arc<Catalog> {
+    if catalog.tables().any(|table| table.expiry_column().is_some()) {
+        let own = Arc::make_mut(&mut catalog);
+        own.expiry_time = Some(to_postgres_micros(at.micros()));
+        own.renew_version();
+    }
+    catalog
 }
 
 /// Begins a past transaction, once all commits that it sees are durable. `catalog` is the one at `at`.

@@ -30,6 +30,7 @@ mod notify;
 mod object;
 mod parser;
 mod partition;
+mod plugin;
 mod policy;
 mod primary;
 mod query;

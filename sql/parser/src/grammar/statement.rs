@@ -66,6 +66,9 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
         }
         return Err(p.unexpected());
     };
+    if matches!(&*word, "create" | "drop" | "alter") && p.word_ahead(1) == Some("plugin") {
+        return Ok(Statement::Utility(Box::new(super::plugin::plugin_statement(p, &word)?)));
+    }
     if matches!(&*word, "create" | "drop" | "alter" | "reassign") {
         let utility = database_statement(p)?;
         if let Some(utility) = utility.map_or_else(|| role_statement(p), |found| Ok(Some(found)))? {

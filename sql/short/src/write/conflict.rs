@@ -38,6 +38,9 @@ pub(super) fn find_conflict(
         if !encode(writer, *which, values, &mut buffers.entry)? {
             continue;
         }
+        if writer.shape(0).expiry_column.is_some() {
+            writer.remove_if_expired(0, *which, &buffers.entry)?;
+        }
         match &conflict.update {
             None if look(writer, *which, buffers)? => return Ok(Outcome::Skipped),
             Some(update) if lock_and_look(writer, *which, plan.actions[update.action].lock, buffers)? => {

@@ -23,6 +23,7 @@ mod change;
 mod conflict;
 mod deferrable_keys;
 mod deferred;
+mod expiry;
 pub(crate) mod messages;
 pub(crate) mod operator;
 pub(crate) mod policies;

@@ -166,7 +166,7 @@ impl<'a> Writer<'a> {
             }
             false => {
                 shape.primary_key(&row, &mut buffers.key)?;
-                self.claim(shape, IndexRef::Primary, &buffers.key, &mut buffers.found, &row)?;
+                self.claim(table, IndexRef::Primary, &buffers.key, &mut buffers.found, &row)?;
             }
         }
         buffers.new.clear();
@@ -181,7 +181,7 @@ impl<'a> Writer<'a> {
             let space = index.index.space;
             match index.entry(&row, &buffers.key, self.context, &mut buffers.entry)? {
                 Entry::Unique => {
-                    self.claim(shape, IndexRef::Index(at), &buffers.entry, &mut buffers.found, &row)?;
+                    self.claim(table, IndexRef::Index(at), &buffers.entry, &mut buffers.found, &row)?;
                     self.shard.put(self.txn, space, &buffers.entry, &buffers.key)?;
                 }
                 Entry::Shared => {
@@ -237,7 +237,7 @@ impl<'a> Writer<'a> {
         let moved = !moved_key.is_empty() && moved_key != *key;
         let new_key: &[u8] = if moved { &moved_key } else { key };
         if moved {
-            self.claim(shape, IndexRef::Primary, new_key, found, &after)?;
+            self.claim(table, IndexRef::Primary, new_key, found, &after)?;
             self.shard.delete(self.txn, shape.table.space, key)?;
         }
         self.shard.put(self.txn, shape.table.space, new_key, new)?;
@@ -256,7 +256,7 @@ impl<'a> Writer<'a> {
             let space = index.index.space;
             if !same {
                 if is == Entry::Unique {
-                    self.claim(shape, IndexRef::Index(at), new_entry, found, &after)?;
+                    self.claim(table, IndexRef::Index(at), new_entry, found, &after)?;
                 }
                 self.lock_group(table, at, &before)?;
                 self.remove_entry(space, entry, was)?;
@@ -316,7 +316,7 @@ impl<'a> Writer<'a> {
     }
 
     #[inline]
-    fn remove_row(&mut self, table: usize, buffers: &mut WriteBuffers) -> Result<(), Stop> {
+    pub(super) fn remove_row(&mut self, table: usize, buffers: &mut WriteBuffers) -> Result<(), Stop> {
         let shape = self.shape(table);
         let WriteBuffers { key, old, entry, .. } = buffers;
         let row = Source::Row { layout: &shape.layout, key, row: old };
@@ -375,16 +375,17 @@ impl<'a> Writer<'a> {
     /// Locks a unique key for this row, and raises 23505 if it exists.
     fn claim(
         &mut self,
-        shape: &TableShape,
+        table: usize,
         which: IndexRef,
         key: &[u8],
         found: &mut Vec<u8>,
         row: &Source<'_>,
     ) -> Result<(), Stop> {
+        let shape = self.shape(table);
         let space = shape.space(which);
         self.lock_check(space, key, LockMode::Update)?;
         found.clear();
-        if self.shard.get_locked(self.txn, space, key, found)? {
+        if self.shard.get_locked(self.txn, space, key, found)? && !self.remove_if_expired(table, which, key)? {
             return Err(messages::duplicate(self.error_context(), shape, which, row).into());
         }
         Ok(())

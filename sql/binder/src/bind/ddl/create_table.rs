@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use cairn_sql_catalog::expiry::EXPIRES;
 use cairn_sql_catalog::schema::{Distribution, Oid, TableKind};
 use cairn_sql_catalog::sharding::GLOBAL_INDEX_SCHEMA;
 use cairn_sql_types::ty::Collated;
@@ -286,7 +287,7 @@ pub(super) fn bind_storage_parameters(
         let own = binder.settings.engines.iter().any(|engine| key.starts_with(&format!("{engine}.")));
         if inert {
             binder.notice(format!("storage parameter \"{key}\" is stored but has no effect"));
-        } else if !own {
+        } else if !own && key != EXPIRES {
             let message = format!("unrecognized parameter \"{key}\"");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }

@@ -78,6 +78,8 @@ pub(super) fn create_function(binder: &mut Binder<'_>, syntax: &CreateRoutine) -
     }
     match syntax.atomic {
         Some(atomic) => resolve_standard_body(binder, &mut routine, atomic)?,
+        // The plugin host checks the body when the statement runs.
+        None if language.is_external() => {}
         None if binder.settings.check_bodies && routine.aggregate().is_none() => check_body(binder, &routine)?,
         None => {}
     }
@@ -186,13 +188,17 @@ fn bind_result_type(binder: &mut Binder<'_>, syntax: &CreateRoutine, routine: &R
     };
     let name = if let RoutineType::Named(named) = returns { named.name.last() } else { "" };
     let ty = match (name, routine.language) {
-        ("trigger", Language::Plpgsql) if routine.parameters.is_empty() => return Ok(TypeId::TRIGGER),
-        ("trigger", Language::Plpgsql) => {
+        ("trigger", Language::Plpgsql | Language::Plugin) if routine.parameters.is_empty() => {
+            return Ok(TypeId::TRIGGER);
+        }
+        ("trigger", Language::Plpgsql | Language::Plugin) => {
             let message = "trigger functions cannot have declared arguments";
             let hint = "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.";
             return Err(SqlError::new(INVALID, message).hint(hint));
         }
-        ("event_trigger", Language::Plpgsql) => return Err(SqlError::unsupported("an event trigger function")),
+        ("event_trigger", Language::Plpgsql | Language::Plugin) => {
+            return Err(SqlError::unsupported("an event trigger function"));
+        }
         ("void", _) => TypeId::VOID,
         (name @ ("trigger" | "event_trigger"), Language::Sql) => {
             return Err(SqlError::new(INVALID, format!("SQL functions cannot return type {name}")));
@@ -265,12 +271,16 @@ fn language_of(syntax: &CreateRoutine) -> Result<Language, SqlError> {
         return Err(SqlError::new(INVALID, "no language specified"));
     };
     match language.as_str() {
-        "sql" | "plpgsql" if syntax.body.is_none() => Err(SqlError::new(INVALID, "no function body specified")),
+        "sql" | "plpgsql" | "wasm" | "plugin" if syntax.body.is_none() => {
+            Err(SqlError::new(INVALID, "no function body specified"))
+        }
         "sql" => Ok(Language::Sql),
-        "plpgsql" if syntax.atomic.is_some() => {
+        "plpgsql" | "wasm" | "plugin" if syntax.atomic.is_some() => {
             Err(SqlError::new(INVALID, "inline SQL function body only valid for language SQL"))
         }
         "plpgsql" => Ok(Language::Plpgsql),
+        "wasm" => Ok(Language::Wasm),
+        "plugin" => Ok(Language::Plugin),
         "c" | "internal" => Err(SqlError::unsupported(format!("CREATE FUNCTION in language {language}"))),
         _ => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("language \"{language}\" does not exist"))),
     }

@@ -129,6 +129,13 @@ fn bind_relation_item(
     name: &ObjectName,
     alias: Option<&Alias>,
 ) -> Result<(FromItem, ScopeItem), SqlError> {
+    if let Relation::System(system) = relation
+        && system.name.starts_with("_pico_")
+        && binder.view_edits.is_none()
+        && let Some(view) = binder.catalog.plugin_relation(&binder.settings.shared, system.name)
+    {
+        return bind_relation_item(binder, view, name, alias);
+    }
     check_columns(binder, relation, Privileges::SELECT, &[])?;
     let (item, scope) = match relation {
         // Without its partition key, the table is scanned in its own spaces, which are empty.

@@ -140,7 +140,7 @@ pub(super) fn make_function_call(binder: &mut Binder<'_>, resolved: ResolvedRout
         return Ok(value);
     }
     match resolved.routine.language {
-        Language::Sql => make_call(binder, &resolved.routine, resolved.args),
+        Language::Sql | Language::Wasm | Language::Plugin => make_call(binder, &resolved.routine, resolved.args),
         Language::Plpgsql => make_plpgsql_call(binder, &resolved.routine, resolved.args),
     }
 }

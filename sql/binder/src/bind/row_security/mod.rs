@@ -9,6 +9,7 @@
 //! The policies that apply are those of the role whose privileges are checked, which for a table in a view is the
 //! view's owner. Constraints and referential actions do not pass through the binder, so they see all rows.
 
+mod expiry;
 pub(super) mod reads;
 pub(super) mod writes;
 
@@ -38,14 +39,14 @@ pub(super) struct RowSecurityState {
     secured: Option<Arc<str>>,
 }
 
-/// A use of a table to which policies apply.
+/// A use of a table to which policies apply, or whose rows expire.
 #[derive(Clone)]
 pub(crate) struct SecuredTable {
     table: Arc<Table>,
     /// The roles that applied where the table was named.
     scope: Scope,
-    /// The policies for that role, whatever their command, sorted by name.
-    policies: Vec<Arc<Policy>>,
+    /// The policies for that role, whatever their command, sorted by name. `None` if only expiry hides rows.
+    policies: Option<Vec<Arc<Policy>>>,
     is_past: bool,
 }
 
@@ -68,9 +69,20 @@ pub(super) fn active_row_security<'a>(binder: &Binder<'a>, table: &Table) -> Res
 }
 
 impl SecuredTable {
-    /// Returns `None` if no policies restrict the text being bound.
+    /// Returns `None` if the text being bound sees all rows.
     pub(super) fn of(binder: &mut Binder<'_>, table: &Arc<Table>) -> Result<Option<Self>, SqlError> {
-        let Some(security) = active_row_security(binder, table)? else { return Ok(None) };
+        if binder.settings.expiring_table == Some(table.oid) {
+            return Ok(None);
+        }
+        let Some(security) = active_row_security(binder, table)? else {
+            let expires = table.expiry_column().is_some() && binder.view_edits.is_none();
+            return Ok(expires.then(|| Self {
+                table: table.clone(),
+                scope: binder.access_scope(),
+                policies: None,
+                is_past: false,
+            }));
+        };
         let who = binder.checked_role();
         let policies: Vec<_> = security.policies.iter().filter(|policy| policy.applies_to(who)).cloned().collect();
         let calls_routine = policies.iter().any(|policy| policy.called_routines().next().is_some());
@@ -79,7 +91,15 @@ impl SecuredTable {
         }
         binder.row_security.secured = Some(table.name.clone());
         let is_past = security.past_routines_are_current.is_some();
-        Ok(Some(Self { table: table.clone(), scope: binder.access_scope(), policies, is_past }))
+        Ok(Some(Self { table: table.clone(), scope: binder.access_scope(), policies: Some(policies), is_past }))
+    }
+
+    /// Restricts a condition to the visible rows of `rel`. Only policies need a guard, which may prevent an index scan.
+    fn restrict(&self, filter: Option<Expr>, visible: Expr, rel: RelId) -> Expr {
+        match self.policies {
+            Some(_) => restrict(filter, visible, rel),
+            None => all_of(std::iter::once(visible).chain(filter).collect()),
+        }
     }
 
     /// Binds what the policies for a command require of the row `rel`: one permissive policy, then each restrictive
@@ -91,8 +111,9 @@ impl SecuredTable {
         command: PolicyCommand,
         is_new_row: bool,
     ) -> Result<Vec<Requirement>, SqlError> {
+        let Some(policies) = &self.policies else { return Ok(Vec::new()) };
         let (mut permissive, mut restrictive) = (Vec::new(), Vec::new());
-        for policy in self.policies.iter().filter(|policy| [PolicyCommand::All, command].contains(&policy.command)) {
+        for policy in policies.iter().filter(|policy| [PolicyCommand::All, command].contains(&policy.command)) {
             let Some(condition) = policy.check.as_ref().filter(|_| is_new_row).or(policy.using.as_ref()) else {
                 continue;
             };
@@ -112,7 +133,7 @@ impl SecuredTable {
 
     /// Binds the condition under which all of these commands see an existing row.
     fn filter(&self, binder: &mut Binder<'_>, rel: RelId, commands: &[PolicyCommand]) -> Result<Expr, SqlError> {
-        let mut all: Vec<Expr> = Vec::new();
+        let mut all = Vec::from_iter(expiry::bind_not_expired(binder, &self.table, rel)?);
         for command in commands {
             for (_, expr) in self.requirements(binder, rel, *command, false)? {
                 if !all.iter().any(|known| crate::walk::alike(known, &expr)) {

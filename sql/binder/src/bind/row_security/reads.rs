@@ -116,6 +116,10 @@ fn secure_items(
         let commands = &[PolicyCommand::Select, PolicyCommand::Update][..1 + usize::from(is_locked)];
         let is_hidden = |column| matches!(column, ROW_ID_COLUMN | PARTITION_OID_COLUMN);
         let reads_row_id = binder.level().uses.iter().any(|(own, column, _)| *own == rel && is_hidden(*column));
+        if table.policies.is_none() && !is_nullable {
+            *filter = Some(table.restrict(filter.take(), table.filter(binder, rel, commands)?, rel));
+            continue;
+        }
         if (is_lookup || is_locked || reads_row_id) && !is_nullable && !lateral.contains(&rel) {
             filtered.push((rel, table.filter(binder, rel, commands)?));
             continue;
@@ -137,7 +141,7 @@ fn secure_items(
 
 /// Returns the error for a row id that a security barrier hides.
 pub(crate) fn unsupported_row_id() -> SqlError {
-    SqlError::unsupported("a system column of this table in this join under row-level security")
+    SqlError::unsupported("a system column of this table in this join under row-level security or row expiry")
 }
 
 /// Collects the items that are not joins, each with whether it is on the nullable side of an outer join.

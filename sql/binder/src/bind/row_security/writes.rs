@@ -5,7 +5,7 @@ use cairn_sql_catalog::policy::PolicyCommand;
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_types::SqlError;
 
-use super::{SecuredTable, restrict};
+use super::SecuredTable;
 use crate::bind::Binder;
 use crate::bind::expr::all_of;
 use crate::key_query::key_of;
@@ -34,7 +34,7 @@ impl TargetPolicies {
         filter: &mut Option<Expr>,
     ) -> Result<(), SqlError> {
         let visible = self.table.filter(binder, self.rel, &self.commands(command))?;
-        *filter = Some(restrict(filter.take(), visible, self.rel));
+        *filter = Some(self.table.restrict(filter.take(), visible, self.rel));
         Ok(())
     }
 
@@ -70,6 +70,9 @@ impl TargetPolicies {
 
     /// Adds the checks of an INSERT. ON CONFLICT DO UPDATE fails for a row that it may not change.
     pub(crate) fn secure_insert(&self, binder: &mut Binder<'_>, insert: &mut Insert) -> Result<(), SqlError> {
+        if self.table.policies.is_none() {
+            return Ok(());
+        }
         insert.checks.extend(self.checks(binder, Event::Insert)?);
         let action = insert.on_conflict.as_mut().map(|conflict| &mut conflict.action);
         let Some(ConflictAction::Update { filter, .. }) = action else { return Ok(()) };
@@ -85,9 +88,13 @@ impl TargetPolicies {
 
     /// Adds the policies to a MERGE. Hidden rows do not match, and an action fails for a row that it may not change.
     pub(crate) fn secure_merge(&self, binder: &mut Binder<'_>, merge: &mut Merge) -> Result<(), SqlError> {
-        if self.is_read {
-            let visible = self.table.filter(binder, self.rel, &[PolicyCommand::Select])?;
-            merge.on = restrict(Some(merge.on.clone()), visible, self.rel);
+        if self.is_read || merge.table.expiry_column().is_some() {
+            let visible =
+                self.table.filter(binder, self.rel, self.is_read.then_some(PolicyCommand::Select).as_slice())?;
+            merge.on = self.table.restrict(Some(merge.on.clone()), visible, self.rel);
+        }
+        if self.table.policies.is_none() {
+            return Ok(());
         }
         let is_matched = Expr::IsNull { arg: Box::new(key_of(&merge.table, self.rel).remove(0)), negated: true };
         for clause in &mut merge.clauses {
