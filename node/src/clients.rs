@@ -4,15 +4,22 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_cluster::{Endpoint, Replica};
+use cairn_plugin_host::Agent;
 use cairn_sql_session::{Core, CumulativeStatistics};
 use cairn_sql_wire::{Admission, Auth, ClientAddress, Stream, TcpTransport, Verifier};
+use tokio::io::DuplexStream;
 use tokio::net::{TcpStream, UnixStream};
+
+use crate::context::Context;
+
+const PIPE_BYTES: usize = 256 << 10;
 
 /// Serves the connections that the caller of [`run`](crate::run) accepts. It exists only on the primary core, and each
 /// connection becomes a task on that core.
 #[derive(Clone)]
 pub struct Clients {
     route: Route,
+    plugin_agent: Rc<Agent>,
     pub(crate) statistics: Arc<CumulativeStatistics>,
 }
 
@@ -44,12 +51,35 @@ impl PasswordLogin {
 }
 
 impl Clients {
-    pub(crate) fn local(endpoint: Rc<Endpoint>, statistics: Arc<CumulativeStatistics>) -> Self {
-        Self { route: Route::Local(endpoint), statistics }
+    pub(crate) fn local(endpoint: Rc<Endpoint>, context: &Context) -> Self {
+        Self::new(Route::Local(endpoint), context)
     }
 
-    pub(crate) fn replicated(replica: Rc<Replica>, name: MemberName, statistics: Arc<CumulativeStatistics>) -> Self {
-        Self { route: Route::Replicated(replica, name), statistics }
+    pub(crate) fn replicated(replica: Rc<Replica>, name: MemberName, context: &Context) -> Self {
+        Self::new(Route::Replicated(replica, name), context)
+    }
+
+    fn new(route: Route, context: &Context) -> Self {
+        Self { route, plugin_agent: context.plugin_agent.clone(), statistics: context.statistics.clone() }
+    }
+
+    /// Returns the agent that serves the HTTP requests of plugins.
+    pub fn plugin_agent(&self) -> &Agent {
+        &self.plugin_agent
+    }
+
+    /// Opens an in-memory PostgreSQL connection for a client of another protocol, which logs in like any other.
+    pub fn open_pipe(&self, address: ClientAddress) -> DuplexStream {
+        let (client, server) = tokio::io::duplex(PIPE_BYTES);
+        self.serve_from(Stream::Inside(Box::new(server)), address);
+        client
+    }
+
+    /// Like [`Self::open_pipe`], but the login needs no password.
+    pub fn open_admin_pipe(&self) -> DuplexStream {
+        let (client, server) = tokio::io::duplex(PIPE_BYTES);
+        self.serve_as_admin(Stream::Inside(Box::new(server)));
+        client
     }
 
     /// Returns the primary core of a standalone node.
@@ -90,9 +120,13 @@ impl Clients {
 
     /// Serves a client without a password, in a reserved session if necessary. A follower forwards it to the leader.
     pub fn serve_admin(&self, stream: UnixStream) {
+        self.serve_as_admin(Stream::Unix(stream));
+    }
+
+    fn serve_as_admin(&self, stream: Stream) {
         match &self.route {
-            Route::Local(endpoint) => endpoint.serve_admin(Stream::Unix(stream)),
-            Route::Replicated(replica, _) => replica.serve_admin(Stream::Unix(stream)),
+            Route::Local(endpoint) => endpoint.serve_admin(stream),
+            Route::Replicated(replica, _) => replica.serve_admin(stream),
         }
     }
 

@@ -9,11 +9,12 @@ use cairn_cluster::{
 };
 use cairn_config::Config;
 use cairn_engine_api::Persisted;
+use cairn_plugin_host::{Agent, Coordinator};
 use cairn_sql_analytics::Analytics;
-use cairn_sql_session::{AuditLog, Core, CoreConfig, CumulativeStatistics, ReplicaSetOverview};
+use cairn_sql_session::{AuditLog, Core, CoreConfig, CumulativeStatistics, PeerConnection, ReplicaSetOverview};
 use cairn_sql_wire::{Auth, CancelRegistry, LeaderLease, ListenerContext, LoginServices, ReaderCores};
 use cairn_txn::{CommitLog, Shard};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::backup::Backups;
 use crate::cores::Cores;
@@ -23,6 +24,7 @@ use crate::recovery::Storage;
 use crate::resources::Resources;
 use crate::services::{NodeServices, Request};
 use crate::shards::Shards;
+use crate::sql_tasks::{self, PluginCluster};
 use crate::{Error, machine, reader_cores, reception, settings, tiers};
 
 /// What the cores of one instance are built from.
@@ -43,6 +45,9 @@ pub(crate) struct Context {
     pub(crate) metrics: Arc<InstanceMetrics>,
     /// Whether the engines are those of a baked file.
     pub(crate) is_baked: bool,
+    pub(crate) plugin_agent: Rc<Agent>,
+    /// Set by a shutdown, which then waits until all receivers are dropped.
+    pub(crate) stopping: watch::Sender<bool>,
 }
 
 /// The core that owns the shard. It accepts writes, unless it serves a baked file.
@@ -70,6 +75,11 @@ impl Context {
             tracing::warn!(%database, %command, "queries cannot use an index until it is rebuilt");
         }
         Ok(Primary { core, services, config })
+    }
+
+    /// Starts row expiry and the services of plugins. A baked file has neither.
+    pub(crate) fn start_sql_tasks(&self, primary: &Primary) -> Result<(), Error> {
+        if self.is_baked { Ok(()) } else { sql_tasks::start(&primary.core, self.stopping.subscribe()) }
     }
 
     /// Starts the threads of all cores but the calling one.
@@ -120,7 +130,9 @@ impl Context {
     }
 
     fn services(&self, view: Box<dyn Fn() -> ReplicaSetOverview>, lease: Option<Lease>) -> Rc<NodeServices> {
+        let cluster = Rc::new(PluginCluster { remote: self.remote.clone(), lease: lease.clone() });
         Rc::new(NodeServices {
+            plugins: Coordinator::new(self.plugin_agent.clone(), cluster),
             log: self.storage.log.clone(),
             readers: self.readers.clone(),
             requests: self.requests.clone(),
@@ -145,6 +157,10 @@ impl LocalNode for Context {
         self.resources.login_services().audit
     }
 
+    fn serve_plugins(&self, link: Box<dyn PeerConnection>) {
+        self.plugin_agent.accept(link);
+    }
+
     fn open_shard(&self, log: Box<dyn CommitLog>, start: Persisted) -> Shard {
         self.storage.open_shard(&self.config, log, start)
     }
@@ -152,6 +168,7 @@ impl LocalNode for Context {
     fn open_leader(&self, replica: &Rc<Replica>, shard: Shard, lease: &Lease) -> Result<Leading, BoxError> {
         let primary = self.open_primary(shard, view_of(replica), Some(lease.clone()))?;
         primary.core.defer_commit_outcomes();
+        self.start_sql_tasks(&primary)?;
         let shared_lease = Arc::new(SharedLease::default());
         let hosts = self.attach_cores(&primary, &self.start_cores()?, shared_lease.clone())?;
         let standing: Rc<dyn LeaderLease> = Rc::new(lease.clone());

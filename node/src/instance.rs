@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use cairn_cluster::{AccessControl, Endpoint, Packet, RemoteSets, Replica, ReplicaParts, RestartNeeded, SharedLease};
 use cairn_config::{Config, Durability};
+use cairn_plugin_host::{Agent, Plugins};
 use cairn_sql_session::{CumulativeStatistics, InstanceOverview, LocalFuture, ReplicaSetOverview};
 use cairn_sql_wire::{CancelRegistry, ListenerContext};
 use cairn_storage::Log;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_local};
 
 use crate::applier::Report;
@@ -66,6 +67,7 @@ impl Instance {
         location: &mut Location,
         client_address: String,
         shards: Shards,
+        plugins: Plugins,
         resources: &Resources,
     ) -> Result<(Rc<Self>, Inputs), Error> {
         let (storage, reports, replayed) =
@@ -88,6 +90,13 @@ impl Instance {
             shards,
             cancels,
             resources: resources.clone(),
+            plugin_agent: Agent::new(
+                plugins,
+                config.instance_name.clone(),
+                config.tier.clone(),
+                engines.baked.is_none(),
+            ),
+            stopping: watch::Sender::new(false),
             is_baked: engines.baked.is_some(),
             storage,
             config,
@@ -150,7 +159,7 @@ impl Instance {
         let primary = match &self.mode {
             Mode::Local(primary) => primary,
             Mode::Replicated(replica, name) => {
-                let clients = Clients::replicated(replica.clone(), name.clone(), context.statistics.clone());
+                let clients = Clients::replicated(replica.clone(), name.clone(), context);
                 return Ok((clients, Box::pin(std::future::pending())));
             }
         };
@@ -162,11 +171,13 @@ impl Instance {
         let dirty_bytes = context.resources.dirty_bytes();
         dirty_bytes.mark_dumped(dirty_bytes.committed());
         let endpoint = context.client_endpoint(reception, AccessControl::standalone(&context.config));
-        Ok((Clients::local(endpoint, context.statistics.clone()), shard_failure))
+        context.start_sql_tasks(primary)?;
+        Ok((Clients::local(endpoint, context), shard_failure))
     }
 
     /// Creates the endpoint through which the database reaches a per-core shard.
     pub(crate) fn shard_endpoint(&self, primary: &Primary, tasks: &mut JoinSet<()>) -> Result<Rc<Endpoint>, Error> {
+        self.context.start_sql_tasks(primary)?;
         Ok(self.context.participant_endpoint(self.polling_reception(primary, tasks)?))
     }
 
@@ -230,7 +241,11 @@ impl Instance {
     /// Terminates the sessions, waits for them to end, and writes a checkpoint. A leader first transfers its
     /// leadership.
     pub(crate) async fn stop(&self) -> Result<(), Error> {
-        let Context { config, cancels, .. } = &*self.context;
+        let Context { config, cancels, plugin_agent, stopping, .. } = &*self.context;
+        stopping.send_replace(true);
+        plugin_agent.stop().await;
+        // A deletion of expired rows that takes longer ends with the other tasks.
+        let _ = tokio::time::timeout(DRAIN, stopping.closed()).await;
         match &self.mode {
             Mode::Replicated(replica, _) => replica.stop_serving(DRAIN).await,
             Mode::Local(_) => {

@@ -41,7 +41,8 @@
 //!
 //! 1. The API: `background`, `handle`, `options`, `clients`, `admin_socket`, `bake`, `error`.
 //! 2. Startup and shutdown: `lifecycle`, `location`, `instance`, `recovery`, `context`, `resources`.
-//! 3. Background work: `log_driver`, `applier`, `maintenance`, `checkpoint`, `readers`, `services`, `metrics`.
+//! 3. Background work: `log_driver`, `applier`, `maintenance`, `checkpoint`, `readers`, `services`, `metrics`,
+//!    `sql_tasks`.
 //! 4. More cores: `cores`, `reader_cores`, `io_offload`, `busy_poll`, `shards`, `shard`.
 //! 5. Configuration of the layers: `engines`, `settings`, `reception`, `tiers`, `machine`.
 
@@ -77,6 +78,7 @@ mod services;
 mod settings;
 mod shard;
 mod shards;
+mod sql_tasks;
 mod temp_dir;
 mod ticker;
 mod tiers;

@@ -98,8 +98,16 @@ where
     let engines = Engines::new(options);
     let planned = Planned::of(&options.config, location)?;
     let address = options.client_address.map(|address| address.to_string()).unwrap_or_default();
-    let (instance, mut inputs) =
-        Instance::open(options.config.clone(), &engines, location, address, planned.shards.clone(), resources).await?;
+    let (instance, mut inputs) = Instance::open(
+        options.config.clone(),
+        &engines,
+        location,
+        address,
+        planned.shards.clone(),
+        options.plugins.clone(),
+        resources,
+    )
+    .await?;
     *opened = Some(instance.clone());
 
     let mut tasks = JoinSet::new();

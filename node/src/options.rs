@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use cairn_baked::BakedFile;
 use cairn_config::Config;
+use cairn_plugin_host::Plugins;
 
 use crate::Error;
 use crate::engines::Registration;
@@ -20,6 +21,8 @@ pub struct Options {
     pub config: Config,
     /// Engines in addition to memtx and vinyl.
     pub engines: Vec<Registration>,
+    /// The WebAssembly sandbox and the linked plugins. By default there are none.
+    pub plugins: Plugins,
     /// The address on which the caller accepts clients, for `cairn status` and the system views.
     pub client_address: Option<SocketAddr>,
     /// Receives the progress of recovery.
@@ -37,7 +40,16 @@ impl Options {
     pub fn new(config: Config) -> Self {
         let progress: Progress = |_| Box::new(|_, _| {});
         let (engines, leak_on_stop, is_standalone) = (Vec::new(), false, false);
-        Self { config, engines, client_address: None, progress, leak_on_stop, is_standalone, baked: None }
+        Self {
+            config,
+            engines,
+            plugins: Plugins::default(),
+            client_address: None,
+            progress,
+            leak_on_stop,
+            is_standalone,
+            baked: None,
+        }
     }
 
     /// Makes the node serve a baked file, read-only and without a data directory.

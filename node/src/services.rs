@@ -6,7 +6,8 @@ use std::sync::Arc;
 use cairn_cluster::{Lease, RemoteSets, remote_set_views};
 use cairn_engine_api::EngineError;
 use cairn_sql_session::{
-    BackupRequest, Core, CumulativeStatistics, DirtyBytes, LocalFuture, PeerConnection, ReplicaSetOverview, Services,
+    BackupRequest, Core, CumulativeStatistics, DirtyBytes, LocalFuture, PeerConnection, PluginHost, ReplicaSetOverview,
+    Services,
 };
 use cairn_sql_types::SqlError;
 use cairn_storage::Log;
@@ -33,6 +34,7 @@ pub(crate) enum Request {
 /// The services of a primary core, or of a follower's read-only core.
 pub(crate) struct NodeServices {
     pub(crate) log: Log,
+    pub(crate) plugins: Rc<dyn PluginHost>,
     pub(crate) readers: Rc<Readers>,
     pub(crate) requests: mpsc::UnboundedSender<Request>,
     /// Returns the state of this replica set for the system views.
@@ -130,6 +132,10 @@ impl Services for NodeServices {
 
     fn statistics(&self) -> Arc<CumulativeStatistics> {
         self.statistics.clone()
+    }
+
+    fn plugins(&self) -> Option<Rc<dyn PluginHost>> {
+        Some(self.plugins.clone())
     }
 
     fn has_shard(&self, cluster: &str) -> bool {

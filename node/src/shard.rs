@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 
 use cairn_config::{AuthMethod, Config};
+use cairn_plugin_host::Plugins;
 use cairn_sql_session::{LocalFuture, ReplicaSetOverview, Services};
 use cairn_sql_wire::Stream;
 use tokio::sync::mpsc;
@@ -60,7 +61,9 @@ pub(crate) async fn run(
     calls: &mut mpsc::UnboundedReceiver<Call>,
 ) -> Result<(), Error> {
     let mut location = if config.memory { Location::Nested(config.data_dir.clone()) } else { Location::open(&config)? };
-    let opened = Instance::open(config, engines, &mut location, String::new(), Shards::default(), resources).await;
+    let opened =
+        Instance::open(config, engines, &mut location, String::new(), Shards::default(), Plugins::default(), resources)
+            .await;
     resources.hold_location(location);
     let (instance, inputs) = opened?;
     let primary = instance.local_primary().ok_or_else(|| Error::Config("a shard cannot be replicated".to_owned()))?;

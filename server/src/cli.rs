@@ -2,6 +2,7 @@
 
 mod bake;
 mod dump;
+mod plugin;
 mod sql;
 mod target;
 
@@ -21,7 +22,7 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 pub(crate) use self::dump::with_progress;
 use crate::memory_dump::DumpOptions;
 use crate::run::check_setting;
-use crate::{compat, process, run, signals};
+use crate::{LinkedPlugin, compat, process, run, signals};
 
 /// Exit code of `cairn status --check` when all data is served but the cluster needs attention.
 const EXIT_DEGRADED: libc::c_int = 3;
@@ -51,6 +52,9 @@ enum Command {
     Dump(dump::Dump),
     /// Writes a database as one immutable, compressed file that `cairn sql` can query.
     Bake(bake::Bake),
+    /// Creates, tests and installs plugins.
+    #[command(subcommand)]
+    Plugin(plugin::PluginCommand),
     /// Shows the instances and the health of a cluster.
     Status {
         /// A URL or a data directory. Shows instead whether that server has changes that no dump contains.
@@ -305,6 +309,9 @@ struct Run {
     /// Address for the web console, SQL over HTTP and health checks.
     #[arg(long, value_name = "ADDRESS")]
     http_listen: Option<String>,
+    /// Address for Redis clients.
+    #[arg(long, value_name = "ADDRESS")]
+    redis_listen: Option<String>,
     /// Unix socket for logins without a password (default: admin.sock in the data directory).
     #[arg(long, value_name = "PATH")]
     admin_sock: Option<String>,
@@ -359,6 +366,7 @@ impl Run {
             ("--iproto-advertise", "instance.iproto.advertise", self.iproto_advertise.clone()),
             ("--pg-advertise", "instance.pg.advertise", self.pg_advertise.clone()),
             ("--http-listen", "instance.http_listen", self.http_listen.clone()),
+            ("--redis-listen", "instance.redis.listen", self.redis_listen.clone()),
             ("--admin-sock", "instance.admin_socket", self.admin_sock.clone()),
             ("--backup-dir", "instance.backup_dir", self.backup_dir.clone()),
             ("--audit", "instance.audit", self.audit.clone()),
@@ -436,16 +444,25 @@ fn environment() -> Result<Vec<(String, String)>, String> {
 /// The exit code is 0 on success, 1 after an error, which is printed on standard error, and 2 for an invalid command
 /// line. `cairn status --check` also uses 3 (degraded) and 4 (unavailable).
 pub fn main(engines: &[Registration]) -> ! {
-    main_with_arguments(std::env::args_os().collect(), engines)
+    main_with(engines, &[])
+}
+
+/// Like [`main`], for a server with linked plugins.
+pub fn main_with(engines: &[Registration], plugins: &[LinkedPlugin]) -> ! {
+    run_and_exit(std::env::args_os().collect(), engines, plugins)
 }
 
 /// Like [`main`], for a process whose own command line is that of an interpreter. The first argument is the program.
 pub fn main_with_arguments(arguments: Vec<std::ffi::OsString>, engines: &[Registration]) -> ! {
+    run_and_exit(arguments, engines, &[])
+}
+
+fn run_and_exit(arguments: Vec<std::ffi::OsString>, engines: &[Registration], plugins: &[LinkedPlugin]) -> ! {
     process::create_private_files();
     process::ignore_file_size_signal();
     let matches = Cli::command().get_matches_from(arguments);
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let code = match execute(cli.command, matches.subcommand().map_or(&matches, |(_, own)| own), engines) {
+    let code = match execute(cli.command, matches.subcommand().map_or(&matches, |(_, own)| own), engines, plugins) {
         Ok(()) => libc::EXIT_SUCCESS,
         Err(error) => {
             process::print_error(&error.to_string());
@@ -455,7 +472,12 @@ pub fn main_with_arguments(arguments: Vec<std::ffi::OsString>, engines: &[Regist
     process::exit(code)
 }
 
-fn execute(command: Command, matches: &ArgMatches, engines: &[Registration]) -> Result<(), BoxError> {
+fn execute(
+    command: Command,
+    matches: &ArgMatches,
+    engines: &[Registration],
+    plugins: &[LinkedPlugin],
+) -> Result<(), BoxError> {
     let storage = |config: &Config| Rc::new(Engines::new(&run::options(config.clone(), engines)));
     let summary = match command {
         Command::Run(run) => {
@@ -463,11 +485,12 @@ fn execute(command: Command, matches: &ArgMatches, engines: &[Registration]) -> 
             if let Some(path) = &run.baked {
                 options.serve_baked(BakedFile::open(path)?)?;
             }
-            return run::run(options, run.dump);
+            return run::run(options, run.dump, plugins);
         }
-        Command::Start(start) => return run::run(run::options(start.configure()?, engines), start.dump),
+        Command::Start(start) => return run::run(run::options(start.configure()?, engines), start.dump, plugins),
         Command::Sql(sql) => return sql.run(matches, engines),
         Command::Admin(admin) => return admin.run(matches, engines),
+        Command::Plugin(command) => return command.run(engines),
         Command::Bake(bake) => return bake.run(engines),
         Command::Dump(dump) => return dump.run(engines),
         Command::Config { command: ConfigCommand::Default } => {

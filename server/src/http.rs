@@ -7,12 +7,17 @@ use cairn_client::{Connector, Host, RemoteClient};
 use cairn_config::Config;
 use cairn_http::{BoxFuture, Health, Listener, Router, Settings};
 use cairn_node::{BoxError, ClientAddress, Handle};
+use cairn_plugin_host::UsageRegistry;
 
 use crate::embedded::node_error;
 use crate::listener::bind_tcp;
 
 /// Starts the HTTP listener, if one is configured. It answers health checks while the node is still recovering.
-pub(crate) fn start(config: &Config, node: Handle) -> Result<Option<Listener>, BoxError> {
+pub(crate) fn start(
+    config: &Config,
+    node: Handle,
+    plugin_usage: Arc<UsageRegistry>,
+) -> Result<Option<Listener>, BoxError> {
     let Some(address) = config.http_listen else { return Ok(None) };
     let (socket, node) = (bind_tcp(address)?, Arc::new(LocalNode(node)));
     let settings = Settings { hosts: config.http_hosts.clone(), tls: cairn_node::tls_acceptor(config)? };
@@ -28,7 +33,8 @@ pub(crate) fn start(config: &Config, node: Handle) -> Result<Option<Listener>, B
 
     let mut router = Router::default();
     let measured = node.0.clone();
-    cairn_http::add_metrics_route(&mut router, move || measured.metrics());
+    cairn_http::add_metrics_route(&mut router, move || Some(measured.metrics()? + &plugin_usage.prometheus_text()));
+    crate::plugins::add_routes(&mut router, &node.0);
     cairn_http::add_health_routes(&mut router, &(node as Arc<dyn Health>));
     cairn_http::add_query_routes(&mut router, anonymous);
     cairn_http::add_console_routes(&mut router);

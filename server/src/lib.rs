@@ -19,7 +19,8 @@
 //!
 //! - Only this crate exits or re-executes the process. `cairn run` exits with 0 after SIGTERM or SIGINT and with 1
 //!   after an error, and re-executes itself when the node stops to install a snapshot.
-//! - The library installs no signal handler, allocator or tracing subscriber. It registers only exit handlers.
+//! - The library installs no allocator or tracing subscriber. It registers exit handlers, and signal handlers for traps
+//!   once it first compiles WebAssembly.
 //! - The client port is bound before recovery starts, so a server that clients could not reach fails at once.
 //! - The line `... is ready: psql ...` is printed only after all listeners are bound.
 //! - Released commands and options keep working. `compat` lists their old names.
@@ -27,12 +28,13 @@
 //! ## Additional engines
 //!
 //! [`main`] takes engines in addition to the built-in ones, so a five-line program is a server with a custom engine.
-//! `tests/example_engine.rs` is such a program, and `docs/extending.md` describes the steps.
+//! `tests/example_engine.rs` is such a program, and `docs/extending.md` describes the steps. [`main_with`] also takes
+//! linked plugins.
 //!
 //! ## Reading order
 //!
 //! `cli` (arguments and dispatch), `run` (`cairn run`), `listener`, `signals`, `process`, `trace`, `engines`, `http`,
-//! then `embedded` (the library).
+//! `plugins`, `redis`, then `embedded` (the library).
 
 mod cli;
 mod client_port;
@@ -42,7 +44,9 @@ mod engines;
 mod http;
 mod listener;
 mod memory_dump;
+mod plugins;
 mod process;
+mod redis;
 mod run;
 mod signals;
 mod trace;
@@ -52,6 +56,9 @@ pub use cairn_client as client;
 pub use cairn_client::{Connection, Error, FromSql, Result, Row, Statement, ToSql};
 pub use cairn_config::Durability;
 pub use cairn_node::{EngineLocation, Registration};
-pub use cli::{main, main_with_arguments};
+pub use cairn_plugin as plugin;
+pub use cairn_plugin_host::LinkedPackage;
+pub use cli::{main, main_with, main_with_arguments};
 pub use compat::*;
 pub use embedded::{Database, EmbeddedDatabase, Options, Server};
+pub use plugins::{LinkedPlugin, ProtocolTask, StartProtocol};

@@ -9,6 +9,8 @@ use cairn_node::{BoxError, Clients};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::task::JoinSet;
 
+use crate::StartProtocol;
+
 /// The running accept loops. Dropping this stops them and removes the files of the Unix sockets.
 pub(crate) struct Listeners {
     _tasks: JoinSet<()>,
@@ -16,8 +18,14 @@ pub(crate) struct Listeners {
 }
 
 impl Listeners {
-    /// Accepts clients on `main`, on the Unix sockets, and on the read-only address of a cluster member.
-    pub(crate) fn start(config: &Config, main: std::net::TcpListener, clients: &Clients) -> Result<Self, BoxError> {
+    /// Accepts clients on `main`, on the Unix sockets, and on the read-only address of a cluster member. Also starts
+    /// the further protocols.
+    pub(crate) fn start(
+        config: &Config,
+        main: std::net::TcpListener,
+        protocols: &[StartProtocol],
+        clients: &Clients,
+    ) -> Result<Self, BoxError> {
         let (mut tasks, mut sockets, port) = (JoinSet::new(), Vec::new(), main.local_addr()?.port());
         let accept = |listener, serve: fn(&Clients, TcpStream)| {
             let clients = clients.clone();
@@ -36,6 +44,9 @@ impl Listeners {
                 }
                 Err(error) => tracing::warn!(dir = %dir.display(), %error, "cannot create a Unix socket"),
             }
+        }
+        for start in protocols {
+            tasks.spawn_local(start(config, clients)?);
         }
         Ok(Self { _tasks: tasks, _sockets: sockets })
     }

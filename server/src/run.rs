@@ -12,7 +12,8 @@ use cairn_sql_session::settings::Settings;
 use crate::embedded::node_error;
 use crate::listener::{self, Listeners};
 use crate::memory_dump::{DumpOptions, MemoryDump};
-use crate::{client_port, engines, http, process, signals, trace, users};
+use crate::plugins::{self, LinkedPlugin, StartProtocol};
+use crate::{client_port, engines, http, process, redis, signals, trace, users};
 
 /// Returns the options of a node in this process. `more` are the engines that the caller of `main` has added.
 pub(crate) fn options(config: Config, more: &[Registration]) -> Options {
@@ -33,9 +34,17 @@ pub(crate) fn check_setting(name: &str, value: &str) -> Result<(), String> {
 }
 
 /// Runs the server. The caller must exit the process afterwards.
-pub(crate) fn run(mut options: Options, dump: DumpOptions) -> Result<(), BoxError> {
+pub(crate) fn run(mut options: Options, dump: DumpOptions, linked: &[LinkedPlugin]) -> Result<(), BoxError> {
     let config = options.config.clone();
     dump.check(config.memory)?;
+    let (mut packages, mut protocols) = (Vec::new(), vec![redis::start as StartProtocol]);
+    for plugin in linked {
+        match *plugin {
+            LinkedPlugin::Package(package) => packages.push(package.package().map(|_| package)?),
+            LinkedPlugin::Protocol(start) => protocols.push(start),
+        }
+    }
+    options.plugins = plugins::for_node(&config, packages);
     trace::start(&config)?;
     listener::warn_if_open(&config);
     process::raise_file_limit();
@@ -43,13 +52,13 @@ pub(crate) fn run(mut options: Options, dump: DumpOptions) -> Result<(), BoxErro
     let (tcp, is_new_port) = client_port::bind(&config)?;
     options.client_address = Some(tcp.local_addr()?);
     let (node, inbox) = Handle::channel();
-    let _http = http::start(&config, node)?;
+    let _http = http::start(&config, node, options.plugins.usage.clone())?;
     let frontend = move |clients: Clients| async move {
         if is_new_port {
             client_port::store(&config, tcp.local_addr()?.port())?;
         }
         let startup = config.clone();
-        let serving = inbox.serve_until(clients.clone(), serve(config, tcp, clients.clone()));
+        let serving = inbox.serve_until(clients.clone(), serve(config, tcp, protocols, clients.clone()));
         prepare_and_serve(&startup, &dump, clients, serving).await
     };
     match cairn_node::run(options, frontend)? {
@@ -100,9 +109,14 @@ impl Connector for AdminConnector {
 }
 
 /// Accepts clients until a signal requests the shutdown.
-async fn serve(config: Config, tcp: TcpListener, clients: Clients) -> Result<(), BoxError> {
+async fn serve(
+    config: Config,
+    tcp: TcpListener,
+    protocols: Vec<StartProtocol>,
+    clients: Clients,
+) -> Result<(), BoxError> {
     let address = tcp.local_addr()?;
-    let _listeners = Listeners::start(&config, tcp, &clients)?;
+    let _listeners = Listeners::start(&config, tcp, &protocols, &clients)?;
     let member = match clients.member() {
         Some(MemberName { instance, cluster }) => format!(", instance {instance} of cluster {cluster},"),
         None => String::new(),

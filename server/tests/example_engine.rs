@@ -1,12 +1,12 @@
 //! Tests engine registration. This program is a `cairn` server with one more engine, the testkit's model engine, which
-//! SQL uses like the built-in ones.
+//! SQL uses like the built-in ones. It also has a linked plugin.
 //!
 //! Invoked as `example_engine run ...` it is that server. Otherwise it starts itself as a server and tests it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cairn::Registration;
+use cairn::{LinkedPackage, LinkedPlugin, Registration};
 use cairn_base::EngineCode;
 use cairn_engine_testkit::model::ModelEngine;
 use cairn_tests::{Client, Server};
@@ -18,6 +18,13 @@ const EXAMPLE: Registration = Registration {
     open: |place| Ok(Arc::new(ModelEngine::open(&place.directory)?)),
 };
 
+const PROBE: LinkedPackage = LinkedPackage { files: cairn_plugin_probe::FILES, register: cairn_plugin_probe::register };
+
+const TESTS: [(&str, fn()); 2] = [
+    ("sql_uses_an_engine_that_was_registered", sql_uses_an_engine_that_was_registered),
+    ("a_linked_plugin_works_like_a_sandboxed_one", a_linked_plugin_works_like_a_sandboxed_one),
+];
+
 /// If this environment variable is set, the server starts without that engine.
 const WITHOUT: &str = "SERVE_WITHOUT_EXAMPLE";
 
@@ -25,17 +32,39 @@ fn main() {
     let arguments: Vec<String> = std::env::args().collect();
     if arguments.get(1).is_some_and(|word| word == "run") {
         let engines: &[Registration] = if std::env::var_os(WITHOUT).is_some() { &[] } else { &[EXAMPLE] };
-        cairn::main(engines);
+        cairn::main_with(engines, &[LinkedPlugin::Package(PROBE)]);
     }
     // cargo-nextest first asks for the list of tests, and then for the list of ignored tests.
     if arguments.iter().any(|word| word == "--list") {
         if !arguments.iter().any(|word| word == "--ignored") {
-            println!("sql_uses_an_engine_that_was_registered: test");
+            TESTS.iter().for_each(|(name, _)| println!("{name}: test"));
         }
         return;
     }
-    sql_uses_an_engine_that_was_registered();
-    println!("test sql_uses_an_engine_that_was_registered ... ok");
+    let is_given = |word: &str| arguments.iter().any(|given| given == word);
+    for (name, test) in TESTS.iter().filter(|(name, _)| !is_given("--exact") || is_given(name)) {
+        test();
+        println!("test {name} ... ok");
+    }
+}
+
+fn a_linked_plugin_works_like_a_sandboxed_one() {
+    let enable = "create plugin probe 1.0.0; alter plugin probe migrate to 1.0.0;
+                  alter plugin probe 1.0.0 add service main to tier default; alter plugin probe 1.0.0 enable";
+    let server = start(std::env::current_exe().expect("this program"), &["instance.name=solo"]);
+    let mut client = server.connect();
+    client.ok(enable);
+    assert_eq!(client.err("select probe('increment', '1'), probe('panic')"), "38000");
+    assert_eq!(
+        client.ok("select probe('increment', '1'), probe('rpc', 'leader'), event from events").text(),
+        "1,solo,Start"
+    );
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let database = cairn::Options::new().plugins(&[PROBE]).open(&directory).expect("a database");
+    database.execute(enable).and_then(|_| database.close()).expect("the library runs it too");
+    let without = cairn::Database::open(&directory).expect("the directory opens without the plugin");
+    assert_eq!(without.execute("select probe('label')").expect_err("its code is missing").code(), "58P01");
 }
 
 fn sql_uses_an_engine_that_was_registered() {

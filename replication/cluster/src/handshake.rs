@@ -127,6 +127,8 @@ pub enum Request {
     LocalStatus,
     /// Makes another instance the leader of its replica set.
     TransferLeadership(Transfer),
+    /// The link from the primary leader to the plugin agent of the receiving instance, whether or not it leads.
+    Plugins,
 }
 
 impl Request {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_engine_api::Persisted;
-use cairn_sql_session::{AuditLog, Core};
+use cairn_sql_session::{AuditLog, Core, PeerConnection};
 use cairn_sql_wire::{CancelRegistry, LeaderLease};
 use cairn_storage::{DataDir, Registered};
 use cairn_txn::{CommitLog, Shard};
@@ -33,6 +33,9 @@ pub trait LocalStorage {
 pub trait LocalNode {
     /// Returns the node's audit log, if it has one.
     fn audit_log(&self) -> Option<AuditLog>;
+
+    /// Gives a link from the primary leader to the node's plugin agent. By default the link is closed.
+    fn serve_plugins(&self, _: Box<dyn PeerConnection>) {}
 
     /// Opens a shard over the node's engines, which contain all commits up to `start`.
     fn open_shard(&self, log: Box<dyn CommitLog>, start: Persisted) -> Shard;

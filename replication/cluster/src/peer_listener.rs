@@ -147,6 +147,10 @@ impl PeerListener {
             }
             Request::Snapshot => incoming.answer(self.redirect()).await,
             Request::ThisReplicaSet(_) => incoming.answer(Answer::Refused("invalid nested request".to_owned())).await,
+            Request::Plugins => {
+                incoming.answer(Answer::Welcome).await;
+                self.replica.node.serve_plugins(Box::new(incoming.stream));
+            }
             Request::LocalStatus => incoming.answer(Answer::Status(Box::new(self.local_status()))).await,
             request if !self.replica.leads() && !self.can_report(&request) => {
                 drop(request);

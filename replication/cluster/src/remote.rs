@@ -9,6 +9,7 @@ use cairn_sql_session::{Core, LocalFuture, PeerConnection};
 
 use crate::Error;
 use crate::connector::{Connector, Target, no_address};
+use crate::handshake::{Answer, Request, dial};
 
 /// The addresses of the remote replica sets, and the means to connect to them.
 pub struct RemoteSets {
@@ -70,6 +71,15 @@ impl RemoteSets {
                 reached => reached,
             };
             Ok(Box::new(line?) as Box<dyn PeerConnection>)
+        })
+    }
+
+    /// Connects to the plugin agent of an instance of any replica set. Yields `None` if it cannot be reached.
+    pub fn reach_plugin_agent(&self, address: String) -> LocalFuture<Option<Box<dyn PeerConnection>>> {
+        let connector = self.connector.clone();
+        Box::pin(async move {
+            let (stream, answer) = dial(&address, connector?.credentials(), (None, 0), Request::Plugins).await.ok()?;
+            matches!(answer, Answer::Welcome).then(|| Box::new(stream) as Box<dyn PeerConnection>)
         })
     }
 

@@ -61,6 +61,12 @@ pub struct Config {
     pub http_listen: Option<SocketAddr>,
     /// The host names under which HTTP clients reach this instance, besides `localhost` and IP addresses.
     pub http_hosts: Vec<String>,
+    /// Address for Redis clients. `None` disables the protocol.
+    pub redis_listen: Option<SocketAddr>,
+    /// The database that stores the keys of Redis clients.
+    pub redis_database: String,
+    /// The memory of all WebAssembly instances together, in bytes.
+    pub plugins_memory: u64,
     /// Address for PostgreSQL clients.
     pub pg_listen: SocketAddr,
     /// Directories for Unix sockets.
@@ -306,6 +312,9 @@ impl Config {
             has_explicit_pg_listen: false,
             http_listen: None,
             http_hosts: Vec::new(),
+            redis_listen: None,
+            redis_database: String::new(),
+            plugins_memory: 0,
             pg_listen: SocketAddr::from(([127, 0, 0, 1], 0)),
             pg_socket_dirs: Vec::new(),
             pg_auth: AuthMethod::Trust,
@@ -516,12 +525,14 @@ impl Config {
                 "instance.pg.auth is scram-sha-256, but instance.pg.password is not set".to_owned(),
             ));
         }
-        if self.pg_auth == AuthMethod::Trust && self.http_listen.is_some_and(|address| !address.ip().is_loopback()) {
-            return Err(ConfigError::Conflict(
-                "instance.http_listen must be a loopback address while instance.pg.auth is trust: set \
-                 instance.pg.auth to scram-sha-256"
-                    .to_owned(),
-            ));
+        for (key, address) in [("instance.http_listen", self.http_listen), ("instance.redis.listen", self.redis_listen)]
+        {
+            if self.pg_auth == AuthMethod::Trust && address.is_some_and(|address| !address.ip().is_loopback()) {
+                return Err(ConfigError::Conflict(format!(
+                    "{key} must be a loopback address while instance.pg.auth is trust: set instance.pg.auth to \
+                     scram-sha-256"
+                )));
+            }
         }
         if self.validation != Validation::Full && !self.memory {
             return Err(ConfigError::Conflict(

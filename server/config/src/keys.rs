@@ -330,6 +330,27 @@ pub(crate) const KEYS: &[Key] = &[
         },
     ),
     key(
+        "instance.redis.listen",
+        "CAIRN_REDIS_LISTEN",
+        "",
+        "Address for Redis clients. Empty: none.",
+        |config, text| optional_address(text).map(|address| config.redis_listen = address),
+    ),
+    key(
+        "instance.redis.database",
+        "CAIRN_REDIS_DATABASE",
+        "postgres",
+        "The database that stores the keys of Redis clients.",
+        |config, text| name(text).map(|name| config.redis_database = name),
+    ),
+    key(
+        "instance.plugins.memory",
+        "CAIRN_PLUGINS_MEMORY",
+        "1G",
+        "Memory for all sandboxed plugins and WebAssembly functions together.",
+        |config, text| bytes(text, 8 << 20).map(|bytes| config.plugins_memory = bytes),
+    ),
+    key(
         "instance.admin_socket",
         "CAIRN_ADMIN_SOCK",
         "",

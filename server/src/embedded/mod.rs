@@ -128,6 +128,11 @@ impl Database {
         self.0.source.is_attached()
     }
 
+    /// Returns the node, if it runs in this process.
+    pub(crate) fn node(&self) -> Option<cairn_node::Handle> {
+        self.0.source.handle()
+    }
+
     /// Accepts PostgreSQL clients on a free loopback port until the result is dropped. [`Server::url`] contains the
     /// port and a generated password.
     pub fn serve(&self) -> Result<Server> {

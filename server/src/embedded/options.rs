@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cairn_client::{Error, Host, Policy, Result};
 use cairn_config::{Assignment, Config, Durability};
 use cairn_node::{BakedFile, BakedFileError, Registration};
+use cairn_plugin_host::LinkedPackage;
 
 use super::Database;
 use super::source::{Source, node_error};
@@ -24,6 +25,7 @@ const DEFAULTS: [(&str, &str); 3] =
 pub struct Options {
     assignments: Vec<(String, String)>,
     engines: Vec<Registration>,
+    plugins: Vec<LinkedPackage>,
     policy: Option<Policy>,
 }
 
@@ -53,6 +55,12 @@ impl Options {
     /// Adds storage engines to the built-in ones.
     pub fn engines(mut self, engines: &[Registration]) -> Self {
         self.engines.extend_from_slice(engines);
+        self
+    }
+
+    /// Makes plugins in this program available to CREATE PLUGIN.
+    pub fn plugins(mut self, plugins: &[LinkedPackage]) -> Self {
+        self.plugins.extend_from_slice(plugins);
         self
     }
 
@@ -95,6 +103,7 @@ impl Options {
         let user = config.pg_user.clone();
         let mut options = cairn_node::Options::new(config);
         options.engines = [crate::engines::OPTIONAL, self.engines.as_slice()].concat();
+        options.plugins = crate::plugins::for_node(&options.config, self.plugins.clone());
         options.is_standalone = true;
         let database = baked.is_some().then(|| super::bake::DATABASE.to_owned());
         baked.map_or(Ok(()), |file| options.serve_baked(file)).map_err(node_error)?;
@@ -140,6 +149,8 @@ fn server_only_key(config: &Config, memory: bool) -> Option<&'static str> {
         ("instance.pg.read_listen", config.pg_read_listen.is_some()),
         ("instance.pg.socket_dirs", config.pg_socket_dirs != default.pg_socket_dirs),
         ("instance.http_listen", config.http_listen.is_some()),
+        ("instance.redis.listen", config.redis_listen.is_some()),
+        ("instance.redis.database", config.redis_database != default.redis_database),
         ("instance.iproto.listen", config.iproto_listen != default.iproto_listen),
         ("instance.log.level", config.trace_level != default.trace_level),
         ("instance.log.format", config.trace_format != default.trace_format),

@@ -1,0 +1,178 @@
+//! A handler's statements and key accesses. A key access is a generated statement, so indexes, constraints, triggers,
+//! privileges and routing apply to it.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_plugin::messages::{Reply, Request, Scan};
+use cairn_plugin::{TableValues, Value};
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_binder::utility::Utility;
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::plan::revalidate::is_plan_current;
+use cairn_sql_plpgsql::spi;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::{Datum, SqlError, Type, TypeId};
+
+use crate::error::{Result, error};
+use crate::values::{check_count, to_datum, to_datums, to_values};
+
+/// The limits of one result, which is copied without yielding the core.
+const ROWS_MAX: usize = 10_000;
+const RESULT_BYTES_MAX: usize = 16 << 20;
+const SQL_BYTES_MAX: usize = 64 << 10;
+const CACHED_STATEMENTS_MAX: usize = 32;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Operation {
+    Get,
+    Put,
+    Delete,
+    /// Its last value is the limit.
+    Scan,
+}
+
+/// The recent key statements of a session.
+#[derive(Default)]
+pub(crate) struct KeyStatements(RefCell<Vec<(Operation, String, Rc<Prepared>)>>);
+
+/// Serves a request in the backend's transaction block.
+pub(crate) async fn serve(
+    backend: &mut Backend,
+    cache: &KeyStatements,
+    request: Request,
+    may_write: bool,
+) -> Result<Reply> {
+    let returns_rows = matches!(request, Request::Query(_) | Request::Get(_) | Request::Scan(_));
+    let (prepared, params) = match request {
+        Request::Query(statement) | Request::Execute(statement) => {
+            if statement.sql.len() > SQL_BYTES_MAX {
+                return Err(error(b"54000", format!("a plugin's statement may have {} KiB", SQL_BYTES_MAX >> 10)));
+            }
+            (spi::prepare(backend, cairn_sql_types::io::utf8(statement.sql.as_bytes())?).await?, statement.params)
+        }
+        Request::Get(key) => (cache.prepare(backend, Operation::Get, &key).await?, key.values),
+        Request::Put(row) => (cache.prepare(backend, Operation::Put, &row).await?, row.values),
+        Request::Delete(key) => (cache.prepare(backend, Operation::Delete, &key).await?, key.values),
+        Request::Scan(Scan { table, after, limit }) => {
+            let bounds = TableValues { table, values: after.into_iter().chain([limit.into()]).collect() };
+            (cache.prepare(backend, Operation::Scan, &bounds).await?, bounds.values)
+        }
+        _ => return Err(SqlError::unsupported("committing in a plugin's function, procedure or trigger")),
+    };
+    check_allowed(&prepared, may_write)?;
+    let params = to_datums(backend, prepared.params(), params)?;
+    let output = spi::execute(backend, &prepared, &params, if returns_rows { ROWS_MAX + 1 } else { 0 }).await?;
+    if !returns_rows {
+        return Ok((output.count as i64).into());
+    }
+    let types = output.types.unwrap_or_else(|| prepared.columns().unwrap_or(&[]).iter().map(|own| own.ty.id).collect());
+    to_rows(backend, &types, &output.rows).map(Reply::Rows)
+}
+
+fn to_rows(backend: &Backend, types: &[TypeId], rows: &[Vec<Datum>]) -> Result<Vec<Vec<Value>>> {
+    let mut bytes = 0;
+    let size = |value: &Value| match value {
+        Value::Text(text) => size_of::<Value>() + text.len(),
+        Value::Bytes(bytes) => size_of::<Value>() + bytes.len(),
+        _ => size_of::<Value>(),
+    };
+    let convert = |row: &Vec<Datum>| {
+        let row = to_values(backend, types.iter().copied(), row)?;
+        bytes += row.iter().map(size).sum::<usize>();
+        if rows.len() > ROWS_MAX || bytes > RESULT_BYTES_MAX {
+            let message = format!("a result for a plugin may have {ROWS_MAX} rows and {} MiB", RESULT_BYTES_MAX >> 20);
+            return Err(error(b"54000", message).hint("Read it in parts, with LIMIT or a scan."));
+        }
+        Ok(row)
+    };
+    rows.iter().map(convert).collect()
+}
+
+/// Only migrations, which an administrator can read, define objects.
+fn check_allowed(prepared: &Prepared, may_write: bool) -> Result<()> {
+    let writes = match prepared.statement() {
+        Some(Statement::Utility(utility)) if matches!(**utility, Utility::Call(_) | Utility::Notify { .. }) => true,
+        Some(Statement::Utility(_) | Statement::Ddl(_)) => {
+            let error =
+                SqlError::unsupported("a statement other than a query, a write, CALL or NOTIFY in a plugin's handler");
+            return Err(error.hint("Put it into a migration, or into a procedure that a migration creates."));
+        }
+        _ => prepared.tables().iter().any(|used| used.write || used.locked),
+    };
+    if writes && !may_write {
+        Err(SqlError::unsupported_message("writing is not allowed in a non-volatile function"))
+    } else {
+        Ok(())
+    }
+}
+
+/// Resolves a table's name by the backend's search path.
+pub(crate) fn find_table(backend: &Backend, name: &str) -> Result<Arc<Table>> {
+    let found = match to_datum(backend, Type::plain(TypeId::REGCLASS), name.into())? {
+        Datum::Oid(oid) => backend.catalog().table(Oid(oid)).cloned(),
+        _ => None,
+    };
+    found.ok_or_else(|| error(b"42809", format!("\"{name}\" is not a table")))
+}
+
+pub(crate) fn qualified_name(backend: &Backend, table: &Table) -> String {
+    let catalog = backend.catalog();
+    let schema = catalog.schema_by_oid(table.schema).map_or("", |schema| &schema.name);
+    format!("{}.{}", quote_ident(schema), quote_ident(&table.name))
+}
+
+impl KeyStatements {
+    async fn prepare(&self, backend: &mut Backend, operation: Operation, access: &TableValues) -> Result<Rc<Prepared>> {
+        for (known, table, prepared) in self.0.borrow().iter().rev() {
+            let is_same = (*known, table, prepared.params().len()) == (operation, &access.table, access.values.len());
+            if is_same && is_plan_current(backend, prepared) {
+                return Ok(prepared.clone());
+            }
+        }
+        let table = find_table(backend, &access.table)?;
+        let text = key_statement(&table, &qualified_name(backend, &table), operation, access.values.len())?;
+        let prepared = Box::pin(spi::prepare(backend, &text)).await?;
+        let mut cached = self.0.borrow_mut();
+        if cached.len() == CACHED_STATEMENTS_MAX {
+            cached.remove(0);
+        }
+        cached.push((operation, access.table.clone(), prepared.clone()));
+        Ok(prepared)
+    }
+}
+
+fn key_statement(table: &Table, name: &str, operation: Operation, values: usize) -> Result<String> {
+    let columns: Vec<String> = table.primary_key().iter().map(|at| quote_ident(&table.columns[*at].name)).collect();
+    if columns.is_empty() {
+        return Err(error(b"55000", format!("table {name} has no primary key")).hint("Access it with SQL."));
+    }
+    let params = |count: usize| (1..=count).map(|number| format!("${number}")).collect::<Vec<_>>().join(", ");
+    let equals: Vec<String> = columns.iter().zip(1..).map(|(column, number)| format!("{column} = ${number}")).collect();
+    let (key, by_key) = (columns.join(", "), equals.join(" AND "));
+    Ok(match operation {
+        Operation::Get => format!("SELECT * FROM {name} WHERE {by_key}"),
+        Operation::Delete => format!("DELETE FROM {name} WHERE {by_key}"),
+        Operation::Scan if values == 1 => format!("SELECT * FROM {name} ORDER BY {key} LIMIT $1"),
+        Operation::Scan => {
+            check_count(columns.len(), values - 1)?;
+            format!("SELECT * FROM {name} WHERE ({key}) > ({}) ORDER BY {key} LIMIT ${values}", params(columns.len()))
+        }
+        Operation::Put => {
+            let given: Vec<String> =
+                table.live_columns().take(values.max(1)).map(|(_, own)| quote_ident(&own.name)).collect();
+            let changed = given.iter().filter(|column| !columns.contains(column));
+            let set = changed.map(|column| format!("{column} = excluded.{column}")).collect::<Vec<_>>().join(", ");
+            let action = if set.is_empty() { "NOTHING".to_owned() } else { format!("UPDATE SET {set}") };
+            format!(
+                "INSERT INTO {name} ({}) VALUES ({}) ON CONFLICT ({key}) DO {action}",
+                given.join(", "),
+                params(given.len())
+            )
+        }
+    })
+}

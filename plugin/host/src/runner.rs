@@ -1,0 +1,288 @@
+//! The loop that runs a handler: it resumes the code, serves its requests and enforces its time limit.
+
+use std::cell::RefCell;
+use std::fmt::Display;
+use std::panic::AssertUnwindSafe;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use cairn_plugin::messages::{Event, Reply, Request, Rpc};
+use cairn_plugin::runtime::{Call, SandboxedCall, Step};
+use cairn_plugin::{Instance, Level};
+use cairn_sql_types::SqlError;
+use futures::FutureExt;
+use tokio::sync::Semaphore;
+
+use crate::Plugins;
+use crate::error::{Result, about, error, from_plugin, printable, to_plugin};
+use crate::outgoing::HttpClient;
+use crate::programs::{Program, Programs, off_core};
+use crate::usage::{Usage, UsageRegistry, lock};
+use crate::version::{DEFAULT_MEMORY_MB, Deployment};
+
+/// The time after which a handler that keeps making requests yields the core.
+const CORE_SLICE: Duration = Duration::from_millis(1);
+/// The time after which a handler on another thread returns, so that it can be cancelled.
+const THREAD_SLICE: Duration = Duration::from_millis(5);
+const LOG_MESSAGES_MAX: usize = 1000;
+
+/// The session or service for which a handler runs.
+pub(crate) trait Caller {
+    /// Runs a statement, accesses a key or commits. After an error, the transaction has failed.
+    async fn access_data(&mut self, request: Request) -> Result<Reply>;
+    /// Returns a remote procedure call, which does not borrow the caller.
+    fn call_remote(&self, rpc: Rpc) -> futures::future::LocalBoxFuture<'static, Result<Reply>>;
+    /// Awaits `work`. Fails if the caller is cancelled before or meanwhile.
+    async fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T>;
+}
+
+/// A version that is ready to run.
+#[derive(Clone)]
+pub(crate) struct Loaded {
+    pub(crate) deployment: Rc<Deployment>,
+    pub(crate) program: Program,
+    pub(crate) usage: Arc<Mutex<Usage>>,
+}
+
+/// What all calls on an instance share.
+pub(crate) struct Runner {
+    pub(crate) programs: Programs,
+    pub(crate) usage: Arc<UsageRegistry>,
+    pub(crate) instance: RefCell<Instance>,
+    /// `None` for a baked file, whose grants may come from a stranger.
+    http: Option<HttpClient>,
+    /// Bounds the threads on which handlers compute, so that a processor remains for the primary core.
+    threads: Semaphore,
+}
+
+enum Coroutine {
+    /// `None` while it runs on another thread.
+    Sandboxed(Option<Box<dyn SandboxedCall>>),
+    Linked(Call),
+}
+
+/// A call in progress.
+struct Run<'a> {
+    runner: &'a Runner,
+    /// `None` for a function in `LANGUAGE wasm`, which makes no requests.
+    plugin: Option<&'a Loaded>,
+    subject: &'a dyn Display,
+    deadline: Option<Instant>,
+    /// The error that has failed the transaction.
+    failure: Option<SqlError>,
+    /// The last message at level ERROR, which is that of a panic if the code traps.
+    logged_error: Option<String>,
+    log_messages: usize,
+    run_time: Duration,
+}
+
+impl Runner {
+    pub(crate) fn new(plugins: Plugins, instance: Instance, has_network: bool) -> Self {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        Self {
+            usage: plugins.usage.clone(),
+            programs: Programs::new(plugins),
+            instance: RefCell::new(instance),
+            http: has_network.then(HttpClient::new),
+            threads: Semaphore::new(processors.div_ceil(2)),
+        }
+    }
+
+    /// Runs a plugin's handler and records its cost.
+    pub(crate) async fn run(
+        &self,
+        plugin: &Loaded,
+        name: &str,
+        event: Event,
+        caller: &mut impl Caller,
+    ) -> Result<Reply> {
+        let id = &plugin.deployment.id;
+        let mut coroutine = Coroutine::new(&plugin.program, name, event, plugin.deployment.memory_max);
+        let mut run = Run::new(self, Some(plugin), id);
+        let result = run.drive(&mut coroutine, caller).await;
+        let result =
+            run.failure.map_or(result, Err).map_err(|error| error.within(|| format!("{id}, handler \"{name}\"")));
+        let mut usage = lock(&plugin.usage);
+        usage.calls += 1;
+        usage.run_time += run.run_time;
+        if let Coroutine::Sandboxed(Some(call)) = &coroutine {
+            usage.peak_memory_bytes = usage.peak_memory_bytes.max(call.memory_bytes());
+        }
+        if let Err(error) = &result {
+            usage.failures += 1;
+            usage.last_error = Some(printable(&error.fields().message));
+        }
+        result
+    }
+
+    /// Runs a function in `LANGUAGE wasm`.
+    pub(crate) async fn run_function(
+        &self,
+        program: &Program,
+        subject: &dyn Display,
+        event: Event,
+        caller: &mut impl Caller,
+    ) -> Result<Reply> {
+        Run::new(self, None, subject)
+            .drive(&mut Coroutine::new(program, "", event, DEFAULT_MEMORY_MB << 20), caller)
+            .await
+    }
+}
+
+impl Coroutine {
+    fn new(program: &Program, name: &str, event: Event, memory_max: usize) -> Self {
+        match program {
+            Program::Sandboxed(code) => Self::Sandboxed(Some(code.clone().call(name, event, memory_max))),
+            Program::Linked(plugin) => Self::Linked(plugin.call(name, event)),
+        }
+    }
+}
+
+/// Returns 57014 for a handler that has used up its time.
+pub(crate) fn timed_out(deployment: &Deployment) -> SqlError {
+    let (id, limit) = (&deployment.id, deployment.timeout.as_millis());
+    error(b"57014", format!("{id} exceeded its time limit of {limit} ms"))
+        .hint(format!("Raise it with ALTER PLUGIN {} {} SET limits.timeout_ms.", id.name, id.version))
+}
+
+impl<'a> Run<'a> {
+    fn new(runner: &'a Runner, plugin: Option<&'a Loaded>, subject: &'a dyn Display) -> Self {
+        let deadline = plugin.map(|plugin| Instant::now() + plugin.deployment.timeout);
+        Self {
+            runner,
+            plugin,
+            subject,
+            deadline,
+            failure: None,
+            logged_error: None,
+            log_messages: 0,
+            run_time: Duration::ZERO,
+        }
+    }
+
+    async fn drive(&mut self, coroutine: &mut Coroutine, caller: &mut impl Caller) -> Result<Reply> {
+        let (mut reply, mut is_paused, mut slice_end) = (None, false, Instant::now() + CORE_SLICE);
+        loop {
+            let began = Instant::now();
+            if began >= slice_end {
+                Box::pin(self.wait(caller, tokio::task::yield_now())).await?;
+                slice_end = Instant::now() + CORE_SLICE;
+                continue;
+            }
+            let step = match coroutine {
+                Coroutine::Sandboxed(Some(call)) if !is_paused => call.resume(reply.take()),
+                Coroutine::Sandboxed(call) => Box::pin(self.wait(caller, self.compute_off_core(call))).await??,
+                Coroutine::Linked(call) => Box::pin(self.wait(caller, resume_linked(call, reply.take()))).await?,
+            };
+            self.run_time += began.elapsed();
+            is_paused = matches!(step, Step::Pause);
+            match step {
+                Step::Pause => {}
+                Step::Request(request) => {
+                    reply = Some(self.serve(request, caller).await?.map_err(|error| to_plugin(&error)))
+                }
+                Step::Done(result) => return result.map_err(|error| about(self.subject, from_plugin(error))),
+                Step::Trap(trap, backtrace) => return Err(self.trapped(trap, &backtrace)),
+            }
+        }
+    }
+
+    /// Continues a call that has used up a time slice, on another thread.
+    async fn compute_off_core(&self, slot: &mut Option<Box<dyn SandboxedCall>>) -> Result<Step> {
+        let (_permit, mut call) =
+            (self.runner.threads.acquire().await, slot.take().expect("a cancelled call is not resumed"));
+        let compute = move || {
+            let began = Instant::now();
+            loop {
+                match call.resume(None) {
+                    Step::Pause if began.elapsed() < THREAD_SLICE => {}
+                    step => return (call, step),
+                }
+            }
+        };
+        let (call, step) = off_core(compute).await?;
+        *slot = Some(call);
+        Ok(step)
+    }
+
+    /// Awaits `work` within the plugin's time limit.
+    async fn wait<T>(&self, caller: &impl Caller, work: impl Future<Output = T>) -> Result<T> {
+        let Some((plugin, deadline)) = self.plugin.zip(self.deadline) else { return caller.wait(work).await };
+        match tokio::time::timeout_at(deadline.into(), caller.wait(work)).await {
+            Ok(result) if Instant::now() < deadline => result,
+            _ => Err(timed_out(&plugin.deployment)),
+        }
+    }
+
+    /// Serves a request. The outer error ends the call, and the inner one goes to the handler.
+    async fn serve(&mut self, request: Request, caller: &mut impl Caller) -> Result<Result<Reply>> {
+        let Loaded { deployment, usage, .. } =
+            self.plugin.ok_or_else(|| SqlError::internal("a module made a request"))?;
+        Ok(match request {
+            Request::Config(service) => match deployment.config.get(&service) {
+                Some(json) => Ok(json.as_str().into()),
+                None => Err(error(b"42704", format!("service \"{service}\" does not exist"))),
+            },
+            Request::Http(request) => match &self.runner.http {
+                Some(client) => Box::pin(self.wait(caller, client.send(deployment, request))).await?.map(Reply::Http),
+                None => Err(SqlError::unsupported("an HTTP request from a baked database")),
+            },
+            Request::Rpc(rpc) => Box::pin(self.wait(caller, caller.call_remote(rpc))).await?,
+            Request::Log((level, message)) => {
+                self.log(deployment, level, printable(&message));
+                Ok(Reply::Nothing)
+            }
+            Request::Count((name, amount)) => lock(usage).count(name, amount).map(Reply::from),
+            Request::Now => Ok(chrono::Utc::now().timestamp_micros().into()),
+            Request::Random => Ok(rand::random::<i64>().into()),
+            Request::Instance => Ok(Reply::Instance(self.runner.instance.borrow().clone())),
+            _ if let Some(failure) = &self.failure => return Err(failure.clone()),
+            request => match caller.access_data(request).await {
+                Err(error) if error.state().as_str().starts_with("57") => return Err(error),
+                Err(error) => Err(self.failure.insert(error).clone()),
+                Ok(reply) => Ok(reply),
+            },
+        })
+    }
+
+    fn log(&mut self, deployment: &Deployment, level: Level, text: String) {
+        let (plugin, version) = (&deployment.id.name, &deployment.id.version);
+        self.log_messages += 1;
+        match level {
+            _ if self.log_messages > LOG_MESSAGES_MAX => {}
+            _ if self.log_messages == LOG_MESSAGES_MAX => {
+                tracing::warn!(plugin, version, "dropping further messages of this call")
+            }
+            Level::Debug => tracing::debug!(plugin, version, text, "plugin message"),
+            Level::Info => tracing::info!(plugin, version, text, "plugin message"),
+            Level::Warning => tracing::warn!(plugin, version, text, "plugin message"),
+            Level::Error => tracing::error!(plugin, version, text, "plugin message"),
+        }
+        if level == Level::Error {
+            self.logged_error = Some(text);
+        }
+    }
+
+    fn trapped(&self, mut trap: cairn_plugin::Error, backtrace: &str) -> SqlError {
+        let hint = match (self.plugin, trap.code.as_str()) {
+            (Some(_), "53200") => "Raise the plugin's limits.memory_mb or the server's instance.plugins.memory.",
+            (Some(_), _) => "Correct the plugin and enable the new version, or disable it.",
+            (None, _) => "Correct the module and replace the function.",
+        };
+        trap.message.extend(self.logged_error.iter().map(|message| format!(", after: {}", message.replace('\n', " "))));
+        let error = about(self.subject, from_plugin(trap)).hint(hint);
+        if backtrace.is_empty() { error } else { error.detail(printable(backtrace)) }
+    }
+}
+
+async fn resume_linked(call: &mut Call, mut reply: Option<cairn_plugin::Result<Reply>>) -> Step {
+    let resumed = AssertUnwindSafe(std::future::poll_fn(|context| call.resume(reply.take(), context))).catch_unwind();
+    resumed.await.unwrap_or_else(|panic| {
+        let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+        Step::Trap(
+            cairn_plugin::Error::new("38000", format!("panicked: {}", message.unwrap_or_default())),
+            String::new(),
+        )
+    })
+}

@@ -1,0 +1,244 @@
+//! Consumer groups: their rows, `XGROUP` and `XINFO`.
+
+use bytes::Bytes;
+
+use super::lists::End;
+use super::stream_id::{self, StreamId};
+use super::streams::{Stream, entry_reply};
+use crate::args::{Args, text};
+use crate::error::{Error, Result, ensure, fail, unsupported};
+use crate::keyspace::{Entry, Keyspace, Kind};
+use crate::notifications;
+use crate::reply::{OK, Reply};
+use crate::sql::{Param, Row, Time};
+
+pub(super) struct Group {
+    pub(super) stream: Stream,
+    name: Bytes,
+    /// The last entry that was delivered.
+    pub(super) last_id: StreamId,
+}
+
+/// An entry that was delivered but not acknowledged.
+pub(super) struct Pending {
+    pub(super) id: StreamId,
+    pub(super) consumer: Bytes,
+    pub(super) delivered_at: i64,
+    pub(super) deliveries: i64,
+}
+
+pub(super) fn missing(key: &[u8], group: &[u8], context: &str) -> Error {
+    Error::Command(format!("NOGROUP No such key '{}' or consumer group '{}'{context}", text(key), text(group)))
+}
+
+fn missing_in_stream(key: &[u8], group: &[u8]) -> Error {
+    Error::Command(format!("NOGROUP No such consumer group '{}' for key name '{}'", text(group), text(key)))
+}
+
+impl Group {
+    pub(super) async fn find(db: &mut Keyspace, key: &Bytes, name: &Bytes) -> Result<Option<Self>> {
+        let Some(stream) = Stream::find(db, key).await? else { return Ok(None) };
+        let row =
+            db.sql.first("SELECT last_id FROM @.stream_group WHERE key = $1 AND group_name = $2", &[key, name]).await?;
+        Ok(row.map(|row| Self { stream, name: name.clone(), last_id: row.stream_id(0) }))
+    }
+
+    pub(super) async fn require(db: &mut Keyspace, key: &Bytes, name: &Bytes) -> Result<Self> {
+        Self::find(db, key, name).await?.ok_or_else(|| missing(key, name, ""))
+    }
+
+    /// Returns the parameters of a statement that has the key as `$1` and the group as `$2`.
+    fn params<'a>(&'a self, others: &[&'a dyn Param]) -> Vec<&'a dyn Param> {
+        [&[&self.stream.entry.key as &dyn Param, &self.name], others].concat()
+    }
+
+    pub(super) fn set_last_id(&self, db: &mut Keyspace, id: StreamId) {
+        db.sql.queue("UPDATE @.stream_group SET last_id = $3 WHERE key = $1 AND group_name = $2", &self.params(&[&id]));
+    }
+
+    async fn create_consumer(&self, db: &mut Keyspace, consumer: &Bytes) -> Result<bool> {
+        let sql = "INSERT INTO @.stream_consumer VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING";
+        let is_new = db.sql.execute(sql, &self.params(&[consumer, &Time(db.now())])).await? > 0;
+        if is_new {
+            db.event('t', "xgroup-createconsumer", &self.stream.entry.key);
+        }
+        Ok(is_new)
+    }
+
+    /// Creates a consumer, or resets its idle time.
+    pub(super) async fn see_consumer(&self, db: &mut Keyspace, consumer: &Bytes) -> Result<()> {
+        if !self.create_consumer(db, consumer).await? {
+            let sql = "UPDATE @.stream_consumer SET seen_at = $4 WHERE key = $1 AND group_name = $2 AND consumer = $3";
+            db.sql.queue(sql, &self.params(&[consumer, &Time(db.now())]));
+        }
+        Ok(())
+    }
+
+    /// Returns the pending entries between two IDs, inclusive, that have been idle for at least `idle` milliseconds.
+    pub(super) async fn pending(
+        &self,
+        db: &mut Keyspace,
+        (low, high): (StreamId, StreamId),
+        consumer: Option<&Bytes>,
+        idle: i64,
+        limit: i64,
+    ) -> Result<Vec<Pending>> {
+        let sql = "SELECT id, consumer, delivered_at, deliveries FROM @.stream_pending \
+                   WHERE key = $1 AND group_name = $2 AND id >= $3 AND id <= $4 \
+                   AND ($5 IS NULL OR consumer = $5) AND delivered_at <= $6 ORDER BY id LIMIT $7";
+        let latest = Time(if idle > 0 { db.now() - idle } else { Time::MAX });
+        let rows = db.sql.query(sql, &self.params(&[&low, &high, &consumer.cloned(), &latest, &limit])).await?;
+        let pending = |row: &Row| Pending {
+            id: row.stream_id(0),
+            consumer: row.bytes(1),
+            delivered_at: row.time(2).unwrap_or(0),
+            deliveries: row.integer(3),
+        };
+        Ok(rows.iter().map(pending).collect())
+    }
+
+    pub(super) async fn save_pending(&self, db: &mut Keyspace, pending: &Pending) -> Result<()> {
+        let sql = "INSERT INTO @.stream_pending VALUES ($1, $2, $3, $4, $5, $6) \
+                   ON CONFLICT (key, group_name, id) DO UPDATE SET consumer = $4, delivered_at = $5, deliveries = $6";
+        db.sql.queue(
+            sql,
+            &self.params(&[&pending.id, &pending.consumer, &Time(pending.delivered_at), &pending.deliveries]),
+        );
+        db.sql.flush_if_full().await
+    }
+
+    /// Returns 1 if the entry was pending, and otherwise 0.
+    pub(super) async fn acknowledge(&self, db: &mut Keyspace, id: StreamId) -> Result<i64> {
+        db.sql
+            .execute(
+                "DELETE FROM @.stream_pending WHERE key = $1 AND group_name = $2 AND id = $3",
+                &self.params(&[&id]),
+            )
+            .await
+    }
+}
+
+/// Checks the subcommand and its arity. Inside `MULTI`, an error here discards the transaction.
+pub(super) fn check_xgroup(mut args: Args<'_>) -> Result<()> {
+    match (args.keyword().unwrap_or_default().as_str(), args.rest.len()) {
+        ("CREATE" | "SETID", 3..) | ("DESTROY", 2) | ("CREATECONSUMER" | "DELCONSUMER", 3) => Ok(()),
+        (action, _) => args.bad_subcommand(action, &["CREATE", "SETID", "DESTROY", "CREATECONSUMER", "DELCONSUMER"]),
+    }
+}
+
+pub(super) async fn xgroup(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
+    let given = crate::args::text(args.next()?);
+    let action = &*given.to_ascii_uppercase();
+    let (key, name, operand) = (args.next()?, args.next()?, &args.optional().cloned().unwrap_or_default());
+    let creates_stream = action == "CREATE" && args.accept("MKSTREAM");
+    if args.accept("ENTRIESREAD") {
+        return unsupported("ENTRIESREAD");
+    }
+    ensure(
+        args.rest.is_empty(),
+        &format!("unknown subcommand or wrong number of arguments for '{given}'. Try XGROUP HELP."),
+    )?;
+    let last_id = Stream::find(db, key).await?.map(|stream| stream.last_id);
+    let no_stream = "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the \
+                     MKSTREAM option to create an empty stream automatically.";
+    ensure(last_id.is_some() || creates_stream, no_stream)?;
+    let id = if operand == "$" { Ok(last_id.unwrap_or(0)) } else { stream_id::parse(operand) };
+    let reply = match (action, Group::find(db, key, name).await?) {
+        ("CREATE", Some(_)) => {
+            return id.and(Err(Error::Command("BUSYGROUP Consumer Group name already exists".to_owned())));
+        }
+        ("CREATE", None) => {
+            let id = id?;
+            if last_id.is_none() {
+                db.create(Entry::new(key, Kind::Stream));
+            }
+            db.sql.queue("INSERT INTO @.stream_group VALUES ($1, $2, $3)", &[key, name, &id]);
+            OK
+        }
+        ("DESTROY", None) => return Ok(false.into()),
+        (_, None) => return Err(missing_in_stream(key, name)),
+        ("DESTROY", _) => {
+            db.sql.execute("DELETE FROM @.stream_group WHERE key = $1 AND group_name = $2", &[key, name]).await?.into()
+        }
+        ("SETID", Some(group)) => {
+            group.set_last_id(db, id?);
+            OK
+        }
+        ("CREATECONSUMER", Some(group)) => return Ok(group.create_consumer(db, operand).await?.into()),
+        _ => {
+            let delete = |table| format!("DELETE FROM @.{table} WHERE key = $1 AND group_name = $2 AND consumer = $3");
+            if db.sql.execute(&delete("stream_consumer"), &[key, name, operand]).await? == 0 {
+                return Ok(Reply::Integer(0));
+            }
+            db.sql.execute(&delete("stream_pending"), &[key, name, operand]).await?.into()
+        }
+    };
+    db.event('t', &format!("xgroup-{}", action.to_ascii_lowercase()), key);
+    notifications::signal_ready(&mut db.sql, key);
+    Ok(reply)
+}
+
+pub(super) async fn xinfo(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
+    let subject = args.keyword().unwrap_or_default();
+    match (subject.as_str(), args.rest.len()) {
+        ("STREAM" | "GROUPS", 1) | ("CONSUMERS", 2) => {}
+        ("STREAM", 2..) => return unsupported("XINFO STREAM FULL"),
+        _ => return args.bad_subcommand(&subject, &["STREAM", "GROUPS", "CONSUMERS"]),
+    }
+    let Some(stream) = Stream::find(db, args.next()?).await? else { return fail("no such key") };
+    match subject.as_str() {
+        "STREAM" => describe_stream(db, &stream).await,
+        "GROUPS" => describe_groups(db, &stream).await,
+        _ => describe_consumers(db, &stream.entry.key, args.next()?).await,
+    }
+}
+
+async fn describe_stream(db: &mut Keyspace, stream: &Stream) -> Result<Reply> {
+    let first = stream.read(db, (0, StreamId::MAX), End::Head, 1).await?.pop();
+    let last = stream.read(db, (0, StreamId::MAX), End::Tail, 1).await?.pop();
+    let groups = db.sql.integer("SELECT count(*) FROM @.stream_group WHERE key = $1", &[&stream.entry.key]).await?;
+    Ok(Reply::map([
+        ("length", stream.entry.count.into()),
+        // Some clients read the fields by position, so these two are present although there is no such tree.
+        ("radix-tree-keys", Reply::Integer(0)),
+        ("radix-tree-nodes", Reply::Integer(0)),
+        ("last-generated-id", stream_id::format(stream.last_id).into()),
+        ("max-deleted-entry-id", stream_id::format(stream.max_deleted_id).into()),
+        ("entries-added", Reply::Integer(stream.entries_added as i64)),
+        ("recorded-first-entry-id", stream_id::format(first.as_ref().map_or(0, |row| row.stream_id(0))).into()),
+        ("groups", groups.into()),
+        ("first-entry", first.as_ref().map(entry_reply).into()),
+        ("last-entry", last.as_ref().map(entry_reply).into()),
+    ]))
+}
+
+async fn describe_groups(db: &mut Keyspace, stream: &Stream) -> Result<Reply> {
+    let sql = "SELECT group_name, last_id, \
+               (SELECT count(*) FROM @.stream_consumer WHERE key = $1 AND group_name = g.group_name), \
+               (SELECT count(*) FROM @.stream_pending WHERE key = $1 AND group_name = g.group_name), \
+               (SELECT count(*) FROM @.stream WHERE key = $1 AND id > g.last_id) \
+               FROM @.stream_group g WHERE key = $1 ORDER BY group_name";
+    let describe = |row: &Row| {
+        Reply::map([
+            ("name", row.bytes(0).into()),
+            ("consumers", row.integer(2).into()),
+            ("pending", row.integer(3).into()),
+            ("last-delivered-id", stream_id::format(row.stream_id(1)).into()),
+            ("entries-read", (stream.entries_added as i64 - row.integer(4)).into()),
+            ("lag", row.integer(4).into()),
+        ])
+    };
+    Ok(Reply::array(db.sql.query(sql, &[&stream.entry.key]).await?.iter().map(describe)))
+}
+
+async fn describe_consumers(db: &mut Keyspace, key: &Bytes, name: &Bytes) -> Result<Reply> {
+    Group::find(db, key, name).await?.ok_or_else(|| missing_in_stream(key, name))?;
+    let sql = "SELECT consumer, seen_at, \
+               (SELECT count(*) FROM @.stream_pending WHERE key = $1 AND group_name = $2 AND consumer = c.consumer) \
+               FROM @.stream_consumer c WHERE key = $1 AND group_name = $2 ORDER BY consumer";
+    let rows = db.sql.query(sql, &[key, name]).await?;
+    Ok(Reply::array(rows.iter().map(|row| {
+        let idle = row.time(1).map(|seen| (db.now() - seen).max(0));
+        Reply::map([("name", row.bytes(0).into()), ("pending", row.integer(2).into()), ("idle", idle.into())])
+    })))
+}

@@ -1,0 +1,67 @@
+//! The Redis protocol as a linked plugin: its listener, and its connection to the node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cairn_config::Config;
+use cairn_node::{BoxError, ClientAddress, Clients};
+use cairn_redis::{ByteStream, Connector, Options, Peer, Server};
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+
+use crate::listener::{accept_tcp, bind_tcp};
+use crate::plugins::ProtocolTask;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Starts the listener, if one is configured.
+pub(crate) fn start(config: &Config, clients: &Clients) -> Result<ProtocolTask, BoxError> {
+    let Some(address) = config.redis_listen else { return Ok(Box::pin(async {})) };
+    let (listener, tls) = (TcpListener::from_std(bind_tcp(address)?)?, cairn_node::tls_acceptor(config)?);
+    if tls.is_none() && !address.ip().is_loopback() {
+        tracing::warn!(
+            "SECURITY: listening for Redis clients on {address} without TLS: passwords are sent unencrypted. \
+             Set instance.pg.tls_certificate and instance.pg.tls_key"
+        );
+    }
+    tracing::info!(address = %listener.local_addr()?, tls = tls.is_some(), "listening for Redis clients");
+    let options = Options { database: config.redis_database.clone(), superuser: config.pg_user.clone() };
+    let server = Server::new(options, LocalNode { clients: clients.clone(), has_tls: tls.is_some() });
+    let (background, slots) = (server.clone().run(), Arc::new(Semaphore::new(config.pg_connections_max)));
+    let accept = accept_tcp(listener, move |stream: TcpStream| {
+        let (server, tls, slot) = (server.clone(), tls.clone(), slots.clone().try_acquire_owned());
+        tokio::task::spawn_local(async move {
+            let peer = Peer { client: stream.peer_addr()?, server: stream.local_addr()? };
+            let mut stream: Box<dyn ByteStream> = match tls {
+                Some(_) if slot.is_err() => return Ok(()),
+                Some(tls) => Box::new(tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await??),
+                None => Box::new(stream),
+            };
+            if slot.is_err() {
+                return stream.write_all(b"-ERR max number of clients reached\r\n").await;
+            }
+            server.serve(stream, peer).await;
+            Ok(())
+        });
+    });
+    Ok(Box::pin(async {
+        tokio::join!(background, accept);
+    }))
+}
+
+struct LocalNode {
+    clients: Clients,
+    has_tls: bool,
+}
+
+impl Connector for LocalNode {
+    fn connect(&self, Peer { client, server }: Peer) -> Box<dyn ByteStream> {
+        let is_private = self.has_tls || client.ip().to_canonical().is_loopback();
+        Box::new(self.clients.open_pipe(ClientAddress { client: Some(client), server: Some(server), is_private }))
+    }
+
+    fn connect_admin(&self) -> Box<dyn ByteStream> {
+        Box::new(self.clients.open_admin_pipe())
+    }
+}
