@@ -9,6 +9,7 @@ import { type Load, usePoll } from "./data/poll";
 import { type Draft, EditorPage } from "./editor/page";
 import { HealthBadge } from "./pages/health";
 import { Overview } from "./pages/overview";
+import { Plugins } from "./pages/plugins";
 import { Sessions } from "./pages/sessions";
 import { Statements } from "./pages/statements";
 import { Tables } from "./pages/tables";
@@ -21,6 +22,7 @@ const PAGES = {
   sessions: "Sessions",
   statements: "Statements",
   tables: "Tables",
+  plugins: "Plugins",
   editor: "SQL editor",
 };
 type Page = keyof typeof PAGES;
@@ -127,6 +129,7 @@ export function Shell({ onDatabase, onToggleTheme, onSignOut }: Props) {
         {page === "sessions" && <Sessions />}
         {page === "statements" && <Statements onEdit={openInEditor} />}
         {page === "tables" && <Tables key={login.database} onEdit={openInEditor} />}
+        {page === "plugins" && <Plugins key={login.database} />}
         {/* The editor stays mounted, so its text, result and running statement survive a visit to another page. */}
         <EditorPage key="editor" isVisible={page === "editor"} draft={draft} onCatalogChange={identity.refresh} />
       </main>

@@ -46,6 +46,19 @@ test("tables are listed for the chosen database", async (t) => {
   await shows(page, "This database has no tables");
 });
 
+test("a plugin's services are listed with their last error", async (t) => {
+  const page = await signIn(t, server);
+  await visit(page, "Plugins");
+  await shows(page, "This database has no plugins");
+  server.installPlugin("{name: shop, version: 1.0.0, services: [{name: till, http: /}]}");
+  await server.query("CREATE PLUGIN shop 1.0.0");
+  await server.query("ALTER PLUGIN shop 1.0.0 ADD SERVICE till TO TIER default");
+  await server.query("ALTER PLUGIN shop 1.0.0 ENABLE");
+  assert.equal((await fetch(`${server.url}plugin/shop/`)).status, 500);
+  await shows(rowOf(page, "Versions", "shop"), "enabled");
+  await shows(rowOf(page, "Activity", "running"), /is not registered/);
+});
+
 test("terminating a blocker releases its locks", async (t) => {
   const blocker = server.psql("BEGIN; LOCK TABLE customer;");
   t.after(() => blocker.kill());

@@ -1,9 +1,9 @@
 // Servers for the browser tests. Each runs on free loopback ports in a temporary directory.
 
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -128,6 +128,13 @@ export class Server {
       return String(row[0]);
     });
     return { pid, ended };
+  }
+
+  /** Uploads a package that has only this manifest. */
+  installPlugin(manifest: string) {
+    writeFileSync(join(this.directory, "manifest.yaml"), manifest);
+    const env = { PGPORT: String(this.ports.pg), PGUSER: SUPERUSER.user, PGPASSWORD: SUPERUSER.password };
+    execFileSync(process.env.CAIRN_BIN ?? "cairn", ["plugin", "install", this.directory], { env });
   }
 
   /** Starts psql, which runs `sql` and then stays connected until it is killed. */
