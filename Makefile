@@ -36,7 +36,7 @@ export ROCKSDB_LIB_DIR ?= $(HOME)/.cache/cairn/rocksdb
 export ROCKSDB_STATIC ?= 1
 endif
 
-.PHONY: console test-console bindings test-bindings bench-library
+.PHONY: console test-console bindings test-bindings bench-library plugin-examples
 .PHONY: help run cluster build dist check test smoke record compare crash faults troubles fixture clients sim \
 	sim-cluster sim-cluster-campaign sim-tiers sim-tiers-campaign sim-tiers-negative sim-shrink sim-campaign \
 	negative model tsan asan miri races churn fmt clippy doc tools test-tools torture fuzz fuzz-all corpus \
@@ -61,6 +61,7 @@ help:
 	@echo "  test SQL=joins                run only tests/sql/joins.sql"
 	@echo "  test-bindings [PARTS=python]  check and test the packages only: c, go, python, node, deb"
 	@echo "  test-console [PARTS=cluster]  check the web console and run all its tests: data, security, pages, cluster"
+	@echo "  plugin-examples               install Rust for WebAssembly; build and test the plugin template and examples"
 	@echo "  record SQL=joins              record PostgreSQL's output for that file"
 	@echo "  smoke                         run a few end-to-end tests against the release build"
 	@echo "  fmt, clippy                   check the formatting; run the linter"
@@ -151,6 +152,11 @@ test-console: tools
 	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
 	$(TEST_CONSOLE) $(PARTS)
 
+plugin-examples: tools
+	@scripts/install-tools wasm
+	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
+	scripts/plugin-examples $(FAST_CAIRN)
+
 check: test-tools fmt clippy
 	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
 	$(NEXTEST) --lib --test e2e -E 'kind(lib) | test(=sql::answers_are_those_of_postgresql) | test(/^(tidy|dependencies|one_build)::/)'
@@ -177,7 +183,7 @@ troubles: build
 # WRITER is the server binary that writes the fixture. The default is this commit's release build.
 fixture: $(if $(WRITER),tools,build)
 	CAIRN_BIN=$(or $(WRITER),$(CAIRN)) CAIRN_FIXTURE=$(NAME) $(FAST) test $(FAST_OPTIONS) --test e2e -- --ignored \
-		$(if $(filter collations-% history-% inverted-% logins-% objects-% partitions-% policies-% routines-% search-% tiers-% vectors-%,$(NAME)),fixture_objects,fixture)::write_a_fixture
+		$(if $(filter collations-% history-% inverted-% logins-% objects-% partitions-% plugins-% policies-% routines-% search-% tiers-% vectors-%,$(NAME)),fixture_objects,fixture)::write_a_fixture
 
 QUERIES ?= 200000
 SPREAD_QUERIES ?= 20000

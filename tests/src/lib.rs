@@ -44,6 +44,7 @@ pub mod frames;
 pub mod full_disk;
 pub mod lists;
 pub mod pairs;
+pub mod redis;
 pub mod relay;
 pub mod server;
 pub mod sql_mutations;

@@ -1,7 +1,7 @@
-//! `make clients`: third-party PostgreSQL tools against the real binary, with one script each in `clients/`.
+//! `make clients`: third-party PostgreSQL and Redis tools against the real binary, with one script each in `clients/`.
 //!
-//! Each script creates a schema, migrates it, writes, reads, rolls back and drops everything. They are not part of
-//! `make test`, because `scripts/install-tools clients` takes a while. All scripts also pass on PostgreSQL 15.
+//! A SQL script creates a schema, migrates it, writes, reads, rolls back and drops everything. They are not part of
+//! `make test`, because `scripts/install-tools clients` takes a while. These scripts also pass on PostgreSQL 15.
 
 use std::path::Path;
 use std::process::Command;
@@ -19,7 +19,7 @@ const PYTHON: [&str; 6] = ["alembic", "pandas", "peewee", "tortoise", "dbt", "pg
 #[ignore = "run by `make clients`"]
 fn clients_work_unmodified() {
     let mut failed = Vec::new();
-    for (name, command) in scripts() {
+    for (name, command) in scripts(&NODE, &PYTHON) {
         // Each script has its own server, because some tools list all tables.
         let server = Server::start(&["instance.durability=none"]);
         if !run(&mut server.client_command(command)) {
@@ -29,13 +29,24 @@ fn clients_work_unmodified() {
     assert!(failed.is_empty(), "{} failed", failed.join(", "));
 }
 
+#[test]
+#[ignore = "run by `make clients`"]
+fn redis_clients_work_unmodified() {
+    for (name, mut command) in scripts(&["bullmq"], &["celery", "rq", "django_redis"]) {
+        let mut server = Server::prepare(&[]);
+        let url = format!("redis://127.0.0.1:{}", cairn_tests::redis::listen(&mut server));
+        server.restart().expect("the server starts");
+        assert!(run(command.env("REDIS_URL", url)), "{name} failed");
+    }
+}
+
 /// Checks every schema that a client or a driver creates, with its rows, just before the script drops a part of it.
 /// `CAIRN_CLIENT` selects scripts by name.
 #[test]
 #[ignore = "run by `make clients`"]
 fn client_schemas_survive_cairn_dump() {
     let only = std::env::var("CAIRN_CLIENT").unwrap_or_default();
-    let mut all = scripts();
+    let mut all = scripts(&NODE, &PYTHON);
     all.extend(crate::drivers::scripts());
     for (name, command) in all.into_iter().filter(|(name, _)| name.contains(&only)) {
         let proxy = DumpingProxy::start();
@@ -46,19 +57,19 @@ fn client_schemas_survive_cairn_dump() {
     }
 }
 
-fn scripts() -> Vec<(&'static str, Command)> {
-    let node = NODE.map(|name| {
+fn scripts(node: &[&'static str], python: &[&'static str]) -> Vec<(&'static str, Command)> {
+    let node = node.iter().map(|&name| {
         let mut command = Command::new("node");
         // Node.js resolves packages relative to the script, so `install-tools` copies the scripts next to them.
         command.arg(tool("node").join(format!("{name}.js")));
         (name, command)
     });
-    let python = PYTHON.map(|name| {
+    let python = python.iter().map(|&name| {
         let mut command = Command::new(tool("clients-python/bin/python"));
         command.arg("-B").arg(Path::new("clients").join(format!("{name}_client.py"))).env("PYTHONPATH", "drivers");
         (name, command)
     });
-    node.into_iter().chain(python).collect()
+    node.chain(python).collect()
 }
 
 /// Runs a script, and returns whether it succeeded.

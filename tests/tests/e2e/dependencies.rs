@@ -57,6 +57,18 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     // The crates above the session reach exec, commands, plpgsql and distributed only through it.
     ("cairn-sql-wire", "sql-binder sql-protocol sql-session sql-types"),
+    // Plugins see only the SDK, and the host reaches the sandbox only through the SDK's traits.
+    ("cairn-plugin", ""),
+    ("cairn-plugin-wasm", "plugin"),
+    (
+        "cairn-plugin-host",
+        "plugin sql-binder sql-catalog sql-exec sql-parser sql-plpgsql sql-router sql-short sql-types",
+    ),
+    ("cairn-plugin-probe", "plugin"),
+    ("cairn-example-audit-trigger", "plugin"),
+    ("cairn-example-nightly-job", "plugin"),
+    ("cairn-example-weather-cache", "plugin"),
+    ("cairn-redis", ""),
     ("cairn-config", ""),
     // The client sees a database only through the protocol.
     ("cairn-client", ""),
@@ -67,9 +79,12 @@ const ALLOWED: &[(&str, &str)] = &[
     (
         "cairn-node",
         "backup baked base client cluster config engine-api memtx sql-analytics sql-session sql-types sql-wire \
-         storage txn vinyl wal",
+         plugin-host storage txn vinyl wal",
     ),
-    ("cairn", "backup client cluster config congee dump http node redb shell sql-session"),
+    (
+        "cairn",
+        "backup client cluster config congee dump http node plugin plugin-host plugin-wasm redb redis shell sql-session",
+    ),
     // The C library sees only the Rust library.
     ("cairn-c", "cairn"),
     // The tools are ordinary clients.
@@ -108,6 +123,8 @@ const OWNERS: &[(&str, &str)] = &[
     ("raft", "cairn-raft"),
     ("hyper", "cairn-http"),
     ("pgwire", "cairn-sql-wire"),
+    ("wasmtime", "cairn-plugin-wasm"),
+    ("mlua", "cairn-redis"),
     ("clap", "cairn"),
 ];
 

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use cairn_tests::files::files;
+use cairn_tests::redis::{self, RedisClient};
 use cairn_tests::{Client, Cluster, Server, corpus, eventually, server};
 
 const SMALL_FILES: [&str; 2] = ["instance.wal.segment_bytes=1M", "instance.vinyl.write_buffer=1M"];
@@ -497,9 +498,47 @@ fn write_a_fixture() {
     if name.starts_with("tiers-") { write_tiers(&name) } else { write_objects(&name) }
 }
 
+fn restart_with_redis(server: &mut Server) -> RedisClient {
+    let port = redis::listen(server);
+    server.restart().expect("the directory opens");
+    RedisClient::connect(port).expect("a connection")
+}
+
+#[test]
+fn plugins_redis_keys_and_expiring_rows_of_released_versions_open() {
+    for fixture in fixtures("plugins-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        let mut redis = restart_with_redis(&mut server);
+        let reads = format!("expiretime s; hget h {}; rpop l; smembers e; zscore z m", "f".repeat(2000));
+        assert_eq!(redis.run(&reads), "9000000000; v; b; [m]; 1.5");
+        assert_eq!(
+            redis.run("xadd x 7-* f v; xack x g 7-1; config get lua-time-limit"),
+            "7-2; 1; [lua-time-limit 900]"
+        );
+        let client = &mut server.connect();
+        eventually(120, "the service starts", || client.ok("select poison from _pico_service_route").text() == "f");
+        assert_answers(
+            client,
+            &[("select probe('label'), probe('increment', '1'), plus(id, 1) from token", "stored,2,3")],
+        );
+        assert_errors(
+            client,
+            &[("alter plugin probe 1.0.0 disable; drop plugin probe 1.0.0 with data; table kv", "42P01")],
+        );
+    }
+}
+
 fn write_objects(name: &str) {
     let mut server = Server::start(&SMALL_FILES);
     let kind = name.split('-').next().unwrap_or_default();
+    if kind == "plugins" {
+        let keys =
+            format!("set s v exat 9000000000; hset h {} v; rpush l a b; sadd e m; zadd z 1.5 m", "f".repeat(2000));
+        let stream = "xadd x 7-1 f v; xgroup create x g 0; xreadgroup group g c streams x >";
+        restart_with_redis(&mut server).run(&format!("{keys}; {stream}; config set lua-time-limit 900"));
+        crate::plugins::enable_probe(&server, "default");
+    }
     run_script(&mut server.connect(), &format!("{kind}.sql"));
     server.kill();
     pack(&server.data(), name);

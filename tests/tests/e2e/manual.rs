@@ -41,7 +41,9 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/monitoring.md", 3),
     ("docs/user/partitioning.md", 1),
     ("docs/user/picodata.md", 1),
+    ("docs/user/plugins.md", 1),
     ("docs/user/quotas.md", 1),
+    ("docs/user/redis.md", 3),
     ("docs/user/replication.md", 7),
     ("docs/user/security.md", 2),
     ("docs/user/sharding.md", 10),
@@ -99,13 +101,13 @@ impl Terminal {
         Self { directory, ports: BTreeMap::new(), jobs: BTreeMap::new(), logs: Vec::new() }
     }
 
-    /// Replaces `/tmp/` and the documented ports, which are the numbers 33xx, 43xx and 53xx.
+    /// Replaces `/tmp/` and the documented ports, which are the numbers 33xx, 43xx, 53xx and 63xx.
     fn localize(&mut self, text: &str) -> String {
         let mut result = String::new();
         for piece in text.split_inclusive(|c: char| !c.is_ascii_digit()) {
             let digits = piece.trim_end_matches(|c: char| !c.is_ascii_digit());
             match digits.parse::<u16>() {
-                Ok(port) if matches!(port / 100, 33 | 43 | 53) => {
+                Ok(port) if matches!(port / 100, 33 | 43 | 53 | 63) => {
                     result += &self.ports.entry(port).or_insert_with(free_port).to_string();
                     result += &piece[digits.len()..];
                 }

@@ -85,8 +85,11 @@ fn every_crate_has_crate_documentation() {
     let opens = |path: &PathBuf| {
         path.ends_with("src/lib.rs") || path.ends_with("src/main.rs") && !path.with_file_name("lib.rs").exists()
     };
-    // The packages in compat/ only re-export another one.
-    for path in files("rs").into_iter().filter(opens).filter(|path| !path.starts_with(root().join("compat"))) {
+    // The packages in compat/ only re-export another one, and the sample plugins are one short file each.
+    let is_exempt = |path: &PathBuf| {
+        ["compat", "plugin/examples", "tests/plugin-probe"].iter().any(|own| path.starts_with(root().join(own)))
+    };
+    for path in files("rs").into_iter().filter(opens).filter(|path| !is_exempt(path)) {
         let lines = read(&path).lines().take_while(|line| line.starts_with("//!")).count();
         assert!(lines >= CRATE_DOC_LINES_MIN, "{} opens with {lines} lines of documentation", path.display());
     }
@@ -150,6 +153,10 @@ const FIXED_NAMES: &[&str] = &[
     "OvertakeNews",
     "ReadOldNews",
     "TwoMoments",
+    // A serialization crate, and the trait that wit-bindgen generates.
+    "postcard::",
+    "`postcard`",
+    "component::Guest",
     // TPC-C's schema, Tarantool's default user and a Unix account.
     "carrier_id",
     "`guest`",
