@@ -9,6 +9,8 @@ mod instructions;
 mod interference;
 mod joining;
 mod moves;
+mod plugins;
+mod redis;
 mod scales;
 mod syncs;
 
@@ -42,6 +44,10 @@ pub enum Command {
     MeasureMoves(moves::Options),
     /// Measures the latency of point reads and writes while other clients run expensive statements.
     MeasureInterference(interference::Options),
+    /// Measures a plugin's reads, and the latency of other clients while a plugin misbehaves.
+    MeasurePlugins(plugins::Options),
+    /// Compares the Redis protocol with Redis. Requires redis-server and redis-benchmark.
+    MeasureRedis(redis::Options),
     /// Compares TPC-H query times at scale factors 1 and 10.
     MeasureScales(scales::Options),
     /// Counts the server's instructions per pgbench transaction. Requires valgrind.
@@ -63,6 +69,8 @@ pub fn run(command: &Command) -> Result<(), BenchError> {
         Command::MeasureJoining(options) => joining::measure(options, directory),
         Command::MeasureMoves(options) => moves::measure(options, directory),
         Command::MeasureInterference(options) => interference::measure(options, directory),
+        Command::MeasurePlugins(options) => plugins::measure(options, directory),
+        Command::MeasureRedis(options) => redis::measure(options, directory),
         Command::MeasureScales(options) => scales::measure(options, directory),
         Command::CountInstructions(options) => instructions::count(options, directory),
         Command::CountSyncs(options) => syncs::count(options, directory),
