@@ -23,7 +23,7 @@ pub struct Options {
 }
 
 pub(super) fn measure(options: &Options, directory: &Path) -> Result<(), BenchError> {
-    let (address, redis) = (free_address()?, Redis::start(&directory.join("redis"), Persistence::Log)?);
+    let (address, redis) = (free_address()?, Redis::start(directory, Persistence::Log)?);
     let _cairn = Launch::new(&options.cairn, directory)?.args(&["--redis-listen", &address]).start()?;
     for case @ (command, connections, _) in CASES {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());

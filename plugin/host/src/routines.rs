@@ -1,6 +1,7 @@
 //! Functions, procedures and triggers, which run in their caller's transaction.
 
 use std::cell::{Cell, RefCell};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,9 +22,9 @@ use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use crate::data::{self, KeyStatements};
 use crate::error::{Result, about, error};
-use crate::runner::{Caller, Loaded};
+use crate::runner::{Caller, Loaded, timed_out};
 use crate::values::{check_count, to_datum, to_result, to_values};
-use crate::version::VersionId;
+use crate::version::{Deployment, VersionId};
 use crate::{Coordinator, dispatch, lifecycle, status, store};
 
 /// The maximum nesting of handlers through SQL and RPC. Each level holds an instance.
@@ -208,8 +209,15 @@ async fn call_handler(
     let invoker = backend.session_identity().identity;
     let _switch = RoleSwitch::restricted(backend, if invoker.superuser { role } else { invoker.role });
     state.depth.set(depth + 1);
-    let mut caller =
-        Session { coordinator, backend, state: &state, id, may_write: routine.volatility == 'v', deadline };
+    let mut caller = Session {
+        coordinator,
+        backend,
+        state: &state,
+        deployment: &plugin.deployment,
+        began: Instant::now(),
+        may_write: routine.volatility == 'v',
+        deadline,
+    };
     let reply = coordinator.agent.runner.run(&plugin, handler, event, &mut caller).await;
     state.depth.set(depth);
     Ok((plugin, reply?))
@@ -250,19 +258,30 @@ struct Session<'a> {
     coordinator: &'a Rc<Coordinator>,
     backend: &'a mut Backend,
     state: &'a SessionState,
-    id: &'a VersionId,
+    deployment: &'a Deployment,
+    began: Instant,
     may_write: bool,
     deadline: Option<Instant>,
 }
 
 impl Caller for Session<'_> {
     async fn access_data(&mut self, request: Request) -> Result<Reply> {
-        data::serve(self.backend, &self.state.statements, request, self.may_write).await
+        let (cancel, limit) = (self.backend.cancel.clone(), self.began + self.deployment.timeout);
+        let mut statement = pin!(data::serve(self.backend, &self.state.statements, request, self.may_write));
+        tokio::select! {
+            biased;
+            reply = &mut statement => return reply,
+            () = async { tokio::time::sleep_until(limit.into()).await } => cancel.raise(),
+        }
+        // A statement must unwind by itself, to restore its caller's state.
+        let cancelled = statement.await;
+        cancel.clear();
+        Err(cancelled.err().filter(|error| error.fields().fatal).unwrap_or_else(|| timed_out(self.deployment)))
     }
 
     fn call_remote(&self, rpc: Rpc) -> BoxFuture<'static, Result<Reply>> {
         let (coordinator, core, id, depth) =
-            (self.coordinator.clone(), self.backend.core.clone(), self.id.clone(), self.state.depth.get());
+            (self.coordinator.clone(), self.backend.core.clone(), self.deployment.id.clone(), self.state.depth.get());
         let allowed = self.backend.check_writable("a remote procedure call");
         Box::pin(async move {
             allowed?;

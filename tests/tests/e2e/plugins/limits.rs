@@ -39,6 +39,7 @@ fn a_misbehaving_handler_fails_alone() {
     }
     client.ok("alter plugin probe 1.0.0 set limits.timeout_ms = '200'");
     fails(&mut client, "select probe('loop')", "57014", "limits.timeout_ms");
+    fails(&mut client, "select probe('sql', 'select pg_sleep(1000)')", "57014", "limits.timeout_ms");
     for (action, argument) in [("loop", ""), ("ask_forever", ""), ("sql", "insert into kv select 1, pg_sleep(1000)")] {
         assert!(post(port, action, argument).starts_with("504"), "{action}");
     }
