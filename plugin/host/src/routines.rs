@@ -240,7 +240,11 @@ async fn pinned_version(
     }
     let versions = coordinator.versions.get(&backend.core, backend.database.oid).await?;
     let version = match state.own_version.as_ref().filter(|own| own.name == name) {
-        Some(own) => versions.iter().find(|version| version.id == *own),
+        Some(own) => {
+            // An instance that was unreachable during an upgrade may still run the old version.
+            let dropped = || error(b"57P03", format!("{own} has been dropped")).hint("Repeat the request.");
+            Some(versions.iter().find(|version| version.id == *own).ok_or_else(dropped)?)
+        }
         None => versions.iter().find(|version| version.id.name == name && version.is_enabled),
     };
     let Some(version) = version else {
