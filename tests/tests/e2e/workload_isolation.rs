@@ -131,7 +131,8 @@ fn long_statements() -> Vec<(&'static str, String)> {
         ("an expression", "select length(regexp_replace(repeat('ab ', 3000000), 'b', 'c', 'g'))".to_owned()),
         (
             "an expression in a write",
-            "update wide set s = regexp_replace(repeat('ab ', 1000000), 'b', 'c', 'g') where id = 1".to_owned(),
+            "update wide set s = left(regexp_replace(repeat('ab ', 5000000), 'b', 'c', 'g'), 3000000) where id = 1"
+                .to_owned(),
         ),
         ("a long text", format!("insert into many values {}", values.join(","))),
         ("a large document", format!("insert into docs values (1, '{json}')")),
