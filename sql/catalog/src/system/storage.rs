@@ -113,7 +113,7 @@ fn clauses(table: &Table) -> String {
     text
 }
 
-/// Returns the engine's storage parameters, such as `vinyl.bloom_bits`, which PostgreSQL does not accept.
+/// Returns the storage parameters that PostgreSQL does not accept, such as `expires` and `vinyl.bloom_bits`.
 fn own_options(table: &Table) -> impl Iterator<Item = &(String, String)> {
     table.options.iter().filter(|(name, _)| is_own(table, name))
 }

@@ -31,7 +31,7 @@ use crate::tree::{Expr, RelId};
 /// The binder's state for row-level security.
 #[derive(Default)]
 pub(super) struct RowSecurityState {
-    /// The items of FROM to which policies apply.
+    /// The items of FROM to which policies or row expiry apply.
     reads: Vec<reads::SecuredRead>,
     /// The place of the next SELECT that is bound.
     pub(super) next_select: reads::SelectPlace,
