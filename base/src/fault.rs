@@ -119,6 +119,8 @@ mod selected {
         MoveUnderWriters: "rebalancing moves rows that running transactions are writing",
         MoveWithoutChanges: "moving a table loses the changes committed during the copy",
         LookAtOldPlaces: "a reader with an older snapshot looks for moved rows on their new shard",
+        DropParticipant: "a hand-over loses the transaction's participant",
+        IgnoreClosedGate: "a local transaction continues although its shard lacks a commit decision",
     } threads {
         PublishRelaxed: "memtx publishes an edge of the tree without release ordering",
         FreeAtOnce: "memtx frees replaced nodes without waiting for readers",
