@@ -14,6 +14,7 @@ mod counter;
 mod databases;
 mod metric;
 mod relations;
+mod shards;
 mod statements;
 
 use std::fmt;
@@ -23,11 +24,13 @@ pub use counter::{Counters, Histogram, HistogramSnapshot};
 pub use databases::{DatabaseCounter, DatabaseCounters};
 pub use metric::{Metric, MetricKind, Sample, prometheus_text};
 pub use relations::{RelationCounter, RelationCounters, RelationCounts};
+pub use shards::{ShardCounter, ShardCounters};
 pub use statements::{STATEMENTS_MAX, StatementCounters, StatementKey, StatementTotals};
 
 use self::counter::Slot;
 use self::databases::Databases;
 use self::relations::Relations;
+use self::shards::Shards;
 use self::statements::Statements;
 use crate::schema::Oid;
 
@@ -41,6 +44,7 @@ pub struct CumulativeStatistics {
     databases: Mutex<Databases>,
     relations: Mutex<Relations>,
     statements: Mutex<Statements>,
+    shards: Mutex<Shards>,
     server_metrics: Option<MetricSource>,
 }
 
@@ -116,6 +120,7 @@ impl CumulativeStatistics {
             Metric::histogram("cairn_statement_seconds", "Duration of successful statements.", &latency),
             Metric::counter("cairn_reader_core_statements_total", "Statements that reader cores ran.", offloaded),
         ];
+        metrics.extend(self.shard_metrics());
         metrics.extend(self.server_metrics.iter().flat_map(|source| source()));
         metrics
     }

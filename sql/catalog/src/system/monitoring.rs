@@ -1,10 +1,10 @@
-//! `cairn_metric`, `cairn_statement`, and the views of the extension `pg_stat_statements`.
+//! `cairn_metric`, `cairn_statement`, `cairn_stat_shards`, and the views of the extension `pg_stat_statements`.
 
 use cairn_sql_types::Datum;
 use cairn_sql_types::functions::{PG_STAT_STATEMENTS as EXTENSION, STATEMENT_COLUMNS};
 
 use super::activity::HIDDEN_QUERY;
-use super::columns::{CAIRN_METRIC, CAIRN_STATEMENT, Definition, PG_STAT_STATEMENTS_INFO};
+use super::columns::{CAIRN_METRIC, CAIRN_STAT_SHARDS, CAIRN_STATEMENT, Definition, PG_STAT_STATEMENTS_INFO};
 use super::row::Row;
 use super::session_dependent;
 use super::statistics::zeros;
@@ -18,6 +18,7 @@ const PG_STAT_STATEMENTS: Definition =
     Definition { oid: Oid(16062), schema: Oid::PG_CATALOG, name: EXTENSION, view: true, columns: STATEMENT_COLUMNS };
 
 pub(super) const METRICS: SystemRelation = session_dependent(CAIRN_METRIC, metrics);
+pub(super) const SHARDS: SystemRelation = session_dependent(CAIRN_STAT_SHARDS, shards);
 pub(super) const STATEMENTS: SystemRelation =
     session_dependent(CAIRN_STATEMENT, |_, facts| statements(&CAIRN_STATEMENT, facts));
 
@@ -42,6 +43,18 @@ fn metrics(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
                 .set("value", Datum::Float8(value));
             rows.push(row.done());
         }
+    }
+    rows
+}
+
+fn shards(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
+    let mut rows = Vec::new();
+    for (name, counters) in facts.statistics.all_shards() {
+        let mut row = Row::of(&CAIRN_STAT_SHARDS).set("shard", name);
+        for (column, value) in counters.columns() {
+            row = row.set(column, Datum::Int8(value.cast_signed()));
+        }
+        rows.push(row.done());
     }
     rows
 }

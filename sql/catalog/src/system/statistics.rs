@@ -62,6 +62,7 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
     session_dependent(c::PG_STAT_WAL, |_, facts| untracked(&c::PG_STAT_WAL, facts)),
     monitoring::METRICS,
     monitoring::STATEMENTS,
+    monitoring::SHARDS,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]

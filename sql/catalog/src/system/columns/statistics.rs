@@ -13,6 +13,10 @@ definitions! {
         ("total_exec_time", FLOAT8), ("min_exec_time", FLOAT8), ("max_exec_time", FLOAT8), ("mean_exec_time", FLOAT8),
         ("stddev_exec_time", FLOAT8), ("rows", INT8),
     ];
+    CAIRN_STAT_SHARDS = 16064, PG_CATALOG, "cairn_stat_shards", true => [
+        ("shard", TEXT), ("local_transactions", INT8), ("messages", INT8), ("prepares", INT8),
+        ("connection_moves", INT8), ("handovers", INT8), ("wal_records", INT8),
+    ];
     PG_STAT_STATEMENTS_INFO = 16063, PG_CATALOG, "pg_stat_statements_info", true => [
         ("dealloc", INT8), ("stats_reset", TIMESTAMPTZ),
     ];
