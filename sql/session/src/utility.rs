@@ -166,6 +166,10 @@ pub(crate) async fn run_utility(
         }
         Utility::Declare { .. } => {
             cursor::declare_cursor(backend, &prepared, params, deadline).await?;
+            // A query with side effects has run by now.
+            if statements::needs_end_statement(backend) {
+                Box::pin(backend.end_statement(deadline, client)).await?;
+            }
             "DECLARE CURSOR"
         }
         Utility::DeclareChanges { name, .. } => {

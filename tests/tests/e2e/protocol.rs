@@ -241,3 +241,13 @@ fn role_logs_in_with_its_own_password() {
         assert!(!ask(user, password, "SELECT 1").0, "{user} came in with {password:?}");
     }
 }
+
+/// The session is never idle between the statements of one message.
+#[test]
+fn side_effects_of_a_cursor_apply_before_the_next_statement() {
+    let (_server, mut client) = server_with_table();
+    client.ok("select pg_advisory_lock(1)");
+    let answer = client.ok("begin; declare c cursor for select pg_advisory_unlock(1), set_config('app.x', 'set', true); \
+                            fetch c; select count(*) || current_setting('app.x') from pg_locks where locktype = 'advisory'");
+    assert_eq!(answer.value(), "0set");
+}
