@@ -95,7 +95,7 @@ impl Context {
         lease: Arc<SharedLease>,
     ) -> Result<Option<Rc<ReaderCores>>, Error> {
         tiers::start_maintenance(&self.remote, &primary.core)?;
-        let own = (&*primary.core, primary.config.clone());
+        let own = (&primary.core, primary.config.clone());
         Ok(reader_cores::start(self, own, lease, cores))
     }
 

@@ -10,7 +10,7 @@ use cairn_cluster::{AccessControl, Endpoint, Packet, RemoteSets, Replica, Replic
 use cairn_config::{Config, Durability};
 use cairn_plugin_host::{Agent, Plugins};
 use cairn_sql_session::{CumulativeStatistics, InstanceOverview, LocalFuture, ReplicaSetOverview};
-use cairn_sql_wire::{CancelRegistry, ListenerContext};
+use cairn_sql_wire::{CancelRegistry, ListenerContext, ResponseSignal};
 use cairn_storage::Log;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_local};
@@ -175,10 +175,17 @@ impl Instance {
         Ok((Clients::local(endpoint, context), shard_failure))
     }
 
-    /// Creates the endpoint through which the database reaches a per-core shard.
-    pub(crate) fn shard_endpoint(&self, primary: &Primary, tasks: &mut JoinSet<()>) -> Result<Rc<Endpoint>, Error> {
+    /// Creates the endpoint through which the database reaches a per-core shard. Also returns the signal that keeps the
+    /// shard's core polling.
+    pub(crate) fn shard_endpoint(
+        &self,
+        primary: &Primary,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<(Rc<Endpoint>, Rc<ResponseSignal>), Error> {
         self.context.start_sql_tasks(primary)?;
-        Ok(self.context.participant_endpoint(self.polling_reception(primary, tasks)?))
+        let reception = self.polling_reception(primary, tasks)?;
+        let attention = reception.attention.clone();
+        Ok((self.context.participant_endpoint(reception), attention))
     }
 
     /// Returns the protocol settings of a local instance, and starts busy polling for its sessions.

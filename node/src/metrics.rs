@@ -4,11 +4,11 @@
 //! copies on its own thread, so it succeeds on a follower, and while a core is busy.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Instant;
 
 use cairn_engine_api::{Engine, EngineStats};
-use cairn_sql_session::{Histogram, HistogramSnapshot, Metric, ReplicaSetOverview};
+use cairn_sql_session::{Histogram, HistogramSnapshot, Metric, ReplicaSetOverview, ShardCounter, ShardCounters};
 use cairn_sql_wire::CancelRegistry;
 use cairn_storage::{Log, Registered};
 
@@ -25,6 +25,8 @@ pub(crate) struct InstanceMetrics {
     started: Instant,
     wal_writes: Histogram,
     published: Mutex<Published>,
+    /// Set for a per-core shard.
+    shard_counters: OnceLock<Arc<ShardCounters>>,
 }
 
 #[derive(Clone, Default)]
@@ -60,6 +62,11 @@ impl InstanceMetrics {
         (published.history_bytes, published.raft) = (history_bytes, raft);
     }
 
+    /// Makes the log driver of a per-core shard publish its number of records.
+    pub(crate) fn count_wal_records_in(&self, counters: Arc<ShardCounters>) {
+        self.shard_counters.get_or_init(|| counters);
+    }
+
     /// Records a completed checkpoint.
     pub(crate) fn count_checkpoint(&self) {
         let mut published = lock(&self.published);
@@ -76,6 +83,7 @@ impl NodeMetrics {
             started: Instant::now(),
             wal_writes: Histogram::default(),
             published: Mutex::default(),
+            shard_counters: OnceLock::new(),
         });
         lock(&self.0).push(instance.clone());
         instance
@@ -163,6 +171,9 @@ impl WriteTimer {
     /// monotonic time in nanoseconds.
     #[inline]
     pub(crate) fn observe(&mut self, log: &Log, now: impl FnOnce() -> u64) {
+        if let Some(counters) = self.metrics.shard_counters.get() {
+            counters.set(ShardCounter::WalRecords, log.with(|wal| wal.stats().records));
+        }
         let current = log.with(|wal| wal.is_in_flight().then(|| wal.stats().writes));
         if current == self.in_flight.map(|(writes, _)| writes) {
             return;

@@ -1,5 +1,7 @@
 //! Reader cores. They run simple read-only statements against the engines that the primary core writes, and perform
 //! offloaded socket I/O. They never commit, and answer only while the lease holds.
+//!
+//! The coordinator of each per-core shard binds its statements on a reader core of its own, on the shard's thread.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,9 +12,12 @@ use cairn_engine_api::{EngineError, Persisted};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{
     CatalogSnapshot, Core, CoreConfig, CumulativeStatistics, LocalFuture, PeerConnection, ReplicaSetOverview, Services,
+    ShardCoordinator,
 };
 use cairn_sql_types::SqlError;
-use cairn_sql_wire::{OffloadTask, ReaderCores, serve_reader_core};
+use cairn_sql_wire::{
+    CoordinatorInbox, Coordinators, OffloadTask, ReaderCores, ResponseSignal, serve_coordinator, serve_reader_core,
+};
 use cairn_txn::{Encoded, Engines, NoApplier, ReadTask, Shard, ShardConfig};
 use tokio::sync::mpsc;
 
@@ -35,19 +40,20 @@ struct Setup {
     services: ReaderServices,
 }
 
-/// Starts a reader on every core but the first, for the primary `core` with settings `config`. The readers stop
-/// when the result is dropped. Returns `None` if there is only one core.
+/// Starts a reader on every core but the first, for the primary `core` with settings `config`, and a
+/// coordinator for each per-core shard. They stop when the result is dropped. Returns `None` if there are none.
 pub(crate) fn start(
     context: &Context,
-    (core, config): (&Core, CoreConfig),
+    (core, config): (&Rc<Core>, CoreConfig),
     lease: Arc<SharedLease>,
     cores: &Cores,
 ) -> Option<Rc<ReaderCores>> {
-    let count = cores.count() - 1;
-    if count == 0 {
+    let (count, (coordinators, inboxes)) = (cores.count() - 1, Coordinators::new(context.shards.names()));
+    if count == 0 && inboxes.is_empty() {
         return None;
     }
-    let (catalog, engines) = (core.publish_to_readers(count), core.with_shard(|shard| shard.engines().clone()));
+    let (catalog, engines) =
+        (core.publish_to_readers(count + inboxes.len()), core.with_shard(|shard| shard.engines().clone()));
     let services = ReaderServices { shards: context.shards.clone(), statistics: context.statistics.clone() };
     let setup = Setup { engines, catalog, lease, analytics: context.analytics.clone(), config, services };
     let mut senders = Vec::new();
@@ -60,26 +66,58 @@ pub(crate) fn start(
         });
         senders.push(sender);
     }
-    let hosts = Rc::new(ReaderCores::new(senders));
+    if !inboxes.is_empty() {
+        tokio::task::spawn_local(core.clone().open_gate_on_demand());
+    }
+    let start = |(inbox, number)| Box::new(CoordinatorSetup { reader: setup.clone(), number, inbox });
+    context.shards.start_coordinators(inboxes.into_iter().zip(count..).map(start));
+    let hosts = Rc::new(ReaderCores::new(senders).with_coordinators(coordinators));
     tokio::task::spawn_local(io_offload::run(context.config.pg_carriers, Rc::downgrade(&hosts)));
     Some(hosts)
 }
 
 async fn run(number: usize, setup: Setup, sessions: mpsc::UnboundedReceiver<OffloadTask>) -> Result<(), SqlError> {
-    let Setup { engines, catalog, lease, analytics, config, services } = setup;
-    let clock: Rc<dyn Clock> = Rc::new(SystemClock::new());
-    let shard = Shard::new(
-        ShardConfig::default(),
-        engines,
-        Box::new(NoLog(READ_ONLY)),
-        Box::new(NoApplier),
-        clock.clone(),
-        Persisted::default(),
-    );
-    let core = Core::open_reader(config, shard, &catalog, analytics, clock, Rc::new(services), rand::random())?;
-    let may_answer = Box::new(move || lease.holds());
-    serve_reader_core(core, catalog, may_answer, number, sessions).await;
+    let (catalog, lease) = (setup.catalog.clone(), setup.lease.clone());
+    serve_reader_core(setup.open()?, catalog, Box::new(move || lease.holds()), number, sessions).await;
     Ok(())
+}
+
+impl Setup {
+    fn open(self) -> Result<Rc<Core>, SqlError> {
+        let Self { engines, catalog, analytics, config, services, lease: _ } = self;
+        let clock: Rc<dyn Clock> = Rc::new(SystemClock::new());
+        let shard = Shard::new(
+            ShardConfig::default(),
+            engines,
+            Box::new(NoLog(READ_ONLY)),
+            Box::new(NoApplier),
+            clock.clone(),
+            Persisted::default(),
+        );
+        Core::open_reader(config, shard, &catalog, analytics, clock, Rc::new(services), rand::random())
+    }
+}
+
+/// What a per-core shard needs to start its coordinator.
+pub(crate) struct CoordinatorSetup {
+    reader: Setup,
+    number: usize,
+    inbox: CoordinatorInbox,
+}
+
+impl CoordinatorSetup {
+    /// Opens the coordinator on the thread of the shard with this context and core, and returns its task.
+    pub(crate) fn open(
+        self,
+        context: &Context,
+        shard: &Core,
+        attention: Rc<ResponseSignal>,
+    ) -> Result<impl Future<Output = ()> + use<>, SqlError> {
+        let name = context.config.instance_name.as_str();
+        context.metrics.count_wal_records_in(self.reader.services.statistics.shard(name));
+        let coordinator = ShardCoordinator::new(name.into(), shard, &*self.reader.open()?, self.number);
+        Ok(serve_coordinator(coordinator, context.cancels.clone(), attention, self.inbox))
+    }
 }
 
 /// The services of a reader core. It can reach per-core shards; anything else sends the statement back to the primary

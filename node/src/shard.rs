@@ -20,9 +20,9 @@ use crate::settings::analytics_budget;
 use crate::shards::{Call, Reply, Shards, TIER};
 use crate::{Error, machine};
 
-/// Sessions that one client may need on a shard: one from the primary core, one from a reader core, one that still
-/// delivers a commit notification, and one for deadlock detection.
-const SESSIONS_FOR_EACH: usize = 4;
+/// Sessions that one client may need on a shard: one from the primary core, one for local transactions, one for
+/// forwarded statements, one that still delivers a commit notification, and one for deadlock detection.
+const SESSIONS_FOR_EACH: usize = 5;
 /// Additional sessions for the database's background work.
 const SESSIONS_MORE: usize = 32;
 /// The minimum that the configuration accepts for vinyl's cache and write buffer.
@@ -68,7 +68,7 @@ pub(crate) async fn run(
     let (instance, inputs) = opened?;
     let primary = instance.local_primary().ok_or_else(|| Error::Config("a shard cannot be replicated".to_owned()))?;
     let mut tasks = JoinSet::new();
-    let endpoint = instance.shard_endpoint(primary, &mut tasks)?;
+    let (endpoint, attention) = instance.shard_endpoint(primary, &mut tasks)?;
     let mut failure = pin!(instance.start_background(inputs, &mut tasks));
     loop {
         let call = tokio::select! {
@@ -79,6 +79,10 @@ pub(crate) async fn run(
         let Some(call) = call else { return Ok(()) };
         match call {
             Call::Session(pipe) => endpoint.serve(Stream::Inside(Box::new(pipe))),
+            Call::Coordinate(setup) => {
+                let coordinator = setup.open(&instance.context, &primary.core, attention.clone());
+                tasks.spawn_local(coordinator.map_err(Error::OpenDatabase)?);
+            }
             Call::Checkpoint(reply) => answer(reply, primary.services.request(Request::Checkpoint, Call::Checkpoint)),
             Call::Collect(reply) => answer(reply, primary.services.request(Request::Collect, Call::Collect)),
             Call::Describe(reply) => drop(reply.send(Ok(describe(&instance.context.config, primary)))),

@@ -1,7 +1,9 @@
 //! Per-core shards, which together store the tier `cores`.
 //!
 //! A shard is an instance with its own engines and WAL, in the data directory `DIR/cores/N`. It has no port. The
-//! database treats it as a remote replica set, and reaches it through in-memory pipes. Shard 1 shares the primary core.
+//! database treats it as a remote replica set, and reaches it through in-memory pipes. The coordinator on its thread
+//! calls it directly. Shard 1 shares the primary core.
+//!
 //! If the server restarts with fewer cores, each surplus shard shares a core, is emptied by rebalancing, and is removed
 //! at a shutdown.
 
@@ -22,6 +24,7 @@ use crate::context::Context;
 use crate::cores::Cores;
 use crate::engines::Engines;
 use crate::location::Location;
+use crate::reader_cores::CoordinatorSetup;
 use crate::{Error, machine, shard};
 
 /// The name of the tier, and of the directory that holds the shards.
@@ -38,6 +41,8 @@ pub(crate) type Reply<T> = oneshot::Sender<Result<T, Error>>;
 pub(crate) enum Call {
     /// Opens a session, which speaks the PostgreSQL protocol on this pipe.
     Session(DuplexStream),
+    /// Starts the shard's coordinator.
+    Coordinate(Box<CoordinatorSetup>),
     Checkpoint(Reply<()>),
     Collect(Reply<()>),
     /// Returns the shard's state for the system views, as soon as the shard is open.
@@ -197,6 +202,18 @@ impl Shards {
 
     fn handle(&self, name: &str) -> Option<&Handle> {
         self.0.iter().find(|handle| *handle.name == *name)
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = Arc<str>> {
+        self.0.iter().map(|handle| handle.name.clone())
+    }
+
+    /// Starts the coordinators, in the order of [`Self::names`].
+    pub(crate) fn start_coordinators(&self, setups: impl Iterator<Item = Box<CoordinatorSetup>>) {
+        for (handle, setup) in self.0.iter().zip(setups) {
+            // The failure of a shard stops the node.
+            let _ = handle.calls.send(Call::Coordinate(setup));
+        }
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {

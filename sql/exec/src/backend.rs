@@ -37,6 +37,7 @@ use crate::settings::Settings;
 use crate::settings::system::Source;
 use crate::transaction::advisory::{AdvisoryKey, AdvisoryMode};
 use crate::transaction::descriptors::Descriptors;
+use crate::transaction::handover::Mobility;
 use crate::transaction::notify::{Notification, PendingNotifications};
 use crate::transaction::state::{Characteristics, Modes, TransactionState};
 use crate::transaction::temp_objects::{self, TemporaryObjects};
@@ -154,6 +155,8 @@ pub struct Backend {
     pub remote_state: Slot<RemoteSlot>,
     /// The activity record shared with the primary core, if this is an offloaded session.
     pub(crate) offloaded_activity: Option<Arc<OffloadedActivity>>,
+    /// Whether the session moves to the coordinators of per-core shards.
+    pub mobility: Mobility,
 }
 
 /// Evidence of leadership. A durable commit proves that the reads before it were not stale, which matters on a leader
@@ -197,7 +200,7 @@ impl Backend {
         Self::open_as(core.clone(), info, role, found, core.database_name(database))
     }
 
-    fn open_as(
+    pub(crate) fn open_as(
         core: Rc<Core>,
         info: ConnectInfo,
         role: Oid,
@@ -236,6 +239,7 @@ impl Backend {
             trigger_depth: Cell::default(),
             transition_tables: RefCell::default(),
             offloaded: RefCell::default(),
+            lock_holder: RefCell::default(),
         });
         let who = compute_identity(&settings, &activity, &core.shared.borrow(), &core.config.owner);
         settings.set_internal(IS_SUPERUSER, who.is_superuser_setting());
@@ -296,6 +300,7 @@ impl Backend {
             deferred_notices: Vec::new(),
             consecutive_reads: 0,
             offloaded_activity: None,
+            mobility: Mobility::Fixed,
         })
     }
 
@@ -308,6 +313,13 @@ impl Backend {
         let user = &self.activity.user;
         self.memory = self.core.role_counters.open_session(MemoryOwner::RemoteUser(user.clone()), user);
         self.core.backends.set_memory(self.process, self.memory.clone());
+    }
+
+    /// Makes cancel and termination requests for this backend use another flag.
+    pub fn replace_cancel_flag(&mut self, cancel: CancelFlag) {
+        let identity = self.core.shared.borrow().identity(self.activity.role.get(), self.database.oid);
+        self.core.backends.register(self.process, cancel.clone(), identity, self.memory.clone());
+        self.cancel = cancel;
     }
 
     /// Returns whether this is a participant session.
@@ -471,9 +483,14 @@ impl Backend {
         let _ = temp_objects::drop_temporary_objects(self);
     }
 
-    /// Counts an aborted transaction. A reader core counts none, because the primary core repeats the statement.
+    /// Returns whether the primary core repeats a failed statement, so that this core must not count the failure.
+    pub fn repeats_failures(&self) -> bool {
+        self.core.is_reader() && self.mobility != Mobility::OnCoordinator
+    }
+
+    /// Counts an aborted transaction.
     pub(crate) fn count_rollback(&self) {
-        if !self.core.is_reader() {
+        if !self.repeats_failures() {
             self.statistics.count_transaction(false);
         }
     }

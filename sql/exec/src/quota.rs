@@ -146,6 +146,11 @@ fn open_transaction(backend: &Backend) -> Option<&ActiveTransaction> {
     }
 }
 
+/// Returns whether the session's role has a memory limit.
+pub fn has_memory_limit(backend: &Backend) -> bool {
+    backend.settings.decoded().quotas.memory_bytes > 0
+}
+
 /// Lowers the memory limit of an executor to what the role has left.
 #[inline]
 pub(crate) fn limit_buffers(backend: &Backend, bytes_max: usize) -> usize {

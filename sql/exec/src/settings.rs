@@ -92,6 +92,8 @@ pub struct Decoded {
     pub(crate) views: (u64, u64),
     /// Whether statements are suspended at every opportunity, for testing.
     pub(crate) is_stepwise: bool,
+    /// `cairn.handover_position`: the statement of each transaction before which it is handed over, for testing.
+    pub handover_position: u32,
     /// `cairn.witness`: the tables whose row changes are reported to the coordinator.
     pub captured_tables: Option<Arc<str>>,
     /// `role`, or `None` for `none`.
@@ -436,6 +438,7 @@ impl Decoded {
             holds_snapshot: false,
             views: (0, 0),
             is_stepwise: false,
+            handover_position: 0,
             captured_tables: None,
             role: None,
             login: None,
@@ -485,6 +488,7 @@ impl Decoded {
             "cairn.executor" => (self.executor, self.is_stepwise) = (value::executor(value), value == "stepwise"),
             "max_parallel_workers_per_gather" => self.helpers = value.parse().unwrap_or(2),
             "force_parallel_mode" => self.force_threads = value != "off",
+            "cairn.handover_position" => self.handover_position = value.parse().unwrap_or(0),
             "cairn.moment" => self.holds_snapshot = !value.is_empty(),
             "cairn.views" => {
                 let (newest, read) = value.split_once(' ').unwrap_or_default();

@@ -13,8 +13,9 @@
 //!
 //! The binder generates the SQL text that is sent to replica sets, because that needs its name resolution.
 //!
-//! **Reading order:** [`sharding`], [`placement`], [`route`], [`merge`].
+//! **Reading order:** [`sharding`], [`placement`], [`route`], [`compiled`], [`merge`].
 
+pub mod compiled;
 pub mod merge;
 pub mod placement;
 pub mod route;

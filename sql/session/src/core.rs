@@ -16,6 +16,7 @@ use cairn_sql_catalog::system::cluster::Rebalancing;
 use cairn_sql_catalog::system::cluster::ReplicaSetContents;
 use cairn_sql_catalog::system::unbuilt_indexes::reindex_commands;
 use cairn_sql_distributed::participant::replica_sets;
+use cairn_sql_distributed::query::fast_path_gate;
 use cairn_sql_distributed::remote::Distributed;
 use cairn_sql_distributed::schema::{progress, rebalancer};
 use cairn_sql_distributed::transaction::backup_point::{self, BackupPoint};
@@ -203,6 +204,12 @@ impl Core {
     #[inline]
     pub fn publish_to_readers(&self, readers: usize) -> Arc<CatalogSnapshot> {
         self.inner.publish_to_readers(readers)
+    }
+
+    /// Opens the fast-path gate whenever local transactions wait for it. The primary core of a server with per-core
+    /// shards must run this as a task. It never returns.
+    pub async fn open_gate_on_demand(self: Rc<Self>) {
+        fast_path_gate::open_gate_on_demand(&self.inner).await
     }
 
     /// Sets the snapshot for the reader core's next statement. `schema_changed` means that DDL has committed since the

@@ -13,10 +13,12 @@
 //!
 //! **Invariants**
 //! - A statement outside a transaction block is acknowledged only after its implicit commit is durable.
-//! - Every statement passes `authorize` in `dispatch`, except point reads, which the binder has already authorized.
+//! - Every statement passes `authorize` in `dispatch`, except point reads and the statements of local transactions,
+//!   which the binder has already authorized.
 //! - No lower crate depends on this one. They run nested statements through the `Dispatcher` trait.
 //!
-//! **Reading order:** `session`, `protocol`, `portal`, `dispatch`, `utility`, `cursor`, `core`.
+//! **Reading order:** `session`, `protocol`, `portal`, `dispatch`, `utility`, `cursor`, `core`. `local` runs sessions
+//! on the cores of per-core shards.
 
 mod audit;
 mod backup;
@@ -28,6 +30,7 @@ mod dispatch;
 mod dispatcher;
 mod expiry;
 mod function_call;
+mod local;
 mod long_messages;
 mod named;
 mod portal;
@@ -43,7 +46,9 @@ pub use cairn_sql_audit::{Actor, AuditLog, Event, EventKind};
 pub use cairn_sql_binder::RemoteTier;
 pub use cairn_sql_catalog::CatalogError;
 pub use cairn_sql_catalog::access::{AccessPolicy, AccessRule, FirstRolePassword, InheritedRules, Policies};
-pub use cairn_sql_catalog::cumulative::{CumulativeStatistics, Histogram, HistogramSnapshot, Metric, prometheus_text};
+pub use cairn_sql_catalog::cumulative::{
+    CumulativeStatistics, Histogram, HistogramSnapshot, Metric, ShardCounter, ShardCounters, prometheus_text,
+};
 pub use cairn_sql_catalog::replica_sets::{JoiningInstance, Release, ReplicaSet, SetAssignment, SetInstance};
 pub use cairn_sql_catalog::restore::RestoredCluster;
 pub use cairn_sql_catalog::system::cluster::{
@@ -68,6 +73,7 @@ pub use cairn_sql_exec::plugins::PluginHost;
 pub use cairn_sql_exec::settings;
 pub use cairn_sql_exec::tag::Tag;
 pub use cairn_sql_exec::time_travel::settings::configured as history_settings;
+pub use cairn_sql_exec::transaction::handover::is_move_request;
 pub use cairn_sql_exec::transaction::notify::Notification;
 pub use cairn_sql_short::{Cell, RowView};
 pub use cairn_txn::SnapshotGuard;
@@ -76,6 +82,7 @@ pub use crate::audit::FailedMessage;
 pub use crate::compat::*;
 pub use crate::core::{BackupPointSession, Core};
 pub use crate::expiry::RowExpiry;
+pub use crate::local::{MovingSession, ShardCoordinator};
 pub use crate::long_messages::LONG_BYTES;
 pub use crate::services::Services;
 pub use crate::session::Session;

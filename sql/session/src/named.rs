@@ -7,11 +7,12 @@ use rustc_hash::FxHashMap;
 pub(crate) struct Named<T> {
     unnamed: Option<T>,
     named: FxHashMap<String, T>,
+    version: u64,
 }
 
 impl<T> Default for Named<T> {
     fn default() -> Self {
-        Self { unnamed: None, named: FxHashMap::default() }
+        Self { unnamed: None, named: FxHashMap::default(), version: 0 }
     }
 }
 
@@ -34,6 +35,7 @@ impl<T> Named<T> {
             self.unnamed = Some(value);
         } else {
             self.named.insert(name.to_owned(), value);
+            self.version += 1;
         }
     }
 
@@ -42,11 +44,12 @@ impl<T> Named<T> {
             self.unnamed = None;
         } else {
             self.named.remove(name);
+            self.version += 1;
         }
     }
 
     pub(crate) fn clear(&mut self) {
-        *self = Self::default();
+        *self = Self { version: self.version + 1, ..Self::default() };
     }
 
     pub(crate) fn retain(&mut self, keep: impl Fn(&T) -> bool) {
@@ -55,7 +58,25 @@ impl<T> Named<T> {
         }
         if !self.named.is_empty() {
             self.named.retain(|_, value| keep(value));
+            self.version += 1;
         }
+    }
+
+    /// Returns a number that changes when an entry other than the unnamed one is inserted or removed.
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(crate) fn count_named(&self) -> usize {
+        self.named.len()
+    }
+
+    pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
+        self.unnamed.iter().chain(self.named.values())
+    }
+
+    pub(crate) fn into_entries(self) -> impl Iterator<Item = (String, T)> {
+        self.unnamed.map(|value| (String::new(), value)).into_iter().chain(self.named)
     }
 
     /// Iterates over all entries except the unnamed one.

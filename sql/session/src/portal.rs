@@ -1,5 +1,6 @@
 //! Prepared statements and portals of the extended protocol.
 
+use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -11,11 +12,16 @@ use cairn_sql_exec::execute::sinks::row_bytes;
 use cairn_sql_exec::execute::suspended::PendingRows;
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::plan::prepared::{Columns, Prepared};
+use cairn_sql_exec::quota;
+use cairn_sql_exec::transaction::handover::{Mobility, move_request};
 use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::memory_quota::MemoryCharge;
+use cairn_sql_types::user::UserKind;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io, large};
 
+use crate::local::objects::{self, StatementImage};
+use crate::local::statements;
 use crate::session::Session;
 use crate::state::SessionStateExt;
 use crate::{dispatch, replan};
@@ -36,6 +42,8 @@ pub(crate) struct NamedStatement {
     pub(crate) prepared_at: i64,
     /// The text of the PREPARE statement that created it, if any.
     pub(crate) from_sql: Option<Rc<str>>,
+    /// The form in which it moves to other cores.
+    pub(crate) image: OnceCell<Arc<StatementImage>>,
     pub(crate) _memory: MemoryCharge,
 }
 
@@ -51,7 +59,7 @@ pub(crate) struct Portal {
     pub(crate) hold: bool,
     /// The microseconds that its Execute messages have taken.
     pub(crate) micros: u64,
-    _memory: MemoryCharge,
+    pub(crate) _memory: MemoryCharge,
 }
 
 impl Portal {
@@ -85,7 +93,11 @@ impl Session {
     pub fn try_parse(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
         let backend = &mut self.backend;
         let prepared = prepare_for_parse(backend, name, text, types)?;
-        if replan::would_wait_for_ddl(backend, &prepared) {
+        if backend.mobility == Mobility::OnCoordinator
+            && !(coordinator_may_store(backend, name) && statements::may_run(backend, &prepared))
+        {
+            Err(move_request())
+        } else if replan::would_wait_for_ddl(backend, &prepared) {
             Err(large::offloaded())
         } else {
             store_statement(backend, name, prepared)
@@ -105,6 +117,9 @@ impl Session {
         let backend = &mut self.backend;
         backend.record_statement_time();
         let statement = check_bind(backend, portal, statement, count, &result_formats)?;
+        if backend.mobility == Mobility::OnCoordinator && !coordinator_may_bind(backend, portal, &statement) {
+            return Err(move_request());
+        }
         let types = &statement.params;
         let encoding = backend.encoding();
         let format = |index| formats.of(index);
@@ -187,6 +202,29 @@ fn charge_named(backend: &Backend, name: &str, bytes: impl FnOnce() -> usize) ->
     Ok(charge)
 }
 
+/// Charges the memory of a prepared statement. Its copies on coordinators are free, because they can outlive it.
+#[inline]
+pub(crate) fn charge_statement(backend: &Backend, name: &str, prepared: &Prepared) -> Result<MemoryCharge, SqlError> {
+    match backend.mobility {
+        Mobility::OnCoordinator => Ok(MemoryCharge::default()),
+        _ => charge_named(backend, name, || prepared.text.len() * BYTES_PER_TEXT_BYTE),
+    }
+}
+
+/// Returns whether a shard's coordinator may create an object. The catalog shard enforces the limits.
+fn coordinator_may_store(backend: &Backend, name: &str) -> bool {
+    name.is_empty() || objects::has_room(backend) && !quota::has_memory_limit(backend)
+}
+
+/// Returns whether a shard's coordinator may create a portal. The checks of a domain can call any function.
+fn coordinator_may_bind(backend: &Backend, portal: &str, statement: &NamedStatement) -> bool {
+    let has_no_checks = |ty: &Type| {
+        let element = ty.id.element().unwrap_or(ty.id);
+        ty.said.domain.is_none() && element.user_kind().is_none_or(|kind| kind == UserKind::Enum)
+    };
+    coordinator_may_store(backend, portal) && statement.params.iter().all(has_no_checks)
+}
+
 pub(crate) fn new_named_statement(
     backend: &Backend,
     name: &str,
@@ -196,7 +234,8 @@ pub(crate) fn new_named_statement(
     let columns = result_columns(backend, &prepared);
     let prepared_at = backend.settings.decoded().eval.statement_start;
     Ok(NamedStatement {
-        _memory: charge_named(backend, name, || prepared.text.len() * BYTES_PER_TEXT_BYTE)?,
+        _memory: charge_statement(backend, name, &prepared)?,
+        image: OnceCell::new(),
         params: prepared.params().into(),
         columns,
         prepared: prepared.into(),

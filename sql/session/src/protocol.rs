@@ -15,11 +15,13 @@ use cairn_sql_exec::plan::pool_bind;
 use cairn_sql_exec::plan::prepare::{self, ParameterizedStatement};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::tag::Tag;
+use cairn_sql_exec::transaction::handover::{Mobility, is_move_request, move_request};
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::{control, deferred, deferred_triggers};
 use cairn_sql_parser::parse;
 use cairn_sql_types::Datum;
 
+use crate::local::{departure, statements};
 use crate::long_messages::{self, LONG_BYTES};
 use crate::portal::{NamedStatement, Portal, PortalState, no_portal};
 use crate::session::Session;
@@ -37,28 +39,16 @@ impl Session {
         backend.session_state.get_mut().portals.remove("");
         backend.session_state.get_mut().statements.remove("");
         let text = &*prepare::normalize_escapes(backend, text)?;
-        if text.len() > LONG_BYTES {
-            return long_messages::long_query(backend, text, client).await;
-        }
-        if let Some(ParameterizedStatement { prepared, params }) = prepare::lookup_simple_query(backend, text) {
+        if text.len() <= LONG_BYTES
+            && let Some(ParameterizedStatement { prepared, params }) = prepare::lookup_simple_query(backend, text)
+        {
             run_simple(backend, text, prepared, &params, true, client).await?;
             return Ok(end_implicit_transaction(backend, client).await?);
         }
-        let statements = parse(text)?;
-        if statements.is_empty() {
-            client.empty_query();
-            return Ok(());
-        }
-        let alone = statements.len() == 1;
-        for statement in &statements {
-            let prepared = pool_bind::bind_simple_async(backend, statement).await;
-            let prepared = prepared.inspect_err(|error| audit::record_unbound(backend, statement.text(), error))?;
-            if alone {
-                prepare::cache_simple_query(backend, text, &prepared);
-            }
-            run_simple(backend, statement.text(), prepared, &[], alone, client).await?;
-        }
-        Ok(end_implicit_transaction(backend, client).await?)
+        let mobility = backend.mobility;
+        let done = parse_and_run(backend, text, client).await;
+        backend.mobility = mobility;
+        done
     }
 
     /// Handles an Execute message, which starts or resumes a portal. `last` means that Sync follows directly.
@@ -85,12 +75,22 @@ impl Session {
                 let prepared = replan::revalidate_statement(backend, &statement);
                 activity::report_active(backend, &prepared.text);
                 let options = ResultOptions { formats: &formats, rows_max, describe: false, alone: last };
-                let completed = match try_point_read(backend, &prepared, &params, options, client) {
-                    Some(completed) => Ok(completed),
-                    None => match prepared.non_transactional_command().filter(|_| !backend.core.is_reader()) {
-                        Some(name) => Box::pin(run_and_commit(backend, name, prepared.clone(), options, client)).await,
-                        None => dispatch::run_statement(backend, prepared.clone(), &params, options, client).await,
-                    },
+                let completed = if is_for_coordinator(backend, &prepared, &params, options) {
+                    match Box::pin(statements::run(backend, &prepared, &params, options, client)).await {
+                        Err(Failure::Sql(error)) if is_move_request(&error) => {
+                            if let Some(portal) = backend.session_state.get_mut().portals.get_mut(name) {
+                                (portal.params, portal.formats, portal.progress) = (params, formats, PortalState::New);
+                            }
+                            return Err(error.into());
+                        }
+                        completed => completed,
+                    }
+                } else if let Some(completed) = try_point_read(backend, &prepared, &params, options, client) {
+                    Ok(completed)
+                } else if let Some(name) = prepared.non_transactional_command().filter(|_| !backend.core.is_reader()) {
+                    Box::pin(run_and_commit(backend, name, prepared.clone(), options, client)).await
+                } else {
+                    dispatch::run_statement(backend, prepared.clone(), &params, options, client).await
                 };
                 if let Ok(completed) = &completed {
                     micros =
@@ -138,6 +138,66 @@ impl Session {
     }
 }
 
+/// Runs a Query message that has no cached plan, except for the statements that have run on another core. It may pin
+/// the session to the catalog shard.
+async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Client) -> Result<(), Failure> {
+    let is_on_coordinator = backend.mobility == Mobility::OnCoordinator;
+    if text.len() > LONG_BYTES {
+        if is_on_coordinator {
+            return Err(move_request().into());
+        }
+        departure::pin(backend);
+        return long_messages::long_query(backend, text, client).await;
+    }
+    let mut done = std::mem::take(&mut backend.session_state.get_mut().movement.statements_done);
+    let statements = parse(text)?;
+    if statements.is_empty() {
+        client.empty_query();
+        return Ok(());
+    }
+    let alone = statements.len() == 1;
+    let run_rest = async {
+        while let Some(statement) = statements.get(done) {
+            let prepared = match is_on_coordinator {
+                // The catalog shard reports the error, and audits it.
+                true => prepare::bind_simple(backend, statement).map_err(|_| move_request())?,
+                false => {
+                    let prepared = pool_bind::bind_simple_async(backend, statement).await;
+                    prepared.inspect_err(|error| audit::record_unbound(backend, statement.text(), error))?
+                }
+            };
+            if alone {
+                prepare::cache_simple_query(backend, text, &prepared);
+            }
+            run_simple(backend, statement.text(), prepared, &[], alone, client).await?;
+            departure::pin_after_work(backend);
+            done += 1;
+        }
+        Ok(end_implicit_transaction(backend, client).await?)
+    };
+    let result = run_rest.await;
+    if matches!(&result, Err(Failure::Sql(error)) if is_move_request(error)) {
+        backend.session_state.get_mut().movement.statements_done = done;
+    }
+    result
+}
+
+/// Returns whether a client's statement must not take the general path, because the session is on a shard's
+/// coordinator or leaves for one.
+#[inline]
+fn is_for_coordinator(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+) -> bool {
+    match backend.mobility {
+        Mobility::Fixed => false,
+        Mobility::OnCatalogShard => departure::should_leave(backend, prepared, params, options),
+        Mobility::OnCoordinator => true,
+    }
+}
+
 /// Runs one statement of a Query message and sends its command tag.
 pub(crate) async fn run_simple(
     backend: &mut Backend,
@@ -153,15 +213,18 @@ pub(crate) async fn run_simple(
     let formats = Formats::default();
     let options = ResultOptions { formats: &formats, rows_max: None, describe: true, alone };
     let mark = client.mark();
-    let completed = match try_point_read(backend, &prepared, params, options, client) {
-        Some(completed) => completed,
-        None => match dispatch::run_statement(backend, prepared.clone(), params, options, client).await {
+    let completed = if is_for_coordinator(backend, &prepared, params, options) {
+        Box::pin(statements::run(backend, &prepared, params, options, client)).await?
+    } else if let Some(completed) = try_point_read(backend, &prepared, params, options, client) {
+        completed
+    } else {
+        match dispatch::run_statement(backend, prepared.clone(), params, options, client).await {
             Ok(completed) => completed,
             Err(failure) => {
                 let failed = (prepared.clone(), failure);
                 Box::pin(replan::retry_if_invalidated(backend, failed, (text, mark), options, client)).await?
             }
-        },
+        }
     };
     // A violation of a deferred constraint must not discard the notices that the statement has sent.
     if alone
@@ -192,7 +255,7 @@ pub(crate) async fn run_simple(
 
 /// Runs an autocommit read on the point-read fast path. Returns `None` if it must take the general path.
 #[inline]
-fn try_point_read(
+pub(crate) fn try_point_read(
     backend: &mut Backend,
     prepared: &Prepared,
     params: &[Datum],
@@ -216,6 +279,9 @@ pub(crate) async fn end_implicit_transaction(
     backend.end_pipeline();
     match &backend.state {
         TransactionState::Implicit(active) if active.is_plain_read => control::commit_plain_read(backend).await,
+        TransactionState::Implicit(_) if backend.mobility == Mobility::OnCoordinator => {
+            Box::pin(statements::commit_implicit(backend)).await
+        }
         TransactionState::Implicit(_) => control::commit_transaction(backend, client).await,
         _ => Ok(()),
     }

@@ -12,6 +12,7 @@ use cairn_sql_types::SqlError;
 use cairn_sql_types::encoding::Encoding;
 
 use crate::core::Core;
+use crate::local::statements;
 
 /// One client's session. Its methods are the messages of PostgreSQL's protocol.
 pub struct Session {
@@ -135,13 +136,14 @@ impl Session {
     /// Fails the transaction after a statement's error. Must be called for every error that is sent to the client.
     #[inline]
     pub fn statement_failed(&mut self) {
+        statements::abort(&mut self.backend);
         self.backend.statement_failed()
     }
 
     /// Counts an error that is sent to the client. A reader core counts none, because the primary core repeats the
     /// statement.
     pub fn count_error(&self, error: &SqlError) {
-        if !self.backend.core.is_reader() {
+        if !self.backend.repeats_failures() {
             self.backend.statistics.count_error(error);
         }
     }

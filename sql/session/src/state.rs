@@ -6,6 +6,7 @@ use cairn_sql_exec::layers::{SessionSlot, Slot};
 use rustc_hash::FxHashMap;
 
 use crate::cursor::Cursor;
+use crate::local::Movement;
 use crate::named::Named;
 use crate::portal::{NamedStatement, Portal};
 
@@ -15,6 +16,7 @@ pub(crate) struct NamedObjects {
     pub(crate) statements: Named<Rc<NamedStatement>>,
     pub(crate) portals: Named<Portal>,
     pub(crate) cursors: FxHashMap<String, Cursor>,
+    pub(crate) movement: Movement,
 }
 
 /// Typed access to the slot of a backend.

@@ -52,10 +52,45 @@ pub(crate) struct Buffered {
     pub(crate) holds_output: bool,
 }
 
+/// A socket with its unprocessed input and unsent output, in transit to another core.
+pub(crate) struct DetachedBuffers {
+    socket: DetachedStream,
+    input: (Vec<u8>, usize),
+    output: (Vec<u8>, usize),
+}
+
 impl Buffered {
     pub(crate) fn new(stream: Stream) -> Self {
         let (input, output) = (Vec::with_capacity(READ_BYTES), Vec::with_capacity(READ_BYTES));
+        Self { stream, input, output, ..Self::detached() }
+    }
+
+    /// Creates the target of [`Self::restore_all`].
+    pub(crate) fn detached() -> Self {
+        let (stream, input, output) = (Stream::Elsewhere, Vec::new(), Vec::new());
         Self { stream, input, consumed: 0, output, sent: 0, standing: None, proven: 0, holds_output: false }
+    }
+
+    /// Prepares for [`Self::take_all`]. An in-process stream cannot leave its thread, so a task there relays it.
+    pub(crate) async fn make_detachable(&mut self) -> io::Result<()> {
+        if matches!(self.stream, Stream::Inside(_)) {
+            let stream = std::mem::replace(&mut self.stream, Stream::Elsewhere);
+            self.stream = Stream::Carried(Box::new(RelayedStream::relay_locally(stream)));
+        }
+        self.stop_relay().await.map(drop)
+    }
+
+    /// Detaches the socket and the buffers. Only a database without a lease has cores to move them to.
+    pub(crate) fn take_all(&mut self) -> io::Result<DetachedBuffers> {
+        let Self { stream, input, consumed, output, sent, standing, .. } = std::mem::replace(self, Self::detached());
+        assert!(standing.is_none(), "a replicated database has no per-core shards");
+        Ok(DetachedBuffers { socket: stream.detach()?, input: (input, consumed), output: (output, sent) })
+    }
+
+    pub(crate) fn restore_all(&mut self, DetachedBuffers { socket, input, output }: DetachedBuffers) -> io::Result<()> {
+        ((self.input, self.consumed), (self.output, self.sent)) = (input, output);
+        self.stream = Stream::attach(socket)?;
+        Ok(())
     }
 
     /// Returns whether there is no pending input or output.
@@ -76,7 +111,7 @@ impl Buffered {
 
     /// Takes the socket back from the relaying core, if there is one. Returns whether input came back with it.
     pub(crate) async fn stop_relay(&mut self) -> io::Result<bool> {
-        if let Stream::Carried(_) = &self.stream
+        if self.stream.is_relayed()
             && let Stream::Carried(carried) = std::mem::replace(&mut self.stream, Stream::Elsewhere)
         {
             let (socket, input) = carried.reclaim().await?;

@@ -1,5 +1,7 @@
 //! The lifecycle and message loop of a client connection.
 
+mod moves;
+
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -7,7 +9,7 @@ use std::time::Duration;
 
 use cairn_sql_protocol::backend::{self, TransactionStatus};
 use cairn_sql_protocol::frontend::{self, Bind, Fields, Frame, Frontend, ProtocolError};
-use cairn_sql_session::{CancelFlag, FailedMessage, Severity, Termination};
+use cairn_sql_session::{CancelFlag, FailedMessage, Severity, Termination, is_move_request};
 use cairn_sql_session::{
     Client, ConnectInfo, Core, Failure, FastPathOutcome, Format, Formats, LONG_BYTES, Origin, Session,
 };
@@ -15,6 +17,7 @@ use cairn_sql_types::large::is_offloaded;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 use tokio_rustls::TlsAcceptor;
 
+pub(crate) use self::moves::MovingConnection;
 use crate::auth::{Admission, Auth, Binding};
 use crate::buffer::{Buffered, LeaderLease};
 use crate::cancel::{CancelRegistry, Registration};
@@ -25,6 +28,7 @@ use crate::login::{Login, LoginServices};
 use crate::reader_core::{READS_BEFORE_OFFLOAD, ReaderCores, ReturnedSession, offload_session};
 use crate::response_signal::ResponseSignal;
 use crate::responses::{Responses, describe};
+use crate::shard_coordinator::CoordinatorLink;
 use crate::stream::Stream;
 
 /// The time allowed for sending the final messages when a connection closes.
@@ -116,8 +120,11 @@ pub async fn serve_login(
             if listener.keeps_readers {
                 connection.stays_on_primary = true;
                 connection.session.become_participant();
+            } else if let Some(hosts) = &listener.hosts {
+                connection.coordinators = hosts.coordinators.link(&mut connection.session, registration.process);
             }
             let ended = connection.run().await;
+            connection.coordinators = None;
             connection.session.close();
             connection.finish(ended).await
         }
@@ -201,6 +208,10 @@ pub(crate) struct Connection {
     /// The core chosen for this session's reads. It is chosen only once: with repeated choices, every session would end
     /// up on the primary core and stay there.
     reader_core: Option<usize>,
+    /// The coordinators of per-core shards, if this is an original session that may move to them.
+    coordinators: Option<CoordinatorLink>,
+    /// The message that has failed with a move request, and that the next core processes first.
+    interrupted: Option<Action>,
 }
 
 /// The part of processing a message that may have to wait.
@@ -218,6 +229,8 @@ enum Action {
     Sync,
     Flush,
     End,
+    /// The catalog shard must process the next message in the input.
+    HandOver,
 }
 
 impl Connection {
@@ -234,6 +247,8 @@ impl Connection {
             hosts: None,
             stays_on_primary: false,
             reader_core: None,
+            coordinators: None,
+            interrupted: None,
         }
     }
 
@@ -343,11 +358,9 @@ impl Connection {
                 Some(Action::Sync) => self.sync().await?,
                 Some(Action::Flush) => self.flush_within_timeout().await?,
                 Some(Action::End) => return Ok(()),
+                Some(Action::HandOver) => unreachable!("only a session's copy is handed over"),
                 None => {
-                    match self.session.has_transaction_deadline() {
-                        true => self.flush_within_timeout().await?,
-                        false => self.buffered.flush().await?,
-                    }
+                    self.flush_before_waiting().await?;
                     self.commits = self.session.proof().commits;
                     let has_input = self.run_on_reader_core().await? || self.update_io_offload().await?;
                     if !has_input && !self.wait_for_bytes().await? {
@@ -355,6 +368,17 @@ impl Connection {
                     }
                 }
             }
+            if self.interrupted.is_some() && !Box::pin(self.run_on_coordinators()).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    #[inline]
+    async fn flush_before_waiting(&mut self) -> Result<(), ConnectionError> {
+        match self.session.has_transaction_deadline() {
+            true => self.flush_within_timeout().await,
+            false => Ok(self.buffered.flush().await?),
         }
     }
 
@@ -429,6 +453,8 @@ impl Connection {
                 Ok(Frontend::Password(_)) => return Err(ProtocolError::UnknownType(frame.kind).into()),
                 Ok(Frontend::FunctionCall(_)) => Ok(Some(Action::Call(pending[..length].to_vec()))),
                 Ok(other) => match extended(&mut self.session, other, output) {
+                    // A coordinator's errors may be due to what it lacks. The message has had no effect.
+                    Err(_) if self.session.is_on_coordinator() => return Ok(Some(Action::HandOver)),
                     Err(error) if is_offloaded(&error) => Ok(Some(Action::Long(frame.to_message()))),
                     done => done.map(|()| None).inspect_err(|error| audit_error(&mut self.session, &frame, error)),
                 },
@@ -453,6 +479,10 @@ impl Connection {
         let mut responses = Responses::new(&mut self.buffered, &self.session);
         let outcome = self.session.simple_query(text, &mut responses).await;
         if let Err(Failure::Sql(error)) = &outcome {
+            if is_move_request(error) {
+                self.interrupted = Some(Action::Simple(text.to_owned()));
+                return Ok(());
+            }
             self.session.audit_error(FailedMessage::Text(text), error);
         }
         self.report_outcome(outcome)?;
@@ -465,10 +495,14 @@ impl Connection {
 
     async fn execute(&mut self, portal: &str, rows_max: i32, last: bool) -> Result<(), ConnectionError> {
         let mut responses = Responses::new(&mut self.buffered, &self.session);
-        let rows_max = u64::try_from(rows_max).ok().filter(|rows| *rows > 0);
-        let outcome = self.session.execute(portal, rows_max, last, &mut responses).await;
-        self.skipping = matches!(outcome, Err(Failure::Sql(_)));
+        let limit = u64::try_from(rows_max).ok().filter(|rows| *rows > 0);
+        let outcome = self.session.execute(portal, limit, last, &mut responses).await;
         if let Err(Failure::Sql(error)) = &outcome {
+            if is_move_request(error) {
+                self.interrupted = Some(Action::Execute { portal: portal.to_owned(), rows_max, last });
+                return Ok(());
+            }
+            self.skipping = true;
             self.session.audit_error(FailedMessage::Execute(portal), error);
         }
         self.report_outcome(outcome)
@@ -502,6 +536,10 @@ impl Connection {
         let failed = std::mem::take(&mut self.skipping);
         let mut responses = Responses::new(&mut self.buffered, &self.session);
         let outcome = self.session.sync(failed, &mut responses).await;
+        if matches!(&outcome, Err(Failure::Sql(error)) if is_move_request(error)) {
+            self.interrupted = Some(Action::Sync);
+            return Ok(());
+        }
         self.report_outcome(outcome)?;
         self.ready();
         if self.buffered.is_full() {

@@ -33,7 +33,8 @@ pub struct RelayTask {
 #[derive(Debug)]
 pub struct RelayedStream {
     pub(crate) pipe: DuplexStream,
-    back: oneshot::Receiver<(DetachedStream, Vec<u8>)>,
+    /// `None` for an in-process stream, which is relayed until it closes.
+    back: Option<oneshot::Receiver<(DetachedStream, Vec<u8>)>>,
 }
 
 impl RelayedStream {
@@ -46,7 +47,18 @@ impl RelayedStream {
         let (back, returned) = oneshot::channel();
         let load = RelayTask { socket, pipe: other, back };
         channel.send(OffloadTask::Connection(load)).map_err(|_| core_stopped())?;
-        Ok(Self { pipe, back: returned })
+        Ok(Self { pipe, back: Some(returned) })
+    }
+
+    /// Relays an in-process stream in a task on this core. The result can move to other cores.
+    pub(crate) fn relay_locally(mut stream: Stream) -> Self {
+        let (pipe, mut other) = tokio::io::duplex(PIPE_BYTES);
+        tokio::task::spawn_local(async move { copy_both_ways(&mut stream, &mut other, &mut RelayBuffer::new()).await });
+        Self { pipe, back: None }
+    }
+
+    pub(crate) fn is_on_other_core(&self) -> bool {
+        self.back.is_some()
     }
 
     /// Takes the socket back after all output has been relayed. Also returns the input that is still unread.
@@ -54,7 +66,7 @@ impl RelayedStream {
         self.pipe.shutdown().await?;
         let mut input = Vec::new();
         self.pipe.read_to_end(&mut input).await?;
-        let (socket, rest) = self.back.await.map_err(|_| core_stopped())?;
+        let (socket, rest) = self.back.ok_or(io::ErrorKind::Unsupported)?.await.map_err(|_| core_stopped())?;
         input.extend(rest);
         Ok((socket, input))
     }
@@ -63,17 +75,9 @@ impl RelayedStream {
 /// Relays a connection until the primary core reclaims or drops it.
 pub(crate) async fn relay(RelayTask { socket, mut pipe, mut back }: RelayTask) {
     let Ok(mut stream) = Stream::attach(socket) else { return };
-    let (mut up, mut down) = (RelayBuffer::new(), RelayBuffer::new());
-    let done = poll_fn(|context| {
-        // If the client closed the connection, the primary core sees EOF after the remaining input.
-        if let Poll::Ready(done) = up.pump(&mut stream, &mut pipe, context) {
-            done?;
-            ready!(Pin::new(&mut pipe).poll_shutdown(context))?;
-        }
-        down.pump(&mut pipe, &mut stream, context)
-    });
+    let mut up = RelayBuffer::new();
     let done = tokio::select! {
-        done = done => done,
+        done = copy_both_ways(&mut stream, &mut pipe, &mut up) => done,
         // The primary core dropped the connection, so do not wait for a client that is not reading.
         () = back.closed() => return,
     };
@@ -84,6 +88,20 @@ pub(crate) async fn relay(RelayTask { socket, mut pipe, mut back }: RelayTask) {
         // If the primary core no longer waits for the socket, this closes it.
         let _ = back.send((socket, up.rest()));
     }
+}
+
+/// Copies bytes until the session has closed the pipe and the client has all output. `up` retains the undelivered input.
+async fn copy_both_ways(stream: &mut Stream, pipe: &mut DuplexStream, up: &mut RelayBuffer) -> io::Result<()> {
+    let mut down = RelayBuffer::new();
+    poll_fn(|context| {
+        // If the client closed the connection, the session sees EOF after the remaining input.
+        if let Poll::Ready(done) = up.pump(stream, pipe, context) {
+            done?;
+            ready!(Pin::new(&mut *pipe).poll_shutdown(context))?;
+        }
+        down.pump(pipe, stream, context)
+    })
+    .await
 }
 
 /// The buffer for one direction.

@@ -29,6 +29,7 @@
 //! 2. `connection`: the message loop. `buffer` holds its input and output, and `responses` encodes results.
 //! 3. `cancel`: the session limit and cancel requests.
 //! 4. `reader_core` and `io_offload`: moving read-only sessions and socket I/O off the primary core.
+//! 5. `shard_coordinator` and `connection::moves`: moving connections to the cores of per-core shards.
 
 pub mod auth;
 mod binding;
@@ -45,6 +46,7 @@ mod login;
 mod reader_core;
 mod response_signal;
 mod responses;
+mod shard_coordinator;
 mod stream;
 mod transport;
 
@@ -59,5 +61,6 @@ pub use ldap::{Directory, LdapSettings};
 pub use login::{Login, LoginServices};
 pub use reader_core::{OffloadTask, ReaderCores, serve_reader_core};
 pub use response_signal::ResponseSignal;
+pub use shard_coordinator::{CoordinatorInbox, Coordinators, serve_coordinator};
 pub use stream::{Pipe, Stream};
 pub use transport::TcpTransport;

@@ -26,6 +26,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::buffer::Buffered;
 use crate::connection::{Connection, ConnectionError};
 use crate::io_offload::{RelayTask, relay};
+use crate::shard_coordinator::Coordinators;
 use crate::stream::{DetachedStream, Stream};
 
 /// A session may be offloaded after this many consecutive plain reads.
@@ -69,17 +70,23 @@ pub struct ReaderCores {
     channels: Vec<mpsc::UnboundedSender<OffloadTask>>,
     next: Cell<usize>,
     io_offload: Cell<bool>,
+    pub(crate) coordinators: Coordinators,
 }
 
 impl ReaderCores {
     /// Takes one channel for each reader core. Pass the receiving ends to [`serve_reader_core`].
     pub fn new(channels: Vec<mpsc::UnboundedSender<OffloadTask>>) -> Self {
-        Self { channels, next: Cell::new(0), io_offload: Cell::new(false) }
+        Self { channels, next: Cell::new(0), io_offload: Cell::new(false), coordinators: Coordinators::default() }
+    }
+
+    /// Adds the coordinators of per-core shards, to which sessions then move. There need not be any reader core.
+    pub fn with_coordinators(self, coordinators: Coordinators) -> Self {
+        Self { coordinators, ..self }
     }
 
     /// Switches socket I/O offload on or off. Each connection follows when it next waits for input.
     pub fn set_io_offload(&self, io_offload: bool) {
-        self.io_offload.set(io_offload);
+        self.io_offload.set(io_offload && !self.channels.is_empty());
     }
 
     /// Returns whether socket I/O offload is on.

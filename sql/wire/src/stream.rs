@@ -24,7 +24,7 @@ pub enum Stream {
     Tls(Box<TlsStream<TcpTransport>>),
     /// An in-process client, as in a simulation.
     Inside(Box<dyn Pipe>),
-    /// Another core has the socket and relays its bytes.
+    /// Another task has the socket and relays its bytes.
     Carried(Box<RelayedStream>),
     /// A placeholder while the socket is on a reader core.
     Elsewhere,
@@ -41,6 +41,7 @@ pub(crate) enum DetachedStream {
     Tcp(TcpTransport),
     Tls(Box<TlsStream<TcpTransport>>),
     Unix(std::os::unix::net::UnixStream),
+    Relayed(Box<RelayedStream>),
 }
 
 impl Stream {
@@ -60,7 +61,7 @@ impl Stream {
 
     /// Returns whether another core relays the socket.
     pub(crate) fn is_relayed(&self) -> bool {
-        matches!(self, Stream::Carried(_))
+        matches!(self, Stream::Carried(relayed) if relayed.is_on_other_core())
     }
 
     /// Prepares the socket for a move to another core.
@@ -69,6 +70,7 @@ impl Stream {
             Stream::Tcp(line) => Ok(DetachedStream::Tcp(line)),
             Stream::Tls(tls) => Ok(DetachedStream::Tls(tls)),
             Stream::Unix(unix) => unix.into_std().map(DetachedStream::Unix),
+            Stream::Carried(relayed) => Ok(DetachedStream::Relayed(relayed)),
             _ => Err(io::ErrorKind::Unsupported.into()),
         }
     }
@@ -85,6 +87,7 @@ impl Stream {
                 Stream::Tls(tls)
             }
             DetachedStream::Unix(unix) => Stream::Unix(UnixStream::from_std(unix)?),
+            DetachedStream::Relayed(relayed) => Stream::Carried(relayed),
         })
     }
 

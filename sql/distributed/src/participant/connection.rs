@@ -6,7 +6,10 @@
 use std::fmt::Display;
 use std::io::ErrorKind;
 use std::rc::Rc;
+use std::sync::Arc;
 
+use cairn_sql_catalog::cumulative::{ShardCounter, ShardCounters};
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
 use cairn_sql_exec::failure::serialization_failure;
 use cairn_sql_protocol::backend::{bare, message, text};
@@ -71,6 +74,7 @@ pub(crate) struct RemoteSession {
     /// The row-change reports received so far.
     pub(crate) change_reports: Vec<String>,
     cancel_handle: CancelHandle,
+    counters: Option<Arc<ShardCounters>>,
 }
 
 impl Drop for RemoteSession {
@@ -105,9 +109,32 @@ impl RemoteSession {
         packet.push(0);
         let length = packet.len() as u32;
         packet[..4].copy_from_slice(&length.to_be_bytes());
-        let mut remote = Self {
+        let mut remote = Self::new(connection);
+        remote.output = packet;
+        remote.read_until_ready().await?;
+        if let Some(out_of_band) = out_of_band {
+            remote.enable_cancel(out_of_band);
+        }
+        Ok(remote)
+    }
+
+    /// Takes over a session that is idle in a transaction block.
+    pub(crate) fn resume_block(
+        connection: Box<dyn PeerConnection>,
+        (process, secret): (i32, [u8; 4]),
+        out_of_band: OutOfBandSender,
+    ) -> Self {
+        let mut remote = Self::new(connection);
+        remote.in_block = true;
+        remote.store_cancel_key([process.to_be_bytes(), secret].concat());
+        remote.enable_cancel(out_of_band);
+        remote
+    }
+
+    fn new(connection: Box<dyn PeerConnection>) -> Self {
+        Self {
             connection: BufReader::new(connection),
-            output: packet,
+            output: Vec::new(),
             in_block: false,
             mode: ExecutionMode::Incremental,
             has_more: false,
@@ -118,18 +145,25 @@ impl RemoteSession {
             in_flight: false,
             change_reports: Vec::new(),
             cancel_handle: Rc::new(|| {}),
-        };
-        remote.read_until_ready().await?;
-        if let Some(out_of_band) = out_of_band {
-            let request = [
-                &(8 + remote.cancel_key.len() as u32).to_be_bytes()[..],
-                &CANCEL_REQUEST_CODE.to_be_bytes(),
-                &remote.cancel_key,
-            ]
-            .concat();
-            remote.cancel_handle = Rc::new(move || out_of_band(request.clone()));
+            counters: None,
         }
-        Ok(remote)
+    }
+
+    fn enable_cancel(&mut self, out_of_band: OutOfBandSender) {
+        let length = 8 + self.cancel_key.len() as u32;
+        let request = [&length.to_be_bytes()[..], &CANCEL_REQUEST_CODE.to_be_bytes(), &self.cancel_key].concat();
+        self.cancel_handle = Rc::new(move || out_of_band(request.clone()));
+    }
+
+    /// Counts this session's requests from now on, if its replica set is a per-core shard.
+    pub(crate) fn count_for(&mut self, core: &Core, replica_set: &str) {
+        self.counters = core.services.has_shard(replica_set).then(|| core.cumulative.instance().shard(replica_set));
+    }
+
+    pub(crate) fn count(&self, counter: ShardCounter) {
+        if let Some(counters) = &self.counters {
+            counters.increment(counter);
+        }
     }
 
     /// Runs a command with the simple query protocol, and returns its rows as text.
@@ -355,7 +389,10 @@ impl RemoteSession {
     }
 
     async fn flush(&mut self) -> Result<(), SqlError> {
-        self.in_flight |= !self.output.is_empty();
+        if !self.output.is_empty() {
+            self.in_flight = true;
+            self.count(ShardCounter::Messages);
+        }
         let sent = async {
             self.connection.write_all(&self.output).await?;
             self.connection.flush().await

@@ -65,6 +65,7 @@ pub(crate) async fn open_remote_session(
             .await
             .map_err(|reason| SqlError::new(SqlState::CONNECTION_EXCEPTION, reason))?;
         let mut remote = RemoteSession::open(line, user, &name, Some(out_of_band())).await?;
+        remote.count_for(core, replica_set);
         fencing::take_fencing_lock(core, &mut remote).await?;
         Ok::<_, SqlError>(remote)
     };

@@ -7,4 +7,4 @@ pub(crate) mod pool;
 pub mod replica_sets;
 pub mod savepoints;
 pub(crate) mod session_context;
-pub(crate) mod settings;
+pub mod settings;

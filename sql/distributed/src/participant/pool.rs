@@ -111,7 +111,7 @@ pub(crate) struct Participant {
     pub(crate) remote: RemoteSession,
     pub(crate) removal: RemovalFlag,
     /// The settings last sent to the remote session.
-    settings: Vec<(String, String)>,
+    pub(crate) settings: Vec<(String, String)>,
     pub(crate) savepoints: RemoteSavepoints,
     /// The remote session is a participant of the current transaction.
     pub(crate) is_enlisted: bool,
@@ -128,6 +128,24 @@ pub(crate) struct Participant {
 }
 
 impl Participant {
+    /// Makes `backend` the owner of a remote session.
+    pub(crate) fn new(backend: &Backend, replica_set: &Arc<str>, remote: RemoteSession, removal: RemovalFlag) -> Self {
+        let owner = backend.core.remote_state.get().register_owner(replica_set, remote.process, backend.process);
+        Self {
+            replica_set: replica_set.clone(),
+            remote,
+            removal,
+            settings: Vec::new(),
+            savepoints: RemoteSavepoints::default(),
+            is_enlisted: false,
+            newest: Timestamp::ZERO,
+            has_work: false,
+            holds_snapshot: false,
+            pending_read: None,
+            _owner: owner,
+        }
+    }
+
     /// Marks the remote session as a new participant of the current transaction.
     pub(crate) fn begin(&mut self) {
         (self.is_enlisted, self.has_work, self.holds_snapshot) = (true, false, false);
@@ -375,20 +393,7 @@ async fn connect_participant(
                 out_of_band,
             ));
             let remote = backend.interruptible(deadline, opened).await??;
-            let owner = backend.core.remote_state.get().register_owner(replica_set, remote.process, backend.process);
-            Participant {
-                replica_set: replica_set.clone(),
-                remote,
-                removal,
-                settings: Vec::new(),
-                savepoints: RemoteSavepoints::default(),
-                is_enlisted: false,
-                newest: Timestamp::ZERO,
-                has_work: false,
-                holds_snapshot: false,
-                pending_read: None,
-                _owner: owner,
-            }
+            Participant::new(backend, replica_set, remote, removal)
         }
     };
     if let Err(error) = sync_remote_session(backend, &mut participant, deadline).await {

@@ -40,10 +40,7 @@ pub(crate) struct ResolvedPath {
 }
 
 /// Returns the settings for a remote session that has received `sent` so far.
-pub(crate) fn remote_settings(
-    backend: &mut Backend,
-    sent: &[(String, String)],
-) -> Result<Vec<(String, String)>, SqlError> {
+pub fn remote_settings(backend: &mut Backend, sent: &[(String, String)]) -> Result<Vec<(String, String)>, SqlError> {
     let forwarded = FORWARDED.iter().map(|name| Ok(((*name).to_owned(), backend.settings.get(name)?)));
     let mut settings = forwarded.collect::<Result<Vec<_>, SqlError>>()?;
     // Only superusers may set this, even to its current value.

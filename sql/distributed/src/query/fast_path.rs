@@ -1,4 +1,5 @@
-//! Single-shard fast path. A session on a reader core sends a statement directly to the shard that stores its rows.
+//! Single-shard fast path. A session on a reader core or on another shard's coordinator forwards a statement to the
+//! shard that stores its rows.
 //!
 //! ```text
 //!   client ---> offloaded session ---- statement, Sync ----> a shard of this server, on any core
@@ -65,6 +66,11 @@ pub(crate) struct ShardConnection {
 /// Returns the outcome of the last fast-path statement.
 pub fn fast_path_outcome(backend: &Backend) -> FastPathOutcome {
     backend.remote_state.get().fast_path_outcome
+}
+
+/// Closes the session's connections to shards when it leaves this core, because its settings may then change.
+pub fn close_shard_connections(backend: &mut Backend) {
+    backend.remote_state.get_mut().shard_connections.clear();
 }
 
 /// Returns the shard to which an autocommit statement can be sent on the fast path, and whether the statement
@@ -179,6 +185,7 @@ pub async fn run_fast_path(
     options: ResultOptions<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
+    backend.remote_state.get_mut().fast_path_outcome = FastPathOutcome::Refused;
     let (core, prepared) = (backend.core.clone(), revalidate::rebind_if_stale(backend, prepared).await?);
     let (Some(reader), Some((shard, changes))) = (&core.reader, fast_path_target(backend, &prepared, params)) else {
         return Err(retry_on_primary_error().into());
@@ -215,7 +222,10 @@ pub async fn run_fast_path(
     }
     backend.remote_state.get_mut().fast_path_outcome = FastPathOutcome::Answered;
     backend.statistics.count_transaction(response.is_ok());
-    let RowBatch { rows, tag } = response.inspect_err(|error| backend.statistics.count_error(error))?;
+    if let (Err(error), true) = (&response, backend.repeats_failures()) {
+        backend.statistics.count_error(error);
+    }
+    let RowBatch { rows, tag } = response?;
     let mut answer = RemoteResult::begin(&prepared, options, client);
     let rows = results::decode_rows(backend, &rows, answer.columns.iter().map(|column| column.ty.id))?;
     backend.with_eval_context(|context| {

@@ -3,6 +3,8 @@
 //! A statement on the primary core waits for pending commit notifications and consistent snapshots only before it is
 //! sent. The gate therefore opens when none of these exist and no sharded table is locked exclusively.
 
+use std::time::Duration;
+
 use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::gate::is_fast_path_table;
@@ -10,6 +12,29 @@ use cairn_txn::{Access, Isolation, Lock, LockMode, Shard, Txn, Wait};
 
 use crate::state::CoreStateExt;
 use crate::transaction::pending_commits::{DeliveryState, RowSet};
+
+/// How long a local transaction waits for a closed gate before it is handed over. A distributed commit closes the gate
+/// for about one WAL write, which costs less than handing over every local transaction.
+pub const GATE_WAIT: Duration = Duration::from_millis(20);
+
+/// The interval at which the conditions that send no signal are checked.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Opens the gate whenever local transactions wait for it. Never returns.
+pub async fn open_gate_on_demand(core: &Core) {
+    loop {
+        core.fast_path_gate.wait_for_demand().await;
+        let end = core.instant() + GATE_WAIT;
+        while !try_open_fast_path(core) && core.instant() < end {
+            let _ = core.timeout(RECHECK_INTERVAL, core.remote_state.get().notifications.change.notified()).await;
+        }
+    }
+}
+
+/// Returns whether the gate is open, or is closed only for the duration of a commit or a snapshot.
+pub fn will_open_soon(core: &Core) -> bool {
+    try_open_fast_path(core) || core.in_doubt.is_empty() && fast_path_tables_are_unlocked(core)
+}
 
 /// Opens the gate, unless a statement would currently have to wait. Returns whether it is open.
 pub(crate) fn try_open_fast_path(core: &Core) -> bool {

@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 
 use cairn_base::{CommitOutcome, LogIndex, fault};
 use cairn_sql_binder::utility::IsolationLevel;
+use cairn_sql_catalog::cumulative::ShardCounter;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Oid, decision_log};
 use cairn_sql_commands::ddl::apply;
@@ -116,8 +117,7 @@ async fn commit_participants(
     // Run deferred checks now. Waiting for a lock later could deadlock with a transaction that waits for this one's
     // commit notification.
     two_phase::check_deferred_constraints(backend).await?;
-    let prepare = format!("PREPARE TRANSACTION '{name}'");
-    if let Err(error) = deadlock::run_remote_command_on_all(backend, &mut parts, &prepare, deadline).await {
+    if let Err(error) = prepare_participants(backend, &mut parts, &name, deadline).await {
         roll_back_prepared_participants(&core, &mut parts, &name).await;
         return Err(error);
     }
@@ -137,6 +137,16 @@ async fn commit_participants(
         Err(_) => {}
     }
     committed
+}
+
+async fn prepare_participants(
+    backend: &Backend,
+    parts: &mut [Participant],
+    name: &str,
+    deadline: Option<Instant>,
+) -> Result<(), SqlError> {
+    parts.iter().for_each(|part| part.remote.count(ShardCounter::Prepares));
+    deadlock::run_remote_command_on_all(backend, parts, &format!("PREPARE TRANSACTION '{name}'"), deadline).await
 }
 
 /// Returns whether a single participant can commit the transaction in one phase. That commit may take effect after
@@ -308,8 +318,7 @@ async fn commit_in_parallel(
     core.with_shard(|shard| decision_log::note(shard, &mut active.txn, &name, &replica_sets)).map_err(catalog_error)?;
     let PreparedHandle { number, wait } = two_phase::prepare_local(backend, &name, replica_sets).await?;
     core.services.kick();
-    let prepare = format!("PREPARE TRANSACTION '{name}'");
-    if let Err(error) = deadlock::run_remote_command_on_all(backend, &mut parts, &prepare, deadline).await
+    if let Err(error) = prepare_participants(backend, &mut parts, &name, deadline).await
         && !fault!(CountBeforeAllPromise)
     {
         // All participants may have prepared nevertheless. The coordinator's abort must therefore be durable before

@@ -104,7 +104,7 @@ pub(crate) async fn await_remote<T>(
 }
 
 /// Polls the wait-for graph, and returns only when it finds a deadlock.
-async fn detect_distributed_deadlock(backend: &Backend, remotes: &[RemoteSessionId]) -> SqlError {
+pub(crate) async fn detect_distributed_deadlock(backend: &Backend, remotes: &[RemoteSessionId]) -> SqlError {
     loop {
         backend.core.sleep(DEADLOCK_TIMEOUT).await;
         let mut blockers = Vec::new();

@@ -14,6 +14,7 @@ use cairn_sql_types::SqlError;
 use futures::future::join_all;
 
 use crate::state::CoreStateExt;
+use crate::transaction::deadlock::RemoteSessionId;
 use crate::transaction::recovery;
 
 /// The waits on a replica set that does not answer within this time are not shown.
@@ -27,16 +28,26 @@ const WAITING: &str = "SELECT pid, wait_event, array_to_string(pg_blocking_pids(
 pub(crate) async fn remote_waits(core: &Core, asker: i32) -> Vec<RemoteWait> {
     let sessions = core.sessions.all();
     let may_wait = |session: &&Rc<SessionActivity>| {
+        session.read_offloaded_activity();
         session.state.get() == ActivityState::Active && session.wait_event.get().is_none()
     };
     let mut active: BTreeSet<i32> = sessions.iter().filter(may_wait).map(|session| session.process).collect();
     active.remove(&asker);
-    let sets: BTreeSet<Arc<str>> = {
-        let owners = core.remote_state.get().session_owners.borrow();
-        owners.iter().filter(|(_, owner)| active.contains(*owner)).map(|((set, _), _)| set.clone()).collect()
-    };
+    let sets: BTreeSet<Arc<str>> = participant_owners(core)
+        .into_iter()
+        .filter(|(_, owner)| active.contains(owner))
+        .map(|((set, _), _)| set)
+        .collect();
     let answers = join_all(sets.iter().map(|set| core.timeout(TIMEOUT, waits_on(core, set)))).await;
     answers.into_iter().filter_map(|answer| answer.ok()?.ok()).flatten().collect()
+}
+
+/// Maps the remote sessions and the participants of local transactions to their clients' sessions.
+fn participant_owners(core: &Core) -> BTreeMap<RemoteSessionId, i32> {
+    let mut owners = core.remote_state.get().session_owners.borrow().clone();
+    let local = |session: Rc<SessionActivity>| Some((session.offloaded()?.locks.participant()?, session.process));
+    owners.extend(core.sessions.all().into_iter().filter_map(local));
+    owners
 }
 
 async fn waits_on(core: &Core, set: &Arc<str>) -> Result<Vec<RemoteWait>, SqlError> {
@@ -48,7 +59,7 @@ async fn waits_on(core: &Core, set: &Arc<str>) -> Result<Vec<RemoteWait>, SqlErr
         let event = if event == "relation" { "relation" } else { "transactionid" };
         waiting.insert(process, (event, blockers.split(' ').filter_map(|blocker| blocker.parse().ok()).collect()));
     }
-    let owners = core.remote_state.get().session_owners.borrow();
+    let owners = participant_owners(core);
     let owner = |remote: i32| owners.get(&(set.clone(), remote)).copied();
     let mut waits = Vec::new();
     for (remote, (event, direct)) in &waiting {

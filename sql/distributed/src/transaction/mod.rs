@@ -3,6 +3,7 @@
 pub mod backup_point;
 pub mod coordinator;
 pub(crate) mod deadlock;
+pub mod handover;
 pub(crate) mod lock_waits;
 pub(crate) mod pending_commits;
 pub mod recovery;

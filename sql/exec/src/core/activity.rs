@@ -30,6 +30,7 @@ use crate::core::database::Database;
 use crate::core::reader::OffloadedActivity;
 use crate::functions::transition_tables::TransitionTables;
 use crate::plan::prepared::Prepared;
+use crate::transaction::local_locks::LockHolder;
 use crate::transaction::state::TransactionState;
 
 /// The maximum length of the recorded query text, like PostgreSQL's `track_activity_query_size`.
@@ -61,6 +62,9 @@ pub enum ActivityState {
 }
 
 impl ActivityState {
+    /// The states in the order of their discriminants.
+    const ALL: [Self; 4] = [Self::Active, Self::Idle, Self::InTransaction, Self::InFailed];
+
     fn name(self) -> &'static str {
         match self {
             ActivityState::Active => "active",
@@ -115,6 +119,7 @@ pub struct SessionActivity {
     pub transition_tables: RefCell<Option<Box<TransitionTables>>>,
     /// The session's activity on a reader core, while it is offloaded.
     pub(crate) offloaded: RefCell<Option<Arc<OffloadedActivity>>>,
+    pub(crate) lock_holder: LockHolder,
 }
 
 impl SessionActivity {
@@ -138,12 +143,18 @@ impl SessionActivity {
         Some(self.query.borrow().clone()).filter(|query| query.len() + 4 <= QUERY_BYTES_MAX)
     }
 
+    /// Returns the record that the session shares while it runs on another core.
+    pub fn offloaded(&self) -> Option<Arc<OffloadedActivity>> {
+        self.offloaded.borrow().clone()
+    }
+
     /// Copies the activity of an offloaded session into this record.
-    fn read_offloaded_activity(&self) {
+    pub fn read_offloaded_activity(&self) {
         let published = self.offloaded.borrow();
         let Some(offloaded) = published.as_ref() else { return };
-        let is_active = offloaded.active.load(Ordering::Relaxed);
-        self.state.set(if is_active { ActivityState::Active } else { ActivityState::Idle });
+        self.state.set(ActivityState::ALL[usize::from(offloaded.state.load(Ordering::Relaxed))]);
+        self.statement_began.set(offloaded.statement_began.load(Ordering::Relaxed));
+        self.transaction_began.set(offloaded.transaction_began.load(Ordering::Relaxed));
         self.changed.set(offloaded.changed.load(Ordering::Relaxed));
         self.query.borrow_mut().clone_from(&offloaded.query.lock().unwrap_or_else(PoisonError::into_inner));
     }
@@ -573,7 +584,7 @@ pub(crate) fn report_idle(backend: &Backend) {
     });
     if let Some(offloaded) = &backend.offloaded_activity {
         offloaded.changed.store(backend.activity.changed.get(), Ordering::Relaxed);
-        offloaded.active.store(false, Ordering::Relaxed);
+        offloaded.state.store(backend.activity.state.get() as u8, Ordering::Relaxed);
     }
 }
 
@@ -582,7 +593,9 @@ pub fn report_active(backend: &Backend, text: &str) {
     let now = backend.settings.decoded().eval.statement_start;
     if let Some(offloaded) = &backend.offloaded_activity {
         offloaded.changed.store(now, Ordering::Relaxed);
-        offloaded.active.store(true, Ordering::Relaxed);
+        offloaded.statement_began.store(now, Ordering::Relaxed);
+        offloaded.transaction_began.store(backend.settings.decoded().eval.transaction_start, Ordering::Relaxed);
+        offloaded.state.store(ActivityState::Active as u8, Ordering::Relaxed);
         if !backend.activity.is_last_query(text) {
             truncate_query(text).clone_into(&mut offloaded.query.lock().unwrap_or_else(PoisonError::into_inner));
         }

@@ -1,7 +1,7 @@
-//! Fast-path gate. While it is open, reader cores may send single-shard statements directly to a shard.
+//! Fast-path gate. While it is open, other cores may use the per-core shards without the primary core.
 //!
-//! Only the primary core opens and closes it. A permit replaces the table lock of such a statement, so DDL closes the
-//! gate and waits for the permits of running writes.
+//! Only the primary core opens and closes it. A permit replaces the table lock of a forwarded statement, so DDL closes
+//! the gate and waits for the permits of running writes. Local transactions use `local_locks` instead.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
@@ -21,6 +21,9 @@ pub struct FastPathGate {
     /// Number of fast-path writes in flight.
     writes_in_flight: AtomicUsize,
     drained: Notify,
+    opened: Notify,
+    /// Signals the primary core that a session waits for the gate to open.
+    demand: Notify,
 }
 
 /// The permit for one fast-path statement.
@@ -40,6 +43,24 @@ impl FastPathGate {
     /// Opens the gate, so that fast-path statements may start.
     pub fn open(&self) {
         self.generation.fetch_or(1, Ordering::SeqCst);
+        self.opened.notify_waiters();
+    }
+
+    /// Asks the primary core to open the gate, and waits until it is open.
+    pub async fn wait_until_open(&self) {
+        loop {
+            let opened = self.opened.notified();
+            if self.is_open() {
+                return;
+            }
+            self.demand.notify_one();
+            opened.await;
+        }
+    }
+
+    /// Waits on the primary core for a call of [`Self::wait_until_open`].
+    pub async fn wait_for_demand(&self) {
+        self.demand.notified().await;
     }
 
     /// Closes the gate: no further fast-path statement starts.

@@ -14,7 +14,7 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, AtomicI64};
+use std::sync::atomic::{AtomicI64, AtomicU8};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_base::seam::Clock;
@@ -27,12 +27,14 @@ use cairn_txn::{ReadWatermark, Shard, SnapshotGuard};
 use rustc_hash::FxHashMap;
 
 use crate::backend::Backend;
+use crate::core::activity::ActivityState;
 use crate::core::database::Database;
 use crate::core::gate::FastPathGate;
 use crate::core::standby::LoadedMetadata;
 use crate::core::{Core, CoreConfig, Runtime, initial_settings};
 use crate::layers::Layers;
 use crate::plan::prepared::Prepared;
+use crate::transaction::local_locks::LocalLocks;
 
 /// The catalog snapshot and read watermark that the primary core publishes to reader cores.
 #[derive(Debug)]
@@ -65,8 +67,13 @@ pub(crate) struct SchemaChangeGuard(Arc<CatalogSnapshot>);
 /// The activity record through which an offloaded session appears in `pg_stat_activity`.
 #[derive(Debug, Default)]
 pub struct OffloadedActivity {
-    /// Whether the session is running a statement.
-    pub(crate) active: AtomicBool,
+    /// The session's `ActivityState`.
+    pub(crate) state: AtomicU8,
+    /// The start times of its last statement and transaction.
+    pub(crate) statement_began: AtomicI64,
+    pub(crate) transaction_began: AtomicI64,
+    /// The locks of its local transaction.
+    pub locks: LocalLocks,
     /// The time of the last state change.
     pub(crate) changed: AtomicI64,
     /// The text of the last statement, truncated.
@@ -93,7 +100,10 @@ impl Backend {
     /// Creates the record through which this session appears in `pg_stat_activity` while it runs on a reader core.
     pub fn begin_offload(&self) -> Arc<OffloadedActivity> {
         let offloaded = Arc::new(OffloadedActivity {
-            active: AtomicBool::new(false),
+            state: AtomicU8::new(ActivityState::Idle as u8),
+            statement_began: AtomicI64::new(self.activity.statement_began.get()),
+            transaction_began: AtomicI64::new(self.activity.transaction_began.get()),
+            locks: LocalLocks::default(),
             changed: AtomicI64::new(self.core.now()),
             query: Mutex::new(self.activity.query.borrow().clone()),
         });
@@ -103,6 +113,8 @@ impl Backend {
 
     /// Records that the session has returned from a reader core.
     pub fn end_offload(&self) {
+        self.activity.read_offloaded_activity();
+        self.activity.remote_blockers.take();
         *self.activity.offloaded.borrow_mut() = None;
     }
 

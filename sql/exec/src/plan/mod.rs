@@ -3,6 +3,7 @@
 pub mod backoff;
 pub mod cache;
 pub mod pool_bind;
+pub mod portable;
 pub mod prepare;
 pub mod prepared;
 pub mod revalidate;

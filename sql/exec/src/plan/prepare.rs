@@ -22,6 +22,7 @@ use crate::plan::cache::{PlanKey, roles_stamp};
 use crate::plan::prepared::{CachedPlan, Prepared, must_run_on_core};
 use crate::plan::revalidate::params_of;
 use crate::time_travel::StatementHistory;
+use crate::transaction::handover::Mobility;
 use crate::transaction::{in_doubt, temp_objects};
 
 /// A statement of a simple query, with the values of its parameterized literals.
@@ -94,8 +95,14 @@ fn lookup_exact_text(backend: &Backend, text: &str) -> Option<ParameterizedState
 fn needs_literals(backend: &Backend, prepared: &Prepared) -> bool {
     let catalog = backend.catalog();
     let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
-    tables.any(|table| table.indexes.iter().any(|index| index.has_constants()))
-        && !short_plan(backend, prepared, false).is_ok_and(|plan| plan.finds_by_key())
+    let finds_by_key = || match (backend.mobility, prepared.statement()) {
+        // A shard's coordinator holds no snapshot at which it could sample statistics.
+        (Mobility::OnCoordinator, Some(statement)) => {
+            cairn_sql_short::plan(statement, &catalog, PlanOptions::default()).is_ok_and(|plan| plan.finds_by_key())
+        }
+        _ => short_plan(backend, prepared, false).is_ok_and(|plan| plan.finds_by_key()),
+    };
+    tables.any(|table| table.indexes.iter().any(|index| index.has_constants())) && !finds_by_key()
 }
 
 /// Prepares a parameterized text. Returns `None` on any error, so that the caller binds the original text and
@@ -159,7 +166,7 @@ fn bind_with_params(
 }
 
 /// Binds one statement of a simple query, which has no parameters.
-pub(crate) fn bind_simple(backend: &mut Backend, statement: &ParsedStatement) -> Result<Rc<Prepared>, SqlError> {
+pub fn bind_simple(backend: &mut Backend, statement: &ParsedStatement) -> Result<Rc<Prepared>, SqlError> {
     let catalog = backend.catalog();
     let settings = backend.bind_settings();
     let history = StatementHistory::new(backend, statement);
@@ -256,7 +263,7 @@ pub(crate) fn binding_stamp(backend: &Backend) -> u64 {
         ^ backend.activity.transition_stamp()
 }
 
-fn plan_cache_key(backend: &Backend, text: &str, types: &[TypeId], literals: &str) -> PlanKey {
+pub(super) fn plan_cache_key(backend: &Backend, text: &str, types: &[TypeId], literals: &str) -> PlanKey {
     PlanKey {
         text: text.into(),
         types: types.to_vec(),
@@ -281,7 +288,7 @@ fn settings_fingerprint(backend: &Backend) -> u64 {
     hasher.finish()
 }
 
-fn cached_plan(backend: &Backend, key: &PlanKey) -> Option<Rc<Prepared>> {
+pub(super) fn cached_plan(backend: &Backend, key: &PlanKey) -> Option<Rc<Prepared>> {
     if backend.has_private_catalog() {
         return None;
     }
@@ -289,7 +296,7 @@ fn cached_plan(backend: &Backend, key: &PlanKey) -> Option<Rc<Prepared>> {
     backend.core.plans.borrow_mut().get(key, version)
 }
 
-fn cache_plan(backend: &Backend, key: PlanKey, prepared: &Rc<Prepared>) {
+pub(super) fn cache_plan(backend: &Backend, key: PlanKey, prepared: &Rc<Prepared>) {
     // Constants that depend on this session's settings or on the current time must not be shared.
     let shareable = prepared.bound.as_ref().is_none_or(|bound| !bound.flags.session && !is_ddl(&bound.statement));
     if shareable && !backend.has_private_catalog() {

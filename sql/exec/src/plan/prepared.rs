@@ -12,12 +12,14 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_parser::{Notice, Parameterized};
+use cairn_sql_router::compiled::CompiledRoute;
 use cairn_sql_router::route::FastPathStatement;
 use cairn_sql_short::{NotShort, ShortPlan};
 use cairn_sql_types::Type;
 
 use crate::cumulative::CachedEntry;
 use crate::plan::backoff::Backoff;
+use crate::plan::portable::PortableStatement;
 use crate::settings::Settings;
 
 /// The result columns of a statement, or `None` if it returns no rows.
@@ -34,7 +36,7 @@ pub struct Prepared {
     /// enter the shared cache.
     pub catalog_version: u64,
     /// The formats under which its literals were read, if their values depend on them.
-    literal_formats: Option<u64>,
+    pub(super) literal_formats: Option<u64>,
     /// The literals that were replaced by parameters.
     pub(crate) parameterized: Option<Rc<Parameterized>>,
     /// Whether its literals must stay in the text: see `needs_literals`.
@@ -71,6 +73,11 @@ pub struct Prepared {
     pub(crate) runs_on_reader: OnceCell<bool>,
     /// Its plan for the single-shard fast path, if it qualifies.
     pub fast_path: OnceCell<Option<FastPathStatement>>,
+    /// Its route, if it can be part of a local transaction.
+    pub local_route: OnceCell<Option<CompiledRoute>>,
+    /// On a shard's coordinator: the same statement, bound to the shard's catalog.
+    pub shard_plan: RefCell<Option<Rc<Prepared>>>,
+    pub(super) portable: OnceCell<Arc<PortableStatement>>,
     /// Whether its text has the same meaning on other replica sets that store its tables.
     pub is_shippable: OnceCell<bool>,
     /// Whether that holds for its ON CONFLICT and RETURNING clauses.
@@ -114,6 +121,9 @@ impl Prepared {
             has_constants: OnceCell::new(),
             runs_on_reader: OnceCell::new(),
             fast_path: OnceCell::new(),
+            local_route: OnceCell::new(),
+            shard_plan: RefCell::default(),
+            portable: OnceCell::new(),
             is_shippable: OnceCell::new(),
             has_shippable_clauses: OnceCell::new(),
         }

@@ -76,7 +76,7 @@ pub fn set_parameter(
 }
 
 /// Updates the running transaction's own copy of the lock timeout.
-pub(super) fn apply_lock_timeout(backend: &mut Backend) {
+pub(crate) fn apply_lock_timeout(backend: &mut Backend) {
     let timeout = backend.settings.decoded().lock_timeout_ms;
     if let Some(active) = backend.state.active() {
         active.txn.set_lock_timeout((timeout > 0).then(|| Duration::from_millis(timeout)));

@@ -12,6 +12,7 @@ use crate::core::reader::retry_on_primary_error;
 use crate::settings::assign::{apply_lock_timeout, defer_parameter_status};
 use crate::settings::{Definition, Settings, definition, unknown};
 use crate::time_travel::settings as history;
+use crate::transaction::handover::move_request;
 
 /// The names of Picodata's parameters begin with these. None has an equivalent in Cairn.
 const PICODATA_PREFIXES: [&str; 12] = [
@@ -119,7 +120,7 @@ impl Backend {
             return Ok(());
         }
         if self.core.is_reader() {
-            return Err(retry_on_primary_error());
+            return Err(if self.repeats_failures() { retry_on_primary_error() } else { move_request() });
         }
         self.cancel.clear_reload();
         let shared = self.core.shared.borrow().clone();

@@ -136,6 +136,12 @@ static DEFINITIONS: &[Definition] = &[
         Kind::Enum(&["auto", "short", "analytics", "stepwise"]),
         "Selects the executor that runs queries, for testing.",
     ),
+    hidden(setting(
+        "cairn.handover_position",
+        "0",
+        Kind::Counted(None, 0, i32::MAX as i64),
+        "Starts transactions on a shard's core and hands them over before this statement, for testing.",
+    )),
     system_setting("cairn.history_memory", "Sets the maximum memory of the history of memtx tables."),
     system_setting("cairn.history_retention", "Sets how far back time travel can read."),
     hidden(startup_setting("cairn.instance_name", "", Kind::Text, "", "Shows the name of the instance.")),

@@ -121,6 +121,11 @@ struct AdvisoryTable {
 pub struct AdvisoryLocks(Arc<Mutex<AdvisoryTable>>);
 
 impl AdvisoryLocks {
+    /// Returns whether a session holds any lock.
+    pub(crate) fn is_holder(&self, process: i32) -> bool {
+        self.table().locks.values().any(|lock| lock.holders.contains_key(&process))
+    }
+
     fn table(&self) -> MutexGuard<'_, AdvisoryTable> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -72,7 +72,7 @@ fn local_isolation(backend: &mut Backend, isolation: IsolationLevel, access: Acc
     }
 }
 
-fn begin_transaction(
+pub(super) fn begin_transaction(
     backend: &mut Backend,
     isolation: IsolationLevel,
     access: Access,

@@ -23,7 +23,7 @@ use crate::failure::{Failure, catalog_error, txn_error};
 use crate::plan::prepared::Prepared;
 use crate::plan::revalidate;
 use crate::time_travel;
-use crate::transaction::in_doubt;
+use crate::transaction::{in_doubt, local_locks};
 
 /// The order in which online table moves lock tables. An order opposite to the application's would deadlock on every
 /// attempt, so a table whose lock failed is locked first from then on.
@@ -178,6 +178,9 @@ pub async fn lock_table_in_mode(
         return Ok(time_travel::check_past_table(backend, table)?);
     }
     loop {
+        if mode == LockMode::Update {
+            local_locks::transfer_locks_on(backend, table);
+        }
         match request_table_lock(backend, table, mode, wait).map_err(txn_error)? {
             Lock::Granted if mode == LockMode::Update => {
                 return Ok(gate::drain_fast_path(backend, table, deadline).await?);

@@ -1,0 +1,267 @@
+//! The part of a backend that moves between the catalog shard and the coordinators of per-core shards.
+//!
+//! On a coordinator a backend has no rows and no locks of its own. Its `Txn` is a placeholder, and its transaction
+//! consists of a [`TransactionImage`]. Any statement that would add other state is handed over first.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_binder::utility::TransactionModes;
+use cairn_sql_catalog::Oid;
+use cairn_sql_types::memory_quota::SessionMemory;
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::Access;
+
+use crate::audit::AuditLevel;
+use crate::backend::{Backend, ConnectInfo};
+use crate::cancel::CancelFlag;
+use crate::core::Core;
+use crate::core::activity::Origin;
+use crate::core::reader::{OffloadedActivity, retry_on_primary_error};
+use crate::failure::serialization_failure;
+use crate::settings::{Settings, assign};
+use crate::transaction::state::{ActiveTransaction, Characteristics, TransactionState};
+use crate::transaction::{control, local_locks};
+
+/// The `routine` field of [`move_request`], which no statement can set.
+const MOVE_SESSION: &str = "MoveSession";
+
+/// Whether a session can move between cores, and where it is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Mobility {
+    /// The session does not move to coordinators.
+    #[default]
+    Fixed,
+    /// The session runs on the catalog shard, and may leave at the start of a transaction.
+    OnCatalogShard,
+    /// The backend is a session's copy on a shard's coordinator.
+    OnCoordinator,
+}
+
+/// Returns the error by which a message asks to be processed again on another core. Clients never see it.
+#[cold]
+pub fn move_request() -> SqlError {
+    let mut error = SqlError::new(SqlState::INTERNAL_ERROR, "the statement must run on another core");
+    error.fields_mut().routine = Some(MOVE_SESSION);
+    error
+}
+
+/// Returns whether an error means that the session must move to another core and process the message again.
+pub fn is_move_request(error: &SqlError) -> bool {
+    error.fields().routine == Some(MOVE_SESSION)
+}
+
+/// The state of a session that cannot change while it is away from the catalog shard.
+#[derive(Debug)]
+pub struct BackendImage {
+    user: String,
+    role: Oid,
+    database: Oid,
+    /// The session's process ID.
+    pub process: i32,
+    cancel: CancelFlag,
+    origin: Origin,
+    settings: Settings,
+    memory: Arc<SessionMemory>,
+    /// The record that the session shares with the catalog shard.
+    pub activity: Arc<OffloadedActivity>,
+}
+
+impl BackendImage {
+    /// Copies the state of a session that leaves the catalog shard.
+    pub fn of(backend: &Backend) -> Self {
+        Self {
+            user: backend.activity.user.clone(),
+            role: backend.activity.role.get(),
+            database: backend.database.oid,
+            process: backend.process,
+            cancel: backend.cancel.clone(),
+            origin: backend.activity.origin.clone(),
+            settings: backend.settings.clone(),
+            memory: backend.memory.clone(),
+            activity: backend.begin_offload(),
+        }
+    }
+
+    /// Opens the session's copy on a coordinator. The login is not checked again.
+    pub fn open_copy(&self, core: &Rc<Core>) -> Result<Backend, SqlError> {
+        let database = core.databases.borrow().get(&self.database).cloned().ok_or_else(retry_on_primary_error)?;
+        let (user, origin, cancel) = (self.user.clone(), self.origin.clone(), self.cancel.clone());
+        let info = ConnectInfo { user, database: None, settings: Vec::new(), origin, process: self.process, cancel };
+        let mut backend = Backend::open_as(core.clone(), info, self.role, database, self.settings.database.clone())?;
+        (backend.memory, backend.mobility) = (self.memory.clone(), Mobility::OnCoordinator);
+        backend.deny_files();
+        self.update_copy(&mut backend);
+        Ok(backend)
+    }
+
+    /// Returns whether a backend is a copy of this session. Process IDs can be reused.
+    pub fn has_copy(&self, backend: &Backend) -> bool {
+        Arc::ptr_eq(&self.memory, &backend.memory)
+    }
+
+    /// Updates a copy that was opened before the session last ran on the catalog shard.
+    pub fn update_copy(&self, backend: &mut Backend) {
+        backend.settings.clone_from(&self.settings);
+        backend.report_activity_to(self.activity.clone());
+    }
+}
+
+/// Returns whether a backend has no state that ties it to the catalog shard. Its transaction must not have run any
+/// statement. The fields are listed exhaustively, so that a new one must be classified here.
+pub fn can_leave_catalog_shard(backend: &Backend) -> bool {
+    #[rustfmt::skip]
+    let Backend {
+        core, process, settings, state, audit, side_effects, set_config, unreported_settings, role_changed,
+        notification_signal, temporary,
+        // These move with the session.
+        database: _, activity: _, cancel: _, memory: _, pipeline_start: _, session_state: _,
+        // Only statements that are handed over use these.
+        sequences: _, last_commit: _, files_denied: _, plugin_state: _, routine_cache: _, remote_state: _,
+        // These are empty before a transaction's first statement.
+        transaction_locks: _, pending_notifications: _, large_objects: _, failed_block: _, inherited_view: _,
+        remote_views: _, remote_routines: _, past_queries: _, suspended_executions: _, offloaded: _, call_depth: _,
+        deferred_notices: _, binds_as_owner: _, expiring_table: _,
+        // Each core has its own.
+        statistics: _, time_recorded: _, scratch: _, proof: _, consecutive_reads: _, privileges_stamp: _,
+        dispatcher: _, remote: _, offloaded_activity: _, mobility: _,
+    } = backend;
+    let is_audited = settings.decoded().audit_level != AuditLevel::Off || audit.needs_outcome;
+    let has_messages = !unreported_settings.is_empty() || *role_changed || notification_signal.is_some();
+    !(is_audited || has_messages || temporary.committed.is_some() || core.advisory.is_holder(*process))
+        && side_effects.is_empty()
+        && set_config.borrow().is_empty()
+        && state.active_ref().is_none_or(|active| !active.has_run_statement)
+}
+
+/// The state of a transaction whose rows and row locks are all in its participant.
+#[derive(Clone, Copy, Debug)]
+pub struct TransactionImage {
+    pipeline_start: Option<i64>,
+    state: ImageState,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum ImageState {
+    Idle,
+    Failed,
+    Open { is_block: bool, modes: Characteristics, has_run_statement: bool, began: i64, timer: Option<Instant> },
+}
+
+impl TransactionImage {
+    /// Takes the transaction out of a backend that is about to move.
+    pub fn take(backend: &mut Backend) -> Self {
+        let (pipeline_start, is_block) = (backend.pipeline_start.take(), backend.in_block());
+        let Some(active) = backend.state.take() else {
+            return Self { pipeline_start, state: if is_block { ImageState::Failed } else { ImageState::Idle } };
+        };
+        #[rustfmt::skip]
+        let ActiveTransaction {
+            txn, isolation, access, deferrable, has_run_statement, timer,
+            // Only statements on the catalog shard set these.
+            has_forced_access: _, chained: _, is_plain_read: _, catalog: _, past: _, shared: _, temporary: _,
+            sequences: _, savepoints: _, suspended_reads: _, numbered_views: _, deferrals: _, deferred_triggers: _,
+            durable_index: _, memory: _,
+        } = active;
+        backend.core.with_shard(|shard| shard.abort(txn));
+        let modes = Characteristics { isolation, access, deferrable };
+        let (began, timer) = (backend.settings.decoded().eval.transaction_start, timer.into_inner());
+        Self { pipeline_start, state: ImageState::Open { is_block, modes, has_run_statement, began, timer } }
+    }
+
+    /// Continues the transaction in an idle backend.
+    pub fn restore(self, backend: &mut Backend) -> Result<(), SqlError> {
+        (backend.pipeline_start, backend.failed_block) = (self.pipeline_start, None);
+        backend.time_recorded.set(false);
+        backend.state = match self.state {
+            ImageState::Idle => TransactionState::Idle,
+            ImageState::Failed => TransactionState::Failed(None),
+            ImageState::Open { is_block, modes, has_run_statement, began, timer } => {
+                let mut active = begin(backend, modes)?;
+                (active.has_run_statement, active.timer) =
+                    (has_run_statement, timer.map(Into::into).unwrap_or_default());
+                backend.settings.eval_mut().transaction_start = began;
+                backend.activity.transaction_began.set(began);
+                if is_block { TransactionState::Block(active) } else { TransactionState::Implicit(active) }
+            }
+        };
+        Ok(())
+    }
+
+    /// Continues the transaction in the original session on the catalog shard, with its table locks.
+    pub fn restore_on_catalog_shard(self, backend: &mut Backend) -> Result<(), SqlError> {
+        let holder = local_locks::take_lock_holder(&backend.core, &backend.activity);
+        backend.end_offload();
+        self.restore(backend)?;
+        let lost = |_| serialization_failure("could not serialize access due to a concurrent schema change");
+        let Some(mut txn) = holder.transpose().map_err(lost)? else { return Ok(()) };
+        if let Some(active) = backend.state.active().filter(|active| active.has_run_statement) {
+            if active.access == Access::ReadOnly {
+                txn.forbid_writes();
+            }
+            backend.activity.txn.set(txn.id());
+            std::mem::swap(&mut active.txn, &mut txn);
+            assign::apply_lock_timeout(backend);
+        }
+        backend.core.with_shard(|shard| shard.abort(txn));
+        Ok(())
+    }
+}
+
+fn begin(backend: &mut Backend, modes: Characteristics) -> Result<ActiveTransaction, SqlError> {
+    let mut active = control::begin_transaction(backend, modes.isolation, modes.access, modes.access)?;
+    // A coordinator's own core is read-only, but its transactions are not.
+    (active.access, active.deferrable) = (modes.access, modes.deferrable);
+    Ok(active)
+}
+
+/// Begins a transaction on a coordinator, with the session's default modes.
+pub fn begin_on_coordinator(backend: &mut Backend, is_block: bool) -> Result<(), SqlError> {
+    let decoded = backend.settings.decoded();
+    let modes = Characteristics { isolation: decoded.isolation, access: decoded.access(), deferrable: false };
+    let active = begin(backend, modes)?;
+    backend.state = if is_block { TransactionState::Block(active) } else { TransactionState::Implicit(active) };
+    Ok(())
+}
+
+/// Sets the modes of a block on a coordinator. Returns `false` unless a block is open and has run no statement.
+pub fn set_modes_on_coordinator(backend: &mut Backend, modes: &TransactionModes) -> bool {
+    let TransactionState::Block(active @ ActiveTransaction { has_run_statement: false, .. }) = &mut backend.state
+    else {
+        return false;
+    };
+    let access = modes.read_only.map(|read_only| if read_only { Access::ReadOnly } else { Access::ReadWrite });
+    active.isolation = modes.isolation.unwrap_or(active.isolation);
+    active.access = access.unwrap_or(active.access);
+    active.deferrable = modes.deferrable.unwrap_or(active.deferrable);
+    true
+}
+
+/// Starts a statement that `participant` runs for a session on a coordinator. Both then have the same timestamps.
+#[inline]
+pub fn begin_statement_on_coordinator(backend: &mut Backend, participant: &mut Backend) {
+    if let Some(active) = backend.state.active() {
+        active.has_run_statement = true;
+    }
+    let (own, eval) = (&backend.settings.decoded().eval, participant.settings.eval_mut());
+    (eval.statement_start, eval.transaction_start) = (own.statement_start, own.transaction_start);
+    participant.pipeline_start = Some(own.transaction_start);
+}
+
+/// Ends the transaction on a coordinator, after its participant has committed or aborted.
+pub fn end_on_coordinator(backend: &mut Backend, committed: bool) {
+    // A failed block was counted when it failed.
+    if !backend.is_failed() {
+        backend.statistics.count_transaction(committed);
+    }
+    if let Some(active) = backend.state.take() {
+        backend.core.with_shard(|shard| shard.abort(active.txn));
+    }
+    backend.dispatcher.close_transaction_portals(backend);
+}
+
+/// Returns whether the running transaction has executed a statement, which fixes its modes.
+pub fn has_run_statement(backend: &Backend) -> bool {
+    backend.state.active_ref().is_some_and(|active| active.has_run_statement)
+}
