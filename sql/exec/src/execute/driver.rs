@@ -201,7 +201,7 @@ impl Run<'_> {
     ) -> Result<bool, Failure> {
         let is_first = progress.is_none();
         let progress = progress.get_or_insert_with(|| Progress {
-            last_yield: Instant::now(),
+            last_yield: backend.core.instant(),
             fetches: 0,
             conflicts: 0,
             before_nested: None,
@@ -261,13 +261,13 @@ impl Run<'_> {
             },
             Stop::Pause => {
                 backend.yield_and_check(self.deadline).await?;
-                progress.last_yield = Instant::now();
+                progress.last_yield = backend.core.instant();
             }
             stop => backend.resolve_stop(stop, self.deadline).await?,
         }
-        if progress.last_yield.elapsed() > SLICE {
+        if backend.core.instant().duration_since(progress.last_yield) > SLICE {
             backend.yield_and_check(self.deadline).await?;
-            progress.last_yield = Instant::now();
+            progress.last_yield = backend.core.instant();
         }
         Ok(if can_resume { Next::Resume } else { Next::Restart })
     }
