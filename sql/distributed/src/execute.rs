@@ -27,9 +27,10 @@ use crate::dml::{by_coordinator, global_tables, insert};
 use crate::participant::connection::ExecutionMode;
 use crate::participant::session_context;
 use crate::query::results::{self, RemoteResult};
-use crate::query::{counters, fast_path, gather, partial, routing, sizes};
+use crate::query::{counters, fast_path, gather, local_route, partial, routing, sizes};
 use crate::schema::propagate;
 use crate::state::RemoteStateExt;
+use crate::transaction::pending_commits::RowSet;
 use crate::transaction::{coordinator, snapshot};
 
 /// Returns the 0A000 error for an unsupported feature.
@@ -60,7 +61,13 @@ pub async fn run_distributed(
         Box::pin(counters::refresh_remote_counts(backend, deadline)).await?;
     }
     if !backend.accesses_remote_tables(&prepared) && !locality::writes_by_key(backend, &prepared, params) {
-        return Ok(Err(prepared));
+        let Some(shard) = local_route::participant_for_global_read(backend, &prepared) else {
+            return Ok(Err(prepared));
+        };
+        let mut rows = RowSet::default();
+        prepared.tables().iter().for_each(|used| rows.add(used.table, None));
+        backend.remote_state.get_mut().accessed_rows = Some((rows, false));
+        return Ok(Ok(run_pushed_down(backend, &[shard], &prepared, params, options, deadline, client).await?));
     }
     Box::pin(global_tables::sync_global_replicas(backend, deadline)).await?;
     select::check_locking_allowed(backend, &prepared)?;

@@ -196,6 +196,11 @@ impl Prepared {
         self.parameterized.as_ref().map_or(&self.text, |lifted| &lifted.text)
     }
 
+    /// Returns whether its parameters replace the literals of a simple query.
+    pub fn is_parameterized(&self) -> bool {
+        self.parameterized.is_some()
+    }
+
     /// Returns the parameter types.
     #[inline]
     pub fn params(&self) -> &[Type] {

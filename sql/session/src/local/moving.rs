@@ -155,7 +155,7 @@ impl Session {
         Some((Self { backend }, own))
     }
 
-    /// Continues a session in its copy or its original. An error fails the transaction.
+    /// Continues a session in its copy or its original. An error must end the session.
     pub fn arrive(&mut self, moving: MovingSession) -> Result<(), SqlError> {
         let MovingSession { original, transaction, objects, statements_done, progress, participant, destination: _ } =
             moving;

@@ -134,11 +134,15 @@ impl LocalParticipant {
 
     #[cold]
     fn prepare(&mut self, session: &Backend, prepared: &Prepared) -> Option<Rc<Prepared>> {
-        let mut types = params_of(prepared);
-        let text = with_named_types(prepared.text_as_bound(), &mut types, &session.catalog()).ok()?;
         // Literals such as 'now' are evaluated when they are bound.
         self.backend.settings.eval_mut().transaction_start = session.settings.decoded().eval.transaction_start;
-        let plan = prepare::prepare_one(&mut self.backend, &text, &types).ok()?;
+        let plan = if prepared.is_parameterized() {
+            prepare::prepare_again(&mut self.backend, prepared).ok()?
+        } else {
+            let mut types = params_of(prepared);
+            let text = with_named_types(&prepared.text, &mut types, &session.catalog()).ok()?;
+            prepare::prepare_one(&mut self.backend, &text, &types).ok()?
+        };
         let builtin_types = |statement: &Prepared| {
             let columns = statement.columns().unwrap_or(&[]).iter().map(|column| &column.ty);
             Vec::from_iter(
