@@ -55,6 +55,7 @@ mod large_loads;
 mod late_sync;
 mod ldap;
 mod leader_stability;
+mod local_transactions;
 mod locales;
 mod long_statements;
 mod manual;

@@ -158,6 +158,10 @@ fn per_core_shards_are_counted() {
     assert_eq!(calls_and_rows(&mut watcher, "update t set n = $1 where id = $2"), "20 20");
     wait_for_value(&mut watcher, WRITES, "0 20");
     wait_for_value(&mut watcher, "select sum(tup_updated) from pg_stat_database", "20");
+    let local = value(&mut watcher, "select sum(local_transactions) from cairn_stat_shards");
+    let of_shard = |shard| samples(port)[&format!("cairn_shard_local_transactions_total{{shard=\"cores/{shard}\"}}")];
+    assert_eq!((of_shard(1) + of_shard(2)).to_string(), local);
+    assert_ne!(local, "0");
 }
 
 #[test]

@@ -8,7 +8,7 @@
 use std::fmt::Write;
 
 use cairn_tests::corpus::{Statement, answers, files, statements};
-use cairn_tests::{Answer, Client, Cluster, ENGINES, Failure, Server, Tiers};
+use cairn_tests::{Answer, Client, Cluster, ENGINES, Failure, Server, Tiers, number};
 
 #[test]
 fn answers_are_those_of_postgresql() {
@@ -44,6 +44,24 @@ fn answers_are_the_same_on_sharded_tables() {
 fn answers_are_the_same_where_each_core_has_a_shard() {
     let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
     compare(|| server.connect(), &[CORES]);
+}
+
+/// Every transaction starts on a shard's core, and is handed over before its statement number `position`, or earlier if
+/// it needs the catalog shard. `CAIRN_HANDOVERS` is the highest position. One more pass forces no hand-over.
+#[test]
+fn answers_are_the_same_after_a_handover_at_each_position() {
+    for position in (1..=number("CAIRN_HANDOVERS", 2)).chain([1_000]) {
+        let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
+        let connect = || {
+            let mut client = server.connect();
+            client.ok(&format!("set cairn.handover_position = {position}"));
+            client
+        };
+        compare(connect, &[CORES]);
+        let sum = |column| server.connect().ok(&format!("select sum({column}) from cairn_stat_shards")).text();
+        println!("position {position}: {} hand-overs, {} local", sum("handovers"), sum("local_transactions"));
+        assert_ne!(sum("handovers"), "0");
+    }
 }
 
 /// The mode in which the short executor runs every statement and is suspended at every opportunity.
