@@ -150,6 +150,12 @@ pub fn thread_cpu(process: u32) -> BTreeMap<u32, Duration> {
         .collect()
 }
 
+/// Returns the CPU time that each thread of a process has used since [`thread_cpu`] returned `before`.
+pub fn thread_cpu_since(process: u32, before: &BTreeMap<u32, Duration>) -> Vec<Duration> {
+    let after = thread_cpu(process);
+    after.iter().map(|(thread, cpu)| cpu.saturating_sub(before.get(thread).copied().unwrap_or_default())).collect()
+}
+
 /// Returns the peak resident memory of a running process in bytes.
 pub fn peak_memory_bytes(process: u32) -> Option<u64> {
     let text = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;

@@ -107,7 +107,6 @@ fn capacity(options: &Options, server: &Cairn, script: &Path) -> Result<f64, Ben
     command.args(["-t", &per_client.to_string(), "-f"]).arg(script);
     let before = process::thread_cpu(server.process());
     summary(&mut command)?;
-    let after = process::thread_cpu(server.process());
-    let used = after.iter().map(|(thread, cpu)| cpu.saturating_sub(before.get(thread).copied().unwrap_or_default()));
+    let used = process::thread_cpu_since(server.process(), &before).into_iter();
     Ok(f64::from(per_client * options.clients) / used.max().unwrap_or_default().as_secs_f64())
 }

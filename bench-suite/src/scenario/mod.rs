@@ -11,6 +11,7 @@ mod joining;
 mod moves;
 mod plugins;
 mod redis;
+pub mod scale;
 mod scales;
 mod syncs;
 
@@ -31,7 +32,7 @@ const HEALTHY_TIMEOUT: Duration = Duration::from_secs(60);
 const CREATE_PROBE: &str = "create table probe (id bigserial primary key)";
 const INSERT_PROBE: &str = "insert into probe default values";
 
-/// The `measure-*` and `count-*` subcommands.
+/// The `scale`, `measure-*` and `count-*` subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Measures the cost of three replicas on this machine, and the time to fail over.
@@ -54,6 +55,8 @@ pub enum Command {
     CountInstructions(instructions::Options),
     /// Counts each replica's disk syncs per commit. Requires strace.
     CountSyncs(syncs::Options),
+    /// Measures the capacity of one shard per core, relative to a plain node.
+    Scale(scale::Options),
 }
 
 /// Runs a subcommand and prints its figures.
@@ -74,6 +77,7 @@ pub fn run(command: &Command) -> Result<(), BenchError> {
         Command::MeasureScales(options) => scales::measure(options, directory),
         Command::CountInstructions(options) => instructions::count(options, directory),
         Command::CountSyncs(options) => syncs::count(options, directory),
+        Command::Scale(options) => scale::measure(options, directory).map(|table| print!("{table}")),
     }
 }
 
@@ -138,6 +142,7 @@ mod tests {
             "measure-scales cairn directory 4",
             "count-instructions old new",
             "count-syncs cairn",
+            "scale cairn --shards 2,4 --crossing 0,50 --seconds 1 --clients 8 --protocol simple",
         ] {
             let parsed = Cli::try_parse_from(["bench-suite"].into_iter().chain(line.split(' ')));
             assert!(parsed.map(|cli| cli.command).is_ok(), "{line}");
