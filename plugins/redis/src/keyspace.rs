@@ -69,11 +69,13 @@ pub(crate) struct Keyspace {
     pub(crate) server: Rc<Server>,
     pub(crate) client: Rc<Client>,
     pub(crate) transaction: Transaction,
+    /// How many more plain `SET` commands skip the attempt to update an existing key.
+    pub(crate) update_backoff: u8,
 }
 
 impl Keyspace {
     pub(crate) fn new(sql: Session, server: Rc<Server>, client: Rc<Client>) -> Self {
-        Self { sql, server, client, transaction: Transaction::default() }
+        Self { sql, server, client, transaction: Transaction::default(), update_backoff: 0 }
     }
 
     /// Returns the start of the transaction in Unix milliseconds. No key expires during a transaction.

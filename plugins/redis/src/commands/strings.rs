@@ -8,7 +8,10 @@ use crate::error::{Error, Result, SYNTAX, ensure, fail};
 use crate::keyspace::{Entry, Keyspace, Kind};
 use crate::reply::{OK, Reply};
 use crate::request::VALUE_BYTES_MAX;
-use crate::sql::Time;
+use crate::sql::{Param, Time};
+
+/// How many `SET` commands go directly to the upsert after an `UPDATE` has found no key.
+const UPDATE_BACKOFF: u8 = 16;
 
 async fn read(db: &mut Keyspace, key: &Bytes) -> Result<Option<Bytes>> {
     Ok(db.find(key, Kind::String).await?.map(|entry| entry.value))
@@ -77,16 +80,27 @@ impl<'a> Set<'a> {
     }
 }
 
-/// Runs an unconditional `SET` as one statement. Returns false, without any effect, if it needs the general path.
+/// Runs an unconditional `SET` without a transaction block. Returns false, without any effect, if it needs the general
+/// path. An `UPDATE` by key is cheaper than an upsert, so it comes first while the client overwrites existing keys.
 pub(crate) async fn try_plain_set(db: &mut Keyspace, args: Args<'_>) -> Result<bool> {
     let set = Set::parse(args, db.now())?;
     if set.must_exist.is_some() || set.returns_old || set.keeps_expiry || db.publishes('K') || db.publishes('E') {
         return Ok(false);
     }
     db.touch(set.key)?;
+    let params: [&dyn Param; 4] = [set.key, set.value, &set.expires_at.map(Time), &rand::random::<i64>()];
+    if db.update_backoff == 0 {
+        let sql = "UPDATE @.keys SET value = $2, expires_at = $3, version = $4 WHERE key = $1 AND type = 'string'";
+        if db.sql.execute(sql, &params).await? > 0 {
+            return Ok(true);
+        }
+        db.update_backoff = UPDATE_BACKOFF;
+    } else {
+        db.update_backoff -= 1;
+    }
     let sql = "INSERT INTO @.keys AS k (key, value, expires_at, version) VALUES ($1, $2, $3, $4) \
                ON CONFLICT (key) DO UPDATE SET value = $2, expires_at = $3, version = $4 WHERE k.type = 'string'";
-    Ok(db.sql.execute(sql, &[set.key, set.value, &set.expires_at.map(Time), &rand::random::<i64>()]).await? > 0)
+    Ok(db.sql.execute(sql, &params).await? > 0)
 }
 
 pub(super) async fn set(db: &mut Keyspace, args: Args<'_>) -> Result<Reply> {

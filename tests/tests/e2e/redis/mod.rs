@@ -62,6 +62,23 @@ fn blocked_clients_are_served_in_order_and_watch_sees_changes() {
     assert_eq!(redis.run("multi; del b; exec; llen b"), "OK; QUEUED; (nil); 1");
 }
 
+/// A connection's first `SET` tries an `UPDATE`. After a miss, the next ones use only the upsert.
+#[test]
+fn set_replaces_any_key_by_update_and_by_upsert() {
+    let (server, port) = start(&[]);
+    let mut watcher = connect(port);
+    for first in ["ping", "del new; set new v"] {
+        for old in ["ping", "set k old ex 1000", "set k old pxat 1", "rpush k old"] {
+            watcher.run(&format!("del k; {old}; watch k"));
+            let mut redis = connect(port);
+            redis.run(first);
+            assert_eq!(redis.run("set k v"), "OK");
+            assert_eq!(watcher.run("multi; del k; exec; get k; ttl k"), "OK; QUEUED; (nil); v; -1", "{first}; {old}");
+        }
+    }
+    assert_eq!(server.connect().ok("select count(*) from redis.list").value(), "0");
+}
+
 #[test]
 fn subscribers_get_messages_and_keyspace_events() {
     let (server, port) = start(&[]);
