@@ -113,8 +113,11 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 /// Parses an integer in its canonical form: without a plus sign, spaces or leading zeros.
 pub(crate) fn integer(bytes: &[u8]) -> Result<i64> {
     let is_canonical = matches!(bytes, b"0" | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
-    let number = text(bytes).parse().ok().filter(|_| is_canonical);
-    number.ok_or_else(|| Error::general("value is not an integer or out of range"))
+    let (sign, digits) = bytes.strip_prefix(b"-").map_or((1, bytes), |digits| (-1, digits));
+    let number = digits.iter().try_fold(0_i64, |number, digit| {
+        number.checked_mul(10)?.checked_add(sign * i64::from(char::from(*digit).to_digit(10)?))
+    });
+    number.filter(|_| is_canonical).ok_or_else(|| Error::general("value is not an integer or out of range"))
 }
 
 /// Parses a number or an infinity, but neither NaN nor a number that overflows.

@@ -78,7 +78,9 @@ fn number_line(output: &mut BytesMut, kind: char, number: impl Display) {
 /// A line break in the text would let a client's argument forge a reply, so it becomes a space.
 fn text_line(output: &mut BytesMut, kind: u8, text: &[u8]) {
     output.put_u8(kind);
-    output.extend(text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }));
+    let start = output.len();
+    output.extend_from_slice(text);
+    output[start..].iter_mut().filter(|byte| matches!(byte, b'\r' | b'\n')).for_each(|byte| *byte = b' ');
     output.put_slice(b"\r\n");
 }
 

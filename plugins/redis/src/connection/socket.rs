@@ -69,6 +69,9 @@ impl Socket {
     /// Buffers a reply. A long one is written in parts.
     pub(super) async fn send(&mut self, reply: Reply) -> Result<()> {
         let elements = reply.encode(self.client.is_resp3.get(), &mut self.output);
+        if elements.is_empty() && self.output.len() <= OUTPUT_BYTES_MAX {
+            return Ok(());
+        }
         self.send_all(elements).await
     }
 

@@ -31,6 +31,9 @@ const SETTINGS: [(&str, &str); 5] = [
     ("default_transaction_isolation", "serializable"),
 ];
 const BINARY: [i16; 1] = [1];
+/// The Execute message for all rows of the unnamed portal.
+const EXECUTE: &[u8] = b"E\0\0\0\x09\0\0\0\0\0";
+const SYNC: &[u8] = b"S\0\0\0\x04";
 const BUFFER_BYTES: usize = 4 << 10;
 /// A buffer that has grown beyond this size is freed after use.
 const RETAINED_BYTES_MAX: usize = 256 << 10;
@@ -132,7 +135,8 @@ impl Session {
             }
         };
         let bound = frontend::bind("", name, BINARY, params, |param, output| Ok(param.write(output)), BINARY, output);
-        assert!(bound.is_ok() && frontend::execute("", 0, output).is_ok(), "a request is shorter than 2 GiB");
+        assert!(bound.is_ok(), "a request is shorter than 2 GiB");
+        output.extend_from_slice(EXECUTE);
     }
 
     pub(crate) async fn query(&mut self, sql: &str, params: &[&dyn Param]) -> Result<Vec<Row>> {
@@ -177,7 +181,7 @@ impl Session {
     }
 
     async fn flush(&mut self) -> Result<(Vec<Row>, i64)> {
-        frontend::sync(&mut self.output);
+        self.output.extend_from_slice(SYNC);
         self.read_results().await
     }
 

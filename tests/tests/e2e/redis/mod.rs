@@ -80,6 +80,18 @@ fn set_replaces_any_key_by_update_and_by_upsert() {
 }
 
 #[test]
+fn an_integer_argument_is_canonical_and_in_range() {
+    let (_server, port) = start(&[]);
+    let mut redis = connect(port);
+    for number in [0, 7, -10, i64::MAX, i64::MIN] {
+        assert_eq!(redis.run(&format!("incrby {number} {number}")), number.to_string());
+    }
+    for text in ["-", "-0", "01", "+1", "1x", "9223372036854775808", "-9223372036854775809"] {
+        assert_eq!(redis.run(&format!("incrby k {text}")), "ERR value is not an integer or out of range", "{text}");
+    }
+}
+
+#[test]
 fn subscribers_get_messages_and_keyspace_events() {
     let (server, port) = start(&[]);
     let (mut redis, mut subscriber) = (connect(port), connect(port));
