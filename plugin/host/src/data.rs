@@ -70,27 +70,33 @@ pub(crate) async fn serve(
     if !returns_rows {
         return Ok((output.count as i64).into());
     }
-    let types = output.types.unwrap_or_else(|| prepared.columns().unwrap_or(&[]).iter().map(|own| own.ty.id).collect());
-    to_rows(backend, &types, &output.rows).map(Reply::Rows)
+    Ok(Reply::Rows(match &output.types {
+        Some(types) => to_rows(backend, types.iter().copied(), &output.rows)?,
+        None => to_rows(backend, prepared.columns().unwrap_or(&[]).iter().map(|column| column.ty.id), &output.rows)?,
+    }))
 }
 
-fn to_rows(backend: &Backend, types: &[TypeId], rows: &[Vec<Datum>]) -> Result<Vec<Vec<Value>>> {
-    let mut bytes = 0;
+fn to_rows(
+    backend: &Backend,
+    types: impl Iterator<Item = TypeId> + Clone,
+    rows: &[Vec<Datum>],
+) -> Result<Vec<Vec<Value>>> {
+    let (mut converted, mut bytes) = (Vec::with_capacity(rows.len()), 0);
     let size = |value: &Value| match value {
         Value::Text(text) => size_of::<Value>() + text.len(),
         Value::Bytes(bytes) => size_of::<Value>() + bytes.len(),
         _ => size_of::<Value>(),
     };
-    let convert = |row: &Vec<Datum>| {
-        let row = to_values(backend, types.iter().copied(), row)?;
+    for row in rows {
+        let row = to_values(backend, types.clone(), row)?;
         bytes += row.iter().map(size).sum::<usize>();
         if rows.len() > ROWS_MAX || bytes > RESULT_BYTES_MAX {
             let message = format!("a result for a plugin may have {ROWS_MAX} rows and {} MiB", RESULT_BYTES_MAX >> 20);
             return Err(error(b"54000", message).hint("Read it in parts, with LIMIT or a scan."));
         }
-        Ok(row)
-    };
-    rows.iter().map(convert).collect()
+        converted.push(row);
+    }
+    Ok(converted)
 }
 
 /// Only migrations, which an administrator can read, define objects.

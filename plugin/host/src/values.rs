@@ -20,7 +20,7 @@ pub(crate) fn to_value(backend: &Backend, ty: TypeId, datum: &Datum) -> Result<V
         Datum::Int8(value) => Value::Integer(*value),
         Datum::Float4(value) => Value::Float((*value).into()),
         Datum::Float8(value) => Value::Float(*value),
-        Datum::Text(text) if matches!(ty, TypeId::TEXT | TypeId::VARCHAR) => Value::Text(text.to_string()),
+        Datum::Text(text) if matches!(ty, TypeId::TEXT | TypeId::VARCHAR) => Value::Text(String::from(&**text)),
         _ => match (base_type(backend, Type::plain(ty)).0.id, datum) {
             (TypeId::BYTEA, Datum::Bytea(bytes)) => Value::Bytes(bytes.to_vec()),
             (ty, _) => Value::Text(backend.with_eval_context(|context| Ok(io::output_string(context, ty, datum)))?),
@@ -29,7 +29,11 @@ pub(crate) fn to_value(backend: &Backend, ty: TypeId, datum: &Datum) -> Result<V
 }
 
 pub(crate) fn to_values(backend: &Backend, types: impl Iterator<Item = TypeId>, row: &[Datum]) -> Result<Vec<Value>> {
-    types.zip(row).map(|(ty, datum)| to_value(backend, ty, datum)).collect()
+    let mut values = Vec::with_capacity(row.len());
+    for (ty, datum) in types.zip(row) {
+        values.push(to_value(backend, ty, datum)?);
+    }
+    Ok(values)
 }
 
 /// Converts a value as an assignment would, with the type's modifier and domain.
@@ -58,7 +62,11 @@ pub(crate) fn to_datum(backend: &Backend, ty: Type, value: Value) -> Result<Datu
 
 pub(crate) fn to_datums(backend: &Backend, types: &[Type], values: Vec<Value>) -> Result<Vec<Datum>> {
     check_count(types.len(), values.len())?;
-    types.iter().zip(values).map(|(ty, value)| to_datum(backend, *ty, value)).collect()
+    let mut datums = Vec::with_capacity(values.len());
+    for (ty, value) in types.iter().zip(values) {
+        datums.push(to_datum(backend, *ty, value)?);
+    }
+    Ok(datums)
 }
 
 pub(crate) fn check_count(expected: usize, given: usize) -> Result<()> {

@@ -47,11 +47,12 @@ impl Mailbox {
     /// Suspends the instance until its caller has answered.
     pub(crate) async fn ask(&self, request: Request) -> Result<Reply> {
         *lock(&self.request) = Some(request);
+        suspend().await;
         std::future::poll_fn(|_| lock(&self.reply).take().map_or(Poll::Pending, Poll::Ready)).await
     }
 }
 
-/// Ends the instance's time slice.
+/// Returns to the instance's caller once. Without a request in the mailbox, this ends the time slice.
 pub(crate) async fn suspend() {
     let mut is_resumed = false;
     std::future::poll_fn(|_| if std::mem::replace(&mut is_resumed, true) { Poll::Ready(()) } else { Poll::Pending })

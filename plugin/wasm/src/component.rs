@@ -33,7 +33,7 @@ fn link(engine: &Engine, bytes: &[u8]) -> wasmtime::Result<PluginPre<Account>> {
     let mut linker = Linker::<Account>::new(engine);
     linker.instance("cairn:plugin/host@0.1.0")?.func_wrap_async("ask", |mut store, (request,): (wit::Request,)| {
         Box::new(async move {
-            let mailbox = store.data().mailbox.clone();
+            let mailbox = &store.data().mailbox;
             let reply: Result<wit::Reply, wit::Error> = mailbox.ask(request.convert()).await.convert();
             store.set_epoch_deadline(SLICE_TICKS);
             Ok((reply,))
