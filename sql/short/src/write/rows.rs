@@ -286,7 +286,11 @@ impl<'a> Writer<'a> {
             }
         }
         self.queue_parent_checks(table, &after, Some((&before, moved)))?;
-        self.queue_child_actions(table, &before, Some(&after))?;
+        let is_referenced =
+            |column| self.schema.tables[table].children.iter().any(|child| child.key.target_columns.contains(column));
+        if moved || changes.iter().any(|(column, _)| is_referenced(column)) {
+            self.queue_child_actions(table, &before, Some(&after))?;
+        }
         if moved {
             *key = moved_key;
         }
