@@ -15,7 +15,7 @@ use crate::transaction::pending_commits::{DeliveryState, RowSet};
 
 /// How long a local transaction waits for a closed gate before it is handed over. A distributed commit closes the gate
 /// for about one WAL write, which costs less than handing over every local transaction.
-pub const GATE_WAIT: Duration = Duration::from_millis(20);
+pub const GATE_WAIT: Duration = Duration::from_millis(100);
 
 /// The interval at which the conditions that send no signal are checked.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(1);
@@ -25,21 +25,28 @@ pub async fn open_gate_on_demand(core: &Core) {
     loop {
         core.fast_path_gate.wait_for_demand().await;
         let end = core.instant() + GATE_WAIT;
-        while !try_open_fast_path(core) && core.instant() < end {
-            let _ = core.timeout(RECHECK_INTERVAL, core.remote_state.get().notifications.change.notified()).await;
+        let notifications = &core.remote_state.get().notifications;
+        while will_open_soon(core) && !core.fast_path_gate.is_open() {
+            let _ = core.timeout(RECHECK_INTERVAL, notifications.change.notified()).await;
+            notifications.is_gate_congested.set(core.instant() >= end && !core.fast_path_gate.is_open());
+        }
+        if !core.fast_path_gate.is_open() {
+            core.fast_path_gate.refuse();
         }
     }
 }
 
 /// Returns whether the gate is open, or is closed only for the duration of a commit or a snapshot.
 pub fn will_open_soon(core: &Core) -> bool {
-    try_open_fast_path(core) || core.in_doubt.is_empty() && fast_path_tables_are_unlocked(core)
+    let is_congested = core.remote_state.get().notifications.is_gate_congested.get();
+    try_open_fast_path(core) || !is_congested && core.in_doubt.is_empty() && fast_path_tables_are_unlocked(core)
 }
 
 /// Opens the gate, unless a statement would currently have to wait. Returns whether it is open.
 pub(crate) fn try_open_fast_path(core: &Core) -> bool {
     if !core.fast_path_gate.is_open() && shards_are_up_to_date(core) && fast_path_tables_are_unlocked(core) {
         core.fast_path_gate.open();
+        core.remote_state.get().notifications.is_gate_congested.set(false);
     }
     core.fast_path_gate.is_open()
 }

@@ -99,6 +99,8 @@ pub(crate) struct CommitNotifications {
     pub(crate) change: Notify,
     /// The fast-path gate, which is open only while no notification is pending for a shard of this server.
     pub(crate) gate: Arc<FastPathGate>,
+    /// Whether overlapping commits have kept the gate closed for longer than local transactions wait.
+    pub(crate) is_gate_congested: Cell<bool>,
 }
 
 /// The rows that a statement in flight will read, and the commit sequence number at which it was sent.

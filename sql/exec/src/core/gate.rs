@@ -21,7 +21,9 @@ pub struct FastPathGate {
     /// Number of fast-path writes in flight.
     writes_in_flight: AtomicUsize,
     drained: Notify,
-    opened: Notify,
+    /// Signals the waiting sessions that the gate has opened, or that the primary core has refused to open it.
+    answered: Notify,
+    refusals: AtomicU64,
     /// Signals the primary core that a session waits for the gate to open.
     demand: Notify,
 }
@@ -43,19 +45,26 @@ impl FastPathGate {
     /// Opens the gate, so that fast-path statements may start.
     pub fn open(&self) {
         self.generation.fetch_or(1, Ordering::SeqCst);
-        self.opened.notify_waiters();
+        self.answered.notify_waiters();
     }
 
-    /// Asks the primary core to open the gate, and waits until it is open.
-    pub async fn wait_until_open(&self) {
+    /// Asks the primary core to open the gate. Returns `true` when it is open, and `false` after [`Self::refuse`].
+    pub async fn wait_until_open(&self) -> bool {
+        let refusals = self.refusals.load(Ordering::SeqCst);
         loop {
-            let opened = self.opened.notified();
-            if self.is_open() {
-                return;
+            let (answered, is_open) = (self.answered.notified(), self.is_open());
+            if is_open || self.refusals.load(Ordering::SeqCst) != refusals {
+                return is_open;
             }
             self.demand.notify_one();
-            opened.await;
+            answered.await;
         }
+    }
+
+    /// Ends the waits for a gate that will not open soon.
+    pub fn refuse(&self) {
+        self.refusals.fetch_add(1, Ordering::SeqCst);
+        self.answered.notify_waiters();
     }
 
     /// Waits on the primary core for a call of [`Self::wait_until_open`].

@@ -58,6 +58,6 @@ impl ShardCoordinator {
 
     /// Waits briefly for the gate. Returns whether it is open.
     pub(super) async fn wait_for_gate(&self) -> bool {
-        self.core.timeout(GATE_WAIT, self.reader().catalog_snapshot.gate.wait_until_open()).await.is_ok()
+        self.core.timeout(GATE_WAIT, self.reader().catalog_snapshot.gate.wait_until_open()).await.unwrap_or(false)
     }
 }
