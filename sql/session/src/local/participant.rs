@@ -87,9 +87,15 @@ impl LocalParticipant {
         self.enlistment.as_ref().is_some_and(|enlistment| enlistment.has_work)
     }
 
-    /// Returns whether the transaction cannot continue without this participant.
+    /// Returns whether the transaction cannot continue without this participant. Even under READ COMMITTED, its commit
+    /// must wait until the rows that it has read are durable.
     pub(super) fn is_needed(&self) -> bool {
-        self.enlistment.as_ref().is_some_and(|enlistment| enlistment.has_work || enlistment.has_reads)
+        let (Some(enlistment), Some(active)) = (&self.enlistment, self.backend.state.active_ref()) else {
+            return false;
+        };
+        enlistment.has_work
+            || enlistment.has_reads
+            || active.txn.newest_read() > self.backend.core.waits.durable_index()
     }
 
     /// Returns whether no schema change lies between the participant's first statement and `catalog`.
