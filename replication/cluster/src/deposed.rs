@@ -11,25 +11,25 @@ use cairn_base::CommitOutcome;
 use cairn_raft::codec::RaftEntry;
 use cairn_sql_session::Core;
 use cairn_txn::LogIndex;
-use tokio::time::Instant;
 
 /// How long clients wait for the outcome. An instance that is partitioned from the new leader never learns it.
 pub(crate) const OUTCOME_WAIT: Duration = Duration::from_secs(10);
 
 /// The cores of past terms, whose sessions may still wait for commits.
 #[derive(Default)]
-pub(crate) struct Deposed(RefCell<Vec<Former>>);
+pub struct Deposed(RefCell<Vec<Former>>);
 
 struct Former {
     core: Rc<Core>,
     term: u64,
-    since: Instant,
+    /// When it stepped down, by the core's monotonic clock.
+    since: u64,
 }
 
 impl Deposed {
     /// Registers a core that led in `term`.
-    pub(crate) fn add(&self, core: Rc<Core>, term: u64) {
-        self.0.borrow_mut().push(Former { core, term, since: Instant::now() });
+    pub fn add(&self, core: Rc<Core>, term: u64) {
+        self.0.borrow_mut().push(Former { since: core.monotonic_nanos(), core, term });
     }
 
     /// Forgets all former leaders, when the node closes.
@@ -38,7 +38,7 @@ impl Deposed {
     }
 
     /// Resolves the waiting commits that these newly committed entries decide, and times out the others.
-    pub(crate) fn resolve(&self, committed: &[RaftEntry]) {
+    pub fn resolve(&self, committed: &[RaftEntry]) {
         let resolve_one = |former: &Former, entry: &RaftEntry| {
             let outcome = if entry.term <= former.term { CommitOutcome::Happened } else { CommitOutcome::DidNotHappen };
             former.core.report_commit_outcome(LogIndex(entry.index), outcome);
@@ -47,7 +47,7 @@ impl Deposed {
         let mut formers = self.0.borrow_mut();
         formers.retain(|former| !committed.iter().any(|entry| resolve_one(former, entry)));
         formers.retain(|former| {
-            let waits = former.since.elapsed() < OUTCOME_WAIT;
+            let waits = Duration::from_nanos(former.core.monotonic_nanos() - former.since) < OUTCOME_WAIT;
             if !waits {
                 former.core.report_commit_outcome(LogIndex::ZERO, CommitOutcome::Unknown);
             }

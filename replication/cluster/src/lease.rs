@@ -35,9 +35,9 @@ impl Lease {
         self.core.get_or_init(|| Rc::downgrade(core));
     }
 
-    /// Wraps a connection so that writes wait while the lease has lapsed, and fail once it has ended.
+    /// Wraps a connection in a [`Guarded`].
     pub fn guard(self, line: Box<dyn PeerConnection>) -> Box<dyn PeerConnection> {
-        Box::new(Guarded { line, lease: self, regains: None })
+        Box::new(Guarded::new(line, self))
     }
 }
 
@@ -94,20 +94,28 @@ impl SharedLease {
     }
 }
 
-struct Guarded {
+/// A connection whose writes wait while the lease has lapsed, and fail once it has ended.
+pub struct Guarded<L> {
     line: Box<dyn PeerConnection>,
-    lease: Lease,
+    lease: L,
     /// The wait of a blocked write for the lease.
     regains: Option<LocalFuture<bool>>,
 }
 
-impl AsyncRead for Guarded {
+impl<L> Guarded<L> {
+    /// Wraps a connection.
+    pub fn new(line: Box<dyn PeerConnection>, lease: L) -> Self {
+        Self { line, lease, regains: None }
+    }
+}
+
+impl<L: Unpin> AsyncRead for Guarded<L> {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.line).poll_read(context, into)
     }
 }
 
-impl AsyncWrite for Guarded {
+impl<L: LeaderLease + Unpin> AsyncWrite for Guarded<L> {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let Self { line, lease, regains } = self.get_mut();
         while !lease.holds() {

@@ -80,12 +80,13 @@ mod watched;
 pub use access::AccessControl;
 pub use command::{Command, StatusReport, WARNING, block_on, command, is_uuid, status_report};
 pub use credentials::Credentials;
+pub use deposed::Deposed;
 pub use directory::BackupPart;
 pub use endpoint::Endpoint;
 pub use error::{BoxError, Error};
 pub use gateway::serve_tier_clients;
 pub use leader_lookup::ask;
-pub use lease::{Lease, SharedLease};
+pub use lease::{Guarded, Lease, SharedLease};
 pub use member::{Membership, RestartNeeded, Running};
 pub use node::{Leading, LocalNode, LocalStorage};
 pub use placement::remote_set_views;
@@ -95,6 +96,7 @@ pub use replica::{Recovered, Replica, ReplicaParts};
 pub use status::{Health, Instance, Status};
 pub use transport::Packet;
 pub use wal_sender::KEEPALIVE_INTERVAL;
+pub use watched::Watched;
 
 /// The interval at which the log driver calls [`Replica::tick`]. Raft measures its timeouts in ticks.
 pub const TICK: std::time::Duration = std::time::Duration::from_millis(100);

@@ -10,15 +10,16 @@ use cairn_sql_wire::TcpTransport;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A connection whose blocked operations fail when its monitor completes.
-pub(crate) struct Watched {
-    line: TcpTransport,
+pub struct Watched<C = TcpTransport> {
+    line: C,
     /// Starts the monitor.
     monitor: Box<dyn Fn() -> LocalFuture<()>>,
     monitoring: Option<LocalFuture<()>>,
 }
 
-impl Watched {
-    pub(crate) fn new(line: TcpTransport, monitor: impl Fn() -> LocalFuture<()> + 'static) -> Self {
+impl<C: Unpin> Watched<C> {
+    /// Wraps a connection. `monitor` is called whenever an operation starts to wait.
+    pub fn new(line: C, monitor: impl Fn() -> LocalFuture<()> + 'static) -> Self {
         Self { line, monitor: Box::new(monitor), monitoring: None }
     }
 
@@ -26,7 +27,7 @@ impl Watched {
     fn watch<T>(
         &mut self,
         context: &mut Context<'_>,
-        step: impl FnOnce(Pin<&mut TcpTransport>, &mut Context<'_>) -> Poll<io::Result<T>>,
+        step: impl FnOnce(Pin<&mut C>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         let done = match step(Pin::new(&mut self.line), context) {
             Poll::Ready(done) => done,
@@ -40,22 +41,22 @@ impl Watched {
     }
 }
 
-impl AsyncRead for Watched {
+impl<C: AsyncRead + Unpin> AsyncRead for Watched<C> {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.watch(context, |line, context| line.poll_read(context, into))
     }
 }
 
-impl AsyncWrite for Watched {
+impl<C: AsyncWrite + Unpin> AsyncWrite for Watched<C> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.watch(context, |line, context| line.poll_write(context, bytes))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.watch(context, TcpTransport::poll_flush)
+        self.watch(context, C::poll_flush)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.watch(context, TcpTransport::poll_shutdown)
+        self.watch(context, C::poll_shutdown)
     }
 }

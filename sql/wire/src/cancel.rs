@@ -1,7 +1,7 @@
 //! The session registry. It enforces the session limit and delivers cancel requests, which arrive on separate
 //! connections and identify a session by process id and secret key.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_sql_session::{CancelFlag, Termination};
@@ -17,7 +17,8 @@ pub struct CancelRegistry {
 
 #[derive(Debug)]
 struct Entries {
-    by_process: HashMap<i32, Entry>,
+    /// Ordered, so that a simulation terminates sessions in a reproducible order.
+    by_process: BTreeMap<i32, Entry>,
     /// Generates process ids and secret keys.
     rng: StdRng,
     /// Set while the server is terminating its sessions.
@@ -54,7 +55,7 @@ impl CancelRegistry {
     }
 
     fn with_rng(sessions_max: usize, rng: StdRng) -> Self {
-        let entries = Entries { by_process: HashMap::new(), rng, terminating: None };
+        let entries = Entries { by_process: BTreeMap::new(), rng, terminating: None };
         Self { entries: Arc::new(Mutex::new(entries)), sessions_max }
     }
 
