@@ -18,6 +18,8 @@ pub struct Report {
     pub seeds: u64,
     /// Total number of commits.
     pub commits: u64,
+    /// Number of seeds that passed and in which an election interrupted a commit.
+    pub seeds_with_election: u64,
     /// Failures, by seed.
     pub failures: BTreeMap<u64, Box<Failure>>,
 }
@@ -39,7 +41,10 @@ pub fn campaign(seeds: Range<u64>, threads: usize, go_on: bool, progress: &(dyn 
             let mut report = report.lock().expect("no thread panics while it counts");
             report.seeds += 1;
             match outcome {
-                Ok(outcome) => report.commits += outcome.commits,
+                Ok(outcome) => {
+                    report.commits += outcome.commits;
+                    report.seeds_with_election += u64::from(outcome.elections_during_commits > 0);
+                }
                 Err(failure) => {
                     report.failures.insert(seed, failure);
                     stop.fetch_or(!go_on, Relaxed);

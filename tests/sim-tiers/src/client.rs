@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::rc::Rc;
 
 use cairn_sql_protocol::backend::{message, text};
+use cairn_sql_session::PeerConnection;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::net::Net;
-use crate::node::{Count, OWNER};
-use crate::pipe::Pipe;
+use crate::server::OWNER;
+use crate::world::Count;
 
 /// Rows as text; `None`: NULL.
 pub type Rows = Vec<Vec<Option<String>>>;
@@ -51,7 +53,7 @@ pub const OUTDATED: &str = "cached plan must not change result type";
 
 /// A connection with a session.
 pub struct Client {
-    pipe: BufReader<Pipe>,
+    pipe: BufReader<Box<dyn PeerConnection>>,
     /// The name of each prepared statement, by its text.
     prepared: BTreeMap<String, String>,
     names: Count,
@@ -59,13 +61,18 @@ pub struct Client {
 
 impl Client {
     /// Connects to the default database of a replica set.
-    pub async fn connect(net: &Net, name: &str) -> Result<Self, ClientError> {
+    pub async fn connect(net: &Rc<Net>, name: &str) -> Result<Self, ClientError> {
         Self::connect_to(net, name, OWNER).await
     }
 
     /// Connects to the given database of a replica set.
-    pub async fn connect_to(net: &Net, name: &str, database: &str) -> Result<Self, ClientError> {
-        let pipe = net.connect(name).await.map_err(|_| ClientError::Lost)?;
+    pub async fn connect_to(net: &Rc<Net>, name: &str, database: &str) -> Result<Self, ClientError> {
+        Self::open(net, name, database, None).await
+    }
+
+    /// Like [`Self::connect_to`]. See [`Net::connect`] for `patience`.
+    pub async fn open(net: &Rc<Net>, name: &str, database: &str, patience: Option<u64>) -> Result<Self, ClientError> {
+        let pipe = net.connect(None, name, patience).await.map_err(|_| ClientError::Lost)?;
         let mut client = Self { pipe: BufReader::new(pipe), prepared: BTreeMap::new(), names: Count::default() };
         let mut packet = vec![0; 4];
         packet.extend_from_slice(&(3u32 << 16).to_be_bytes());

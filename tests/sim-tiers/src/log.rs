@@ -1,4 +1,4 @@
-//! A replica set's log, in memory. A crash keeps the durable records and a random prefix of the others.
+//! A write-ahead log, in memory. A crash keeps the durable records and a random prefix of the others.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -6,11 +6,11 @@ use std::rc::Rc;
 use cairn_base::CommitOutcome;
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
-use cairn_sql_session::Core;
 use cairn_txn::{CommitLog, CommitLogError, LogIndex};
 use tokio::sync::Notify;
 
 use crate::pipe::Delay;
+use crate::server::Environment;
 use crate::time::Time;
 
 /// The records that survive a process.
@@ -21,10 +21,14 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Returns all records with their log indexes.
-    pub fn records(&self) -> Vec<(LogIndex, Rc<[u8]>)> {
-        let places = (1..).map(LogIndex);
-        places.zip(self.records.borrow().iter().cloned()).collect()
+    /// Creates a disk with one durable record.
+    pub fn with_record(record: &[u8]) -> Self {
+        Self { records: RefCell::new(vec![record.into()]), written: Cell::new(1) }
+    }
+
+    /// Returns the number of records.
+    pub fn count(&self) -> usize {
+        self.records.borrow().len()
     }
 
     /// Simulates a crash. Keeps a random prefix of the unwritten records, or none if the log was stalled.
@@ -36,7 +40,7 @@ impl Disk {
     }
 }
 
-/// The log of one process.
+/// The log of one shard, for the lifetime of a process.
 #[derive(Clone, Debug)]
 pub struct Log {
     disk: Rc<Disk>,
@@ -52,7 +56,12 @@ impl Log {
         Self { disk, kicked: Rc::default(), ended: Rc::default(), stalled_until: Rc::default() }
     }
 
-    /// Accepts records but writes none until `time`, like a leader that has lost its quorum.
+    /// Returns all records with their log indexes.
+    pub fn records(&self) -> Vec<(LogIndex, Rc<[u8]>)> {
+        (1..).map(LogIndex).zip(self.disk.records.borrow().iter().cloned()).collect()
+    }
+
+    /// Accepts records but writes none until `time`.
     pub fn stall_until(&self, time: u64) {
         self.stalled_until.set(time);
     }
@@ -63,8 +72,13 @@ impl Log {
         self.disk.cut(self.stalled_until.get() > 0, rng);
     }
 
-    /// Writes the pending records in groups and reports them durable to the shard.
-    pub async fn drive(self, core: Rc<Core>, time: Time, delay: Delay, mut rng: SimRng) {
+    /// Spawns a task that writes the pending records in groups, and calls `durable` after each group.
+    pub fn spawn_writer(&self, environment: &Environment, durable: impl Fn(LogIndex) + 'static) {
+        let (world, rng) = (&environment.world, SimRng::new(environment.seed()));
+        tokio::task::spawn_local(self.clone().write(world.time.clone(), world.swarm.writes, rng, durable));
+    }
+
+    async fn write(self, time: Time, delay: Delay, mut rng: SimRng, durable: impl Fn(LogIndex)) {
         loop {
             let upto = self.disk.records.borrow().len();
             if upto == self.disk.written.get() {
@@ -77,7 +91,7 @@ impl Log {
             }
             self.stalled_until.set(0);
             self.disk.written.set(upto);
-            core.with_shard(|shard| shard.durable(LogIndex(upto as u64)));
+            durable(LogIndex(upto as u64));
         }
     }
 }

@@ -33,7 +33,7 @@ fn main() -> ExitCode {
 
 fn one(plan: Plan) -> ExitCode {
     match alone(plan) {
-        Ok(Outcome { commits, lines, hash }) => {
+        Ok(Outcome { commits, lines, hash, .. }) => {
             println!("seed {}: {commits} commits, {lines} events, hash {hash:016x}", plan.seed);
             ExitCode::SUCCESS
         }
@@ -55,6 +55,8 @@ fn many(count: &str, rest: &[&str]) -> Option<ExitCode> {
     let report = campaign(first..first + count, threads, go_on, &|done| bar.set_position(done));
     bar.finish_and_clear();
     println!("{} seeds, {} commits in {:.1} s", report.seeds, report.commits, began.elapsed().as_secs_f64());
+    let share = |seeds: u64| format!("{seeds} ({} %)", 100 * seeds / report.seeds.max(1));
+    println!("seeds with an election during a commit: {}", share(report.seeds_with_election));
     let Some(failure) = report.failures.values().next() else { return Some(ExitCode::SUCCESS) };
     if !go_on {
         println!("{failure}\nto reproduce: make sim-tiers SEED={}", failure.seed);
@@ -72,10 +74,12 @@ fn bugs(only: &[&str]) -> ExitCode {
 
     /// A bug counts as undetected after this many seeds.
     const SEEDS_MAX: u64 = 10_000;
+    /// Bugs in lower layers that a change of leader turns into wrong results of distributed transactions.
+    const FAILOVER: [Fault; 2] = [Fault::LeaseWithoutQuorum, Fault::RestartForgetsLocks];
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let mut escaped = false;
     let wanted = |fault: &&Fault| only.is_empty() || only.contains(&format!("{fault:?}").as_str());
-    for fault in Fault::TIERS.iter().filter(wanted) {
+    for fault in Fault::TIERS.iter().chain(&FAILOVER).filter(wanted) {
         switch(Some(*fault));
         let report = campaign(0..SEEDS_MAX, threads, false, &|_| {});
         switch(None);

@@ -13,6 +13,7 @@ use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::net::Host;
 use crate::time::{Sleep, Time};
 
 /// A distribution of delays, in nanoseconds.
@@ -76,6 +77,8 @@ pub struct Link {
     rng: RefCell<SimRng>,
     ways: [RefCell<Direction>; 2],
     broken: Cell<bool>,
+    /// The machines whose network failures delay the data.
+    hosts: Vec<Rc<Host>>,
 }
 
 impl Link {
@@ -86,7 +89,9 @@ impl Link {
     }
 
     fn arrival(&self, way: &Direction) -> u64 {
-        (self.time.now() + self.delay.draw(&mut self.rng.borrow_mut())).max(way.last)
+        // TCP retransmits until both machines are online.
+        let sent = self.hosts.iter().map(|host| host.offline_until.get()).fold(self.time.now(), u64::max);
+        (sent + self.delay.draw(&mut self.rng.borrow_mut())).max(way.last)
     }
 }
 
@@ -108,9 +113,10 @@ impl fmt::Debug for Pipe {
 }
 
 /// Creates a connection. `hold_up` applies to writes on the first end.
-pub fn pipe(time: &Time, delay: Delay, rng: SimRng, hold_up: NextHoldUp) -> (Pipe, Pipe) {
+pub fn pipe(time: &Time, delay: Delay, rng: SimRng, hold_up: NextHoldUp, hosts: Vec<Rc<Host>>) -> (Pipe, Pipe) {
     let ways = [RefCell::default(), RefCell::default()];
-    let link = Rc::new(Link { time: time.clone(), delay, rng: RefCell::new(rng), ways, broken: Cell::new(false) });
+    let link =
+        Rc::new(Link { time: time.clone(), delay, rng: RefCell::new(rng), ways, broken: Cell::new(false), hosts });
     let end = |own, hold_up| Pipe { link: link.clone(), own, sleep: None, hold_up, has_given_up: false };
     (end(0, hold_up), end(1, NextHoldUp::default()))
 }

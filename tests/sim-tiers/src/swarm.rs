@@ -4,8 +4,8 @@
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 
-use crate::node::OWNER;
 use crate::pipe::Delay;
+use crate::server::OWNER;
 use crate::time::{MICRO, MILLI, SECOND};
 use crate::workload::Workload;
 
@@ -40,6 +40,12 @@ pub struct Swarm {
     pub absence: Delay,
     /// Initial number of replica sets in the sharded tier.
     pub clusters: u64,
+    /// Whether the primary replica set has three members instead of one.
+    pub replicates_primary: bool,
+    /// Whether the other replica sets have three members instead of one.
+    pub replicates_participants: bool,
+    /// Initial number of per-core shards in the coordinator's process. If there are any, they are the sharded tier.
+    pub cores: usize,
     /// Number of rows per rebalancing batch.
     pub rows_moved: u64,
     /// Interval between resolutions of in-doubt transactions, in nanoseconds.
@@ -74,23 +80,54 @@ pub enum FaultKind {
     Cut,
     /// A request reaches a participant long after the coordinator has given up on it.
     HoldUp,
-    /// A replica set joins.
+    /// The leader of a replica set with three members fails, if possible during a commit.
+    Leader,
+    /// One core of the coordinator's process is descheduled.
+    CorePause,
+    /// A replica set joins, or the coordinator restarts with one more core.
     Join,
     /// A replica set is expelled.
     Leave,
 }
 
 impl Swarm {
-    /// Returns a configuration for a script: `clusters` sharded replica sets, no workload, and fixed network and log
-    /// latencies.
+    /// Returns a configuration for a script: `clusters` sharded replica sets of one member, no workload, and fixed
+    /// network and log latencies.
     pub fn fixed(clusters: u64, message: u64, write: u64) -> Self {
         let fixed = |time| Delay { least: time, most: time, late: 0 };
         let (messages, writes) = (fixed(message), fixed(write));
-        Self { workloads: Vec::new(), database: OWNER, clusters, messages, writes, ..Self::draw(&mut SimRng::new(0)) }
+        Self {
+            workloads: Vec::new(),
+            database: OWNER,
+            clusters,
+            messages,
+            writes,
+            ..Self::draw_unreplicated(&mut SimRng::new(0))
+        }
     }
 
     /// Draws the configuration of a run.
     pub fn draw(rng: &mut SimRng) -> Self {
+        let mut swarm = Self::draw_unreplicated(rng);
+        swarm.replicates_participants = rng.percent(75);
+        swarm.faults.push((FaultKind::Leader, rng.choose(&[0, 1, 5])));
+        if rng.percent(45) {
+            swarm.replicates_primary = rng.percent(75);
+            return swarm;
+        }
+        // Only a standalone server can have per-core shards.
+        (swarm.cores, swarm.clusters) = (rng.choose(&[2, 2, 3]), 0);
+        swarm.faults.push((FaultKind::CorePause, rng.choose(&[0, 3, 10])));
+        // `Local` uses the tables of `Append`.
+        if !swarm.workloads.iter().any(|(workload, _)| *workload == Workload::Append) {
+            swarm.workloads[0].0 = Workload::Append;
+        }
+        swarm.workloads.push((Workload::Local, rng.choose(&[3, 10, 20])));
+        swarm
+    }
+
+    /// Draws a configuration in which every replica set is one process with one core.
+    fn draw_unreplicated(rng: &mut SimRng) -> Self {
         let delay = |least, most| Delay { least, most, late: 0 };
         // Use at most two workloads, because each has tables to create, move and check.
         let first = rng.place(Workload::ALL.len());
@@ -146,6 +183,9 @@ impl Swarm {
             ],
             absence: rng.choose(&[delay(0, MILLI), delay(MILLI, 100 * MILLI), delay(100 * MILLI, 3 * SECOND)]),
             clusters: rng.between(1, 3),
+            replicates_primary: false,
+            replicates_participants: false,
+            cores: 0,
             rows_moved: rng.choose(&[1, 2, 5, 500]),
             // Each round queries all replica sets.
             settles: rng.choose(&[100 * MILLI, 500 * MILLI, 2 * SECOND]),

@@ -43,7 +43,10 @@ impl TxnContext<'_> {
     /// Runs a statement that commits a transaction. Returns `None` if the transaction certainly aborted.
     pub async fn commit(&mut self, statement: &str) -> Option<(CommitStatus, Rows)> {
         let client = self.client.as_mut()?;
-        match self.world.ask(self.who, client, statement, self.allowed).await {
+        self.world.committing.update(|clients| clients + 1);
+        let response = self.world.ask(self.who, client, statement, self.allowed).await;
+        self.world.committing.update(|clients| clients - 1);
+        match response {
             Ok(rows) => {
                 self.world.commits.set(self.world.commits.get() + 1);
                 Some((CommitStatus::Committed, rows))

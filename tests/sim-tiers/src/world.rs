@@ -5,6 +5,7 @@ use std::fmt;
 use std::rc::Rc;
 
 use cairn_base::seam::sim::SimRng;
+use cairn_sim::chance::Chance;
 use cairn_sim::trace::Trace;
 use cairn_sim::world::Violation;
 
@@ -31,6 +32,10 @@ pub struct World {
     pub is_over: Cell<bool>,
     /// Number of committed transactions.
     pub commits: Cell<u64>,
+    /// Number of clients that are waiting for the response to a commit.
+    pub committing: Cell<u64>,
+    /// Counts the elections that interrupted a commit. See [`crate::raft::Peers::is_committing`].
+    pub elections_during_commits: Count,
     trace: RefCell<Trace>,
     violation: RefCell<Option<Violation>>,
 }
@@ -41,9 +46,20 @@ const EXPLAINED: [&str; 7] = ["40001", "40P01", "40003", "55P03", "08000", "57P0
 impl World {
     /// Creates the initial state.
     pub fn new(swarm: Swarm, time: Time, net: Rc<Net>, print: bool) -> Rc<Self> {
-        let (ledger, is_over, commits, violation) = Default::default();
+        let (ledger, is_over, commits, committing, elections_during_commits, violation) = Default::default();
         let trace = RefCell::new(Trace::new(print));
-        Rc::new(Self { swarm, time, net, ledger, is_over, commits, trace, violation })
+        Rc::new(Self {
+            swarm,
+            time,
+            net,
+            ledger,
+            is_over,
+            commits,
+            committing,
+            elections_during_commits,
+            trace,
+            violation,
+        })
     }
 
     /// Adds a line to the trace.
@@ -97,13 +113,15 @@ impl World {
         Client::connect_to(&self.net, COORDINATOR, self.swarm.database).await
     }
 
-    /// Retries [`Self::session`] until it succeeds. Returns `None` if clients must stop.
+    /// Like [`Self::session`], but retries until it succeeds. Some clients abandon a leader that has been replaced and
+    /// others wait for it, so that two leaders have clients at once. Returns `None` if clients must stop.
     pub async fn connect(&self, rng: &mut SimRng) -> Option<Client> {
         while !self.is_over.get() {
-            if let Ok(client) = self.session().await {
+            let patience = rng.choose(&[None, Some(100 * MILLI)]);
+            if let Ok(client) = Client::open(&self.net, COORDINATOR, self.swarm.database, patience).await {
                 return Some(client);
             }
-            let pause = cairn_sim::chance::Chance::between(rng, 1, 20) * MILLI;
+            let pause = rng.between(1, 20) * MILLI;
             self.time.sleep(pause).await;
         }
         None
@@ -114,4 +132,21 @@ impl World {
 pub fn words(rows: &Rows) -> String {
     let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".to_owned());
     rows.iter().map(|row| row.iter().map(value).collect::<Vec<_>>().join(",")).collect::<Vec<_>>().join(";")
+}
+
+/// A counter.
+#[derive(Debug, Default)]
+pub struct Count(Cell<u64>);
+
+impl Count {
+    /// Returns the next number, starting at 1.
+    pub fn next(&self) -> u64 {
+        self.0.set(self.0.get() + 1);
+        self.0.get()
+    }
+
+    /// Returns the last number issued.
+    pub fn last(&self) -> u64 {
+        self.0.get()
+    }
 }

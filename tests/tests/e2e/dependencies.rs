@@ -98,7 +98,10 @@ const ALLOWED: &[(&str, &str)] = &[
     ("cairn-released", "*"),
     // The simulators.
     ("cairn-sim", "base engine-api engine-testkit memtx raft replica serial storage txn wal"),
-    ("cairn-sim-tiers", "base memtx serial sim sql-analytics sql-protocol sql-session sql-wire txn"),
+    (
+        "cairn-sim-tiers",
+        "base cluster memtx raft replica serial sim sql-analytics sql-protocol sql-session sql-wire storage txn",
+    ),
     ("cairn-serial", ""),
     ("cairn-negative", "base sim"),
     ("cairn-sql-testkit", "base engine-api engine-testkit sql-binder sql-catalog sql-parser sql-short sql-types txn"),

@@ -8,20 +8,21 @@ use cairn_sim::chance::Chance;
 
 use super::{PLACES, add_unpreparable_work, think, wrap_query};
 use crate::check::are_found;
+use crate::client::Rows;
 use crate::txn::{CommitStatus, TxnContext};
 
 /// Lists in each table.
-const LISTS: u8 = 3;
+pub(super) const LISTS: u8 = 3;
 
 /// What a statement does.
-enum Request {
+pub(super) enum Request {
     Append(u8, u64),
     /// Reads lists, given the table's index and the expected number of rows.
     Look(usize, usize),
 }
 
 impl Request {
-    fn appended(&self) -> Option<u64> {
+    pub(super) fn appended(&self) -> Option<u64> {
         match self {
             Self::Append(_, new) => Some(*new),
             Self::Look(..) => None,
@@ -39,11 +40,11 @@ pub(super) async fn prepare(mut txn: TxnContext<'_>) -> Option<()> {
 }
 
 /// The number of a list in the history.
-fn number(table: usize, id: u8) -> u8 {
+pub(super) fn number(table: usize, id: u8) -> u8 {
     table as u8 * LISTS + id
 }
 
-fn request(txn: &TxnContext<'_>, writes: bool, rng: &mut SimRng) -> (String, Request) {
+pub(super) fn request(txn: &TxnContext<'_>, writes: bool, rng: &mut SimRng) -> (String, Request) {
     let (table, id) = (rng.place(PLACES.len()), rng.between(1, LISTS.into()) as u8);
     let name = PLACES[table].0;
     if writes && rng.percent(60) {
@@ -97,6 +98,18 @@ pub(super) async fn step(mut txn: TxnContext<'_>, rng: &mut SimRng) -> Option<()
         }
         txn.commit("commit").await?.0
     };
+    record(&txn, began, outcome, done, &taken_back);
+    Some(())
+}
+
+/// Adds a transaction to the history. `taken_back` lists the appends that it rolled back to a savepoint.
+pub(super) fn record(
+    txn: &TxnContext<'_>,
+    began: u64,
+    outcome: CommitStatus,
+    done: Vec<(Request, Rows)>,
+    taken_back: &[u64],
+) {
     let ledger = &txn.world.ledger;
     let (answered, book) = match outcome {
         CommitStatus::Committed => (txn.world.time.now(), &ledger.observed),
@@ -111,12 +124,11 @@ pub(super) async fn step(mut txn: TxnContext<'_>, rng: &mut SimRng) -> Option<()
                 if outcome == CommitStatus::Committed && rows.len() != count {
                     txn.world.violate("append", format!("{} of {count} lists in list_{}", rows.len(), PLACES[table].0));
                 }
-                operations.extend(rows.iter().map(|row| seen(table, row, &taken_back)));
+                operations.extend(rows.iter().map(|row| seen(table, row, taken_back)));
             }
         }
     }
     book.borrow_mut().push(Observed { number: ledger.numbers.next(), record: 0, began, answered, operations });
-    Some(())
 }
 
 /// Converts a row to a read. `rolled_back` lists the transaction's own appends that it rolled back to a savepoint.

@@ -4,6 +4,7 @@ mod append;
 mod bank;
 mod family;
 mod hearsay;
+mod local;
 mod migrate;
 mod order;
 mod people;
@@ -18,10 +19,12 @@ use cairn_serial::Observed;
 use cairn_sim::chance::Chance;
 
 use crate::client::Rows;
-use crate::node::Count;
 use crate::time::MILLI;
 use crate::txn::TxnContext;
-use crate::world::World;
+use crate::world::{Count, World};
+
+/// A client's pause doubles with each consecutive failure, up to this many times.
+const BACKOFF_DOUBLINGS: u32 = 7;
 
 /// A kind of transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,6 +43,8 @@ pub enum Workload {
     Tickets,
     /// Writes that depend on reads from another replica set.
     Hearsay,
+    /// Transactions on the lists of `Append` that start on one per-core shard.
+    Local,
     /// Migration of tables between tiers and engines.
     Travel,
     /// Schema changes.
@@ -82,7 +87,7 @@ impl Workload {
             Self::Order => order::prepare(txn).await,
             Self::Tickets => tickets::prepare(txn).await,
             Self::Hearsay => hearsay::prepare(txn).await,
-            Self::Travel | Self::Migrate => Some(()),
+            Self::Local | Self::Travel | Self::Migrate => Some(()),
         }
     }
 
@@ -96,6 +101,7 @@ impl Workload {
             Self::Order => order::step(txn, rng).await,
             Self::Tickets => tickets::step(txn, rng).await,
             Self::Hearsay => hearsay::step(txn, rng).await,
+            Self::Local => local::step(txn, rng).await,
             Self::Travel => travel::step(txn, rng).await,
             Self::Migrate => migrate::step(txn, rng).await,
         }
@@ -111,7 +117,7 @@ impl Workload {
             Self::Order => order::check(txn).await,
             Self::Tickets => tickets::check(txn).await,
             Self::Hearsay => hearsay::check(txn).await,
-            Self::Travel => Some(()),
+            Self::Local | Self::Travel => Some(()),
             Self::Migrate => migrate::check(txn).await,
         }
     }
@@ -129,14 +135,14 @@ impl Workload {
             Self::Order => named(&[("step", "n"), ("step_home", "n")]),
             Self::Tickets => named(&[("ticket", "holder"), ("token", "holder"), ("stub", "holder")]),
             Self::Hearsay => everywhere("word", "heard"),
-            Self::Travel | Self::Migrate => Vec::new(),
+            Self::Local | Self::Travel | Self::Migrate => Vec::new(),
         }
     }
 }
 
 /// Runs a client until the run ends. Client 0 only audits the bank, slowly, and exits if the run has no bank.
 pub async fn live(world: Rc<World>, who: u64, mut rng: SimRng) {
-    let mut client = None;
+    let (mut client, mut failures) = (None, 0);
     while !world.is_over.get() && (who > 0 || has(&world, Workload::Bank)) {
         if client.is_none() {
             client = world.connect(&mut rng).await;
@@ -149,7 +155,8 @@ pub async fn live(world: Rc<World>, who: u64, mut rng: SimRng) {
             _ => world.swarm.workloads[place].0.step(txn, &mut rng).await,
         };
         // Back off after a failure. With zero network latency, immediate retries would never let time advance.
-        let least = if done.is_some() { 0 } else { rng.between(1, 5) * MILLI };
+        failures = if done.is_some() { 0 } else { BACKOFF_DOUBLINGS.min(failures + 1) };
+        let least = if done.is_some() { 0 } else { (rng.between(1, 5) * MILLI / 2) << failures };
         world.time.sleep(rng.between(least, world.swarm.pause.max(least))).await;
     }
 }

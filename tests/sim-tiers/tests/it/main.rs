@@ -3,6 +3,7 @@
 mod bugs;
 mod costs;
 mod delayed_requests;
+mod failover;
 mod late_commit_notification;
 mod leaving;
 mod replaced;

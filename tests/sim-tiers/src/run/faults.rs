@@ -1,0 +1,287 @@
+//! Fault injection. Each fault runs the simulation for as long as it lasts, except stalls, delayed requests and network
+//! outages, which end by themselves and therefore overlap with later faults.
+
+use cairn_sim::chance::Chance;
+use cairn_sql_session::JoiningInstance;
+
+use super::Run;
+use crate::pipe::HoldUp;
+use crate::replica_set::ReplicaSet;
+use crate::swarm::FaultKind;
+use crate::time::{MILLI, SECOND};
+
+/// Clients stop after this many commits.
+const COMMITS_MAX: u64 = 60;
+/// Clients stop after this many faults. If faults come faster than responses, more of them show nothing new.
+const FAULTS_MAX: u64 = 30;
+/// Clients stop after this simulated time.
+const RUN_TIME_MAX: u64 = 20 * SECOND;
+/// Maximum delay of a request.
+const REQUEST_DELAY_MAX: u64 = 2 * SECOND;
+/// Maximum duration of a log stall.
+const STALL_MAX: u64 = 3 * SECOND;
+/// Texts that select the request to delay. The empty one matches any request. The others select requests with durable
+/// effects, which are too rare to be hit by chance.
+const DELAYED_REQUESTS: [&str; 6] = ["", "TABLE", "PREPARE", "COMMIT", "COMMIT\0", SYNC];
+/// The Sync message, which commits an autocommit statement.
+const SYNC: &str = "S\0\0\0\x04";
+/// Time that is enough for most elections.
+const ELECTION_MAX: u64 = 3 * SECOND;
+/// Maximum duration of a machine's network outage.
+const OUTAGE_MAX: u64 = 5 * SECOND;
+/// Maximum number of replica sets or per-core shards in the sharded tier.
+const SHARDS_MAX: usize = 4;
+
+/// A way in which a replica set loses its leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LeaderFault {
+    /// Its process crashes, which closes its connections.
+    Crash,
+    /// Its machine loses power, which closes no connection.
+    PowerLoss,
+    /// Its process is suspended until its successor has served clients.
+    Pause,
+    /// Like `Pause`, and after resuming it receives no Raft packets for a while.
+    PauseAndPartition,
+    /// It loses contact with its followers, but not with clients or other replica sets.
+    Partition,
+    /// Its machine loses the network. Whatever it sends meanwhile arrives late.
+    Outage,
+    /// It transfers its leadership to a follower.
+    Transfer,
+}
+
+impl LeaderFault {
+    /// All kinds.
+    pub const ALL: [Self; 7] = [
+        Self::Crash,
+        Self::PowerLoss,
+        Self::Pause,
+        Self::PauseAndPartition,
+        Self::Partition,
+        Self::Outage,
+        Self::Transfer,
+    ];
+}
+
+impl Run {
+    /// Injects random faults until the clients have done enough. Returns the time by which all effects have ended.
+    pub(super) fn inject_faults(&mut self) -> u64 {
+        let end = self.world.time.now() + RUN_TIME_MAX;
+        let is_done = |run: &Self| {
+            run.world.commits.get() >= COMMITS_MAX || run.world.time.now() >= end || run.world.is_over.get()
+        };
+        // Every run rebalances rows and loses a leader, if its replica sets can do that without a restart.
+        let mut required = vec![FaultKind::Leader];
+        if self.world.swarm.cores == 0 {
+            required.insert(self.rng.place(2), FaultKind::Join);
+        }
+        for kind in required {
+            let (calm, commits) = (self.world.swarm.calm.draw(&mut self.rng), self.rng.between(1, COMMITS_MAX / 3));
+            self.run_for_commits(calm, commits);
+            self.inject(kind);
+        }
+        for _ in 0..FAULTS_MAX {
+            if is_done(self) {
+                break;
+            }
+            let calm = self.world.swarm.calm.draw(&mut self.rng);
+            self.run_at_most(calm, is_done);
+            if let Some(place) = self.rng.weighted(self.world.swarm.faults.iter().map(|(_, weight)| *weight)) {
+                self.inject(self.world.swarm.faults[place].0);
+            }
+        }
+        self.world.trace(format_args!("faults stop"));
+        self.world.net.hold_up(None);
+        let delays = self.world.swarm.faults.iter().any(|(kind, weight)| *kind == FaultKind::HoldUp && *weight > 0);
+        let outages = self.sets.iter().flat_map(|set| &set.members).map(|node| node.host.offline_until.get());
+        outages.fold(self.world.time.now(), u64::max) + if delays { REQUEST_DELAY_MAX } else { 0 }
+    }
+
+    /// Runs the simulation until `commits` more transactions have committed, for at most `nanos`.
+    fn run_for_commits(&mut self, nanos: u64, commits: u64) {
+        let target = self.world.commits.get() + commits;
+        self.run_at_most(nanos, |run| run.world.commits.get() >= target);
+    }
+
+    fn inject(&mut self, kind: FaultKind) {
+        self.sync_processes();
+        match kind {
+            FaultKind::CoordinatorCrash => self.crash_some(0),
+            FaultKind::ParticipantCrash => {
+                let place = 1 + self.rng.place(self.sets.len() - 1);
+                self.crash_some(place);
+            }
+            FaultKind::Leader => self.interrupt_commit(),
+            FaultKind::CorePause => self.pause_core(),
+            FaultKind::Stall => self.stall_one(),
+            FaultKind::Cut => self.world.net.cut_one(),
+            FaultKind::HoldUp => {
+                let next = HoldUp {
+                    words: self.rng.choose(&DELAYED_REQUESTS),
+                    time: self.rng.between(MILLI, REQUEST_DELAY_MAX),
+                };
+                self.world.trace(format_args!("{next:?}"));
+                self.world.net.hold_up(Some(next));
+            }
+            FaultKind::Join if self.world.swarm.cores > 0 => self.add_core(),
+            FaultKind::Join => self.join(),
+            FaultKind::Leave => self.leave(),
+        }
+    }
+
+    /// Crashes a random member of a replica set, or sometimes all of them.
+    fn crash_some(&mut self, place: usize) {
+        let count = self.sets[place].members.len();
+        let member = self.rng.place(count);
+        let members = if self.rng.percent(20) { 0..count } else { member..member + 1 };
+        self.crash(place, members);
+    }
+
+    /// Crashes members of a replica set, and restarts them after a downtime.
+    fn crash(&mut self, place: usize, members: impl IntoIterator<Item = usize>) {
+        for member in members {
+            self.sets[place].members[member].crash(&self.world, &mut self.rng);
+        }
+        let absence = self.world.swarm.absence.draw(&mut self.rng);
+        self.run_for_commits(absence, COMMITS_MAX / 3);
+        self.start(place);
+    }
+
+    /// Crashes and restarts all members of a replica set.
+    pub fn restart(&mut self, cluster: &str) {
+        let place = self.place_of(cluster);
+        self.crash(place, 0..self.sets[place].members.len());
+    }
+
+    /// Waits for a commit on a replica set with three members, and makes its leader fail.
+    fn interrupt_commit(&mut self) {
+        let replicated: Vec<usize> = (0..self.sets.len()).filter(|place| self.sets[*place].members.len() > 1).collect();
+        if replicated.is_empty() {
+            return;
+        }
+        let (preferred, commits) = (self.rng.choose(&replicated), self.world.commits.get());
+        let has_waited = |run: &Self, most: u64| run.world.commits.get() >= commits + most;
+        self.run_at_most(SECOND, |run| run.sets[preferred].is_committing() || has_waited(run, 5));
+        self.run_at_most(ELECTION_MAX, |run| {
+            run.sets.iter().any(ReplicaSet::is_committing) || has_waited(run, COMMITS_MAX / 2)
+        });
+        let place = [preferred].into_iter().chain(replicated).find(|place| self.sets[*place].is_committing());
+        let (name, fault) = (self.sets[place.unwrap_or(preferred)].name.clone(), self.rng.choose(&LeaderFault::ALL));
+        self.fail_leader(&name, fault);
+    }
+
+    /// Makes the leader of a replica set fail, and waits for its successor. Does nothing if there is no leader.
+    pub fn fail_leader(&mut self, cluster: &str, fault: LeaderFault) {
+        let place = self.place_of(cluster);
+        let Some(member) = self.sets[place].leader_index() else { return };
+        let (host, term) = (self.sets[place].members[member].host.clone(), self.sets[place].term());
+        self.world.trace(format_args!("{fault:?} of the leader {}", host.name));
+        host.is_paused.set(matches!(fault, LeaderFault::Pause | LeaderFault::PauseAndPartition));
+        host.is_partitioned.set(matches!(fault, LeaderFault::Partition | LeaderFault::PauseAndPartition));
+        if matches!(fault, LeaderFault::PowerLoss | LeaderFault::Outage) {
+            host.offline_until.set(self.world.time.now() + self.rng.between(2 * SECOND, OUTAGE_MAX));
+        }
+        match fault {
+            LeaderFault::Crash | LeaderFault::PowerLoss => self.crash(place, [member]),
+            LeaderFault::Transfer => self.sets[place].members[member].transfer_leadership(),
+            _ => {}
+        }
+        self.run_at_most(ELECTION_MAX, |run| run.sets[place].term() > term);
+        if host.is_paused.get() {
+            let commits = self.rng.between(0, 10);
+            self.run_for_commits(ELECTION_MAX, commits);
+            self.world.trace(format_args!("{} resumes", host.name));
+            host.is_paused.set(false);
+        }
+        if host.is_partitioned.get() {
+            self.run_for_commits(SECOND, 10);
+            self.world.trace(format_args!("the partition of {} ends", host.name));
+            host.is_partitioned.set(false);
+        }
+    }
+
+    /// Deschedules one core of the coordinator's process while the others continue.
+    fn pause_core(&mut self) {
+        let (core, time) = (self.rng.place(self.sets[0].members[0].cores()), self.rng.between(MILLI, 300 * MILLI));
+        let pause = |run: &Self, is_paused| {
+            run.world.trace(format_args!("core {} is paused: {is_paused}", core + 1));
+            run.sets[0].members[0].threads().get(core).inspect(|thread| thread.is_paused.set(is_paused));
+        };
+        pause(self, true);
+        self.run_for_commits(time, 5);
+        pause(self, false);
+    }
+
+    /// Restarts the coordinator with one more per-core shard.
+    fn add_core(&mut self) {
+        if self.sets[0].members[0].cores() < SHARDS_MAX {
+            self.sets[0].members[0].add_core();
+            self.crash(0, [0]);
+        }
+    }
+
+    /// Stalls the logs of a random shard and usually crashes its leader afterwards. Other shards may by then have seen
+    /// writes that the crash loses.
+    fn stall_one(&mut self) {
+        let names: Vec<String> = self.sets.iter().flat_map(ReplicaSet::shard_names).collect();
+        let (name, time) = (&names[self.rng.place(names.len())], self.rng.between(MILLI, STALL_MAX));
+        self.stall(name, time);
+        if self.rng.percent(70) {
+            self.run_for_commits(time - 1, COMMITS_MAX / 3);
+            let place = self.place_of(name);
+            self.crash(place, self.sets[place].leader_index());
+        }
+    }
+
+    /// Stalls the logs of a replica set, or that of a per-core shard, for `time` nanoseconds.
+    pub fn stall(&self, cluster: &str, time: u64) {
+        self.world.trace(format_args!("the log of {cluster} stalls for {} ms", time / MILLI));
+        for node in &self.sets[self.place_of(cluster)].members {
+            node.stall_until(cluster, self.world.time.now() + time);
+        }
+    }
+
+    fn place_of(&self, cluster: &str) -> usize {
+        self.sets.iter().position(|set| set.shard_names().any(|name| name == cluster)).expect("the replica set exists")
+    }
+
+    /// Registers a new instance in the tier `hot`.
+    pub(super) fn join(&mut self) {
+        let Some(core) = self.sets[0].core() else { return };
+        if core.replica_sets().len() >= SHARDS_MAX {
+            return;
+        }
+        self.instances += 1;
+        let (world, address) = (self.world.clone(), format!("instance {}", self.instances));
+        self.sets[0].spawn(async move {
+            if let Ok(place) =
+                core.place_instance("hot", 1, JoiningInstance { address: &address, failure_domain: &[] }).await
+            {
+                world.trace(format_args!("{address} is {}", place.set));
+            }
+        });
+    }
+
+    /// Expels a random instance.
+    fn leave(&mut self) {
+        let Some(core) = self.sets[0].core() else { return };
+        let sets = core.replica_sets();
+        let names: Vec<&str> = sets.iter().flat_map(|set| &set.instances).map(|one| one.name.as_str()).collect();
+        if names.len() < 2 {
+            return;
+        }
+        let name = self.rng.choose(&names).to_owned();
+        self.release(name);
+    }
+
+    /// Expels the named instance.
+    pub fn release(&mut self, name: String) {
+        let Some(core) = self.sets[0].core() else { return };
+        let world = self.world.clone();
+        self.sets[0].spawn(async move {
+            let released = core.release_instance(&name).await;
+            world.trace(format_args!("{name} is expelled: {:?}", released.map_err(|error| error.to_string())));
+        });
+    }
+}

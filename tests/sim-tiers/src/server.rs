@@ -1,0 +1,267 @@
+//! The construction of shards, SQL cores and listeners from simulated parts. It mirrors the crate `cairn-node`.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cairn_base::seam::sim::SimRng;
+use cairn_base::seam::{Clock, Rng};
+use cairn_cluster::{BoxError, Guarded};
+use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
+use cairn_sql_analytics::Analytics;
+use cairn_sql_session::{
+    Core, CoreConfig, EngineEntry, LocalFuture, PeerConnection, RemoteTier, ReplicaSetOverview, Services,
+    to_postgres_micros,
+};
+use cairn_sql_wire::{Auth, CancelRegistry, LeaderLease, ListenerContext, Stream, serve};
+use cairn_txn::{CommitLog, Encoded, Engine, EngineError, Engines, NoApplier, Persisted, ReadTask, Shard, ShardConfig};
+use tokio::sync::Notify;
+
+use crate::log::Log;
+use crate::net::{Arrivals, Host};
+use crate::raft::Lease;
+use crate::time::{MILLI, SECOND, Time};
+use crate::world::{COORDINATOR, World};
+
+/// Interval at which a coordinator checks whether an unresponsive participant has been replaced.
+const SILENCE_MAX: u64 = 2 * SECOND;
+/// Interval of timeout checks and garbage collection.
+const TICK: u64 = 100 * MILLI;
+/// Maximum number of sessions.
+const SESSIONS: usize = 1_000;
+/// Name of the first user, and of the database.
+pub const OWNER: &str = "cairn";
+
+/// What all cores of a process share.
+pub struct Environment {
+    /// The state of the simulation.
+    pub world: Rc<World>,
+    /// The analytical executor, which runs queries on the calling thread.
+    pub analytics: Arc<Analytics>,
+    /// The machine on which the process runs.
+    pub host: Rc<Host>,
+    /// The machine's clock.
+    pub clock: Rc<dyn Clock>,
+    /// The source of the process's seeds.
+    pub rng: RefCell<SimRng>,
+    /// The names of the process's per-core shards.
+    pub shards: Vec<String>,
+}
+
+impl Environment {
+    /// Draws a seed.
+    pub fn seed(&self) -> u64 {
+        self.rng.borrow_mut().next_u64()
+    }
+}
+
+/// The engine of one shard, which outlives a change of role.
+pub struct Server {
+    /// The name of its replica set.
+    pub name: String,
+    /// Its process.
+    pub environment: Rc<Environment>,
+    engine: Arc<dyn Engine>,
+}
+
+impl Server {
+    /// Opens an empty engine.
+    pub fn new(name: &str, environment: &Rc<Environment>) -> Result<Self, BoxError> {
+        let engine = Arc::new(Memtx::open(MemtxConfig { memory_bytes_max: None }, None, &|_, _| {})?);
+        Ok(Self { name: name.to_owned(), environment: environment.clone(), engine })
+    }
+
+    /// Opens a shard over the engine, which has applied everything up to `start`.
+    pub fn open_shard(&self, log: impl CommitLog + 'static, start: Persisted) -> Shard {
+        let (engines, clock) = (Engines::new([(MEMTX_CODE, self.engine.clone())]), self.environment.clock.clone());
+        Shard::new(ShardConfig::default(), engines, Box::new(log), Box::new(NoApplier), clock, start)
+    }
+
+    /// Recovers an unreplicated shard from its log, and opens its core.
+    pub fn open_standalone(&self, log: &Log) -> Result<Rc<Core>, BoxError> {
+        let mut shard = self.open_shard(log.clone(), Persisted::default());
+        for (index, record) in log.records() {
+            shard.replay(&record, index)?;
+        }
+        shard.finish_recovery()?;
+        let core = self.open_core(shard, None)?;
+        let own = core.clone();
+        log.spawn_writer(&self.environment, move |index| own.with_shard(|shard| shard.durable(index)));
+        Ok(core)
+    }
+
+    /// Opens a core that accepts writes, and spawns its background tasks. They end when the shard stops.
+    pub fn open_core(&self, shard: Shard, lease: Option<Lease>) -> Result<Rc<Core>, BoxError> {
+        let Environment { world, analytics, clock, .. } = &*self.environment;
+        let kicked = Rc::new(Notify::new());
+        let services = Rc::new(SimServices { environment: self.environment.clone(), kicked: kicked.clone(), lease });
+        let core =
+            Core::open(self.config(), shard, analytics.clone(), clock.clone(), services, self.environment.seed())?;
+        tokio::task::spawn_local(maintain_shard(core.clone(), self.engine.clone(), world.time.clone(), kicked));
+        if core.has_remote_tiers() {
+            spawn_maintenance(&core, world);
+        }
+        Ok(core)
+    }
+
+    /// Returns the settings of its cores.
+    pub fn config(&self) -> CoreConfig {
+        let Environment { world, clock, shards, .. } = &*self.environment;
+        let (tier, far_tiers) = if self.name == COORDINATOR {
+            let cold = RemoteTier { clusters: vec![("cold".into(), 1)], ..RemoteTier::named("cold") };
+            let clusters = shards.iter().map(|name| (name.as_str().into(), 1)).collect();
+            ("default", vec![cold, RemoteTier { clusters, ..RemoteTier::named("hot") }])
+        } else {
+            (self.name.split('/').next().unwrap_or_default(), Vec::new())
+        };
+        let memtx = EngineEntry { name: "memtx".into(), code: MEMTX_CODE };
+        CoreConfig {
+            // `twin` is a second name for memtx. Changing a table's engine to it still rewrites the table into new
+            // spaces.
+            engines: vec![memtx.clone(), EngineEntry { name: "twin".into(), ..memtx.clone() }],
+            large_objects: memtx,
+            tier: tier.to_owned(),
+            far_tiers,
+            weights: Vec::new(),
+            rows_moved: world.swarm.rows_moved as usize,
+            settings: Vec::new(),
+            files: false,
+            connections_max: SESSIONS,
+            authentication_timeout: Duration::from_secs(60),
+            tls: false,
+            fsync: true,
+            database: OWNER.to_owned(),
+            owner: OWNER.to_owned(),
+            started_at: to_postgres_micros(clock.wall_micros()),
+        }
+    }
+
+    /// Returns the protocol settings for sessions on `core`.
+    pub fn listener(&self, core: &Rc<Core>, lease: Option<Lease>) -> ListenerContext {
+        ListenerContext {
+            core: core.clone(),
+            tls: None,
+            auth: Auth::Trust,
+            binding: None,
+            secret: [0; 32],
+            authentication_timeout: Duration::from_secs(60),
+            cancels: CancelRegistry::seeded(SESSIONS, self.environment.seed()),
+            attention: Rc::default(),
+            standing: lease.map(|lease| Rc::new(lease) as Rc<dyn LeaderLease>),
+            hosts: None,
+            keeps_readers: self.name != COORDINATOR,
+        }
+    }
+
+    /// Starts to accept the connections to its replica set.
+    pub fn listen(&self, listener: ListenerContext) {
+        let arrivals = self.environment.world.net.listen(&self.name, &self.environment.host);
+        tokio::task::spawn_local(accept(Rc::new(listener), arrivals));
+    }
+}
+
+/// Handles timeouts and collects old versions.
+async fn maintain_shard(core: Rc<Core>, engine: Arc<dyn Engine>, time: Time, kicked: Rc<Notify>) {
+    loop {
+        let deadline = core.with_shard(|shard| shard.next_deadline()).unwrap_or(u64::MAX);
+        tokio::select! {
+            biased;
+            () = kicked.notified() => continue,
+            () = time.until(deadline.min(time.now() + TICK)) => {}
+        }
+        if core.has_failed() {
+            return;
+        }
+        core.with_shard(Shard::tick);
+        let watermark = core.with_shard(|shard| shard.watermark());
+        while engine.collect(watermark).expect("memory does not fail") {}
+    }
+}
+
+async fn accept(listener: Rc<ListenerContext>, mut arrivals: Arrivals) {
+    while let Some(pipe) = arrivals.recv().await {
+        let listener = listener.clone();
+        tokio::task::spawn_local(async move {
+            // An error has been sent to the client, or the client has disconnected.
+            let _ = serve(Stream::Inside(Box::new(pipe)), &listener).await;
+        });
+    }
+}
+
+/// Spawns the tasks that resolve in-doubt transactions and rebalance rows, as the server does.
+fn spawn_maintenance(core: &Rc<Core>, world: &World) {
+    let (time, settles, moves) = (&world.time, world.swarm.settles, world.swarm.moves);
+    let (own, own_time) = (core.clone(), time.clone());
+    tokio::task::spawn_local(async move {
+        while !own.has_failed() {
+            // Unreachable participants are retried in the next round.
+            let _ = own.resolve_in_doubt().await;
+            own_time.sleep(settles).await;
+        }
+    });
+    let (own, own_time) = (core.clone(), time.clone());
+    tokio::task::spawn_local(async move {
+        while !own.has_failed() {
+            // Failures are retried in the next round. `cairn status` reports them.
+            let _ = own.rebalance_tiers().await;
+            own_time.sleep(moves).await;
+        }
+    });
+}
+
+/// The simulated implementation of the services that sessions need.
+struct SimServices {
+    environment: Rc<Environment>,
+    kicked: Rc<Notify>,
+    lease: Option<Lease>,
+}
+
+impl Services for SimServices {
+    fn kick(&self) {
+        self.kicked.notify_one();
+    }
+
+    fn fetch(&self, _: ReadTask) -> LocalFuture<Result<(), EngineError>> {
+        // All data is in memory.
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    fn lay_by(&self, encoded: Encoded) -> LocalFuture<Result<Encoded, String>> {
+        Box::pin(std::future::ready(Ok(encoded)))
+    }
+
+    fn checkpoint(&self) -> LocalFuture<Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    fn collect(&self) -> LocalFuture<Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    fn reach(&self, cluster: &str, _: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
+        if self.has_shard(cluster) {
+            return Box::pin(std::future::ready(self.environment.world.net.connect_in_process(cluster)));
+        }
+        let (environment, lease, cluster) = (self.environment.clone(), self.lease.clone(), cluster.to_owned());
+        Box::pin(async move {
+            let line = environment.world.net.connect(Some(&environment.host), &cluster, Some(SILENCE_MAX)).await?;
+            Ok(match lease {
+                Some(lease) => Box::new(Guarded::new(line, lease)),
+                None => line,
+            })
+        })
+    }
+
+    fn has_shard(&self, name: &str) -> bool {
+        self.environment.shards.iter().any(|shard| shard == name)
+    }
+
+    fn cluster(&self) -> ReplicaSetOverview {
+        ReplicaSetOverview::default()
+    }
+
+    fn pause(&self, time: Duration) -> LocalFuture<()> {
+        Box::pin(self.environment.world.time.sleep(time.as_nanos() as u64))
+    }
+}
