@@ -100,7 +100,7 @@ async fn move_whole_table(
     }
     let new = create_migration_target(backend, moved, deadline, client).await?;
     migration::migrate_table(backend, (old, &new), users, deadline).await?;
-    let moved = Table { references_off: old.references_off, ..(*new).clone() };
+    let moved = Table { references_off: old.references_off, triggers: old.triggers.clone(), ..(*new).clone() };
     let change = |ddl: &mut DdlContext<'_>| {
         if moved.clusters.is_empty() {
             old.spaces().try_for_each(|space| ddl.edit.drop_space(space)).map_err(stop_from_catalog_error)?;
@@ -113,6 +113,7 @@ async fn move_whole_table(
 
 /// Creates the empty table at its new location, visible only to this transaction. Its foreign keys are disabled,
 /// because a row can arrive before the row that it references, and a changed row is deleted and inserted again.
+/// Triggers must not fire for copied rows, so a local target has none until the move ends.
 async fn create_migration_target(
     backend: &mut Backend,
     moved: &Table,
@@ -125,7 +126,7 @@ async fn create_migration_target(
         let change = |ddl: &mut DdlContext<'_>| {
             let spaces = new_spaces(ddl.edit.shard, ddl.edit.txn, moved, moved.space.engine())
                 .map_err(stop_from_catalog_error)?;
-            ddl.edit.catalog.put_table(Table { references_off: true, ..spaces.apply(moved) });
+            ddl.edit.catalog.put_table(Table { references_off: true, triggers: Vec::new(), ..spaces.apply(moved) });
             Ok(String::new())
         };
         apply::change_catalog(backend, deadline, client, false, &[change]).await?;

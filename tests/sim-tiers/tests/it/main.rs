@@ -6,6 +6,7 @@ mod delayed_requests;
 mod failover;
 mod late_commit_notification;
 mod leaving;
+mod migration;
 mod replaced;
 mod seeds;
 mod stalled;

@@ -1,0 +1,28 @@
+//! Moving a table copies its rows without side effects.
+
+use cairn_sim_tiers::campaign::scripted;
+use cairn_sim_tiers::swarm::Swarm;
+use cairn_sim_tiers::time::MILLI;
+use cairn_sim_tiers::world::words;
+
+#[test]
+fn moved_rows_fire_no_triggers() {
+    const TABLES: &str = "create table t (id int primary key); create table fired (id int); \
+        create function note() returns trigger language plpgsql as \
+        $$ begin insert into fired values (new.id); return new; end $$; \
+        create trigger note after insert on t for each row execute function note(); insert into t values (0)";
+    let fired = scripted(Swarm::fixed(2, 0, MILLI), |run| {
+        let world = run.world.clone();
+        let moves = async move {
+            let mut client = world.session().await?;
+            client.ask(TABLES).await?;
+            for (id, tier) in (1..).zip(["cold", "default", "hot distributed by (id)", "default"]) {
+                client.ask(&format!("alter table t set tier {tier}")).await?;
+                client.ask(&format!("insert into t values ({id})")).await?;
+            }
+            client.ask("select id from fired order by id").await
+        };
+        run.wait_for(moves).expect("the script finishes")
+    });
+    assert_eq!(fired.map(|rows| words(&rows)), Ok("0;1;2;3;4".to_owned()));
+}
