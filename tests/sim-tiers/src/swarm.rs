@@ -14,6 +14,8 @@ use crate::workload::Workload;
 pub struct Swarm {
     /// Number of clients.
     pub clients: u64,
+    /// Faults stop after this many commits.
+    pub commits: u64,
     /// The workloads and their weights.
     pub workloads: Vec<(Workload, u64)>,
     /// The database that holds the tables.
@@ -109,6 +111,12 @@ impl Swarm {
     /// Draws the configuration of a run.
     pub fn draw(rng: &mut SimRng) -> Self {
         let mut swarm = Self::draw_unreplicated(rng);
+        // Most runs are short and poll less often, because an election takes seconds of simulated time.
+        if rng.percent(85) {
+            swarm.commits = 24;
+            swarm.settles = swarm.settles.max(500 * MILLI);
+            swarm.moves = swarm.moves.max(50 * MILLI);
+        }
         swarm.replicates_participants = rng.percent(75);
         swarm.faults.push((FaultKind::Leader, rng.choose(&[0, 1, 5])));
         if rng.percent(45) {
@@ -143,6 +151,7 @@ impl Swarm {
         }
         let mut swarm = Self {
             clients: rng.between(1, 6),
+            commits: 60,
             workloads,
             database: rng.choose(&[OWNER, OWNER, OWNER, "second"]),
             protocol: rng.choose(&[

@@ -10,12 +10,8 @@ use crate::replica_set::ReplicaSet;
 use crate::swarm::FaultKind;
 use crate::time::{MILLI, SECOND};
 
-/// Clients stop after this many commits.
-const COMMITS_MAX: u64 = 60;
-/// Clients stop after this many faults. If faults come faster than responses, more of them show nothing new.
-const FAULTS_MAX: u64 = 30;
-/// Clients stop after this simulated time.
-const RUN_TIME_MAX: u64 = 20 * SECOND;
+/// Faults stop after this simulated time for each commit that the run should have.
+const TIME_PER_COMMIT: u64 = 300 * MILLI;
 /// Maximum delay of a request.
 const REQUEST_DELAY_MAX: u64 = 2 * SECOND;
 /// Maximum duration of a log stall.
@@ -67,9 +63,9 @@ impl LeaderFault {
 impl Run {
     /// Injects random faults until the clients have done enough. Returns the time by which all effects have ended.
     pub(super) fn inject_faults(&mut self) -> u64 {
-        let end = self.world.time.now() + RUN_TIME_MAX;
+        let end = self.world.time.now() + self.world.swarm.commits * TIME_PER_COMMIT;
         let is_done = |run: &Self| {
-            run.world.commits.get() >= COMMITS_MAX || run.world.time.now() >= end || run.world.is_over.get()
+            run.world.commits.get() >= run.world.swarm.commits || run.world.time.now() >= end || run.world.is_over.get()
         };
         // Every run rebalances rows and loses a leader, if its replica sets can do that without a restart.
         let mut required = vec![FaultKind::Leader];
@@ -77,11 +73,13 @@ impl Run {
             required.insert(self.rng.place(2), FaultKind::Join);
         }
         for kind in required {
-            let (calm, commits) = (self.world.swarm.calm.draw(&mut self.rng), self.rng.between(1, COMMITS_MAX / 3));
+            let (calm, commits) =
+                (self.world.swarm.calm.draw(&mut self.rng), self.rng.between(1, self.world.swarm.commits / 3));
             self.run_for_commits(calm, commits);
             self.inject(kind);
         }
-        for _ in 0..FAULTS_MAX {
+        // If faults come faster than responses, more of them show nothing new.
+        for _ in 0..self.world.swarm.commits / 2 {
             if is_done(self) {
                 break;
             }
@@ -144,7 +142,7 @@ impl Run {
             self.sets[place].members[member].crash(&self.world, &mut self.rng);
         }
         let absence = self.world.swarm.absence.draw(&mut self.rng);
-        self.run_for_commits(absence, COMMITS_MAX / 3);
+        self.run_for_commits(absence, self.world.swarm.commits / 3);
         self.start(place);
     }
 
@@ -164,7 +162,7 @@ impl Run {
         let has_waited = |run: &Self, most: u64| run.world.commits.get() >= commits + most;
         self.run_at_most(SECOND, |run| run.sets[preferred].is_committing() || has_waited(run, 5));
         self.run_at_most(ELECTION_MAX, |run| {
-            run.sets.iter().any(ReplicaSet::is_committing) || has_waited(run, COMMITS_MAX / 2)
+            run.sets.iter().any(ReplicaSet::is_committing) || has_waited(run, run.world.swarm.commits)
         });
         let place = [preferred].into_iter().chain(replicated).find(|place| self.sets[*place].is_committing());
         let (name, fault) = (self.sets[place.unwrap_or(preferred)].name.clone(), self.rng.choose(&LeaderFault::ALL));
@@ -228,7 +226,7 @@ impl Run {
         let (name, time) = (&names[self.rng.place(names.len())], self.rng.between(MILLI, STALL_MAX));
         self.stall(name, time);
         if self.rng.percent(70) {
-            self.run_for_commits(time - 1, COMMITS_MAX / 3);
+            self.run_for_commits(time - 1, self.world.swarm.commits / 3);
             let place = self.place_of(name);
             self.crash(place, self.sets[place].leader_index());
         }
