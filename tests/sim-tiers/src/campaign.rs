@@ -20,6 +20,10 @@ pub struct Report {
     pub commits: u64,
     /// Number of seeds that passed and in which an election interrupted a commit.
     pub seeds_with_election: u64,
+    /// Number of seeds that passed and had a hand-over.
+    pub seeds_with_handover: u64,
+    /// Total number of local transactions.
+    pub local_transactions: u64,
     /// Failures, by seed.
     pub failures: BTreeMap<u64, Box<Failure>>,
 }
@@ -44,6 +48,8 @@ pub fn campaign(seeds: Range<u64>, threads: usize, go_on: bool, progress: &(dyn 
                 Ok(outcome) => {
                     report.commits += outcome.commits;
                     report.seeds_with_election += u64::from(outcome.elections_during_commits > 0);
+                    report.seeds_with_handover += u64::from(outcome.handovers > 0);
+                    report.local_transactions += outcome.local_transactions;
                 }
                 Err(failure) => {
                     report.failures.insert(seed, failure);

@@ -27,6 +27,7 @@
 pub mod campaign;
 pub mod check;
 pub mod client;
+pub mod cores;
 pub mod log;
 pub mod net;
 pub mod node;

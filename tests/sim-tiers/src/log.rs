@@ -110,3 +110,13 @@ impl CommitLog for Log {
         Ok(LogIndex(records.len() as u64))
     }
 }
+
+/// The log of a reader core, which must never commit.
+#[derive(Debug)]
+pub struct NoLog;
+
+impl CommitLog for NoLog {
+    fn submit(&mut self, _: &[u8]) -> Result<LogIndex, CommitLogError> {
+        panic!("a reader core has submitted a commit record")
+    }
+}

@@ -57,6 +57,8 @@ fn many(count: &str, rest: &[&str]) -> Option<ExitCode> {
     println!("{} seeds, {} commits in {:.1} s", report.seeds, report.commits, began.elapsed().as_secs_f64());
     let share = |seeds: u64| format!("{seeds} ({} %)", 100 * seeds / report.seeds.max(1));
     println!("seeds with an election during a commit: {}", share(report.seeds_with_election));
+    println!("seeds with a hand-over: {}", share(report.seeds_with_handover));
+    println!("local transactions: {}", report.local_transactions);
     let Some(failure) = report.failures.values().next() else { return Some(ExitCode::SUCCESS) };
     if !go_on {
         println!("{failure}\nto reproduce: make sim-tiers SEED={}", failure.seed);

@@ -10,6 +10,7 @@ use cairn_sim::chance::Chance;
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::Core;
 
+use crate::cores;
 use crate::log::{Disk, Log};
 use crate::net::Host;
 use crate::raft::{self, Peers, Replica};
@@ -137,21 +138,9 @@ impl Node {
             Some((peers, id)) => {
                 Database::Replicated(threads[0].enter(|| Replica::start(server, logs[0].clone(), peers, id))?)
             }
-            None => Database::Standalone(start_standalone(&server, &threads, &logs)?),
+            None => Database::Standalone(cores::start(&server, &threads, &logs)?),
         };
         self.process = Some(Process { threads, logs, database });
         Ok(())
     }
-}
-
-/// Opens the database on the first thread, and a per-core shard on each thread if the process has such shards.
-fn start_standalone(server: &Server, threads: &[Thread], logs: &[Log]) -> Result<Rc<Core>, BoxError> {
-    let primary = threads[0].enter(|| server.open_standalone(&logs[0]))?;
-    for ((name, thread), log) in server.environment.shards.iter().zip(threads).zip(&logs[1..]) {
-        let shard = Server::new(name, &server.environment)?;
-        let core = thread.enter(|| shard.open_standalone(log))?;
-        thread.enter(|| shard.listen(shard.listener(&core, None)));
-    }
-    threads[0].enter(|| server.listen(server.listener(&primary, None)));
-    Ok(primary)
 }

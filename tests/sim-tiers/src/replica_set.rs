@@ -76,6 +76,11 @@ impl ReplicaSet {
         self.peers.as_ref().is_some_and(|peers| peers.is_committing()) && self.leader().is_some()
     }
 
+    /// Returns the number of prepared transactions on the leader.
+    pub fn prepared(&self) -> usize {
+        self.core().map_or(0, |core| core.with_shard(|shard| shard.undecided()))
+    }
+
     /// Returns whether there is a leader with a lease, which all members follow.
     pub fn is_stable(&self) -> bool {
         let mut statuses = self.members.iter().filter_map(Node::replica).map(|replica| replica.status());

@@ -12,6 +12,7 @@ use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 use cairn_sim::world::Violation;
 use cairn_sql_analytics::{Analytics, AnalyticsConfig, ColumnCacheLimits, Threads};
+use cairn_sql_session::ShardCounter;
 use tokio::runtime::Runtime;
 
 pub use self::faults::LeaderFault;
@@ -51,6 +52,10 @@ pub struct Outcome {
     pub commits: u64,
     /// Elections that interrupted a commit.
     pub elections_during_commits: u64,
+    /// Transactions that ran entirely on the core of one per-core shard.
+    pub local_transactions: u64,
+    /// Sessions that such a core handed over to the catalog shard.
+    pub handovers: u64,
 }
 
 /// The result of a run that failed.
@@ -122,6 +127,8 @@ pub fn run(plan: Plan, analytics: &Arc<Analytics>) -> Result<Outcome, Box<Failur
             lines,
             commits: world.commits.get(),
             elections_during_commits: world.elections_during_commits.last(),
+            local_transactions: world.total(ShardCounter::LocalTransactions),
+            handovers: world.total(ShardCounter::Handovers),
         }),
         Some(violation) => {
             // The state may be inconsistent after a panic, so skip the destructors.

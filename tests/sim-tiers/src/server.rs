@@ -11,14 +11,14 @@ use cairn_cluster::{BoxError, Guarded};
 use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{
-    Core, CoreConfig, EngineEntry, LocalFuture, PeerConnection, RemoteTier, ReplicaSetOverview, Services,
-    to_postgres_micros,
+    CatalogSnapshot, Core, CoreConfig, CumulativeStatistics, EngineEntry, LocalFuture, PeerConnection, RemoteTier,
+    ReplicaSetOverview, Services, to_postgres_micros,
 };
 use cairn_sql_wire::{Auth, CancelRegistry, LeaderLease, ListenerContext, Stream, serve};
 use cairn_txn::{CommitLog, Encoded, Engine, EngineError, Engines, NoApplier, Persisted, ReadTask, Shard, ShardConfig};
 use tokio::sync::Notify;
 
-use crate::log::Log;
+use crate::log::{Log, NoLog};
 use crate::net::{Arrivals, Host};
 use crate::raft::Lease;
 use crate::time::{MILLI, SECOND, Time};
@@ -62,6 +62,8 @@ pub struct Server {
     pub name: String,
     /// Its process.
     pub environment: Rc<Environment>,
+    /// The statistics that its primary core and reader cores share.
+    pub statistics: Arc<CumulativeStatistics>,
     engine: Arc<dyn Engine>,
 }
 
@@ -69,7 +71,7 @@ impl Server {
     /// Opens an empty engine.
     pub fn new(name: &str, environment: &Rc<Environment>) -> Result<Self, BoxError> {
         let engine = Arc::new(Memtx::open(MemtxConfig { memory_bytes_max: None }, None, &|_, _| {})?);
-        Ok(Self { name: name.to_owned(), environment: environment.clone(), engine })
+        Ok(Self { name: name.to_owned(), environment: environment.clone(), statistics: Arc::default(), engine })
     }
 
     /// Opens a shard over the engine, which has applied everything up to `start`.
@@ -94,8 +96,8 @@ impl Server {
     /// Opens a core that accepts writes, and spawns its background tasks. They end when the shard stops.
     pub fn open_core(&self, shard: Shard, lease: Option<Lease>) -> Result<Rc<Core>, BoxError> {
         let Environment { world, analytics, clock, .. } = &*self.environment;
-        let kicked = Rc::new(Notify::new());
-        let services = Rc::new(SimServices { environment: self.environment.clone(), kicked: kicked.clone(), lease });
+        let services = self.services(lease);
+        let kicked = services.kicked.clone();
         let core =
             Core::open(self.config(), shard, analytics.clone(), clock.clone(), services, self.environment.seed())?;
         tokio::task::spawn_local(maintain_shard(core.clone(), self.engine.clone(), world.time.clone(), kicked));
@@ -105,8 +107,27 @@ impl Server {
         Ok(core)
     }
 
-    /// Returns the settings of its cores.
-    pub fn config(&self) -> CoreConfig {
+    /// Opens the reader core on which the coordinator of a per-core shard binds statements.
+    pub fn open_reader(&self, catalog: &Arc<CatalogSnapshot>) -> Result<Rc<Core>, BoxError> {
+        let Environment { analytics, clock, .. } = &*self.environment;
+        let (shard, seed) = (self.open_shard(NoLog, Persisted::default()), self.environment.seed());
+        Ok(Core::open_reader(
+            self.config(),
+            shard,
+            catalog,
+            analytics.clone(),
+            clock.clone(),
+            self.services(None),
+            seed,
+        )?)
+    }
+
+    fn services(&self, lease: Option<Lease>) -> Rc<SimServices> {
+        let (environment, statistics) = (self.environment.clone(), self.statistics.clone());
+        Rc::new(SimServices { environment, statistics, kicked: Rc::default(), lease })
+    }
+
+    fn config(&self) -> CoreConfig {
         let Environment { world, clock, shards, .. } = &*self.environment;
         let (tier, far_tiers) = if self.name == COORDINATOR {
             let cold = RemoteTier { clusters: vec![("cold".into(), 1)], ..RemoteTier::named("cold") };
@@ -213,6 +234,7 @@ fn spawn_maintenance(core: &Rc<Core>, world: &World) {
 /// The simulated implementation of the services that sessions need.
 struct SimServices {
     environment: Rc<Environment>,
+    statistics: Arc<CumulativeStatistics>,
     kicked: Rc<Notify>,
     lease: Option<Lease>,
 }
@@ -255,6 +277,10 @@ impl Services for SimServices {
 
     fn has_shard(&self, name: &str) -> bool {
         self.environment.shards.iter().any(|shard| shard == name)
+    }
+
+    fn statistics(&self) -> Arc<CumulativeStatistics> {
+        self.statistics.clone()
     }
 
     fn cluster(&self) -> ReplicaSetOverview {

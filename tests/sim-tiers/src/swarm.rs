@@ -84,6 +84,8 @@ pub enum FaultKind {
     HoldUp,
     /// The leader of a replica set with three members fails, if possible during a commit.
     Leader,
+    /// A participant fails with a prepared transaction, whose decision is delayed until it has recovered.
+    PreparedParticipant,
     /// One core of the coordinator's process is descheduled.
     CorePause,
     /// A replica set joins, or the coordinator restarts with one more core.
@@ -117,9 +119,10 @@ impl Swarm {
             swarm.settles = swarm.settles.max(500 * MILLI);
             swarm.moves = swarm.moves.max(50 * MILLI);
         }
-        swarm.replicates_participants = rng.percent(75);
+        swarm.replicates_participants = rng.percent(60);
         swarm.faults.push((FaultKind::Leader, rng.choose(&[0, 1, 5])));
-        if rng.percent(45) {
+        swarm.faults.push((FaultKind::PreparedParticipant, rng.choose(&[0, 3, 10])));
+        if rng.percent(42) {
             swarm.replicates_primary = rng.percent(75);
             return swarm;
         }

@@ -3,11 +3,13 @@
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 use cairn_sim::trace::Trace;
 use cairn_sim::world::Violation;
+use cairn_sql_session::{ShardCounter, ShardCounters};
 
 use crate::client::{Client, ClientError, OUTDATED, Rows};
 use crate::net::Net;
@@ -36,6 +38,8 @@ pub struct World {
     pub committing: Cell<u64>,
     /// Counts the elections that interrupted a commit. See [`crate::raft::Peers::is_committing`].
     pub elections_during_commits: Count,
+    /// The counters of all per-core shards, including those of crashed processes.
+    pub shard_counters: RefCell<Vec<Arc<ShardCounters>>>,
     trace: RefCell<Trace>,
     violation: RefCell<Option<Violation>>,
 }
@@ -46,7 +50,8 @@ const EXPLAINED: [&str; 7] = ["40001", "40P01", "40003", "55P03", "08000", "57P0
 impl World {
     /// Creates the initial state.
     pub fn new(swarm: Swarm, time: Time, net: Rc<Net>, print: bool) -> Rc<Self> {
-        let (ledger, is_over, commits, committing, elections_during_commits, violation) = Default::default();
+        let (ledger, is_over, commits, committing, elections_during_commits, shard_counters, violation) =
+            Default::default();
         let trace = RefCell::new(Trace::new(print));
         Rc::new(Self {
             swarm,
@@ -57,9 +62,15 @@ impl World {
             commits,
             committing,
             elections_during_commits,
+            shard_counters,
             trace,
             violation,
         })
+    }
+
+    /// Returns the sum of a counter over all per-core shards.
+    pub fn total(&self, counter: ShardCounter) -> u64 {
+        self.shard_counters.borrow().iter().map(|shard| shard.get(counter)).sum()
     }
 
     /// Adds a line to the trace.

@@ -9,6 +9,7 @@ use crate::pipe::HoldUp;
 use crate::replica_set::ReplicaSet;
 use crate::swarm::FaultKind;
 use crate::time::{MILLI, SECOND};
+use crate::world::COORDINATOR;
 
 /// Faults stop after this simulated time for each commit that the run should have.
 const TIME_PER_COMMIT: u64 = 300 * MILLI;
@@ -111,6 +112,7 @@ impl Run {
                 self.crash_some(place);
             }
             FaultKind::Leader => self.interrupt_commit(),
+            FaultKind::PreparedParticipant => self.fail_prepared_participant(),
             FaultKind::CorePause => self.pause_core(),
             FaultKind::Stall => self.stall_one(),
             FaultKind::Cut => self.world.net.cut_one(),
@@ -197,6 +199,29 @@ impl Run {
             self.world.trace(format_args!("the partition of {} ends", host.name));
             host.is_partitioned.set(false);
         }
+    }
+
+    /// Stalls the coordinator's log during a two-phase commit, and replaces a participant that has prepared. Only the
+    /// locks that its successor restores then protect the transaction from other clients.
+    fn fail_prepared_participant(&mut self) {
+        let limit = self.world.commits.get() + 10;
+        self.run_at_most(SECOND, |run| run.sets[0].prepared() > 0 || run.world.commits.get() >= limit);
+        let round_trip = 4 * self.world.swarm.messages.most + 2 * self.world.swarm.writes.most;
+        let stall = 10 * round_trip + 300 * MILLI;
+        self.stall(COORDINATOR, stall);
+        self.run_for_commits(round_trip + 20 * MILLI, 5);
+        let prepared: Vec<usize> = (1..self.sets.len()).filter(|place| self.sets[*place].prepared() > 0).collect();
+        if prepared.is_empty() {
+            return;
+        }
+        let place = self.rng.choose(&prepared);
+        if let [standalone] = &mut self.sets[place].members[..] {
+            standalone.crash(&self.world, &mut self.rng);
+            self.start(place);
+        } else {
+            self.fail_leader(&self.sets[place].name.clone(), LeaderFault::Transfer);
+        }
+        self.run_for_commits(stall, 10);
     }
 
     /// Deschedules one core of the coordinator's process while the others continue.

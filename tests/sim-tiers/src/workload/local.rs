@@ -18,6 +18,9 @@ pub(super) async fn step(mut txn: TxnContext<'_>, rng: &mut SimRng) -> Option<()
     let began = txn.world.time.now();
     // A client mostly uses one list, so that its connection stays on one core.
     let own = if rng.percent(70) { txn.who as u8 % LISTS + 1 } else { any_list(rng) };
+    if rng.percent(3) {
+        txn.ask(&format!("set cairn.handover_position = {}", rng.between(0, 4))).await?;
+    }
     if rng.percent(20) {
         let (text, request) = read_or_append(&txn, own, rng);
         let (outcome, rows) = txn.commit(&text).await?;

@@ -14,6 +14,7 @@ mod travel;
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SimRng;
 use cairn_serial::Observed;
 use cairn_sim::chance::Chance;
@@ -142,17 +143,22 @@ impl Workload {
 
 /// Runs a client until the run ends. Client 0 only audits the bank, slowly, and exits if the run has no bank.
 pub async fn live(world: Rc<World>, who: u64, mut rng: SimRng) {
-    let (mut client, mut failures) = (None, 0);
+    let (mut client, mut failures, mut seed) = (None, 0, 0);
     while !world.is_over.get() && (who > 0 || has(&world, Workload::Bank)) {
         if client.is_none() {
             client = world.connect(&mut rng).await;
         }
+        // Like an application, a client often repeats a transaction that has failed.
+        if failures == 0 || rng.percent(40) {
+            seed = rng.next_u64();
+        }
+        let mut choices = SimRng::new(seed);
         let weights = world.swarm.workloads.iter().map(|(_, weight)| *weight);
-        let place = rng.weighted(weights).unwrap_or(0);
+        let place = choices.weighted(weights).unwrap_or(0);
         let txn = TxnContext { world: &world, who, client: &mut client, allowed: "" };
         let done = match who {
             0 => bank::audit_slowly(txn, &mut rng).await,
-            _ => world.swarm.workloads[place].0.step(txn, &mut rng).await,
+            _ => world.swarm.workloads[place].0.step(txn, &mut choices).await,
         };
         // Back off after a failure. With zero network latency, immediate retries would never let time advance.
         failures = if done.is_some() { 0 } else { BACKOFF_DOUBLINGS.min(failures + 1) };

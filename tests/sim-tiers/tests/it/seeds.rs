@@ -15,10 +15,18 @@ fn seeds_pass() {
         panic!("{failure}\nto reproduce: make sim-tiers SEED={}", failure.seed);
     }
     assert!(report.commits > 0);
+    // A few seeds, as when one is repeated, need not contain these events.
+    if count >= 24 {
+        assert!(report.seeds_with_election >= count / 4 && report.seeds_with_handover >= count / 4, "{report:?}");
+        assert!(report.local_transactions > 0);
+    }
 }
 
 #[test]
 fn runs_are_deterministic() {
-    let run = || alone(Plan { seed: 1, print: false }).unwrap_or_else(|failure| panic!("{failure}"));
-    assert_eq!(run(), run());
+    let run = |seed| alone(Plan { seed, print: false }).unwrap_or_else(|failure| panic!("{failure}"));
+    let outcomes: Vec<_> = (1..=6).map(run).collect();
+    assert_eq!(outcomes, (1..=6).map(run).collect::<Vec<_>>());
+    assert!(outcomes.iter().any(|outcome| outcome.elections_during_commits > 0));
+    assert!(outcomes.iter().any(|outcome| outcome.handovers > 0));
 }
