@@ -25,7 +25,7 @@ pub async fn all(world: Rc<World>) -> Result<(), ClientError> {
             world.trace(format_args!("current and target buckets: {}", words(&shares)));
             said = shares;
         }
-        world.time.sleep(100 * MILLI).await;
+        world.time.sleep(SECOND).await;
     }
     for cluster in clusters(&mut home).await? {
         let looked = nothing_is_prepared(&world, &cluster).await;

@@ -86,10 +86,14 @@ fn bugs(only: &[&str]) -> ExitCode {
         let report = campaign(0..SEEDS_MAX, threads, false, &|_| {});
         switch(None);
         match report.failures.first_key_value() {
-            Some((seed, failure)) => println!("{fault:?}: {} after {} seeds", failure.violation.check, seed + 1),
+            Some((&seed, failure)) if alone(Plan { seed, print: false }).is_ok() => {
+                println!("{fault:?}: {} after {} seeds", failure.violation.check, seed + 1);
+                continue;
+            }
+            Some((seed, _)) => println!("{fault:?}: seed {seed} also fails without the bug"),
             None => println!("{fault:?}: not detected"),
         }
-        escaped |= report.failures.is_empty();
+        escaped = true;
     }
     if escaped { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }

@@ -176,11 +176,15 @@ impl Run {
     fn play(&mut self) {
         self.world.trace(format_args!("{:?}", self.world.swarm));
         self.prepare();
-        let clients = Rc::new(Cell::new(self.world.swarm.clients + 1));
-        for who in 0..=self.world.swarm.clients {
+        let clients = Rc::new(Cell::new(self.world.swarm.clients + 2));
+        for who in 0..clients.get() {
             let (world, rng, clients) = (self.world.clone(), self.rng.split(), clients.clone());
             self.clients.spawn(async move {
-                workload::live(world, who, rng).await;
+                if who <= world.swarm.clients {
+                    workload::live(world, who, rng).await;
+                } else {
+                    workload::read_after_commits(world, who).await;
+                }
                 clients.set(clients.get() - 1);
             });
         }

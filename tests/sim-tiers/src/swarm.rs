@@ -116,6 +116,7 @@ impl Swarm {
         // Most runs are short and poll less often, because an election takes seconds of simulated time.
         if rng.percent(85) {
             swarm.commits = 24;
+            swarm.rows_moved = swarm.rows_moved.max(5);
             swarm.settles = swarm.settles.max(500 * MILLI);
             swarm.moves = swarm.moves.max(50 * MILLI);
         }
@@ -124,17 +125,24 @@ impl Swarm {
         swarm.faults.push((FaultKind::PreparedParticipant, rng.choose(&[0, 3, 10])));
         if rng.percent(42) {
             swarm.replicates_primary = rng.percent(75);
+            if swarm.replicates_primary && rng.percent(35) {
+                swarm.require_lists();
+            }
             return swarm;
         }
         // Only a standalone server can have per-core shards.
         (swarm.cores, swarm.clusters) = (rng.choose(&[2, 2, 3]), 0);
         swarm.faults.push((FaultKind::CorePause, rng.choose(&[0, 3, 10])));
-        // `Local` uses the tables of `Append`.
-        if !swarm.workloads.iter().any(|(workload, _)| *workload == Workload::Append) {
-            swarm.workloads[0].0 = Workload::Append;
-        }
+        swarm.require_lists();
         swarm.workloads.push((Workload::Local, rng.choose(&[3, 10, 20])));
         swarm
+    }
+
+    /// Makes `Append` one of the workloads. It detects stale reads, and `Local` uses its tables.
+    fn require_lists(&mut self) {
+        if !self.workloads.iter().any(|(workload, _)| *workload == Workload::Append) {
+            self.workloads[0].0 = Workload::Append;
+        }
     }
 
     /// Draws a configuration in which every replica set is one process with one core.

@@ -128,7 +128,7 @@ impl World {
     /// others wait for it, so that two leaders have clients at once. Returns `None` if clients must stop.
     pub async fn connect(&self, rng: &mut SimRng) -> Option<Client> {
         while !self.is_over.get() {
-            let patience = rng.choose(&[None, Some(100 * MILLI)]);
+            let patience = rng.percent(75).then_some(100 * MILLI);
             if let Ok(client) = Client::open(&self.net, COORDINATOR, self.swarm.database, patience).await {
                 return Some(client);
             }

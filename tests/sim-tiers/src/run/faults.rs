@@ -160,14 +160,19 @@ impl Run {
         if replicated.is_empty() {
             return;
         }
-        let (preferred, commits) = (self.rng.choose(&replicated), self.world.commits.get());
+        // The first is usually the primary replica set, which takes part in every transaction.
+        let preferred = if self.rng.percent(40) { replicated[0] } else { self.rng.choose(&replicated) };
+        let commits = self.world.commits.get();
         let has_waited = |run: &Self, most: u64| run.world.commits.get() >= commits + most;
         self.run_at_most(SECOND, |run| run.sets[preferred].is_committing() || has_waited(run, 5));
         self.run_at_most(ELECTION_MAX, |run| {
             run.sets.iter().any(ReplicaSet::is_committing) || has_waited(run, run.world.swarm.commits)
         });
         let place = [preferred].into_iter().chain(replicated).find(|place| self.sets[*place].is_committing());
-        let (name, fault) = (self.sets[place.unwrap_or(preferred)].name.clone(), self.rng.choose(&LeaderFault::ALL));
+        let name = self.sets[place.unwrap_or(preferred)].name.clone();
+        // Only this fault lets two leaders serve clients for long.
+        let fault =
+            if self.rng.percent(20) { LeaderFault::PauseAndPartition } else { self.rng.choose(&LeaderFault::ALL) };
         self.fail_leader(&name, fault);
     }
 

@@ -44,6 +44,15 @@ pub(super) fn number(table: usize, id: u8) -> u8 {
     table as u8 * LISTS + id
 }
 
+/// The inverse of [`number`].
+pub(super) fn list_of(number: u8) -> (usize, u8) {
+    (((number - 1) / LISTS).into(), (number - 1) % LISTS + 1)
+}
+
+pub(super) fn read(table: usize, id: u8) -> (String, Request) {
+    (format!("select id, v from list_{} where id = {id}", PLACES[table].0), Request::Look(table, 1))
+}
+
 pub(super) fn request(txn: &TxnContext<'_>, writes: bool, rng: &mut SimRng) -> (String, Request) {
     let (table, id) = (rng.place(PLACES.len()), rng.between(1, LISTS.into()) as u8);
     let name = PLACES[table].0;
@@ -115,11 +124,14 @@ pub(super) fn record(
         CommitStatus::Committed => (txn.world.time.now(), &ledger.observed),
         CommitStatus::Unknown => (UNANSWERED, &ledger.in_doubt),
     };
-    let mut operations = Vec::new();
+    let (mut operations, mut appended) = (Vec::new(), Vec::new());
     for (request, rows) in done {
         match request {
             Request::Append(_, new) if taken_back.contains(&new) => {}
-            Request::Append(list, new) => operations.push(Operation::Append(list, new)),
+            Request::Append(list, new) => {
+                operations.push(Operation::Append(list, new));
+                appended.push(list);
+            }
             Request::Look(table, count) => {
                 if outcome == CommitStatus::Committed && rows.len() != count {
                     txn.world.violate("append", format!("{} of {count} lists in list_{}", rows.len(), PLACES[table].0));
@@ -127,6 +139,10 @@ pub(super) fn record(
                 operations.extend(rows.iter().map(|row| seen(table, row, taken_back)));
             }
         }
+    }
+    if outcome == CommitStatus::Committed && !appended.is_empty() {
+        ledger.last_appended.replace(appended);
+        ledger.acknowledged.notify_one();
     }
     book.borrow_mut().push(Observed { number: ledger.numbers.next(), record: 0, began, answered, operations });
 }

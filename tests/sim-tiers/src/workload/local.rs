@@ -5,14 +5,9 @@
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 
-use super::append::{LISTS, Request, number, record, request};
-use super::{PLACES, add_unpreparable_work, think};
+use super::append::{LISTS, Request, number, read, record, request};
+use super::{GLOBAL, SHARDED, add_unpreparable_work, think};
 use crate::txn::{CommitStatus, TxnContext};
-
-/// The index of the sharded table in [`PLACES`].
-const SHARDED: usize = 2;
-/// The index of the global table.
-const GLOBAL: usize = 3;
 
 pub(super) async fn step(mut txn: TxnContext<'_>, rng: &mut SimRng) -> Option<()> {
     let began = txn.world.time.now();
@@ -67,10 +62,6 @@ pub(super) async fn step(mut txn: TxnContext<'_>, rng: &mut SimRng) -> Option<()
 
 fn any_list(rng: &mut SimRng) -> u8 {
     rng.between(1, LISTS.into()) as u8
-}
-
-fn read(table: usize, id: u8) -> (String, Request) {
-    (format!("select id, v from list_{} where id = {id}", PLACES[table].0), Request::Look(table, 1))
 }
 
 fn read_or_append(txn: &TxnContext<'_>, id: u8, rng: &mut SimRng) -> (String, Request) {

@@ -8,6 +8,7 @@ mod local;
 mod migrate;
 mod order;
 mod people;
+mod recency;
 mod tickets;
 mod travel;
 
@@ -18,7 +19,9 @@ use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SimRng;
 use cairn_serial::Observed;
 use cairn_sim::chance::Chance;
+use tokio::sync::Notify;
 
+pub use self::recency::read_after_commits;
 use crate::client::Rows;
 use crate::time::MILLI;
 use crate::txn::TxnContext;
@@ -59,6 +62,10 @@ pub struct Ledger {
     pub numbers: Count,
     /// Committed list transactions.
     pub observed: RefCell<Vec<Observed>>,
+    /// The lists to which the last acknowledged writer has appended.
+    pub last_appended: RefCell<Vec<u8>>,
+    /// Signals a change of `last_appended`.
+    pub acknowledged: Notify,
     /// List transactions with an unknown outcome.
     pub in_doubt: RefCell<Vec<Observed>>,
     /// Numbers of tickets whose transactions have committed.
@@ -72,6 +79,11 @@ pub const PLACES: [(&str, &str); 4] = [
     ("hot", "distributed by (id) in tier hot"),
     ("all", "distributed globally"),
 ];
+
+/// The index of the sharded table in [`PLACES`].
+const SHARDED: usize = 2;
+/// The index of the global table.
+const GLOBAL: usize = 3;
 
 impl Workload {
     /// The workloads that have their own tables.

@@ -3,14 +3,31 @@
 
 use std::process::Command;
 
-const FREQUENT: [&str; 3] = ["CountBeforeAllPromise", "ForgetTooEarly", "ReadOldNews"];
-
 /// Runs the program, because a bug is switched on for a whole process.
-#[test]
-fn frequent_bugs_are_detected() {
-    let output = Command::new(env!("CARGO_BIN_EXE_sim-tiers")).arg("bugs").args(FREQUENT).output().expect("sim-tiers");
+fn assert_detected(bugs: &[&str]) {
+    let output = Command::new(env!("CARGO_BIN_EXE_sim-tiers")).arg("bugs").args(bugs).output().expect("sim-tiers");
     let report = String::from_utf8_lossy(&output.stdout);
     println!("{report}");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert_eq!(report.lines().filter(|line| line.ends_with(" seeds")).count(), FREQUENT.len());
+    assert_eq!(report.lines().filter(|line| line.ends_with(" seeds")).count(), bugs.len());
+}
+
+#[test]
+fn frequent_bugs_are_detected() {
+    assert_detected(&["CountBeforeAllPromise", "ForgetTooEarly", "ReadOldNews"]);
+}
+
+#[test]
+fn response_without_a_lease_is_detected() {
+    assert_detected(&["LeaseWithoutQuorum"]);
+}
+
+#[test]
+fn lost_prepared_locks_are_detected() {
+    assert_detected(&["RestartForgetsLocks"]);
+}
+
+#[test]
+fn bugs_in_local_transactions_are_detected() {
+    assert_detected(&["DropParticipant", "IgnoreClosedGate"]);
 }
