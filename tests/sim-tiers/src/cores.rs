@@ -1,5 +1,5 @@
-//! The cores of a standalone server. Each may have a per-core shard with a coordinator, and the first is also the primary
-//! core.
+//! The cores of a standalone server. Each may have a per-core shard with a coordinator, and the first is also the
+//! primary core.
 
 use std::rc::Rc;
 

@@ -1,15 +1,17 @@
 //! # cairn-sim-tiers: deterministic simulation of a sharded cluster
 //!
-//! The production code for sessions, distributed commit, rebalancing and in-doubt resolution runs unchanged. Time,
-//! connections, logs and randomness are simulated on one thread and derived from one seed.
+//! The production code for sessions, local transactions, distributed commit, rebalancing, in-doubt resolution and Raft
+//! runs unchanged. Time, threads, connections, logs and randomness are simulated on one thread and derived from one
+//! seed.
 //!
 //! ```text
-//!   clients ---- pipes ----> home: Core ---- pipes ----> cold: Core,  hot/1: Core,  hot/2: Core, ...
-//!                             | log                        | log        | log         | log
-//!   faults: processes crash and restart, connections break, logs stall, replica sets join and leave
+//!   clients ---- pipes ----> home ---- pipes ----> cold,  hot/1,  hot/2, ...
+//!
+//!   each of them:  one standalone server, or three members of a Raft group
+//!   or else:       hot/1, hot/2, ... are per-core shards in the process of home, each with a coordinator
 //! ```
 //!
-//! `home` is the primary replica set, which coordinates all transactions.
+//! `home` is the primary replica set, which coordinates all transactions that use several shards.
 //!
 //! **Invariants.**
 //!
@@ -18,11 +20,11 @@
 //! - After the faults stop, every row reaches its replica set and no session stays blocked.
 //!
 //! **Reading order.** [`swarm`] (a run's random configuration), [`run`] (the scheduler and fault injection),
-//! [`workload`] (clients and their invariants), [`check`] (final checks). They build on [`node`] (one replica set),
-//! [`log`], [`net`], [`pipe`] and [`time`].
+//! [`workload`] (clients and their invariants), [`check`] (final checks). They build on [`replica_set`], [`node`] (one
+//! instance), [`raft`], [`cores`] and [`server`], and those on [`thread`], [`log`], [`net`], [`pipe`] and [`time`].
 //!
-//! **Not covered.** Followers and leader changes (see `cairn_sim::cluster`), engines other than memtx, and servers with
-//! several cores.
+//! **Not covered.** Raft snapshots and membership changes (see `cairn_sim::cluster`), follower reads, engines other
+//! than memtx, and races between cores within one poll of a task.
 
 pub mod campaign;
 pub mod check;

@@ -2,7 +2,7 @@
 
 mod faults;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
@@ -26,7 +26,7 @@ use crate::thread::Thread;
 use crate::time::{MILLI, SECOND, Time};
 use crate::txn::TxnContext;
 use crate::workload;
-use crate::world::{COORDINATOR, World};
+use crate::world::{COORDINATOR, Count, World};
 
 /// Time limit for the cluster to converge after the faults stop. Draining two replica sets one row at a time over a
 /// slow network takes 150 s.
@@ -160,6 +160,8 @@ pub struct Run {
     /// The primary replica set, `cold`, and the remote replica sets of the tier `hot`.
     sets: Vec<ReplicaSet>,
     clients: Thread,
+    clients_started: u64,
+    clients_finished: Rc<Count>,
     rng: SimRng,
     instances: u64,
 }
@@ -170,27 +172,29 @@ impl Run {
         let net = Net::new(time.clone(), swarm.messages, rng.split());
         let world = World::new(swarm, time, net, print);
         let sets = vec![ReplicaSet::new(COORDINATOR, &world), ReplicaSet::new("cold", &world)];
-        Self { world, analytics, sets, clients: Thread::default(), rng, instances: 0 }
+        Self {
+            world,
+            analytics,
+            sets,
+            clients: Thread::default(),
+            clients_started: 0,
+            clients_finished: Rc::default(),
+            rng,
+            instances: 0,
+        }
     }
 
     fn play(&mut self) {
         self.world.trace(format_args!("{:?}", self.world.swarm));
         self.prepare();
-        let clients = Rc::new(Cell::new(self.world.swarm.clients + 2));
-        for who in 0..clients.get() {
-            let (world, rng, clients) = (self.world.clone(), self.rng.split(), clients.clone());
-            self.clients.spawn(async move {
-                if who <= world.swarm.clients {
-                    workload::live(world, who, rng).await;
-                } else {
-                    workload::read_after_commits(world, who).await;
-                }
-                clients.set(clients.get() - 1);
-            });
+        for _ in 0..=self.world.swarm.clients {
+            let rng = self.rng.split();
+            self.spawn_client(|world, who| workload::live(world, who, rng));
         }
+        self.spawn_client(workload::probes::read_after_commits);
         let all_arrived = self.inject_faults();
         self.world.is_over.set(true);
-        if !self.run_until(|_| clients.get() == 0) {
+        if !self.run_until(|run| run.clients_finished.last() == run.clients_started) {
             let clusters = self.sets.iter().flat_map(ReplicaSet::shard_names).collect();
             self.wait_for(check::trace_busy_sessions(self.world.clone(), clusters));
             return self.world.violate("live", "the clients did not finish");
@@ -201,6 +205,16 @@ impl Run {
         if self.world.violation().is_none() {
             self.rest();
         }
+    }
+
+    /// Starts a client with the next number. The final checks wait for it.
+    fn spawn_client<F: Future + 'static>(&mut self, client: impl FnOnce(Rc<World>, u64) -> F) {
+        let (work, finished) = (client(self.world.clone(), self.clients_started), self.clients_finished.clone());
+        self.clients_started += 1;
+        self.clients.spawn(async move {
+            work.await;
+            finished.next();
+        });
     }
 
     /// Starts the initial replica sets and creates all tables.

@@ -9,10 +9,13 @@ use crate::pipe::HoldUp;
 use crate::replica_set::ReplicaSet;
 use crate::swarm::FaultKind;
 use crate::time::{MILLI, SECOND};
+use crate::workload::{Workload, has, probes};
 use crate::world::COORDINATOR;
 
 /// Faults stop after this simulated time for each commit that the run should have.
 const TIME_PER_COMMIT: u64 = 300 * MILLI;
+/// Every run has at least this many random faults.
+const FAULTS_MIN: u64 = 3;
 /// Maximum delay of a request.
 const REQUEST_DELAY_MAX: u64 = 2 * SECOND;
 /// Maximum duration of a log stall.
@@ -74,18 +77,15 @@ impl Run {
             required.insert(self.rng.place(2), FaultKind::Join);
         }
         for kind in required {
-            let (calm, commits) =
-                (self.world.swarm.calm.draw(&mut self.rng), self.rng.between(1, self.world.swarm.commits / 3));
-            self.run_for_commits(calm, commits);
+            self.run_between_faults();
             self.inject(kind);
         }
         // If faults come faster than responses, more of them show nothing new.
-        for _ in 0..self.world.swarm.commits / 2 {
-            if is_done(self) {
+        for number in 0..self.world.swarm.commits / 2 {
+            if number >= FAULTS_MIN && is_done(self) {
                 break;
             }
-            let calm = self.world.swarm.calm.draw(&mut self.rng);
-            self.run_at_most(calm, is_done);
+            self.run_between_faults();
             if let Some(place) = self.rng.weighted(self.world.swarm.faults.iter().map(|(_, weight)| *weight)) {
                 self.inject(self.world.swarm.faults[place].0);
             }
@@ -95,6 +95,12 @@ impl Run {
         let delays = self.world.swarm.faults.iter().any(|(kind, weight)| *kind == FaultKind::HoldUp && *weight > 0);
         let outages = self.sets.iter().flat_map(|set| &set.members).map(|node| node.host.offline_until.get());
         outages.fold(self.world.time.now(), u64::max) + if delays { REQUEST_DELAY_MAX } else { 0 }
+    }
+
+    fn run_between_faults(&mut self) {
+        let (calm, commits) =
+            (self.world.swarm.calm.draw(&mut self.rng), self.rng.between(1, self.world.swarm.commits / 4));
+        self.run_for_commits(calm, commits);
     }
 
     /// Runs the simulation until `commits` more transactions have committed, for at most `nanos`.
@@ -194,6 +200,7 @@ impl Run {
         }
         self.run_at_most(ELECTION_MAX, |run| run.sets[place].term() > term);
         if host.is_paused.get() {
+            self.probe(place);
             let commits = self.rng.between(0, 10);
             self.run_for_commits(ELECTION_MAX, commits);
             self.world.trace(format_args!("{} resumes", host.name));
@@ -209,10 +216,16 @@ impl Run {
     /// Stalls the coordinator's log during a two-phase commit, and replaces a participant that has prepared. Only the
     /// locks that its successor restores then protect the transaction from other clients.
     fn fail_prepared_participant(&mut self) {
-        let limit = self.world.commits.get() + 10;
-        self.run_at_most(SECOND, |run| run.sets[0].prepared() > 0 || run.world.commits.get() >= limit);
+        if has(&self.world, Workload::Append) {
+            self.spawn_client(probes::append_in_all_tiers);
+        }
+        let (limit, before) = (self.world.commits.get() + 10, self.sets[0].prepared());
+        self.run_at_most(SECOND, |run| run.sets[0].prepared() > before || run.world.commits.get() >= limit);
+        if self.sets[0].prepared() <= before {
+            return;
+        }
         let round_trip = 4 * self.world.swarm.messages.most + 2 * self.world.swarm.writes.most;
-        let stall = 10 * round_trip + 300 * MILLI;
+        let stall = 20 * round_trip + 300 * MILLI;
         self.stall(COORDINATOR, stall);
         self.run_for_commits(round_trip + 20 * MILLI, 5);
         let prepared: Vec<usize> = (1..self.sets.len()).filter(|place| self.sets[*place].prepared() > 0).collect();
@@ -220,13 +233,32 @@ impl Run {
             return;
         }
         let place = self.rng.choose(&prepared);
+        if self.rng.percent(25) {
+            return self.lose_decision(place, stall);
+        }
         if let [standalone] = &mut self.sets[place].members[..] {
             standalone.crash(&self.world, &mut self.rng);
             self.start(place);
         } else {
             self.fail_leader(&self.sets[place].name.clone(), LeaderFault::Transfer);
         }
+        self.probe(place);
         self.run_for_commits(stall, 10);
+    }
+
+    /// Makes a participant lose the decision that it receives after `delay`. It crashes only after the resolver
+    /// has had a chance to delete the coordinator's decision record.
+    fn lose_decision(&mut self, place: usize, delay: u64) {
+        let (name, time) = (self.sets[place].name.clone(), delay + 2 * self.world.swarm.settles);
+        self.stall(&name, time + 1);
+        self.run_for_commits(time, self.world.swarm.commits);
+        self.restart(&name);
+    }
+
+    /// Starts a client that writes on a replica set whose leader has just changed.
+    fn probe(&mut self, place: usize) {
+        let name = self.sets[place].name.clone();
+        self.spawn_client(|world, who| probes::append_on(world, who, name));
     }
 
     /// Deschedules one core of the coordinator's process while the others continue.

@@ -40,7 +40,7 @@ pub(super) async fn prepare(mut txn: TxnContext<'_>) -> Option<()> {
 }
 
 /// The number of a list in the history.
-pub(super) fn number(table: usize, id: u8) -> u8 {
+fn number(table: usize, id: u8) -> u8 {
     table as u8 * LISTS + id
 }
 
@@ -51,6 +51,11 @@ pub(super) fn list_of(number: u8) -> (usize, u8) {
 
 pub(super) fn read(table: usize, id: u8) -> (String, Request) {
     (format!("select id, v from list_{} where id = {id}", PLACES[table].0), Request::Look(table, 1))
+}
+
+pub(super) fn append(txn: &TxnContext<'_>, table: usize, id: u8) -> (String, Request) {
+    let (name, new) = (PLACES[table].0, txn.world.ledger.numbers.next());
+    (format!("update list_{name} set v = v || ',{new}' where id = {id}"), Request::Append(number(table, id), new))
 }
 
 pub(super) fn request(txn: &TxnContext<'_>, writes: bool, rng: &mut SimRng) -> (String, Request) {

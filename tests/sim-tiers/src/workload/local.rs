@@ -5,7 +5,7 @@
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 
-use super::append::{LISTS, Request, number, read, record, request};
+use super::append::{LISTS, Request, append, read, record, request};
 use super::{GLOBAL, SHARDED, add_unpreparable_work, think};
 use crate::txn::{CommitStatus, TxnContext};
 
@@ -65,9 +65,5 @@ fn any_list(rng: &mut SimRng) -> u8 {
 }
 
 fn read_or_append(txn: &TxnContext<'_>, id: u8, rng: &mut SimRng) -> (String, Request) {
-    if rng.percent(50) {
-        return read(SHARDED, id);
-    }
-    let new = txn.world.ledger.numbers.next();
-    (format!("update list_hot set v = v || ',{new}' where id = {id}"), Request::Append(number(SHARDED, id), new))
+    if rng.percent(50) { read(SHARDED, id) } else { append(txn, SHARDED, id) }
 }

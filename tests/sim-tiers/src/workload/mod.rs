@@ -8,7 +8,7 @@ mod local;
 mod migrate;
 mod order;
 mod people;
-mod recency;
+pub mod probes;
 mod tickets;
 mod travel;
 
@@ -21,7 +21,6 @@ use cairn_serial::Observed;
 use cairn_sim::chance::Chance;
 use tokio::sync::Notify;
 
-pub use self::recency::read_after_commits;
 use crate::client::Rows;
 use crate::time::MILLI;
 use crate::txn::TxnContext;

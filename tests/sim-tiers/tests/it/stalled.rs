@@ -8,6 +8,7 @@ use cairn_sim_tiers::run::Run;
 use cairn_sim_tiers::swarm::Swarm;
 use cairn_sim_tiers::time::{MILLI, SECOND};
 use cairn_sim_tiers::world::{COORDINATOR, World, words};
+use cairn_sql_session::ShardCounter;
 
 /// Long enough for any statement that does not need the stalled log.
 const TIMEOUT: u64 = 100 * MILLI;
@@ -88,4 +89,33 @@ fn later_reader_sees_what_an_earlier_one_saw() {
         // earlier one missed on other replica sets.
         assert_eq!(say(run, &["select n from t where id = 1"]), None);
     });
+}
+
+#[test]
+fn reader_that_leaves_its_core_does_not_commit_a_lost_row() {
+    const BEGIN: &str = "begin isolation level read committed";
+    const READ: &str = "select n from t where id = 1";
+    for reader in [
+        &[BEGIN, READ, "commit"][..],
+        &[BEGIN, READ, "insert into copy values (1)", "commit"],
+        &[BEGIN, READ, "select n from t where id = 2", "select n from t where id = 3", "commit"],
+    ] {
+        scripted(Swarm { cores: 2, settles: TIMEOUT, ..Swarm::fixed(0, 0, MILLI) }, move |run| {
+            let make = &[
+                "create table t (id int primary key, n int) distributed by (id) in tier hot",
+                "create table copy (n int)",
+                "insert into t values (1, 0), (2, 0), (3, 0)",
+            ];
+            say(run, make).expect("tables");
+            run.run_for(SECOND);
+            let plan = say(run, &["explain select n from t where id = 1"]).expect("a plan");
+            run.stall(if plan[0].contains("hot/1") { "hot/1" } else { "hot/2" }, SECOND);
+            say(run, &["update t set n = 1 where id = 1"]);
+            assert_eq!(say(run, &[BEGIN, READ]), Some(vec![String::new(), "1".to_owned()]));
+            assert!(run.world.total(ShardCounter::ConnectionMoves) > 0);
+            assert_eq!(say(run, reader), None, "{reader:?}");
+            run.restart(COORDINATOR);
+            assert_eq!(say(run, &[READ, "table copy"]), Some(vec!["0".to_owned(), String::new()]), "{reader:?}");
+        });
+    }
 }
