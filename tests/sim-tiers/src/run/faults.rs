@@ -213,11 +213,12 @@ impl Run {
         }
     }
 
-    /// Stalls the coordinator's log during a two-phase commit, and replaces a participant that has prepared. Only the
-    /// locks that its successor restores then protect the transaction from other clients.
+    /// Stalls the coordinator's log during a two-phase commit, and replaces a participant that has prepared. Its
+    /// successor must protect the transaction from other clients until the decision arrives.
     fn fail_prepared_participant(&mut self) {
+        let loses_decision = self.rng.percent(25);
         if has(&self.world, Workload::Append) {
-            self.spawn_client(probes::append_in_all_tiers);
+            self.spawn_client(|world, who| probes::use_all_tiers(world, who, !loses_decision));
         }
         let (limit, before) = (self.world.commits.get() + 10, self.sets[0].prepared());
         self.run_at_most(SECOND, |run| run.sets[0].prepared() > before || run.world.commits.get() >= limit);
@@ -233,7 +234,7 @@ impl Run {
             return;
         }
         let place = self.rng.choose(&prepared);
-        if self.rng.percent(25) {
+        if loses_decision {
             return self.lose_decision(place, stall);
         }
         if let [standalone] = &mut self.sets[place].members[..] {

@@ -79,7 +79,9 @@ pub const PLACES: [(&str, &str); 4] = [
     ("all", "distributed globally"),
 ];
 
-/// The index of the sharded table in [`PLACES`].
+/// The index in [`PLACES`] of the table on the primary replica set.
+const PRIMARY: usize = 0;
+/// The index of the sharded table.
 const SHARDED: usize = 2;
 /// The index of the global table.
 const GLOBAL: usize = 3;

@@ -3,21 +3,27 @@
 
 use std::rc::Rc;
 
-use super::append::{LISTS, append, list_of, read, record};
-use super::{PLACES, SHARDED, Workload, has};
+use super::append::{LISTS, Request, append, list_of, read, record};
+use super::{PLACES, PRIMARY, SHARDED, Workload, has};
 use crate::time::MILLI;
 use crate::txn::{CommitStatus, TxnContext};
 use crate::world::World;
 
-/// Appends to a list in each tier, in one READ COMMITTED transaction. Once it has prepared, only its locks protect it,
-/// whereas a SERIALIZABLE transaction also has its read set.
-pub async fn append_in_all_tiers(world: Rc<World>, who: u64) -> Option<()> {
+/// Appends to a list on the primary replica set, and locks or appends to one in each other tier, at READ COMMITTED.
+/// After a restart, only the restored lock protects a row that a prepared transaction has locked but not written.
+pub async fn use_all_tiers(world: Rc<World>, who: u64, only_locks: bool) -> Option<()> {
     let (mut client, began) = (world.session().await.ok(), world.time.now());
     let mut txn = TxnContext { world: &world, who, client: &mut client, allowed: "" };
     txn.ask("begin isolation level read committed").await?;
     let mut done = Vec::new();
-    for table in 0..=SHARDED {
-        let (text, request) = append(&txn, table, who as u8 % LISTS + 1);
+    let id = who as u8 % LISTS + 1;
+    for table in PRIMARY..=SHARDED {
+        let (text, request) = if only_locks && table != PRIMARY {
+            let (select, request) = read(table, id);
+            (select + " for share", request)
+        } else {
+            append(&txn, table, id)
+        };
         done.push((request, txn.ask(&text).await?));
     }
     let outcome = txn.commit("commit").await?.0;
@@ -25,18 +31,22 @@ pub async fn append_in_all_tiers(world: Rc<World>, who: u64) -> Option<()> {
     Some(())
 }
 
-/// Appends to each list that was created on a replica set's tier, without waiting long for locks.
+/// Appends to each list that was created on a replica set's tier, without waiting long for locks. Then reads
+/// the lists on the primary replica set, which must include the appends of all earlier holders of those locks.
 pub async fn append_on(world: Rc<World>, who: u64, replica_set: String) {
     let table = PLACES.iter().position(|(tier, _)| replica_set.starts_with(tier));
     let Some(table) = table.filter(|_| has(&world, Workload::Append)) else { return };
     let mut client = world.session().await.ok();
     let mut txn = TxnContext { world: &world, who, client: &mut client, allowed: "" };
     txn.ask("set lock_timeout = 20; set default_transaction_isolation = 'read committed'").await;
-    for id in 1..=LISTS {
-        let (began, (text, request)) = (world.time.now(), append(&txn, table, id));
+    let mut statements: Vec<_> = (1..=LISTS).map(|id| append(&txn, table, id)).collect();
+    statements.push(("select id, v from list_home".to_owned(), Request::Look(PRIMARY, LISTS.into())));
+    for (text, request) in statements {
+        let began = world.time.now();
         if let Some((outcome, rows)) = txn.commit(&text).await {
             record(&txn, began, outcome, vec![(request, rows)], &[]);
         }
+        world.time.sleep(1).await;
     }
 }
 
