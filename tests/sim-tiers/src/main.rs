@@ -82,18 +82,23 @@ fn bugs(only: &[&str]) -> ExitCode {
     let mut escaped = false;
     let wanted = |fault: &&Fault| only.is_empty() || only.contains(&format!("{fault:?}").as_str());
     for fault in Fault::TIERS.iter().chain(&FAILOVER).filter(wanted) {
-        switch(Some(*fault));
-        let report = campaign(0..SEEDS_MAX, threads, false, &|_| {});
-        switch(None);
-        match report.failures.first_key_value() {
-            Some((&seed, failure)) if alone(Plan { seed, print: false }).is_ok() => {
-                println!("{fault:?}: {} after {} seeds", failure.violation.check, seed + 1);
-                continue;
+        let mut first = 0;
+        let detected = loop {
+            switch(Some(*fault));
+            let mut report = campaign(first..SEEDS_MAX, threads, false, &|_| {});
+            switch(None);
+            let Some((seed, failure)) = report.failures.pop_first() else { break None };
+            if alone(Plan { seed, print: false }).is_ok() {
+                break Some(failure);
             }
-            Some((seed, _)) => println!("{fault:?}: seed {seed} also fails without the bug"),
+            println!("{fault:?}: skipped seed {seed}, which also fails without the bug");
+            first = seed + 1;
+        };
+        match &detected {
+            Some(failure) => println!("{fault:?}: {} after {} seeds", failure.violation.check, failure.seed + 1),
             None => println!("{fault:?}: not detected"),
         }
-        escaped = true;
+        escaped |= detected.is_none();
     }
     if escaped { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
