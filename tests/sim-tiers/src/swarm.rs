@@ -141,7 +141,7 @@ impl Swarm {
     /// Makes `Append` one of the workloads. It detects stale reads, and `Local` uses its tables.
     fn require_lists(&mut self) {
         if !self.workloads.iter().any(|(workload, _)| *workload == Workload::Append) {
-            self.workloads[0].0 = Workload::Append;
+            self.workloads.push((Workload::Append, 2));
         }
     }
 

@@ -286,7 +286,9 @@ impl Run {
     /// writes that the crash loses.
     fn stall_one(&mut self) {
         let names: Vec<String> = self.sets.iter().flat_map(ReplicaSet::shard_names).collect();
-        let (name, time) = (&names[self.rng.place(names.len())], self.rng.between(MILLI, STALL_MAX));
+        // All other shards depend on the coordinator's log.
+        let name = if self.rng.percent(40) { COORDINATOR } else { &names[self.rng.place(names.len())] };
+        let time = self.rng.between(MILLI, STALL_MAX);
         self.stall(name, time);
         if self.rng.percent(70) {
             self.run_for_commits(time - 1, self.world.swarm.commits / 3);
