@@ -14,7 +14,7 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicI64, AtomicU8};
+use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_base::seam::Clock;
@@ -44,6 +44,7 @@ pub struct CatalogSnapshot {
     /// The gate of the single-shard fast path.
     pub gate: Arc<FastPathGate>,
     published: Mutex<Catalogs>,
+    schema_changes: AtomicU64,
 }
 
 /// The catalogs of all databases, and the shared catalog.
@@ -54,6 +55,13 @@ struct Catalogs {
 }
 
 impl CatalogSnapshot {
+    /// Returns the number of schema changes that have begun. Unlike the watermark's epoch, it does not change when a
+    /// distributed commit suspends the reader cores. A change is counted after it has suspended them.
+    #[inline]
+    pub fn schema_changes(&self) -> u64 {
+        self.schema_changes.load(Ordering::SeqCst)
+    }
+
     fn lock_catalogs(&self) -> MutexGuard<'_, Catalogs> {
         self.published.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -137,6 +145,7 @@ impl Core {
             tide: watermark.clone(),
             gate: self.fast_path_gate.clone(),
             published: Mutex::new(self.current_catalogs()),
+            schema_changes: AtomicU64::new(0),
         });
         // The server calls this once, at startup.
         let _ = self.shared_snapshot.set(catalog_snapshot.clone());
@@ -148,6 +157,7 @@ impl Core {
     pub(crate) fn begin_schema_change(&self) -> Option<SchemaChangeGuard> {
         let catalog_snapshot = self.shared_snapshot.get()?;
         catalog_snapshot.tide.begin_schema_change();
+        catalog_snapshot.schema_changes.fetch_add(1, Ordering::SeqCst);
         Some(SchemaChangeGuard(catalog_snapshot.clone()))
     }
 

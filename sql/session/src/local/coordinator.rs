@@ -1,5 +1,6 @@
 //! The coordinator of one per-core shard.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -19,6 +20,8 @@ pub struct ShardCoordinator {
     pub(super) shard: Rc<ExecCore>,
     pub(super) counters: Arc<ShardCounters>,
     reader_number: usize,
+    /// The number of schema changes before the loaded catalog, and the snapshot at which it was loaded.
+    loaded: Cell<Option<(u64, SnapshotGuard)>>,
 }
 
 impl ShardCoordinator {
@@ -26,7 +29,7 @@ impl ShardCoordinator {
     /// else, and `reader_number` must be its own among those of [`Core::publish_to_readers`].
     pub fn new(name: Arc<str>, shard: &Core, reader: &Core, reader_number: usize) -> Rc<Self> {
         let (core, counters) = (reader.inner.clone(), reader.inner.cumulative.instance().shard(&name));
-        Rc::new(Self { name, core, shard: shard.inner.clone(), counters, reader_number })
+        Rc::new(Self { name, core, shard: shard.inner.clone(), counters, reader_number, loaded: Cell::new(None) })
     }
 
     pub(super) fn reader(&self) -> &FastPathState {
@@ -36,8 +39,8 @@ impl ShardCoordinator {
     /// Returns the version of the loaded catalog, unless a schema change has begun since it was loaded.
     #[inline]
     pub(super) fn current_catalog(&self) -> Option<SnapshotGuard> {
-        let reader = self.reader();
-        reader.snapshot_guard.get().filter(|guard| reader.catalog_snapshot.tide.is_valid(*guard))
+        let (changes, guard) = self.loaded.get()?;
+        (changes == self.reader().catalog_snapshot.schema_changes()).then_some(guard)
     }
 
     /// Loads the catalog if it has changed. Returns `false` during a schema change.
@@ -49,11 +52,26 @@ impl ShardCoordinator {
     #[cold]
     fn load_catalog(&self) -> bool {
         let published = &self.reader().catalog_snapshot;
-        let Some(guard) = published.tide.acquire(self.reader_number) else { return false };
+        // Read first: if the snapshot succeeds, all of these changes have been published.
+        let changes = published.schema_changes();
+        let Some(guard) = self.take_snapshot() else { return false };
         self.core.set_read_snapshot(guard, true, published);
-        // The coordinator never reads the catalog shard's engines.
-        published.tide.release(self.reader_number);
+        self.loaded.set(Some((changes, guard)));
         true
+    }
+
+    /// Renews the guard that a forwarded statement checks, which every distributed commit invalidates.
+    pub(super) fn renew_guard(&self) {
+        if let Some(guard) = self.take_snapshot().filter(|_| self.current_catalog().is_some()) {
+            self.reader().snapshot_guard.set(Some(guard));
+        }
+    }
+
+    /// Returns `None` while reader cores are suspended. The snapshot is not held, because the coordinator never reads
+    /// the catalog shard's engines.
+    fn take_snapshot(&self) -> Option<SnapshotGuard> {
+        let watermark = &self.reader().catalog_snapshot.tide;
+        watermark.acquire(self.reader_number).inspect(|_| watermark.release(self.reader_number))
     }
 
     /// Waits briefly for the gate. Returns whether it is open.

@@ -175,6 +175,7 @@ impl SessionCopy {
         let catalog = self.coordinator.current_catalog().ok_or_else(move_request)?;
         if let Some(shard) = self.other_shard(backend, prepared, params, options)? {
             if is_autocommit && self.count_forward(shard) < AUTOCOMMITS_BEFORE_MOVE {
+                self.coordinator.renew_guard();
                 let done = Box::pin(fast_path::run_fast_path(backend, prepared.clone(), params, options, client)).await;
                 if fast_path::fast_path_outcome(backend) == FastPathOutcome::Answered {
                     self.progress.has_committed = true;

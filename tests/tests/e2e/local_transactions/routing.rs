@@ -171,3 +171,12 @@ fn a_single_shard_block_on_the_catalog_shard_prepares_nothing() {
     let own_write = format!("begin; {}; update rate set percent = 7; select percent from rate", deposit(1));
     assert_eq!(client.ok(&own_write).value(), "7");
 }
+
+#[test]
+fn a_block_stays_local_across_distributed_commits() {
+    let mut shop = Shop::start(2);
+    let mut client = shop.local_block(&deposit(1));
+    shop.admin.ok("update account set n = n + 1 where customer > 1 and id = 3");
+    let counts = shop.count(|| drop(client.ok(&format!("{}; commit", deposit(1)))));
+    assert_eq!(counts, Counts { local: 1, ..NONE });
+}
