@@ -40,7 +40,7 @@ impl Redis {
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--daemonize", "no", "--save", ""]);
         command.args(["--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"]);
         command.args(["--appendonly", if persistence == Persistence::Log { "yes" } else { "no" }]);
-        command.arg("--dir").arg(directory).arg("--logfile").arg(directory.join("redis.log"));
+        command.arg("--dir").arg(directory).args(["--logfile", "redis.log"]);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let process = command.spawn().map_err(BenchError::io("run", Path::new(PROGRAM)))?;
         let mut server = Self { process, port };
