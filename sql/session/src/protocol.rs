@@ -76,7 +76,7 @@ impl Session {
                 activity::report_active(backend, &prepared.text);
                 let options = ResultOptions { formats: &formats, rows_max, describe: false, alone: last };
                 let completed = if is_for_coordinator(backend, &prepared, &params, options) {
-                    match Box::pin(statements::run(backend, &prepared, &params, options, client)).await {
+                    match statements::run(backend, &prepared, &params, options, client).await {
                         Err(Failure::Sql(error)) if is_move_request(&error) => {
                             if let Some(portal) = backend.session_state.get_mut().portals.get_mut(name) {
                                 (portal.params, portal.formats, portal.progress) = (params, formats, PortalState::New);
@@ -214,7 +214,7 @@ pub(crate) async fn run_simple(
     let options = ResultOptions { formats: &formats, rows_max: None, describe: true, alone };
     let mark = client.mark();
     let completed = if is_for_coordinator(backend, &prepared, params, options) {
-        Box::pin(statements::run(backend, &prepared, params, options, client)).await?
+        statements::run(backend, &prepared, params, options, client).await?
     } else if let Some(completed) = try_point_read(backend, &prepared, params, options, client) {
         completed
     } else {

@@ -191,7 +191,7 @@ fn send_session_start(out: &mut Vec<u8>, session: &Session, registration: &Regis
 
 pub(crate) struct Connection {
     pub(crate) buffered: Buffered,
-    session: Session,
+    pub(crate) session: Session,
     /// Set after an error in the extended protocol: messages are skipped until Sync.
     skipping: bool,
     attention: Rc<ResponseSignal>,

@@ -1,13 +1,13 @@
 //! The tasks that run client connections on the cores of per-core shards.
 //!
 //! A connection's original task on the primary core sends it to a coordinator and sleeps. Coordinators pass it among
-//! themselves, and return it when it needs the catalog shard or has ended. Each keeps the idle copy of its session, so
-//! that the next visit opens and prepares nothing.
+//! themselves, and return it when it needs the catalog shard or has ended. Each keeps a task with an idle copy of the
+//! session, so that the next visit opens and prepares nothing.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use cairn_sql_session::{Session, ShardCoordinator};
@@ -108,69 +108,100 @@ pub async fn serve_coordinator(
     attention: Rc<ResponseSignal>,
     CoordinatorInbox(mut requests): CoordinatorInbox,
 ) {
-    let core = Rc::new(CoordinatorCore { coordinator, cancels, attention, idle: RefCell::default() });
+    let idle = Rc::new(IdleCopies::default());
+    let core = Rc::new(CoordinatorCore { coordinator, cancels, attention, idle: Rc::downgrade(&idle) });
     while let Some(request) = requests.recv().await {
         match request {
-            Request::Serve(visit) => drop(tokio::task::spawn_local(core.clone().serve(visit))),
-            Request::Forget(process) => drop(core.idle.borrow_mut().remove(&process)),
+            Request::Serve(visit) => {
+                let copy = idle.borrow_mut().remove(&visit.connection.session.process());
+                match copy {
+                    Some(copy) => drop(copy.send(visit)),
+                    None => drop(tokio::task::spawn_local(core.clone().serve(visit))),
+                }
+            }
+            Request::Forget(process) => drop(idle.borrow_mut().remove(&process)),
         }
     }
 }
+
+/// The tasks of idle copies, by process ID. A task closes its copy when its sender is dropped.
+type IdleCopies = RefCell<BTreeMap<i32, oneshot::Sender<Visit>>>;
 
 struct CoordinatorCore {
     coordinator: Rc<ShardCoordinator>,
     cancels: CancelRegistry,
     attention: Rc<ResponseSignal>,
-    /// The idle copies, by process ID.
-    idle: RefCell<BTreeMap<i32, Box<IdleCopy>>>,
-}
-
-struct IdleCopy {
-    session: Session,
-    /// The shard's registration of the copy's participant, if it still has one.
-    registration: Option<Registration>,
+    idle: Weak<IdleCopies>,
 }
 
 impl CoordinatorCore {
-    async fn serve(self: Rc<Self>, Visit { connection, coordinators, back }: Visit) {
-        let Some((copy, registration)) = self.open_copy(&connection) else {
-            self.coordinator.count_handover();
-            return drop(back.send(connection));
-        };
-        // On failure, dropping `back` reports the lost connection to the original task.
-        let served = Connection::serve_copy(copy, *connection, self.attention.clone()).await;
-        let Ok((copy, mut connection)) = served else { return };
-        if connection.ended.is_none() {
-            self.retire_copy(copy, registration, &mut connection);
+    /// Opens a copy of a session, and serves this visit and the following ones in it.
+    async fn serve(self: Rc<Self>, mut visit: Visit) {
+        let Some((mut copy, mut registration)) = self.open_copy(&visit.connection) else { return self.refuse(visit) };
+        loop {
+            // On failure, dropping the visit reports the lost connection to the original task.
+            let Ok(connection) = copy.serve_copy(visit.connection).await else { return };
+            visit.connection = connection;
+            if visit.connection.ended.is_some() {
+                drop((copy, registration));
+                return visit.send();
+            }
+            let kept = self.release_participant(&mut copy.session, registration, &mut visit.connection);
+            let next = self.register_idle(visit.connection.session.process());
+            visit.send();
+            let Ok(next) = next.await else { return };
+            let Some(kept) = kept.or_else(|| self.cancels.register()) else { return self.refuse(next) };
+            if !self.coordinator.reuse_copy(&next.connection.session, &mut copy.session, kept.process) {
+                return self.refuse(next);
+            }
+            (visit, registration) = (next, kept);
         }
-        Visit { connection, coordinators, back }.send();
     }
 
-    fn open_copy(&self, connection: &MovingConnection) -> Option<(Session, Registration)> {
-        let idle = self.idle.borrow_mut().remove(&connection.session.process());
-        let (idle, registration) = idle.map(|idle| (idle.session, idle.registration)).unzip();
-        let registration = registration.flatten().or_else(|| self.cancels.register())?;
-        Some((self.coordinator.open_copy(&connection.session, idle, registration.process)?, registration))
+    /// Returns a new copy, and the shard's registration of its participant.
+    fn open_copy(&self, connection: &MovingConnection) -> Option<(Connection, Registration)> {
+        let registration = self.cancels.register()?;
+        let copy = self.coordinator.open_copy(&connection.session, None, registration.process)?;
+        Some((Connection::for_copy(copy, self.attention.clone()), registration))
     }
 
-    /// Stores the copy of a session that has left, and serves its participant if the transaction still needs that.
-    fn retire_copy(&self, mut session: Session, registration: Registration, connection: &mut MovingConnection) {
+    /// Returns a connection to the catalog shard without serving it.
+    fn refuse(&self, visit: Visit) {
+        self.coordinator.count_handover();
+        drop(visit.back.send(visit.connection));
+    }
+
+    /// Serves the participant of a departing session in its own task, if the transaction still needs it. Otherwise the
+    /// copy keeps the participant, and this returns its registration.
+    fn release_participant(
+        &self,
+        copy: &mut Session,
+        registration: Registration,
+        connection: &mut MovingConnection,
+    ) -> Option<Registration> {
         let moving = &mut connection.session;
         if moving.destination().is_none() {
             self.coordinator.count_handover();
         }
-        let registration = match session.release_participant(moving, registration.secret, &registration.flag) {
-            None => Some(registration),
-            Some((participant, pipe)) => {
-                let (pipe, attention) = (Stream::Inside(Box::new(pipe)), self.attention.clone());
-                tokio::task::spawn_local(Connection::serve_participant(participant, pipe, registration, attention));
-                None
-            }
+        let Some((participant, pipe)) = copy.release_participant(moving, registration.secret, &registration.flag)
+        else {
+            return Some(registration);
         };
-        let mut idle = self.idle.borrow_mut();
-        if idle.len() == IDLE_COPIES_MAX {
-            idle.pop_first();
+        let (pipe, attention) = (Stream::Inside(Box::new(pipe)), self.attention.clone());
+        tokio::task::spawn_local(Connection::serve_participant(participant, pipe, registration, attention));
+        None
+    }
+
+    /// Returns the channel on which an idle copy receives its session's next visit.
+    fn register_idle(&self, process: i32) -> oneshot::Receiver<Visit> {
+        let (sender, receiver) = oneshot::channel();
+        if let Some(idle) = self.idle.upgrade() {
+            let mut idle = idle.borrow_mut();
+            if idle.len() == IDLE_COPIES_MAX {
+                idle.pop_first();
+            }
+            idle.insert(process, sender);
         }
-        idle.insert(moving.process(), Box::new(IdleCopy { session, registration }));
+        receiver
     }
 }

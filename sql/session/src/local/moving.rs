@@ -56,12 +56,21 @@ impl ShardCoordinator {
         idle: Option<Session>,
         participant: i32,
     ) -> Option<Session> {
+        let mut session = idle.or_else(|| self.new_copy(&moving.original))?;
+        self.reuse_copy(moving, &mut session, participant).then_some(session)
+    }
+
+    /// Like [`Self::open_copy`], but updates the idle copy in place. Returns whether the session can continue in it.
+    pub fn reuse_copy(self: &Rc<Self>, moving: &MovingSession, session: &mut Session, participant: i32) -> bool {
         self.counters.increment(ShardCounter::ConnectionMoves);
-        let original = self.refresh_catalog().then_some(&moving.original)?;
-        let mut session = match idle.filter(|idle| original.has_copy(&idle.backend)) {
-            Some(idle) => idle,
-            None => Session { backend: original.open_copy(&self.core).ok()? },
-        };
+        let original = &moving.original;
+        if !self.refresh_catalog() {
+            return false;
+        }
+        if !original.has_copy(&session.backend) {
+            let Some(copy) = self.new_copy(original) else { return false };
+            *session = copy;
+        }
         let mut copy = session.movement().copy.take().unwrap_or_else(|| {
             let (coordinator, original) = (self.clone(), original.clone());
             Box::new(SessionCopy {
@@ -79,14 +88,20 @@ impl ShardCoordinator {
             copy.participant.iter_mut().for_each(|participant| participant.settings_version = None);
         }
         if copy.participant.is_none() {
-            copy.participant = Some(LocalParticipant::open(self, backend, participant).ok()?);
+            let Ok(opened) = LocalParticipant::open(self, backend, participant) else { return false };
+            copy.participant = Some(opened);
         }
         copy.locks().set_participant(&self.name, participant);
         (copy.progress, copy.forwarded) = (moving.progress, None);
         // Other cores have reported statements since this copy's last one.
         backend.activity.query.borrow_mut().clear();
         session.movement().copy = Some(copy);
-        Some(session)
+        true
+    }
+
+    fn new_copy(&self, original: &BackendImage) -> Option<Session> {
+        let backend = self.refresh_catalog().then(|| original.open_copy(&self.core))?.ok()?;
+        Some(Session { backend })
     }
 
     /// Counts a session that this coordinator has handed over to the catalog shard.

@@ -47,23 +47,26 @@ impl Connection {
         Ok(true)
     }
 
-    /// Serves a connection in a session's copy until it moves on or ends. Also returns the copy, which is then idle.
+    /// Creates the connection of a session's copy, which has a socket only during [`Self::serve_copy`].
+    pub(crate) fn for_copy(copy: Session, attention: Rc<ResponseSignal>) -> Self {
+        Self::new(Buffered::detached(), copy, attention)
+    }
+
+    /// Serves a client in a session's copy until it moves on or ends. The copy is then idle.
     pub(crate) async fn serve_copy(
-        copy: Session,
-        moving: MovingConnection,
-        attention: Rc<ResponseSignal>,
-    ) -> Result<(Session, Box<MovingConnection>), ConnectionError> {
-        let mut connection = Self { keepalive: copy.keepalive(), ..Self::new(Buffered::detached(), copy, attention) };
-        connection.arrive(moving)?;
-        let ended = match connection.run_copy().await {
+        &mut self,
+        moving: Box<MovingConnection>,
+    ) -> Result<Box<MovingConnection>, ConnectionError> {
+        self.keepalive = self.session.keepalive();
+        self.arrive(*moving)?;
+        let ended = match self.run_copy().await {
             Ok(true) => None,
             ended => Some(ended.map(drop)),
         };
         if ended.is_some() {
-            connection.session.statement_failed();
+            self.session.statement_failed();
         }
-        let moving = connection.depart(ended)?;
-        Ok((connection.session, moving))
+        Ok(self.depart(ended)?)
     }
 
     /// Processes messages on a coordinator. Returns `true` if the session must move, and `false` if the client has closed
