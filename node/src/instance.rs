@@ -17,6 +17,7 @@ use tokio::task::{JoinSet, spawn_local};
 
 use crate::applier::Report;
 use crate::backup::Backups;
+use crate::commit_timer::CommitTimer;
 use crate::context::{Context, Primary};
 use crate::engines::Engines;
 use crate::location::Location;
@@ -55,6 +56,8 @@ pub(crate) struct Inputs {
     reports: Reports,
     /// Incoming Raft messages of a cluster member.
     packets: Option<mpsc::Receiver<Packet>>,
+    /// Lets a local log delay commits without spinning.
+    pub(crate) commit_timer: Option<CommitTimer>,
     /// The supervisor of a cluster member.
     pub(crate) supervisor: Option<LocalFuture<Result<RestartNeeded, cairn_cluster::Error>>>,
 }
@@ -102,7 +105,7 @@ impl Instance {
             config,
         });
         let Context { config, storage, .. } = &*context;
-        let mut inputs = Inputs { requests, reports, packets: None, supervisor: None };
+        let mut inputs = Inputs { requests, reports, packets: None, commit_timer: None, supervisor: None };
         let (mode, owner, note): (Mode, Rc<dyn ShardOwner>, _) = match replayed {
             Replayed::Local(shard, note) => {
                 let view = standalone_view(config, client_address, storage.log.clone());
@@ -216,7 +219,14 @@ impl Instance {
                 // With a single processor, spinning would take it from the clients whose commits the group waits for.
                 let (spins, analytics) = (!busy_poll::duration(config.pg_busy_poll).is_zero(), analytics.clone());
                 let may_spin = move || spins && !analytics.uses_idle_cpu();
-                spawn_local(log_driver::drive_local(log, kick, timer, primary.core.clone(), may_spin))
+                spawn_local(log_driver::drive_local(
+                    log,
+                    kick,
+                    timer,
+                    primary.core.clone(),
+                    may_spin,
+                    inputs.commit_timer,
+                ))
             }
             Mode::Replicated(replica, _) => {
                 let packets = inputs.packets.expect("a cluster member receives Raft messages");

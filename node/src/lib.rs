@@ -41,8 +41,8 @@
 //!
 //! 1. The API: `background`, `handle`, `options`, `clients`, `admin_socket`, `bake`, `error`.
 //! 2. Startup and shutdown: `lifecycle`, `location`, `instance`, `recovery`, `context`, `resources`.
-//! 3. Background work: `log_driver`, `applier`, `maintenance`, `checkpoint`, `readers`, `services`, `metrics`,
-//!    `sql_tasks`.
+//! 3. Background work: `log_driver`, `commit_timer`, `applier`, `maintenance`, `checkpoint`, `readers`, `services`,
+//!    `metrics`, `sql_tasks`.
 //! 4. More cores: `cores`, `reader_cores`, `io_offload`, `busy_poll`, `shards`, `shard`.
 //! 5. Configuration of the layers: `engines`, `settings`, `reception`, `tiers`, `machine`.
 
@@ -54,6 +54,7 @@ mod bake;
 mod busy_poll;
 mod checkpoint;
 mod clients;
+mod commit_timer;
 mod context;
 mod cores;
 mod engines;

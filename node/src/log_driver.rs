@@ -18,6 +18,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::Error;
 use crate::applier::Appliers;
+use crate::commit_timer::CommitTimer;
 use crate::metrics::WriteTimer;
 
 /// Interval of background syncs with `durability = os`. It is shorter than PostgreSQL's `wal_writer_delay` of 200 ms,
@@ -72,13 +73,14 @@ pub(crate) fn new_log() -> (Log, Rc<Notify>) {
 
 /// Drives a local WAL: submits the appended records as one group, and reports completed writes to the shard. Completes
 /// only when the WAL has failed, after poisoning the shard. `may_spin` returns whether the core may stay awake to wait
-/// for more commits or for the end of a write.
+/// for more commits or for the end of a write. With a `commit_timer`, the driver waits for more commits without spinning.
 pub(crate) async fn drive_local(
     log: Log,
     kicked: Rc<Notify>,
     mut timer: WriteTimer,
     core: Rc<Core>,
     may_spin: impl Fn() -> bool,
+    mut commit_timer: Option<CommitTimer>,
 ) -> Error {
     let mut delay = CommitDelay::default();
     let wake = match watch(&log) {
@@ -87,17 +89,28 @@ pub(crate) async fn drive_local(
     };
     loop {
         let now = core.monotonic_nanos();
-        delay.set_patient(may_spin());
+        let spins = may_spin();
+        delay.set_patient(spins || commit_timer.is_some());
         let turn = core.with_shard(|shard| log.turn(shard, &mut delay, now));
         timer.observe(&log, || now);
-        match turn {
-            // Sessions run while the group waits for more commits or for the disk.
-            Ok(held) if held || delay.ends_soon(now) => {
-                tokio::task::yield_now().await;
-                continue;
-            }
-            Ok(_) => {}
+        let is_held = match turn {
+            Ok(is_held) => is_held,
             Err(error) => return poison(&core, error.into()),
+        };
+        if is_held && let Some(commit_timer) = &mut commit_timer {
+            tokio::select! {
+                biased;
+                () = kicked.notified() => {}
+                slept = commit_timer.sleep_until(delay.deadline(), now) => if let Err(error) = slept {
+                    return poison(&core, device_error(error));
+                },
+            }
+            continue;
+        }
+        // Sessions run while the group waits for more commits or for the disk.
+        if is_held || spins && delay.ends_soon(now) {
+            tokio::task::yield_now().await;
+            continue;
         }
         match &wake {
             None => kicked.notified().await,

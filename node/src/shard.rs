@@ -10,6 +10,7 @@ use cairn_sql_wire::Stream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use crate::commit_timer::CommitTimer;
 use crate::context::Primary;
 use crate::engines::{self, Engines};
 use crate::instance::Instance;
@@ -65,7 +66,9 @@ pub(crate) async fn run(
         Instance::open(config, engines, &mut location, String::new(), Shards::default(), Plugins::default(), resources)
             .await;
     resources.hold_location(location);
-    let (instance, inputs) = opened?;
+    let (instance, mut inputs) = opened?;
+    // Each shard sees only its share of the commits, so without a delay their groups are small and their syncs many.
+    inputs.commit_timer = Some(CommitTimer::new().map_err(|error| Error::io("cannot create the commit timer", error))?);
     let primary = instance.local_primary().ok_or_else(|| Error::Config("a shard cannot be replicated".to_owned()))?;
     let mut tasks = JoinSet::new();
     let (endpoint, attention) = instance.shard_endpoint(primary, &mut tasks)?;

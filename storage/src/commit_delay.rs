@@ -35,6 +35,8 @@ pub struct CommitDelay {
     came: u64,
     /// When the group first became ready to be written.
     since: Option<u64>,
+    /// The time at which [`Self::holds`] releases the group that it is holding, even if no more commits arrive.
+    deadline: u64,
     /// The number of transactions that did not arrive before the last timeout and are still active.
     late: usize,
     /// When the current write began. `ended` is when the last one completed.
@@ -77,7 +79,7 @@ impl CommitDelay {
     pub fn holds(&mut self, writers: usize, now: u64) -> bool {
         self.late = self.late.min(writers);
         let held = now - *self.since.get_or_insert(now);
-        let too_long = !self.patient || held >= (2 * self.write_nanos).min(HELD_NANOS_MAX);
+        let too_long = !self.patient || held >= self.held_nanos_max();
         if too_long {
             self.late = writers;
         }
@@ -87,12 +89,24 @@ impl CommitDelay {
         } else {
             others >= self.commits
         };
-        if !holds {
+        if holds {
+            let timeout = now - held + self.held_nanos_max();
+            self.deadline = if others > 0 { timeout } else { timeout.min(self.ended + 2 * self.return_nanos) };
+        } else {
             self.since = None;
             self.begun = Some(now);
             self.expected = std::mem::take(&mut self.commits);
         }
         holds
+    }
+
+    /// After [`Self::holds`] has returned `true`, returns when to call it again unless a commit arrives first.
+    pub fn deadline(&self) -> u64 {
+        self.deadline
+    }
+
+    fn held_nanos_max(&self) -> u64 {
+        (2 * self.write_nanos).min(HELD_NANOS_MAX)
     }
 
     /// Returns whether clients of the last write are about to commit again. Between transactions they are not counted
@@ -182,6 +196,21 @@ mod tests {
         assert!(!holds(2, 410));
         assert!(!holds(1, 500), "one of the late has ended");
         assert!(holds(2, 600), "so this one is new");
+    }
+
+    #[test]
+    fn a_group_is_held_exactly_until_its_deadline() {
+        // Without writers, the group waits only for the other client of the previous write.
+        for writers in [0, 2] {
+            let (mut delay, now) = delay(2_000 * US, 500 * US);
+            delay.expected = 2;
+            delay.gathered(1, now);
+            assert!(delay.holds(writers, now));
+            let deadline = delay.deadline();
+            assert!(delay.holds(writers, deadline - 1));
+            assert_eq!(delay.deadline(), deadline);
+            assert!(!delay.holds(writers, deadline));
+        }
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod direct;
 mod eventfd;
 mod portable;
 mod sim;
+mod timerfd;
 mod uring;
 
 #[cfg(test)]
@@ -33,6 +34,7 @@ pub use choose::ChosenDevice;
 pub(crate) use choose::choose;
 pub use portable::PortableDevice;
 pub use sim::{SimDevice, SimGate};
+pub use timerfd::TimerFd;
 pub use uring::UringDevice;
 
 /// A write request.

@@ -180,3 +180,17 @@ fn a_block_stays_local_across_distributed_commits() {
     let counts = shop.count(|| drop(client.ok(&format!("{}; commit", deposit(1)))));
     assert_eq!(counts, Counts { local: 1, ..NONE });
 }
+
+#[test]
+fn the_commit_delay_ends_although_other_blocks_stay_open() {
+    let mut shop = Shop::start(2);
+    let (customer, mut client) = (shop.customers[1], shop.server.connect());
+    let mut open = Vec::new();
+    // A group waits only once for each transaction, so every commit gets a new one.
+    for id in 10..30 {
+        open.push(shop.local_block(&format!("insert into account values ({customer}, {id}, 0)")));
+        let counts = shop.count(|| drop(client.ok(&format!("begin; {}; commit", deposit(customer)))));
+        assert_eq!((counts.local, counts.handovers), (1, 0));
+    }
+    assert_eq!(client.ok(&balance(customer)).text(), "20");
+}
