@@ -351,3 +351,18 @@ fn the_shell_saves_after_a_signal_and_rescues_a_dump_that_it_cannot_write() {
     let rescue = errors.split_once("The data is in \"").and_then(|(_, rest)| rest.split_once('"')).expect(&errors).0;
     assert_eq!(succeeds(&mut cairn(at, &["sql", "--memory", "--dump-file", rescue, "-Atc", "table t"])), "1\n3\n");
 }
+
+#[test]
+fn a_saved_database_loads_although_a_materialized_view_cannot_be_refreshed() {
+    let directory = directory();
+    let run = |sql| outcome(cairn(directory.path(), &SAVED).args(["-Atc", sql]));
+    let schema = r#"create table t as select 2 as n;
+        create materialized view "it's 100% $$ \" as select 10 / n as share from t;
+        create materialized view dependent as table "it's 100% $$ \";
+        create materialized view total as select count(*) from t;
+        insert into t values (0)"#;
+    assert_eq!(run(schema).0, 0);
+    let (code, output, errors) = run("select matviewname, (table total) from pg_matviews where ispopulated");
+    assert_eq!((code, output.as_str()), (0, "total|2\n"), "{errors}");
+    assert!(errors.contains(r#""it's 100% $$ \" failed: division by zero"#), "{errors}");
+}

@@ -241,7 +241,10 @@ impl Dump<'_> {
         if self.contents != Contents::SchemaOnly {
             for refresh in all.iter().filter_map(|entry| entry.refresh.as_deref()) {
                 writer.search_path(path)?;
-                writer.text(&format!("{refresh};\n"))?;
+                match self.scope {
+                    Scope::Server => writer.text(&with_error_as_warning(refresh))?,
+                    Scope::Database | Scope::AllDatabases => writer.text(&format!("{refresh};\n"))?,
+                }
             }
         }
         connection.execute("COMMIT")?;
@@ -425,4 +428,12 @@ impl<'a> Writer<'a> {
         }
         Ok(())
     }
+}
+
+/// Wraps a statement so that its failure does not keep a server from loading its dump. For example, the query of a
+/// materialized view can fail on rows that were written after the last refresh.
+fn with_error_as_warning(statement: &str) -> String {
+    let text = quote_literal(statement);
+    let handler = format!("WHEN OTHERS OR assert_failure THEN RAISE WARNING '% failed: %', {text}, SQLERRM");
+    format!("DO {};\n", quote_literal(&format!("BEGIN EXECUTE {text}; EXCEPTION {handler}; END")))
 }
