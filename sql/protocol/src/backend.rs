@@ -155,14 +155,19 @@ pub fn row_description<'a>(out: &mut Vec<u8>, columns: impl ExactSizeIterator<It
     message(out, b'T', |out| {
         out.extend_from_slice(&(columns.len() as u16).to_be_bytes());
         for column in columns {
-            out.extend(column.name.iter().filter(|byte| **byte != 0));
-            out.push(0);
-            out.extend_from_slice(&column.source.0.to_be_bytes());
-            out.extend_from_slice(&column.source.1.to_be_bytes());
-            out.extend_from_slice(&column.type_oid.to_be_bytes());
-            out.extend_from_slice(&column.type_size.to_be_bytes());
-            out.extend_from_slice(&column.modifier.to_be_bytes());
-            out.extend_from_slice(&column.format.to_be_bytes());
+            match column.name.contains(&0) {
+                false => out.extend_from_slice(column.name),
+                true => out.extend(column.name.iter().filter(|byte| **byte != 0)),
+            }
+            // The first byte terminates the name.
+            let mut fields = [0; 19];
+            fields[1..5].copy_from_slice(&column.source.0.to_be_bytes());
+            fields[5..7].copy_from_slice(&column.source.1.to_be_bytes());
+            fields[7..11].copy_from_slice(&column.type_oid.to_be_bytes());
+            fields[11..13].copy_from_slice(&column.type_size.to_be_bytes());
+            fields[13..17].copy_from_slice(&column.modifier.to_be_bytes());
+            fields[17..].copy_from_slice(&column.format.to_be_bytes());
+            out.extend_from_slice(&fields);
         }
     });
 }

@@ -30,13 +30,19 @@ impl<T> Named<T> {
     }
 
     /// Inserts a value, replacing any with the same name.
+    #[inline]
     pub(crate) fn insert(&mut self, name: &str, value: T) {
         if name.is_empty() {
             self.unnamed = Some(value);
         } else {
-            self.named.insert(name.to_owned(), value);
-            self.version += 1;
+            self.insert_named(name, value);
         }
+    }
+
+    #[inline(never)]
+    fn insert_named(&mut self, name: &str, value: T) {
+        self.named.insert(name.to_owned(), value);
+        self.version += 1;
     }
 
     pub(crate) fn remove(&mut self, name: &str) {

@@ -136,6 +136,19 @@ impl Session {
         cumulative::record_committed(backend, statement);
         Ok(())
     }
+
+    /// Handles a Sync message that has nothing to commit. Returns `false` if the caller must use [`Self::sync`].
+    #[inline]
+    pub fn try_sync(&mut self) -> bool {
+        let backend = &mut self.backend;
+        if matches!(backend.state, TransactionState::Implicit(_)) {
+            return false;
+        }
+        backend.end_pipeline();
+        let statement = backend.statistics.awaiting_commit.take();
+        cumulative::record_committed(backend, statement);
+        true
+    }
 }
 
 /// Runs a Query message that has no cached plan, except for the statements that have run on another core. It may pin

@@ -279,6 +279,7 @@ impl Connection {
             match self.step()? {
                 Some(Action::Simple(text)) => self.simple(&text).await?,
                 Some(Action::Execute { portal, rows_max, last }) => self.execute(&portal, rows_max, last).await?,
+                Some(Action::Sync) if self.try_sync() => {}
                 Some(Action::Sync) => self.sync().await?,
                 _ => return Ok(false),
             }
@@ -355,6 +356,7 @@ impl Connection {
                 Some(Action::Execute { portal, rows_max, last }) => self.execute(&portal, rows_max, last).await?,
                 Some(Action::Long(message)) => self.long(message).await?,
                 Some(Action::Call(message)) => self.call(&message).await?,
+                Some(Action::Sync) if self.try_sync() => {}
                 Some(Action::Sync) => self.sync().await?,
                 Some(Action::Flush) => self.flush_within_timeout().await?,
                 Some(Action::End) => return Ok(()),
@@ -530,6 +532,17 @@ impl Connection {
         }
         self.ready();
         Ok(())
+    }
+
+    /// Answers a Sync that needs neither a commit nor a flush. Returns `false` for any other.
+    #[inline]
+    fn try_sync(&mut self) -> bool {
+        let is_done = !self.buffered.is_full() && self.session.try_sync();
+        if is_done {
+            self.skipping = false;
+            self.ready();
+        }
+        is_done
     }
 
     async fn sync(&mut self) -> Result<(), ConnectionError> {

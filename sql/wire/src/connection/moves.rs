@@ -84,6 +84,7 @@ impl Connection {
                         return Ok(false);
                     }
                 }
+                Some(Action::Sync) if self.try_sync() => {}
                 Some(Action::End) => return Ok(false),
                 Some(Action::HandOver | Action::Long(_) | Action::Call(_)) => self.interrupted = action,
                 Some(action) => self.perform(action).await?,
