@@ -94,7 +94,7 @@ impl Session {
         let backend = &mut self.backend;
         let prepared = prepare_for_parse(backend, name, text, types)?;
         if backend.mobility == Mobility::OnCoordinator
-            && !(coordinator_may_store(backend, name) && statements::may_run(backend, &prepared))
+            && !(coordinator_may_store(backend, name) && statements::may_parse(backend, &prepared))
         {
             Err(move_request())
         } else if replan::would_wait_for_ddl(backend, &prepared) {

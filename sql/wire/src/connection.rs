@@ -212,6 +212,8 @@ pub(crate) struct Connection {
     coordinators: Option<CoordinatorLink>,
     /// The message that has failed with a move request, and that the next core processes first.
     interrupted: Option<Action>,
+    /// The buffer positions at which the last [`Self::step`] began.
+    step_start: (usize, usize),
 }
 
 /// The part of processing a message that may have to wait.
@@ -249,6 +251,7 @@ impl Connection {
             reader_core: None,
             coordinators: None,
             interrupted: None,
+            step_start: (0, 0),
         }
     }
 
@@ -422,6 +425,7 @@ impl Connection {
     /// Processes messages until one may have to wait, and returns the remaining work. Returns `None` when no complete
     /// message is left.
     fn step(&mut self) -> Result<Option<Action>, ConnectionError> {
+        self.step_start = self.buffered.mark();
         loop {
             let (pending, output) = self.buffered.input_and_output();
             let Some(frame) = frontend::next(pending)? else { return Ok(None) };

@@ -79,6 +79,7 @@ impl ShardCoordinator {
                 participant: None,
                 progress: moving.progress,
                 forwarded: None,
+                parse_needs_gate: false,
             })
         });
         let backend = &mut session.backend;
@@ -132,6 +133,12 @@ impl Session {
     pub fn can_stay_on_coordinator(&self) -> bool {
         let copy = self.backend.session_state.get().movement.copy.as_ref();
         copy.is_some_and(|copy| !copy.locks().is_transferred() && copy.coordinator.refresh_catalog())
+    }
+
+    /// Waits for the gate if it has made a copy's Parse fail. Returns whether to repeat that message on this core.
+    pub async fn wait_to_parse(&mut self) -> bool {
+        let Some(copy) = &mut self.movement().copy else { return false };
+        std::mem::take(&mut copy.parse_needs_gate) && copy.coordinator.wait_for_gate().await
     }
 
     /// Packs the session for the destination of its move request, or else for the catalog shard. A copy must call

@@ -42,6 +42,8 @@ pub(super) struct SessionCopy {
     pub(super) progress: Progress,
     /// The shard to which the last autocommit statements were forwarded, and their number.
     pub(super) forwarded: Option<(Arc<str>, u32)>,
+    /// A Parse has just failed only because the gate was closed.
+    pub(super) parse_needs_gate: bool,
 }
 
 /// What a session has done since it left the catalog shard.
@@ -71,7 +73,7 @@ pub(super) fn modes_allow(backend: &Backend, prepared: &Prepared, is_autocommit:
 }
 
 /// Returns whether a coordinator may be able to run the statement. The catalog shard binds all others.
-pub(crate) fn may_run(backend: &mut Backend, prepared: &Prepared) -> bool {
+fn may_run(backend: &mut Backend, prepared: &Prepared) -> bool {
     match prepared.statement() {
         None => true,
         Some(Statement::Utility(utility)) => matches!(
@@ -80,6 +82,16 @@ pub(crate) fn may_run(backend: &mut Backend, prepared: &Prepared) -> bool {
         ),
         Some(_) => local_route(backend, prepared).is_some(),
     }
+}
+
+/// Returns whether a coordinator may answer the statement's Parse now. Behind a closed gate, DDL may be changing its types.
+pub(crate) fn may_parse(backend: &mut Backend, prepared: &Prepared) -> bool {
+    if !may_run(backend, prepared) {
+        return false;
+    }
+    let Some(copy) = &mut backend.session_state.get_mut().movement.copy else { return false };
+    copy.parse_needs_gate = !prepared.tables().is_empty() && !copy.coordinator.reader().catalog_snapshot.gate.is_open();
+    !copy.parse_needs_gate
 }
 
 /// Runs a client's statement, or fails with a move request.

@@ -3,6 +3,7 @@
 use std::io;
 use std::rc::Rc;
 
+use cairn_sql_protocol::frontend::{self, Bind, Frontend};
 use cairn_sql_session::{MovingSession, Session};
 
 use super::{Action, Connection, ConnectionError};
@@ -18,13 +19,14 @@ pub(crate) struct MovingConnection {
     skipping: bool,
     /// The message that asked for the move, unless it is still in the input buffer.
     interrupted: Option<Action>,
+    step_start: (usize, usize),
     /// Set if the connection has ended. The catalog shard closes it.
     pub(crate) ended: Option<Result<(), ConnectionError>>,
 }
 
 impl Connection {
-    /// Follows a move request from the catalog shard, and returns when the interrupted message has been processed and
-    /// the session is back. Returns `false` if the client has closed the connection.
+    /// Follows a move request from the catalog shard, and returns when the session is back and no message is
+    /// interrupted. Returns `false` if the client has closed the connection.
     pub(super) async fn run_on_coordinators(&mut self) -> Result<bool, ConnectionError> {
         while self.interrupted.is_some() {
             self.buffered.make_detachable().await?;
@@ -40,11 +42,31 @@ impl Connection {
             if let Some(ended) = ended {
                 return ended.map(|()| false);
             }
-            if let Some(action) = self.interrupted.take() {
-                self.perform(action).await?;
+            match self.interrupted.take() {
+                // The client cannot expect that such a statement is outdated, but DDL may have locked its tables during
+                // the move. Its Parse waits for that DDL when it is repeated here.
+                Some(Action::Execute { .. }) if self.step_was_unnamed_statement() => {
+                    self.buffered.roll_back_to(self.step_start);
+                }
+                Some(action) => self.perform(action).await?,
+                None => {}
             }
         }
         Ok(true)
+    }
+
+    /// Returns whether the last step did nothing but prepare, bind and describe the unnamed statement for an Execute.
+    /// Those messages can be repeated.
+    fn step_was_unnamed_statement(&self) -> bool {
+        let mut input = self.buffered.last_consumed(self.buffered.mark().0 - self.step_start.0);
+        let mut messages = std::iter::from_fn(|| {
+            let frame = frontend::next(input).ok()??;
+            input = &input[frame.length..];
+            frame.decode().ok()
+        });
+        matches!(messages.next(), Some(Frontend::Parse { name: "", .. }))
+            && matches!(messages.next(), Some(Frontend::Bind(Bind { portal: "", statement: "", .. })))
+            && matches!(messages.find(|it| !matches!(it, Frontend::Describe { .. })), Some(Frontend::Execute { .. }))
     }
 
     /// Creates the connection of a session's copy, which has a socket only during [`Self::serve_copy`].
@@ -86,6 +108,7 @@ impl Connection {
                 }
                 Some(Action::Sync) if self.try_sync() => {}
                 Some(Action::End) => return Ok(false),
+                Some(Action::HandOver) if Box::pin(self.session.wait_to_parse()).await => {}
                 Some(Action::HandOver | Action::Long(_) | Action::Call(_)) => self.interrupted = action,
                 Some(action) => self.perform(action).await?,
             }
@@ -125,12 +148,12 @@ impl Connection {
     fn depart(&mut self, ended: Option<Result<(), ConnectionError>>) -> io::Result<Box<MovingConnection>> {
         let (buffers, session) = (self.buffered.take_all()?, self.session.depart());
         let (skipping, interrupted) = (self.skipping, self.interrupted.take());
-        Ok(Box::new(MovingConnection { session, buffers, skipping, interrupted, ended }))
+        Ok(Box::new(MovingConnection { session, buffers, skipping, interrupted, step_start: self.step_start, ended }))
     }
 
     fn arrive(&mut self, moving: MovingConnection) -> Result<(), ConnectionError> {
-        let MovingConnection { session, buffers, skipping, interrupted, ended: _ } = moving;
-        (self.skipping, self.interrupted) = (skipping, interrupted);
+        let MovingConnection { session, buffers, skipping, interrupted, step_start, ended: _ } = moving;
+        (self.skipping, self.interrupted, self.step_start) = (skipping, interrupted, step_start);
         self.buffered.restore_all(buffers)?;
         self.session.arrive(session).map_err(ConnectionError::Fatal)
     }

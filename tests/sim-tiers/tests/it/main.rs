@@ -7,6 +7,7 @@ mod failover;
 mod late_commit_notification;
 mod leaving;
 mod migration;
+mod moving_statement;
 mod replaced;
 mod seeds;
 mod stalled;

@@ -145,3 +145,22 @@ fn transfer(mut client: Client, seed: u64, commits: &AtomicU64, done: &AtomicBoo
         }
     }
 }
+
+#[test]
+fn parse_in_a_local_block_waits_for_ddl() {
+    let mut shop = Shop::start(2);
+    let mut owner = shop.server.connect();
+    for (name, columns) in [("", 4), ("named", 5)] {
+        let mut client = shop.local_block("select from rate");
+        owner.ok(&format!("begin; alter table account add c{columns} int"));
+        let parse = format!("{name}\0select * from account where customer = 1\0\0\0");
+        for (kind, body) in [(b'P', parse), (b'D', format!("S{name}\0")), (b'S', String::new())] {
+            client.send(kind, body.as_bytes()).expect("the server is running");
+        }
+        assert_blocked_by(&mut shop, &client, &owner);
+        owner.ok("commit");
+        let messages = client.read_to_ready().expect("the server responds");
+        let description = messages.iter().find(|message| message.kind == b'T').expect("a RowDescription");
+        assert_eq!(description.body[..2], [0, columns]);
+    }
+}
