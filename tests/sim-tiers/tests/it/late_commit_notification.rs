@@ -48,7 +48,7 @@ async fn race(world: Rc<World>, wait: u64) -> String {
 }
 
 #[test]
-fn reader_never_sees_only_the_later_commit() {
+pub(crate) fn reader_never_sees_only_the_later_commit() {
     let sees = |wait| {
         let swarm = Swarm { settles: 100 * MILLI, ..Swarm::fixed(1, MESSAGE, MESSAGE / 10) };
         scripted(swarm, move |run| run.wait_for(race(run.world.clone(), wait)).expect("the script finishes"))

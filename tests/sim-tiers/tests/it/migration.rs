@@ -1,4 +1,4 @@
-//! Moving a table copies its rows without side effects.
+//! Moving a table copies its rows without side effects, and hides none from older snapshots.
 
 use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::swarm::Swarm;
@@ -25,4 +25,32 @@ fn moved_rows_fire_no_triggers() {
         run.wait_for(moves).expect("the script finishes")
     });
     assert_eq!(fired.map(|rows| words(&rows)), Ok("0;1;2;3;4".to_owned()));
+}
+
+#[test]
+pub(crate) fn older_snapshot_does_not_miss_moved_rows() {
+    for (from, to) in [("cold", "default"), ("default", "cold"), ("cold", "hot distributed by (id)")] {
+        for mode in ["repeatable read", "serializable read only", "serializable"] {
+            let count = scripted(Swarm::fixed(2, 0, MILLI), move |run| {
+                let world = run.world.clone();
+                let read = async move {
+                    let mut clients = [world.session().await?, world.session().await?];
+                    for (client, command) in [
+                        (0, format!("create table t (id int primary key) in tier {from}").as_str()),
+                        (0, "create table on_hot (id int primary key) in tier hot"),
+                        (0, "create table on_cold (id int primary key) in tier cold"),
+                        (0, "insert into t values (1), (2), (3)"),
+                        (1, &format!("begin isolation level {mode}; table on_hot; table on_cold")),
+                        (0, &format!("alter table t set tier {to}")),
+                    ] {
+                        clients[client].ask(command).await.expect(command);
+                    }
+                    clients[1].ask("select count(*) from t").await
+                };
+                run.wait_for(read).expect("the script finishes")
+            });
+            let result = count.map_or_else(|error| error.state().to_owned(), |rows| words(&rows));
+            assert!(result == "3" || result == "40001", "{mode} from {from} to {to} counted {result}");
+        }
+    }
 }

@@ -57,7 +57,7 @@ fn stored_sequence_value_is_not_reissued() {
 }
 
 #[test]
-fn copy_of_a_lost_row_does_not_survive() {
+pub(crate) fn copy_of_a_lost_row_does_not_survive() {
     for copy in [
         &["begin isolation level read committed", "insert into copy select * from source", "commit"][..],
         &["begin isolation level repeatable read", "insert into copy select * from source", "commit"],
