@@ -29,12 +29,12 @@ use datafusion::physical_plan::{
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::error::wrap;
+use crate::error::{unwrap, wrap};
 use crate::memory::bytes_of;
 use crate::slices::{Held, Slices};
 
-/// A batch with its memory reservation, or `None` at the end of a thread's input.
-type Message = Option<Held>;
+/// A batch with its memory reservation, `None` at the end of a thread's input, or the error that has stopped it.
+type Message = Result<Option<Held>, SqlError>;
 
 /// The repartitioning operator.
 pub(crate) struct ExchangeExec {
@@ -119,19 +119,25 @@ impl ExecutionPlan for ExchangeExec {
         let End { others, own } = self.end(partition).map_err(wrap)?;
         let (threads, keys) = (others.len(), self.keys.clone());
         let mut sorter = BatchPartitioner::new_hash_partitioner(keys.clone(), threads, Time::default())?;
-        let mut input = self.input.execute(partition, context.clone())?;
+        let input = self.input.execute(partition, context.clone());
         let hand_out = async move {
-            while let Some(batch) = input.next().await {
-                sorter.partition(batch?, |thread, batch| {
-                    let memory = MemoryConsumer::new("exchange").register(context.memory_pool());
-                    memory.try_grow(bytes_of(&batch)?)?;
-                    // A receiver is gone only if the query is stopping, so a failed send can be ignored.
-                    let _ = others[thread].send(Some((batch, Arc::new(memory))));
-                    Ok(())
-                })?;
-            }
-            others.iter().for_each(|other| drop(other.send(None)));
-            drop((others, input));
+            let send_input = async {
+                let mut input = input?;
+                while let Some(batch) = input.next().await {
+                    sorter.partition(batch?, |thread, batch| {
+                        let memory = MemoryConsumer::new("exchange").register(context.memory_pool());
+                        memory.try_grow(bytes_of(&batch)?)?;
+                        // A receiver is gone only if the query is stopping, so a failed send can be ignored.
+                        let _ = others[thread].send(Ok(Some((batch, Arc::new(memory)))));
+                        Ok(())
+                    })?;
+                }
+                Ok(None)
+            };
+            // The client gets the error of whichever thread reports first, so all threads must report this one.
+            let last: Message = send_input.await.map_err(unwrap);
+            others.into_iter().for_each(|other| drop(other.send(last.clone())));
+            last.map_err(wrap)?;
             slices.fill(received(own, threads).await?, &keys, threads)?;
             // If there is no slice, this thread received no rows.
             Ok::<_, DataFusionError>(stream(slices.next().unwrap_or_default()))
@@ -145,10 +151,10 @@ impl ExecutionPlan for ExchangeExec {
 async fn received(mut own: UnboundedReceiver<Message>, mut left: usize) -> Result<Vec<Held>> {
     let mut rows = Vec::new();
     while left > 0 {
-        match own.recv().await {
+        match own.recv().await.transpose().map_err(wrap)? {
             Some(Some(held)) => rows.push(held),
             Some(None) => left -= 1,
-            // Another thread stopped early. If it failed, its own error is reported first.
+            // Another thread has panicked, or the query is stopping.
             None => return Err(wrap(SqlError::internal("parallel worker exited before sending all rows"))),
         }
     }

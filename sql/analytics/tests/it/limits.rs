@@ -31,6 +31,14 @@ fn a_negative_count_is_refused() {
 }
 
 #[test]
+fn the_error_of_one_worker_is_reported_whichever_stops_first() {
+    let mut world = company();
+    for _ in 0..100 {
+        world.fails("SELECT ARRAY(SELECT id FROM emp LIMIT 2 - d.id) FROM dept d", "2201W");
+    }
+}
+
+#[test]
 fn ties_follow_the_last_row_if_there_is_one() {
     let mut world = company();
     let after_one =
