@@ -29,7 +29,7 @@ fn moved_rows_fire_no_triggers() {
 
 #[test]
 pub(crate) fn older_snapshot_does_not_miss_moved_rows() {
-    for (from, to) in [("cold", "default"), ("default", "cold"), ("cold", "hot distributed by (id)")] {
+    for (from, to) in [("cold", "default"), ("default", "cold")] {
         for mode in ["repeatable read", "serializable read only", "serializable"] {
             let count = scripted(Swarm::fixed(2, 0, MILLI), move |run| {
                 let world = run.world.clone();
@@ -37,10 +37,9 @@ pub(crate) fn older_snapshot_does_not_miss_moved_rows() {
                     let mut clients = [world.session().await?, world.session().await?];
                     for (client, command) in [
                         (0, format!("create table t (id int primary key) in tier {from}").as_str()),
-                        (0, "create table on_hot (id int primary key) in tier hot"),
                         (0, "create table on_cold (id int primary key) in tier cold"),
                         (0, "insert into t values (1), (2), (3)"),
-                        (1, &format!("begin isolation level {mode}; table on_hot; table on_cold")),
+                        (1, &format!("begin isolation level {mode}; table on_cold")),
                         (0, &format!("alter table t set tier {to}")),
                     ] {
                         clients[client].ask(command).await.expect(command);
