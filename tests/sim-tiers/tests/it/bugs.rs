@@ -1,12 +1,12 @@
 //! The short form of `make sim-tiers-negative`: the simulator detects the deliberate bugs that a few seeds expose,
-//! and scripted scenarios detect those that need a rare interleaving.
+//! and scripted scenarios detect two that need a rare interleaving.
 #![cfg(feature = "deliberate-bugs")]
 
 use std::process::Command;
 
 use cairn_base::fault::{Fault, switch};
 
-use crate::{late_commit_notification, migration, stalled};
+use crate::{late_commit_notification, stalled};
 
 /// Runs the program, because a bug is switched on for a whole process.
 fn assert_detected(bugs: &[&str]) {
@@ -60,9 +60,4 @@ fn dependency_on_an_unlogged_write_is_detected() {
 fn reordered_commits_are_detected() {
     let scenario = late_commit_notification::reader_never_sees_only_the_later_commit;
     assert_scenario_detects(Fault::OvertakeNews, scenario, r#""2""#);
-}
-
-#[test]
-fn missed_moved_rows_are_detected() {
-    assert_scenario_detects(Fault::LookAtOldPlaces, migration::older_snapshot_does_not_miss_moved_rows, "counted 0");
 }

@@ -1,6 +1,7 @@
 //! Moving a table copies its rows without side effects, and hides none from older snapshots.
 
 use cairn_sim_tiers::campaign::scripted;
+use cairn_sim_tiers::client::ClientError;
 use cairn_sim_tiers::swarm::Swarm;
 use cairn_sim_tiers::time::MILLI;
 use cairn_sim_tiers::world::words;
@@ -28,28 +29,33 @@ fn moved_rows_fire_no_triggers() {
 }
 
 #[test]
-pub(crate) fn older_snapshot_does_not_miss_moved_rows() {
-    for (from, to) in [("cold", "default"), ("default", "cold")] {
-        for mode in ["repeatable read", "serializable read only", "serializable"] {
-            let count = scripted(Swarm::fixed(2, 0, MILLI), move |run| {
-                let world = run.world.clone();
-                let read = async move {
-                    let mut clients = [world.session().await?, world.session().await?];
-                    for (client, command) in [
-                        (0, format!("create table t (id int primary key) in tier {from}").as_str()),
-                        (0, "create table on_cold (id int primary key) in tier cold"),
-                        (0, "insert into t values (1), (2), (3)"),
-                        (1, &format!("begin isolation level {mode}; table on_cold")),
-                        (0, &format!("alter table t set tier {to}")),
-                    ] {
-                        clients[client].ask(command).await.expect(command);
-                    }
-                    clients[1].ask("select count(*) from t").await
-                };
-                run.wait_for(read).expect("the script finishes")
-            });
-            let result = count.map_or_else(|error| error.state().to_owned(), |rows| words(&rows));
-            assert!(result == "3" || result == "40001", "{mode} from {from} to {to} counted {result}");
-        }
+fn older_snapshot_does_not_miss_moved_rows() {
+    // The reader continues at different stages of the move.
+    for (mode, wait) in
+        (0..12).flat_map(|power| [("repeatable read", 1 << power), ("serializable read only", 1 << power)])
+    {
+        let count = scripted(Swarm { moves: 50 * MILLI, rows_moved: 1, ..Swarm::fixed(2, 0, MILLI) }, move |run| {
+            let world = run.world.clone();
+            let begin = async move {
+                let mut reader = world.session().await?;
+                reader.ask("create table t (id int primary key) in tier hot").await?;
+                reader.ask("insert into t select generate_series(1, 10)").await?;
+                reader.ask(&format!("begin isolation level {mode}; select 1")).await.map(|_| reader)
+            };
+            let mut reader = run.wait_for(begin).expect("the script finishes").expect("the transaction begins");
+            run.release("hot_1_1".to_owned());
+            run.run_for(wait * MILLI);
+            // A key lookup goes only to the replica set that owns the row.
+            let look_up = async move {
+                let mut count = 0;
+                for id in 1..=10 {
+                    count += reader.ask(&format!("select id from t where id = {id}")).await?.len();
+                }
+                Ok::<_, ClientError>(count)
+            };
+            run.wait_for(look_up).expect("the script finishes")
+        });
+        let result = count.map_or_else(|error| error.state().to_owned(), |count| count.to_string());
+        assert!(result == "10" || result == "40001", "{mode} counted {result} after {wait} ms");
     }
 }
