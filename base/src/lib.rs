@@ -29,6 +29,8 @@ pub mod ids;
 pub mod key;
 pub mod limits;
 pub mod outcome;
+#[doc(hidden)]
+pub mod pinned_dir;
 pub mod seam;
 
 pub use compat::*;

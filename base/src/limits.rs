@@ -10,9 +10,9 @@ pub const MIB: usize = 1 << 20;
 /// One GiB in bytes.
 pub const GIB: usize = 1 << 30;
 
-/// Longest encoded key. PostgreSQL's B-tree allows about 2.7 KiB; three times that leaves room for escaping. Long keys
-/// slow every comparison and enlarge read sets.
-pub const KEY_BYTES_MAX: usize = 8 * KIB;
+/// Longest encoded key. PostgreSQL's B-tree allows about 2.7 KiB, and the sort key of a collated text takes several
+/// times the text. SQL allows other keys a quarter of this: long keys slow every comparison and enlarge read sets.
+pub const KEY_BYTES_MAX: usize = 32 * KIB;
 
 /// Longest encoded row.
 pub const ROW_BYTES_MAX: usize = 256 * MIB;

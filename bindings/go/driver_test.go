@@ -80,6 +80,19 @@ func TestValues(t *testing.T) {
 	expectCode(t, db.QueryRow("SELECT 1\x00 / 0").Err(), "22021")
 }
 
+func TestParametersKeepTheirTypes(t *testing.T) {
+	db := open(t, ":memory:")
+	early := time.Date(2026, 1, 15, 1, 0, 0, 0, time.FixedZone("", 5*3600))
+	expectValue(t, db.QueryRow("SELECT greatest(?, ?)", 9, 10), int64(10))
+	expectValue(t, db.QueryRow("SELECT 7 / ?", 2.0), 3.5)
+	expectValue(t, db.QueryRow("SELECT 7 / unnest(?)", []float64{2}), 3.5)
+	expectValue(t, db.QueryRow("SELECT length(:data)", sql.Named("data", []byte("abc"))), int64(3))
+	expectValue(t, db.QueryRow("SELECT ?::timestamp::timestamptz", early), early.UTC())
+	expectValue(t, db.QueryRow("SELECT ?::date::text", early), "2026-01-15")
+	expectValue(t, db.QueryRow("SELECT date '2026-01-15' < ?", early), true)
+	expectValue(t, db.QueryRow("SELECT text '7' = ?", 7), true)
+}
+
 func TestTransactionsAcrossBothEnginesSurviveAReopen(t *testing.T) {
 	directory := t.TempDir()
 	db := open(t, directory)

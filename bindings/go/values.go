@@ -15,8 +15,9 @@ import (
 	"unicode/utf8"
 )
 
-// parameter converts an argument to a value whose JSON the library accepts.
-func parameter(value any) (any, error) {
+// parameter converts an argument to a value whose JSON the library accepts. It also returns the SQL type of the value or
+// of its elements, or nil if the JSON shows it.
+func parameter(value any) (_, typeName any, _ error) {
 	if raw, isJSON := value.(json.RawMessage); isJSON && raw != nil {
 		value = string(raw)
 	}
@@ -29,63 +30,79 @@ func parameter(value any) (any, error) {
 	switch value := value.(type) {
 	case []byte:
 		if value == nil {
-			return nil, nil
+			return nil, nil, nil
 		}
-		return `\x` + hex.EncodeToString(value), nil
+		return `\x` + hex.EncodeToString(value), "bytea", nil
 	case time.Time:
-		return value.Format("2006-01-02 15:04:05.999999999-07:00:00"), nil
+		return value.Format("2006-01-02 15:04:05.999999999-07:00:00"), "timestamptz", nil
 	case float64:
 		if math.IsNaN(value) || math.IsInf(value, 0) {
-			return strconv.FormatFloat(value, 'g', -1, 64), nil
+			return strconv.FormatFloat(value, 'g', -1, 64), "float8", nil
 		}
+		typeName = "float8"
 	case string:
 		// encoding/json would replace the invalid bytes.
 		if !utf8.ValidString(value) {
-			return nil, &Error{Message: "a string parameter is not valid UTF-8", Code: "22021"}
+			return nil, nil, &Error{Message: "a string parameter is not valid UTF-8", Code: "22021"}
 		}
 	}
-	return value, err
+	return value, typeName, err
 }
 
-func array(list reflect.Value) (_ any, err error) {
+func array(list reflect.Value) (_, typeName any, err error) {
 	if list.IsNil() {
-		return nil, nil
+		return nil, nil, nil
 	}
-	elements := make([]any, list.Len())
+	elements, names := make([]any, list.Len()), map[any]bool{}
 	for i := range elements {
-		if elements[i], err = parameter(list.Index(i).Interface()); err != nil {
-			return nil, err
+		var name any
+		if elements[i], name, err = parameter(list.Index(i).Interface()); err != nil {
+			return nil, nil, err
+		}
+		if elements[i] != nil {
+			typeName, names[name] = name, true
 		}
 	}
-	return elements, nil
+	if len(names) > 1 {
+		typeName = nil
+	}
+	return elements, typeName, nil
 }
 
-// encode returns the arguments as a JSON array or object, or "" if there are none.
+// encode returns the arguments as a JSON array or object followed by their types, or "" if there are none.
 func encode(args []driver.NamedValue) (string, error) {
-	var values []any
-	named := map[string]any{}
+	var values, types []any
+	named, namedTypes := map[string]any{}, map[string]any{}
 	for _, arg := range args {
-		value, err := parameter(arg.Value)
+		value, description, err := parameter(arg.Value)
 		if err != nil {
 			return "", err
 		}
+		if description == "timestamptz" {
+			// Go has no other type for a date or a time of day, so these must not move to the session's zone.
+			description = map[string]any{"type": description, "local_for": []string{"date", "time", "timetz"}}
+		}
 		if arg.Name == "" {
-			values = append(values, value)
+			values, types = append(values, value), append(types, description)
 		} else {
-			named[arg.Name] = value
+			named[arg.Name], namedTypes[arg.Name] = value, description
 		}
 	}
-	var all any = values
+	var all, allTypes any = values, types
 	switch {
 	case len(args) == 0:
 		return "", nil
 	case len(values) == 0:
-		all = named
+		all, allTypes = named, namedTypes
 	case len(named) > 0:
 		return "", &Error{Message: "named and positional parameters cannot be mixed", Code: "22023"}
 	}
 	text, err := json.Marshal(all)
-	return string(text), err
+	if err != nil {
+		return "", err
+	}
+	descriptions, err := json.Marshal(allTypes)
+	return string(text) + string(descriptions), err
 }
 
 // timeLayouts has, by type, the forms in which the server prints a time.

@@ -72,6 +72,14 @@ pub enum SslMode {
     VerifyFull,
 }
 
+/// Whether a SCRAM login is bound to the server's certificate.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ChannelBindingMode {
+    Disable,
+    Prefer,
+    Require,
+}
+
 /// How to connect and log in.
 #[derive(Clone)]
 #[non_exhaustive]
@@ -88,7 +96,8 @@ pub struct Config {
     pub database: Option<String>,
     /// Whether to use TLS.
     pub ssl_mode: SslMode,
-    /// A PEM file with the trusted certificates. Without one, verification uses those of the system.
+    /// A PEM file with the trusted certificates. The default is `~/.postgresql/root.crt`. If that is missing,
+    /// [`SslMode::VerifyFull`] uses those of the system.
     pub ssl_root_cert: Option<PathBuf>,
     /// The limit for establishing a TCP connection, and for each reply during login.
     pub connect_timeout: Option<Duration>,
@@ -96,6 +105,10 @@ pub struct Config {
     pub parameters: Vec<(String, String)>,
     /// A check of each statement.
     pub policy: Option<Policy>,
+    pub(crate) channel_binding: ChannelBindingMode,
+    /// A PEM file with certificate revocation lists.
+    pub(crate) ssl_crl: Option<PathBuf>,
+    pub(crate) requires_tls13: bool,
 }
 
 impl Default for Config {
@@ -119,6 +132,9 @@ impl Config {
             connect_timeout: None,
             parameters: Vec::new(),
             policy: None,
+            channel_binding: ChannelBindingMode::Prefer,
+            ssl_crl: None,
+            requires_tls13: false,
         }
     }
 
@@ -136,28 +152,11 @@ impl Config {
 
     /// Overrides the settings that `url` contains. Errors do not quote the URL, which may contain a password.
     pub fn apply_url(&mut self, url: &str) -> Result<()> {
-        let rest = strip_scheme(url).ok_or_else(|| invalid("a connection URL must start with postgres://"))?;
-        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
-        let (login, address) = authority.rsplit_once('@').unwrap_or(("", authority));
-        let (user, password) = login.split_once(':').unwrap_or((login, ""));
-        let (host, port) = match address.strip_prefix('[').and_then(|address| address.split_once(']')) {
-            Some((host, port)) => (host, port.strip_prefix(':').unwrap_or(port)),
-            None => address.split_once(':').unwrap_or((address, "")),
-        };
-        let parts = [("user", user), ("password", password), ("host", host), ("port", port), ("dbname", database)];
-        for (key, value) in parts.into_iter().filter(|(_, value)| !value.is_empty()) {
-            self.set(key, &decode(value)?)?;
-        }
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            let (key, value) = pair.split_once('=').ok_or_else(|| invalid("a URL parameter has no value"))?;
-            self.set(&decode(key)?, &decode(value)?)?;
-        }
-        Ok(())
+        parse_url(url)?.iter().try_for_each(|(key, value)| self.set(key, value))
     }
 
     /// Sets a libpq option: `host`, `port`, `user`, `password`, `dbname`, `sslmode`, `sslrootcert`, `connect_timeout`,
-    /// `application_name` or `options`.
+    /// `sslcrl`, `channel_binding`, `ssl_min_protocol_version`, `application_name` or `options`.
     pub fn set(&mut self, key: &str, value: &str) -> Result<()> {
         let bad_value = || invalid(format!("invalid value for connection option \"{key}\""));
         match key {
@@ -178,7 +177,30 @@ impl Config {
                     _ => return Err(bad_value()),
                 }
             }
-            "sslrootcert" => self.ssl_root_cert = Some(value.into()),
+            "sslrootcert" => {
+                self.ssl_root_cert = Some(value.into());
+                if value == "system" && self.ssl_mode == SslMode::Prefer {
+                    self.ssl_mode = SslMode::VerifyFull;
+                }
+            }
+            "sslcrl" => self.ssl_crl = Some(value.into()),
+            "channel_binding" => {
+                self.channel_binding = match value {
+                    "disable" => ChannelBindingMode::Disable,
+                    "prefer" => ChannelBindingMode::Prefer,
+                    "require" => ChannelBindingMode::Require,
+                    _ => return Err(bad_value()),
+                }
+            }
+            "ssl_min_protocol_version" => {
+                self.requires_tls13 = match value.to_ascii_lowercase().as_str() {
+                    "tlsv1" | "tlsv1.1" | "tlsv1.2" => false,
+                    "tlsv1.3" => true,
+                    _ => return Err(bad_value()),
+                }
+            }
+            // Both values allow a connection without GSSAPI.
+            "gssencmode" if matches!(value, "disable" | "prefer") => {}
             "connect_timeout" => {
                 let seconds: u32 = value.parse().map_err(|_| bad_value())?;
                 self.connect_timeout = (seconds > 0).then(|| Duration::from_secs(seconds.into()));
@@ -222,6 +244,29 @@ impl fmt::Debug for Config {
 
 fn connection_lost(cause: io::Error) -> Error {
     Error::io("08006", "the connection to the server was lost", cause)
+}
+
+/// Returns the options that a URL contains.
+pub(crate) fn parse_url(url: &str) -> Result<Vec<(String, String)>> {
+    let rest = strip_scheme(url).ok_or_else(|| invalid("a connection URL must start with postgres://"))?;
+    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
+    let (login, address) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let (user, password) = login.split_once(':').unwrap_or((login, ""));
+    let (host, port) = match address.strip_prefix('[').and_then(|address| address.split_once(']')) {
+        Some((host, port)) => (host, port.strip_prefix(':').unwrap_or(port)),
+        None => address.split_once(':').unwrap_or((address, "")),
+    };
+    let parts = [("user", user), ("password", password), ("host", host), ("port", port), ("dbname", database)];
+    let mut options = Vec::new();
+    for (key, value) in parts.into_iter().filter(|(_, value)| !value.is_empty()) {
+        options.push((key.to_owned(), decode(value)?));
+    }
+    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+        let (key, value) = pair.split_once('=').ok_or_else(|| invalid("a URL parameter has no value"))?;
+        options.push((decode(key)?, decode(value)?));
+    }
+    Ok(options)
 }
 
 fn strip_scheme(text: &str) -> Option<&str> {

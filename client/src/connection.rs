@@ -15,6 +15,8 @@ use fallible_iterator::FallibleIterator;
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 
+use crate::json::Declarations;
+use crate::pooled::SessionState;
 use crate::row::type_of;
 use crate::statement::{Dropped, Encoded};
 use crate::transport::Transport;
@@ -63,10 +65,15 @@ pub struct Connection {
     key: (i32, i32),
     status: TransactionStatus,
     settings: HashMap<String, String>,
+    /// The last complete report of a pooled session, and the one that is arriving.
+    pub(crate) state: SessionState,
+    next_state: SessionState,
     notifications: VecDeque<Notification>,
     notice_handler: Option<Box<dyn FnMut(Diagnostic) + Send>>,
     wait_handler: Option<(Duration, Box<dyn FnMut() + Send>)>,
+    interrupt: Option<Box<dyn Fn(Duration) -> bool + Send>>,
     parameter_types: HashMap<String, Vec<Type>>,
+    pub(crate) declarations: Declarations,
     prepared: u64,
     dropped: Dropped,
 }
@@ -83,6 +90,7 @@ impl Connection {
     }
 
     fn start(transport: Transport, config: &Config) -> Result<Self> {
+        let binding = transport.channel_binding();
         let mut connection = Self {
             config: Arc::new(config.clone()),
             transport: Some(transport),
@@ -90,14 +98,18 @@ impl Connection {
             key: (0, 0),
             status: TransactionStatus::Idle,
             settings: HashMap::new(),
+            state: SessionState::default(),
+            next_state: SessionState::default(),
             notifications: VecDeque::new(),
             notice_handler: None,
             wait_handler: None,
+            interrupt: None,
             parameter_types: HashMap::new(),
+            declarations: Declarations::default(),
             prepared: 0,
             dropped: Dropped::default(),
         };
-        connection.key = login::run(&mut connection, config).inspect_err(|_| connection.transport = None)?;
+        connection.key = login::run(&mut connection, config, binding).inspect_err(|_| connection.transport = None)?;
         connection.on_transport(|transport| transport.set_read_timeout(None))?;
         Ok(connection)
     }
@@ -125,6 +137,11 @@ impl Connection {
     /// Sends one or more statements with the simple protocol. The rows are text.
     pub fn simple_query(&mut self, sql: &str) -> Result<Response<'_>> {
         self.check(sql)?;
+        self.send_simple(sql)
+    }
+
+    /// Like [`Self::simple_query`], without the policy.
+    pub(crate) fn send_simple(&mut self, sql: &str) -> Result<Response<'_>> {
         let mut output = BytesMut::with_capacity(sql.len() + 6);
         frontend::query(sql, &mut output).map_err(Error::unsendable)?;
         self.send(&output)?;
@@ -142,7 +159,7 @@ impl Connection {
         let encoded = match cached {
             Some(encoded) => encoded,
             None => {
-                let types = self.describe(String::new(), &sql)?.parameters.clone();
+                let types = self.describe(String::new(), &sql, &[])?.parameters.clone();
                 let encoded = Encoded::typed(params, &types)?;
                 if self.parameter_types.len() >= CACHED_STATEMENTS {
                     self.parameter_types.clear();
@@ -165,9 +182,13 @@ impl Connection {
 
     /// Prepares one statement with `$n` placeholders.
     pub fn prepare(&mut self, sql: &str) -> Result<Statement> {
+        self.prepare_declared(sql, &[])
+    }
+
+    pub(crate) fn prepare_declared(&mut self, sql: &str, oids: &[u32]) -> Result<Statement> {
         self.check(sql)?;
         self.prepared += 1;
-        self.describe(format!("cairn_{}", self.prepared), sql)
+        self.describe(format!("cairn_{}", self.prepared), sql, oids)
     }
 
     /// Runs a prepared statement with typed parameters. The rows are binary.
@@ -189,7 +210,7 @@ impl Connection {
         P: AsRef<[&'a (dyn ToSql + Sync)]>,
     {
         self.check(sql)?;
-        let statement = self.describe(String::new(), &sql_text::number_placeholders(sql))?;
+        let statement = self.describe(String::new(), &sql_text::number_placeholders(sql), &[])?;
         if statement.parameters.is_empty() {
             return Err(Error::new("22023", "execute_many needs a statement with parameters"));
         }
@@ -305,6 +326,14 @@ impl Connection {
         self.on_transport(|transport| transport.set_read_timeout(Some(interval)))
     }
 
+    /// Closes the connection and fails the request as soon as `gives_up` returns true. It is called while a reply is
+    /// awaited, with the time for which the server has been silent.
+    #[doc(hidden)]
+    pub fn set_interrupt(&mut self, gives_up: impl Fn(Duration) -> bool + Send + 'static) -> Result<()> {
+        self.interrupt = Some(Box::new(gives_up));
+        self.set_wait_handler(Duration::from_millis(100), || {})
+    }
+
     /// Returns the next notification, and waits up to `timeout` for one.
     pub fn next_notification(&mut self, timeout: Duration) -> Result<Option<Notification>> {
         self.check_process()?;
@@ -328,11 +357,12 @@ impl Connection {
         }
     }
 
-    fn check(&self, sql: &str) -> Result<()> {
+    pub(crate) fn check(&self, sql: &str) -> Result<()> {
         self.check_process()?;
         let Some(policy) = &self.config.policy else { return Ok(()) };
         let refused = |reason: String| Error::new("42501", format!("the policy refused the statement: {reason}"));
-        sql_text::split_statements(sql).try_for_each(|statement| policy(statement).map_err(refused))
+        let backslash_escapes = self.parameter("standard_conforming_strings") == Some("off");
+        crate::scanner::statements(sql, backslash_escapes).try_for_each(|statement| policy(statement).map_err(refused))
     }
 
     fn check_owns(&self, statement: &Statement) -> Result<()> {
@@ -350,9 +380,9 @@ impl Connection {
     }
 
     /// Parses and describes a statement, in one round trip.
-    fn describe(&mut self, name: String, sql: &str) -> Result<Statement> {
+    pub(crate) fn describe(&mut self, name: String, sql: &str, oids: &[u32]) -> Result<Statement> {
         let mut output = BytesMut::new();
-        frontend::parse(&name, sql, [], &mut output).map_err(Error::unsendable)?;
+        frontend::parse(&name, sql, oids.iter().copied(), &mut output).map_err(Error::unsendable)?;
         frontend::describe(b'S', &name, &mut output).map_err(Error::unsendable)?;
         self.send_with_sync(output)?;
         let (mut parameters, mut columns, mut failure) = (Ok(Vec::new()), Ok(Vec::new().into()), None);
@@ -375,7 +405,13 @@ impl Connection {
     }
 
     /// Binds and executes the statement `name`, after parsing `sql` as the unnamed statement.
-    fn send_portal(&mut self, sql: Option<&str>, name: &str, values: &Encoded, is_text: bool) -> Result<Response<'_>> {
+    pub(crate) fn send_portal(
+        &mut self,
+        sql: Option<&str>,
+        name: &str,
+        values: &Encoded,
+        is_text: bool,
+    ) -> Result<Response<'_>> {
         let mut output = BytesMut::with_capacity(256);
         if let Some(sql) = sql {
             values.write_parse(sql, &mut output)?;
@@ -388,7 +424,7 @@ impl Connection {
     }
 
     /// Sends an extended query, preceded by Close messages for the dropped statements.
-    fn send_with_sync(&mut self, mut output: BytesMut) -> Result<()> {
+    pub(crate) fn send_with_sync(&mut self, mut output: BytesMut) -> Result<()> {
         let mut closes = BytesMut::new();
         for name in self.dropped.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
             frontend::close(b'S', &name, &mut closes).map_err(Error::unsendable)?;
@@ -404,9 +440,14 @@ impl Connection {
 
     /// Returns the next message that belongs to a request.
     pub(crate) fn receive(&mut self) -> Result<Message> {
+        let mut since = None;
         loop {
             match self.next_buffered()? {
                 Some(message) => return Ok(message),
+                None if self.is_interrupted(&mut since) => {
+                    self.transport = None;
+                    return Err(Error::new("08006", format!("stopped waiting for {}", self.config.address())));
+                }
                 None => match &mut self.wait_handler {
                     None => self.on_transport(Transport::receive)?,
                     Some((_, handler)) => {
@@ -416,6 +457,25 @@ impl Connection {
                 },
             }
         }
+    }
+
+    fn is_interrupted(&self, since: &mut Option<Instant>) -> bool {
+        self.interrupt.as_ref().is_some_and(|gives_up| gives_up(since.get_or_insert_with(Instant::now).elapsed()))
+    }
+
+    /// Like [`Self::receive`], but returns `None` after `timeout` without input. The read timeout stays changed.
+    pub(crate) fn receive_within(&mut self, timeout: Duration) -> Result<Option<Message>> {
+        let mut has_input = true;
+        while has_input {
+            if let Some(message) = self.next_buffered()? {
+                return Ok(Some(message));
+            }
+            self.on_transport(|transport| {
+                transport.set_read_timeout(Some(timeout.max(Duration::from_millis(1))))?;
+                ignore_timeout(transport.receive().inspect_err(|_| has_input = false))
+            })?;
+        }
+        Ok(None)
     }
 
     pub(crate) fn report_notice(&mut self, notice: Diagnostic) {
@@ -433,10 +493,17 @@ impl Connection {
         let input = &mut self.transport.as_mut().ok_or_else(closed)?.input;
         let text = |text: io::Result<&str>| text.map(str::to_owned).map_err(Error::protocol);
         loop {
+            // The parser lacks CopyBothResponse, which has the layout of CopyOutResponse.
+            if let Some(tag) = input.first_mut().filter(|tag| **tag == b'W') {
+                *tag = b'H';
+            }
             let Some(message) = Message::parse(input).map_err(Error::protocol)? else { return Ok(None) };
             match &message {
                 Message::ParameterStatus(body) => {
-                    self.settings.insert(text(body.name())?, text(body.value())?);
+                    let (name, value) = (text(body.name())?, text(body.value())?);
+                    if !self.next_state.accept(&name, &value) {
+                        self.settings.insert(name, value);
+                    }
                     continue;
                 }
                 Message::NotificationResponse(body) => {
@@ -453,6 +520,12 @@ impl Connection {
                     if diagnostic.code.starts_with("42") {
                         self.parameter_types.clear();
                     }
+                    if matches!(diagnostic.code.get(..2), Some("22" | "42")) {
+                        self.declarations = Declarations::default();
+                    }
+                }
+                Message::CommandComplete(body) if body.tag().is_ok_and(may_change_types) => {
+                    self.declarations = Declarations::default();
                 }
                 Message::ReadyForQuery(body) => {
                     self.status = match body.status() {
@@ -460,6 +533,9 @@ impl Connection {
                         b'E' => TransactionStatus::Failed,
                         _ => TransactionStatus::Idle,
                     };
+                    if self.status == TransactionStatus::Idle {
+                        self.state = std::mem::take(&mut self.next_state);
+                    }
                 }
                 _ => {}
             }
@@ -485,6 +561,11 @@ impl Connection {
         self.transport = None;
         Err(error)
     }
+}
+
+/// Returns whether a statement's parameters can have other types after the command with this tag.
+fn may_change_types(tag: &str) -> bool {
+    ["ALTER", "CREATE", "DO", "DROP", "RESET", "SET"].iter().any(|command| tag.starts_with(command))
 }
 
 fn ignore_timeout(received: io::Result<()>) -> io::Result<()> {

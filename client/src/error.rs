@@ -103,6 +103,27 @@ impl Error {
         self
     }
 
+    /// Sets the cause, as text.
+    #[must_use]
+    pub fn with_detail(mut self, detail: impl Into<String>) -> Self {
+        self.0.diagnostic.detail = Some(detail.into());
+        self
+    }
+
+    /// Sets the remedy.
+    #[must_use]
+    pub fn with_hint(mut self, hint: impl Into<String>) -> Self {
+        self.0.diagnostic.hint = Some(hint.into());
+        self
+    }
+
+    /// Sets what was being done.
+    #[must_use]
+    pub fn with_context(mut self, context: impl Into<String>) -> Self {
+        self.0.diagnostic.context = Some(context.into());
+        self
+    }
+
     /// Returns the SQLSTATE, such as `23505`.
     pub fn code(&self) -> &str {
         &self.0.diagnostic.code

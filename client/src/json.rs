@@ -1,11 +1,20 @@
 //! The JSON form of results, parameters and errors, which the HTTP listener and the C library share. A number that a
 //! JavaScript client would round becomes a string.
 
+mod comparisons;
+mod declare;
+mod parameter;
+mod raw;
+
 use std::collections::HashMap;
 
 use postgres_types::Kind;
 use serde_json::{Map, Value};
 
+pub(crate) use self::declare::Declarations;
+#[doc(hidden)]
+pub use self::{declare::Bound, parameter::Parameter, raw::Raw};
+pub use crate::compat::parameter_text;
 use crate::{Connection, Error, Result, Type};
 
 /// The greatest integer up to which a double holds every integer.
@@ -130,37 +139,7 @@ fn write_array(text: &str, scalar: Scalar, delimiter: char, output: &mut Vec<u8>
     }
 }
 
-/// Returns a parameter as text. `None` is NULL. A JSON array becomes a SQL array if the parameter's type is one.
-pub fn parameter_text(value: &Value, is_array: bool, data_type: &Type) -> Option<String> {
-    match value {
-        Value::Null => None,
-        Value::String(text) => Some(text.clone()),
-        Value::Array(elements) if is_array => {
-            let mut text = String::new();
-            write_array_literal(elements, [Type::JSON_ARRAY, Type::JSONB_ARRAY].contains(data_type), &mut text);
-            Some(text)
-        }
-        _ => Some(value.to_string()),
-    }
-}
-
-fn write_array_literal(elements: &[Value], holds_json: bool, text: &mut String) {
-    text.push('{');
-    for (position, element) in elements.iter().enumerate() {
-        if position > 0 {
-            text.push(',');
-        }
-        match element {
-            Value::Null => text.push_str("NULL"),
-            Value::Array(inner) if !holds_json => write_array_literal(inner, false, text),
-            Value::String(string) if !holds_json => write_quoted(string, text),
-            _ => write_quoted(&element.to_string(), text),
-        }
-    }
-    text.push('}');
-}
-
-fn write_quoted(element: &str, text: &mut String) {
+pub(crate) fn write_quoted(element: &str, text: &mut String) {
     text.push('"');
     for character in element.chars() {
         if matches!(character, '"' | '\\') {

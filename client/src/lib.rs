@@ -28,16 +28,25 @@
 //! ## Reading order
 //!
 //! `connection` and `response` (requests), `statement` (parameters), `row`, `error`, `config`, `login`, `transport`,
-//! `tls`, `cancel`, `sql_text` (placeholders and quoting), `json`.
+//! `tls`, `certificate`, `cancel`, `scanner`, `sql_text` (placeholders and quoting), `json`, `pooled`.
+//! Logical replication uses `conninfo`, `copy_both` and `pipeline`.
 
 mod cancel;
+mod certificate;
+mod compat;
 mod config;
 mod connection;
+mod conninfo;
+mod copy_both;
 mod error;
 pub mod json;
 mod login;
+mod pipeline;
+mod pooled;
 mod response;
 mod row;
+#[doc(hidden)]
+pub mod scanner;
 mod sql_text;
 mod statement;
 mod tls;
@@ -46,7 +55,15 @@ mod transport;
 pub use cancel::CancelHandle;
 pub use config::{Config, Connector, Host, Policy, RemoteClient, SslMode};
 pub use connection::{Connection, Notification, TransactionStatus};
+#[doc(hidden)]
+pub use conninfo::{format_conninfo, parse_conninfo};
+#[doc(hidden)]
+pub use copy_both::CopyBoth;
 pub use error::{Diagnostic, Error, Result};
+#[doc(hidden)]
+pub use pipeline::Pipeline;
+#[doc(hidden)]
+pub use pooled::PoolSettings;
 pub use postgres_types as types;
 pub use postgres_types::{FromSql, ToSql, Type};
 pub use response::{CommandTag, Event, QueryResult, Response, Rows};

@@ -1,9 +1,10 @@
-//! The little that the client does with SQL text: `?` placeholders, statement boundaries and quoting. The scanner
-//! assumes `standard_conforming_strings = on`.
+//! The little that the client does with SQL text: `?` placeholders, statement boundaries and quoting. These
+//! functions assume `standard_conforming_strings = on`.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::ops::Range;
+
+use crate::scanner::{Token, all_tokens, statements};
 
 /// Quotes a name for use in SQL.
 pub fn quote_identifier(name: &str) -> String {
@@ -25,22 +26,21 @@ pub fn begin_as_of(time: &str) -> String {
 
 /// Replaces each `?` with `$n` and each `??` with `?`, unless the statement already uses `$n`.
 pub fn number_placeholders(sql: &str) -> Cow<'_, str> {
-    if !sql.contains('?') || tokens(sql).any(|(token, _)| token == Token::Numbered) {
+    if !sql.contains('?') || all_tokens(sql, false).any(|(_, at, _)| is_numbered(&sql[at..])) {
         return sql.into();
     }
     let (mut rewritten, mut count) = (String::with_capacity(sql.len() + 16), 0);
-    for (token, range) in tokens(sql) {
-        match token {
-            Token::Placeholder => {
-                count += 1;
-                // A space keeps the parameter apart from an adjacent word, as in `LIMIT?`.
-                let space = |byte: Option<u8>| if byte.is_some_and(is_word_byte) { " " } else { "" };
-                let (before, after) = (space(rewritten.bytes().next_back()), space(sql[range.end..].bytes().next()));
-                rewritten.push_str(&format!("{before}${count}{after}"));
-            }
-            Token::EscapedOperator => rewritten.push('?'),
-            _ => rewritten.push_str(&sql[range]),
+    let mut tokens = all_tokens(sql, false).peekable();
+    while let Some((_, at, text)) = tokens.next() {
+        if text != "?" || tokens.next_if(|(_, _, next)| *next == "?").is_some() {
+            rewritten.push_str(text);
+            continue;
         }
+        count += 1;
+        // A space keeps the parameter apart from an adjacent word, as in `LIMIT?`.
+        let space = |byte: Option<u8>| if byte.is_some_and(is_word_byte) { " " } else { "" };
+        let (before, after) = (space(rewritten.bytes().next_back()), space(sql[at + 1..].bytes().next()));
+        rewritten.push_str(&format!("{before}${count}{after}"));
     }
     rewritten.into()
 }
@@ -50,12 +50,12 @@ pub fn number_placeholders(sql: &str) -> Cow<'_, str> {
 pub fn number_named_placeholders(sql: &str, is_parameter: impl Fn(&str) -> bool) -> (String, Vec<&str>) {
     let (mut rewritten, mut names) = (String::with_capacity(sql.len()), Vec::new());
     let (mut numbers, mut previous) = (HashMap::new(), "");
-    for (token, range) in tokens(sql) {
-        let (before, text) = (&sql[..range.start], &sql[range]);
+    for (token, at, text) in all_tokens(sql, false) {
+        let before = &sql[..at];
         // In `::name`, `<@name`, `@@name` and `^@name`, the sign belongs to an operator.
         let has_sign = matches!(previous, ":" | "@" | "$");
         let is_operator = ["::", "<@", "@@", "^@"].iter().any(|operator| before.ends_with(operator));
-        if token == Token::Other && has_sign && !is_operator && is_parameter(text) {
+        if token == Token::Word && has_sign && !is_operator && !is_numbered(&sql[at - 1..]) && is_parameter(text) {
             let number = *numbers.entry(text).or_insert_with(|| {
                 names.push(text);
                 names.len()
@@ -71,95 +71,18 @@ pub fn number_named_placeholders(sql: &str, is_parameter: impl Fn(&str) -> bool)
     (rewritten, names)
 }
 
-/// Splits `sql` at every semicolon outside strings and comments. Each statement comes without the comments and the
-/// white space around it.
+/// Splits `sql` into statements as the server does. Each comes without the comments and the white space around it.
 pub fn split_statements(sql: &str) -> impl Iterator<Item = &str> {
-    let mut tokens = tokens(sql).filter(|(token, _)| *token != Token::Blank);
-    std::iter::from_fn(move || {
-        let (_, first) = tokens.find(|(token, _)| *token != Token::Semicolon)?;
-        let last = tokens.by_ref().take_while(|(token, _)| *token != Token::Semicolon).last();
-        Some(&sql[first.start..last.map_or(first.end, |(_, range)| range.end)])
-    })
+    statements(sql, false)
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Token {
-    /// `?`
-    Placeholder,
-    /// `??`
-    EscapedOperator,
-    /// `$1`
-    Numbered,
-    Semicolon,
-    /// White space or a comment.
-    Blank,
-    Other,
-}
-
-fn tokens(sql: &str) -> impl Iterator<Item = (Token, Range<usize>)> {
-    let mut end = 0;
-    std::iter::from_fn(move || {
-        let start = end;
-        let (token, length) = first_token(&sql[start..])?;
-        end += length;
-        Some((token, start..end))
-    })
-}
-
-/// Returns the kind and the length of the first token. An unterminated one extends to the end.
-fn first_token(sql: &str) -> Option<(Token, usize)> {
-    let bytes = sql.as_bytes();
-    Some(match bytes {
-        [] => return None,
-        [b'?', b'?', ..] => (Token::EscapedOperator, 2),
-        [b'?', ..] => (Token::Placeholder, 1),
-        [b';', ..] => (Token::Semicolon, 1),
-        [b'-', b'-', ..] => (Token::Blank, sql.find(['\n', '\r']).unwrap_or(sql.len())),
-        [b'/', b'*', ..] => (Token::Blank, comment_length(bytes)),
-        [b'\'' | b'"', ..] => (Token::Other, quoted_length(bytes, false)),
-        [b'e' | b'E', b'\'', ..] => (Token::Other, 1 + quoted_length(&bytes[1..], true)),
-        [b'$', b'0'..=b'9', ..] => (Token::Numbered, 2),
-        [b'$', ..] => (Token::Other, dollar_quoted_length(sql)),
-        [first, ..] if first.is_ascii_whitespace() => (Token::Blank, 1),
-        _ => (Token::Other, bytes.iter().take_while(|byte| is_word_byte(**byte)).count().max(1)),
-    })
+/// Returns whether the text starts with a parameter such as `$1`.
+fn is_numbered(text: &str) -> bool {
+    matches!(text.as_bytes(), [b'$', b'0'..=b'9', ..])
 }
 
 fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..)
-}
-
-fn quoted_length(bytes: &[u8], has_escapes: bool) -> usize {
-    let (quote, mut at) = (bytes[0], 1);
-    while let Some(&byte) = bytes.get(at) {
-        let is_doubled = byte == quote && bytes.get(at + 1) == Some(&quote);
-        if byte == quote && !is_doubled {
-            return at + 1;
-        }
-        at += if is_doubled || (has_escapes && byte == b'\\') { 2 } else { 1 };
-    }
-    bytes.len()
-}
-
-fn comment_length(bytes: &[u8]) -> usize {
-    let (mut depth, mut at) = (1_usize, 2);
-    while depth > 0 && at < bytes.len() {
-        (depth, at) = match bytes[at..] {
-            [b'/', b'*', ..] => (depth + 1, at + 2),
-            [b'*', b'/', ..] => (depth - 1, at + 2),
-            _ => (depth, at + 1),
-        };
-    }
-    at
-}
-
-fn dollar_quoted_length(sql: &str) -> usize {
-    let name = sql.bytes().skip(1).take_while(|byte| *byte != b'$' && is_word_byte(*byte)).count();
-    if sql.as_bytes().get(name + 1) != Some(&b'$') {
-        return 1;
-    }
-    let (tag, body) = sql.split_at(name + 2);
-    body.find(tag).map_or(sql.len(), |length| length + 2 * tag.len())
 }
 
 #[cfg(test)]

@@ -50,6 +50,8 @@ impl Drop for Statement {
 pub(crate) struct Encoded {
     buffer: BytesMut,
     values: Vec<Value>,
+    /// The types of text values, where 0 lets the server infer one.
+    declared: Vec<u32>,
 }
 
 struct Value {
@@ -64,6 +66,10 @@ impl Encoded {
         let mut encoded = Self::default();
         params.iter().for_each(|param| encoded.push_text(*param));
         encoded
+    }
+
+    pub(crate) fn declaring(self, oids: &[u32]) -> Self {
+        Self { declared: oids.to_vec(), ..self }
     }
 
     pub(crate) fn typed(params: Params<'_>, types: &[Type]) -> Result<Self> {
@@ -99,6 +105,9 @@ impl Encoded {
 
     /// Writes a Parse message for the unnamed statement that declares the types of the binary values.
     pub(crate) fn write_parse(&self, sql: &str, output: &mut BytesMut) -> Result<()> {
+        if !self.declared.is_empty() {
+            return frontend::parse("", sql, self.declared.iter().copied(), output).map_err(Error::unsendable);
+        }
         let declared = self.values.iter().rposition(|value| value.oid != 0).map_or(0, |last| last + 1);
         frontend::parse("", sql, self.values[..declared].iter().map(|value| value.oid), output)
             .map_err(Error::unsendable)

@@ -80,6 +80,11 @@ impl Transport {
         self.tls.is_some()
     }
 
+    /// Returns the data that binds a login to this TLS connection.
+    pub(crate) fn channel_binding(&self) -> Option<Vec<u8>> {
+        crate::certificate::end_point_hash(self.tls.as_ref()?.peer_certificates()?.first()?)
+    }
+
     pub(crate) fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
         on_socket!(&self.socket, stream => stream.set_read_timeout(timeout))
     }

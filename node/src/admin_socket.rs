@@ -26,7 +26,8 @@ impl Drop for SocketFile {
 
 /// Binds the socket, if the node has one. A failure is an error only for a configured path, because some file systems
 /// cannot hold sockets.
-pub(crate) fn bind(config: &Config) -> Result<Option<(UnixListener, SocketFile)>, Error> {
+pub(crate) fn bind(config: &Config, data_dir: &Path) -> Result<Option<(UnixListener, SocketFile)>, Error> {
+    let config = Config { data_dir: data_dir.to_owned(), ..config.clone() };
     let Some(path) = config.admin_socket_path() else { return Ok(None) };
     let bound = bind_at(&path);
     match bound.map_err(|error| Error::io(format!("cannot create the admin socket {}", path.display()), error)) {

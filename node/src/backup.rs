@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use cairn_backup::{LocalBackup, SnapshotSource};
 use cairn_base::Timestamp;
+use cairn_base::pinned_dir::PinnedDir;
 use cairn_base::seam::{Clock, SystemClock};
 use cairn_cluster::os::lower_thread_priority;
 use cairn_cluster::{snapshot, wall_time};
@@ -23,6 +24,7 @@ use cairn_txn::{Access, ExportedSnapshot, Isolation, SpaceId};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
 use crate::engines::Engines;
+use crate::location::Location;
 use crate::machine;
 use crate::shards::Shards;
 
@@ -32,6 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// What an instance needs to write backups.
 pub(crate) struct Backups {
     config: Config,
+    data_dir: Option<Arc<PinnedDir>>,
     /// Opens the engines of a backup.
     storage: Engines,
     /// The instance's own engines.
@@ -81,8 +84,21 @@ async fn on_thread<T: Send + 'static>(
 }
 
 impl Backups {
-    pub(crate) fn new(config: &Config, storage: &Engines, engines: Rc<Vec<Registered>>, shards: Shards) -> Rc<Self> {
-        Rc::new(Self { config: config.clone(), storage: storage.clone(), engines, shards, running: Arc::default() })
+    pub(crate) fn new(
+        config: &Config,
+        location: &Location,
+        storage: &Engines,
+        engines: Rc<Vec<Registered>>,
+        shards: Shards,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            config: config.clone(),
+            data_dir: location.pinned(),
+            storage: storage.clone(),
+            engines,
+            shards,
+            running: Arc::default(),
+        })
     }
 
     /// Writes a backup and returns its directory. `is_member` says whether this instance belongs to a cluster.
@@ -115,7 +131,8 @@ impl Backups {
             Some(path) if Path::new(path).is_absolute() => return Ok(path.into()),
             _ => {}
         }
-        let parent = self.config.backup_dir_path().ok_or_else(|| {
+        let data_dir = self.data_dir.as_ref().map(|directory| directory.current_path()).unwrap_or_default();
+        let parent = Config { data_dir, ..self.config.clone() }.backup_dir_path().ok_or_else(|| {
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "an in-memory database has no backup directory")
                 .hint("Use BACKUP TO with an absolute path, or set instance.backup_dir.")
         })?;

@@ -9,9 +9,12 @@ use cairn_cluster::{
 };
 use cairn_config::Config;
 use cairn_engine_api::Persisted;
+use cairn_launcher::Launcher;
 use cairn_plugin_host::{Agent, Coordinator};
 use cairn_sql_analytics::Analytics;
-use cairn_sql_session::{AuditLog, Core, CoreConfig, CumulativeStatistics, PeerConnection, ReplicaSetOverview};
+use cairn_sql_session::{
+    AuditLog, CatalogSnapshot, Core, CoreConfig, CumulativeStatistics, PeerConnection, Profile, ReplicaSetOverview,
+};
 use cairn_sql_wire::{Auth, CancelRegistry, LeaderLease, ListenerContext, LoginServices, ReaderCores};
 use cairn_txn::{CommitLog, Shard};
 use tokio::sync::{mpsc, watch};
@@ -40,6 +43,8 @@ pub(crate) struct Context {
     pub(crate) backups: Rc<Backups>,
     /// The registry of the primary core's sessions.
     pub(crate) cancels: CancelRegistry,
+    /// The registry of the sessions on a member's coordinator, which outlive its Raft roles.
+    pub(crate) accepted: CancelRegistry,
     pub(crate) resources: Resources,
     pub(crate) statistics: Arc<CumulativeStatistics>,
     pub(crate) metrics: Arc<InstanceMetrics>,
@@ -77,9 +82,13 @@ impl Context {
         Ok(Primary { core, services, config })
     }
 
-    /// Starts row expiry and the services of plugins. A baked file has neither.
+    /// Starts row expiry, subscriptions and the services of plugins. A baked file has none of them.
     pub(crate) fn start_sql_tasks(&self, primary: &Primary) -> Result<(), Error> {
-        if self.is_baked { Ok(()) } else { sql_tasks::start(&primary.core, self.stopping.subscribe()) }
+        if self.is_baked {
+            Ok(())
+        } else {
+            sql_tasks::start(&primary.core, primary.services.launcher.clone(), self.stopping.subscribe())
+        }
     }
 
     /// Starts the threads of all cores but the calling one.
@@ -123,16 +132,17 @@ impl Context {
         reception::endpoint(&self.config, reception, None, LoginServices::default())
     }
 
-    fn core_config(&self) -> CoreConfig {
+    pub(crate) fn core_config(&self) -> CoreConfig {
         let mut config = settings::core_config(&self.config, &self.storage.engines, &self.storage.clock);
         config.far_tiers.extend(self.shards.tier(&self.config));
         config
     }
 
-    fn services(&self, view: Box<dyn Fn() -> ReplicaSetOverview>, lease: Option<Lease>) -> Rc<NodeServices> {
+    pub(crate) fn services(&self, view: Box<dyn Fn() -> ReplicaSetOverview>, lease: Option<Lease>) -> Rc<NodeServices> {
         let cluster = Rc::new(PluginCluster { remote: self.remote.clone(), lease: lease.clone() });
         Rc::new(NodeServices {
             plugins: Coordinator::new(self.plugin_agent.clone(), cluster),
+            launcher: Launcher::new(self.resources.subscriptions()),
             log: self.storage.log.clone(),
             readers: self.readers.clone(),
             requests: self.requests.clone(),
@@ -141,13 +151,14 @@ impl Context {
             shards: self.shards.clone(),
             backups: self.backups.clone(),
             lease,
+            shared_clock: self.resources.shared_clock(),
             statistics: self.statistics.clone(),
             dirty_bytes: self.config.memory.then(|| self.resources.dirty_bytes()),
         })
     }
 }
 
-fn view_of(replica: &Rc<Replica>) -> Box<dyn Fn() -> ReplicaSetOverview> {
+pub(crate) fn view_of(replica: &Rc<Replica>) -> Box<dyn Fn() -> ReplicaSetOverview> {
     let replica = replica.clone();
     Box::new(move || replica.cluster_view())
 }
@@ -159,6 +170,16 @@ impl LocalNode for Context {
 
     fn serve_plugins(&self, link: Box<dyn PeerConnection>) {
         self.plugin_agent.accept(link);
+    }
+
+    fn open_coordinator(
+        &self,
+        replica: &Rc<Replica>,
+        replica_set: Option<&str>,
+        catalog: &Arc<CatalogSnapshot>,
+        profile: &Profile,
+    ) -> Result<(), BoxError> {
+        Ok(crate::coordinator::open(self, replica, replica_set, catalog, profile)?)
     }
 
     fn open_shard(&self, log: Box<dyn CommitLog>, start: Persisted) -> Shard {

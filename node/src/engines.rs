@@ -42,7 +42,8 @@ pub(crate) const LARGE_OBJECTS: (&str, EngineCode) = ("vinyl", VINYL_CODE);
 pub struct EngineLocation<'a> {
     /// The file system interface.
     pub disk: Arc<dyn Disk>,
-    /// The engine's own directory, which may not exist yet.
+    /// The engine's own directory, which may not exist yet. The path is valid only in this process, while the engine is
+    /// open. It follows the data directory if that is renamed, so the engine must not canonicalize or store it.
     pub directory: PathBuf,
     /// Whether the directory outlives the node. It does not for an in-memory database.
     pub persistent: bool,

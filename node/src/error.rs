@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use cairn_base::pinned_dir::with_real_paths;
 use cairn_cluster::BoxError;
 use cairn_engine_api::EngineError;
 use cairn_sql_types::SqlError;
@@ -98,9 +99,27 @@ pub enum Error {
     /// A thread still runs after the shutdown. The data directory stays locked until the process exits.
     #[error("cannot close the engines: a background thread still uses them")]
     StillInUse,
+    /// An error that names files of the data directory.
+    #[error("{message}")]
+    InDataDir {
+        /// The message of `source`, with the paths that the files had at the time.
+        message: String,
+        /// The error. Its own paths are those of descriptors that are closed by now.
+        source: Box<Error>,
+    },
 }
 
 impl Error {
+    /// Makes the message independent of the descriptor of the data directory, which must still be open.
+    pub(crate) fn with_real_paths(self) -> Self {
+        // An engine error resolves its paths whenever it is displayed, so only its debug form reveals them.
+        let fields = format!("{self:?}");
+        if with_real_paths(&fields) == fields.as_str() {
+            return self;
+        }
+        Self::InDataDir { message: with_real_paths(&self.to_string()).into_owned(), source: Box::new(self) }
+    }
+
     pub(crate) fn io(context: impl Into<String>, source: io::Error) -> Self {
         Self::Io { context: context.into(), source }
     }

@@ -20,7 +20,7 @@ use crate::backup::Backups;
 use crate::commit_timer::CommitTimer;
 use crate::context::{Context, Primary};
 use crate::engines::Engines;
-use crate::location::Location;
+use crate::location::{Location, RemovalWatch};
 use crate::maintenance::{LocalShard, Maintenance, ReplicatedShard, ShardOwner};
 use crate::metrics::WriteTimer;
 use crate::readers::Readers;
@@ -54,6 +54,7 @@ enum Mode {
 pub(crate) struct Inputs {
     requests: mpsc::UnboundedReceiver<Request>,
     reports: Reports,
+    removal: RemovalWatch,
     /// Incoming Raft messages of a cluster member.
     packets: Option<mpsc::Receiver<Packet>>,
     /// Lets a local log delay commits without spinning.
@@ -79,19 +80,23 @@ impl Instance {
         let readers = Readers::start(READERS).map_err(|error| Error::io("cannot start the reader threads", error))?;
         let (sender, requests) = mpsc::unbounded_channel();
         let (cancels, sessions_max) = (CancelRegistry::new(config.pg_connections_max), config.pg_connections_max);
-        let (node_metrics, sessions) = (resources.metrics(), cancels.clone());
+        let accepted = CancelRegistry::new(sessions_max);
+        let (node_metrics, sessions) = (resources.metrics(), [cancels.clone(), accepted.clone()]);
+        let subscriptions = resources.subscriptions();
         let context = Rc::new(Context {
             metrics: node_metrics.register(&storage.engines),
             statistics: Arc::new(CumulativeStatistics::new(Box::new(move || {
-                node_metrics.collect(&sessions, sessions_max)
+                let sessions = sessions.iter().map(CancelRegistry::len).sum();
+                [node_metrics.collect(sessions, sessions_max), subscriptions.metrics()].concat()
             }))),
             analytics: settings::analytics(&config, location.path())?,
             readers: Rc::new(readers),
             requests: sender,
             remote: RemoteSets::new(&config, matches!(replayed, Replayed::Replicated(_)))?,
-            backups: Backups::new(&config, engines, storage.engines.clone(), shards.clone()),
+            backups: Backups::new(&config, location, engines, storage.engines.clone(), shards.clone()),
             shards,
             cancels,
+            accepted,
             resources: resources.clone(),
             plugin_agent: Agent::new(
                 plugins,
@@ -105,7 +110,8 @@ impl Instance {
             config,
         });
         let Context { config, storage, .. } = &*context;
-        let mut inputs = Inputs { requests, reports, packets: None, commit_timer: None, supervisor: None };
+        let removal = RemovalWatch::new(location);
+        let mut inputs = Inputs { requests, reports, removal, packets: None, commit_timer: None, supervisor: None };
         let (mode, owner, note): (Mode, Rc<dyn ShardOwner>, _) = match replayed {
             Replayed::Local(shard, note) => {
                 let view = standalone_view(config, client_address, storage.log.clone());
@@ -226,6 +232,7 @@ impl Instance {
                     primary.core.clone(),
                     may_spin,
                     inputs.commit_timer,
+                    inputs.removal,
                 ))
             }
             Mode::Replicated(replica, _) => {
@@ -237,6 +244,7 @@ impl Instance {
                     replica.clone(),
                     storage.appliers.clone(),
                     packets,
+                    inputs.removal,
                 ))
             }
         };
@@ -258,20 +266,15 @@ impl Instance {
     /// Terminates the sessions, waits for them to end, and writes a checkpoint. A leader first transfers its
     /// leadership.
     pub(crate) async fn stop(&self) -> Result<(), Error> {
-        let Context { config, cancels, plugin_agent, stopping, .. } = &*self.context;
+        let Context { config, cancels, accepted, plugin_agent, stopping, .. } = &*self.context;
         stopping.send_replace(true);
         plugin_agent.stop().await;
         // A deletion of expired rows that takes longer ends with the other tasks.
         let _ = tokio::time::timeout(DRAIN, stopping.closed()).await;
+        end_sessions(accepted).await;
         match &self.mode {
             Mode::Replicated(replica, _) => replica.stop_serving(DRAIN).await,
-            Mode::Local(_) => {
-                cancels.end_all();
-                let deadline = tokio::time::Instant::now() + DRAIN;
-                while !cancels.is_empty() && tokio::time::Instant::now() < deadline {
-                    tokio::time::sleep(Duration::from_millis(10)).await;
-                }
-            }
+            Mode::Local(_) => end_sessions(cancels).await,
         }
         if config.memory { Ok(()) } else { self.maintenance.checkpoint().await }
     }
@@ -339,4 +342,13 @@ async fn receive_reports(owner: Rc<dyn ShardOwner>, mut reports: Reports) -> Err
         }
     }
     std::future::pending().await
+}
+
+/// Terminates the sessions of a registry, and gives them some time to end.
+async fn end_sessions(sessions: &CancelRegistry) {
+    sessions.end_all();
+    let deadline = tokio::time::Instant::now() + DRAIN;
+    while !sessions.is_empty() && tokio::time::Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }

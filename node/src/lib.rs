@@ -56,6 +56,7 @@ mod checkpoint;
 mod clients;
 mod commit_timer;
 mod context;
+mod coordinator;
 mod cores;
 mod engines;
 mod error;
@@ -75,6 +76,7 @@ mod readers;
 mod reception;
 mod recovery;
 mod resources;
+mod retention;
 mod services;
 mod settings;
 mod shard;
@@ -87,6 +89,8 @@ mod validation;
 
 pub use background::Node;
 pub use cairn_baked::{BakedFile, OpenError as BakedFileError};
+#[doc(hidden)]
+pub use cairn_base::pinned_dir::{PinnedDir, with_real_paths};
 pub use cairn_cluster::BoxError;
 pub use cairn_config::Config;
 pub use cairn_sql_wire::ClientAddress;
@@ -98,6 +102,8 @@ pub use handle::{Handle, Inbox};
 pub use lifecycle::{Stop, run};
 pub use options::{Options, Progress};
 pub use reception::tls_acceptor;
+#[doc(hidden)]
+pub use retention::DefaultHistory;
 
 #[cfg(test)]
 #[path = "../tests/library.rs"]

@@ -22,7 +22,7 @@ use crate::instance::Instance;
 use crate::location::Location;
 use crate::resources::Resources;
 use crate::shards::Planned;
-use crate::{Clients, Error, Options, admin_socket, login_services, reception};
+use crate::{Clients, Error, Handle, Options, admin_socket, login_services, reception, retention};
 
 /// Why a node stopped, if not because of an [`Error`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,7 +38,7 @@ pub enum Stop {
 ///
 /// When the node is ready, `frontend` is called inside the core's `LocalSet`. It passes accepted connections to
 /// [`Clients`], and returns to request a shutdown. If the node stops by itself, the future is dropped.
-pub fn run<F>(options: Options, frontend: impl FnOnce(Clients) -> F + 'static) -> Result<Stop, Error>
+pub fn run<F>(mut options: Options, frontend: impl FnOnce(Clients) -> F + 'static) -> Result<Stop, Error>
 where
     F: Future<Output = Result<(), BoxError>> + 'static,
 {
@@ -50,7 +50,8 @@ where
     if options.is_standalone && location.is_replicated(&options.config) {
         return Err(Error::Config("a cluster member cannot be embedded: start it with `cairn run`".to_owned()));
     }
-    let (admin, socket_file) = admin_socket::bind(&options.config)?.unzip();
+    retention::resolve(&mut options, location.data_dir().map(|dir| dir.path.as_path()))?;
+    let (admin, socket_file) = admin_socket::bind(&options.config, location.path())?.unzip();
     let (resources, threads) = (Resources::new(login_services::open(&options.config)?), ThreadGroup::default());
     let primary_core = || {
         let (tasks, mut instance) = (LocalSet::new(), None);
@@ -75,6 +76,7 @@ where
         true => primary_core(),
         false => threads.enter(primary_core),
     });
+    let stopped = stopped.map_err(Error::with_real_paths);
     if let Some(log) = resources.login_services().audit {
         log.close(&stopped.as_ref().map_or_else(Error::to_string, |stop| format!("{stop:?}").to_lowercase()));
     }
@@ -114,6 +116,8 @@ where
     let (clients, shard_failure) = instance.start_serving(planned, &engines, &mut tasks).await?;
     let supervisor = inputs.supervisor.take();
     let failure = instance.start_background(inputs, &mut tasks);
+    let (node, inbox) = Handle::channel();
+    resources.subscriptions().attach(move || node.connect_admin().map_err(|error| error.to_string()));
     let stopped = tokio::task::spawn_local(async move {
         let restart = async move {
             match supervisor {
@@ -126,7 +130,9 @@ where
             biased;
             error = failure => Err(error),
             error = shard_failure => Err(error),
-            served = frontend(clients) => served.map(|()| Stop::Requested).map_err(Error::Frontend),
+            served = inbox.serve_until(clients.clone(), frontend(clients)) => {
+                served.map(|()| Stop::Requested).map_err(Error::Frontend)
+            }
             failed = admin => failed.map(|never| match never {}),
             needed = restart => needed.map(|RestartNeeded| Stop::Restart).map_err(Error::from),
         }

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cairn_base::pinned_dir::with_real_paths;
 use cairn_cluster::{Packet, Replica, TICK};
 use cairn_sql_session::{Core, DirtyBytes};
 use cairn_storage::{CommitDelay, Log, LogAdapter};
@@ -19,6 +20,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::Error;
 use crate::applier::Appliers;
 use crate::commit_timer::CommitTimer;
+use crate::location::RemovalWatch;
 use crate::metrics::WriteTimer;
 
 /// Interval of background syncs with `durability = os`. It is shorter than PostgreSQL's `wal_writer_delay` of 200 ms,
@@ -81,6 +83,7 @@ pub(crate) async fn drive_local(
     core: Rc<Core>,
     may_spin: impl Fn() -> bool,
     mut commit_timer: Option<CommitTimer>,
+    mut removal: RemovalWatch,
 ) -> Error {
     let mut delay = CommitDelay::default();
     let wake = match watch(&log) {
@@ -89,6 +92,9 @@ pub(crate) async fn drive_local(
     };
     loop {
         let now = core.monotonic_nanos();
+        if let Err(error) = removal.check(now) {
+            return poison(&core, error);
+        }
         let spins = may_spin();
         delay.set_patient(spins || commit_timer.is_some());
         let turn = core.with_shard(|shard| log.turn(shard, &mut delay, now));
@@ -137,6 +143,7 @@ pub(crate) async fn drive_replicated(
     replica: Rc<Replica>,
     appliers: Rc<Appliers>,
     mut packets: mpsc::Receiver<Packet>,
+    mut removal: RemovalWatch,
 ) -> Error {
     let wake = match watch(&log) {
         Ok(Some(wake)) => wake,
@@ -163,6 +170,9 @@ pub(crate) async fn drive_replicated(
             _ = tick.tick() => replica.tick(),
             () = kicked.notified() => {}
         }
+        if let Err(error) = removal.check(replica.now()) {
+            return error;
+        }
         if let Err(error) = replica.turn() {
             return error.into();
         }
@@ -176,7 +186,7 @@ pub(crate) async fn drive_replicated(
 
 /// Makes the shard fail all waiting and future transactions.
 fn poison(core: &Core, error: Error) -> Error {
-    core.with_shard(|shard| shard.poison(error.to_string()));
+    core.with_shard(|shard| shard.poison(with_real_paths(&error.to_string()).into_owned()));
     error
 }
 

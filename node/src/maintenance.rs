@@ -226,6 +226,8 @@ impl Maintenance {
     fn publish_metrics(&self) {
         let history_bytes = with_shard(&*self.owner, |shard| History::bytes(shard)).unwrap_or(0);
         self.metrics.publish(&self.log, history_bytes, self.owner.replica_set(), self.owner.primary().is_some());
+        let slots = self.owner.primary().map(|core| cairn_sql_session::replication::slot_overview(&core));
+        self.metrics.publish_slots(slots.unwrap_or_default());
     }
 
     fn is_checkpoint_due(&self, last: Instant) -> bool {

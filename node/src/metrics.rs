@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Instant;
 
 use cairn_engine_api::{Engine, EngineStats};
+use cairn_sql_session::replication::SlotOverview;
 use cairn_sql_session::{Histogram, HistogramSnapshot, Metric, ReplicaSetOverview, ShardCounter, ShardCounters};
-use cairn_sql_wire::CancelRegistry;
 use cairn_storage::{Log, Registered};
 
 use crate::machine;
@@ -36,6 +36,7 @@ struct Published {
     checkpoints: u64,
     last_checkpoint: Option<Instant>,
     raft: Option<Raft>,
+    slots: Vec<SlotOverview>,
 }
 
 #[derive(Clone)]
@@ -62,9 +63,14 @@ impl InstanceMetrics {
         (published.history_bytes, published.raft) = (history_bytes, raft);
     }
 
-    /// Makes the log driver of a per-core shard publish its number of records.
+    /// Makes the log driver of a data shard publish its number of records.
     pub(crate) fn count_wal_records_in(&self, counters: Arc<ShardCounters>) {
         self.shard_counters.get_or_init(|| counters);
+    }
+
+    /// Publishes the state of the replication slots.
+    pub(crate) fn publish_slots(&self, slots: Vec<SlotOverview>) {
+        lock(&self.published).slots = slots;
     }
 
     /// Records a completed checkpoint.
@@ -90,7 +96,7 @@ impl NodeMetrics {
     }
 
     /// Returns the metrics of all instances together. It may read from the disk.
-    pub(crate) fn collect(&self, sessions: &CancelRegistry, sessions_max: usize) -> Vec<Metric> {
+    pub(crate) fn collect(&self, sessions: usize, sessions_max: usize) -> Vec<Metric> {
         let instances = lock(&self.0).clone();
         let published: Vec<Published> = instances.iter().map(|instance| lock(&instance.published).clone()).collect();
         let sum = |value: fn(&Published) -> u64| published.iter().map(value).sum::<u64>();
@@ -101,7 +107,7 @@ impl NodeMetrics {
         // The database decides, because an idle shard writes no checkpoints.
         let checkpoint = published.first().and_then(|database| database.last_checkpoint).or(started);
         let mut metrics = vec![
-            Metric::gauge("cairn_connections", "Client sessions that this instance executes.", sessions.len() as f64),
+            Metric::gauge("cairn_connections", "Client sessions that this instance executes.", sessions as f64),
             Metric::gauge("cairn_max_connections", "The limit on client sessions.", sessions_max as f64),
             Metric::histogram("cairn_wal_sync_seconds", "Duration of a WAL write with its sync.", &wal_writes),
             Metric::counter("cairn_wal_bytes_total", "Bytes written to the WAL.", sum(|own| own.wal_bytes)),
@@ -122,6 +128,7 @@ impl NodeMetrics {
             |bytes: u64| Metric::gauge("cairn_resident_memory_bytes", "Memory of the process.", bytes as f64);
         metrics.extend(machine::resident_bytes().map(resident));
         metrics.extend(engine_metrics(&instances));
+        metrics.extend(published.iter().filter(|own| !own.slots.is_empty()).flat_map(|own| slot_metrics(&own.slots)));
         metrics.extend(published.into_iter().find_map(|own| own.raft).into_iter().flat_map(raft_metrics));
         metrics
     }
@@ -139,6 +146,17 @@ fn engine_metrics(instances: &[Arc<InstanceMetrics>]) -> [Metric; 2] {
     [
         gauge("cairn_engine_memory_bytes", "Memory of a storage engine.", |stats| stats.memory_bytes),
         gauge("cairn_engine_disk_bytes", "Disk space of a storage engine.", |stats| stats.disk_bytes),
+    ]
+}
+
+fn slot_metrics(slots: &[SlotOverview]) -> [Metric; 3] {
+    let gauge = |name, help, value: fn(&SlotOverview) -> u64| {
+        Metric::labelled_gauge(name, help, "slot", slots.iter().map(|slot| (slot.data.name.clone(), value(slot))))
+    };
+    [
+        gauge("cairn_slot_lag_bytes", "Changes that a slot's consumer has not confirmed.", |slot| slot.lag_bytes),
+        gauge("cairn_slot_active", "1 if a session uses the slot.", |slot| slot.active.is_some().into()),
+        gauge("cairn_slot_lost", "1 if the slot has been invalidated.", |slot| slot.data.invalidated.is_some().into()),
     ]
 }
 

@@ -6,8 +6,8 @@ use cairn_baked::BakedFile;
 use cairn_config::Config;
 use cairn_plugin_host::Plugins;
 
-use crate::Error;
 use crate::engines::Registration;
+use crate::{DefaultHistory, Error};
 
 /// Called with a description when a long step of recovery starts. The function that it returns receives the work done
 /// and the total, and is dropped when the step ends.
@@ -32,6 +32,9 @@ pub struct Options {
     pub leak_on_stop: bool,
     /// Whether the node refuses to be a cluster member, by its configuration or by its data directory.
     pub is_standalone: bool,
+    /// The history retention if the configuration has none.
+    #[doc(hidden)]
+    pub default_history: DefaultHistory,
     pub(crate) baked: Option<BakedFile>,
 }
 
@@ -48,6 +51,7 @@ impl Options {
             progress,
             leak_on_stop,
             is_standalone,
+            default_history: DefaultHistory::Seconds(0),
             baked: None,
         }
     }

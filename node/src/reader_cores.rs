@@ -54,7 +54,11 @@ pub(crate) fn start(
     }
     let (catalog, engines) =
         (core.publish_to_readers(count + inboxes.len()), core.with_shard(|shard| shard.engines().clone()));
-    let services = ReaderServices { shards: context.shards.clone(), statistics: context.statistics.clone() };
+    let services = ReaderServices {
+        shards: context.shards.clone(),
+        shared_clock: context.resources.shared_clock(),
+        statistics: context.statistics.clone(),
+    };
     let setup = Setup { engines, catalog, lease, analytics: context.analytics.clone(), config, services };
     let mut senders = Vec::new();
     for number in 0..count {
@@ -67,7 +71,7 @@ pub(crate) fn start(
         senders.push(sender);
     }
     if !inboxes.is_empty() {
-        tokio::task::spawn_local(core.clone().open_gate_on_demand());
+        tokio::task::spawn_local(core.clone().serve_coordinators());
     }
     let start = |(inbox, number)| Box::new(CoordinatorSetup { reader: setup.clone(), number, inbox });
     context.shards.start_coordinators(inboxes.into_iter().zip(count..).map(start));
@@ -116,6 +120,7 @@ impl CoordinatorSetup {
         let name = context.config.instance_name.as_str();
         context.metrics.count_wal_records_in(self.reader.services.statistics.shard(name));
         let coordinator = ShardCoordinator::new(name.into(), shard, &*self.reader.open()?, self.number);
+        tokio::task::spawn_local(coordinator.watch_own_shard());
         Ok(serve_coordinator(coordinator, context.cancels.clone(), attention, self.inbox))
     }
 }
@@ -125,6 +130,7 @@ impl CoordinatorSetup {
 #[derive(Clone)]
 struct ReaderServices {
     shards: Shards,
+    shared_clock: Arc<cairn_txn::SharedClock>,
     statistics: Arc<CumulativeStatistics>,
 }
 
@@ -161,6 +167,10 @@ impl Services for ReaderServices {
 
     fn statistics(&self) -> Arc<CumulativeStatistics> {
         self.statistics.clone()
+    }
+
+    fn shared_clock(&self) -> Option<Arc<cairn_txn::SharedClock>> {
+        Some(self.shared_clock.clone())
     }
 
     fn has_shard(&self, cluster: &str) -> bool {

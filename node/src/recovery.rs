@@ -71,7 +71,7 @@ pub(crate) async fn run(
 ) -> Result<(Storage, Reports, Replayed), Error> {
     let is_replicated = location.is_replicated(config);
     match location {
-        Location::Disk(dir) if is_replicated => replicated(config, engines, dir, client_address).await,
+        Location::Disk(dir, _) if is_replicated => replicated(config, engines, dir, client_address).await,
         _ => local(config, engines, location, resources),
     }
 }

@@ -5,10 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cairn_engine_api::Engine;
+use cairn_launcher::Environment;
 use cairn_sql_analytics::ThreadGroup;
 use cairn_sql_session::DirtyBytes;
 use cairn_sql_wire::LoginServices;
 use cairn_storage::Registered;
+use cairn_txn::SharedClock;
 
 use crate::Error;
 use crate::admin_socket::SocketFile;
@@ -30,6 +32,8 @@ struct Held {
     dirty_bytes: Arc<DirtyBytes>,
     login_services: LoginServices,
     metrics: NodeMetrics,
+    shared_clock: Arc<SharedClock>,
+    subscriptions: Arc<Environment>,
 }
 
 impl Resources {
@@ -50,8 +54,16 @@ impl Resources {
         self.held().dirty_bytes.clone()
     }
 
+    pub(crate) fn shared_clock(&self) -> Arc<SharedClock> {
+        self.held().shared_clock.clone()
+    }
+
     pub(crate) fn metrics(&self) -> NodeMetrics {
         self.held().metrics.clone()
+    }
+
+    pub(crate) fn subscriptions(&self) -> Arc<Environment> {
+        self.held().subscriptions.clone()
     }
 
     pub(crate) fn hold_location(&self, location: Location) {

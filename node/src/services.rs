@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use cairn_cluster::{Lease, RemoteSets, remote_set_views};
 use cairn_engine_api::EngineError;
+use cairn_launcher::Launcher;
 use cairn_sql_session::{
     BackupRequest, Core, CumulativeStatistics, DirtyBytes, LocalFuture, PeerConnection, PluginHost, ReplicaSetOverview,
-    Services,
+    Services, SubscriptionHost,
 };
 use cairn_sql_types::SqlError;
 use cairn_storage::Log;
@@ -35,6 +36,7 @@ pub(crate) enum Request {
 pub(crate) struct NodeServices {
     pub(crate) log: Log,
     pub(crate) plugins: Rc<dyn PluginHost>,
+    pub(crate) launcher: Rc<Launcher>,
     pub(crate) readers: Rc<Readers>,
     pub(crate) requests: mpsc::UnboundedSender<Request>,
     /// Returns the state of this replica set for the system views.
@@ -46,6 +48,7 @@ pub(crate) struct NodeServices {
     pub(crate) backups: Rc<Backups>,
     /// The leader's lease. `None` on a standalone node and on a follower.
     pub(crate) lease: Option<Lease>,
+    pub(crate) shared_clock: Arc<cairn_txn::SharedClock>,
     pub(crate) statistics: Arc<CumulativeStatistics>,
     /// `None` if commits are durable.
     pub(crate) dirty_bytes: Option<Arc<DirtyBytes>>,
@@ -71,7 +74,7 @@ impl NodeServices {
 
 /// Converts an error to the text that [`Services`] passes to the client.
 fn as_text<T: 'static, E: ToString + 'static>(work: LocalFuture<Result<T, E>>) -> LocalFuture<Result<T, String>> {
-    Box::pin(async move { work.await.map_err(|error| error.to_string()) })
+    Box::pin(async move { work.await.map_err(|error| crate::with_real_paths(&error.to_string()).into_owned()) })
 }
 
 impl Services for NodeServices {
@@ -136,6 +139,14 @@ impl Services for NodeServices {
 
     fn plugins(&self) -> Option<Rc<dyn PluginHost>> {
         Some(self.plugins.clone())
+    }
+
+    fn shared_clock(&self) -> Option<Arc<cairn_txn::SharedClock>> {
+        Some(self.shared_clock.clone())
+    }
+
+    fn subscriptions(&self) -> Option<Rc<dyn SubscriptionHost>> {
+        Some(self.launcher.clone())
     }
 
     fn has_shard(&self, cluster: &str) -> bool {

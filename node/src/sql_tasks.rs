@@ -1,9 +1,11 @@
-//! The periodic SQL work of a primary core: deleting expired rows, and placing the services of plugins.
+//! The periodic SQL work of a primary core: deleting expired rows, trimming the change log, launching
+//! subscriptions, and placing the services of plugins.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_cluster::{Lease, RemoteSets};
+use cairn_launcher::Launcher;
 use cairn_plugin_host::Cluster;
 use cairn_sql_session::{Core, LocalFuture, PeerConnection, RowExpiry};
 use cairn_sql_wire::LeaderLease;
@@ -15,32 +17,49 @@ use crate::ticker::Ticker;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the work. It goes on while `core` leads, until `stopping` is set. The receiver is dropped when it has ended.
-pub(crate) fn start(core: &Rc<Core>, mut stopping: watch::Receiver<bool>) -> Result<(), Error> {
+pub(crate) fn start(core: &Rc<Core>, launcher: Rc<Launcher>, mut stopping: watch::Receiver<bool>) -> Result<(), Error> {
     let ticker =
         Ticker::start(INTERVAL, || {}).map_err(|error| Error::io("cannot start the ticker for row expiry", error))?;
     let (core, expiry_due, is_stopping) = (Rc::downgrade(core), Notify::new(), stopping.clone());
     tokio::task::spawn_local(async move {
         let leading = || core.upgrade().filter(|core| !core.has_failed() && !*is_stopping.borrow());
+        let slots_due = Notify::new();
+        let wake = || [&expiry_due, &slots_due].into_iter().for_each(Notify::notify_one);
         let ticks = async {
-            while leading().map(|core| core.maintain_plugins()).is_some() {
+            while leading().inspect(|core| core.maintain_subscriptions()).map(|core| core.maintain_plugins()).is_some()
+            {
                 tokio::select! {
-                    () = ticker.next() => expiry_due.notify_one(),
+                    () = ticker.next() => wake(),
                     changed = stopping.changed() => if changed.is_err() { break },
                 }
             }
-            expiry_due.notify_one();
+            launcher.stop();
+            wake();
         };
         let deletions = async {
             let mut expiry = RowExpiry::default();
             while let Some(core) = leading() {
-                for (table, error) in expiry.run(&core, &|| leading().is_none()).await {
-                    tracing::warn!(table, error = error.fields().message, "cannot delete expired rows; retrying");
-                }
+                expiry
+                    .run_reporting(&core, &|| leading().is_none(), &mut |table, error| {
+                        tracing::warn!(table, error = error.fields().message, "cannot delete expired rows; retrying");
+                    })
+                    .await;
                 drop(core);
                 expiry_due.notified().await;
             }
         };
-        tokio::join!(ticks, deletions);
+        let slots = async {
+            while let Some(core) = leading() {
+                if let Err(error) = cairn_sql_session::replication::maintain_slots(&core).await
+                    && !core.has_failed()
+                {
+                    tracing::warn!(error = error.fields().message, "cannot trim the change log; retrying");
+                }
+                drop(core);
+                slots_due.notified().await;
+            }
+        };
+        tokio::join!(ticks, deletions, slots);
     });
     Ok(())
 }

@@ -37,12 +37,14 @@ pub(crate) const ROWS_MOVED: usize = 500;
 /// Interval of the background tasks.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Starts the tasks that resolve in-doubt transactions and rebalance rows. They run for as long as `core` leads.
+/// Starts the tasks that resolve in-doubt transactions, measure clocks and rebalance rows. They run while `core` leads.
 pub(crate) fn start_maintenance(remote: &RemoteSets, core: &Rc<Core>) -> Result<(), Error> {
     remote.set_core(core);
     let reported = Rc::new(RefCell::new(BTreeMap::new()));
     let unsettled = "cannot resolve in-doubt distributed transactions; retrying";
     repeat(core, unsettled, reported.clone(), async |core| core.resolve_in_doubt().await)?;
+    let skewed = "commits are delayed or out of real-time order; synchronize the clocks";
+    repeat(core, skewed, reported.clone(), async |core| core.measure_clocks().await)?;
     let misplaced = "rebalancing failed; retrying";
     repeat(core, misplaced, reported, async |core| core.rebalance_tiers().await)
 }

@@ -1,8 +1,10 @@
 //! The command line. The doc comments of the argument types are the text of `--help`.
 
 mod bake;
+mod check;
 mod dump;
 mod plugin;
+mod replicate;
 mod sql;
 mod target;
 
@@ -15,7 +17,7 @@ use cairn_backup::{ArchiveOptions, Event};
 use cairn_cluster::handshake::{TierRequest, Transfer, with_peer_hint};
 use cairn_cluster::{self as cluster, Health};
 use cairn_config::{self as config, Assignment, Config};
-use cairn_node::{BakedFile, BoxError, Engines, Registration};
+use cairn_node::{BakedFile, BoxError, DefaultHistory, Engines, Registration};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
@@ -52,6 +54,12 @@ enum Command {
     Dump(dump::Dump),
     /// Writes a database as one immutable, compressed file that `cairn sql` can query.
     Bake(bake::Bake),
+    /// Verifies that every row is on its shard and that indexes agree with their tables. Exits with 3 if not.
+    Check(check::Check),
+    /// Moves a PostgreSQL database to Cairn while it is in use.
+    Move(replicate::Move),
+    /// Keeps a read-only copy of a database in a second cluster, with its schema, roles and sequences.
+    Copy(replicate::LiveCopy),
     /// Creates, tests and installs plugins.
     #[command(subcommand)]
     Plugin(plugin::PluginCommand),
@@ -260,14 +268,29 @@ struct Sources {
 
 impl Sources {
     /// Builds the configuration from the file, the environment, `assignments` and the `-c` options, in that order.
-    fn configure(&self, mut assignments: Vec<Assignment>) -> Result<Config, String> {
+    fn configure(&self, assignments: Vec<Assignment>) -> Result<Config, String> {
+        self.node_options(assignments, &[]).map(|options| options.config)
+    }
+
+    /// Returns the options of a node with that configuration.
+    fn node_options(
+        &self,
+        mut assignments: Vec<Assignment>,
+        engines: &[Registration],
+    ) -> Result<cairn_node::Options, String> {
         for parameter in &self.parameter {
             let (key, value) =
                 parameter.split_once('=').ok_or_else(|| format!("option -c needs KEY=VALUE, got \"{parameter}\""))?;
             assignments.push(assignment("-c", key.trim(), value.trim().to_owned()));
         }
-        Config::from_sources(self.config.as_deref(), environment()?.into_iter(), assignments, &check_setting)
-            .map_err(|error| error.to_string())
+        let (config, keys) =
+            Config::with_assigned_keys(self.config.as_deref(), environment()?.into_iter(), assignments, &check_setting)
+                .map_err(|error| error.to_string())?;
+        let mut options = run::options(config, engines);
+        if keys.contains(&run::HISTORY_KEY) {
+            options.default_history = DefaultHistory::Off;
+        }
+        Ok(options)
     }
 }
 
@@ -409,7 +432,7 @@ struct Start {
 
 impl Start {
     /// Builds the configuration. `--listen` and `--port` each replace their part of `instance.pg.listen`.
-    fn configure(&self) -> Result<Config, String> {
+    fn node_options(&self, engines: &[Registration]) -> Result<cairn_node::Options, String> {
         let directory = self.data_dir.clone().map(|path| assignment("--data-dir", "instance.instance_dir", path));
         let memory = self.memory.then(|| assignment("--memory", "instance.memory", "true".to_owned()));
         let mut assignments: Vec<Assignment> = directory.into_iter().chain(memory).collect();
@@ -424,7 +447,7 @@ impl Start {
             address.set_port(self.port.unwrap_or(address.port()));
             assignments.push(assignment("--listen", "instance.pg.listen", address.to_string()));
         }
-        self.sources.configure(assignments)
+        self.sources.node_options(assignments, engines)
     }
 }
 
@@ -442,7 +465,7 @@ fn environment() -> Result<Vec<(String, String)>, String> {
 /// Parses the command line, runs the command and exits the process. `engines` are added to the built-in ones.
 ///
 /// The exit code is 0 on success, 1 after an error, which is printed on standard error, and 2 for an invalid command
-/// line. `cairn status --check` also uses 3 (degraded) and 4 (unavailable).
+/// line. `cairn status --check` also uses 3 (degraded) and 4 (unavailable), and `cairn check` 3 (damaged).
 pub fn main(engines: &[Registration]) -> ! {
     main_with(engines, &[])
 }
@@ -462,14 +485,10 @@ fn run_and_exit(arguments: Vec<std::ffi::OsString>, engines: &[Registration], pl
     process::ignore_file_size_signal();
     let matches = Cli::command().get_matches_from(arguments);
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let code = match execute(cli.command, matches.subcommand().map_or(&matches, |(_, own)| own), engines, plugins) {
-        Ok(()) => libc::EXIT_SUCCESS,
-        Err(error) => {
-            process::print_error(&error.to_string());
-            libc::EXIT_FAILURE
-        }
-    };
-    process::exit(code)
+    match execute(cli.command, matches.subcommand().map_or(&matches, |(_, own)| own), engines, plugins) {
+        Ok(()) => process::exit(libc::EXIT_SUCCESS),
+        Err(error) => process::fail(&error.to_string()),
+    }
 }
 
 fn execute(
@@ -481,16 +500,19 @@ fn execute(
     let storage = |config: &Config| Rc::new(Engines::new(&run::options(config.clone(), engines)));
     let summary = match command {
         Command::Run(run) => {
-            let mut options = run::options(run.sources.configure(run.assignments())?, engines);
+            let mut options = run.sources.node_options(run.assignments(), engines)?;
             if let Some(path) = &run.baked {
                 options.serve_baked(BakedFile::open(path)?)?;
             }
             return run::run(options, run.dump, plugins);
         }
-        Command::Start(start) => return run::run(run::options(start.configure()?, engines), start.dump, plugins),
+        Command::Start(start) => return run::run(start.node_options(engines)?, start.dump, plugins),
         Command::Sql(sql) => return sql.run(matches, engines),
         Command::Admin(admin) => return admin.run(matches, engines),
         Command::Plugin(command) => return command.run(engines),
+        Command::Check(check) => return check.run(engines),
+        Command::Move(command) => return command.run(),
+        Command::Copy(command) => return command.run(),
         Command::Bake(bake) => return bake.run(engines),
         Command::Dump(dump) => return dump.run(engines),
         Command::Config { command: ConfigCommand::Default } => {

@@ -39,6 +39,7 @@
 mod cli;
 mod client_port;
 mod compat;
+mod counting_allocator;
 mod embedded;
 mod engines;
 mod http;
@@ -60,5 +61,6 @@ pub use cairn_plugin as plugin;
 pub use cairn_plugin_host::LinkedPackage;
 pub use cli::{main, main_with, main_with_arguments};
 pub use compat::*;
+pub use counting_allocator::CountingAllocator;
 pub use embedded::{Database, EmbeddedDatabase, Options, Server};
 pub use plugins::{LinkedPlugin, ProtocolTask, StartProtocol};

@@ -3,7 +3,7 @@
 mod allocator;
 
 #[global_allocator]
-static ALLOCATOR: allocator::Allocator = allocator::Allocator;
+static ALLOCATOR: cairn::CountingAllocator<allocator::Allocator> = cairn::CountingAllocator::new(allocator::Allocator);
 
 fn main() {
     cairn::main(&[])

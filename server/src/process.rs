@@ -40,6 +40,14 @@ pub(crate) fn print_error(message: &str) {
     let _ = writeln!(std::io::stderr(), "cairn: {message}");
 }
 
+/// Prints the reason as the last line of standard error, and exits with status 1.
+pub(crate) fn fail(reason: &str) -> ! {
+    // Background threads still run. The lock is reentrant, and keeps them from logging after the reason.
+    let _stderr = std::io::stderr().lock();
+    print_error(reason);
+    exit(libc::EXIT_FAILURE)
+}
+
 /// Ignores SIGXFSZ, so that a write beyond `ulimit -f` fails with an error instead of killing the process.
 pub(crate) fn ignore_file_size_signal() {
     // SAFETY: ignoring a signal installs no handler. Where it fails, the signal keeps its meaning.

@@ -15,6 +15,9 @@ use crate::memory_dump::{DumpOptions, MemoryDump};
 use crate::plugins::{self, LinkedPlugin, StartProtocol};
 use crate::{client_port, engines, http, process, redis, signals, trace, users};
 
+/// The key whose absence leaves the history retention to the data directory.
+pub(crate) const HISTORY_KEY: &str = "instance.history.seconds";
+
 /// Returns the options of a node in this process. `more` are the engines that the caller of `main` has added.
 pub(crate) fn options(config: Config, more: &[Registration]) -> Options {
     let mut options = Options::new(config);
@@ -122,8 +125,8 @@ async fn serve(
         None => String::new(),
     };
     let version = env!("CARGO_PKG_VERSION");
-    process::print(&format!("cairn {version}{member} is ready: psql -h {} -p {}", address.ip(), address.port()));
-    let signal = signals::handle_until_shutdown(|| clients.reopen_audit_log()).await;
+    let ready = format!("cairn {version}{member} is ready: psql -h {} -p {}", address.ip(), address.port());
+    let signal = signals::handle_until_shutdown(|| process::print(&ready), || clients.reopen_audit_log()).await;
     let signal = signal.map_err(|error| format!("cannot wait for signals: {error}"))?;
     tracing::info!(signal, "shutting down");
     Ok(())

@@ -20,10 +20,12 @@ type Test = (&'static str, fn(&Path));
 
 const TESTS: &[Test] = &tests![
     calls_borrow_pooled_connections,
+    all_calls_have_the_same_session_state,
     concurrent_transactions_are_repeated,
     options_are_checked_and_applied,
     serving_requires_the_generated_password,
     closing_ends_running_calls,
+    a_database_follows_its_directory_and_never_opens_another,
     baked_files_and_bytes_open_read_only,
     cycles_return_threads_descriptors_and_memory,
     exit_without_close_loses_nothing,
@@ -116,6 +118,32 @@ fn calls_borrow_pooled_connections(_: &Path) {
     let mut connection = db.connect().unwrap();
     drop(db);
     assert_eq!(connection.execute("SELECT * FROM t").unwrap(), 1);
+}
+
+fn all_calls_have_the_same_session_state(_: &Path) {
+    let db = Database::open_memory().unwrap();
+    let state = "SELECT concat_ws(' ', current_user, current_schema, nullif(current_setting('app.tenant', true), ''))";
+    for (change, expected) in [
+        ("CREATE ROLE r; CREATE SCHEMA s AUTHORIZATION r; SET ROLE r; SET search_path = s", "r s"),
+        ("DO $$BEGIN PERFORM set_config('app.tenant', '7', false); END$$", "r s 7"),
+        ("RESET ROLE; SET LOCAL app.tenant = 8", "postgres s 7"),
+        ("SET SESSION AUTHORIZATION r", "r s 7"),
+        ("DISCARD ALL", "postgres public"),
+    ] {
+        db.execute(change).unwrap();
+        // The inner call needs a second connection.
+        for rows in db.transaction(|outer| Ok([outer.query(state, &[])?, db.query(state, &[])?])).unwrap() {
+            assert_eq!(rows[0].get::<&str>(0), expected, "{change}");
+        }
+    }
+    db.execute("CREATE TEMP TABLE scratch (n int)").unwrap();
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| db.execute("INSERT INTO scratch SELECT 1 FROM pg_sleep(0.01)").unwrap());
+        }
+    });
+    assert_eq!(db.transaction(|_| db.execute("SELECT 1")).unwrap(), 1);
+    assert_eq!(count(&db, "scratch"), 4);
 }
 
 fn concurrent_transactions_are_repeated(directory: &Path) {
@@ -304,4 +332,19 @@ fn a_forked_child_gets_errors_and_may_attach(directory: &Path) {
     assert!(libc::WIFEXITED(status) && libc::WEXITSTATUS(status) == 42, "status {status}");
     connection.execute("COMMIT").unwrap();
     assert_eq!((count(&db, "parent"), count(&db, "memtx_t")), (1, 101));
+}
+
+fn a_database_follows_its_directory_and_never_opens_another(directory: &Path) {
+    let (path, moved) = (directory.join("d"), directory.join("moved"));
+    let (owner, attached) = (Database::open(&path).unwrap(), Database::open(&path).unwrap());
+    owner.execute("CREATE TABLE t AS SELECT 1").unwrap();
+    std::fs::rename(&path, &moved).unwrap();
+    owner.close().unwrap();
+    assert_eq!(count(&attached, "t"), 1);
+    // The database may create a file during the removal.
+    wait_until("the directory is removed", || std::fs::remove_dir_all(&moved).is_ok());
+    wait_until("the database stops", || {
+        attached.execute("INSERT INTO t VALUES (2)").is_err_and(|error| error.code() == "58P01")
+    });
+    assert!(!path.exists() && !moved.exists());
 }

@@ -8,6 +8,10 @@ use std::sync::Arc;
 
 use cairn::{LinkedPackage, LinkedPlugin, Registration};
 use cairn_base::EngineCode;
+use cairn_engine_api::{
+    Capabilities, Cursor, Direction, Engine, EngineError, EngineStats, KeyRange, Op, Persisted, SpaceId, SpaceOptions,
+    Stamp, Timestamp,
+};
 use cairn_engine_testkit::model::ModelEngine;
 use cairn_tests::{Client, Server};
 
@@ -20,7 +24,8 @@ const EXAMPLE: Registration = Registration {
 
 const PROBE: LinkedPackage = LinkedPackage { files: cairn_plugin_probe::FILES, register: cairn_plugin_probe::register };
 
-const TESTS: [(&str, fn()); 2] = [
+const TESTS: [(&str, fn()); 3] = [
+    ("backup_needs_spaces_only_of_an_engine_with_tables", backup_needs_spaces_only_of_an_engine_with_tables),
     ("sql_uses_an_engine_that_was_registered", sql_uses_an_engine_that_was_registered),
     ("a_linked_plugin_works_like_a_sandboxed_one", a_linked_plugin_works_like_a_sandboxed_one),
 ];
@@ -46,6 +51,72 @@ fn main() {
         test();
         println!("test {name} ... ok");
     }
+}
+
+/// An engine with only the required methods.
+#[derive(Debug)]
+struct Minimal(ModelEngine);
+
+impl Engine for Minimal {
+    fn validate(&self, options: &SpaceOptions) -> Result<(), EngineError> {
+        self.0.validate(options)
+    }
+
+    fn apply(&self, ops: &[Op<'_>], stamp: Stamp) -> Result<(), EngineError> {
+        self.0.apply(ops, stamp)
+    }
+
+    fn get(&self, space: SpaceId, key: &[u8], at: Timestamp, out: &mut Vec<u8>) -> Result<bool, EngineError> {
+        self.0.get(space, key, at, out)
+    }
+
+    fn scan<'a>(
+        &'a self,
+        space: SpaceId,
+        range: KeyRange<'_>,
+        at: Timestamp,
+        direction: Direction,
+    ) -> Result<Box<dyn Cursor + 'a>, EngineError> {
+        self.0.scan(space, range, at, direction)
+    }
+
+    fn persisted(&self) -> Persisted {
+        self.0.persisted()
+    }
+
+    fn checkpoint(&self, upto: Persisted, progress: &dyn Fn(u64)) -> Result<Persisted, EngineError> {
+        self.0.checkpoint(upto, progress)
+    }
+
+    fn collect(&self, watermark: Timestamp) -> Result<bool, EngineError> {
+        self.0.collect(watermark)
+    }
+
+    fn stats(&self, space: Option<SpaceId>) -> EngineStats {
+        self.0.stats(space)
+    }
+
+    fn capabilities(&self) -> Capabilities<'_> {
+        self.0.capabilities()
+    }
+}
+
+fn backup_needs_spaces_only_of_an_engine_with_tables() {
+    let minimal = Registration {
+        name: "minimal",
+        code: EngineCode(6),
+        open: |place| Ok(Arc::new(Minimal(ModelEngine::open(&place.directory)?))),
+    };
+    let directory = tempfile::tempdir().expect("a directory");
+    let options = cairn::Options::new().engines(&[EXAMPLE, minimal]);
+    let database = options.open(&directory).expect("a database");
+    database.execute("create table t using example as select 1").expect("a table");
+    database.execute("backup to 'first'").expect("a backup");
+    let copy = options.open(directory.path().join("backup/first")).expect("the backup opens");
+    assert_eq!(copy.execute("table t").expect("its rows"), 1);
+    database.execute("create table empty (n int) using minimal").expect("a table");
+    let error = database.execute("backup").expect_err("the backup would lack a table");
+    assert!(error.message().contains("Engine::spaces"), "{error}");
 }
 
 fn a_linked_plugin_works_like_a_sandboxed_one() {

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::rc::Rc;
 
+use cairn_base::pinned_dir::with_real_paths;
 use cairn_base::{LogIndex, fault};
 use cairn_txn::record::Reference;
 use cairn_txn::{CommitLog, CommitLogError, Shard};
@@ -140,7 +141,7 @@ impl CommitLog for LogAdapter {
             wal.append(Record { kind: COMMIT, group: GROUP, index, payload: record }).map(|()| index)
         });
         let index = index.map_err(|error| match error {
-            WalError::Full(failure) => CommitLogError::Full(failure.to_string()),
+            WalError::Full(failure) => CommitLogError::Full(with_real_paths(&failure.to_string()).into_owned()),
             WalError::RecordTooLarge { .. } => CommitLogError::Refused(error.to_string()),
             WalError::Poisoned(_) | WalError::IndexGap { .. } => {
                 CommitLogError::Failed { reason: error.to_string(), fate: error.outcome() }

@@ -522,8 +522,12 @@ public class Jdbc {
     static void cancel() throws Exception {
         try (Connection connection = connect(); Statement statement = connection.createStatement()) {
             Thread canceller = new Thread(() -> {
-                try {
-                    Thread.sleep(500);
+                try (Connection watcher = connect()) {
+                    // A cancel request that arrives before its statement has no effect.
+                    String active = "select count(*) from pg_stat_activity where state = 'active' and query = 'select pg_sleep(60)'";
+                    while (scalar(watcher, active).equals("0")) {
+                        Thread.sleep(50);
+                    }
                     statement.cancel();
                 } catch (Exception error) {
                     error.printStackTrace(System.out);

@@ -7,6 +7,8 @@ DRIVER_ENGINE names the tables' storage engine. Leave it unset for PostgreSQL.
 
 import os
 import sys
+import threading
+import time
 import traceback
 
 ENGINE = os.environ.get("DRIVER_ENGINE", "")
@@ -24,6 +26,21 @@ def check(function):
 def equal(found, expected, what=""):
     """Fails when two values differ."""
     assert found == expected, f"{what}: found {found!r}, expected {expected!r}"
+
+
+def cancel_when_active(connection):
+    """Starts a thread that cancels the next statement of a psycopg connection. An early request would have no effect."""
+    active = f"select 1 from pg_stat_activity where pid = {connection.info.backend_pid} and state = 'active' and query ilike 'select%'"
+
+    def cancel():
+        with type(connection).connect(autocommit=True) as watcher:
+            while not watcher.execute(active).fetchall():
+                time.sleep(0.05)
+        connection.cancel_safe()
+
+    thread = threading.Timer(0.2, cancel)
+    thread.start()
+    return thread
 
 
 def main(name):

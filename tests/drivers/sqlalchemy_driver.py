@@ -3,13 +3,12 @@
 import datetime as dt
 import decimal
 import socket
-import threading
 import uuid
 
 import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql as pg
 
-from checks import ENGINE, check, equal, main
+from checks import ENGINE, cancel_when_active, check, equal, main
 
 UTC = dt.timezone.utc
 Dec = decimal.Decimal
@@ -278,8 +277,7 @@ def results_are_streamed():
 def a_long_query_is_cancelled():
     with engine.connect() as connection:
         driver = connection.connection.driver_connection
-        timer = threading.Timer(0.5, driver.cancel_safe)
-        timer.start()
+        timer = cancel_when_active(driver)
         try:
             connection.execute(sa.select(sa.func.pg_sleep(60)))
         except sa.exc.OperationalError as error:

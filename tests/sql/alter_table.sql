@@ -2,7 +2,7 @@
 create table t (id int primary key, v text);
 insert into t values (1, 'a'), (2, 'b'), (3, 'c');
 alter table t add column n serial;
--- in one place: numbers follow the order of the rows
+-- scan order: numbers follow the order of the rows
 select * from t order by id;
 insert into t (id, v) values (4, 'd') returning n;
 alter table t add column u int unique;
@@ -16,7 +16,7 @@ select count(distinct z) from t;
 alter table t add column g uuid default gen_random_uuid();
 select count(distinct g) from t;
 alter table t add column k bigint generated always as identity;
--- in one place: numbers follow the order of the rows
+-- scan order: numbers follow the order of the rows
 select id, k from t order by id;
 alter table t add column nn int not null default 3;
 alter table t add column pk int primary key;

@@ -22,9 +22,7 @@ select locktype, relation::regclass, mode, granted from pg_locks where relation 
 rollback;
 begin;
 insert into locked values (1, 1);
--- in one place: locks are where the rows are
 select distinct mode, granted from pg_locks where relation = 'locked'::regclass and pid = pg_backend_pid();
--- in one place: locks are where the rows are
 select count(*), min(mode) from pg_locks where locktype = 'transactionid' and pid = pg_backend_pid();
 commit;
 select pg_advisory_lock(7), pg_advisory_lock_shared(1, 2);

@@ -68,7 +68,6 @@ alter table ui add unique using index ui_b;
 alter table ui add constraint ui_key primary key using index ui_a;
 insert into ui values (1, 9, null);
 insert into ui values (null, 9, null);
--- in one place: which of the faults is named
 insert into ui values (9, 1, null);
 select c.relname, indisprimary, indisunique from pg_index i join pg_class c on c.oid = i.indexrelid where indrelid = 'ui'::regclass order by 1;
 select conname, contype from pg_constraint where conrelid = 'ui'::regclass order by 1;
@@ -102,7 +101,6 @@ insert into whole values (42);
 insert into exactly values (42.0);
 insert into refers values (42, 42);
 insert into refers values (42, 43);
--- in one place: which of the faults is named
 delete from exactly;
 delete from whole;
 create table floating (id float8 primary key);

@@ -108,7 +108,7 @@ insert into nn values (7, 1);
 alter table nn drop constraint nn_pkey;
 insert into nn values (1, 77);
 alter table nn add unique (a);
--- in one place: the error names the first row that violates the key
+-- scan order: the error names the first row that violates the key
 alter table nn add constraint fk foreign key (a) references self (id);
 delete from nn;
 alter table nn add constraint fk foreign key (a) references self (id) on delete cascade;

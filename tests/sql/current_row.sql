@@ -31,12 +31,12 @@ delete from stand where current of o;
 rollback;
 begin;
 declare s scroll cursor for select id from stand;
--- in one place: order of rows
+-- scan order
 fetch last from s;
--- in one place: order of rows
+-- scan order
 fetch prior from s;
 delete from stand where current of s;
--- in one place: order of rows
+-- scan order
 select id from stand order by 1;
 rollback;
 drop table stand;

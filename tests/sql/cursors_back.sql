@@ -15,7 +15,7 @@ move 3 from c;
 fetch prior from c;
 declare j cursor for select a.n from few a join few b using (n);
 select name, is_scrollable from pg_cursors order by 1;
--- in one place: order of rows
+-- scan order
 fetch 2 from j;
 fetch backward 1 from j;
 rollback;

@@ -39,7 +39,6 @@ select name from hold order by name;
 create function orphan() returns text language plpgsql as $$ begin
   insert into results values (2, 0); raise notice 'before the commit'; begin
     insert into latch values ('nobody'); exception when foreign_key_violation then return 'caught'; end; return 'not caught'; end $$;
--- in one place
 select orphan();
 select count(*) from results;
 

@@ -52,10 +52,8 @@ insert into holds values (1, row(1, 'a', null, null), row(1, 'a', null, null), '
 insert into holds values (2, row(1, 'a', null, null), row(10, 'a', null, null), '{1,2}', null);
 insert into holds values (2, null, null, null, '{"(0,a,,)"}');
 insert into holds values (2, null, null, null, array[row(0, 'a', null, null)::pair]);
--- in one place: a value that its domain forbids does not travel
 insert into holds (id, v.p) values (3, 1);
 insert into holds (id, v.p, v.n) values (3, 0, 'a');
--- in one place: a value that its domain forbids does not travel
 insert into holds (id, v.p, v.n) values (3, 1, 'a');
 update holds set v.p = 0 where id = 1;
 update holds set v.n = null where id = 1;
@@ -72,7 +70,6 @@ update holds set a = array_append(a, 5) where id = 1;
 update holds set d[1].p = 0 where id = 1;
 update holds set d[1].p = 1 where id = 1;
 update holds set d[1].n = 'x' where id = 1;
--- in one place: a value that its domain forbids does not travel
 select id, v, g, a::text, d from holds order by id;
 update holds set (v.p, v.n) = (3, 'z') where id = 1;
 update holds set v.p = null where id = 3;

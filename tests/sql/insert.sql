@@ -72,7 +72,7 @@ insert into two (b, a) values (9, 8) returning a, b;
 insert into two (a) values (5);
 insert into two select * from two on conflict do nothing;
 insert into two (a, b, c) values (7, 7, null) returning c is null;
--- in one place: which row fails first
+-- scan order: which row fails first
 insert into two table two;
 insert into two values (20, 20) returning *, a + b as sum;
 create table free (x int, y text);

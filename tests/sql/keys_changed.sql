@@ -41,7 +41,7 @@ select page, count(*) from visit group by 1 order by 1;
 create type state as enum ('new', 'taken');
 create table job (id int primary key, state state not null default 'new', seen state[]);
 insert into job (id) select generate_series(1, 9);
--- in one place
+-- any order
 with next as (select id from job where state = 'new' order by id limit 2 for update skip locked) update job set state = 'taken', seen = array[state] from next where job.id = next.id returning job.*;
 update job set state = 'taken' where id = (select id from job where state = 'new' order by id limit 1 for update skip locked) returning id;
 alter type state add value 'done' after 'new';

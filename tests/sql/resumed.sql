@@ -7,7 +7,6 @@ create function total_volatile() returns bigint language plpgsql as $$ begin ret
 create function add_row(k int) returns int language plpgsql as $$ begin insert into counter values (k + 100, 0); return k; end $$;
 -- A STABLE function and the statement itself read the statement's snapshot. A VOLATILE function sees earlier calls.
 select bump(id), n, total_stable(), total_volatile() from counter order by id;
--- in one place
 update counter set n = n + 10 returning id, total_stable(), total_volatile();
 -- A scan does not meet the rows that its calls insert.
 select count(add_row(id)) from counter;

@@ -35,13 +35,10 @@ select x = y from (select row(1, null::int) x, row(1, null::bigint) y) s;
 select x = y from (select row(1, null::int) x, row(1, null::int) y) s;
 select row(1, 2) = p from t;
 select row(1, 'a'::text) = p from t;
--- in one place: literals travel with types
 select row(1, 'a') = p from t;
 select p = row(1, 'a'::text)::two from t;
--- in one place: literals travel with types
 select p = row(1, 'a') from t;
 select p = row(1::bigint, 'a') from t;
--- in one place: literals travel with types
 select row(1, 'a') in (p, q) from t;
 select * from (values (row(1, 2)), (row(1::bigint, 2))) v(x) order by x;
 select distinct x from (values (row(1, 2)), (row(1::bigint, 2))) v(x);
@@ -71,7 +68,6 @@ select t1 = t2 from t t1 join t t2 on t1.p = t2.p;
 create table u (a int, b text);
 insert into u values (1, 'a'), (2, 'b');
 select u = p, p = u from u, t order by 1, 2;
--- in one place: literals travel with types
 select u = row(1, 'a') from u;
 select u = row(1, 'a'::text) from u;
 select u = row(1::bigint, 'a'::text) from u;

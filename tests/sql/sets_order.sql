@@ -76,7 +76,7 @@ select id from customers order by id limit 2 offset 1;
 select id from customers order by id offset 1 rows fetch next 2 rows only;
 select id from customers order by id fetch first row only;
 select id from customers order by vip nulls last fetch first 1 rows with ties;
--- in one place: order among equals
+-- any order: order among equals
 select id from customers order by vip desc nulls last fetch first 1 rows with ties;
 select id from customers limit 0;
 select id from customers order by id limit null offset null;

@@ -43,7 +43,7 @@ insert into places values (1, '(1,2)', '(0,0),(1,1)'), (2, '(3,4)', null);
 select id, at <-> point(0, 0), area from places order by at <-> point(0, 0) desc;
 select at from places order by at;
 select distinct at from places;
--- in one place: order of rows
+-- scan order
 select array_agg(area) from places;
 select '{(2,2),(1,1);(3,3),(0,0)}'::box[];
 drop table places;

@@ -65,7 +65,7 @@ delete from lines using (values (10, 2)) v (o, n) where order_id = v.o and no = 
 delete from orders where id = 10 returning id;
 select count(*) from lines where order_id = 10;
 delete from customers where id = 2;
--- in one place: which row fails first
+-- scan order: which row fails first
 delete from products where sku in (select sku from lines);
 delete from products where not exists (select 1 from lines l where l.sku = products.sku) returning sku;
 delete from customers c where c.id not in (select customer_id from orders where customer_id is not null) returning c.id, c.name;

@@ -32,10 +32,10 @@ select distinct a from vectors order by a;
 select count(*) from vectors group by b order by 1;
 select * from vectors where b = '{"4 5",6}';
 select to_json(a), to_jsonb(b), row_to_json(vectors) from vectors;
--- in one place: which row fails first
+-- scan order: which row fails first
 select array_agg(c), array_agg(d) from vectors;
 select array_agg(a) from vectors where a <> '{}';
--- in one place: which row fails first
+-- scan order: which row fails first
 select array_agg(distinct d) from vectors;
 select min(d), max(d) from vectors;
 select min(b) from vectors;

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 /// Default read timeout.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// One connection.
 pub struct Client {
@@ -113,9 +113,21 @@ impl Client {
     /// # Errors
     /// As for [`Self::connect`].
     pub fn connect_as(port: u16, user: &str, database: &str) -> Result<Self> {
+        Self::start_up(port, &format!("user\0{user}\0database\0{database}"))
+    }
+
+    /// Opens a logical replication connection to the database `postgres`.
+    ///
+    /// # Errors
+    /// As for [`Self::connect`].
+    pub fn connect_for_replication(port: u16, user: &str) -> Result<Self> {
+        Self::start_up(port, &format!("user\0{user}\0database\0postgres\0replication\0database"))
+    }
+
+    fn start_up(port: u16, parameters: &str) -> Result<Self> {
         let mut client = Self { stream: open(port)?, key: (0, 0), status: b'?', notices: Vec::new() };
         let mut body = 196_608_i32.to_be_bytes().to_vec();
-        body.extend_from_slice(format!("user\0{user}\0database\0{database}").as_bytes());
+        body.extend_from_slice(parameters.as_bytes());
         body.extend_from_slice(b"\0application_name\0cairn-tests\0\0");
         let length = i32::try_from(body.len() + 4).expect("short");
         client.write(&[&length.to_be_bytes()[..], &body].concat())?;
@@ -206,6 +218,25 @@ impl Client {
         crate::eventually(seconds, "one session waits for a lock", || self.ok(waiting).value() == "1");
     }
 
+    /// Waits until the session with this cancel key runs a statement. An earlier cancel request would have no effect.
+    #[track_caller]
+    pub fn until_active(&mut self, key: (i32, i32)) {
+        self.until_session(key, "state = 'active'");
+    }
+
+    /// Waits until the session with this cancel key is waiting for a lock.
+    #[track_caller]
+    pub fn until_blocked(&mut self, key: (i32, i32)) {
+        self.until_session(key, "wait_event_type = 'Lock'");
+    }
+
+    /// Waits until a session's row in `pg_stat_activity` satisfies the condition.
+    #[track_caller]
+    pub fn until_session(&mut self, (process, _): (i32, i32), condition: &str) {
+        let query = format!("select count(*) from pg_stat_activity where pid = {process} and {condition}");
+        crate::eventually(60, condition, || self.ok(&query).value() == "1");
+    }
+
     fn try_run(&mut self, text: &str, data: Option<&str>) -> Result<(Vec<Answer>, Option<Failure>)> {
         self.send(b'Q', &[text.as_bytes(), &[0]].concat())?;
         self.answers(data, false)
@@ -266,7 +297,7 @@ impl Client {
     /// Reads one message.
     ///
     /// # Errors
-    /// Fails on a socket error, which is `TimedOut` or `WouldBlock` after the read timeout (30 s by default).
+    /// Fails on a socket error, which is `TimedOut` or `WouldBlock` after the read timeout (120 s by default).
     pub fn read(&mut self) -> Result<Message> {
         let mut head = [0; 5];
         self.stream.read_exact(&mut head)?;
@@ -293,6 +324,11 @@ impl Client {
                 return Ok(messages);
             }
         }
+    }
+
+    /// Returns whether an instance other than the catalog leader owns the session, which its process ID shows.
+    pub fn is_accepted(&self) -> bool {
+        self.key.0 < 1 << 30
     }
 
     /// Sets the read timeout.

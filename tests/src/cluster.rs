@@ -32,6 +32,11 @@ impl Cluster {
         Self::start_with(copies, &[])
     }
 
+    /// Like [`Self::start`], for a test without failovers. A stalled process causes no election.
+    pub fn start_stable(copies: usize) -> Self {
+        Self::start_with(copies, &[("cluster.election_timeout_ms", "10000")])
+    }
+
     /// Like [`Self::start`], with these settings on every instance.
     pub fn start_with(copies: usize, parameters: &[(&str, &str)]) -> Self {
         let mut cluster = Self::default();
@@ -56,6 +61,26 @@ impl Cluster {
     /// Starts one instance that defines the tier `hot` with this replication factor. The tier has no instances yet.
     pub fn with_hot_tier(copies: u32) -> Self {
         Self::start_with(1, &[("cluster.tier.hot.replication_factor", &copies.to_string())])
+    }
+
+    /// Starts `primaries` instances and then `shards` replica sets of the tier `hot`, with one instance each. Waits until
+    /// every instance serves its own clients, for which it creates the distributed table `anchor`.
+    pub fn with_coordinators(primaries: usize, shards: usize) -> Self {
+        // A brief stall must not cause an election, and a failover must fit in the catalog lease.
+        let parameters = [("cluster.tier.hot.replication_factor", "1"), ("cluster.election_timeout_ms", "3000")];
+        let mut cluster = Self::start_with(primaries, &parameters[..if primaries > 1 { 2 } else { 1 }]);
+        (0..shards).for_each(|_| cluster.add_hot());
+        let leader = cluster.leader();
+        cluster.connect(leader).ok("create table anchor (id int primary key) distributed by (id) in tier hot");
+        (0..primaries + shards).filter(|at| *at != leader).for_each(|at| drop(cluster.connect_accepted(at)));
+        cluster
+    }
+
+    /// Connects to an instance until it serves the client itself instead of relaying it to the catalog leader.
+    pub fn connect_accepted(&self, instance: usize) -> Client {
+        let mut client = None;
+        crate::eventually(60, "the instance coordinates", || client.insert(self.connect(instance)).is_accepted());
+        client.expect("a client has connected")
     }
 
     /// Restores a backup of such a cluster, with one instance for the primary replica set and one for each of the

@@ -1,11 +1,15 @@
 //! Parser for the SQL corpus: files of statements, and files of PostgreSQL's recorded results.
 //!
 //! A statement ends with `;` at the end of a line. `COPY ... FROM STDIN` is followed by its data and a line `\.`.
-//! Results are separated by empty lines. Lines that begin with `--` are comments, except for three directives:
+//! Results are separated by empty lines. Lines that begin with `--` are comments, except for these directives:
 //!
 //! - `-- refused`: Cairn rejects the next statement with 0A000, whereas PostgreSQL accepts it.
-//! - `-- in one place`: the next statement's result differs when tables are sharded.
+//! - `-- in one place`: on sharded tables, the next statement may fail with 0A000, or miss the effects of an earlier
+//!   one that did.
 //! - `-- all in one place`: the same applies to the rest of the file.
+//! - `-- scan order`: the next statement's result depends on the order in which rows are read, which sharding changes.
+//!   Only its SQLSTATE, or its columns and command tag, are then compared.
+//! - `-- any order`: on sharded tables, the next statement's rows may come in any order although it contains ORDER BY.
 
 use std::path::{Path, PathBuf};
 
@@ -18,8 +22,7 @@ pub struct Statement {
     pub data: Option<String>,
     /// Whether Cairn rejects the statement as unsupported.
     pub refused: bool,
-    /// Whether the result requires unsharded tables, because it depends on row order or on a feature that sharded
-    /// tables lack.
+    /// Whether the result may require a feature that sharded tables lack.
     pub in_one_place: bool,
 }
 
@@ -34,7 +37,7 @@ impl Statement {
 /// Returns all corpus files sorted by name, or those listed in `CAIRN_CORPUS`, as in `joins,triggers`. Paths are
 /// relative to the package directory, where tests run.
 pub fn files() -> Vec<PathBuf> {
-    if let Some(names) = std::env::var("CAIRN_CORPUS").ok().filter(|names| !names.is_empty()) {
+    if let Some(names) = listed_names() {
         return names.split(',').map(|name| PathBuf::from(format!("sql/{name}.sql"))).collect();
     }
     let mut files: Vec<_> = std::fs::read_dir("sql")
@@ -45,6 +48,18 @@ pub fn files() -> Vec<PathBuf> {
     files.sort();
     assert!(!files.is_empty(), "the corpus is empty");
     files
+}
+
+/// Returns one of `CAIRN_CORPUS_PARTS` (6) parts of the corpus, chosen by `nth` and the seed. Consecutive values of `nth`
+/// give different parts. A list in `CAIRN_CORPUS` is not divided.
+pub fn part(nth: u64) -> Vec<PathBuf> {
+    let parts = if listed_names().is_some() { 1 } else { crate::number("CAIRN_CORPUS_PARTS", 6).max(1) };
+    let first = crate::seed().wrapping_add(nth) % parts;
+    files().into_iter().skip(first as usize).step_by(parts as usize).collect()
+}
+
+fn listed_names() -> Option<String> {
+    std::env::var("CAIRN_CORPUS").ok().filter(|names| !names.is_empty())
 }
 
 /// Reads the statements of a file.
@@ -74,6 +89,13 @@ fn parse(text: &str) -> Vec<Statement> {
     }
     assert!(current.is_empty(), "a statement without its semicolon: {current}");
     statements
+}
+
+/// Returns the positions of a file's statements that have a directive, such as `scan order`.
+pub fn marked_statements(file: &Path, directive: &str) -> Vec<usize> {
+    let text = std::fs::read_to_string(file).expect("a corpus file");
+    let line = format!("\n-- {directive}");
+    text.match_indices(&line).map(|(at, _)| parse(&text[..at]).len()).collect()
 }
 
 fn reads_stdin(text: &str) -> bool {

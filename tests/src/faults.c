@@ -96,10 +96,22 @@ static void load(const char *name) {
     parse(text);
 }
 
+/* Replaces a leading /proc/self/fd/N, through which the server opens its files, with the path of that directory. */
+static const char *resolve(const char *path, char resolved[PATH_BYTES]) {
+    char link[64];
+    int fd, length;
+    if (sscanf(path, "/proc/self/fd/%d%n", &fd, &length) != 1) return path;
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    long bytes = syscall(SYS_readlinkat, AT_FDCWD, link, resolved, PATH_BYTES - 1);
+    if (bytes <= 0) return path;
+    snprintf(resolved + bytes, PATH_BYTES - bytes, "%s", path + length);
+    return resolved;
+}
+
 static void tell(const char *name, enum operation operation, enum answer answer, const char *path) {
-    char file[PATH_BYTES], line[PATH_BYTES + 64];
+    char file[PATH_BYTES], resolved[PATH_BYTES], line[PATH_BYTES + 64];
     snprintf(file, sizeof file, "%s.fired", name);
-    int bytes = snprintf(line, sizeof line, "%s %s %s\n", operations[operation], answers[answer], path);
+    int bytes = snprintf(line, sizeof line, "%s %s %s\n", operations[operation], answers[answer], resolve(path, resolved));
     long fd = raw_open(file, O_WRONLY | O_CREAT | O_APPEND);
     if (fd < 0) return;
     syscall(SYS_write, fd, line, bytes);
@@ -154,7 +166,12 @@ static off64_t end_of_append(int fd, size_t bytes) {
     return at < 0 ? 0 : at + (off64_t)bytes;
 }
 
-#define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
+#define REAL(name)                                                                                                         \
+    ({                                                                                                                     \
+        static void *_Atomic real;                                                                                         \
+        if (real == NULL) real = dlsym(RTLD_NEXT, #name);                                                                  \
+        (__typeof__(&name))real;                                                                                           \
+    })
 /* Half of a byte count, but not zero. */
 #define HALF(count) ((count) > 1 ? (count) / 2 : (count))
 
@@ -272,7 +289,7 @@ int unlink(const char *path) { WHOLE(fault_for(UNLINK, path), REAL(unlink)(path)
 
 int clock_gettime(clockid_t clock, struct timespec *now) {
     const char *ahead = getenv("CLOCK_AHEAD");
-    int answer = (int)syscall(SYS_clock_gettime, clock, now);
+    int answer = REAL(clock_gettime)(clock, now);
     if (answer == 0 && clock == CLOCK_REALTIME && ahead != NULL) now->tv_sec += atol(ahead);
     return answer;
 }

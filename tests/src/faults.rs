@@ -9,6 +9,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 
 use crate::Server;
 
@@ -39,19 +40,25 @@ pub struct Faults {
     plan: PathBuf,
 }
 
+/// Compiles the library into this file, and returns its contents.
+fn compile(library: &Path) -> Vec<u8> {
+    let mut compiler = Command::new("cc");
+    compiler.args(["-shared", "-fPIC", "-O1", "-o"]).arg(library).args(["src/faults.c", "-ldl"]);
+    assert!(compiler.status().expect("a C compiler is installed").success(), "faults.c compiles");
+    std::fs::read(library).expect("the library can be read")
+}
+
 impl Faults {
     /// Builds the library and makes `server` use it from its next start on.
     pub fn new(server: &mut Server) -> Self {
+        static LIBRARY: OnceLock<Vec<u8>> = OnceLock::new();
         let directory = server.data().parent().expect("a directory of its own").to_owned();
         let library = directory.join("faults.so");
-        let status = Command::new("cc")
-            .args(["-shared", "-fPIC", "-O1", "-o"])
-            .arg(&library)
-            .arg(Path::new("src/faults.c"))
-            .arg("-ldl")
-            .status()
-            .expect("a C compiler is installed");
-        assert!(status.success(), "faults.c compiles");
+        let compiled = LIBRARY.get_or_init(|| compile(&library));
+        // A running server may have mapped an existing file.
+        if !library.exists() {
+            std::fs::write(&library, compiled).expect("the library can be written");
+        }
         let plan = directory.join("fault_plan");
         server.set_environment("LD_PRELOAD", library);
         server.set_environment("FAULT_PLAN", plan.clone());

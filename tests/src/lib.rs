@@ -44,6 +44,7 @@ pub mod frames;
 pub mod full_disk;
 pub mod lists;
 pub mod pairs;
+pub mod postgres;
 pub mod redis;
 pub mod relay;
 pub mod server;
@@ -56,6 +57,7 @@ pub mod vitals;
 pub use bank::Bank;
 pub use client::{Answer, Client, Failure};
 pub use cluster::Cluster;
+pub use postgres::Postgres;
 pub use server::Server;
 pub use tiers::Tiers;
 pub use traffic::Traffic;
@@ -66,8 +68,12 @@ pub const ENGINES: [&str; 2] = ["memtx", "vinyl"];
 /// The isolation levels, from the weakest.
 pub const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];
 
-/// Polls `condition` until it holds. Panics after `seconds`.
+/// Extra time for a machine that is busy with other tests. A deadline only ends a test that hangs.
+const BUSY_MACHINE_SECONDS: u64 = 110;
+
+/// Polls `condition` until it holds. Panics after `seconds` plus an allowance for a busy machine.
 pub fn eventually(seconds: u64, what: &str, mut condition: impl FnMut() -> bool) {
+    let seconds = seconds + BUSY_MACHINE_SECONDS;
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(seconds);
     while !condition() {
         assert!(std::time::Instant::now() < deadline, "timed out after {seconds} seconds waiting until: {what}");
@@ -80,11 +86,10 @@ pub fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
 }
 
-/// Returns the seed of a randomized test, from `CAIRN_SEED` or else from the clock. Prints it so that a failure can be
-/// reproduced.
+/// Returns and prints the seed of a randomized test: `CAIRN_SEED`, or else 1, so that `make test` gives one commit the
+/// same inputs in every run. The long targets pass a new seed each time.
 pub fn seed() -> u64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("the clock is after 1970");
-    let seed = number("CAIRN_SEED", u64::from(now.subsec_nanos()));
+    let seed = number("CAIRN_SEED", 1);
     println!("CAIRN_SEED={seed}");
     seed
 }

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use crate::client::Client;
 use crate::tools;
 
-const START: Duration = Duration::from_secs(60);
-const STOP: Duration = Duration::from_secs(30);
+const START: Duration = Duration::from_secs(120);
+const STOP: Duration = Duration::from_secs(120);
 
 /// A running (or killed) server and its directory. Dropping it kills the process and removes the directory.
 pub struct Server {
@@ -68,6 +68,11 @@ impl Server {
         Self { program, directory, parameters, environment: Vec::new(), port: 0, process: None, exit: None }
     }
 
+    /// Sets the binary for all later starts.
+    pub fn set_program(&mut self, program: PathBuf) {
+        self.program = program;
+    }
+
     /// Sets a configuration key for all later starts.
     pub fn set_parameter(&mut self, key: &str, value: &str) {
         let prefix = format!("{key}=");
@@ -85,9 +90,14 @@ impl Server {
     /// # Errors
     /// Returns the process's standard error if it exits or is not ready in time.
     pub fn restart(&mut self) -> Result<(), String> {
+        self.restart_at(free_port())
+    }
+
+    /// Like [`Self::restart`], on a given port.
+    pub fn restart_at(&mut self, port: u16) -> Result<(), String> {
         self.kill();
         self.exit = None;
-        self.port = free_port();
+        self.port = port;
         let mut process = self.command(self.port).spawn().expect("the cairn binary can be run");
         let stdout = process.stdout.take().expect("stdout is piped");
         self.process = Some(process);
@@ -95,7 +105,7 @@ impl Server {
             true => Ok(()),
             false => {
                 // The process has closed its output and is about to exit, or it hangs.
-                self.exit = self.end_within(Duration::from_secs(5));
+                self.exit = self.end_within(STOP);
                 self.kill();
                 Err(self.stderr())
             }
@@ -144,7 +154,10 @@ impl Server {
             .expect("the log file can be written");
         let mut command = command(&self.program);
         command.arg("run").arg("--data-dir").arg(self.data()).arg("--pg-listen").arg(format!("127.0.0.1:{port}"));
-        command.args(["-c", "instance.pg.socket_dirs="]);
+        // Servers that poll would take the processors from the other tests.
+        command.args(["-c", "instance.pg.socket_dirs=", "-c", "instance.pg.busy_poll=0"]);
+        // Zero-filling segments of the default size saturates the disk, which stalls the commits of the other tests.
+        command.args(["-c", "instance.wal.segment_bytes=4M"]);
         for parameter in &self.parameters {
             command.arg("-c").arg(parameter);
         }
@@ -209,6 +222,16 @@ impl Server {
         let pid = libc::pid_t::try_from(self.pid()).expect("process ids fit");
         // SAFETY: kill(2) takes plain numbers; the process is our child and not yet waited for, so the id is its own.
         assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
+        if signal == libc::SIGSTOP {
+            crate::eventually(10, "the server has stopped", || self.is_stopped());
+        }
+    }
+
+    /// Returns whether no thread can run. After SIGSTOP, the others go on until one of them has taken the signal.
+    fn is_stopped(&self) -> bool {
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.pid())).expect("it runs").flatten();
+        let mut states = tasks.filter_map(|task| std::fs::read_to_string(task.path().join("stat")).ok());
+        states.all(|stat| stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with(['T', 't', 'Z', 'X'])))
     }
 
     /// Waits up to `time` for the process to exit. Leaves it running otherwise.
@@ -263,7 +286,7 @@ impl Server {
             .env("PGPORT", self.port.to_string())
             .env("PGUSER", "postgres")
             .env("PGDATABASE", "postgres")
-            .env("PGCONNECT_TIMEOUT", "10")
+            .env("PGCONNECT_TIMEOUT", "120")
             .stdin(Stdio::null());
         command
     }

@@ -22,6 +22,8 @@ use crate::eventually;
 const PURSES: u32 = 40;
 const STEPS: u32 = 10;
 const WORKERS: u64 = 3;
+/// The pause between a client's transactions, which leaves processor time for other tests.
+const PAUSE: Duration = Duration::from_millis(10);
 
 /// Running clients. Dropping this stops them.
 pub struct Traffic {
@@ -124,7 +126,7 @@ fn transfer(port: u16, seed: u64, worker: u32, stop: &AtomicBool, done: &AtomicU
                 client.run("rollback");
             }
         }
-        thread::sleep(Duration::from_millis(2));
+        thread::sleep(PAUSE);
     }
 }
 
@@ -139,6 +141,7 @@ fn walk(port: u16, stop: &AtomicBool) {
                 }
                 client.ok(&format!("update {table} set n = {n} where id = {id}"));
             }
+            thread::sleep(PAUSE);
         }
     }
 }

@@ -28,6 +28,15 @@ impl Vitals {
         kib * 1024
     }
 
+    /// Returns the user and system CPU time of all threads so far, in whole seconds.
+    pub fn cpu_seconds(&self) -> u64 {
+        const TICKS_PER_SECOND: u64 = 100;
+        let stat = std::fs::read_to_string(self.process.join("stat")).expect("the process is running");
+        let (_, after_name) = stat.rsplit_once(") ").expect("the name is in parentheses");
+        let ticks = after_name.split(' ').skip(11).take(2).map(|field| field.parse::<u64>().expect("a number"));
+        ticks.sum::<u64>() / TICKS_PER_SECOND
+    }
+
     /// Returns whether the main thread is sleeping.
     pub fn sleeps(&self) -> bool {
         let status = std::fs::read_to_string(self.process.join("status")).expect("the process is running");
@@ -53,16 +62,7 @@ impl Vitals {
             memory >> 20
         );
         // The server closes connections asynchronously.
-        for _ in 0..100 {
-            if self.open_files() <= self.open_files + 8 {
-                return;
-            }
-            std::thread::sleep(std::time::Duration::from_millis(50));
-        }
-        panic!(
-            "{} files are open, {} were at the start: connections are not closed",
-            self.open_files(),
-            self.open_files
-        );
+        let what = format!("the open files return to about {}", self.open_files);
+        crate::eventually(5, &what, || self.open_files() <= self.open_files + 8);
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use cairn_base::SpaceId;
+use cairn_base::{SpaceId, Timestamp};
 use cairn_engine_api::KeyRange;
 
 use crate::locks::LockMode;
@@ -15,6 +15,12 @@ use crate::record::RecordError;
 
 /// The format version of stored prepared transactions.
 const VERSION: u8 = 1;
+
+/// The version of those that also store their prepare timestamp.
+const TIMED_VERSION: u8 = 2;
+
+/// The offset of that timestamp.
+pub(crate) const TIMESTAMP_OFFSET: usize = 4;
 
 /// Maximum number of stored ranges. Above it, one range per space covers them all, which can only cause more waiting.
 const SPANS_MAX: usize = 65_536;
@@ -26,7 +32,7 @@ pub enum RestoreError {
     #[error(transparent)]
     Record(#[from] RecordError),
     /// Its format version is not supported.
-    #[error("prepared transaction has format {0}, this build reads format {VERSION}")]
+    #[error("prepared transaction has format {0}, this build reads formats up to {TIMED_VERSION}")]
     Version(u8),
     /// Its locks or reads are malformed.
     #[error("prepared transaction is corrupt at byte {0}")]
@@ -150,6 +156,7 @@ pub(crate) type Claim = (SpaceId, LockMode, Vec<u8>);
 /// The stored form of a prepared transaction: its commit record without a timestamp, its locks and its reads.
 #[derive(Debug)]
 pub(crate) struct Body<'a> {
+    pub(crate) prepared: Option<Timestamp>,
     pub(crate) record: &'a [u8],
     pub(crate) locks: Vec<Claim>,
     pub(crate) reads: Watched,
@@ -158,7 +165,8 @@ pub(crate) struct Body<'a> {
 impl<'a> Body<'a> {
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.record.len() + 32 * self.locks.len() + 64);
-        out.extend_from_slice(&[VERSION, 0, 0, 0]);
+        out.extend_from_slice(&[if self.prepared.is_some() { TIMED_VERSION } else { VERSION }, 0, 0, 0]);
+        out.extend(self.prepared.iter().flat_map(|at| at.0.to_le_bytes()));
         put(&mut out, self.record);
         out.extend_from_slice(&(self.locks.len() as u32).to_le_bytes());
         for (space, mode, key) in &self.locks {
@@ -182,10 +190,11 @@ impl<'a> Body<'a> {
     /// Parses the output of [`Self::to_bytes`]. Never panics on malformed input.
     pub(crate) fn parse(bytes: &'a [u8]) -> Result<Self, RestoreError> {
         let mut input = Input { bytes, at: 0 };
-        let version = input.take(4)?[0];
-        if version != VERSION {
-            return Err(RestoreError::Version(version));
-        }
+        let prepared = match input.take(4)?[0] {
+            VERSION => None,
+            TIMED_VERSION => Some(Timestamp(u64::from_le_bytes(input.take(8)?.try_into().expect("eight bytes")))),
+            version => return Err(RestoreError::Version(version)),
+        };
         let record = input.sized()?;
         let mut locks = Vec::new();
         for _ in 0..input.number()? {
@@ -205,7 +214,7 @@ impl<'a> Body<'a> {
         if input.at != bytes.len() {
             return Err(RestoreError::Damaged(input.at));
         }
-        Ok(Self { record, locks, reads })
+        Ok(Self { prepared, record, locks, reads })
     }
 }
 
@@ -271,7 +280,7 @@ mod tests {
     fn a_body_is_read_as_it_was_written_and_damage_is_an_error() {
         let reads = watched(&[Read::Point(b"a"), Read::Range(KeyRange::from(b"k"))]);
         let locks = vec![(T, LockMode::KeyShare, b"l".to_vec()), (T, LockMode::Update, b"m".to_vec())];
-        let bytes = Body { record: b"record", locks: locks.clone(), reads }.to_bytes();
+        let bytes = Body { prepared: Some(Timestamp(7)), record: b"record", locks: locks.clone(), reads }.to_bytes();
         let body = Body::parse(&bytes).expect("own bytes");
         assert_eq!((body.record, body.locks), (&b"record"[..], locks));
         assert!(body.reads.contains(T, b"zzz") && !body.reads.contains(T, b"b"));

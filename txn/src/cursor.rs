@@ -56,6 +56,12 @@ impl<'a> Merge<'a> {
         Self { direction, own, own_head, overlay, overlay_head, engine, ahead, spare, newest }
     }
 
+    /// Replaces the overlay of a merge that has not begun.
+    pub(crate) fn set_overlay(&mut self, mut overlay: OverlayScan<'a>) {
+        self.overlay_head = overlay.next();
+        self.overlay = Some(overlay);
+    }
+
     /// Returns the newest overlay commit that the rows returned so far depend on.
     pub(crate) fn newest(&self) -> LogIndex {
         self.newest

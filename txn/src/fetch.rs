@@ -7,6 +7,7 @@ use cairn_base::{SpaceId, Timestamp};
 use cairn_engine_api::{Direction, Engine, EngineError, KeyRange};
 
 use crate::bounds::OwnedRange;
+use crate::locks::TxnId;
 
 /// A read that missed the cache on a core. [`ReadTask::run`] repeats it on any thread with the engine's blocking
 /// methods and discards the rows, which leaves the blocks in the engine's cache.
@@ -18,9 +19,15 @@ pub struct ReadTask {
 }
 
 enum What {
+    /// The rows are missing because this part of a distributed transaction is undecided.
+    Decision(TxnId),
     Key(Vec<u8>),
     Keys(Vec<Vec<u8>>),
-    Range { range: OwnedRange, direction: Direction, rows_max: usize },
+    Range {
+        range: OwnedRange,
+        direction: Direction,
+        rows_max: usize,
+    },
 }
 
 impl ReadTask {
@@ -48,6 +55,17 @@ impl ReadTask {
         Self { engine, space, at, what: What::Range { range, direction, rows_max: Self::ROWS_AHEAD } }
     }
 
+    /// Creates a task that stands for the decision of a prepared transaction.
+    pub(crate) fn decision(engine: Arc<dyn Engine>, space: SpaceId, part: TxnId) -> Self {
+        Self { engine, space, at: Timestamp::ZERO, what: What::Decision(part) }
+    }
+
+    /// Returns the prepared transaction whose decision the caller must await instead of running the task.
+    #[doc(hidden)]
+    pub fn awaited_part(&self) -> Option<TxnId> {
+        if let What::Decision(part) = self.what { Some(part) } else { None }
+    }
+
     /// Limits a range read to this many rows.
     pub fn with_rows_max(mut self, rows: usize) -> Self {
         if let What::Range { rows_max, .. } = &mut self.what {
@@ -64,6 +82,7 @@ impl ReadTask {
     /// Performs the blocking read and returns the number of rows found.
     pub fn run(&self) -> Result<usize, EngineError> {
         match &self.what {
+            What::Decision(_) => Ok(0),
             What::Key(key) => {
                 let mut row = Vec::new();
                 Ok(usize::from(self.engine.get(self.space, key, self.at, &mut row)?))
@@ -92,6 +111,7 @@ impl ReadTask {
 impl fmt::Debug for ReadTask {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match &self.what {
+            What::Decision(_) => "decision",
             What::Key(_) => "key",
             What::Keys(_) => "keys",
             What::Range { .. } => "range",

@@ -35,8 +35,8 @@
 //!
 //! A transaction without writes is equivalent to one that ran at its snapshot, which is a prefix of that order. It
 //! needs no validation, and the read-only anomaly cannot occur. Both the commit and the snapshot lie between a
-//! transaction's start and its response, so the order agrees with real time. Distributed transactions add one
-//! exception, which `shard/prepare.rs` describes.
+//! transaction's start and its response, so the order agrees with real time. `shard/parts.rs` extends
+//! this to distributed transactions.
 //!
 //! This argument does not need locks. They make the writers of a row queue instead of failing validation one after
 //! another. A writer that leaves the queue finds a version newer than its snapshot. *Snapshot extension* then validates
@@ -78,6 +78,8 @@
 mod blocks;
 pub mod bounds;
 mod change_feed;
+#[doc(hidden)]
+pub mod change_log;
 mod claims;
 mod column_read_set;
 mod compat;
@@ -95,6 +97,7 @@ mod readset;
 pub mod record;
 mod run;
 mod shard;
+mod shared_clock;
 mod snapshots;
 mod subscription;
 mod txn;
@@ -123,11 +126,15 @@ pub use mode::{Access, Isolation};
 pub use ports::{Applier, CommitLog, CommitLogError, NoApplier};
 pub use read_watermark::{ReadWatermark, SnapshotGuard};
 pub use readset::Read;
+#[doc(hidden)]
+pub use shard::Parts;
 pub use shard::{
     BulkLoadBatch, BulkLoadDraft, Commit, Decision, Draft, Encoded, ExportedSnapshot, History, HistoryError,
     HistoryStatus, LargeRecordFile, PrepareDraft, PreparedAt, Proposal, ReadView, ReplayError, ReplicatedRecord,
     Retention, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats, SuspendedStatement, TimestampFloor, Unfinished,
 };
+#[doc(hidden)]
+pub use shared_clock::{SharedClock, SnapshotPin};
 pub use subscription::ChangeSubscription;
 pub use txn::{SavepointId, Txn};
 pub use validate::{BackwardValidator, BlindValidator, RowsOnlyValidator, Validator};

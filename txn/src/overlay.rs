@@ -216,6 +216,18 @@ pub(crate) enum OverlayScan<'a> {
     },
 }
 
+impl<'a> OverlayScan<'a> {
+    /// Merges further records into a scan that has not begun.
+    pub(crate) fn with_runs(self, more: impl Iterator<Item = RunScan<'a>>) -> Self {
+        let (direction, singles, mut runs) = match self {
+            Self::Singles(singles) => (singles.direction, singles.peekable(), Vec::new()),
+            Self::Merged { singles, runs, direction } => (direction, singles, runs),
+        };
+        runs.extend(more.map(Iterator::peekable));
+        Self::Merged { singles, runs, direction }
+    }
+}
+
 impl<'a> Iterator for OverlayScan<'a> {
     type Item = (&'a [u8], Visible<'a>);
 

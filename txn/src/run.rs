@@ -21,7 +21,7 @@ pub(crate) struct Run {
 }
 
 /// The index of a record, built in one pass on any thread.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Contents {
     spaces: Vec<RunSpace>,
     /// Spaces that the record creates.
@@ -31,7 +31,7 @@ pub(crate) struct Contents {
     keys: usize,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct RunSpace {
     space: SpaceId,
     /// The offsets of the operations, in key order.
@@ -56,6 +56,8 @@ impl Contents {
                 }
             }
         }
+        // The rows of the change log precede all others.
+        contents.spaces.sort_by_key(|written| written.space);
         contents
     }
 
@@ -73,6 +75,10 @@ impl Run {
     /// Returns whether the record drops `space`.
     pub(crate) fn drops(&self, space: SpaceId) -> bool {
         self.contents.dropped.contains(&space)
+    }
+
+    pub(crate) fn contents(&self) -> &Contents {
+        &self.contents
     }
 
     pub(crate) fn into_parts(self) -> (Rc<Record>, Contents) {

@@ -13,8 +13,8 @@ pub(crate) struct Snapshot {
     pub(crate) index: LogIndex,
 }
 
-/// A multiset of timestamps that are added in increasing order and removed in any order. The oldest is at the front. In
-/// a steady state, adding and removing do not allocate.
+/// A multiset of timestamps, most of which are added in increasing order. The oldest is at the front. In a steady state,
+/// adding and removing do not allocate.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveSet {
     open: VecDeque<(Timestamp, u32)>,
@@ -30,11 +30,11 @@ impl ActiveSet {
         }
         match self.open.back_mut() {
             Some((newest, count)) if *newest == at => *count += 1,
-            Some((newest, _)) => {
-                assert!(*newest < at, "snapshots are opened in rising order");
-                self.open.push_back((at, 1));
-            }
-            None => self.open.push_back((at, 1)),
+            Some((newest, _)) if *newest > at => match self.open.binary_search_by_key(&at, |(open, _)| *open) {
+                Ok(slot) => self.open[slot].1 += 1,
+                Err(slot) => self.open.insert(slot, (at, 1)),
+            },
+            _ => self.open.push_back((at, 1)),
         }
     }
 

@@ -94,6 +94,19 @@ pub(crate) struct Guard {
     pub(crate) range: OwnedRange,
 }
 
+/// A row whose first eight bytes become the commit timestamp.
+pub(crate) struct StampedRow {
+    pub(crate) space: SpaceId,
+    pub(crate) key: Vec<u8>,
+    pub(crate) rest: Vec<u8>,
+}
+
+impl StampedRow {
+    pub(crate) fn value(&self, at: Timestamp) -> Vec<u8> {
+        [&at.0.to_be_bytes()[..], &self.rest[..]].concat()
+    }
+}
+
 /// A point to which a statement can be rolled back.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Marks {
@@ -160,6 +173,8 @@ pub(crate) struct State {
     /// An earlier snapshot kept open for the guards.
     pub(crate) guard_hold: Option<Timestamp>,
     pub(crate) writes: WriteSet,
+    /// Set once it has written a row, so that a new replication slot can wait for it.
+    pub(crate) writer: Option<Rc<()>>,
     pub(crate) locks: HeldLocks,
     pub(crate) lock_timeout_nanos: Option<u64>,
     pub(crate) savepoints: Vec<Savepoint>,
@@ -169,6 +184,20 @@ pub(crate) struct State {
     /// Whether its snapshot advanced while other transactions were prepared. It may then miss one that committed on
     /// another shard before commits that it sees.
     pub(crate) passed_undecided: bool,
+    /// Whether its reads wait for the parts of distributed transactions, and add late commits.
+    pub(crate) sees_parts: bool,
+    /// Whether they never do, because it also follows the log.
+    pub(crate) reads_log_order: bool,
+    /// The snapshot must include the parts that were prepared up to this time, if they commit.
+    pub(crate) began: Timestamp,
+    /// Whether a read has found that the snapshot lacks such a part.
+    pub(crate) missed_commit: Cell<bool>,
+    /// Whether other shards read at the same snapshot, so that only a write may advance it.
+    pub(crate) is_fixed: bool,
+    /// Whether the next statements share the snapshot, even under READ COMMITTED.
+    pub(crate) is_held: bool,
+    /// The row that receives its commit timestamp.
+    pub(crate) stamped_row: Option<Box<StampedRow>>,
     /// The admission state for each engine.
     pub(crate) admitted: SmallVec<[Admitted; 2]>,
     /// The shard's list, which owns this state once the transaction is dropped.
@@ -196,11 +225,19 @@ impl State {
             guards: RefCell::default(),
             guard_hold: None,
             writes: WriteSet::default(),
+            writer: None,
             locks: HeldLocks::default(),
             lock_timeout_nanos: None,
             savepoints: Vec::new(),
             pinned: false,
             passed_undecided: false,
+            sees_parts: false,
+            reads_log_order: false,
+            began: Timestamp::ZERO,
+            missed_commit: Cell::new(false),
+            is_fixed: false,
+            is_held: false,
+            stamped_row: None,
             last_savepoint: 0,
             admitted: SmallVec::new(),
             home: Rc::downgrade(home),
@@ -227,6 +264,8 @@ impl State {
         self.last_savepoint = 0;
         self.pinned = false;
         self.passed_undecided = false;
+        self.reads_log_order = false;
+        (self.sees_parts, self.is_fixed, self.is_held, self.began) = (false, false, false, Timestamp::ZERO);
     }
 
     /// Discards the reads, writes and savepoints.
@@ -234,8 +273,10 @@ impl State {
         self.reads.get_mut().clear();
         self.guards.get_mut().clear();
         self.writes.clear();
+        self.writer = None;
         self.savepoints.clear();
         self.admitted.clear();
+        self.stamped_row = None;
     }
 
     /// Returns the current point for a later rollback.
@@ -254,6 +295,15 @@ impl State {
     pub(crate) fn remember_guard(&self, space: SpaceId, range: KeyRange<'_>, since: Timestamp) {
         let range = OwnedRange::copy(range);
         self.guards.borrow_mut().push(Guard { since, space, range });
+    }
+
+    /// Keeps a snapshot that is being replaced open, because the window must reach back to the oldest guard.
+    #[inline]
+    pub(crate) fn hold_guards(&mut self) {
+        if self.registered == Registered::Tracked && self.guard_hold.is_none() && !self.guards.get_mut().is_empty() {
+            self.guard_hold = Some(self.snapshot.at);
+            self.registered = Registered::No;
+        }
     }
 
     /// Makes the next write request admission again.
@@ -338,7 +388,7 @@ impl Txn {
 
     /// Returns whether it has buffered any write.
     pub fn has_writes(&self) -> bool {
-        !self.state().writes.is_empty()
+        !self.state().writes.is_empty() || self.state().writes.changes.len() > 0
     }
 
     /// Returns whether this transaction created `space`. Others cannot see such a space, so it needs no locks.
@@ -395,7 +445,7 @@ impl Txn {
 
     /// Returns the bytes of keys and rows written so far.
     pub fn write_bytes(&self) -> usize {
-        self.state().writes.bytes()
+        self.state().writes.bytes() + self.state().writes.changes.memory_bytes()
     }
 
     /// Estimates the memory of its write set, read set and locks.

@@ -32,6 +32,8 @@ pub struct SnapshotView {
     pub(crate) engines: Engines,
     pub(crate) at: Timestamp,
     pub(crate) own: Arc<WriteSet>,
+    /// Whether `own` also has rows of other transactions, whose reads must be recorded.
+    pub(crate) has_late_commits: bool,
     pub(crate) reads: Arc<ReadLog>,
     pub(crate) feed: Option<Arc<ChangeFeed>>,
     pub(crate) feed_wanted: Arc<AtomicBool>,
@@ -46,7 +48,7 @@ impl SnapshotView {
     /// Replaces the view's own writes with those of an earlier view of the same transaction. The snapshot is unchanged.
     #[must_use]
     pub fn with_own_writes_of(mut self, earlier: &SnapshotView) -> Self {
-        self.own = earlier.own.clone();
+        (self.own, self.has_late_commits) = (earlier.own.clone(), earlier.has_late_commits);
         self
     }
 
@@ -91,6 +93,9 @@ impl SnapshotView {
     /// Reads one row. On `Ok(true)` its bytes have been appended to `out`.
     pub fn get(&self, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Result<bool, EngineError> {
         if let Some(written) = self.own.get(space, key) {
+            if self.has_late_commits {
+                self.reads.with(|reads| reads.point(space, key, None));
+            }
             out.extend_from_slice(written.unwrap_or_default());
             return Ok(written.is_some());
         }

@@ -3,7 +3,10 @@
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 
-use super::msgpack::{self, Value};
+use rmp::encode::{write_array_len, write_map_len, write_str, write_uint};
+use rmpv::Value;
+use rmpv::decode::read_value;
+
 use crate::error::BenchError;
 
 /// Length of the server's greeting.
@@ -120,9 +123,9 @@ impl Iproto {
         self.numbers(&[key::SPACE, space, key::INDEX, 0, key::INDEX_BASE, 1, key::KEY]);
         self.fields(&[Field::Number(id)]);
         self.numbers(&[key::TUPLE]);
-        msgpack::array(&mut self.request, 1);
-        msgpack::array(&mut self.request, 3);
-        msgpack::text(&mut self.request, "+");
+        written(write_array_len(&mut self.request, 1));
+        written(write_array_len(&mut self.request, 3));
+        written(write_str(&mut self.request, "+"));
         self.numbers(&[2, 1]);
         self.end().map(drop)
     }
@@ -134,12 +137,12 @@ impl Iproto {
     pub fn call(&mut self, function: &str, arguments: &[Field<'_>]) -> Result<i64, BenchError> {
         self.begin(code::CALL, 2);
         self.numbers(&[key::FUNCTION]);
-        msgpack::text(&mut self.request, function);
+        written(write_str(&mut self.request, function));
         self.numbers(&[key::TUPLE]);
         self.fields(arguments);
         let body = self.end()?;
-        match rows(&body) {
-            Some([Value::Number(number), ..]) => Ok(*number),
+        match rows(&body).and_then(|rows| rows.first()?.as_i64()) {
+            Some(number) => Ok(number),
             _ => Err(BenchError::parse("a number", &format!("{body:?}"))),
         }
     }
@@ -151,10 +154,10 @@ impl Iproto {
     pub fn prepare(&mut self, sql: &str) -> Result<Prepared, BenchError> {
         self.begin(code::PREPARE, 1);
         self.numbers(&[key::SQL_TEXT]);
-        msgpack::text(&mut self.request, sql);
+        written(write_str(&mut self.request, sql));
         let body = self.end()?;
-        match body.under(key::STATEMENT as i64) {
-            Some(Value::Number(id)) => Ok(Prepared(id.unsigned_abs())),
+        match member(&body, key::STATEMENT as i64).and_then(Value::as_u64) {
+            Some(id) => Ok(Prepared(id)),
             _ => Err(BenchError::parse("a statement's id", &format!("{body:?}"))),
         }
     }
@@ -171,25 +174,25 @@ impl Iproto {
     }
 
     /// Starts a request whose body has `entries` entries.
-    fn begin(&mut self, code: u64, entries: u8) {
+    fn begin(&mut self, code: u64, entries: u32) {
         self.request.clear();
         self.request.resize(LENGTH_BYTES, 0);
-        msgpack::map(&mut self.request, 1);
+        written(write_map_len(&mut self.request, 1));
         self.numbers(&[key::CODE, code]);
-        msgpack::map(&mut self.request, entries);
+        written(write_map_len(&mut self.request, entries));
     }
 
     fn numbers(&mut self, numbers: &[u64]) {
-        numbers.iter().for_each(|&number| msgpack::number(&mut self.request, number));
+        numbers.iter().for_each(|&number| written(write_uint(&mut self.request, number)));
     }
 
     fn fields(&mut self, fields: &[Field<'_>]) {
-        let count = u8::try_from(fields.len()).expect("tuples of requests are short");
-        msgpack::array(&mut self.request, count);
+        let count = u32::try_from(fields.len()).expect("tuples of requests are short");
+        written(write_array_len(&mut self.request, count));
         for field in fields {
             match field {
-                Field::Number(number) => msgpack::number(&mut self.request, *number),
-                Field::Text(text) => msgpack::text(&mut self.request, text),
+                Field::Number(number) => written(write_uint(&mut self.request, *number)),
+                Field::Text(text) => written(write_str(&mut self.request, text)),
             }
         }
     }
@@ -209,10 +212,10 @@ impl Iproto {
         self.answer.resize(length as usize, 0);
         self.stream.read_exact(&mut self.answer).map_err(failed)?;
         let mut rest = self.answer.as_slice();
-        let wrong = || BenchError::parse("a reply from tarantool", "");
-        msgpack::read(&mut rest).ok_or_else(wrong)?;
-        let body = if rest.is_empty() { Value::Nil } else { msgpack::read(&mut rest).ok_or_else(wrong)? };
-        match body.under(key::ERROR) {
+        let wrong = |_: rmpv::decode::Error| BenchError::parse("a reply from tarantool", "");
+        read_value(&mut rest).map_err(wrong)?;
+        let body = if rest.is_empty() { Value::Nil } else { read_value(&mut rest).map_err(wrong)? };
+        match member(&body, key::ERROR) {
             Some(message) => {
                 Err(BenchError::Program { program: "tarantool".to_owned(), output: format!("{message:?}") })
             }
@@ -221,8 +224,17 @@ impl Iproto {
     }
 }
 
+fn written<T>(result: Result<T, rmp::encode::ValueWriteError>) {
+    result.expect("a vector accepts any value");
+}
+
+/// Returns a map's value for an integer key.
+fn member(map: &Value, key: i64) -> Option<&Value> {
+    map.as_map()?.iter().find(|(found, _)| found.as_i64() == Some(key)).map(|(_, value)| value)
+}
+
 fn rows(body: &Value) -> Option<&[Value]> {
-    match body.under(key::DATA) {
+    match member(body, key::DATA) {
         Some(Value::Array(rows)) => Some(rows),
         _ => None,
     }

@@ -7,7 +7,6 @@ pub mod client;
 mod cluster;
 mod copy;
 pub mod iproto;
-mod msgpack;
 mod pause;
 mod ports;
 mod postgres;

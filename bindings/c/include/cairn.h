@@ -38,6 +38,13 @@ int cairn_close(cairn_db *db, char **error);
 /* Opens a session. The calls on one session take turns; those on different sessions run concurrently. */
 cairn_conn *cairn_connect(cairn_db *db, char **error);
 
+/* Opens a session for a pool. A setting that one such session of db commits, including the role, applies to the next
+ * transaction of all. */
+cairn_conn *cairn_connect_pooled(cairn_db *db, char **error);
+
+/* Returns whether a pooled session has temporary objects, advisory locks, held cursors or statements of PREPARE. */
+int cairn_has_objects(cairn_conn *conn);
+
 /* Releases the handle and ends the session, which rolls back its open transaction. */
 void cairn_disconnect(cairn_conn *conn);
 
@@ -49,7 +56,15 @@ void cairn_disconnect(cairn_conn *conn);
  *
  *   NULL        sql may have several statements. The result is that of the last.
  *   an array    sql is one statement with $1 or ? placeholders.
- *   an object   sql is one statement with :name, @name or $name placeholders. */
+ *   an object   sql is one statement with :name, @name or $name placeholders.
+ *
+ * A second array or object may follow, which describes the values: ["2026-01-31", 1] ["date", null]. A description is
+ *
+ *   null        the type follows from the JSON. A string has none, so the statement decides.
+ *   a string    the type of the value or of its elements: bool, bytea, date, float8, int4, int8, interval, jsonb,
+ *               numeric, text, time, timetz, timestamp, timestamptz or uuid. With "unknown" the statement decides.
+ *   an object   {"type": "timestamptz", "local": "2026-01-31 00:00", "local_for": ["date"]} also gives the value to
+ *               send where the statement expects one of the types in "local_for". */
 int cairn_query(cairn_conn *conn, const char *sql, const char *params_json, char **json);
 
 /* Like cairn_query. While it waits, it calls interrupted(context) on the calling thread about every 50 ms, and cancels
@@ -78,6 +93,16 @@ const char *cairn_server_url(cairn_server *server);
 
 /* Releases the handle and closes the port. Open sessions continue. */
 void cairn_server_close(cairn_server *server);
+
+/* The kinds of handles. */
+#define CAIRN_NONE 0
+#define CAIRN_DB 1
+#define CAIRN_CONN 2
+#define CAIRN_SERVER 3
+
+/* Releases the handle when the calling thread ends, and cancels a session's asynchronous queries. Before releasing the
+ * handle in any other way, the same thread must withdraw this with CAIRN_NONE. */
+void cairn_release_at_thread_exit(void *handle, int kind);
 
 /* Frees a result or an error, which must be unmodified. */
 void cairn_free(char *text);

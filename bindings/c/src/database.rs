@@ -4,15 +4,22 @@
 //! closes with the last of them. Otherwise later handles would attach to the first, and lose their sessions with it.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
-use cairn::client::Config;
+use cairn::client::{Config, PoolSettings};
 use cairn::{Connection, Error, Options, Result};
 use serde_json::Value;
 
 /// Configuration keys and their values.
 type Settings = BTreeMap<String, String>;
+
+/// A `cairn_db`.
+pub(crate) struct Handle {
+    pub(crate) database: Database,
+    pub(crate) pool: Arc<PoolSettings>,
+}
 
 pub(crate) enum Database {
     Embedded(Arc<Embedded>),
@@ -22,8 +29,8 @@ pub(crate) enum Database {
 pub(crate) struct Embedded {
     database: cairn::Database,
     settings: Settings,
-    /// The canonical path of the directory, if there is one. A baked file is not shared, because it may be replaced.
-    path: Option<PathBuf>,
+    /// The device and inode of the directory's lock file. A path would not do, because another directory can take it.
+    identity: Option<(u64, u64)>,
 }
 
 /// Locks the list of open directories. It stays locked while one opens or closes. A forked child gets `None`.
@@ -49,13 +56,16 @@ impl Database {
         }
         let options = settings.iter().fold(Options::new(), |options, (key, value)| options.set(key, value));
         if target == ":memory:" {
-            return Ok(Self::Embedded(Arc::new(Embedded { database: options.open_memory()?, settings, path: None })));
+            return Ok(Self::Embedded(Arc::new(Embedded {
+                database: options.open_memory()?,
+                settings,
+                identity: None,
+            })));
         }
         let mut directories = directories();
-        let canonical = || std::fs::canonicalize(target).ok().filter(|path| path.is_dir());
-        if let (Some(directories), Some(path)) = (&directories, canonical())
-            && let Some(open) =
-                directories.iter().filter_map(Weak::upgrade).find(|open| open.path.as_ref() == Some(&path))
+        let identity = || Path::new(target).join("LOCK").metadata().ok().map(|file| (file.dev(), file.ino()));
+        if let (Some(directories), Some(wanted)) = (&directories, identity())
+            && let Some(open) = directories.iter().filter_map(Weak::upgrade).find(|open| open.identity == Some(wanted))
         {
             return match settings.is_empty() || settings == open.settings {
                 true => Ok(Self::Embedded(open)),
@@ -63,7 +73,7 @@ impl Database {
             };
         }
         let database = options.open(target)?;
-        let embedded = Arc::new(Embedded { database, settings, path: canonical() });
+        let embedded = Arc::new(Embedded { database, settings, identity: identity() });
         if let Some(directories) = &mut directories {
             directories.retain(|open| open.strong_count() > 0);
             directories.push(Arc::downgrade(&embedded));
@@ -78,6 +88,17 @@ impl Database {
         }
     }
 
+    pub(crate) fn connect_pooled(&self) -> Result<Connection> {
+        match self {
+            Self::Embedded(embedded) => embedded.database.connect_pooled(),
+            Self::Remote(config) => match Connection::connect(&PoolSettings::config(Config::clone(config))) {
+                // PgBouncer refuses startup parameters that it does not know.
+                Err(error) if error.code() == "08P01" => self.connect(),
+                connected => connected,
+            },
+        }
+    }
+
     /// Returns the embedded database, which `action` needs.
     pub(crate) fn embedded(&self, action: &str) -> Result<&cairn::Database> {
         match self {
@@ -88,7 +109,7 @@ impl Database {
 
     pub(crate) fn close(self) -> Result<()> {
         let Self::Embedded(embedded) = self else { return Ok(()) };
-        let _directories = embedded.path.as_ref().and_then(|_| directories());
+        let _directories = embedded.identity.and_then(|_| directories());
         Arc::into_inner(embedded).map_or(Ok(()), |last| last.database.close())
     }
 }

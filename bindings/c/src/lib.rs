@@ -15,12 +15,13 @@
 //!
 //! ## Reading order
 //!
-//! `include/cairn.h`, this file, `boundary` (strings and errors), `database`, `session`, `query`.
+//! `include/cairn.h`, this file, `boundary` (strings and errors), `database`, `session`, `query`, `thread_exit`.
 
 mod boundary;
 mod database;
 mod query;
 mod session;
+mod thread_exit;
 
 use std::ffi::{CStr, CString, OsStr, c_char, c_int, c_void};
 use std::os::fd::IntoRawFd;
@@ -30,7 +31,7 @@ use std::sync::Arc;
 use boundary::{borrow, guard, into_handle, optional_text, release, report, store, text};
 use cairn::client::TransactionStatus;
 use cairn::{Error, Server};
-use database::Database;
+use database::{Database, Handle};
 use session::{Interrupt, Session};
 
 /// The stack of a main thread on Linux. An interpreter may call from a much smaller one.
@@ -48,34 +49,47 @@ extern "C" fn cairn_version() -> *const c_char {
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn cairn_open(
-    target: *const c_char,
-    options: *const c_char,
-    error: *mut *mut c_char,
-) -> *mut Database {
+unsafe extern "C" fn cairn_open(target: *const c_char, options: *const c_char, error: *mut *mut c_char) -> *mut Handle {
     let opened = guard(|| {
         // SAFETY: cairn.h requires each string to be null or terminated.
         let (target, options) = unsafe { (text(target, "target")?, optional_text(options, "options_json")?) };
-        Database::open(target, options)
+        Ok(Handle { database: Database::open(target, options)?, pool: Arc::default() })
     });
     // SAFETY: cairn.h requires `error` to be null or writable.
     into_handle(unsafe { report(opened, error) })
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn cairn_close(database: *mut Database, error: *mut *mut c_char) -> c_int {
+unsafe extern "C" fn cairn_close(database: *mut Handle, error: *mut *mut c_char) -> c_int {
     // SAFETY: the pointer is null or from `cairn_open`, and cairn.h forbids any concurrent or later use of it.
-    let closed = guard(|| unsafe { release(database) }.map_or(Ok(()), Database::close));
+    let closed = guard(|| unsafe { release(database) }.map_or(Ok(()), |handle| handle.database.close()));
     // SAFETY: cairn.h requires `error` to be null or writable.
     unsafe { report(closed, error) }.map_or(-1, |()| 0)
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn cairn_connect(database: *mut Database, error: *mut *mut c_char) -> *mut Arc<Session> {
+unsafe extern "C" fn cairn_connect(database: *mut Handle, error: *mut *mut c_char) -> *mut Arc<Session> {
     // SAFETY: the pointer is null or a live handle from `cairn_open`.
-    let connected = guard(|| Session::new(unsafe { borrow(database, "db") }?.connect()?).map(Arc::new));
+    let connected = guard(|| Session::new(unsafe { borrow(database, "db") }?.database.connect()?, None).map(Arc::new));
     // SAFETY: cairn.h requires `error` to be null or writable.
     into_handle(unsafe { report(connected, error) })
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn cairn_connect_pooled(database: *mut Handle, error: *mut *mut c_char) -> *mut Arc<Session> {
+    let connected = guard(|| {
+        // SAFETY: the pointer is null or a live handle from `cairn_open`.
+        let Handle { database, pool } = unsafe { borrow(database, "db") }?;
+        Session::new(database.connect_pooled()?, Some(pool.clone())).map(Arc::new)
+    });
+    // SAFETY: cairn.h requires `error` to be null or writable.
+    into_handle(unsafe { report(connected, error) })
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn cairn_has_objects(session: *mut Arc<Session>) -> c_int {
+    // SAFETY: the pointer is null or a live handle of a session.
+    guard(|| unsafe { borrow(session, "conn") }?.has_objects()).map_or(0, c_int::from)
 }
 
 #[unsafe(no_mangle)]
@@ -156,11 +170,11 @@ unsafe extern "C" fn cairn_status(session: *mut Arc<Session>) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn cairn_bake(database: *mut Database, path: *const c_char, error: *mut *mut c_char) -> c_int {
+unsafe extern "C" fn cairn_bake(database: *mut Handle, path: *const c_char, error: *mut *mut c_char) -> c_int {
     let baked = guard(|| {
         // SAFETY: the handle is null or live, and the string is null or terminated.
         let (database, path) = unsafe { (borrow(database, "db")?, text(path, "path")?) };
-        database.embedded("bake")?.bake(path)
+        database.database.embedded("bake")?.bake(path)
     });
     // SAFETY: cairn.h requires `error` to be null or writable.
     unsafe { report(baked, error) }.map_or(-1, |()| 0)
@@ -168,14 +182,14 @@ unsafe extern "C" fn cairn_bake(database: *mut Database, path: *const c_char, er
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn cairn_serve(
-    database: *mut Database,
+    database: *mut Handle,
     address: *const c_char,
     error: *mut *mut c_char,
 ) -> *mut Listener {
     let listener = guard(|| {
         // SAFETY: the handle is null or live, and the string is null or terminated.
         let (database, address) = unsafe { (borrow(database, "db")?, optional_text(address, "address")?) };
-        let database = database.embedded("serve")?;
+        let database = database.database.embedded("serve")?;
         let server = address.map_or_else(|| database.serve(), |address| database.serve_on(address))?;
         let url = CString::new(server.url()).map_err(|error| Error::new("XX000", error.to_string()))?;
         Ok(Listener { _server: server, url })
@@ -194,6 +208,26 @@ unsafe extern "C" fn cairn_server_url(listener: *mut Listener) -> *const c_char 
 unsafe extern "C" fn cairn_server_close(listener: *mut Listener) {
     // SAFETY: the pointer is null or from `cairn_serve`, and cairn.h forbids any concurrent or later use of it.
     let _ = guard(|| Ok(unsafe { release(listener) }.map(drop)));
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn cairn_release_at_thread_exit(handle: *mut c_void, kind: c_int) {
+    const DATABASE: c_int = 1;
+    const CONNECTION: c_int = 2;
+    const SERVER: c_int = 3;
+    let address = handle.expose_provenance();
+    let action: thread_exit::Action = Box::new(move || {
+        let handle = std::ptr::with_exposed_provenance_mut::<c_void>(address);
+        // SAFETY: cairn.h requires the handle to be of this kind, live and unused when the thread ends.
+        unsafe {
+            match kind {
+                DATABASE => _ = cairn_close(handle.cast(), std::ptr::null_mut()),
+                CONNECTION => release(handle.cast::<Arc<Session>>()).into_iter().for_each(|session| session.abort()),
+                _ => cairn_server_close(handle.cast()),
+            }
+        }
+    });
+    thread_exit::set(address, matches!(kind, DATABASE | CONNECTION | SERVER).then_some(action));
 }
 
 #[unsafe(no_mangle)]
@@ -229,3 +263,6 @@ unsafe extern "C" fn cairn_main(count: c_int, arguments: *const *const c_char) -
     // SAFETY: _exit takes any code, runs no handler and does not return.
     unsafe { libc::_exit(libc::EXIT_FAILURE) }
 }
+
+#[global_allocator]
+static ALLOCATOR: cairn::CountingAllocator<std::alloc::System> = cairn::CountingAllocator::new(std::alloc::System);

@@ -1,9 +1,10 @@
 //! One call of `cairn_query`: binds its JSON parameters, and writes its result as JSON.
 
-use cairn::client::json::{Encoding, UserTypes, parameter_text, write_string};
-use cairn::client::{Column, QueryResult, Response, Type, number_named_placeholders, number_placeholders};
+use std::collections::HashMap;
+
+use cairn::client::json::{Bound, Encoding, Parameter, Raw, UserTypes, write_string};
+use cairn::client::{Column, QueryResult, Response, number_named_placeholders, number_placeholders};
 use cairn::{Connection, Error, Result};
-use serde_json::Value;
 
 /// Runs `sql`, and loads the names of the user-defined types in its result.
 pub(crate) fn run(
@@ -12,39 +13,41 @@ pub(crate) fn run(
     sql: &str,
     params: Option<&str>,
 ) -> Result<QueryResult> {
-    let invalid = |problem: &str| Error::new("22023", format!("invalid parameters: {problem}"));
-    let params = params.map(serde_json::from_str::<Value>).transpose().map_err(|error| invalid(&error.to_string()))?;
-    let result = match &params {
+    let result = match params {
         None => last_result(connection.simple_query(sql)?)?,
-        Some(Value::Array(values)) => {
-            let sql = if values.is_empty() { sql.into() } else { number_placeholders(sql) };
-            run_with(connection, types, &sql, &values.iter().collect::<Vec<_>>())?
+        Some(params) => {
+            let (sql, parameters) = parse(sql, params)?;
+            last_result(Bound::new(connection, types, &sql, &parameters)?.run(connection, &sql)?)?
         }
-        Some(Value::Object(values)) => {
-            let (sql, names) = number_named_placeholders(sql, |name| values.contains_key(name));
-            run_with(connection, types, &sql, &names.iter().map(|name| &values[*name]).collect::<Vec<_>>())?
-        }
-        Some(_) => return Err(invalid("they must be a JSON array or object")),
     };
     types.load(connection, result.columns.as_deref().unwrap_or_default().iter().map(Column::data_type))?;
     Ok(result)
 }
 
-fn run_with(connection: &mut Connection, types: &mut UserTypes, sql: &str, values: &[&Value]) -> Result<QueryResult> {
-    // A JSON array is a SQL array or a json value, depending on its parameter. Only then is a second round trip needed.
-    let prepared = values.iter().any(|value| value.is_array()).then(|| connection.prepare(sql)).transpose()?;
-    let parameters = prepared.as_ref().map(|prepared| prepared.parameters()).unwrap_or_default();
-    types.load(connection, parameters.iter())?;
-    let text = |(position, value): (usize, &&Value)| match parameters.get(position) {
-        Some(data_type) => parameter_text(value, types.encoding(data_type).is_array(), data_type),
-        None => parameter_text(value, false, &Type::UNKNOWN),
+/// Returns the statement with `$n` placeholders, and its parameters.
+fn parse<'a>(sql: &str, params: &'a str) -> Result<(String, Vec<Parameter<'a>>)> {
+    let invalid = |problem: &str| Error::new("22023", format!("invalid parameters: {problem}"));
+    let split = |text: &'a str| Raw::split(text).map_err(|error| invalid(&error.to_string()));
+    let (values, rest) = split(params)?;
+    let types = match Some(rest).filter(|rest| !rest.is_empty()).map(split).transpose()? {
+        None => None,
+        Some((types, "")) if (types.is_array(), types.is_object()) == (values.is_array(), values.is_object()) => {
+            Some(types)
+        }
+        Some(_) => return Err(invalid("only their types may follow them, in the same form")),
     };
-    let texts: Vec<Option<String>> = values.iter().enumerate().map(text).collect();
-    let texts: Vec<Option<&str>> = texts.iter().map(Option::as_deref).collect();
-    last_result(match &prepared {
-        Some(prepared) => connection.run_text(prepared, &texts)?,
-        None => connection.stream_text(sql, &texts)?,
-    })
+    if values.is_array() {
+        let parameters = Parameter::list(values, types)?;
+        Ok((if parameters.is_empty() { sql.to_owned() } else { number_placeholders(sql).into_owned() }, parameters))
+    } else if values.is_object() {
+        let values: HashMap<_, _> = values.members().collect();
+        let types: HashMap<_, _> = types.into_iter().flat_map(Raw::members).collect();
+        let (sql, names) = number_named_placeholders(sql, |name| values.contains_key(name));
+        let parameters = names.into_iter().map(|name| Parameter::new(values[name], types.get(name).copied()));
+        Ok((sql, parameters.collect::<Result<_>>()?))
+    } else {
+        Err(invalid("they must be a JSON array or object"))
+    }
 }
 
 fn last_result(response: Response<'_>) -> Result<QueryResult> {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cairn::client::json::UserTypes;
-use cairn::client::{CancelHandle, TransactionStatus};
+use cairn::client::{CancelHandle, PoolSettings, TransactionStatus};
 use cairn::{Connection, Error, Result};
 
 use crate::boundary::{error_json, guard};
@@ -23,6 +23,7 @@ pub(crate) struct Session {
     state: Mutex<Option<(Connection, UserTypes)>>,
     call: Arc<Mutex<Call>>,
     cancel: CancelHandle,
+    pool: Option<Arc<PoolSettings>>,
     process: u32,
 }
 
@@ -43,7 +44,7 @@ fn closed() -> Error {
 }
 
 impl Session {
-    pub(crate) fn new(mut connection: Connection) -> Result<Self> {
+    pub(crate) fn new(mut connection: Connection, pool: Option<Arc<PoolSettings>>) -> Result<Self> {
         let call = Arc::new(Mutex::new(Call::default()));
         let shared = call.clone();
         connection.set_notice_handler(move |notice| lock(&shared).notices.push(notice.message));
@@ -61,7 +62,7 @@ impl Session {
         })?;
         let cancel = connection.cancel_handle();
         let state = Mutex::new(Some((connection, UserTypes::default())));
-        Ok(Self { state, call, cancel, process: std::process::id() })
+        Ok(Self { state, call, cancel, pool, process: std::process::id() })
     }
 
     /// Runs a query and returns its result as JSON.
@@ -70,7 +71,10 @@ impl Session {
         let mut state = lock(&self.state);
         let (mut connection, mut types) = state.take().ok_or_else(closed)?;
         lock(&self.call).interrupt = interrupt.map(|interrupt| (interrupt, Instant::now()));
-        let result = query::run(&mut connection, &mut types, sql, params);
+        let result = match &self.pool {
+            Some(pool) => pool.run(&mut connection, |connection| query::run(connection, &mut types, sql, params)),
+            None => query::run(&mut connection, &mut types, sql, params),
+        };
         let notices = std::mem::take(&mut *lock(&self.call)).notices;
         let json = result.map(|result| query::to_json(&result, &types, &notices));
         *state = Some((connection, types));
@@ -98,12 +102,24 @@ impl Session {
         self.cancel.cancel()
     }
 
+    /// Cancels the queries that run in the background, until the session ends with this reference.
+    pub(crate) fn abort(self: Arc<Self>) {
+        while Arc::strong_count(&self) > 1 && self.cancel().is_ok() {
+            std::thread::sleep(INTERRUPT_INTERVAL);
+        }
+    }
+
     pub(crate) fn status(&self) -> Result<TransactionStatus> {
         self.check_process()?;
         let mut state = lock(&self.state);
         let (connection, _) = state.as_mut().ok_or_else(closed)?;
         // A pool learns here that the server has ended an idle session.
         if connection.is_alive() { Ok(connection.transaction_status()) } else { Err(closed()) }
+    }
+
+    pub(crate) fn has_objects(&self) -> Result<bool> {
+        self.check_process()?;
+        Ok(lock(&self.state).as_ref().is_some_and(|(connection, _)| PoolSettings::has_objects(connection)))
     }
 
     fn check_process(&self) -> Result<()> {

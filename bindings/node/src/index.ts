@@ -1,5 +1,6 @@
 // The asynchronous interface. Each running query has its own thread, so none blocks the event loop or another query.
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { setTimeout } from "node:timers/promises";
 
 import { CairnError } from "./error.js";
@@ -59,7 +60,12 @@ export class Connection {
 
   /** Runs one statement. */
   async query<R = Row>(sql: string, parameters: Parameters = [], options: QueryOptions = {}): Promise<Result<R>> {
-    return toResult(await this.#send(sql, encode(parameters), options));
+    return this.queryEncoded(sql, encode(parameters, false), options);
+  }
+
+  /** @internal */
+  async queryEncoded<R>(sql: string, parameters: string, options: QueryOptions = {}): Promise<Result<R>> {
+    return toResult(await this.#send(sql, parameters, options));
   }
 
   /** Runs one or more statements without parameters, and returns the result of the last. */
@@ -140,12 +146,16 @@ export class Connection {
   }
 }
 
-/** A database. Each call borrows a pooled connection; use `connect` for session state. */
+/** A database. Each call borrows a pooled connection, and all calls share their session state. */
 export class Database {
   readonly #native: NativeDatabase;
   readonly #idle: Session[] = [];
   readonly #waiting: (() => void)[] = [];
   #borrowed = 0;
+  /** The session that has objects which the others lack. Calls take turns on it. */
+  #pinned: Session | undefined;
+  #lastTurn: Promise<unknown> = Promise.resolve();
+  readonly #turn = new AsyncLocalStorage<{ isRunning: boolean }>();
 
   /** @internal */
   constructor(native: NativeDatabase) {
@@ -155,8 +165,8 @@ export class Database {
   /** Runs one statement. */
   async query<R = Row>(sql: string, parameters?: Parameters, options?: QueryOptions): Promise<Result<R>> {
     // The caller may change the parameters while this call waits for a connection.
-    const copy = parameters && (JSON.parse(encode(parameters)) as Parameters);
-    return this.#borrow((connection) => connection.query<R>(sql, copy, options));
+    const encoded = encode(parameters ?? [], false);
+    return this.#borrow((connection) => connection.queryEncoded<R>(sql, encoded, options));
   }
 
   /** Runs one or more statements without parameters, and returns the result of the last. */
@@ -188,20 +198,39 @@ export class Database {
   /** Ends the sessions of an embedded database and unlocks its directory, unless the process has it open twice. */
   async close(): Promise<void> {
     for (const session of this.#idle.splice(0)) session.close();
+    void this.#lastTurn.then(() => this.#pinned?.close());
     await this.#native.closeAsync();
   }
 
-  async #borrow<T>(work: (connection: Connection) => Promise<T>): Promise<T> {
+  #borrow<T>(work: (connection: Connection) => Promise<T>): Promise<T> {
+    // A call inside a transaction function would wait for its own caller.
+    if (!this.#pinned || this.#turn.getStore()?.isRunning) return this.#run(work);
+    const result = this.#lastTurn.then(() => {
+      if (this.#pinned?.status === "closed") {
+        this.#pinned.close();
+        this.#pinned = undefined;
+      }
+      const turn = { isRunning: true };
+      return this.#turn.run(turn, () => this.#run(work, this.#pinned)).finally(() => (turn.isRunning = false));
+    });
+    this.#lastTurn = result.catch(() => undefined);
+    return result;
+  }
+
+  async #run<T>(work: (connection: Connection) => Promise<T>, pinned?: Session): Promise<T> {
     if (this.#borrowed < POOL_SIZE) this.#borrowed++;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
-      const session = this.#takeIdle() ?? (await this.#native.connectAsync());
+      const session = pinned ?? this.#takeIdle() ?? (await this.#native.connectAsync(true));
       let isLeftOpen = false;
       // Closing this object keeps a caller that has stored it away from the session's next user.
       const connection = new Connection(session, () => {
         const status = session.status;
         isLeftOpen = status === "open";
-        if (status === "idle" && this.#native.isOpen) this.#idle.push(session);
+        const isReusable = status === "idle" && this.#native.isOpen;
+        if (pinned) this.#pinned = undefined;
+        if (isReusable && !session.hasObjects) this.#idle.push(session);
+        else if (isReusable && !this.#pinned) this.#pinned = session;
         else session.close();
       });
       const result = await work(connection).finally(() => connection.close());

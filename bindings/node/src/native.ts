@@ -4,6 +4,7 @@ import { Socket } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { isMainThread } from "node:worker_threads";
 
 import koffi, { type KoffiFunc } from "koffi";
 
@@ -25,6 +26,8 @@ const c = {
   open: bind<Fallible<[string, string], Pointer>>("void *cairn_open(str, str, _Out_ void **)"),
   close: bind<Fallible<[Pointer], number>>("int cairn_close(void *, _Out_ void **)"),
   connect: bind<Fallible<[Pointer], Pointer>>("void *cairn_connect(void *, _Out_ void **)"),
+  connectPooled: bind<Fallible<[Pointer], Pointer>>("void *cairn_connect_pooled(void *, _Out_ void **)"),
+  hasObjects: bind<(session: Pointer) => number>("int cairn_has_objects(void *)"),
   disconnect: bind<(session: Pointer) => void>("void cairn_disconnect(void *)"),
   query: bind<Query>("int cairn_query(void *, str, str, _Out_ void **)"),
   queryAsync: bind<Query>("int cairn_query_async(void *, str, str, _Out_ void **)"),
@@ -34,6 +37,7 @@ const c = {
   serve: bind<Fallible<[Pointer, string | null], Pointer>>("void *cairn_serve(void *, str, _Out_ void **)"),
   serverUrl: bind<(server: Pointer) => string>("str cairn_server_url(void *)"),
   serverClose: bind<(server: Pointer) => void>("void cairn_server_close(void *)"),
+  releaseAtThreadExit: bind<(handle: Pointer, kind: number) => void>("void cairn_release_at_thread_exit(void *, int)"),
   free: bind<(text: Pointer) => void>("void cairn_free(void *)"),
 };
 
@@ -80,7 +84,17 @@ async function callAsync<A extends unknown[], R>(target: Fallible<A, R>, ...all:
   return result;
 }
 
-const unreachable = new FinalizationRegistry<() => void>((release) => release());
+const KINDS = { none: 0, database: 1, connection: 2, server: 3 };
+
+/** A terminated worker runs neither finalizers nor exit handlers, so the library releases its handles. */
+function releaseWithWorker(pointer: Pointer, kind: keyof typeof KINDS): void {
+  if (!isMainThread) c.releaseAtThreadExit(pointer, KINDS[kind]);
+}
+
+const unreachable = new FinalizationRegistry<[Pointer, (pointer: Pointer) => void]>(([pointer, release]) => {
+  releaseWithWorker(pointer, "none");
+  release(pointer);
+});
 
 /** Owns a C handle, and releases it when it is garbage-collected unless `detach` came first. */
 class Handle {
@@ -88,10 +102,11 @@ class Handle {
   readonly #kind: string;
   readonly #calls = new Set<Promise<unknown>>();
 
-  constructor(pointer: Pointer, kind: string, release?: (pointer: Pointer) => void) {
+  constructor(pointer: Pointer, kind: keyof typeof KINDS, release?: (pointer: Pointer) => void) {
     this.#pointer = pointer;
     this.#kind = kind;
-    if (release) unreachable.register(this, release.bind(null, pointer), this);
+    releaseWithWorker(pointer, kind);
+    if (release) unreachable.register(this, [pointer, release], this);
   }
 
   get isOpen(): boolean {
@@ -118,6 +133,7 @@ class Handle {
   protected detach(): Pointer | null {
     const pointer = this.#pointer;
     this.#pointer = null;
+    if (pointer !== null) releaseWithWorker(pointer, "none");
     unreachable.unregister(this);
     return pointer;
   }
@@ -147,8 +163,8 @@ export class NativeDatabase extends Handle {
     return new Session(call(c.connect, this.pointer), this);
   }
 
-  async connectAsync(): Promise<Session> {
-    return new Session(await this.use((pointer) => callAsync(c.connect, pointer)), this);
+  async connectAsync(isPooled = false): Promise<Session> {
+    return new Session(await this.use((pointer) => callAsync(isPooled ? c.connectPooled : c.connect, pointer)), this);
   }
 
   async bake(path: string): Promise<void> {
@@ -201,6 +217,11 @@ export class Session extends Handle {
 
   get status(): "closed" | "idle" | "open" | "failed" {
     return (this.isOpen && (["idle", "open", "failed"] as const)[c.status(this.pointer)]) || "closed";
+  }
+
+  /** Whether a pooled session has state that the others cannot share, such as a temporary table. */
+  get hasObjects(): boolean {
+    return c.hasObjects(this.pointer) !== 0;
   }
 
   query(sql: string, parameters: string | null): RawResult {

@@ -89,7 +89,7 @@ export class Statement<Result = Row> {
 
 /** A single object has named parameters. Otherwise each array among the arguments stands for its elements. */
 function encodeArguments(all: unknown[]): string {
-  return encode(all.length === 1 && isPlainObject(all[0]) ? all[0] : all.flat());
+  return encode(all.length === 1 && isPlainObject(all[0]) ? all[0] : all.flat(), true);
 }
 
 /** A database with one session. */

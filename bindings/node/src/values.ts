@@ -23,12 +23,46 @@ export function isPlainObject(value: unknown): value is Record<string, unknown> 
   return typeof value === "object" && value !== null && [Object.prototype, null].includes(Object.getPrototypeOf(value) as object);
 }
 
-export function encode(parameters: Parameters): string {
-  if (Array.isArray(parameters)) return JSON.stringify(Array.from(parameters, parameter));
+/** Returns the values, followed by their descriptions. Unless `isTyped`, the statement decides each type. */
+export function encode(parameters: Parameters, isTyped: boolean): string {
+  return mapToJson(parameters, parameter) + mapToJson(parameters, (value) => describe(value, isTyped));
+}
+
+function mapToJson(parameters: Parameters, convert: (value: unknown) => unknown): string {
+  if (Array.isArray(parameters)) return JSON.stringify(Array.from(parameters, convert));
   if (!isPlainObject(parameters)) throw new TypeError("parameters must be an array or a plain object");
   // As in better-sqlite3, a member that the statement does not use may be undefined.
   const given = Object.entries(parameters).filter(([, value]) => value !== undefined);
-  return JSON.stringify(Object.fromEntries(given.map(([name, value]) => [name, parameter(value)])));
+  return JSON.stringify(Object.fromEntries(given.map(([name, value]) => [name, convert(value)])));
+}
+
+function describe(value: unknown, isTyped: boolean): unknown {
+  const elements = Array.isArray(value) ? (value as unknown[]).flat(6).filter((element) => element !== null) : [value];
+  const type = isTyped ? typeOf(elements) : "unknown";
+  if (!elements.some((element) => element instanceof Date)) return type;
+  return { type, local: localTime(value), local_for: ["date", "time", "timestamp"] };
+}
+
+/** Returns the common SQL type of values, or null if their JSON shows it. */
+function typeOf(values: unknown[]): string | null {
+  if (values.every((value) => Number.isFinite(value))) return null;
+  if (values.every((value) => typeof value === "number")) return "float8";
+  if (values.every((value) => value instanceof Date)) return "timestamptz";
+  if (values.every((value) => value instanceof Uint8Array)) return "bytea";
+  if (!values.every((value) => typeof value === "bigint" || typeof value === "number")) return null;
+  const fits = (value: bigint | number) =>
+    typeof value === "bigint" ? BigInt.asIntN(64, value) === value : Number.isSafeInteger(value);
+  return values.every(fits) ? "int8" : "numeric";
+}
+
+/** JavaScript reads a time without a zone as local time, so it is also written as that. */
+function localTime(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(localTime);
+  if (!(value instanceof Date)) return parameter(value);
+  const shifted = new Date(0);
+  shifted.setUTCFullYear(value.getFullYear(), value.getMonth(), value.getDate());
+  shifted.setUTCHours(value.getHours(), value.getMinutes(), value.getSeconds(), value.getMilliseconds());
+  return shifted.toISOString().slice(0, -1).replace("T", " ");
 }
 
 function parameter(value: unknown): unknown {

@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import { after, test } from "node:test";
+import { Worker } from "node:worker_threads";
 
 import { open } from "cairn-embedded";
 
@@ -75,4 +77,51 @@ void test("a server accepts psql, and closing the database ends its queries", as
   await own.close();
   await sleeping;
   await assert.rejects(own.exec("SELECT 1"), { code: "08003" });
+});
+
+void test("a Date is local time in a type without a zone", async () => {
+  process.env.TZ = "Europe/Berlin";
+  const day = new Date(2026, 0, 15);
+  const { rows } = await db.query("SELECT ?::timestamp, ?::date, ?::timestamptz, ?::text", [day, day, day, day]);
+  assert.deepEqual(rows, [{ timestamp: "2026-01-15 00:00:00", date: "2026-01-15", timestamptz: day, text: day.toISOString() }]);
+});
+
+void test("all calls have the same session state", async () => {
+  const own = await open();
+  for (const [change, query, value] of [
+    ["CREATE ROLE r; SET ROLE r", "SELECT current_user AS value", "r"],
+    ["RESET ROLE", "SELECT current_user AS value", "postgres"],
+    ["CREATE SCHEMA s; SELECT set_config('search_path', 's', false)", "SELECT current_schema AS value", "s"],
+    ["PREPARE p AS SELECT 'prepared' AS value", "EXECUTE p", "prepared"],
+    ["DEALLOCATE p; CREATE TEMP TABLE t AS SELECT 'temporary' AS value", "TABLE t", "temporary"],
+  ] as const) {
+    await own.exec(change);
+    for (const { rows } of await Promise.all([1, 2, 3].map(() => own.exec(query)))) assert.deepEqual(rows, [{ value }]);
+  }
+  assert.equal((await own.transaction(() => own.exec("SELECT 1"))).rowCount, 1);
+  await own.close();
+});
+
+void test("a terminated worker releases its locks and its database", async () => {
+  const own = await open("workers");
+  await own.exec("CREATE TABLE t AS SELECT 0 AS n");
+  for (const last of ["", "void connection.exec('SELECT pg_sleep(600)')"]) {
+    const program = `import("cairn-embedded").then(async ({ open }) => {
+      const db = await open("workers");
+      await (await db.connect()).close();
+      globalThis.connection = await db.connect();
+      await connection.exec("BEGIN; UPDATE t SET n = 100");
+      ${last};
+      setInterval(() => require("node:worker_threads").parentPort.postMessage("locked"), 10);
+    })`;
+    const worker = new Worker(program, { eval: true });
+    await once(worker, "message");
+    await worker.terminate();
+    await own.exec("SET LOCAL lock_timeout = '60s'; UPDATE t SET n = n + 1");
+  }
+  await own.close();
+  // Other options are refused while any handle of the directory is open.
+  const reopened = await open("workers", { "instance.durability": "os" });
+  assert.deepEqual((await reopened.exec("TABLE t")).rows, [{ n: 2 }]);
+  await reopened.close();
 });

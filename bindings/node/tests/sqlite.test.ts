@@ -70,3 +70,22 @@ void test("transactions across both engines survive an exit without close", () =
   assert.deepEqual(reopened.prepare("SELECT * FROM m, v").raw().all(), [[1, 5]]);
   reopened.close();
 });
+
+void test("parameters keep their types", () => {
+  process.env.TZ = "Europe/Berlin";
+  const db = new Database();
+  const [midnight, noon] = [new Date(2026, 0, 15), new Date(2026, 0, 15, 12)];
+  const cases: [string, unknown[], unknown][] = [
+    ["greatest(?, ?)", [9, 10n], 10],
+    ["7 * ?", [1.5], 10.5],
+    ["length(?)", [Buffer.from("abc")], 3],
+    ["text '7' = ?", [7], true],
+    ["?", [noon], noon],
+    ["?::timestamp", [midnight], "2026-01-15 00:00:00"],
+    ["?::date", [midnight], "2026-01-15"],
+    ["?::date[]", [[midnight, null]], ["2026-01-15", null]],
+    ["date '2026-01-15' < ?", [noon], true],
+  ];
+  for (const [sql, values, expected] of cases) assert.deepEqual(db.prepare(`SELECT ${sql}`).pluck().get(values), expected);
+  db.close();
+});

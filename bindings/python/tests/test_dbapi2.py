@@ -56,6 +56,38 @@ def test_values_return_unchanged(con: dbapi2.Connection) -> None:
     assert math.copysign(1, con.execute("SELECT ?::float8", [-0.0]).fetchone()[0]) == -1
 
 
+def test_parameters_keep_their_types(con: dbapi2.Connection) -> None:
+    noon = dt.datetime(2026, 1, 1, 12)
+    cases: list[tuple[str, list[Any], Any]] = [
+        ("? < ?", [9, 10], True),
+        ("greatest(?, ?)", [9, 10], 10),
+        ("7 / ?", [Decimal(2)], Decimal("3.5")),
+        ("7 / ?", [2], 3),
+        ("length(?)", [b"abc"], 3),
+        ("json_build_object('a', ?)", [1], {"a": 1}),
+        ("date '2026-01-01' < ?", [noon], True),
+        ("7 * ?", [1.5], 10.5),
+        ("now() - ? < now()", [dt.timedelta(1)], True),
+        ("?::timestamp", [noon.replace(tzinfo=dt.timezone(dt.timedelta(hours=5)))], noon.replace(hour=7)),
+    ]
+    alone = [True, 2**40, math.inf, noon, noon.date(), noon.time(), uuid.UUID(int=7), [1, None], [noon], {"a": 1}]
+    con.execute("SET TimeZone = UTC")
+    for expression, parameters, expected in cases + [("?", [value], value) for value in alone]:
+        (result,) = con.execute(f"SELECT {expression}", parameters).fetchone()
+        assert (result, type(result)) == (expected, type(expected)), expression
+    assert con.execute("SELECT length(:data)", {"data": b"abc"}).fetchone() == (3,)
+
+
+def test_values_suit_columns_of_other_types(con: dbapi2.Connection) -> None:
+    cases: list[tuple[str, Any]] = [("bool", 1), ("jsonb", True), ("jsonb", [1]), ("real", 0.1), ("int8[]", [1])]
+    cases += [("text", value) for value in (7, 3.0, True, dt.datetime(2026, 1, 1), uuid.UUID(int=7), [1], {"a": 1})]
+    for kind, value in cases:
+        con.execute(f"CREATE TABLE t (c {kind})")
+        con.execute("INSERT INTO t VALUES (?)", [value])
+        assert con.execute("SELECT count(*) FROM t WHERE c = ?", [value]).fetchone() == (1,), (kind, value)
+        con.rollback()
+
+
 def test_cursor(con: dbapi2.Connection) -> None:
     cursor = con.execute("CREATE TABLE t (id int PRIMARY KEY, name text)")
     assert (cursor.description, cursor.rowcount) == (None, -1)

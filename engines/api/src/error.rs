@@ -1,6 +1,7 @@
 //! Engine errors.
 
 use cairn_base::SpaceId;
+use cairn_base::pinned_dir::with_real_paths;
 
 /// An engine error. No error leaves a batch partially applied.
 #[derive(Debug, thiserror::Error)]
@@ -15,13 +16,13 @@ pub enum EngineError {
     #[error("{0}")]
     BadOption(String),
     /// A file is corrupt. The text names the file and the offset.
-    #[error("corrupt data: {0}")]
+    #[error("corrupt data: {}", with_real_paths(.0))]
     Corrupt(String),
     /// The files were written by another version of the format.
-    #[error("{0}")]
+    #[error("{}", with_real_paths(.0))]
     Format(String),
     /// An I/O error.
-    #[error("{context}: {source}")]
+    #[error("{}: {}", with_real_paths(.context), with_real_paths(&.source.to_string()))]
     Io {
         /// The operation that failed, as a verb and its object.
         context: String,
@@ -30,7 +31,7 @@ pub enum EngineError {
         source: std::io::Error,
     },
     /// The disk is full. Nothing was changed, and the same call can succeed when there is space again.
-    #[error("{context}: {message}")]
+    #[error("{}: {}", with_real_paths(.context), with_real_paths(.message))]
     NoSpace {
         /// The operation that failed, as a verb and its object.
         context: String,
@@ -38,7 +39,7 @@ pub enum EngineError {
         message: String,
     },
     /// The engine's library returned an error.
-    #[error("{context}: {message}")]
+    #[error("{}: {}", with_real_paths(.context), with_real_paths(.message))]
     Library {
         /// The operation that failed, as a verb and its object.
         context: String,

@@ -84,7 +84,7 @@ pub trait Engine: Send + Sync + fmt::Debug {
     fn stats(&self, space: Option<SpaceId>) -> EngineStats;
 
     /// Lists the spaces with their settings, for copying the engine to another instance. `None` means that the engine
-    /// cannot list them, so its tables cannot be replicated.
+    /// cannot list them, so backups and Raft snapshots fail while it has a table.
     fn spaces(&self) -> Option<Vec<(SpaceId, SpaceOptions)>> {
         None
     }

@@ -149,6 +149,13 @@ impl Engine for Redb {
         self.count(space).unwrap_or_default()
     }
 
+    fn spaces(&self) -> Option<Vec<(SpaceId, SpaceOptions)>> {
+        let snapshot = self.read().ok()?;
+        let table = snapshot.open_table(SPACES).ok()?;
+        let entries = table.iter().ok()?;
+        entries.map(|entry| entry.ok().map(|(id, _)| (SpaceId(id.value()), SpaceOptions::default()))).collect()
+    }
+
     fn capabilities(&self) -> Capabilities<'_> {
         Capabilities { slow_apply: true, ..Capabilities::default() }
     }

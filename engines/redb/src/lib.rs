@@ -1,7 +1,7 @@
 //! # cairn-redb: a research engine over redb
 //!
 //! redb is a single-file copy-on-write B-tree in Rust, with snapshots for readers. This crate stores Cairn's versions
-//! in it and implements [`cairn_engine_api::Engine`]. The conformance suite, the crash tests and the benchmarks apply
+//! in it and implements [`cairn_engine_api::Engine`]. The conformance suite and the benchmarks apply
 //! to it without extra code. The server has it behind the feature `redb-engine`: `CREATE TABLE ... USING redb`.
 //!
 //! ```text

@@ -33,7 +33,7 @@
 //! * **The suite is tested too**: `tests/saboteurs.rs` injects bugs into the model, and the suite must catch each one.
 //!
 //! Every failure prints its seed. `CAIRN_SEED=n` repeats that run (for concurrent cases, the history but not the
-//! interleaving). `CAIRN_ROUNDS=n` runs more seeds.
+//! interleaving). `CAIRN_ROUNDS=n` runs random seeds instead of the fixed ones.
 //!
 //! **The suite requires no more than `cairn-engine-api` specifies.** Spaces are not versioned by timestamp. A dropped
 //! space id is not reused. After a restart only timestamps from the last batch on are read, because no snapshot

@@ -1,9 +1,7 @@
 //! Mutation tests of the suite. Each injects one bug into the model, and at least one case must detect it.
 
-mod saboteur;
-
+use crate::saboteur::{Fault, SaboteurFactory};
 use cairn_engine_testkit::conformance::{CASES, Case};
-use saboteur::{Fault, SaboteurFactory};
 
 const SEEDS: std::ops::Range<u64> = 1..4;
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use rocksdb::properties::{ACTUAL_DELAYED_WRITE_RATE, IS_WRITE_STOPPED, NUM_IMMUTABLE_MEM_TABLE};
+use rocksdb::properties::{ACTUAL_DELAYED_WRITE_RATE, BACKGROUND_ERRORS, IS_WRITE_STOPPED, NUM_IMMUTABLE_MEM_TABLE};
 
 use crate::store::Store;
 
@@ -18,6 +18,10 @@ pub(crate) struct Pressure {
     start: Instant,
     /// The number of memtables awaiting a flush at which the next one would stall writes.
     waiting_max: u64,
+    /// The number of failed flushes and compactions at the last check.
+    failures: AtomicU64,
+    /// The number of those that a successful write has followed.
+    survived: AtomicU64,
 }
 
 impl Pressure {
@@ -27,6 +31,8 @@ impl Pressure {
             asked_micros: AtomicU64::new(0),
             start: Instant::now(),
             waiting_max: u64::from(write_buffers_max).saturating_sub(1),
+            failures: AtomicU64::new(0),
+            survived: AtomicU64::new(0),
         }
     }
 
@@ -41,7 +47,24 @@ impl Pressure {
         self.behind.load(Ordering::Relaxed)
     }
 
+    /// Runs a write. Its success shows that earlier background failures have not stopped RocksDB.
+    pub(crate) fn observe<E>(&self, write: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+        let failures = self.failures.load(Ordering::Relaxed);
+        write().inspect(|()| self.survived.store(failures, Ordering::Relaxed))
+    }
+
     fn ask(&self, store: &Store) -> bool {
+        // A failed database never catches up, and only a write reports its error.
+        self.has_backlog(store) && !self.may_have_failed(store)
+    }
+
+    fn may_have_failed(&self, store: &Store) -> bool {
+        let failures = store.number(BACKGROUND_ERRORS);
+        self.failures.store(failures, Ordering::Relaxed);
+        failures > self.survived.load(Ordering::Relaxed)
+    }
+
+    fn has_backlog(&self, store: &Store) -> bool {
         store.number(NUM_IMMUTABLE_MEM_TABLE) >= self.waiting_max
             || store.number(ACTUAL_DELAYED_WRITE_RATE) > 0
             || store.number(IS_WRITE_STOPPED) > 0

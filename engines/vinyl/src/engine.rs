@@ -173,7 +173,7 @@ impl Engine for Vinyl {
             batch.add(op)?;
         }
         let Applying { writing, garbage, .. } = batch;
-        let written = writing.finish(Persisted { index: stamp.index, at: stamp.at });
+        let written = self.pressure.observe(|| writing.finish(Persisted { index: stamp.index, at: stamp.at }));
         self.disk_is_full.store(matches!(written, Err(EngineError::NoSpace { .. })), Ordering::Relaxed);
         self.store.fronts.end(stamp.at, || self.stored_rows(ops));
         written?;

@@ -112,10 +112,15 @@ impl Store {
         *self.persisted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Converts the error of a write. It adds the directory, because not all of RocksDB's messages name a file.
+    fn failed(&self, operation: &str, error: rocksdb::Error) -> EngineError {
+        library(&format!("{operation} in {}", self.db.path().display()), error)
+    }
+
     /// Makes everything written so far survive a crash.
     pub(crate) fn flush(&self) -> Result<Persisted, EngineError> {
         let covered = *self.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        self.full.guard(|| self.db.flush().map_err(|error| library("flush vinyl", error)))?;
+        self.full.guard(|| self.db.flush().map_err(|error| self.failed("flush vinyl", error)))?;
         let mut persisted = self.persisted.lock().unwrap_or_else(PoisonError::into_inner);
         if persisted.index < covered.index {
             *persisted = covered;
@@ -138,7 +143,7 @@ impl Store {
         let bytes = watermark.0.to_le_bytes();
         self.db
             .increase_full_history_ts_low(self.family(), bytes)
-            .map_err(|error| library("raise vinyl's watermark", error))
+            .map_err(|error| self.failed("raise vinyl's watermark", error))
     }
 
     /// Returns the estimated number of row versions.
@@ -209,7 +214,7 @@ impl Writing<'_> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         let written = self.store.db.write_opt(self.batch, &options);
-        written.map_err(|error| library(&format!("write batch {} to vinyl", applied.index.0), error))?;
+        written.map_err(|error| self.store.failed(&format!("write batch {} to vinyl", applied.index.0), error))?;
         *self.applied = applied;
         if let Some(changed) = self.catalog {
             *self.store.catalog.write().unwrap_or_else(PoisonError::into_inner) = changed;

@@ -13,6 +13,9 @@ const DIRECTORY: &str = "CAIRN_VINYL_CRASH_DIRECTORY";
 const SPACE: SpaceId = SpaceId::new(VINYL_CODE, 1);
 const KEYS: u64 = 200;
 const KILLS: u64 = 6;
+const KILLS_MAX: u64 = 60;
+/// The delay before a kill begins when the child has applied this batch or a later one. It follows a checkpoint.
+const BATCH_MIN: u64 = 101;
 
 fn config() -> VinylConfig {
     VinylConfig {
@@ -83,13 +86,16 @@ fn child() {
 /// Starts a child, kills it after a delay, and returns the last applied index and the last persisted index.
 fn run_and_kill(directory: &Path, after: Duration) -> (u64, u64) {
     let mut child = Command::new(std::env::current_exe().expect("this test has a path"))
-        .args(["--exact", "child", "--ignored", "--nocapture"])
+        .args(["--exact", "crash::child", "--ignored", "--nocapture"])
         .env(DIRECTORY, directory)
         .stdout(Stdio::piped())
         .spawn()
         .expect("a child process");
     let output = BufReader::new(child.stdout.take().expect("the child's output is piped"));
+    let (start_delay, delay_started) = std::sync::mpsc::channel::<()>();
+    let mut start_delay = Some(start_delay);
     let killer = std::thread::spawn(move || {
+        delay_started.recv().expect_err("the sender is only dropped");
         std::thread::sleep(after);
         child.kill().expect("the child runs until it is killed");
         child.wait().expect("the child has ended")
@@ -101,7 +107,11 @@ fn run_and_kill(directory: &Path, after: Duration) -> (u64, u64) {
             Some(("kept" | "open", n)) => kept = n.parse().unwrap_or(kept),
             _ => {}
         }
+        if applied >= BATCH_MIN {
+            drop(start_delay.take());
+        }
     }
+    drop(start_delay);
     let status = killer.join().expect("the killer does not panic");
     assert_eq!(status.code(), None, "the child must die by the signal");
     (applied, kept)
@@ -110,27 +120,24 @@ fn run_and_kill(directory: &Path, after: Duration) -> (u64, u64) {
 #[test]
 fn a_killed_process_keeps_persisted_data() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (mut replayed, mut best) = (0, 0);
-    for round in 0..KILLS {
-        let pause = Duration::from_millis(150 + 170 * round + u64::from(rand_millis()));
+    let mut replayed = 0;
+    for round in 0..KILLS_MAX {
+        if round >= KILLS && replayed > 0 {
+            break;
+        }
+        let pause = Duration::from_millis(100 * (round % KILLS) + u64::from(rand_millis()));
         let (applied, reported) = run_and_kill(directory.path(), pause);
         let vinyl = Vinyl::open(config(), directory.path()).expect("what a killed process left");
         let kept = vinyl.persisted().index.0;
         assert!(kept >= reported, "{reported} was reported as persisted, but {kept} was recovered");
         assert!(kept <= applied + 1, "{kept} is left, but only {applied} were applied");
-        if kept > 0 {
-            check(&vinyl, kept);
-        }
+        check(&vinyl, kept);
         for n in kept + 1..=applied {
             apply(&vinyl, n);
         }
         replayed += applied.saturating_sub(kept);
-        best = best.max(applied);
-        if applied > 0 {
-            check(&vinyl, applied.max(kept));
-        }
+        check(&vinyl, applied.max(kept));
     }
-    assert!(best > 100, "the children got to batch {best} only: this test tests nothing");
     assert!(replayed > 0, "no batch was lost and replayed: every kill came right after a checkpoint");
 }
 

@@ -1,8 +1,9 @@
 //! Corrupt files, foreign databases and invalid settings are rejected with a specific error.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
-use cairn_engine_api::{Engine, EngineError, LogIndex, Op, Persisted, SpaceId, SpaceOptions, Stamp, Timestamp};
+use cairn_engine_api::{Admit, Engine, EngineError, LogIndex, Op, Persisted, SpaceId, SpaceOptions, Stamp, Timestamp};
 use cairn_vinyl::{Compression, VINYL_CODE, Vinyl, VinylConfig};
 use tempfile::TempDir;
 
@@ -72,6 +73,30 @@ fn a_torn_manifest_is_found_when_opening() {
     fs::write(&path, bytes).expect("the manifest can be written");
     let error = open_error(&directory);
     assert!(matches!(error, EngineError::Corrupt(_)), "{error}");
+}
+
+#[test]
+fn writers_get_the_error_of_a_failed_flush_instead_of_waiting_for_it() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path().join("vinyl");
+    let config = VinylConfig { write_buffers_max: 2, ..VinylConfig::default() };
+    let vinyl = Vinyl::open(config, &path).expect("an empty directory");
+    let stamp = |n| Stamp { at: Timestamp(n), index: LogIndex(n), watermark: Timestamp::ZERO };
+    vinyl.apply(&[Op::CreateSpace { space: SPACE, options: SpaceOptions::default() }], stamp(1)).expect("a batch");
+    fs::rename(&path, directory.path().join("moved")).expect("a rename");
+    vinyl.checkpoint(Persisted { index: LogIndex(1), at: Timestamp(1) }, &|_| {}).expect_err("no directory");
+    let admission = vinyl.capabilities().admission.expect("vinyl has backpressure");
+    let deadline = Instant::now() + Duration::from_secs(120);
+    loop {
+        // Longer than the engine caches its answer.
+        std::thread::sleep(Duration::from_millis(5));
+        if matches!(admission.admit(1), Admit::Yes) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "writers still wait");
+    }
+    let error = vinyl.apply(&[Op::Put { space: SPACE, key: b"k", value: b"v" }], stamp(2)).expect_err("it has failed");
+    assert!(error.to_string().contains(&format!("to vinyl in {}", path.display())), "{error}");
 }
 
 #[test]

@@ -174,11 +174,14 @@ fn a_flood_of_writes_is_told_to_wait_and_then_admitted() {
         let key = index.to_be_bytes();
         apply(&vinyl, index, &[Op::Put { space: A, key: &key, value: &[1; 20_000] }]);
         waits += u64::from(admission.admit(1) == Admit::Later);
+        if waits == 50 {
+            break;
+        }
     }
     assert!(waits > 0, "the engine never fell behind");
     let start = std::time::Instant::now();
     while admission.admit(1) == Admit::Later {
-        assert!(start.elapsed().as_secs() < 20, "the engine never caught up");
+        assert!(start.elapsed().as_secs() < 120, "the engine never caught up");
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
 }

@@ -112,6 +112,13 @@ impl Plugin {
         });
     }
 
+    /// Returns whether the body of a function or of a trigger function is registered.
+    #[doc(hidden)]
+    pub fn has_routine(&self, name: &str, is_trigger: bool) -> bool {
+        let kind = if is_trigger { "trigger" } else { "function" };
+        self.handlers.iter().any(|known| known.0 == kind && known.1 == name)
+    }
+
     /// Starts the handler of an event.
     pub fn call(&self, name: &str, event: Event) -> Call {
         let (kind, is_optional) = match event {

@@ -211,7 +211,7 @@ impl Agent {
     async fn invoke(&self, invocation: Invocation) -> Result<Reply> {
         let (deployment, calls) = self.find(&invocation.service).ok_or_else(|| not_running(&invocation.service))?;
         // The caller of a remote procedure may hold the last permit.
-        let permits = u32::from(invocation.depth == 0);
+        let permits = u32::from(invocation.depth.level() == 0);
         let _permit =
             timeout(deployment.timeout, calls.acquire_many(permits)).await.map_err(|_| timed_out(&deployment))?;
         self.run(deployment, invocation).await
@@ -233,7 +233,7 @@ impl Agent {
         let (deadline, mut pause) = (Instant::now() + plugin.deployment.timeout, Duration::from_millis(1));
         let error = loop {
             let link = timeout_at(deadline.into(), self.open_link()).await.map_err(|_| link_lost())??;
-            let mut transaction = RemoteTransaction::new(link, &plugin.deployment, invocation.depth + 1, deadline);
+            let mut transaction = RemoteTransaction::new(link, &plugin.deployment, invocation.depth.nested(), deadline);
             match transaction.run(&self.runner, &plugin, &invocation).await {
                 Ok(reply) => return Ok(reply),
                 Err(_) if transaction.may_repeat() && Instant::now() + pause < deadline => drop(transaction),

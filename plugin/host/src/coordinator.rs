@@ -13,6 +13,7 @@ use cairn_sql_exec::core::{Core, LocalFuture};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
+use crate::call_chains::CallChains;
 use crate::error::{Result, link_lost};
 use crate::jobs::Scheduler;
 use crate::link::{Channel, Link};
@@ -41,6 +42,7 @@ pub struct Coordinator {
     pub(crate) cluster: Rc<dyn Cluster>,
     pub(crate) versions: VersionCache,
     pub(crate) scheduler: Scheduler,
+    pub(crate) chains: CallChains,
     /// Admits one life cycle statement at a time.
     pub(crate) statement_lock: Mutex<()>,
     /// The version whose services ENABLE is starting.
@@ -90,6 +92,7 @@ impl Coordinator {
             cluster,
             versions,
             scheduler,
+            chains: CallChains::default(),
             statement_lock,
             candidate,
             placement,
@@ -120,7 +123,9 @@ impl Coordinator {
         }
         let core = core.clone();
         tokio::task::spawn_local(async move {
-            let done = async { self.scheduler.start_due_jobs(&core, &*self.run_round(&core, None).await?).await };
+            let done = async {
+                self.scheduler.start_due_jobs(&core, &self.chains, &*self.run_round(&core, None).await?).await
+            };
             if let Err(error) = done.await {
                 tracing::debug!(error = error.fields().message, "cannot place the services of plugins; retrying");
             }

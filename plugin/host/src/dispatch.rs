@@ -11,6 +11,7 @@ use cairn_sql_types::Type;
 use rand::seq::IteratorRandom;
 
 use crate::agent::not_running;
+use crate::call_chains::Depth;
 use crate::coordinator::{Member, Placement};
 use crate::error::{Result, link_lost};
 use crate::link::{Channel, Link};
@@ -39,7 +40,7 @@ pub(crate) fn serve(coordinator: &Rc<Coordinator>, core: &Rc<Core>, channel: Cha
                 Box::pin(async { Ok(Reply::Nothing) })
             }
             (Message::Begin { transaction, version, depth, claim }, Some((coordinator, core))) => {
-                transactions.begin(&core, coordinator.cluster.clone(), transaction, (version, depth), claim)
+                transactions.begin(&core, &coordinator, transaction, (version, depth), claim)
             }
             (message, leader) => Box::pin(async move {
                 let (coordinator, core) = leader.ok_or_else(link_lost)?;
@@ -75,7 +76,7 @@ pub(crate) async fn rpc(
     core: &Rc<Core>,
     caller: VersionId,
     rpc: Rpc,
-    depth: u32,
+    depth: Depth,
 ) -> Result<Reply> {
     check_depth(&caller, depth)?;
     let owner = if let Target::Owner(key) = &rpc.target { owner_of(core, &caller, key)? } else { None };
@@ -94,14 +95,12 @@ pub(crate) async fn rpc(
     };
     let (link, service) =
         choose(coordinator, core, service, is_target).await?.ok_or_else(|| not_running(&(caller, rpc.service)))?;
-    link.call(Message::Invoke(Invocation {
-        service,
-        handler: rpc.method,
-        event: Event::Rpc(rpc.payload),
-        depth,
-        claim: None,
-    }))
-    .await
+    let invocation = Invocation { service, handler: rpc.method, event: Event::Rpc(rpc.payload), depth, claim: None };
+    tokio::select! {
+        biased;
+        reply = link.call(Message::Invoke(invocation)) => reply,
+        deadlock = coordinator.chains.deadlock(core, depth) => Err(deadlock),
+    }
 }
 
 /// Chooses one of the targets that run a service. Returns `None` if there is no such service.

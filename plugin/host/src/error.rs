@@ -27,7 +27,9 @@ pub(crate) fn to_plugin(error: &SqlError) -> cairn_plugin::Error {
 
 /// Converts an untrusted error. A malformed code, or one that does not mean failure, becomes 38000.
 pub(crate) fn from_plugin(own: cairn_plugin::Error) -> SqlError {
-    let is_valid = own.code.bytes().all(|c| c.is_ascii_digit() || c.is_ascii_uppercase()) && own.code.as_str() >= "03";
+    let is_valid = own.code.bytes().all(|c| c.is_ascii_digit() || c.is_ascii_uppercase())
+        && own.code.as_str() >= "03"
+        && own.code != cairn_sql_types::large::offloaded().state().as_str();
     error(own.code.as_bytes().try_into().ok().filter(|_| is_valid).unwrap_or(b"38000"), printable(&own.message))
 }
 

@@ -11,6 +11,7 @@ use cairn_sql_plpgsql::spi;
 use cairn_sql_types::Datum;
 use rand::seq::IteratorRandom;
 
+use crate::call_chains::{CallChains, Depth};
 use crate::coordinator::Placement;
 use crate::error::Result;
 use crate::link::Link;
@@ -29,7 +30,12 @@ pub(crate) struct Scheduler {
 }
 
 impl Scheduler {
-    pub(crate) async fn start_due_jobs(&self, core: &Rc<Core>, placement: &Placement) -> Result<()> {
+    pub(crate) async fn start_due_jobs(
+        &self,
+        core: &Rc<Core>,
+        chains: &CallChains,
+        placement: &Placement,
+    ) -> Result<()> {
         let (now, mut timers) = (chrono::Utc::now().timestamp(), BTreeMap::new());
         for version in &placement.enabled {
             for (service, job) in
@@ -53,7 +59,15 @@ impl Scheduler {
                     };
                     if let Some((link, due)) = link.zip(timer.get().filter(|due| *due <= now)) {
                         timer.set(None);
-                        tokio::task::spawn_local(run(link.clone(), service.clone(), job.clone(), due, timer.clone()));
+                        let depth = chains.numbered(Depth::default());
+                        tokio::task::spawn_local(run(
+                            link.clone(),
+                            service.clone(),
+                            job.clone(),
+                            due,
+                            depth,
+                            timer.clone(),
+                        ));
                     }
                     timers.insert(key, timer);
                 }
@@ -72,10 +86,10 @@ async fn last_run(core: &Rc<Core>, (version, _): &ServiceId, job: &Job) -> Resul
     Ok(if let Some([Datum::Int8(time)]) = rows.first().map(Vec::as_slice) { Some(*time) } else { None })
 }
 
-async fn run(link: Rc<Link>, service: ServiceId, job: Job, due: i64, timer: Timer) {
+async fn run(link: Rc<Link>, service: ServiceId, job: Job, due: i64, depth: Depth, timer: Timer) {
     let claim = (job.scope == Scope::Cluster).then(|| Claim { job: job.name.clone(), due });
     let result = link
-        .call(Message::Invoke(Invocation { service, handler: job.name.clone(), event: Event::Job, depth: 0, claim }))
+        .call(Message::Invoke(Invocation { service, handler: job.name.clone(), event: Event::Job, depth, claim }))
         .await;
     timer.set(job.next_after(due.max(chrono::Utc::now().timestamp())).ok());
     let Err(error) = result else { return };

@@ -28,9 +28,11 @@
 //!
 //! 1. Packages: `manifest`, `migration`, `package`, `schema.sql`, `store`, `version`, `lifecycle`.
 //! 2. Calls: `routines`, `runner`, `programs`, `data`, `values`, `outgoing`, `usage`.
-//! 3. Services: `protocol`, `link`, `coordinator`, `agent`, `supervision`, `transactions`, `dispatch`, `jobs`.
+//! 3. Services: `protocol`, `link`, `coordinator`, `agent`, `supervision`, `transactions`, `dispatch`,
+//!    `call_chains`, `jobs`.
 
 mod agent;
+mod call_chains;
 mod coordinator;
 mod data;
 mod dispatch;
@@ -54,6 +56,7 @@ mod transactions;
 mod usage;
 mod values;
 mod version;
+mod yaml_size;
 
 use std::sync::Arc;
 

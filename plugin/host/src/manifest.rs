@@ -97,7 +97,9 @@ impl Manifest {
         if text.len() > BYTES_MAX {
             return Err(invalid(format!("{FILE} exceeds {} KiB", BYTES_MAX >> 10)));
         }
-        let parsed = serde_norway::from_str::<Self>(text).map_err(|error| invalid(error.to_string()));
+        let parsed = crate::yaml_size::check(text, 4 * BYTES_MAX)
+            .and_then(|()| serde_norway::from_str::<Self>(text))
+            .map_err(|error| invalid(error.to_string()));
         let checked = parsed.and_then(|manifest| manifest.check().map(|()| manifest));
         checked.map_err(|error| about(&subject(text), error))
     }

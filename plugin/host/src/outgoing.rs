@@ -1,12 +1,13 @@
 //! HTTP requests from plugins to the hosts that the administrator has granted.
 
-use std::cell::OnceCell;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use cairn_plugin::{HttpRequest, HttpResponse};
 use tokio::sync::Semaphore;
 use ureq::Agent;
 use ureq::http::{Request, Uri};
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use crate::error::{Result, error, invalid};
 use crate::programs::off_core;
@@ -17,13 +18,17 @@ const BODY_BYTES_MAX: u64 = 16 << 20;
 const REQUESTS_MAX: usize = 64;
 
 pub(crate) struct HttpClient {
-    agent: OnceCell<Agent>,
+    /// Its first use reads files, so it must not happen on a core.
+    agent: Arc<LazyLock<Agent>>,
     requests: Arc<Semaphore>,
 }
 
 impl HttpClient {
     pub(crate) fn new() -> Self {
-        Self { agent: OnceCell::new(), requests: Arc::new(Semaphore::new(REQUESTS_MAX)) }
+        Self {
+            agent: Arc::new(LazyLock::new(new_agent as fn() -> Agent)),
+            requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
+        }
     }
 
     pub(crate) async fn send(&self, deployment: &Deployment, request: HttpRequest) -> Result<HttpResponse> {
@@ -36,13 +41,9 @@ impl HttpClient {
         }
         let request = builder.body(request.body).map_err(|cause| invalid(format!("invalid HTTP request: {cause}")))?;
         let address = granted_address(deployment, request.uri())?;
-        // A redirect or a proxy would lead to a host that is not granted.
-        let new_agent =
-            || Agent::config_builder().max_redirects(0).proxy(None).http_status_as_error(false).build().into();
-        let agent: Agent = self.agent.get_or_init(new_agent).clone();
-        let request = agent.configure_request(request).timeout_global(Some(deployment.timeout)).build();
+        let (agent, timeout) = (self.agent.clone(), deployment.timeout);
         let permit = self.requests.clone().acquire_owned().await;
-        let (response, _permit) = off_core(move || (exchange(&agent, request), permit)).await?;
+        let (response, _permit) = off_core(move || (exchange(&agent, request, timeout), permit)).await?;
         response.map_err(|cause| error(b"58030", format!("HTTP request to {address} failed: {cause}")))
     }
 }
@@ -62,7 +63,25 @@ fn granted_address(deployment: &Deployment, url: &Uri) -> Result<String> {
     }
 }
 
-fn exchange(agent: &Agent, request: Request<Vec<u8>>) -> Result<HttpResponse, ureq::Error> {
+fn new_agent() -> Agent {
+    let mut system = rustls_native_certs::load_native_certs().certs;
+    // As in OpenSSL, SSL_CERT_FILE does not replace the default directory.
+    if std::env::var_os("SSL_CERT_FILE").is_some() && std::env::var_os("SSL_CERT_DIR").is_none() {
+        system.extend(
+            rustls_native_certs::load_certs_from_paths(None, Some(std::path::Path::new("/etc/ssl/certs"))).certs,
+        );
+    }
+    let roots = match system.is_empty() {
+        true => RootCerts::WebPki,
+        false => RootCerts::from(system.iter().map(|root| Certificate::from_der(root).to_owned())),
+    };
+    let settings = Agent::config_builder().tls_config(TlsConfig::builder().root_certs(roots).build());
+    // A redirect or a proxy would lead to a host that is not granted.
+    settings.max_redirects(0).proxy(None).http_status_as_error(false).build().into()
+}
+
+fn exchange(agent: &Agent, request: Request<Vec<u8>>, timeout: Duration) -> Result<HttpResponse, ureq::Error> {
+    let request = agent.configure_request(request).timeout_global(Some(timeout)).build();
     let has_body = !request.body().is_empty() || matches!(request.method().as_str(), "POST" | "PUT" | "PATCH");
     let (head, body) = if has_body { agent.run(request) } else { agent.run(request.map(drop)) }?.into_parts();
     let headers =

@@ -98,6 +98,13 @@ impl Package {
         Ok(Manifest::parse(&decode(manifest::FILE, bytes)?)?.component.map(|file| directory.join(file)))
     }
 
+    /// Returns the path and the bytes of the component.
+    #[doc(hidden)]
+    pub fn component(&self) -> Option<(&str, &[u8])> {
+        let path = self.manifest.component.as_deref()?;
+        Some((path, self.files.get(path)?.as_slice()))
+    }
+
     /// Returns the plugin's name.
     pub fn name(&self) -> &str {
         &self.manifest.name
@@ -127,7 +134,7 @@ impl Package {
 }
 
 pub(crate) fn sha256(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(bytes))
 }
 
 fn decode(path: &str, bytes: Vec<u8>) -> Result<String> {

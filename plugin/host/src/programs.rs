@@ -9,7 +9,7 @@ use base64::Engine;
 use cairn_plugin::Plugin;
 use cairn_plugin::runtime::{Code, Sandbox};
 use cairn_sql_catalog::routine::Routine;
-use cairn_sql_types::{SqlError, TypeId};
+use cairn_sql_types::{SqlError, TypeId, guard};
 use futures::FutureExt;
 use futures::future::{LocalBoxFuture, Shared};
 use tokio::sync::Semaphore;
@@ -114,7 +114,7 @@ impl Programs {
         if let Some((_, loading)) = known {
             return loading.await;
         }
-        let loading = in_background(self.compile_function(routine)?);
+        let loading = in_background(self.compile_function(routine, guard::Limits::default())?);
         if self.functions.borrow().len() == FUNCTIONS_MAX {
             drop(self.functions.borrow_mut().remove(0));
         }
@@ -122,10 +122,16 @@ impl Programs {
         loading.await
     }
 
-    pub(crate) fn compile_function(&self, routine: &Routine) -> Result<LocalBoxFuture<'static, Result<Program>>> {
+    pub(crate) fn compile_function(
+        &self,
+        routine: &Routine,
+        limits: guard::Limits,
+    ) -> Result<LocalBoxFuture<'static, Result<Program>>> {
         let (name, signature, bytes) = (routine.name.clone(), signature(routine)?, module_bytes(&routine.body));
         Ok(self.compile(std::future::ready(bytes), move |sandbox, bytes| {
-            sandbox.compile_function(bytes, &name, &signature)
+            guard::run(|| limits, || Ok(sandbox.compile_function(bytes, &name, &signature))).unwrap_or_else(|error| {
+                Err(cairn_plugin::Error::new(error.state().as_str(), error.fields().message.clone()))
+            })
         }))
     }
 

@@ -8,6 +8,7 @@ use cairn_plugin::{HttpRequest, Instance};
 use cairn_sql_types::SqlError;
 use serde::{Deserialize, Serialize};
 
+use crate::call_chains::Depth;
 use crate::error::{Result, from_plugin, to_plugin};
 use crate::supervision::State;
 use crate::usage::{ServiceId, Usage};
@@ -22,11 +23,12 @@ pub(crate) enum Message {
     Invoke(Invocation),
     /// Reads a numbered piece of a package's file.
     ReadPiece(VersionId, String, i32),
-    /// Begins the transaction with this number. The reply is false if another one has the claim.
+    /// Begins the transaction with this number. With a claim, the reply is false if another one has it. Without, it is
+    /// the depth with the number of its chain.
     Begin {
         transaction: u64,
         version: VersionId,
-        depth: u32,
+        depth: Depth,
         claim: Option<Claim>,
     },
     /// Serves a request in a transaction.
@@ -34,7 +36,7 @@ pub(crate) enum Message {
     Commit(u64),
     Abort(u64),
     /// Forwards a remote procedure call that a handler at this depth makes.
-    Rpc(VersionId, Rpc, u32),
+    Rpc(VersionId, Rpc, Depth),
     /// Forwards a request for the named plugin to an instance that runs its service.
     Http(String, HttpRequest),
 }
@@ -80,15 +82,14 @@ pub(crate) struct Invocation {
     pub(crate) service: ServiceId,
     pub(crate) handler: String,
     pub(crate) event: Event,
-    /// The number of handlers that wait for this one.
-    pub(crate) depth: u32,
+    pub(crate) depth: Depth,
     pub(crate) claim: Option<Claim>,
 }
 
 impl Invocation {
     /// Creates an invocation of the service's own handler.
     pub(crate) fn of(service: ServiceId, event: Event) -> Self {
-        Self { handler: service.1.clone(), service, event, depth: 0, claim: None }
+        Self { handler: service.1.clone(), service, event, depth: Depth::default(), claim: None }
     }
 }
 

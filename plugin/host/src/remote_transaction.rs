@@ -7,6 +7,7 @@ use cairn_plugin::Value;
 use cairn_plugin::messages::{Reply, Request, Rpc};
 use cairn_sql_exec::core::LocalFuture;
 
+use crate::call_chains::Depth;
 use crate::error::{Result, error};
 use crate::link::Link;
 use crate::protocol::{Claim, Invocation, Message};
@@ -16,7 +17,7 @@ use crate::version::Deployment;
 pub(crate) struct RemoteTransaction<'a> {
     link: Rc<Link>,
     deployment: &'a Deployment,
-    depth: u32,
+    depth: Depth,
     deadline: Instant,
     /// The number of the open transaction.
     number: Option<u64>,
@@ -26,7 +27,7 @@ pub(crate) struct RemoteTransaction<'a> {
 }
 
 impl<'a> RemoteTransaction<'a> {
-    pub(crate) fn new(link: Rc<Link>, deployment: &'a Deployment, depth: u32, deadline: Instant) -> Self {
+    pub(crate) fn new(link: Rc<Link>, deployment: &'a Deployment, depth: Depth, deadline: Instant) -> Self {
         Self { link, deployment, depth, deadline, number: None, has_committed: false, has_transient_failure: false }
     }
 
@@ -49,6 +50,9 @@ impl<'a> RemoteTransaction<'a> {
         let begun = self
             .send(Message::Begin { transaction, version: self.deployment.id.clone(), depth: self.depth, claim })
             .await?;
+        if let Reply::Value(Value::Integer(depth)) = begun {
+            self.depth = u32::try_from(depth).map_or(self.depth, Depth);
+        }
         Ok(matches!(begun, Reply::Value(Value::Boolean(true))))
     }
 

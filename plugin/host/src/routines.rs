@@ -7,19 +7,23 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_plugin::messages::{Event, Reply, Request, Rpc};
+use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::routine::{Language, Routine};
+use cairn_sql_catalog::shared::Shared;
 use cairn_sql_catalog::trigger::Trigger;
-use cairn_sql_exec::auth::role_switch::RoleSwitch;
+use cairn_sql_exec::auth::role_switch::RestrictedScope;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plugins::PluginHost;
+use cairn_sql_exec::settings::pinned::PinnedSettings;
 use cairn_sql_exec::transaction::control;
 use cairn_sql_parser::plugin::PluginCommand;
 use cairn_sql_short::TriggerEvent;
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_types::{Datum, SqlError, TypeId, guard};
 
+use crate::call_chains::Depth;
 use crate::data::{self, KeyStatements};
 use crate::error::{Result, about, error};
 use crate::runner::{Caller, Loaded, timed_out};
@@ -30,17 +34,19 @@ use crate::{Coordinator, dispatch, lifecycle, status, store};
 /// The maximum nesting of handlers through SQL and RPC. Each level holds an instance.
 const DEPTH_MAX: u32 = 16;
 /// The body of `cairn_plugin.read_status`.
-const STATUS: &str = "cairn.status";
+pub(crate) const STATUS: &str = "cairn.status";
 
 /// A session's state for plugins.
 #[derive(Default)]
 pub(crate) struct SessionState {
     pub(crate) statements: KeyStatements,
-    pub(crate) depth: Cell<u32>,
+    pub(crate) depth: Cell<Depth>,
     /// The version whose service the session works for.
     pub(crate) own_version: Option<VersionId>,
     /// A transaction's ID, and the versions that it has called.
     pinned: RefCell<(Option<u64>, Vec<Loaded>)>,
+    /// The settings for each plugin's role, with the catalog that they come from.
+    settings: RefCell<Vec<(Oid, Arc<Shared>, PinnedSettings)>>,
 }
 
 impl SessionState {
@@ -49,20 +55,38 @@ impl SessionState {
         state.clone().downcast().expect("only this crate sets the state")
     }
 
-    pub(crate) fn for_service(version: VersionId, depth: u32) -> Self {
+    /// Gives the session the settings of a plugin, except those that a routine's SET clauses in `config` have chosen.
+    pub(crate) fn use_settings(
+        &self,
+        backend: &mut Backend,
+        id: &VersionId,
+        role: Oid,
+        config: &[(String, String)],
+    ) -> Result<()> {
+        let (mut cached, shared) = (self.settings.borrow_mut(), backend.shared_catalog());
+        cached.retain(|(_, source, _)| Arc::ptr_eq(source, &shared));
+        let known = cached.iter().position(|(own, ..)| *own == role);
+        let at = known.unwrap_or_else(|| {
+            cached.push((role, shared, PinnedSettings::of_role(backend, role, &id.role_name())));
+            cached.len() - 1
+        });
+        cached[at].2.apply(&mut backend.settings, config)
+    }
+
+    pub(crate) fn for_service(version: VersionId, depth: Depth) -> Self {
         Self { own_version: Some(version), depth: Cell::new(depth), ..Self::default() }
     }
 }
 
-pub(crate) fn check_depth(id: &VersionId, depth: u32) -> Result<()> {
-    if depth < DEPTH_MAX {
+pub(crate) fn check_depth(id: &VersionId, depth: Depth) -> Result<()> {
+    if depth.level() < DEPTH_MAX {
         return Ok(());
     }
     let hint = "Check its functions, triggers and RPC methods for infinite recursion.";
     Err(error(b"54001", format!("calls of {id} are nested more than {DEPTH_MAX} deep")).hint(hint))
 }
 
-fn split_body(routine: &Routine) -> Result<(&str, &str)> {
+pub(crate) fn split_body(routine: &Routine) -> Result<(&str, &str)> {
     let parts = routine.body.trim().split_once('.');
     parts.ok_or_else(|| error(b"42P13", "the body of a routine in language plugin must be 'PLUGIN.HANDLER'"))
 }
@@ -75,7 +99,9 @@ impl PluginHost for Coordinator {
     fn validate<'a>(&'a self, backend: &'a Backend, routine: &'a Routine) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             if routine.language == Language::Wasm {
-                let compiled = self.agent.runner.programs.compile_function(routine)?.await;
+                let (awaited, memory) = (Arc::new(()), backend.memory_quota().if_limited());
+                let limits = guard::Limits { memory, time_max: None, awaited: Some(Arc::downgrade(&awaited)) };
+                let compiled = self.agent.runner.programs.compile_function(routine, limits)?.await;
                 return compiled.map(drop).map_err(|error| about(&subject(routine), error));
             }
             let (who, (plugin, _)) = (backend.session_identity(), split_body(routine)?);
@@ -98,12 +124,14 @@ impl PluginHost for Coordinator {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<Datum>> {
         Box::pin(async move {
-            let event = Event::Call(to_values(backend, routine.inputs().map(|own| TypeId(own.ty)), args)?);
+            let event = |backend: &Backend| {
+                to_values(backend, routine.inputs().map(|own| TypeId(own.ty)), args).map(Event::Call)
+            };
             if routine.language == Language::Wasm {
                 if args.iter().any(Datum::is_null) {
                     return Ok(Datum::Null);
                 }
-                let runner = &self.agent.runner;
+                let (runner, event) = (&self.agent.runner, event(backend)?);
                 let program = backend.interruptible(deadline, runner.programs.of_function(routine)).await??;
                 let reply = runner
                     .run_function(&program, &subject(routine), event, &mut Isolated { backend, deadline })
@@ -119,13 +147,13 @@ impl PluginHost for Coordinator {
             if is_function {
                 backend.enter_function();
             }
-            let result = Box::pin(call_handler(&self, backend, routine, event, deadline)).await;
+            let convert = |backend: &Backend, reply| to_result(backend, routine, reply);
+            let result = Box::pin(call_handler(&self, backend, routine, event, convert, deadline)).await;
             if is_function {
                 backend.leave_function();
             }
             control::leave_implicit_block(backend, implicit);
-            let (plugin, reply) = result?;
-            to_result(backend, routine, reply).map_err(|error| bad_result(&plugin, error))
+            result
         })
     }
 
@@ -138,34 +166,9 @@ impl PluginHost for Coordinator {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<Option<Vec<Datum>>>> {
         Box::pin(async move {
-            let columns = || event.table.live_columns().map(|(_, column)| column);
-            let convert = |row: &Vec<Datum>| to_values(backend, columns().map(|column| column.ty.id), row);
-            let new = event.new.as_ref().map(convert).transpose()?;
-            let message = cairn_plugin::Trigger {
-                table: data::qualified_name(backend, &event.table),
-                operation: event.event.word().to_owned(),
-                is_before: event.before,
-                args: trigger.args.clone(),
-                columns: columns().map(|column| column.name.to_string()).collect(),
-                old: event.old.as_ref().map(convert).transpose()?,
-                new: new.clone(),
-            };
-            let (plugin, reply) = call_handler(&self, backend, routine, Event::Trigger(message), deadline).await?;
-            let Reply::Rows(mut rows) = reply else {
-                return Err(bad_result(&plugin, error(b"39P01", "a trigger handler must return rows")));
-            };
-            let Some(row) = rows.pop().filter(|_| event.before && event.row) else { return Ok(None) };
-            let Some((sent, stored)) = new.zip(event.new.as_ref()) else { return Ok(Some(Vec::new())) };
-            // An unchanged value keeps its exact form, whatever the session's output settings are.
-            let row = check_count(sent.len(), row.len()).and_then(|()| {
-                let fields =
-                    row.into_iter().zip(columns()).enumerate().map(|(at, (value, column))| match value == sent[at] {
-                        true => Ok(stored[at].clone()),
-                        false => to_datum(backend, column.declared(), value),
-                    });
-                fields.collect()
-            });
-            row.map(Some).map_err(|error| bad_result(&plugin, error))
+            let message = |backend: &Backend| trigger_message(backend, trigger, event);
+            let convert = |backend: &Backend, reply| trigger_result(backend, event, reply);
+            call_handler(&self, backend, routine, message, convert, deadline).await
         })
     }
 
@@ -182,6 +185,35 @@ impl PluginHost for Coordinator {
     }
 }
 
+fn row_values(backend: &Backend, event: &TriggerEvent, row: &[Datum]) -> Result<Vec<cairn_plugin::Value>> {
+    to_values(backend, event.table.live_columns().map(|(_, column)| column.ty.id), row)
+}
+
+fn trigger_message(backend: &Backend, trigger: &Trigger, event: &TriggerEvent) -> Result<Event> {
+    Ok(Event::Trigger(cairn_plugin::Trigger {
+        table: data::qualified_name(backend, &event.table),
+        operation: event.event.word().to_owned(),
+        is_before: event.before,
+        args: trigger.args.clone(),
+        columns: event.table.live_columns().map(|(_, column)| column.name.to_string()).collect(),
+        old: event.old.as_ref().map(|row| row_values(backend, event, row)).transpose()?,
+        new: event.new.as_ref().map(|row| row_values(backend, event, row)).transpose()?,
+    }))
+}
+
+fn trigger_result(backend: &Backend, event: &TriggerEvent, reply: Reply) -> Result<Option<Vec<Datum>>> {
+    let Reply::Rows(mut rows) = reply else { return Err(error(b"39P01", "a trigger handler must return rows")) };
+    let Some(row) = rows.pop().filter(|_| event.before && event.row) else { return Ok(None) };
+    let Some(stored) = &event.new else { return Ok(Some(Vec::new())) };
+    let sent = row_values(backend, event, stored)?;
+    check_count(sent.len(), row.len())?;
+    // An unchanged value keeps its exact form.
+    let fields = row.into_iter().zip(event.table.live_columns()).enumerate().map(|(at, (value, (_, column)))| {
+        if value == sent[at] { Ok(stored[at].clone()) } else { to_datum(backend, column.declared(), value) }
+    });
+    fields.collect::<Result<Vec<_>>>().map(Some)
+}
+
 fn bad_result(plugin: &Loaded, error: SqlError) -> SqlError {
     about(&plugin.deployment.id, error).hint("Correct the handler's result or the routine's declaration.")
 }
@@ -191,13 +223,15 @@ fn foreign_routine(plugin: &str) -> SqlError {
     error(b"42501", format!("only a superuser or role \"plugin_{plugin}\" can own a routine of plugin \"{plugin}\""))
 }
 
-async fn call_handler(
+/// Runs a routine's handler. `event` and `convert` translate its arguments and its reply, under the plugin's settings.
+async fn call_handler<T>(
     coordinator: &Rc<Coordinator>,
     backend: &mut Backend,
     routine: &Routine,
-    event: Event,
+    event: impl FnOnce(&Backend) -> Result<Event>,
+    convert: impl FnOnce(&Backend, Reply) -> Result<T>,
     deadline: Option<Instant>,
-) -> Result<(Loaded, Reply)> {
+) -> Result<T> {
     let ((name, handler), state) = (split_body(routine)?, SessionState::of(backend));
     let plugin = pinned_version(coordinator, backend, &state, name, deadline).await?;
     let (id, depth) = (&plugin.deployment.id, state.depth.get());
@@ -207,20 +241,27 @@ async fn call_handler(
         return Err(foreign_routine(name));
     }
     let invoker = backend.session_identity().identity;
-    let _switch = RoleSwitch::restricted(backend, if invoker.superuser { role } else { invoker.role });
-    state.depth.set(depth + 1);
-    let mut caller = Session {
-        coordinator,
-        backend,
-        state: &state,
-        deployment: &plugin.deployment,
-        began: Instant::now(),
-        may_write: routine.volatility == 'v',
-        deadline,
+    let scope = RestrictedScope::enter(backend, if invoker.superuser { role } else { invoker.role });
+    state.depth.set(depth.nested());
+    let call = async {
+        state.use_settings(backend, id, role, &routine.config)?;
+        let event = event(backend)?;
+        let mut caller = Session {
+            coordinator,
+            backend: &mut *backend,
+            state: &state,
+            deployment: &plugin.deployment,
+            began: Instant::now(),
+            may_write: routine.volatility == 'v',
+            deadline,
+        };
+        let reply = coordinator.agent.runner.run(&plugin, handler, event, &mut caller).await?;
+        convert(backend, reply).map_err(|error| bad_result(&plugin, error))
     };
-    let reply = coordinator.agent.runner.run(&plugin, handler, event, &mut caller).await;
+    let result = call.await;
     state.depth.set(depth);
-    Ok((plugin, reply?))
+    scope.leave(backend);
+    result
 }
 
 /// Returns the version that the transaction has used so far, or else the enabled one.
@@ -284,12 +325,12 @@ impl Caller for Session<'_> {
     }
 
     fn call_remote(&self, rpc: Rpc) -> BoxFuture<'static, Result<Reply>> {
-        let (coordinator, core, id, depth) =
-            (self.coordinator.clone(), self.backend.core.clone(), self.deployment.id.clone(), self.state.depth.get());
+        let (coordinator, core, id) = (self.coordinator.clone(), self.backend.core.clone(), self.deployment.id.clone());
+        let member = coordinator.chains.join(self.backend, self.state.depth.get());
         let allowed = self.backend.check_writable("a remote procedure call");
         Box::pin(async move {
             allowed?;
-            dispatch::rpc(&coordinator, &core, id, rpc, depth).await
+            dispatch::rpc(&coordinator, &core, id, rpc, member.depth).await
         })
     }
 

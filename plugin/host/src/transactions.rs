@@ -14,11 +14,12 @@ use cairn_sql_plpgsql::spi;
 use cairn_sql_types::Datum;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::call_chains::Depth;
 use crate::error::{Result, error, link_lost};
 use crate::protocol::Claim;
 use crate::routines::SessionState;
 use crate::version::VersionId;
-use crate::{Cluster, data, store};
+use crate::{Coordinator, data, store};
 
 type Replier = oneshot::Sender<Result<Reply>>;
 
@@ -42,16 +43,17 @@ impl Transactions {
     pub(crate) fn begin(
         &self,
         core: &Rc<Core>,
-        cluster: Rc<dyn Cluster>,
+        coordinator: &Coordinator,
         number: u64,
-        (version, depth): (VersionId, u32),
+        (version, depth): (VersionId, Depth),
         claim: Option<Claim>,
     ) -> LocalFuture<Result<Reply>> {
         let mut backend = match store::open_as_plugin(core, &version) {
             Ok(backend) => backend,
             Err(error) => return Box::pin(std::future::ready(Err(error))),
         };
-        backend.plugin_state = Some(Rc::new(SessionState::for_service(version.clone(), depth)));
+        let (cluster, member) = (coordinator.cluster.clone(), coordinator.chains.join(&backend, depth));
+        backend.plugin_state = Some(Rc::new(SessionState::for_service(version.clone(), member.depth)));
         let ((requests, received), (replier, reply)) = (mpsc::unbounded_channel(), oneshot::channel());
         self.0.borrow_mut().insert(number, Handle { requests, cancel: Some(backend.cancel.clone()) });
         tokio::task::spawn_local(async move {
@@ -62,6 +64,7 @@ impl Transactions {
                 work = Err(error(b"40001", "the instance is no longer the leader"));
             }
             let outcome = spi::finish(&mut backend, work).await;
+            drop(member);
             replier.map(|replier| replier.send(outcome.map(Reply::from)))
         });
         Box::pin(async { reply.await.map_err(|_| link_lost())? })
@@ -93,12 +96,13 @@ async fn serve(
     replier: &mut Option<Replier>,
 ) -> Result<()> {
     spi::begin(backend).await?;
-    let mut reply = Reply::from(match claim {
-        Some(claim) => take_claim(backend, version, claim).await?,
-        None => true,
-    });
-    let (state, _restricted) =
-        (SessionState::of(backend), RoleSwitch::restricted(backend, store::role_of(&backend.core, version)?));
+    let mut reply = match claim {
+        Some(claim) => Reply::from(take_claim(backend, version, claim).await?),
+        None => Reply::from(i64::from(SessionState::of(backend).depth.get().0)),
+    };
+    let (state, role) = (SessionState::of(backend), store::role_of(&backend.core, version)?);
+    let _restricted = RoleSwitch::restricted(backend, role);
+    state.use_settings(backend, version, role, &[])?;
     loop {
         replier.take().map(|replier| replier.send(Ok(reply)));
         let (request, next) = backend.interruptible(None, requests.recv()).await?.ok_or_else(link_lost)?;

@@ -16,12 +16,14 @@ const CORE_MODULE_HEADER: &[u8] = b"\0asm\x01\0\0\0";
 
 pub(crate) fn compile(engine: &Engine, bytes: &[u8]) -> Result<PluginPre<Account>> {
     let bytes = wat::parse_bytes(bytes).map_err(invalid)?.into_owned();
-    let bytes = if bytes.starts_with(CORE_MODULE_HEADER) { wrap_module(bytes)? } else { bytes };
+    let bytes = if bytes.starts_with(CORE_MODULE_HEADER) { wrap_module(engine, bytes)? } else { bytes };
     link(engine, &bytes).map_err(invalid)
 }
 
 /// Turns a core module, as the target `wasm32-unknown-unknown` produces it, into a component.
-fn wrap_module(mut module: Vec<u8>) -> Result<Vec<u8>> {
+fn wrap_module(engine: &Engine, mut module: Vec<u8>) -> Result<Vec<u8>> {
+    // The encoder panics if a section ends beyond the module.
+    wasmtime::Module::validate(engine, &module).map_err(invalid)?;
     let mut resolve = wit_parser::Resolve::new();
     let package = resolve.push_str("plugin.wit", WIT).map_err(invalid)?;
     let world = resolve.select_world(&[package], None).map_err(invalid)?;

@@ -5,8 +5,8 @@ use cairn_plugin::{Error, Result, Value};
 use wasmtime::{Engine, ExternType, Func, Instance, Module, Store, Val, ValType, bail, format_err};
 
 use crate::call::Program;
-use crate::invalid;
 use crate::memory::Account;
+use crate::{compile_limits, invalid};
 
 pub(crate) struct Function {
     module: Module,
@@ -17,7 +17,9 @@ pub(crate) struct Function {
 
 pub(crate) fn compile(engine: &Engine, bytes: &[u8], export: &str, signature: &str) -> Result<Function> {
     let refuse = |message: String| Err(Error::new("42P13", message));
-    let module = Module::new(engine, wat::parse_bytes(bytes).map_err(invalid)?).map_err(invalid)?;
+    let binary = wat::parse_bytes(bytes).map_err(invalid)?;
+    compile_limits::prepare(&binary)?;
+    let module = Module::new(engine, binary).map_err(invalid)?;
     if let Some(import) = module.imports().next() {
         return refuse(format!("the module must have no imports, but imports {}.{}", import.module(), import.name()));
     }

@@ -12,10 +12,11 @@
 //!
 //! ## Reading order
 //!
-//! `call`, `component`, `function`, `memory`, `epoch`, `bindings`.
+//! `call`, `component`, `function`, `compile_limits`, `memory`, `epoch`, `bindings`.
 
 mod bindings;
 mod call;
+mod compile_limits;
 mod component;
 mod epoch;
 mod function;
@@ -51,10 +52,18 @@ impl WasmSandbox {
         Self { memory_max, runtime: OnceLock::new() }
     }
 
+    /// Checks that a plugin's code is well-formed WebAssembly, without compiling it.
+    #[doc(hidden)]
+    pub fn validate(bytes: &[u8]) -> Result<()> {
+        let bytes = wat::parse_bytes(bytes).map_err(invalid)?;
+        wasmparser::Validator::new().validate_all(&bytes).map(drop).map_err(invalid)
+    }
+
     fn runtime(&self) -> Result<Arc<Runtime>> {
         let start = || {
             let mut config = Config::new();
             config.epoch_interruption(true).wasm_memory64(false).async_stack_size(memory::STACK_BYTES);
+            memory::fit_address_space(&mut config);
             let engine = Engine::new(&config).map_err(|error| Error::new("58000", format!("{error:#}")))?;
             let (ticker, budget) = (EpochTicker::start(engine.clone())?, Arc::new(Budget::new(self.memory_max)));
             Ok(Arc::new(Runtime { engine, ticker, budget }))

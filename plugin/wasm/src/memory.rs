@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use wasmtime::{ResourceLimiterAsync, Result};
+use wasmtime::{Config, ResourceLimiterAsync, Result};
 
 use crate::call::{Mailbox, suspend};
 
@@ -11,6 +11,16 @@ use crate::call::{Mailbox, suspend};
 pub(crate) const STACK_BYTES: usize = 1 << 20;
 /// One instruction can fill a whole memory. Above this size that takes too long for a core that serves clients.
 const LARGE_BYTES: usize = 16 << 20;
+
+/// By default a memory reserves 4 GiB of address space, which saves bounds checks. Under `ulimit -v` it reserves little
+/// more than its size instead, and moves when it grows.
+pub(crate) fn fit_address_space(config: &mut Config) {
+    let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
+    let soft_limit = limits.lines().find_map(|line| line.strip_prefix("Max address space")?.split_whitespace().next());
+    if soft_limit != Some("unlimited") {
+        config.memory_reservation(0).memory_reservation_for_growth(4 << 20).memory_guard_size(64 << 10);
+    }
+}
 
 /// The memory of all instances.
 #[derive(Debug)]
@@ -110,7 +120,7 @@ impl ResourceLimiterAsync for Account {
         32
     }
 
-    /// Each one reserves 4 GiB of address space.
+    /// Each one may reserve 4 GiB of address space.
     fn memories(&self) -> usize {
         2
     }

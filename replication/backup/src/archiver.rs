@@ -328,7 +328,7 @@ impl Archiver {
         };
 
         let place = Generation::prepare_staging(&self.archive)?;
-        let received = fetch(&*self.options.storage, &self.credentials, &leader.address, &place).await?;
+        let received = fetch(&*self.options.storage, &self.credentials, &leader.address, &place, |_, _| Ok(())).await?;
         let start = Start {
             index: received.base.index,
             term: received.base.term,

@@ -8,19 +8,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cairn_base::LogIndex;
 use cairn_base::seam::RealDisk;
 use cairn_cluster::backup_points::has_others;
 use cairn_cluster::handshake::{Answer, Request};
 use cairn_cluster::snapshot::{self, Received};
 use cairn_cluster::{Credentials, LocalStorage, ask, block_on, wall_time};
 use cairn_config::Config;
-use cairn_storage::DataDir;
+use cairn_engine_api::Persisted;
+use cairn_storage::{DataDir, Registered};
 
-use crate::Error;
 use crate::archive::ArchiveOptions;
 use crate::archiver::{Shared, follow_all, until_restorable};
 use crate::restore::restore_in_place;
 use crate::staging::{Staging, cannot_write};
+use crate::{Error, detach};
 
 /// Backs up the database that `peer` belongs to into the directory `into`. Returns a summary for the operator.
 pub fn backup(config: &Config, storage: Rc<dyn LocalStorage>, peer: &str, into: &Path) -> Result<String, Error> {
@@ -71,7 +73,7 @@ async fn from_snapshot(
         return Err(Error::Source(format!("invalid answer to a status request from {peer}")));
     };
     let leader = status.leader_address().unwrap_or(peer);
-    let received = fetch(storage, &credentials, leader, into).await?;
+    let received = fetch(storage, &credentials, leader, into, detach::checkpointed_slots).await?;
     if received.whole > received.base.index || has_others(peer, &credentials).await? {
         std::fs::remove_dir_all(into).map_err(|error| cannot_write(into, error))?;
         return Ok(None);
@@ -104,12 +106,13 @@ async fn from_archive(
     restore_in_place(&*storage, archive, into)
 }
 
-/// Creates a data directory from a snapshot of the replica set that `peer` belongs to.
+/// Creates a data directory from a snapshot of the replica set that `peer` belongs to. `finish` may change it.
 pub(crate) async fn fetch(
     storage: &dyn LocalStorage,
     credentials: &Credentials,
     peer: &str,
     into: &Path,
+    finish: fn(&[Registered], Persisted) -> Result<(), Error>,
 ) -> Result<Received, Error> {
     let staging = Staging::new(into)?;
     let (mut stream, answer) = ask(peer, credentials, || Request::Snapshot).await?;
@@ -118,8 +121,9 @@ pub(crate) async fn fetch(
     };
     let dir = DataDir::open(Arc::new(RealDisk), staging.path())?;
     let engines = storage.open_engines(&dir.path).map_err(Error::Storage)?;
-    let received = snapshot::receive(&mut stream, staging.path(), engines).await?;
-    drop(dir);
+    let received = snapshot::receive(&mut stream, staging.path(), engines.clone()).await?;
+    finish(&engines, Persisted { index: LogIndex(received.base.index), at: received.at })?;
+    drop((engines, dir));
     unlock(staging.path())?;
     staging.publish(staging.path())?;
     Ok(received)

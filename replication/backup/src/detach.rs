@@ -22,10 +22,29 @@ pub(crate) fn others(engines: &[Registered], last: Persisted) -> Result<BTreeSet
     change(engines, last, RestoredCluster::others).map(|(others, _)| others)
 }
 
+/// Invalidates the replication slots, and returns the new last commit.
+pub(crate) fn slots(engines: &[Registered], last: Persisted) -> Result<Persisted, Error> {
+    change(engines, last, cairn_sql_session::replication::invalidate_restored_slots).map(|((), last)| last)
+}
+
+/// Invalidates the replication slots of a complete backup, whose checkpoint is at `last`.
+pub(crate) fn checkpointed_slots(engines: &[Registered], last: Persisted) -> Result<(), Error> {
+    let changed = slots(engines, last)?;
+    if changed != last {
+        cairn_cluster::storage::checkpoint_all(engines, changed)?;
+    }
+    Ok(())
+}
+
 /// Detaches the primary replica set. Also returns its new last commit.
 pub(crate) fn primary(engines: &[Registered], last: Persisted) -> Result<(RestoredCluster, Persisted), Error> {
     let name = format!("cairn:{}", random());
     change(engines, last, |shard| RestoredCluster::from_primary(shard, name))
+}
+
+/// Reads the decisions of another replica set. Returns whether it can be detached without those of the remaining ones.
+pub(crate) fn learn(engines: &[Registered], last: Persisted, copied: &mut RestoredCluster) -> Result<bool, Error> {
+    change(engines, last, |shard| copied.learn_commits(shard)).map(|(is_known, _)| is_known)
 }
 
 /// Detaches another replica set, and returns its new last commit.

@@ -64,7 +64,7 @@ impl LocalBackup {
         }
         // The copy starts a WAL of its own, so its position only has to follow those of the batches.
         let index = source.at.index.max(LogIndex(batches + 1));
-        checkpoint_all(&engines, Persisted { index, at: source.at.at })?;
+        checkpoint_all(&engines, crate::detach::slots(&engines, Persisted { index, at: source.at.at })?)?;
         drop((engines, dir));
         unlock(&path)
     }

@@ -101,6 +101,7 @@ impl Restorer<'_> {
     /// Creates the directory of the primary replica set, and those of the other replica sets inside it.
     fn restore_all(&self, plan: &Plan, into: &Path) -> Result<Reached, Failed> {
         let (engines, last, reached) = self.restore_set(&plan.primary, into)?;
+        let last = detach::slots(&engines, last)?;
         let Some(point) = &plan.point else {
             if let Some(missing) = detach::others(&engines, last)?.first() {
                 return Err(Error::Archive(format!(
@@ -111,19 +112,28 @@ impl Restorer<'_> {
             checkpoint_all(&engines, last)?;
             return Ok(reached);
         };
-        let (copied, last) = detach::primary(&engines, last)?;
+        let (mut copied, last) = detach::primary(&engines, last)?;
         checkpoint_all(&engines, last)?;
         drop(engines);
         if copied.clusters.iter().any(|cluster| !point.others.contains_key(cluster)) {
             return Err(Failed::InvalidPoint);
         }
-        for cluster in &copied.clusters {
+        let mut restored = Vec::new();
+        for cluster in &copied.clusters.clone() {
             let Some(set_plan) = plan.others.get(cluster) else { continue };
             let place = directory_of(cluster, into);
             let (engines, last, _) = self.restore_set(set_plan, &place)?;
-            checkpoint_all(&engines, detach::other(&engines, last, &copied)?)?;
-            drop(engines);
-            BackupPart { database: copied.name.clone(), cluster: cluster.clone() }.write(&place)?;
+            let is_known = detach::learn(&engines, last, &mut copied)?;
+            checkpoint_all(&engines, if is_known { detach::other(&engines, last, &copied)? } else { last })?;
+            restored.push((cluster.clone(), place, (!is_known).then_some(last)));
+        }
+        for (cluster, place, undecided) in restored {
+            if let Some(last) = undecided {
+                let dir = DataDir::open(Arc::new(RealDisk), &place)?;
+                let engines = self.storage.open_engines(&dir.path).map_err(Error::Storage)?;
+                checkpoint_all(&engines, detach::other(&engines, last, &copied)?)?;
+            }
+            BackupPart { database: copied.name.clone(), cluster }.write(&place)?;
             unlock(&place)?;
         }
         Ok(reached)

@@ -19,6 +19,8 @@ pub struct Credentials {
     pub(crate) access: AccessPolicy,
     /// The client that it forwards over the connection, if any.
     pub(crate) client: Option<ClientAddress>,
+    /// The service that the connection asks for.
+    pub(crate) service: Option<crate::handshake::Service>,
 }
 
 impl Credentials {
@@ -32,6 +34,7 @@ impl Credentials {
             address: address.to_owned(),
             access,
             client: None,
+            service: None,
         })
     }
 

@@ -1,13 +1,13 @@
 //! Session endpoint: admits accepted connections to a core, and limits their number.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
 use cairn_sql_session::{AccessPolicy, CancelFlag, Core};
 use cairn_sql_types::SqlError;
 use cairn_sql_wire::{
-    Admission, Auth, ClientAddress, ConnectionError, ListenerContext, Login, LoginServices, Stream, reject_over_limit,
-    reject_with_error, serve_login,
+    Admission, Auth, CatalogLink, ClientAddress, ConnectionError, ListenerContext, Login, LoginServices, Stream,
+    reject_over_limit, reject_with_error, serve_accepted, serve_login,
 };
 
 use crate::access::{self, AccessControl};
@@ -27,6 +27,8 @@ pub struct Endpoint {
     open_max: usize,
     /// Whether only internal clients may log in.
     refuses_sessions: Cell<bool>,
+    /// Set if the core is a coordinator's.
+    catalog_link: OnceCell<Rc<CatalogLink>>,
 }
 
 /// How a client has reached the server.
@@ -47,7 +49,27 @@ impl Endpoint {
         services: LoginServices,
         open_max: usize,
     ) -> Rc<Self> {
-        Rc::new(Self { reception, access, services, open: Cell::new(0), open_max, refuses_sessions: Cell::new(false) })
+        Rc::new(Self {
+            reception,
+            access,
+            services,
+            open: Cell::new(0),
+            open_max,
+            refuses_sessions: Cell::new(false),
+            catalog_link: OnceCell::new(),
+        })
+    }
+
+    pub(crate) fn listener(&self) -> &ListenerContext {
+        &self.reception
+    }
+
+    pub(crate) fn catalog_link(&self) -> Option<&Rc<CatalogLink>> {
+        self.catalog_link.get()
+    }
+
+    pub(crate) fn set_catalog_link(&self, link: Rc<CatalogLink>) {
+        self.catalog_link.get_or_init(|| link);
     }
 
     pub(crate) fn access(&self) -> Option<&Rc<AccessControl>> {
@@ -92,6 +114,10 @@ impl Endpoint {
     /// Serves a client on the given conditions instead of those of the access rule.
     pub fn serve_with(self: &Rc<Self>, stream: Stream, admission: Admission) {
         let address = ClientAddress::of(&stream);
+        self.serve_admitted(stream, address, admission);
+    }
+
+    pub(crate) fn serve_admitted(self: &Rc<Self>, stream: Stream, address: ClientAddress, admission: Admission) {
         self.spawn(stream, address, None, Ok(Some(admission)), ClientKind::Ordinary);
     }
 
@@ -154,7 +180,11 @@ impl Endpoint {
             };
             let login =
                 Login { admission: admission.as_ref(), address, services: &endpoint.services, is_admin, reserve };
-            match serve_login(stream, &endpoint.reception, login, &report).await {
+            let served = match endpoint.catalog_link() {
+                Some(link) => serve_accepted(stream, &endpoint.reception, login, link).await,
+                None => serve_login(stream, &endpoint.reception, login, &report).await,
+            };
+            match served {
                 Ok(()) => {}
                 Err(ConnectionError::Io(error)) => tracing::debug!(%error, "connection lost"),
                 Err(error) => tracing::warn!(%error, "connection ended"),

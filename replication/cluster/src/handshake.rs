@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::Error;
 use crate::audit::AuditedCommand;
+use crate::catalog_lease::LeaseOffer;
 use crate::credentials::Credentials;
 use crate::directory::BackupPart;
 use crate::frames::{self, HANDSHAKE_BYTES_MAX, Kind};
@@ -57,6 +58,12 @@ pub(crate) struct Hello {
     /// Whether the sender can read [`Answer::Client`].
     #[serde(default)]
     pub(crate) reads_client: bool,
+    /// Whether the sender's release lets every instance coordinate.
+    #[serde(default)]
+    pub(crate) coordinates: bool,
+    /// Replaces `request`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) service: Option<Service>,
     /// The sender's wall clock, in microseconds since 1970.
     clock: u64,
     nonce: String,
@@ -141,6 +148,16 @@ impl Request {
     pub(crate) fn expects_tables(&self) -> bool {
         matches!(self, Self::ThisReplicaSet(request) if matches!(**request, Self::RemoteSession))
     }
+}
+
+/// The purpose of a connection between coordinators. It accompanies [`Request::LocalStatus`], which an earlier release
+/// answers instead.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Service {
+    /// The catalog leader's link to an instance.
+    CatalogLease(LeaseOffer),
+    /// An instance's connection to the catalog leader, for the sessions that it has accepted.
+    Sessions,
 }
 
 /// The arguments of `cairn tier`.
@@ -352,6 +369,8 @@ pub(crate) async fn dial(
             .then(|| credentials.access.clone()),
         client: credentials.client,
         reads_client: true,
+        coordinates: true,
+        service: credentials.service.clone(),
         request,
         clock,
         nonce: nonce.clone(),

@@ -32,17 +32,19 @@
 //! 2. Connections between instances: `frames`, `handshake`, `credentials` (with `secret`, `tls` and `certificates`),
 //!    `transport`, `peer_listener`, `leader_lookup`.
 //! 3. Replication: `replica`, `lease`, `deposed`, `snapshot`, `follower_reads`.
-//! 4. Clients: `router`, `endpoint`, `forwarded`, `access`, `access_sync`. A standalone server also uses `endpoint`,
-//!    `access` and `remote`.
-//! 5. Tiers: `placement`, `remote`, `connector`, `watched`, `gateway`.
+//! 4. Clients: `router`, `endpoint`, `accepted`, `forwarded`, `access`, `access_sync`. A standalone server also uses
+//!    `endpoint`, `access` and `remote`.
+//! 5. Tiers: `placement`, `remote`, `connector`, `watched`, `gateway`, `catalog_lease`.
 //! 6. Administration: `command` (client side), `operations` (server side), `status`, `recover`.
 //! 7. The server side of `cairn-backup`: `wal_sender`, `backup_points`.
 
+mod accepted;
 mod access;
 mod access_sync;
 mod audit;
 pub mod backup_points;
 mod bootstrap;
+mod catalog_lease;
 pub mod certificates;
 mod command;
 mod connector;
@@ -77,6 +79,8 @@ mod transport;
 mod wal_sender;
 mod watched;
 
+#[doc(hidden)]
+pub use accepted::accept_clients;
 pub use access::AccessControl;
 pub use command::{Command, StatusReport, WARNING, block_on, command, is_uuid, status_report};
 pub use credentials::Credentials;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_engine_api::Persisted;
-use cairn_sql_session::{AuditLog, Core, PeerConnection};
+use cairn_sql_session::{AuditLog, CatalogSnapshot, Core, PeerConnection, Profile};
 use cairn_sql_wire::{CancelRegistry, LeaderLease};
 use cairn_storage::{DataDir, Registered};
 use cairn_txn::{CommitLog, Shard};
@@ -36,6 +36,19 @@ pub trait LocalNode {
 
     /// Gives a link from the primary leader to the node's plugin agent. By default the link is closed.
     fn serve_plugins(&self, _: Box<dyn PeerConnection>) {}
+
+    /// Starts the coordinator of a member of the named replica set, or of the primary one, with its leased catalog. By
+    /// default the member relays its clients.
+    #[doc(hidden)]
+    fn open_coordinator(
+        &self,
+        _: &Rc<Replica>,
+        _: Option<&str>,
+        _: &Arc<CatalogSnapshot>,
+        _: &Profile,
+    ) -> Result<(), BoxError> {
+        Ok(())
+    }
 
     /// Opens a shard over the node's engines, which contain all commits up to `start`.
     fn open_shard(&self, log: Box<dyn CommitLog>, start: Persisted) -> Shard;

@@ -18,12 +18,12 @@ use crate::credentials::Credentials;
 use crate::directory::Identity;
 use crate::error::{BoxError, Refusal};
 use crate::frames::{self, Kind};
-use crate::handshake::{Answer, Hello, Incoming, InstanceInfo, Request};
+use crate::handshake::{Answer, Hello, Incoming, InstanceInfo, Request, Service};
 use crate::operations::would_lose_majority;
 use crate::replica::Replica;
 use crate::status::Status;
 use crate::transport::{Packet, packet};
-use crate::{access_sync, backup_points, placement, snapshot, wal_sender};
+use crate::{accepted, access_sync, backup_points, catalog_lease, placement, snapshot, wal_sender};
 
 /// Time limit for a membership change to commit.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -74,6 +74,14 @@ impl PeerListener {
                 Some(_) => Answer::Later(reason),
             };
             return incoming.answer(answer).await;
+        }
+        if let Some(service) = incoming.hello.service.take() {
+            return match service {
+                Service::Sessions => accepted::serve_instance(&self.replica, incoming).await,
+                Service::CatalogLease(offer) => {
+                    catalog_lease::hold(&self.replica, &self.identity, offer, incoming).await
+                }
+            };
         }
         if incoming.hello.request.expects_tables() && self.stores_no_tables().await {
             let reason = "the replica set has none of the database's tables: start it with its original data \
@@ -208,7 +216,10 @@ impl PeerListener {
     /// Returns whether this leader stores no tables of other databases and has no prepared transaction that might
     /// create some. Returns false on a follower.
     async fn stores_no_tables(&self) -> bool {
-        let is_empty = |core: Rc<Core>| core.owning_cluster_ids().is_empty() && core.holdings().prepared.is_empty();
+        // A coordinator for which the drop of the last table is in doubt needs a session to learn the outcome.
+        let is_empty = |core: Rc<Core>| {
+            core.owning_cluster_ids().is_empty() && core.holdings().prepared.is_empty() && !core.has_decisions()
+        };
         !holds_within(TABLES_WAIT, || !self.replica.core().is_some_and(is_empty)).await
     }
 
@@ -238,11 +249,14 @@ impl PeerListener {
         Answer::Redirect(nearer.or_else(|| known.choose(&mut rand::rng()).cloned()))
     }
 
-    /// Returns why the sender is refused: it belongs to another Raft group, or was expelled.
+    /// Returns why the sender is refused: it belongs to another Raft group, runs an earlier release, or was expelled.
     fn refusal(&self, incoming: &Incoming) -> Option<String> {
         let Identity { cluster_name, name, .. } = &self.identity;
         if self.is_foreign(&incoming.hello) {
             return Some(format!("{name} belongs to a different cluster that is also named {cluster_name}"));
+        }
+        if let Some(reason) = self.replica.catalog_lease.refusal(&incoming.hello) {
+            return Some(reason);
         }
         let expelled = self.replica.group().members().is_expelled(incoming.hello.from);
         expelled.then(|| "this instance was expelled: start it with an empty directory to join again".to_owned())

@@ -19,6 +19,8 @@ pub struct RemoteSets {
     weighted: Vec<String>,
     /// The primary core, while this instance leads.
     core: RefCell<Weak<Core>>,
+    /// The addresses of the primary replica set, once its leader has offered this instance a catalog lease.
+    pub(crate) primary: RefCell<Vec<String>>,
     connector: Option<Rc<Connector>>,
 }
 
@@ -30,7 +32,7 @@ impl RemoteSets {
         let connector = if has_peers { Some(Rc::new(Connector::new(config)?)) } else { None };
         let weighted =
             configured.iter().map(|(name, _)| name.clone()).filter(|name| config.weight_of(name) > 0).collect();
-        Ok(Rc::new(Self { configured, weighted, core: RefCell::default(), connector }))
+        Ok(Rc::new(Self { configured, weighted, core: RefCell::default(), primary: RefCell::default(), connector }))
     }
 
     /// Sets the core whose catalog shows which replica sets must have tables.
@@ -55,9 +57,11 @@ impl RemoteSets {
         self.connector.as_ref()
     }
 
-    /// Opens a remote session on the leader of a replica set. `formed` are its addresses in the catalog, if any.
+    /// Opens a remote session on the leader of a replica set. `formed` are its addresses in the catalog, if any. The empty
+    /// name means the primary replica set.
     pub fn reach(&self, cluster: &str, formed: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, Error>> {
         let configured = self.configured.iter().filter(|(name, _)| name == cluster).map(|(_, address)| address.clone());
+        let formed = if cluster.is_empty() { self.primary.borrow().clone() } else { formed };
         let addresses: Vec<String> = configured.chain(formed).collect();
         let (connector, has_tables) = (self.connector.clone(), self.has_tables(cluster));
         let target = Target { cluster: cluster.to_owned(), addresses, has_tables: has_tables() };

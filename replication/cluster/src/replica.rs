@@ -33,6 +33,7 @@ use cairn_wal::{Wal, WalError};
 use tokio::sync::{Notify, oneshot};
 
 use crate::access::AccessControl;
+use crate::catalog_lease::{self, CatalogLease};
 use crate::deposed::Deposed;
 use crate::directory::GROUP;
 use crate::follower_reads::{FollowerShard, Freshness, ReadEndpoint};
@@ -95,6 +96,7 @@ pub struct Replica {
     kick: Rc<Notify>,
     note: LogNote,
     pub(crate) tiers: Rc<RemoteSets>,
+    pub(crate) catalog_lease: CatalogLease,
     /// The lease as the leader's reader cores see it.
     shared_lease: RefCell<Option<Arc<SharedLease>>>,
     /// A received snapshot supersedes the engines and the log, so the replica takes no further part in Raft.
@@ -164,6 +166,7 @@ impl Replica {
             kick,
             note,
             tiers,
+            catalog_lease: CatalogLease::default(),
             shared_lease: RefCell::default(),
             is_superseded: Cell::new(false),
         })
@@ -443,6 +446,7 @@ impl Replica {
         let Leading { core, clients, participants, shared_lease } = leading;
         self.serving_term.set(self.group.borrow().status().term);
         lease.bind_to(&core);
+        catalog_lease::grant(self, &core, lease, self.serving_term.get())?;
         self.shared_lease.replace(shared_lease);
         crate::access_sync::maintain(self, &core);
         self.stage.replace(Stage::Leader(core));
@@ -604,13 +608,15 @@ impl Replica {
     pub fn close(&self) {
         self.shared_lease.take().iter().for_each(|shared_lease| shared_lease.set(None));
         self.router.open(None);
+        self.router.accepted.close();
         self.read_endpoint.close();
         self.deposed.clear();
         self.stage.replace(Stage::Between);
     }
 
     /// Returns whether the lease holds, which proves that no other leader has been elected.
-    pub(crate) fn has_lease(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_lease(&self) -> bool {
         let now = self.clock.monotonic_nanos();
         self.leadership.borrow_mut().may_answer(&self.group.borrow(), now, TICK.as_nanos() as u64)
     }

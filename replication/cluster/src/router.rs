@@ -1,6 +1,6 @@
-//! Client router. Every instance accepts PostgreSQL clients. A follower relays them to its leader, and the leader of a
-//! tier's replica set relays them to the primary replica set. The router reads nothing from a client before it has
-//! found the instance that serves it.
+//! Client router. In a cluster with distributed tables, every instance serves its own PostgreSQL clients. Otherwise a
+//! follower relays them to its leader, and the leader of a tier's replica set relays them to the primary replica set.
+//! The router reads nothing from a client before it has found the instance that serves it.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,6 +12,7 @@ use cairn_sql_types::{SqlError, SqlState};
 use cairn_sql_wire::{ClientAddress, Stream, reject_with_error};
 use tokio::time::Instant;
 
+use crate::accepted::AcceptedSessions;
 use crate::access::{AccessControl, Scope};
 use crate::credentials::Credentials;
 use crate::deposed;
@@ -32,7 +33,10 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Router {
     pub(crate) credentials: Credentials,
     pub(crate) cluster: String,
+    pub(crate) cluster_name: String,
     pub(crate) id: u64,
+    /// The peer address of the catalog leader that last offered this instance a lease.
+    pub(crate) catalog_leader: RefCell<Option<String>>,
     /// Decides which clients are admitted.
     pub(crate) access: Rc<AccessControl>,
     /// The endpoint for clients, while this instance serves as leader.
@@ -43,6 +47,7 @@ pub(crate) struct Router {
     leader: RefCell<Option<String>>,
     /// Connections to the coordinator, if this replica set stores a tier of another database.
     pub(crate) gateways: Gateways,
+    pub(crate) accepted: AcceptedSessions,
     /// The followers that forward clients to this leader.
     forwarders: Forwarders,
     /// Whether clients may be relayed to another database. An instance of the default tier always serves its own.
@@ -59,11 +64,14 @@ impl Router {
             access: AccessControl::new(credentials.access.clone(), source, scope),
             credentials,
             cluster: identity.cluster.clone(),
+            cluster_name: identity.cluster_name.clone(),
             id: identity.id,
+            catalog_leader: RefCell::default(),
             endpoint: RefCell::default(),
             participants: RefCell::default(),
             leader: RefCell::default(),
             gateways: Gateways::default(),
+            accepted: AcceptedSessions::default(),
             forwarders: Forwarders::default(),
             is_tier: tier != Config::defaults().tier,
             is_placed: identity.sent_to.is_some(),
@@ -75,6 +83,7 @@ impl Router {
         let (endpoint, participants) = endpoints.unzip();
         (*self.endpoint.borrow_mut(), *self.participants.borrow_mut()) = (endpoint, participants);
         self.gateways.clear();
+        self.accepted.close_directory();
     }
 
     /// Returns the endpoint for remote sessions, which does not authenticate them.
@@ -169,6 +178,12 @@ impl Router {
         let deadline = Instant::now() + LEADER_WAIT;
         let mut is_for_coordinator = false;
         while Instant::now() < deadline {
+            let leads_catalog = !self.is_placed && self.endpoint().is_some();
+            if !(leads_catalog || is_admin || forwarded.is_some())
+                && let Some((endpoint, admission)) = self.accepted.admit(&self.credentials.access).await
+            {
+                return endpoint.serve_admitted(stream, address, admission);
+            }
             if let Some(endpoint) = self.endpoint() {
                 let database = self.gateways.owner(endpoint.core()).filter(|_| self.is_tier || self.is_placed);
                 if database.is_none() && !self.is_placed {

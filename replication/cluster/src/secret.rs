@@ -21,7 +21,7 @@ pub(crate) struct Secret(pub(crate) Vec<u8>);
 pub(crate) fn make(config: &Config) -> Result<(), Error> {
     let Some(file) = config.cluster_secret_file.as_deref().filter(|file| !file.exists()) else { return Ok(()) };
     let secret: [u8; 32] = rand::random();
-    let digits: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits = hex::encode(secret);
     match write_new(file, &digits) {
         Ok(()) => {
             tracing::info!(file = %file.display(), "created the cluster secret file: copy it to the other instances")
@@ -86,7 +86,7 @@ impl Secret {
             mac.update(&(part.len() as u64).to_le_bytes());
             mac.update(part);
         }
-        mac.finalize().into_bytes().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(mac.finalize().into_bytes())
     }
 }
 

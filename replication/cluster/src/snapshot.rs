@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use cairn_engine_api::{Op, Persisted, Stamp};
 use cairn_raft::Base;
+use cairn_sql_session::{SYSTEM_ENGINE, stores_tables};
 use cairn_sql_wire::TcpTransport;
 use cairn_storage::Registered;
 use cairn_txn::{
@@ -108,14 +109,20 @@ fn check_shard(replica: &Rc<Replica>, shard: u64) -> Result<bool, Error> {
     if poisoned || shard != replica.shard_number() { Err(Error::RoleChanged) } else { Ok(true) }
 }
 
-/// Lists the spaces of all engines.
+/// Lists the spaces of all engines. An engine that cannot list its spaces must have no tables.
 pub fn spaces(engines: &[Registered]) -> Result<Vec<(SpaceId, SpaceOptions)>, Error> {
     let mut all = Vec::new();
-    for registered in engines {
-        let spaces = registered.engine.spaces();
-        all.extend(
-            spaces.ok_or_else(|| Error::Snapshot(format!("engine {} does not support snapshots", registered.name)))?,
-        );
+    let system = engines.iter().find(|registered| registered.code == SYSTEM_ENGINE);
+    for Registered { name, code, engine } in engines {
+        match (engine.spaces(), system) {
+            (Some(spaces), _) => all.extend(spaces),
+            (None, Some(system)) if !stores_tables(&*system.engine, *code, &**engine)? => {}
+            (None, _) => {
+                return Err(Error::Snapshot(format!(
+                    "engine {name} has tables, but does not implement Engine::spaces"
+                )));
+            }
+        }
     }
     Ok(all)
 }

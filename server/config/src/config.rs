@@ -398,6 +398,17 @@ impl Config {
         command_line: Vec<Assignment>,
         check: &SettingCheck<'_>,
     ) -> Result<Self, ConfigError> {
+        Self::with_assigned_keys(file, environment, command_line, check).map(|(config, _)| config)
+    }
+
+    /// Like [`Self::from_sources`], and also returns the paths of the keys that any source sets.
+    #[doc(hidden)]
+    pub fn with_assigned_keys(
+        file: Option<&std::path::Path>,
+        environment: impl Iterator<Item = (String, String)>,
+        command_line: Vec<Assignment>,
+        check: &SettingCheck<'_>,
+    ) -> Result<(Self, Vec<&'static str>), ConfigError> {
         let mut config = Self::defaults();
         let mut assignments = Vec::new();
         match file {
@@ -414,7 +425,7 @@ impl Config {
         let own = config.own_tiers.iter().find(|tier| tier.name == config.tier);
         config.replication_factor = own.and_then(|tier| tier.copies).unwrap_or(config.replication_factor);
         config.check()?;
-        Ok(config)
+        Ok((config, assignments.iter().filter_map(|it| keys::find(&it.key)).map(|key| key.path).collect()))
     }
 
     fn assign(&mut self, assignment: &Assignment, check: &SettingCheck<'_>) -> Result<(), ConfigError> {
@@ -561,12 +572,17 @@ impl Config {
     }
 }
 
+/// The documented variables of the command line, the build and the tests, without their prefix.
+const OTHER_VARIABLES: &str = "BAKED_MUTATIONS BATCHES BIN BUGS CHURN_MINUTES COMMANDS COMPARE_PORT CONFIG_FILE CORPUS \
+    CORPUS_PARTS HANDOVERS INVERTED_QUERIES \
+    CORPUS_MODE CRASHES CYCLES DUMPS FAULT FAULTS FIXTURE MODEL_SECONDS MUTATIONS PAST_READS PREEMPTIONS PSQL QUERIES \
+    FUNCTION_ROUNDS OLD_BIN QUICK_PACKAGES RECORD_PORT REWRITES ROUNDS ROWS SEED SEEDS SPREAD_QUERIES TEXTS TOOLS";
+
 /// Converts variables such as `CAIRN_PG_LISTEN` to assignments. An unknown variable with the prefix is an error.
 fn from_environment(variables: impl Iterator<Item = (String, String)>) -> Result<Vec<Assignment>, ConfigError> {
     let mut assignments = Vec::new();
     for (name, value) in variables.filter(|(name, _)| name.starts_with("CAIRN_")) {
-        // The command line and the tests read these. They are not configuration keys.
-        if matches!(name.as_str(), "CAIRN_CONFIG_FILE" | "CAIRN_SEED" | "CAIRN_BIN" | "CAIRN_PSQL") {
+        if OTHER_VARIABLES.split(' ').any(|other| name.strip_prefix("CAIRN_") == Some(other)) {
             continue;
         }
         let source = format!("environment variable {name}");

@@ -156,6 +156,21 @@ pub(crate) const KEYS: &[Key] = &[
         |config, text| number(text, 800, 30_000).map(|millis| config.election_timeout = Duration::from_millis(millis)),
     ),
     key(
+        "cluster.commit_wait",
+        "CAIRN_COMMIT_WAIT",
+        "auto",
+        "Milliseconds that a commit waits for the clocks of other replica sets, 0 to 10000. auto: their measured offset.",
+        |config, text| {
+            const SETTING: &str = "cairn.commit_wait";
+            config.settings.retain(|(name, _)| name != SETTING);
+            if text != "auto" {
+                let millis: u64 = number(text, 0, 10_000)?;
+                config.settings.push((SETTING.to_owned(), millis.to_string()));
+            }
+            Ok(())
+        },
+    ),
+    key(
         "cluster.secret_file",
         "CAIRN_CLUSTER_SECRET_FILE",
         "",
@@ -613,7 +628,7 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.history.seconds",
         "CAIRN_HISTORY_SECONDS",
         "0",
-        "How far back time travel can read, in seconds. 0 turns history off.",
+        "How far back time travel can read, in seconds. 0 turns history off. Unset: as at the last start.",
         |config, text| number(text, 0, 36_500 * 86_400).map(|number| config.history_seconds = number),
     ),
     key(

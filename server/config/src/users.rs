@@ -4,7 +4,7 @@ use serde_norway::{Mapping, Value};
 
 use crate::config::{ConfigError, closest};
 
-const KEYS: [&str; 6] = ["name", "username", "password", "password_hash", "privileges", "permissions"];
+const KEYS: [&str; 7] = ["name", "username", "password", "password_hash", "privileges", "permissions", "roles"];
 
 /// The beginnings of the password hashes that a role can store.
 const HASH_PREFIXES: [&str; 2] = ["$argon2", "SCRAM-SHA-256$"];
@@ -55,17 +55,17 @@ pub(crate) fn read(listed: &Value, source: &str) -> Result<Vec<User>, ConfigErro
 }
 
 fn read_user(entry: &Mapping) -> Result<User, String> {
-    let name = text(either(entry, "name", "username")?.ok_or("name is missing")?)?;
+    let name = text(one_of(entry, &["name", "username"])?.ok_or("name is missing")?)?;
     if name.len() > 63 {
         return Err("name must have at most 63 bytes".to_owned());
     }
-    let password = either(entry, "password", "password_hash")?.map(text).transpose()?;
+    let password = one_of(entry, &["password", "password_hash"])?.map(text).transpose()?;
     let is_hash = |hash: &String| HASH_PREFIXES.iter().any(|prefix| hash.starts_with(prefix));
     if entry.contains_key("password_hash") && !password.as_ref().is_some_and(is_hash) {
         return Err("password_hash must be an Argon2 hash or a SCRAM-SHA-256 verifier".to_owned());
     }
     let mut user = User { name, password, reads: false, writes: false };
-    if let Some((key, privileges)) = either(entry, "privileges", "permissions")? {
+    if let Some((key, privileges)) = one_of(entry, &["privileges", "permissions", "roles"])? {
         let invalid = || format!("{key} must be a list of \"read\" and \"write\"");
         for privilege in privileges.as_sequence().ok_or_else(invalid)? {
             match privilege.as_str() {
@@ -78,11 +78,12 @@ fn read_user(entry: &Mapping) -> Result<User, String> {
     Ok(user)
 }
 
-/// Returns the one of two keys that the entry has, with its value.
-fn either<'a>(entry: &'a Mapping, one: &'a str, other: &'a str) -> Result<Option<(&'a str, &'a Value)>, String> {
-    match (entry.get(one), entry.get(other)) {
-        (Some(_), Some(_)) => Err(format!("{one} and {other} cannot both be set")),
-        (first, second) => Ok(first.map(|value| (one, value)).or(second.map(|value| (other, value)))),
+/// Returns the one of these keys that the entry has, with its value.
+fn one_of<'a>(entry: &'a Mapping, keys: &[&'a str]) -> Result<Option<(&'a str, &'a Value)>, String> {
+    let mut found = keys.iter().filter_map(|&key| Some((key, entry.get(key)?)));
+    match (found.next(), found.next()) {
+        (Some((one, _)), Some((other, _))) => Err(format!("{one} and {other} cannot both be set")),
+        (first, _) => Ok(first),
     }
 }
 

@@ -25,6 +25,7 @@
 //!
 //! `router`, `listener`, `origin`, `health`, `metrics`, `console`, then `query` with `query_body` and `sessions`.
 
+mod bodies;
 mod console;
 mod health;
 mod listener;

@@ -1,4 +1,4 @@
-//! The listener's thread: connections, TLS, timeouts and the limits on request bodies.
+//! The listener's thread: connections, TLS and timeouts.
 
 use std::convert::Infallible;
 use std::io;
@@ -7,26 +7,26 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use cairn_client::{Error, RemoteClient};
-use hyper::body::HttpBody;
+use http_body_util::Full;
+use hyper::StatusCode;
+use hyper::body::{Bytes, Incoming};
 use hyper::header::{CACHE_CONTROL, CONNECTION, HeaderValue, X_CONTENT_TYPE_OPTIONS};
-use hyper::server::conn::Http;
+use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Body, StatusCode};
+use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
+use crate::bodies::Bodies;
 use crate::{Request, Response, Router, error_response, origin};
 
 /// Further clients wait in the socket's backlog.
 const CONNECTIONS_MAX: usize = 1024;
 const HEAD_BYTES_MAX: usize = 64 << 10;
-const BODY_BYTES_MAX: u32 = 16 << 20;
-/// The total size of the request bodies in progress. Further requests with a body wait.
-const BODIES_BYTES_MAX: usize = 256 << 20;
-/// The time for a TLS handshake, for the head of the next request, and for a body.
+/// The time for a TLS handshake, and for the head of the next request.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for reading a response grows with its size at this rate.
 const RESPONSE_BYTES_PER_SECOND: usize = 64 << 10;
@@ -52,8 +52,7 @@ pub struct Listener {
 struct Shared {
     settings: Settings,
     router: Router,
-    /// One permit for each byte of [`BODIES_BYTES_MAX`].
-    body_bytes: Semaphore,
+    bodies: Bodies,
 }
 
 impl Listener {
@@ -65,7 +64,7 @@ impl Listener {
             let _entered = runtime.enter();
             TcpListener::from_std(socket)?
         };
-        let shared = Arc::new(Shared { settings, router, body_bytes: Semaphore::new(BODIES_BYTES_MAX) });
+        let shared = Arc::new(Shared { settings, router, bodies: Bodies::new() });
         let (stop, stopped) = oneshot::channel::<()>();
         let thread = std::thread::Builder::new().name("http".to_owned()).spawn(move || {
             runtime.spawn(accept(socket, shared));
@@ -124,27 +123,30 @@ where
 {
     // The time that the client has from now on. `None` while a request is being handled.
     let (allowance, allowances) = watch::channel(Some(TIMEOUT));
-    let service = service_fn(move |mut request: hyper::Request<Body>| {
+    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(client);
         let (shared, allowance) = (shared.clone(), allowance.clone());
-        let response: crate::BoxFuture<Result<hyper::Response<Body>, Infallible>> = Box::pin(async move {
+        let response: crate::BoxFuture<Result<hyper::Response<Full<Bytes>>, Infallible>> = Box::pin(async move {
             allowance.send_replace(None);
             let mut response = respond(&shared, request).await;
             response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
             response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
             let seconds = (response.body().len() / RESPONSE_BYTES_PER_SECOND) as u64;
             allowance.send_replace(Some(TIMEOUT + Duration::from_secs(seconds)));
-            Ok(response.map(Body::from))
+            Ok(response.map(Full::from))
         });
         response
     });
-    let mut connection = Http::new().max_buf_size(HEAD_BYTES_MAX).serve_connection(stream, service);
+    let mut connection = http1::Builder::new()
+        .header_read_timeout(None)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), service);
     let served = std::future::poll_fn(|context| connection.poll_without_shutdown(context));
     tokio::select! {
         served = served => served.map_err(io::Error::other)?,
         () = until_expired(allowances) => return Err(io::ErrorKind::TimedOut.into()),
     }
-    let mut stream = connection.into_parts().io;
+    let mut stream = connection.into_parts().io.into_inner();
     let close = async move {
         stream.shutdown().await?;
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
@@ -165,45 +167,15 @@ async fn until_expired(mut allowances: watch::Receiver<Option<Duration>>) {
     }
 }
 
-async fn respond(shared: &Shared, request: hyper::Request<Body>) -> Response {
+async fn respond(shared: &Shared, request: hyper::Request<Incoming>) -> Response {
     if let Err(error) = origin::check(request.headers(), &shared.settings.hosts) {
         return refuse(StatusCode::FORBIDDEN, &error);
     }
     let (head, body) = request.into_parts();
-    let length = body.size_hint().exact().unwrap_or(BODY_BYTES_MAX.into());
-    let Some(length) = u32::try_from(length).ok().filter(|length| *length <= BODY_BYTES_MAX) else {
-        return too_large();
-    };
-    // The semaphore is never closed. A request without a body, such as a health check, never waits for it.
-    let mut memory = if length > 0 { shared.body_bytes.acquire_many(length).await.ok() } else { None };
-    match timeout(TIMEOUT, read_body(body)).await {
-        Ok(Ok(Some(body))) => {
-            // A body of unknown length has reserved the maximum.
-            let _used = memory.as_mut().and_then(|memory| memory.split(body.len()));
-            drop(memory);
-            shared.router.dispatch(Request::from_parts(head, body)).await
-        }
-        Ok(Ok(None)) => too_large(),
-        Ok(Err(error)) => refuse(StatusCode::BAD_REQUEST, &Error::new("08P01", error.to_string())),
-        Err(_) => refuse(StatusCode::REQUEST_TIMEOUT, &Error::new("08P01", "the request body did not arrive in time")),
+    match shared.bodies.read(body).await {
+        Ok((body, _charge)) => shared.router.dispatch(Request::from_parts(head, body)).await,
+        Err((status, error)) => refuse(status, &error),
     }
-}
-
-/// Returns `None` if the body exceeds the limit.
-async fn read_body(mut body: Body) -> hyper::Result<Option<Vec<u8>>> {
-    let mut bytes = Vec::new();
-    while let Some(chunk) = body.data().await.transpose()? {
-        if bytes.len() + chunk.len() > BODY_BYTES_MAX as usize {
-            return Ok(None);
-        }
-        bytes.extend_from_slice(&chunk);
-    }
-    Ok(Some(bytes))
-}
-
-fn too_large() -> Response {
-    let message = format!("the request body exceeds {} MiB", BODY_BYTES_MAX >> 20);
-    refuse(StatusCode::PAYLOAD_TOO_LARGE, &Error::new("54000", message))
 }
 
 /// Returns an error that also ends the connection, because the body has not been read.

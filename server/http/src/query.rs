@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
-use cairn_client::json::{Encoding, UserTypes, error_fields, parameter_text, write_string};
+use cairn_client::json::{Bound, Encoding, UserTypes, error_fields, write_string};
 use cairn_client::{
     CancelHandle, Column, CommandTag, Config, Connection, Error, Event, Result, Row, number_placeholders,
 };
@@ -188,21 +188,14 @@ impl ResultWriter {
     }
 
     /// Runs a statement and appends its result.
-    fn run(&mut self, connection: &mut Connection, Statement { sql, params }: &Statement) -> Result<()> {
+    fn run(&mut self, connection: &mut Connection, Statement { sql, params }: &Statement<'_>) -> Result<()> {
         let sql = if params.is_empty() { sql.as_str().into() } else { number_placeholders(sql) };
-        let prepared = connection.prepare(&sql)?;
-        let types = prepared.parameters();
-        if types.len() != params.len() {
-            let message = format!("the statement has {} parameters, but {} were given", types.len(), params.len());
-            return Err(Error::new("08P01", message));
-        }
-        self.types.load(connection, types.iter().chain(prepared.columns().iter().map(Column::data_type)))?;
-        let text = |(value, data_type)| parameter_text(value, self.types.encoding(data_type).is_array(), data_type);
-        let texts: Vec<Option<String>> = params.iter().zip(types).map(text).collect();
-        let texts: Vec<Option<&str>> = texts.iter().map(Option::as_deref).collect();
+        let bound = Bound::new(connection, &mut self.types, &sql, params)?;
+        let prepared = bound.prepare(connection, &sql)?;
+        self.types.load(connection, prepared.columns().iter().map(Column::data_type))?;
 
         let cancel = connection.cancel_handle();
-        let mut response = connection.run_text(&prepared, &texts)?;
+        let mut response = connection.run_text(&prepared, &bound.texts())?;
         let (mut encodings, mut tag, mut rows) = (None::<Vec<Encoding>>, CommandTag::default(), 0_u64);
         let mut notices = Vec::new();
         while let Some(event) = response.next_event()? {

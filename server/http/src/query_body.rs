@@ -1,7 +1,9 @@
 //! The JSON body of `POST /v1/query`.
 
+use cairn_client::json::{Parameter, Raw};
 use cairn_client::{Error, Result, begin_as_of, split_statements};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 /// A parsed value takes about 100 bytes however short its text is, so their number has a limit of its own.
@@ -11,8 +13,9 @@ const VALUES_MAX: usize = 1_000_000;
 #[serde(deny_unknown_fields, expecting = "an object with \"sql\" or \"statements\"")]
 struct Body {
     sql: Option<String>,
-    params: Option<Vec<Value>>,
-    statements: Option<Vec<Statement>>,
+    params: Option<Vec<IgnoredAny>>,
+    types: Option<Vec<IgnoredAny>>,
+    statements: Option<Vec<BatchItem>>,
     database: Option<String>,
     isolation: Option<String>,
     as_of: Option<Value>,
@@ -20,15 +23,32 @@ struct Body {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with \"sql\"")]
-pub(crate) struct Statement {
+struct BatchItem {
+    sql: String,
+    #[serde(default, rename = "params")]
+    _params: Vec<IgnoredAny>,
+    #[serde(default, rename = "types")]
+    _types: Vec<IgnoredAny>,
+}
+
+pub(crate) struct Statement<'a> {
     pub(crate) sql: String,
-    #[serde(default)]
-    pub(crate) params: Vec<Value>,
+    pub(crate) params: Vec<Parameter<'a>>,
+}
+
+impl<'a> Statement<'a> {
+    /// Takes the parameters from the text of an object whose form serde has checked.
+    fn new(sql: String, object: Raw<'a>) -> Result<Self> {
+        // serde also reads a structure from an array of its fields.
+        let values = object.member("params").or_else(|| object.elements().nth(1));
+        let params = values.map(|values| Parameter::list(values, object.member("types"))).transpose()?;
+        Ok(Self { sql, params: params.unwrap_or_default() })
+    }
 }
 
 /// A checked request.
-pub(crate) struct Query {
-    pub(crate) statements: Vec<Statement>,
+pub(crate) struct Query<'a> {
+    pub(crate) statements: Vec<Statement<'a>>,
     /// Whether the request has `statements` instead of `sql`.
     pub(crate) is_batch: bool,
     pub(crate) database: Option<String>,
@@ -36,17 +56,24 @@ pub(crate) struct Query {
     pub(crate) begin: Option<String>,
 }
 
-impl Query {
-    pub(crate) fn parse(json: &[u8]) -> Result<Self> {
+impl<'a> Query<'a> {
+    pub(crate) fn parse(json: &'a [u8]) -> Result<Self> {
         if count_values(json) > VALUES_MAX {
             return Err(Error::new("54000", format!("the request has more than {VALUES_MAX} JSON values")));
         }
         let body: Body = serde_json::from_slice(json).map_err(|error| invalid(&error.to_string()))?;
-        let (statements, is_batch) = match (body.sql, body.params, body.statements) {
-            (Some(sql), params, None) => (vec![Statement { sql, params: params.unwrap_or_default() }], false),
-            (None, None, Some(statements)) => (statements, true),
-            _ => return Err(invalid("it needs either \"sql\" with optional \"params\", or \"statements\"")),
-        };
+        let text = str::from_utf8(json).map_err(|error| invalid(&error.to_string()))?;
+        let (object, _) = Raw::split(text).map_err(|error| invalid(&error.to_string()))?;
+        let (statements, is_batch) =
+            match (body.sql, body.params.or(body.types), body.statements.zip(object.member("statements"))) {
+                (Some(sql), _, None) => (vec![Statement::new(sql, object)?], false),
+                (None, None, Some((items, list))) => {
+                    let statements =
+                        items.into_iter().zip(list.elements()).map(|(item, raw)| Statement::new(item.sql, raw));
+                    (statements.collect::<Result<Vec<_>>>()?, true)
+                }
+                _ => return Err(invalid("it needs either \"sql\" with optional \"params\", or \"statements\"")),
+            };
         let mut needs_block = is_batch;
         for statement in &statements {
             needs_block |= check(&statement.sql)?;

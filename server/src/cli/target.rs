@@ -11,7 +11,7 @@ use crate::embedded::is_baked_path;
 use crate::{Database, Options, process};
 
 /// libpq's environment variables, with the connection options that they set.
-const VARIABLES: [(&str, &str); 10] = [
+const VARIABLES: [(&str, &str); 17] = [
     ("PGHOST", "host"),
     ("PGPORT", "port"),
     ("PGUSER", "user"),
@@ -22,6 +22,14 @@ const VARIABLES: [(&str, &str); 10] = [
     ("PGCONNECT_TIMEOUT", "connect_timeout"),
     ("PGAPPNAME", "application_name"),
     ("PGOPTIONS", "options"),
+    ("PGSSLCRL", "sslcrl"),
+    ("PGCHANNELBINDING", "channel_binding"),
+    ("PGSSLMINPROTOCOLVERSION", "ssl_min_protocol_version"),
+    // The client lacks these checks of the server, so it refuses to connect without them.
+    ("PGGSSENCMODE", "gssencmode"),
+    ("PGSSLCRLDIR", "sslcrldir"),
+    ("PGREQUIREPEER", "requirepeer"),
+    ("PGREQUIREAUTH", "require_auth"),
 ];
 
 /// The options that override a target's role and database.
@@ -86,8 +94,7 @@ impl Target {
         process::raise_file_limit();
         let options = match missing {
             IfMissing::Create => Options::new(),
-            // A command that only reads must not discard history that the directory's server is configured to retain.
-            IfMissing::Fail => Options::new().set("instance.history.seconds", (36_500 * 86_400_u64).to_string()),
+            IfMissing::Fail => Options::new().keep_history(),
         };
         Ok(Self::embedded(options.engines(engines).open(path)?))
     }

@@ -73,10 +73,13 @@ pub(crate) fn bake(
     scratch.close()
 }
 
-/// Streams a dump of `source` into `target`.
+/// Streams a dump of `source` into `target`. It is exact if the target allows that.
 pub(crate) fn copy(source: DumpSource<'_>, target: &Config, bar: &dyn Fn(u64, u64)) -> Result<()> {
     let failed =
         |cause: std::io::Error| Error::new("58000", format!("cannot start the copy: {cause}")).with_cause(cause);
+    let may_restore = "SELECT WHERE pg_catalog.current_setting('is_superuser') = 'on'
+        AND pg_catalog.current_setting('cairn.restoring', true) IS NOT NULL";
+    let is_exact = Connection::connect(target)?.execute(may_restore)? > 0;
     let (sender, receiver) = UnixStream::pair().map_err(failed)?;
     std::thread::scope(|scope| {
         // The source has already shown its users the warnings that its definitions cause.
@@ -89,7 +92,9 @@ pub(crate) fn copy(source: DumpSource<'_>, target: &Config, bar: &dyn Fn(u64, u6
         };
         let DumpSource { config, as_of, .. } = source;
         let dump = Dump { config, contents: Contents::Everything, scope: Scope::Database, as_of, progress: &progress };
-        let dumped = dump.to_writer(&mut BufWriter::with_capacity(256 << 10, sender));
+        let mut output = BufWriter::with_capacity(256 << 10, sender);
+        let dumped = if is_exact { dump.to_writer_exact(&mut output) } else { dump.to_writer(&mut output) };
+        drop(output);
         let loaded = loader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         // A failure of either side closes the stream, which makes the other side fail too.
         match (dumped, loaded) {
@@ -103,7 +108,7 @@ pub(crate) fn copy(source: DumpSource<'_>, target: &Config, bar: &dyn Fn(u64, u6
 /// Makes `target` a database whose LC_CTYPE is "C". The first database cannot be one, so it gives up its name.
 fn create_ascii_database(scratch: &Database, target: &Config) -> Result<()> {
     scratch.execute("CREATE DATABASE staging")?;
-    scratch.idle().clear();
+    scratch.0.pool.clear();
     let mut staging = target.clone();
     staging.database = Some("staging".to_owned());
     let mut connection = Connection::connect(&staging)?;

@@ -8,30 +8,30 @@ mod at_exit;
 pub(crate) mod bake;
 pub(crate) mod new_file;
 mod options;
+mod pool;
 mod server;
 mod source;
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use cairn_client::{Connection, Error, Params, Result, Row, TransactionStatus};
+use cairn_client::{Connection, Error, Params, PoolSettings, Result, Row, TransactionStatus};
 
 use self::new_file::NewFile;
 pub use self::options::Options;
 pub(crate) use self::options::is_baked_path;
+use self::pool::Pool;
 pub use self::server::Server;
 use self::source::Source;
 pub(crate) use self::source::node_error;
 
-/// The number of unused connections that a database keeps open.
-const IDLE_CONNECTIONS_MAX: usize = 16;
 /// The number of owners of the directory with which one transaction is tried.
 const OWNERS_MAX: usize = 20;
 
 /// A database in this process. Clones share it, and any number of threads may use it at once.
 ///
-/// Each call borrows a pooled connection. Use [`Self::connect`] for session state, such as settings, temporary tables
-/// and `LISTEN`. The database closes when its last clone and connection are dropped, or when the process exits.
+/// Each call borrows a pooled connection, and all calls share their session state. Use [`Self::connect`] for private
+/// state and `LISTEN`. The database closes when its last clone and connection are dropped, or when the process exits.
 #[derive(Clone)]
 pub struct Database(Arc<Shared>);
 
@@ -39,7 +39,8 @@ pub struct Database(Arc<Shared>);
 pub type EmbeddedDatabase = Database;
 
 struct Shared {
-    idle: Mutex<Vec<Connection>>,
+    pool: Pool,
+    settings: PoolSettings,
     client: cairn_client::Config,
     source: Arc<Source>,
 }
@@ -68,7 +69,8 @@ impl Database {
     }
 
     fn start(source: Arc<Source>, client: cairn_client::Config) -> Result<Self> {
-        let database = Self(Arc::new(Shared { idle: Mutex::default(), client, source }));
+        let database =
+            Self(Arc::new(Shared { pool: Pool::default(), settings: PoolSettings::default(), client, source }));
         // This session is not pooled, because it would keep `connect`'s sessions from copying the database.
         database.connect()?;
         Ok(database)
@@ -115,6 +117,12 @@ impl Database {
     /// Opens a dedicated connection as the superuser.
     pub fn connect(&self) -> Result<Connection> {
         self.0.source.connect(&self.0.client)
+    }
+
+    /// Opens a connection whose session reports its state.
+    #[doc(hidden)]
+    pub fn connect_pooled(&self) -> Result<Connection> {
+        self.0.source.connect(&PoolSettings::config(self.client_config()))
     }
 
     /// Returns the settings of [`Self::connect`]. With another `user` or `database`, [`Connection::connect`] opens a
@@ -171,37 +179,30 @@ impl Database {
     /// An attached process only stops opening connections; its dedicated ones last until they are dropped.
     pub fn close(&self) -> Result<()> {
         self.0.source.check_process()?;
-        self.idle().clear();
+        self.0.pool.clear();
         let closed = self.0.source.close();
         // A call that finished meanwhile may have returned its connection.
-        self.idle().clear();
+        self.0.pool.clear();
         closed
     }
 
     fn with_connection<T>(&self, call: impl FnOnce(&mut Connection) -> Result<T>) -> Result<T> {
         self.0.source.check_process()?;
-        let mut connection = loop {
-            let pooled = self.idle().pop();
-            let Some(mut connection) = pooled else { break self.connect()? };
-            if connection.is_alive() {
-                break connection;
-            }
-        };
-        let mut result = call(&mut connection);
+        let (lease, pooled) = self.0.pool.take()?;
+        let mut connection = pooled.map_or_else(|| self.connect_pooled(), Ok)?;
+        let mut result = self.0.settings.run(&mut connection, call);
         if connection.transaction_status() != TransactionStatus::Idle {
             connection.rollback();
             let message = "the call left a transaction open, so it was rolled back; use transaction() or connect()";
             result = result.and(Err(Error::new("25001", message)));
         }
-        let mut idle = self.idle();
-        if !connection.is_closed() && !self.0.source.is_closed() && idle.len() < IDLE_CONNECTIONS_MAX {
-            idle.push(connection);
+        if !connection.is_closed() {
+            lease.put_back(connection);
+        }
+        if self.0.source.is_closed() {
+            self.0.pool.clear();
         }
         result
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
-        self.0.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use cairn_client::{Error, Host, Policy, Result};
 use cairn_config::{Assignment, Config, Durability};
-use cairn_node::{BakedFile, BakedFileError, Registration};
+use cairn_node::{BakedFile, BakedFileError, DefaultHistory, Registration};
 use cairn_plugin_host::LinkedPackage;
 
 use super::Database;
 use super::source::{Source, node_error};
-use crate::run::check_setting;
+use crate::run::{HISTORY_KEY, check_setting};
 
 /// The keys whose defaults differ from the server's. Polling would use the application's processors, and the server's
-/// WAL segments are large for a small database. Time travel works without setup.
-const DEFAULTS: [(&str, &str); 3] =
-    [("instance.pg.busy_poll", "0"), ("instance.wal.segment_bytes", "8M"), ("instance.history.seconds", "3600")];
+/// WAL segments are large for a small database.
+const DEFAULTS: [(&str, &str); 2] = [("instance.pg.busy_poll", "0"), ("instance.wal.segment_bytes", "8M")];
+/// Time travel works without setup.
+const HISTORY_SECONDS: u64 = 3600;
 
 /// How to open a [`Database`]. No environment variable or configuration file is read.
 ///
@@ -27,6 +28,7 @@ pub struct Options {
     engines: Vec<Registration>,
     plugins: Vec<LinkedPackage>,
     policy: Option<Policy>,
+    keeps_history: bool,
 }
 
 impl Options {
@@ -72,6 +74,11 @@ impl Options {
         self
     }
 
+    /// Applies no default retention to the directory, for a command that only reads.
+    pub(crate) fn keep_history(self) -> Self {
+        Self { keeps_history: true, ..self }
+    }
+
     /// Opens the database in a directory or a baked file, as [`Database::open`] does.
     pub fn open(&self, path: impl AsRef<Path>) -> Result<Database> {
         let path = path.as_ref();
@@ -105,6 +112,11 @@ impl Options {
         options.engines = [crate::engines::OPTIONAL, self.engines.as_slice()].concat();
         options.plugins = crate::plugins::for_node(&options.config, self.plugins.clone());
         options.is_standalone = true;
+        options.default_history = match self.assignments.iter().any(|(key, _)| key == HISTORY_KEY) {
+            true => DefaultHistory::Off,
+            false if self.keeps_history => DefaultHistory::Unchanged,
+            false => DefaultHistory::Seconds(HISTORY_SECONDS),
+        };
         let database = baked.is_some().then(|| super::bake::DATABASE.to_owned());
         baked.map_or(Ok(()), |file| options.serve_baked(file)).map_err(node_error)?;
         let source = Source::new(options);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use cairn_client::{Connection, Connector, Error, Result, connect_unix};
 use cairn_config::Config;
-use cairn_node::{DataDirError, Handle, Node, Registration};
+use cairn_node::{DataDirError, Handle, Node, PinnedDir, Registration};
 
 use super::at_exit;
 
@@ -30,6 +30,8 @@ pub(super) struct Source {
     process: u32,
     /// This process's node, while it owns the directory. The mutex is held while a node opens or closes.
     node: Mutex<Option<Node>>,
+    /// The data directory of the first connection. Later ones must not reach another that has taken its path.
+    directory: Mutex<Option<PinnedDir>>,
     is_attached: AtomicBool,
     is_closed: AtomicBool,
 }
@@ -37,9 +39,9 @@ pub(super) struct Source {
 impl Source {
     /// Creates a source. Its first connection opens the database.
     pub(super) fn new(options: cairn_node::Options) -> Arc<Self> {
-        let (is_attached, is_closed) = Default::default();
+        let (directory, is_attached, is_closed) = Default::default();
         let process = std::process::id();
-        let source = Arc::new(Self { options, process, node: Mutex::default(), is_attached, is_closed });
+        let source = Arc::new(Self { options, process, node: Mutex::default(), directory, is_attached, is_closed });
         at_exit::add(&source);
         source
     }
@@ -92,6 +94,7 @@ impl Source {
         self.check_process()?;
         self.is_closed.store(true, Ordering::Release);
         let mut own = self.node();
+        *self.directory() = None;
         let Some(node) = own.take() else { return Ok(()) };
         let stopped = at_exit::on_new_thread(|| node.shutdown());
         stopped.unwrap_or(Err(cairn_node::Error::ThreadExited("closing"))).map(drop).map_err(node_error)
@@ -101,6 +104,28 @@ impl Source {
         self.node.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn directory(&self) -> MutexGuard<'_, Option<PinnedDir>> {
+        self.directory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn pin_directory(&self) {
+        let mut directory = self.directory();
+        if directory.is_none() && !self.config().memory {
+            // A process that attaches through a configured socket may have no access to the directory.
+            *directory = PinnedDir::open(&self.config().data_dir).ok();
+        }
+    }
+
+    /// Returns the options with the current path of the data directory. Fails if the directory has been removed.
+    fn current_options(&self) -> io::Result<cairn_node::Options> {
+        let mut options = self.options.clone();
+        if let Some(directory) = &*self.directory() {
+            directory.check()?;
+            options.config.data_dir = directory.current_path();
+        }
+        Ok(options)
+    }
+
     /// Connects to this process's node, which it starts if the directory is free. Returns `None` if it is not.
     fn open_own(&self) -> Result<Option<UnixStream>> {
         let mut own = self.node();
@@ -108,11 +133,13 @@ impl Source {
             return Err(Error::new("08003", "the database is closed"));
         }
         if own.is_none() {
-            *own = match Node::open(self.options.clone()) {
+            let options = self.current_options().map_err(|error| Error::new("58P01", error.to_string()))?;
+            *own = match Node::open(options) {
                 Err(cairn_node::Error::DataDir(DataDirError::InUse(_))) => return Ok(None),
                 opened => Some(opened.map_err(node_error)?),
             };
             at_exit::node_started();
+            self.pin_directory();
             self.is_attached.store(false, Ordering::Relaxed);
         }
         match own.as_ref().map(|node| node.handle().connect_admin()).transpose() {
@@ -127,8 +154,9 @@ impl Source {
     }
 
     fn attach(&self) -> io::Result<UnixStream> {
-        let path = self.config().admin_socket_path().filter(|_| !self.config().memory);
+        let path = self.current_options()?.config.admin_socket_path().filter(|_| !self.config().memory);
         let stream = connect_unix(&path.ok_or(io::ErrorKind::NotFound)?)?;
+        self.pin_directory();
         self.is_attached.store(true, Ordering::Relaxed);
         Ok(stream)
     }

@@ -10,7 +10,7 @@ use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::Facts;
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host};
 use cairn_sql_types::zone::Zone;
-use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, large};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, guard, large};
 use cairn_txn::SnapshotView;
 
 use crate::column_cache::ColumnCache;
@@ -89,6 +89,11 @@ impl Run {
     /// Returns the context for kernels.
     pub(crate) fn eval(&self) -> EvalContext<'_> {
         EvalContext { settings: &self.settings, host: &*self.host }
+    }
+
+    /// Runs kernels under the session's limits.
+    pub(crate) fn guarded<T>(&self, call: impl FnOnce() -> Result<T, SqlError>) -> Result<T, SqlError> {
+        guard::run(|| self.host.limits(), call)
     }
 
     /// Records for EXPLAIN ANALYZE that a function was evaluated one row at a time.

@@ -3,7 +3,7 @@
 //!
 //! DataFusion sees only `eval(c1, c7)`. It can move the call past joins and into scans, but cannot rewrite the
 //! expression or reorder its evaluation. Only constructs with the same meaning in both systems are passed natively:
-//! bare columns, AND between WHERE conditions, and join equalities on canonical columns.
+//! bare values, AND between WHERE conditions, and join equalities on canonical columns.
 
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -21,6 +21,7 @@ use crate::columns::{Batch, Program};
 use crate::context::Run;
 use crate::error::wrap;
 use crate::lower::is_volatile;
+use crate::position::Position;
 use crate::sortable;
 use crate::value::{self, arrow_type};
 use cairn_sql_types::compare::RecordTypeCheck;
@@ -60,13 +61,14 @@ impl Eval {
 pub(crate) fn for_run(function: &ScalarUDF, run: &Arc<Run>) -> Result<Option<Arc<ScalarUDF>>, SqlError> {
     let function = match function.inner().downcast_ref::<Eval>() {
         Some(eval) => Some(Eval::new(eval.written.clone(), eval.inputs.clone(), run)?.into()),
+        None if function.inner().downcast_ref::<Position>().is_some() => Some(Position::new().into()),
         None => function.inner().downcast_ref::<SortableKey>().map(|key| SortableKey::new(key.ty).into()),
     };
     Ok(function.map(Arc::new))
 }
 
 /// Builds a call of one of Cairn's functions.
-fn call(function: impl ScalarUDFImpl + 'static, args: Vec<Expr>) -> Expr {
+pub(crate) fn call(function: impl ScalarUDFImpl + 'static, args: Vec<Expr>) -> Expr {
     let function = Arc::new(ScalarUDF::new_from_impl(function));
     Expr::ScalarFunction(datafusion::logical_expr::expr::ScalarFunction::new_udf(function, args))
 }

@@ -67,10 +67,12 @@ mod outer_join;
 mod parallel;
 mod plan_cache;
 mod pool;
+mod position;
 mod progress;
 mod project_set;
 mod push_down;
 mod run;
+mod short_circuit;
 mod slices;
 mod sort;
 mod sort_fallback;
@@ -81,6 +83,7 @@ mod throttle;
 mod top_n;
 mod transform;
 mod value;
+mod wide_rows;
 mod window;
 mod wrapper;
 
@@ -95,7 +98,7 @@ use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::Facts;
 use cairn_sql_types::kernel::{EvalSettings, Host};
 use cairn_sql_types::memory_quota::MemoryQuota;
-use cairn_sql_types::{Datum, SqlError, SqlState, Type};
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, guard};
 use cairn_txn::SnapshotView;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -243,10 +246,23 @@ impl Analytics {
 
     /// Plans a query on the pool. Raises 0A000 for unsupported constructs.
     pub async fn prepare(&self, query: Arc<Query>, params: Vec<Type>) -> Result<Arc<PreparedQuery>, SqlError> {
+        self.prepare_with_quota(query, params, None).await
+    }
+
+    /// Like [`Self::prepare`], but charges the planner's memory to a role.
+    #[doc(hidden)]
+    pub async fn prepare_with_quota(
+        &self,
+        query: Arc<Query>,
+        params: Vec<Type>,
+        memory: Option<MemoryQuota>,
+    ) -> Result<Arc<PreparedQuery>, SqlError> {
+        let awaited = Arc::new(());
+        let limits = guard::Limits { memory, time_max: None, awaited: Some(Arc::downgrade(&awaited)) };
         let resources = self.resources.clone();
         let (answer, answered) = oneshot::channel();
         let started = self.pool.run(move |_permit| async move {
-            let result = prepare(query, params.len(), &resources);
+            let result = guard::run(|| limits, || prepare(query, params.len(), &resources));
             // The session may have stopped waiting.
             let _ = answer.send(result);
         });
@@ -295,6 +311,12 @@ impl Analytics {
     /// Returns the progress of the running queries.
     pub fn running(&self) -> Vec<Arc<Progress>> {
         self.running.all()
+    }
+
+    /// Returns false in a deterministic simulation.
+    #[doc(hidden)]
+    pub fn has_threads(&self) -> bool {
+        self.pool.has_threads()
     }
 
     /// Runs other expensive work on a pool thread.
@@ -356,7 +378,7 @@ fn no_thread(error: std::io::Error) -> SqlError {
 /// Plans a query without data: parameters are NULL, and nothing is read.
 fn prepare(query: Arc<Query>, params: usize, resources: &Resources) -> Result<Arc<PreparedQuery>, SqlError> {
     let run = Arc::new(Run::without_data(params));
-    let session = run::session(resources, None, MemoryMode::Fit, false)?;
+    let session = run::session(resources, None, MemoryMode::Fit, &wide_rows::BatchSize::new(leaf::BATCH), false)?;
     let (plan, _) = run::plan(&query, &run, &session, MemoryMode::Fit)?;
     Ok(Arc::new(PreparedQuery { explain: explain::lines(&plan, &session), query, plan: CachedPlan::default() }))
 }

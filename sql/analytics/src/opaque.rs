@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
-use cairn_sql_types::{Array, Datum, Interval, Numeric, SqlError, TypeId};
+use cairn_sql_types::{Array, Datum, Interval, Numeric, Record, SqlError, TypeId, guard};
 
 /// Appends a value's bytes.
 pub(crate) fn encode(value: &Datum, out: &mut Vec<u8>) -> Result<(), SqlError> {
+    guard::work(10);
     match value {
         Datum::Null => out.push(0),
         Datum::Bool(value) => out.extend([1, u8::from(*value)]),
@@ -55,6 +56,7 @@ pub(crate) fn encode(value: &Datum, out: &mut Vec<u8>) -> Result<(), SqlError> {
             put(18, &length(record.len())?, out);
             record.types.iter().for_each(|ty| out.extend(ty.0.to_le_bytes()));
             record.iter().try_for_each(|field| encode(field, out))?;
+            encode(&record.names().cloned().map_or(Datum::Null, Datum::Array), out)?;
         }
     }
     Ok(())
@@ -304,7 +306,11 @@ impl<'a> Source<'a> {
                 let count = self.length()?;
                 let types = (0..count).map(|_| self.take().map(|id| TypeId(u32::from_le_bytes(id))));
                 let types: Vec<TypeId> = types.collect::<Result<_, _>>()?;
-                Datum::record(types, (0..count).map(|_| self.value()).collect::<Result<_, _>>()?)
+                let record = Record::new(types, (0..count).map(|_| self.value()).collect::<Result<_, _>>()?);
+                Datum::Record(Arc::new(match self.value()? {
+                    Datum::Array(names) => record.with_names(names),
+                    _ => record,
+                }))
             }
             25 => Datum::Enum(TypeId(u32::from_le_bytes(self.take()?)), i64::from_le_bytes(self.take()?)),
             19 => Datum::Numeric(Numeric::NaN),

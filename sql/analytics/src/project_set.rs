@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use cairn_sql_eval::Series;
 use cairn_sql_types::kernel::{Body, Function};
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_types::{Datum, SqlError, guard};
 
 use crate::context::Run;
 use crate::leaf::BATCH;
@@ -46,6 +46,10 @@ pub(crate) struct ProjectSet {
 impl RowTransform for ProjectSet {
     fn name(&self) -> &'static str {
         "ProjectSet"
+    }
+
+    fn limits(&self) -> guard::Limits {
+        self.run.host.limits()
     }
 
     fn for_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform> {
@@ -162,12 +166,9 @@ impl ProjectSet {
         if let Some(series) = Series::of(call.function, &args) {
             return Ok(Set::Series(series));
         }
-        let mut rows = kernel(&self.run.eval(), &args)?;
+        let mut rows = self.run.guarded(|| kernel(&self.run.eval(), &args))?;
         if call.record {
-            let types: Arc<[TypeId]> = columns.iter().map(|(_, ty)| *ty).collect();
-            for row in &mut rows {
-                *row = vec![Datum::record(types.clone(), std::mem::take(row))];
-            }
+            cairn_sql_types::functions::record::pack_rows(&mut rows, columns);
         }
         Ok(Set::Ready(rows.into_iter()))
     }

@@ -15,7 +15,7 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::tree::{Expr as Tree, Query};
+use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::kernel::{Body, Function, Volatility};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 use datafusion::common::Result;
@@ -42,9 +42,9 @@ static BARRIER: Function = Function {
 };
 
 /// Builds the filter condition that makes a query a security barrier.
-pub(crate) fn security_barrier(query: &Query, run: &Arc<Run>) -> Result<Expr, SqlError> {
+pub(crate) fn security_barrier(admits_leakproof: bool, run: &Arc<Run>) -> Result<Expr, SqlError> {
     let ty = Type::plain(TypeId::BOOL);
-    let args = vec![Tree::Const(Datum::Bool(query.admits_leakproof_conditions()), ty)];
+    let args = vec![Tree::Const(Datum::Bool(admits_leakproof), ty)];
     Eval::call(Tree::Call { function: &BARRIER, args, ty }, Vec::new(), run)
 }
 
@@ -122,7 +122,8 @@ fn below_barrier(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
     Ok(Some(moved))
 }
 
-fn tree_of(expr: &Expr) -> Option<&Tree> {
+/// Returns the bound expression that a call evaluates.
+pub(crate) fn tree_of(expr: &Expr) -> Option<&Tree> {
     let Expr::ScalarFunction(call) = expr else { return None };
     call.func.inner().downcast_ref::<Eval>().map(|eval| &*eval.tree)
 }

@@ -43,10 +43,12 @@ use crate::parallel::Parallelize;
 use crate::plan_cache::Planned;
 use crate::pool::Permit;
 use crate::push_down::PushDownConditions;
+use crate::short_circuit::ShortCircuit;
 use crate::sort_fallback::SortInstead;
 use crate::top_n::FilterTopN;
 use crate::transform::TransformPlanner;
 use crate::value;
+use crate::wide_rows::{BatchSize, WatchJoinInputs};
 
 /// A batch of rows, or the query's error.
 pub(crate) type Batch = Result<Vec<Vec<Datum>>, SqlError>;
@@ -108,9 +110,10 @@ pub(crate) fn session(
     resources: &Resources,
     role: Option<&Arc<RoleCharge>>,
     tables: MemoryMode,
+    size: &BatchSize,
     is_measured: bool,
 ) -> Result<SessionState, SqlError> {
-    let mut config = SessionConfig::new().with_target_partitions(1).with_batch_size(BATCH);
+    let mut config = SessionConfig::new().with_target_partitions(1).with_batch_size(size.rows);
     let options = config.options_mut();
     // Enable dynamic filters only for joins.
     options.optimizer.enable_dynamic_filter_pushdown = true;
@@ -135,6 +138,7 @@ pub(crate) fn session(
         Arc::new(PushDownLimit::new()),
         Arc::new(PushDownConditions::default()),
         Arc::new(OptimizeProjections::new()),
+        Arc::new(ShortCircuit),
     ];
     // No rule may move or merge sorts. DataFusion's rule for that loses rows of ORDER BY .. LIMIT .. OFFSET below
     // another ORDER BY.
@@ -149,6 +153,7 @@ pub(crate) fn session(
     }
     physical.push(Arc::new(FilterTopN));
     physical.push(Arc::new(FilterPushdown::new_post_optimization()));
+    physical.push(Arc::new(WatchJoinInputs::new(size, most, role.is_some_and(|role| role.quota.limit() < usize::MAX))));
     physical.push(Arc::new(EnsureCooperative::new()));
     if is_measured {
         physical.push(Arc::new(Instrument));
@@ -184,10 +189,17 @@ pub(crate) async fn execute(
     permit: Permit,
 ) {
     let mut reader = Reader { out, permit, has_rows: false };
-    let mut end = produce(&query, &run, &resources, MemoryMode::Fit, &mut reader).await;
-    if end.as_ref().is_err_and(|error| error.state() == SqlState::OUT_OF_MEMORY) && !reader.has_rows {
-        end = produce(&query, &run, &resources, MemoryMode::TooLarge, &mut reader).await;
-    }
+    let (mut tables, mut rows) = (MemoryMode::Fit, BATCH);
+    let end = loop {
+        let size = BatchSize::new(rows);
+        let end = produce(&query, &run, &resources, tables, &size, &mut reader).await;
+        let is_exhausted = end.as_ref().is_err_and(|error| error.state() == SqlState::OUT_OF_MEMORY);
+        match size.decide_restart() {
+            Some(fewer) => rows = fewer,
+            None if is_exhausted && tables == MemoryMode::Fit && !reader.has_rows => tables = MemoryMode::TooLarge,
+            None => break end,
+        }
+    };
     // Stop the query's other threads, whose reads are invalid once the transaction ends.
     run.stop.store(true, Ordering::Relaxed);
     if let Err(mut error) = end {
@@ -204,15 +216,16 @@ async fn produce(
     run: &Arc<Run>,
     resources: &Resources,
     tables: MemoryMode,
+    size: &BatchSize,
     reader: &mut Reader,
 ) -> Result<(), SqlError> {
     run.check_cancel()?;
     let role = resources.quota.clone().map(RoleCharge::new);
-    let session = session(resources, role.as_ref(), tables, run.measured.is_some())?;
+    let session = session(resources, role.as_ref(), tables, size, run.measured.is_some())?;
     let anew = || plan(&query.query, run, &session, tables);
     let (plan, types) = match tables {
-        MemoryMode::Fit => query.plan.or_plan(run, anew)?,
-        MemoryMode::TooLarge => anew()?,
+        MemoryMode::Fit if size.rows == BATCH => query.plan.or_plan(run, anew)?,
+        _ => anew()?,
     };
     materialize::prune_columns(&plan, &session).map_err(unwrap)?;
     // Call the planner directly, because the session would optimize the plan again.
@@ -221,9 +234,9 @@ async fn produce(
     while let Some(batch) = stream.next().await {
         run.check_cancel()?;
         let batch = batch.map_err(unwrap)?;
-        let rows = value::rows(batch.columns(), &types, batch.num_rows())?;
+        let rows = run.guarded(|| value::rows(batch.columns(), &types, batch.num_rows()))?;
         drop(batch);
-        if !rows.is_empty() && !reader.send(Some(Ok(rows))).await {
+        if !rows.is_empty() && (size.decide_restart().is_some() || !reader.send(Some(Ok(rows))).await) {
             return Ok(());
         }
     }

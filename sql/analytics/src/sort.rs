@@ -5,7 +5,7 @@
 
 use cairn_base::key::KeyOrder;
 use cairn_sql_types::compare::{compare, unpadded};
-use cairn_sql_types::{SqlError, SqlState, TypeId};
+use cairn_sql_types::{SqlError, SqlState, TypeId, guard};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
 use datafusion::arrow::compute::concat;
 
@@ -183,7 +183,10 @@ pub(crate) fn whole_column(parts: &[ArrayRef]) -> Result<ArrayRef, SqlError> {
 pub(crate) fn selected(array: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef, SqlError> {
     let taken = arrow(datafusion::arrow::compute::take(array, rows, None))?;
     Ok(match (taken.as_string_view_opt(), taken.as_binary_view_opt()) {
-        (Some(texts), _) if !texts.data_buffers().is_empty() => std::sync::Arc::new(texts.gc()),
+        (Some(texts), _) if !texts.data_buffers().is_empty() => {
+            guard::reserve(texts.total_buffer_bytes_used());
+            std::sync::Arc::new(texts.gc())
+        }
         (_, Some(numerics)) if !numerics.data_buffers().is_empty() => std::sync::Arc::new(numerics.gc()),
         _ => taken,
     })

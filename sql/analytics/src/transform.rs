@@ -11,7 +11,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_types::{Datum, SqlError, TypeId, guard};
 use datafusion::arrow::array::{Array, ArrayRef, NullArray, RecordBatch, UInt32Array};
 use datafusion::arrow::datatypes::{Field, SchemaRef};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -43,6 +43,11 @@ use crate::value::{self, Reader, Writer};
 pub(crate) trait RowTransform: fmt::Debug + Send + Sync {
     /// Returns the node name for EXPLAIN.
     fn name(&self) -> &'static str;
+
+    /// Returns the limits for converting one batch to or from rows.
+    fn limits(&self) -> guard::Limits {
+        guard::Limits::default()
+    }
     /// Rebinds the transform to another run.
     fn for_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform>;
     /// Starts an execution.
@@ -316,11 +321,12 @@ impl ExecutionPlan for TransformExec {
         let reservation = MemoryConsumer::new(self.transform.name()).register(context.memory_pool());
         let input = self.input.execute(partition, context)?;
         let step = self.step.clone();
+        let limits = self.transform.limits();
         let stream = match self.transform.clone().begin() {
             Work::Pieces(pieces) => step.in_pieces(input, reservation, pieces).boxed(),
             Work::Batches(mut work) => input
                 .and_then(move |batch| {
-                    let result = step.batch(&batch, &mut work);
+                    let result = step.batch(&batch, &mut work, limits.clone());
                     async move { result }
                 })
                 .try_flatten()
@@ -346,10 +352,13 @@ impl Step {
         &self,
         batch: &RecordBatch,
         work: &mut dyn FnMut(Vec<Vec<Datum>>) -> Chunks,
+        limits: guard::Limits,
     ) -> Result<impl Stream<Item = Result<RecordBatch>> + Send + use<>> {
-        let chunks = work(self.rows(batch)?);
+        let chunks = work(guard::run(|| limits.clone(), || Ok(self.rows(batch))).map_err(wrap)??);
         let step = self.clone();
-        Ok(futures::stream::iter(chunks.map(move |rows| step.batch_of(&rows.map_err(wrap)?))))
+        Ok(futures::stream::iter(
+            chunks.map(move |rows| guard::run(|| limits.clone(), || Ok(step.batch_of(&rows?))).map_err(wrap)?),
+        ))
     }
 
     fn rows(&self, batch: &RecordBatch) -> Result<Vec<Vec<Datum>>> {
@@ -357,6 +366,7 @@ impl Step {
         for (column, (place, ty)) in batch.columns().iter().zip(self.inputs.iter()) {
             let reader = Reader::new(column, *ty).map_err(wrap)?;
             for (number, row) in rows.iter_mut().enumerate() {
+                guard::work(20);
                 row[*place] = reader.get(number).map_err(wrap)?;
             }
         }
@@ -366,7 +376,7 @@ impl Step {
     fn batch_of(&self, rows: &[Vec<Datum>]) -> Result<RecordBatch> {
         let column = |(place, ty): &(usize, TypeId)| {
             let mut writer = Writer::new(*ty, rows.len());
-            rows.iter().try_for_each(|row| writer.push(&row[*place])).map_err(wrap)?;
+            rows.iter().inspect(|_| guard::work(20)).try_for_each(|row| writer.push(&row[*place])).map_err(wrap)?;
             Ok(writer.finish())
         };
         Ok(RecordBatch::try_new(self.schema.clone(), self.outputs.iter().map(column).collect::<Result<_>>()?)?)

@@ -15,7 +15,7 @@
 use std::sync::Arc;
 
 use cairn_sql_types::row::{get_numeric, put_numeric};
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_types::{Datum, SqlError, TypeId, guard};
 use datafusion::arrow::array::{
     Array, ArrayRef, BinaryArray, BinaryBuilder, BinaryViewArray, BinaryViewBuilder, BooleanArray, BooleanBuilder,
     Int16Array, Int16Builder, Int32Array, Int32Builder, Int64Array, Int64Builder, StringViewArray, StringViewBuilder,
@@ -219,5 +219,5 @@ impl Writer {
 pub(crate) fn rows(columns: &[ArrayRef], types: &[TypeId], count: usize) -> Result<Vec<Vec<Datum>>, SqlError> {
     let readers =
         columns.iter().zip(types).map(|(array, ty)| Reader::new(array, *ty)).collect::<Result<Vec<_>, _>>()?;
-    (0..count).map(|row| readers.iter().map(|reader| reader.get(row)).collect()).collect()
+    (0..count).map(|row| readers.iter().inspect(|_| guard::work(20)).map(|reader| reader.get(row)).collect()).collect()
 }

@@ -8,7 +8,7 @@
 //! ```
 
 use cairn_sql_catalog::Oid;
-use cairn_sql_types::functions::{is_of_large_objects, procedure};
+use cairn_sql_types::functions::{is_of_large_objects, procedure, replication};
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::{Datum, SqlError, Type};
 
@@ -105,8 +105,15 @@ impl Statement {
     /// Returns the routines that it calls, each with the volatility of the call.
     pub fn routine_calls(&self) -> Vec<(Oid, Volatility)> {
         let mut calls = Vec::new();
+        self.for_each_expr(&mut |expr| calls.extend(expr.routine_call()));
+        calls
+    }
+
+    /// Calls `visit` for every expression node, including those of subqueries, column defaults and WITH items.
+    #[doc(hidden)]
+    pub fn for_each_expr(&self, visit: &mut dyn FnMut(&Expr)) {
         let mut predicate = |expr: &Expr| {
-            calls.extend(expr.routine_call());
+            visit(expr);
             false
         };
         let (mut statement, mut visitor) = (self.clone(), Calls { predicate: &mut predicate, found: false });
@@ -115,8 +122,7 @@ impl Statement {
             insert.defaults.iter_mut().for_each(|(_, default)| visitor.expr(default));
         }
         let writes = statement.with_items().into_iter().flatten().filter_map(|item| item.write.as_deref());
-        calls.extend(writes.flat_map(Statement::routine_calls));
-        calls
+        writes.for_each(|write| write.for_each_expr(visit));
     }
 }
 
@@ -135,6 +141,7 @@ pub(crate) fn has_side_effect(function: &str) -> bool {
         "nextval"
             | "setval"
             | "set_config"
+            | "set_limit"
             | "setseed"
             | "pg_notify"
             | "pg_cancel_backend"
@@ -146,10 +153,11 @@ pub(crate) fn has_side_effect(function: &str) -> bool {
             | "cairn_mark_dumped"
     ) || ["pg_sleep", "pg_advisory_", "pg_try_advisory_"].iter().any(|family| function.starts_with(family))
         || is_of_large_objects(function) && function != "lo_get"
+        || replication::is_call(function)
 }
 
 fn runs_statements(function: &str) -> bool {
-    is_of_large_objects(function) || procedure::is_call(function)
+    is_of_large_objects(function) || procedure::is_call(function) || replication::is_call(function)
 }
 
 impl Expr {

@@ -48,6 +48,8 @@ pub enum Ddl {
         /// The schema to install it in.
         schema: Oid,
     },
+    /// ALTER EXTENSION ... SET SCHEMA, with the changed extension.
+    SetExtensionSchema(cairn_sql_catalog::extension::Extension),
     /// DROP EXTENSION
     DropExtensions {
         /// The named extensions that exist.
@@ -190,6 +192,15 @@ pub enum Ddl {
     GrantOnColumns(GrantChange, Vec<ColumnGrant>),
     /// CREATE, ALTER and DROP POLICY
     Policy(PolicyChange),
+    /// CREATE, ALTER and DROP PUBLICATION
+    Publication {
+        /// The new definition.
+        put: Option<Box<cairn_sql_catalog::publication::Publication>>,
+        /// The publications to drop.
+        dropped: Vec<Oid>,
+        /// The command tag.
+        tag: &'static str,
+    },
     /// ALTER TABLE/INDEX/SEQUENCE/VIEW ... RENAME TO
     Rename {
         /// The relation.

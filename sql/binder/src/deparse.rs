@@ -2,30 +2,45 @@
 //! constants. The output binds to the same expression again.
 
 use cairn_sql_catalog::collation;
-use cairn_sql_catalog::functions::stored_text::extension_tag;
+use cairn_sql_catalog::functions::stored_text::{extension_tag, plain_literal};
 use cairn_sql_catalog::routine::{Parameter, stored_name};
 use cairn_sql_catalog::schema::Oid;
-use cairn_sql_types::functions::{procedure, quote_ident};
+use cairn_sql_types::functions::{self, procedure, quote_ident};
 use cairn_sql_types::kernel::{Function, Operator};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, casts, operators};
 
 use crate::bind::{Binder, collate_clause};
+use crate::deparse_xml::{document_operand, xml_expression};
 use crate::sort_key::is_key_function;
 use crate::tree::{Expr, RelId, Subscript};
 
 /// Returns the quoted name of a column.
 type ColumnName<'a> = &'a dyn Fn(RelId, usize) -> Option<String>;
 
+/// Returns the text of a row if it is a whole-row reference.
+type RowName<'a> = &'a dyn Fn(&Expr) -> Option<String>;
+
 impl Binder<'_> {
     /// Prints an expression as SQL.
     pub(crate) fn deparse(&self, expr: &Expr, column: ColumnName<'_>) -> Result<String, SqlError> {
-        Deparser { binder: self, column }.expr(expr)
+        self.deparse_with_rows(expr, column, &|_| None)
+    }
+
+    /// Like [`Self::deparse`]. `row` recognizes and prints whole-row references.
+    pub(crate) fn deparse_with_rows(
+        &self,
+        expr: &Expr,
+        column: ColumnName<'_>,
+        row: RowName<'_>,
+    ) -> Result<String, SqlError> {
+        Deparser { binder: self, column, row }.expr(expr)
     }
 }
 
 struct Deparser<'d, 'b> {
     binder: &'d Binder<'b>,
     column: ColumnName<'d>,
+    row: RowName<'d>,
 }
 
 impl Deparser<'_, '_> {
@@ -70,7 +85,13 @@ impl Deparser<'_, '_> {
             Expr::ArrayCast { arg, ty, .. } => format!("{}::{}", self.operand(arg)?, ty.name()),
             Expr::And(args) => self.joined(args, " AND ")?,
             Expr::Or(args) => self.joined(args, " OR ")?,
-            Expr::Not(arg) => format!("(NOT {})", self.expr(arg)?),
+            Expr::Not(arg) => match &**arg {
+                Expr::Not(test) if let Some(xml) = document_operand(test) => {
+                    format!("({} IS DOCUMENT)", self.expr(xml)?)
+                }
+                test if let Some(xml) = document_operand(test) => format!("({} IS NOT DOCUMENT)", self.expr(xml)?),
+                arg => format!("(NOT {})", self.expr(arg)?),
+            },
             Expr::IsNull { arg, negated } => format!("({} IS {}NULL)", self.expr(arg)?, not(*negated)),
             Expr::IsBool { arg, value, negated } => {
                 let word = match value {
@@ -103,6 +124,7 @@ impl Deparser<'_, '_> {
             Expr::Array { elements, ty, .. } if elements.is_empty() => format!("ARRAY[]::{}", ty.name()),
             Expr::Array { elements, .. } => format!("ARRAY[{}]", self.list(elements)?),
             Expr::Subscript { array, subscripts, .. } => self.subscript(array, subscripts)?,
+            Expr::Row(..) if let Some(name) = (self.row)(expr) => name,
             Expr::Row(fields, ty) if ty.id.is_user_defined() => format!("ROW({})::{}", self.list(fields)?, ty.name()),
             Expr::Row(fields, _) => format!("ROW({})", self.list(fields)?),
             _ => return Err(SqlError::unsupported("this expression in a stored definition")),
@@ -146,6 +168,9 @@ impl Deparser<'_, '_> {
                 _ => return Err(SqlError::internal("an operator has one or two operands")),
             });
         }
+        if let Some(text) = xml_expression(function.name, args, &|arg| self.expr(arg))? {
+            return Ok(text);
+        }
         match (function.name, args) {
             ("domain_check", [value, Expr::Const(Datum::Oid(domain), _)]) => {
                 Ok(format!("{}::{}", self.operand(value)?, TypeId(*domain).sql_name()))
@@ -167,6 +192,9 @@ impl Deparser<'_, '_> {
                 let args = args.iter().zip(routine.inputs()).map(one).collect::<Result<Vec<_>, SqlError>>()?;
                 Ok(format!("{}({})", stored_name(routine), args.join(", ")))
             }
+            (crate::bind::NAMED_ROW, [Expr::Row(fields, _), names]) => {
+                Ok(format!("{}(ROW({}), {})", function.name, self.list(fields)?, self.expr(names)?))
+            }
             ("routine_row", [row, _]) => self.expr(row),
             ("now", []) => Ok("now()".to_owned()),
             // Print the SQL-standard syntax, in which these functions are nearly always written.
@@ -180,7 +208,13 @@ impl Deparser<'_, '_> {
             }
             ("current_user" | "session_user" | "current_catalog", []) => Ok(function.name.to_uppercase()),
             ("extract", [Expr::Const(Datum::Text(field), _), source]) => {
+                let is_word = quote_ident(field) == **field;
+                let field = if is_word { field.to_string() } else { plain_literal(field) };
                 Ok(format!("EXTRACT({field} FROM {})", self.expr(source)?))
+            }
+            (_, [fixed @ .., array]) if let Some(name) = variadic_name(function) => {
+                let (tag, comma) = (extension_tag(function.oid, name), if fixed.is_empty() { "" } else { ", " });
+                Ok(format!("{tag}{}({}{comma}VARIADIC {})", quote_ident(name), self.list(fixed)?, self.expr(array)?))
             }
             (name, _) => {
                 Ok(format!("{}{}({})", extension_tag(function.oid, name), quote_ident(name), self.list(args)?))
@@ -246,8 +280,7 @@ impl Deparser<'_, '_> {
         let text = match value {
             Datum::Null => return Ok(format!("NULL::{}", ty.name())),
             Datum::Bool(value) => return Ok(value.to_string()),
-            // Store a relation by OID, so that the text survives a rename. The name is looked up for display.
-            Datum::Oid(oid) if ty.id == TypeId::REGCLASS => return Ok(format!("'{oid}'::regclass")),
+            value if let Some(stored) = self.binder.stored_object_constant(value, ty.id) => return Ok(stored),
             value => self.binder.stored_literal(value, ty),
         };
         let bare = match ty.id {
@@ -269,6 +302,16 @@ impl Deparser<'_, '_> {
         };
         Ok(format!("'{text}'::{shown}"))
     }
+}
+
+/// Returns the SQL name of a function that receives its variadic arguments as one array.
+fn variadic_name(function: &'static Function) -> Option<&'static str> {
+    if function.variadic {
+        return function.args.last()?.element().map(|_| function.name);
+    }
+    let name = function.name.strip_suffix("_of")?;
+    let mut forms = functions::by_name(name).iter().filter_map(|own| functions::variadic_form(own));
+    forms.any(|form| form.oid == function.oid).then_some(name)
 }
 
 /// Returns whether the expression is `now()`, possibly cast or rounded.

@@ -9,6 +9,7 @@ use std::cmp::Ordering;
 
 use cairn_sql_types::compare::compare;
 use cairn_sql_types::comparison::{Comparison, comparable};
+use cairn_sql_types::key::is_indexable;
 use cairn_sql_types::{Datum, TypeId};
 
 use crate::tree::Expr;
@@ -37,6 +38,8 @@ fn follows(given: &Expr, wanted: &Expr) -> bool {
         return args.iter().all(|arg| follows(arg, wanted));
     }
     match wanted {
+        // For a row, IS NOT NULL also tests the fields.
+        Expr::IsNull { arg, .. } if arg.ty().id.is_record() => false,
         Expr::IsNull { arg, negated: true } => rejects_null(given, &|part| part.is_same(arg)),
         _ => match (truth(given), truth(wanted)) {
             (Some((given, a)), Some((wanted, b))) if a == b && given.is_same(wanted) => true,
@@ -76,6 +79,8 @@ fn yields_null(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
 /// Normalizes `a`, `NOT a`, `a IS TRUE` and `a = false` to the tested expression and the value that it must have.
 fn truth(expr: &Expr) -> Option<(&Expr, bool)> {
     match expr {
+        // `NOT (a IS TRUE)` also holds if `a` is NULL.
+        Expr::Not(arg) if matches!(**arg, Expr::IsBool { .. }) => Some((arg, false)),
         Expr::Not(arg) => truth(arg).map(|(of, value)| (of, !value)),
         Expr::IsBool { arg, value: Some(value), negated: false } => Some((arg, *value)),
         Expr::Call { function, args, .. } if Comparison::of(function) == Some(Comparison::Equal) => {
@@ -100,6 +105,7 @@ fn narrower(given: &Expr, wanted: &Expr) -> bool {
     if value.is_null()
         || bound.is_null()
         || ty.id != other.id
+        || !is_indexable(ty.id)
         || !comparable(ty.id, left.ty().id)
         || !left.is_same(right)
     {

@@ -42,10 +42,14 @@
 
 mod bind;
 mod compat;
+mod condition_cost;
 mod core_calls;
+mod datetime_bounds;
 pub mod ddl;
 mod deparse;
+mod deparse_xml;
 mod dependencies;
+mod evaluation;
 mod implies;
 mod key_query;
 mod labels;
@@ -72,10 +76,15 @@ mod writes;
 
 pub use bind::access::relation_kind;
 pub use bind::partition_index_name;
+#[doc(hidden)]
+pub use bind::stored_text::with_builtins_qualified;
 pub use bind::{Binder, collects_values, missing_result_error, routine_statement_text, rules_of};
+#[doc(hidden)]
+pub use bind::{FieldChanges, StoredText};
 pub use compat::*;
 pub use core_calls::SplitCalls;
 pub use dependencies::{relations_named, view_text};
+pub use evaluation::SubqueryId;
 pub use implies::{implies, rejects_null};
 pub use key_query::{KeyQuery, ROW_ID_TYPE};
 pub use lock_query::{LockQuery, NamedLock};

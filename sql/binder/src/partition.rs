@@ -120,8 +120,10 @@ impl Binder<'_> {
             }
         }
         let mut matcher = Matcher { keys, is_known, operands: Vec::new() };
+        let mut restriction =
+            |own: &Expr| matcher.restriction(own).or_else(|| matcher.restriction(&own.datetime_bounds(rel)?));
         let (used, restrictions) =
-            conjuncts.iter().enumerate().filter_map(|(at, own)| Some((at, matcher.restriction(own)?))).unzip();
+            conjuncts.iter().enumerate().filter_map(|(at, own)| Some((at, restriction(own)?))).unzip();
         Pruning { restrictions, operands: matcher.operands, used }
     }
 }

@@ -3,7 +3,7 @@
 //! same errors before execution.
 
 use cairn_sql_types::kernel::{Body, EvalContext, Volatility};
-use cairn_sql_types::{Datum, SqlError, TypeId, casts, large};
+use cairn_sql_types::{Datum, SqlError, TypeId, casts, guard, large};
 
 use crate::stages::Visit;
 use crate::tree::{Expr, Query, Statement};
@@ -71,7 +71,7 @@ impl Constants<'_> {
             Expr::Length { arg, ty, explicit } => match self.value(arg)? {
                 Some(value) => {
                     self.computed = true;
-                    casts::coerce_length(value, *ty, *explicit).map(Some)
+                    guard::attempt(|| casts::coerce_length(value, *ty, *explicit)).map(Some)
                 }
                 None => Ok(None),
             },
@@ -86,8 +86,8 @@ impl Constants<'_> {
                 }
                 self.computed = true;
                 match function.body {
-                    Body::Scalar(kernel) => kernel(self.context, &values).map(Some),
-                    Body::Typed(kernel) => kernel(self.context, &types, &values).map(Some),
+                    Body::Scalar(kernel) => guard::attempt(|| kernel(self.context, &values)).map(Some),
+                    Body::Typed(kernel) => guard::attempt(|| kernel(self.context, &types, &values)).map(Some),
                     Body::Host | Body::Set(..) | Body::Window => Ok(None),
                 }
             }

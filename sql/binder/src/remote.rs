@@ -6,6 +6,7 @@
 
 mod constants;
 mod deparse;
+mod init_plans;
 mod sequences;
 mod shippable;
 
@@ -24,7 +25,7 @@ pub use self::deparse::{RemoteDeparser, explained_text, with_named_types};
 use crate::key_query::ROW_ID_TYPE;
 use crate::stages::Visit;
 use crate::tree::{
-    Body, Expr, FromItem, InsertSource, JoinKind, Query, ROW_ID_COLUMN, RelId, Select, Statement, Subquery,
+    Body, Distinct, Expr, FromItem, InsertSource, JoinKind, Query, ROW_ID_COLUMN, RelId, Select, Statement, Subquery,
 };
 
 /// Fetched rows for each table reference. The hidden row id follows the table's columns.
@@ -128,8 +129,25 @@ impl Statement {
         found
     }
 
+    /// Returns whether the statement calls `set_config`.
+    #[doc(hidden)]
+    pub fn changes_settings(&mut self) -> bool {
+        struct Search(bool);
+        impl Visit for Search {
+            fn expr(&mut self, expr: &mut Expr) {
+                let mut is_call =
+                    |part: &Expr| matches!(part, Expr::Call { function, .. } if function.name == "set_config");
+                self.0 |= expr
+                    .any(|part| is_call(part) || part.subquery().is_some_and(|own| own.query.any_expr(&mut is_call)));
+            }
+        }
+        let mut search = Search(false);
+        self.visit(&mut search);
+        search.0
+    }
+
     /// Returns whether each relation is joined to the first by equalities on all the listed columns, matched by their
-    /// position in the lists.
+    /// position in the lists. Lists of different lengths do not match.
     pub fn joins_by(&mut self, relations: &[(RelId, Vec<usize>)]) -> bool {
         let Some((first, columns)) = relations.first() else { return false };
         let mut known: BTreeMap<ColumnId, usize> = columns.iter().map(|column| (*first, *column)).zip(0..).collect();
@@ -143,8 +161,8 @@ impl Statement {
                 known.extend(found.into_iter().filter(|((of, _), _)| of == rel));
             }
         }));
-        let is_known = |(rel, columns): &(RelId, Vec<usize>)| {
-            (0..).zip(columns).all(|(at, column)| known.get(&(*rel, *column)) == Some(&at))
+        let is_known = |(rel, own): &(RelId, Vec<usize>)| {
+            own.len() == columns.len() && (0..).zip(own).all(|(at, column)| known.get(&(*rel, *column)) == Some(&at))
         };
         relations.iter().all(is_known)
     }
@@ -166,6 +184,19 @@ impl Statement {
                 && let Some(rows) = tables.get(rel)
             {
                 *item = FromItem::File { rel: *rel, file: rows.clone() };
+            }
+        }));
+    }
+
+    /// Replaces fetched relations with these queries over their rows.
+    #[doc(hidden)]
+    pub fn substitute_queries(&mut self, queries: &BTreeMap<RelId, Query>) {
+        self.visit(&mut Sources(&mut |item| {
+            if let FromItem::File { rel, file } = item
+                && let Some(query) = queries.get(rel)
+            {
+                let subquery = Box::new(Subquery { query: query.clone(), outer: Vec::new() });
+                *item = FromItem::Subquery { rel: *rel, subquery, lateral: false, alias: file.function().into() };
             }
         }));
     }
@@ -192,11 +223,11 @@ impl InsertSource {
     }
 }
 
-/// Returns whether `rel` is a table in `item` that is not on the nullable side of an outer join. Only then can a WHERE
-/// condition be applied to it before the join.
+/// Returns whether `rel` is a table or subquery in `item` that is not on the nullable side of an outer join. Only then
+/// can a WHERE condition be applied to it before the join.
 pub fn is_preserved(item: &FromItem, rel: RelId) -> bool {
     match item {
-        FromItem::Table { rel: own, .. } => *own == rel,
+        FromItem::Table { rel: own, .. } | FromItem::Subquery { rel: own, .. } => *own == rel,
         FromItem::Join { kind, left, right, .. } => {
             let (keeps_left, keeps_right) = match kind {
                 JoinKind::Inner | JoinKind::Cross => (true, true),
@@ -243,6 +274,26 @@ impl<'a> Joined<'a> {
                 fixed.insert((rel, column), condition);
             }
         }
+        self.from.iter().for_each(|item| self.fix_subquery_columns(item, &common_conditions, fixed));
+    }
+
+    /// Passes the fixed columns of the views and subqueries in `item` on to the columns that they select.
+    fn fix_subquery_columns(&self, item: &FromItem, common_conditions: &[&'a Expr], fixed: &mut FixedColumns) {
+        match item {
+            FromItem::Join { left, right, .. } => {
+                self.fix_subquery_columns(left, common_conditions, fixed);
+                self.fix_subquery_columns(right, common_conditions, fixed);
+            }
+            FromItem::Subquery { rel, subquery, .. } => {
+                let Some(conditions) = self.conditions_on(*rel, common_conditions) else { return };
+                for ((of, column), condition) in fixed_columns(&conditions, fixed) {
+                    if let Some(source) = filterable_source(&subquery.query, column).filter(|_| of == *rel) {
+                        fixed.insert(source, with_column(condition, source));
+                    }
+                }
+            }
+            _ => {}
+        }
     }
 
     fn of(select: &'a Select) -> Self {
@@ -275,9 +326,27 @@ impl<'a> Joined<'a> {
     }
 }
 
+/// Returns the column that a query selects at this position, if filtering by it beforehand only removes result rows.
+fn filterable_source(query: &Query, position: usize) -> Option<ColumnId> {
+    let Query { body: Body::Select(select), limit: None, offset: None, .. } = query else { return None };
+    let target = &select.targets.iter().filter(|target| !target.hidden).nth(position)?.expr;
+    let source = match (target, &select.grouping) {
+        (_, None) => target,
+        (Expr::Group(key, ..), Some(grouping)) if grouping.sets.iter().all(|set| set.contains(key)) => {
+            grouping.keys.get(*key)?
+        }
+        (_, Some(_)) => return None,
+    };
+    let Expr::Column(rel, column, _) = source else { return None };
+    let is_own = select.from.iter().any(|item| is_preserved(item, *rel));
+    (is_own && select.windows.is_empty() && matches!(select.distinct, Distinct::No)).then_some((*rel, *column))
+}
+
 /// Collects the conjuncts that evaluate identically on any instance: those with only immutable calls and no subquery.
 fn immutable_conjuncts<'a>(condition: &'a Expr, found: &mut Vec<&'a Expr>) {
     let is_coordinator_only = |expr: &Expr| match expr {
+        // Applications often read the tenant from a custom setting, which participants have too.
+        Expr::Call { function, .. } if function.name == "current_setting" => expr.needs_coordinator(),
         Expr::Call { function, .. } if function.volatility != Volatility::Immutable => true,
         expr => expr.needs_query(),
     };

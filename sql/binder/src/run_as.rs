@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 use cairn_sql_catalog::functions::FOR_SUPERUSERS;
 use cairn_sql_catalog::schema::Oid;
-use cairn_sql_types::functions::{self, is_of_large_objects, procedure};
+use cairn_sql_types::functions::{self, is_of_large_objects, procedure, replication};
 use cairn_sql_types::kernel::{Body, Function};
 use cairn_sql_types::{Datum, Type, TypeId};
 
@@ -20,7 +20,12 @@ const VARIANT: u32 = u32::MAX;
 
 /// The variants, by the name and OID of the original function.
 static VARIANTS: LazyLock<HashMap<(&'static str, u32), Function>> = LazyLock::new(|| {
-    let originals = functions::all().chain([&procedure::CALL, &procedure::CALL_STABLE, &procedure::CALL_IMMUTABLE]);
+    let originals = functions::all().chain([
+        &procedure::CALL,
+        &procedure::CALL_STABLE,
+        &procedure::CALL_IMMUTABLE,
+        &replication::SLOT_CALL,
+    ]);
     let originals = originals.filter(|original| matches!(original.body, Body::Host) && depends_on_user(original.name));
     let variant = |original: &'static Function| {
         ((original.name, original.oid), Function { oid: VARIANT, body: Body::Host, ..*original })
@@ -48,6 +53,7 @@ fn depends_on_user(function: &str) -> bool {
         || FOR_SUPERUSERS.contains(&function)
         || is_of_large_objects(function)
         || procedure::is_call(function)
+        || replication::is_call(function)
 }
 
 /// Builds a call that runs as `role`, or as the session's current user if that is `None`.

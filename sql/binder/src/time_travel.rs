@@ -1,13 +1,14 @@
 //! Time travel: the bound forms of `AS OF SYSTEM TIME` and `BEFORE`.
 //!
 //! A SELECT with such a clause is a *past query*. It is bound against the catalog of its time, runs in a transaction of
-//! its own, and the rest of the statement reads its rows as constants. Until those rows exist, the statement binds to
+//! its own, and the rest of the statement reads its stored rows. Until those rows exist, the statement binds to
 //! [`TimeTravel::Statement`], which has the right parameters and columns but which no executor can run.
 
 use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_parser::ParsedStatement;
+use cairn_sql_parser::files::FileRelation;
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::Bound;
@@ -43,4 +44,10 @@ pub trait History {
 
     /// Receives a bound past query, without parameter types. Returns its rows if it has already run.
     fn rows(&self, clause: u32, query: Bound) -> Option<Vec<Vec<Datum>>>;
+
+    /// Returns the result of a past query that has run, if it is too large for [`Self::rows`].
+    #[doc(hidden)]
+    fn large_result(&self, _clause: u32) -> Option<Arc<dyn FileRelation>> {
+        None
+    }
 }

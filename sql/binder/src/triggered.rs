@@ -104,10 +104,24 @@ impl Triggered {
     /// Returns [`Self::write`] without the distribution columns that are unchanged in all rows, and removes those from
     /// `given`. The update is then not treated as one that may move rows to another replica set.
     pub fn write_of_changes(&self, given: &mut [Vec<Datum>], old: &[Vec<Datum>]) -> Statement {
+        self.write_without(&self.remove_unchanged_keys(given, old))
+    }
+
+    /// Returns [`Self::write`] without the assignments at these positions, which must descend.
+    #[doc(hidden)]
+    pub fn write_without(&self, removed: &[usize]) -> Statement {
         let mut write = self.write.clone();
-        let (Statement::Update(update), Distribution::By(by)) = (&mut write, &self.table.distribution) else {
-            return write;
-        };
+        if let Statement::Update(update) = &mut write {
+            removed.iter().for_each(|at| drop(update.assignments.remove(*at)));
+        }
+        write
+    }
+
+    /// Removes the distribution columns that are unchanged in all rows, and returns the positions of their assignments.
+    #[doc(hidden)]
+    pub fn remove_unchanged_keys(&self, given: &mut [Vec<Datum>], old: &[Vec<Datum>]) -> Vec<usize> {
+        let mut removed = Vec::new();
+        let (Event::Update, Distribution::By(by)) = (self.event, &self.table.distribution) else { return removed };
         let may_stay =
             |column: &usize| self.table.spread.is_some() && by.contains(column) && !self.assigned.contains(column);
         for (at, column) in self.new.iter().enumerate().rev().filter(|(_, column)| may_stay(column)) {
@@ -119,11 +133,11 @@ impl Triggered {
                 (value.is_null(), bytes)
             };
             if given.iter().zip(old).all(|(new, old)| bytes(&new[self.key + at]) == bytes(&old[was])) {
-                update.assignments.remove(at);
+                removed.push(at);
                 given.iter_mut().for_each(|row| drop(row.remove(self.key + at)));
             }
         }
-        write
+        removed
     }
 }
 

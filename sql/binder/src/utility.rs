@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_parser::plpgsql::Block;
 use cairn_sql_parser::plugin::PluginCommand;
+use cairn_sql_parser::subscription::SubscriptionCommand;
 use cairn_sql_parser::utility::PlainUtility;
 use cairn_sql_types::Type;
 
@@ -138,6 +139,13 @@ pub enum Utility {
         /// VACUUM (true) or only ANALYZE.
         vacuum: bool,
     },
+    /// CHECK TABLE name \[REPAIR\]
+    CheckTable {
+        /// The table.
+        table: cairn_sql_catalog::schema::Oid,
+        /// REPAIR
+        repair: bool,
+    },
     /// CHECKPOINT
     Checkpoint,
     /// LOCK TABLE
@@ -213,6 +221,8 @@ pub enum Utility {
     Backup(Option<String>),
     /// CREATE, ALTER and DROP PLUGIN
     Plugin(Arc<PluginCommand>),
+    /// CREATE, ALTER and DROP SUBSCRIPTION
+    Subscription(Arc<SubscriptionCommand>),
 }
 
 impl From<&PlainUtility> for Utility {
@@ -239,6 +249,7 @@ impl From<&PlainUtility> for Utility {
             PlainUtility::Role(command) => Utility::Role(command),
             PlainUtility::AlterSystem(change) => Utility::AlterSystem(change),
             PlainUtility::Plugin(command) => Utility::Plugin(command),
+            PlainUtility::Subscription(command) => Utility::Subscription(command),
             PlainUtility::Backup(directory) => Utility::Backup(directory),
             PlainUtility::SetDefaults { database, role, change } => Utility::SetDefaults { database, role, change },
         }

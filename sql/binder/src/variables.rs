@@ -193,7 +193,7 @@ impl Variables {
             out.push_str(&match part.record.is_some() {
                 // A record that was never assigned.
                 true if places.is_empty() => "(NULL::pg_catalog.record)".to_owned(),
-                true => format!("(SELECT r FROM (SELECT {places}) r)"),
+                true => format!("(SELECT r.*::pg_catalog.record FROM (SELECT {places}) r)"),
                 false => places,
             });
             if let (true, Some(record)) = (is_column, part.record) {
@@ -279,7 +279,7 @@ mod tests {
         variables.note_star(&[name("r", 10)], text, vec![1]);
         assert_eq!(
             variables.as_parameters(text),
-            ("SELECT (SELECT r FROM (SELECT $1 AS a) r), $1".to_owned(), vec![1])
+            ("SELECT (SELECT r.*::pg_catalog.record FROM (SELECT $1 AS a) r), $1".to_owned(), vec![1])
         );
     }
 }

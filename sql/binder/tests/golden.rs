@@ -9,17 +9,14 @@
 //! columns: a integer
 //! ```
 
-#[path = "support/mod.rs"]
-mod support;
-
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
+use crate::support::World;
 use cairn_sql_binder::Bound;
 use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_types::SqlError;
-use support::World;
 
 fn directory() -> PathBuf {
     PathBuf::from("tests/golden")

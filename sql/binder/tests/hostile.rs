@@ -1,13 +1,10 @@
 //! Robustness tests: no input may cause a panic, a stack overflow or a hang.
 
-#[path = "support/mod.rs"]
-mod support;
-
+use crate::support::World;
 use cairn_sql_binder::Flags;
 use cairn_sql_parser::{Parameter, parameterize, parse};
 use cairn_sql_types::SqlState;
 use proptest::prelude::*;
-use support::World;
 
 fn world() -> World {
     let schema = "tests/golden/schema.sql";

@@ -14,7 +14,7 @@ use crate::error::CatalogError;
 use crate::functions::OWNER;
 use crate::notes::Statistics;
 use crate::policy::RowSecurity;
-use crate::role::{DATABASE_OWNER, Identity, READ_ALL_DATA, WRITE_ALL_DATA};
+use crate::role::{DATABASE_OWNER, Identity, READ_ALL_DATA};
 use crate::schema::{Oid, Relation, Table};
 use crate::shared::Shared;
 use crate::snapshot::Catalog;
@@ -358,7 +358,7 @@ fn default_grants(kind: Kind, owner: u32) -> Vec<Grant> {
 
 /// All owners and grants of a database. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Acls(Arc<BTreeMap<(Oid, Oid), ObjectAcl>>);
+pub(crate) struct Acls(pub(crate) Arc<BTreeMap<(Oid, Oid), ObjectAcl>>);
 
 impl Acls {
     pub(crate) fn load(&mut self, entry: ObjectAcl) {
@@ -398,6 +398,12 @@ impl Catalog {
             None if (class, object) == (class::SCHEMA, Oid::PUBLIC) => DATABASE_OWNER,
             None => OWNER,
         }
+    }
+
+    /// Returns the role of a table's referential actions and refreshes. A temporary table belongs to the current user.
+    #[doc(hidden)]
+    pub fn action_role(&self, table: &Table) -> Option<Oid> {
+        (!table.schema.is_temporary_schema()).then(|| self.owner(class::RELATION, table.oid))
     }
 
     /// Returns the owner of an extended statistics object, which defaults to the owner of its table.
@@ -461,19 +467,11 @@ impl Catalog {
         }
         let entry = self.acl(kind.class(), object);
         let grants = entry.all_grants(kind);
-        let mut held = Privileges::NONE;
+        let mut held = self.held_on_all_data(who, kind, object);
         let mut grantable = if who.has(Oid(entry.owner)) { kind.all() } else { Privileges::NONE };
         for own in grants.iter().filter(|own| own.grantee == 0 || who.has(Oid(own.grantee))) {
             held = held.and(own.privileges);
             grantable = grantable.and(own.grantable);
-        }
-        let schema = kind == Kind::Schema;
-        if who.has(READ_ALL_DATA) {
-            held = held.and(if schema { Privileges::USAGE } else { Privileges::SELECT });
-        }
-        if who.has(WRITE_ALL_DATA) {
-            let write = Privileges::INSERT.and(Privileges::UPDATE).and(Privileges::DELETE);
-            held = held.and(if schema { Privileges::USAGE } else { write });
         }
         (wanted.within(held), wanted.within(grantable))
     }

@@ -4,6 +4,16 @@
 use crate::schema::{Check, Table};
 use cairn_sql_types::functions::quote_ident;
 
+/// The keywords of deparsed expressions. A column of the same name is printed in lower case.
+const KEYWORDS: [&str; 17] = [
+    "AND", "ARRAY", "BOTH", "CASE", "COLLATE", "DISTINCT", "ELSE", "END", "FALSE", "FROM", "IS", "NOT", "NULL", "OR",
+    "THEN", "TRUE", "WHEN",
+];
+
+/// The phrases of deparsed expressions whose words can also be column names.
+const KEYWORD_PHRASES: [&str; 6] =
+    ["AT TIME ZONE", "with time zone", "without time zone", "character varying", "bit varying", "double precision"];
+
 /// Returns whether an expression mentions the column of this name.
 pub fn uses(text: &str, column: &str) -> bool {
     let mut found = false;
@@ -102,14 +112,20 @@ pub(crate) fn without_schemas(text: &str, leads_to: &dyn Fn(&str, &str) -> bool)
     out
 }
 
-/// Copies a text and calls `f` for each name that can be a column, which excludes types, collations and
-/// functions. A name is replaced if `f` returns a text.
+/// Copies a text and calls `f` for each name that can be a column, which excludes keywords, fields, types,
+/// collations and functions. A name is replaced if `f` returns a text.
 fn scan(text: &str, f: &mut dyn FnMut(&str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
+        if let Some(phrase) = KEYWORD_PHRASES.iter().find(|phrase| rest.starts_with(**phrase)) {
+            out.push_str(phrase);
+            rest = &rest[phrase.len()..];
+            continue;
+        }
         let (token, after) = rest.split_at(token_length(rest, first));
-        let name = name_of(token, first);
+        let is_field = out.ends_with("EXTRACT(") || out.ends_with(").");
+        let name = name_of(token, first).filter(|_| !is_field && !KEYWORDS.contains(&token));
         let is_type =
             out.trim_end().ends_with("::") || out.ends_with(" COLLATE ") || out.ends_with(cairn_sql_types::user::MARK);
         let is_call = after.trim_start().starts_with('(');

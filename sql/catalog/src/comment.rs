@@ -48,6 +48,8 @@ pub mod class {
     pub const OPERATOR: Oid = Oid(2617);
     /// `pg_policy`
     pub const POLICY: Oid = Oid(3256);
+    /// `pg_publication`
+    pub const PUBLICATION: Oid = Oid(6104);
     /// `pg_largeobject`
     pub const LARGE_OBJECT: Oid = Oid(2613);
     /// `pg_statistic_ext`

@@ -40,13 +40,13 @@ pub fn lock(shard: &mut Shard, txn: &mut Txn) -> Result<Lock, CatalogError> {
     Ok(shard.lock(txn, COUNTERS, DDL_LOCK_KEY, LockMode::Update, Wait::Wait)?)
 }
 
-fn counter_of(engine: EngineCode) -> Vec<u8> {
+pub(crate) fn counter_of(engine: EngineCode) -> Vec<u8> {
     [b"space.".as_slice(), &[engine.0]].concat()
 }
 
 /// Allocates a space number non-transactionally, because a bulk load can store rows in the space before the transaction
 /// commits.
-fn number_space(shard: &mut Shard, txn: &mut Txn, engine: EngineCode) -> Result<SpaceId, CatalogError> {
+pub(crate) fn number_space(shard: &mut Shard, txn: &mut Txn, engine: EngineCode) -> Result<SpaceId, CatalogError> {
     let number = counters::take(shard, txn, &counter_of(engine), i64::from(FIRST_USER_SPACE))?;
     let number = u32::try_from(number).ok().filter(|number| *number <= SpaceId::NUMBER_MAX);
     Ok(SpaceId::new(engine, number.ok_or(CatalogError::Exhausted("spaces"))?))
@@ -221,7 +221,10 @@ impl<'a> Edit<'a> {
     pub fn put_extension(&mut self, extension: Extension) -> Result<(), CatalogError> {
         let row = stored::to_bytes(&StoredExtension::from(&extension))?;
         self.put(Kind::Extension, extension.oid, &row)?;
-        self.record_plain_owner(class::EXTENSION, extension.oid)?;
+        if self.catalog.extensions().all(|known| known.oid != extension.oid) {
+            self.record_plain_owner(class::EXTENSION, extension.oid)?;
+        }
+        self.catalog.remove_extension(extension.oid);
         self.catalog.add_extension(extension);
         Ok(())
     }

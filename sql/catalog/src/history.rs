@@ -9,10 +9,9 @@ use std::ops::Bound;
 use cairn_base::{SpaceId, Timestamp};
 use cairn_txn::{Access, Direction, EngineError, History, Isolation, KeyRange, Shard, Txn, TxnError};
 
-use crate::comment::class;
 use crate::error::CatalogError;
 use crate::load::load_from;
-use crate::schema::{Oid, Relation};
+use crate::past_privileges::use_current_privileges;
 use crate::shared::{CatalogLocation, FIRST_DATABASE};
 use crate::snapshot::Catalog;
 use crate::spaces::{COUNTERS, Kind, OBJECTS, SYSTEM_ENGINE, object_key};
@@ -96,47 +95,9 @@ pub fn fingerprint(shard: &Shard, txn: &Txn, home: CatalogLocation) -> Result<Op
 }
 
 /// Loads the catalog that a transaction in the past sees, with the privileges and policies of the `current` one.
-///
-/// Only its former owner may use an object that has been dropped. The same holds for a view or routine that has another
-/// owner now, and for one that ran as its owner and has been redefined: the current grants do not cover what it read.
 pub fn load_past(shard: &Shard, txn: &Txn, current: &Catalog) -> Result<Catalog, CatalogError> {
     let mut past = load_from(shard, txn, current.home)?;
-    let is_reassigned = |class, object| past.owner(class, object) != current.owner(class, object);
-    let mut private: Vec<(Oid, Oid)> = Vec::new();
-    for relation in past.relations() {
-        let oid = relation.identity().2;
-        let is_private = match (relation, current.relation_by_oid(oid)) {
-            (Relation::View(then), Some(Relation::View(now))) => {
-                is_reassigned(class::RELATION, oid) || (&then.query, &then.options) != (&now.query, &now.options)
-            }
-            (_, now) => now.is_none(),
-        };
-        if is_private {
-            private.push((class::RELATION, oid));
-        }
-    }
-    let routines = past.routines().filter(|then| {
-        current.routine(then.oid()).is_none_or(|now| then.definer && now != *then)
-            || is_reassigned(class::FUNCTION, then.oid())
-    });
-    private.extend(routines.map(|routine| (class::FUNCTION, routine.oid())));
-    let schemas = past.schemas().filter(|schema| current.schema_by_oid(schema.oid).is_none());
-    private.extend(schemas.map(|schema| (class::SCHEMA, schema.oid)));
-    let mut acls = current.acls.clone();
-    for (class, object) in private {
-        let mut acl = past.acl(class, object);
-        let owner = acl.owner;
-        let kind = match class {
-            class::FUNCTION => crate::acl::Kind::Function,
-            class::SCHEMA => crate::acl::Kind::Schema,
-            _ if past.sequence(object).is_some() => crate::acl::Kind::Sequence,
-            _ => crate::acl::Kind::Relation,
-        };
-        acl.grants = Some(acl.all_grants(kind).into_iter().filter(|grant| grant.grantee == owner).collect());
-        acl.columns.clear();
-        acls.load(acl);
-    }
-    past.acls = acls;
+    use_current_privileges(&mut past, current);
     let is_current = past.routines().all(|routine| current.routine(routine.oid()).is_none_or(|now| now == routine));
     let secured: Vec<_> = past.all_acls().filter(|acl| acl.row_security.enabled).cloned().collect();
     for mut acl in secured {

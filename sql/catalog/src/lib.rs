@@ -39,6 +39,10 @@
 
 pub mod access;
 pub mod acl;
+#[doc(hidden)]
+pub mod capture_rules;
+#[doc(hidden)]
+pub mod change_log;
 pub mod check_text;
 pub mod collation;
 mod column_acl;
@@ -55,17 +59,25 @@ mod extension_classes;
 pub mod functions;
 pub mod history;
 mod index;
+mod internal_schemas;
 pub mod large_objects;
+#[doc(hidden)]
+pub mod leased;
 pub mod load;
 pub mod name_list;
 pub mod notes;
 pub mod operator_class;
 pub mod partition;
+mod past_privileges;
 mod plugins;
 pub mod policy;
 pub mod prepared;
+#[doc(hidden)]
+pub mod publication;
 pub mod remote_ddl;
 pub mod replica_sets;
+#[doc(hidden)]
+pub mod replication_slot;
 pub mod restore;
 pub mod role;
 pub mod routine;
@@ -79,6 +91,8 @@ pub mod spaces;
 mod stored;
 mod stored_index;
 mod stored_types;
+#[doc(hidden)]
+pub mod subscriptions;
 pub mod system;
 pub mod temporary;
 pub mod trigger;

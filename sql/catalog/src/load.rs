@@ -42,44 +42,51 @@ pub fn load_from(shard: &Shard, txn: &Txn, home: CatalogLocation) -> Result<Cata
     (catalog.home, catalog.version) = (home, 1);
     let mut cursor = shard.scan(txn, home.objects, KeyRange::ALL, Direction::Forward)?;
     while let Some(entry) = cursor.next()? {
-        let (kind, _) = parse_object_key(entry.key)
-            .ok_or_else(|| CatalogError::Corrupt(format!("unknown object key {:02x?}", entry.key)))?;
-        match kind {
-            Kind::Schema => catalog.add_schema(stored::from_bytes::<StoredSchema>(entry.value)?.into()),
-            Kind::Table => {
-                let table = stored::from_bytes::<StoredTable>(entry.value)?.load()?;
-                catalog.add(Relation::Table(Arc::new(table)));
-            }
-            Kind::Sequence => {
-                let sequence = stored::from_bytes::<StoredSequence>(entry.value)?;
-                catalog.add(Relation::Sequence(Arc::new(sequence.into())));
-            }
-            Kind::Extension => {
-                let extension = stored::from_bytes::<StoredExtension>(entry.value)?;
-                catalog.add_extension(extension.into());
-            }
-            Kind::Collation => {
-                let collation = stored::from_bytes::<Collation>(entry.value)?;
-                catalog.user_collations.push(Arc::new(collation));
-            }
-            Kind::Type => catalog.add_type(Arc::new(stored::from_bytes::<StoredType>(entry.value)?.load()?)),
-            Kind::View => {
-                let view = stored::from_bytes::<StoredView>(entry.value)?;
-                catalog.add(Relation::View(Arc::new(view.into())));
-            }
-            // These are read by `temporary::sweep`, `prepared::restore` and `decision_log`.
-            Kind::Temporary | Kind::Prepared | Kind::Decided => {}
-            // These belong to no single database, and are read by `shared` and `replica_sets`.
-            Kind::ReplicaSets => {}
-            Kind::Database | Kind::Defaults | Kind::Role => {}
-            Kind::Routine => catalog.routines.load(stored::from_bytes(entry.value)?),
-            Kind::Acl => catalog.acls.load(stored::from_bytes(entry.value)?),
-            Kind::Comments => {
-                let (class, object, texts) = stored::from_bytes::<StoredComments>(entry.value)?.load();
-                catalog.comments.load(class, object, texts);
-            }
-        }
+        add_row(&mut catalog, entry.key, entry.value)?;
     }
     catalog.link_references();
     Ok(catalog)
+}
+
+/// Adds the object that a stored row defines.
+pub(crate) fn add_row(catalog: &mut Catalog, key: &[u8], row: &[u8]) -> Result<(), CatalogError> {
+    let (kind, _) =
+        parse_object_key(key).ok_or_else(|| CatalogError::Corrupt(format!("unknown object key {key:02x?}")))?;
+    match kind {
+        Kind::Schema => catalog.add_schema(stored::from_bytes::<StoredSchema>(row)?.into()),
+        Kind::Table => {
+            let table = stored::from_bytes::<StoredTable>(row)?.load()?;
+            catalog.add(Relation::Table(Arc::new(table)));
+        }
+        Kind::Sequence => {
+            let sequence = stored::from_bytes::<StoredSequence>(row)?;
+            catalog.add(Relation::Sequence(Arc::new(sequence.into())));
+        }
+        Kind::Extension => {
+            let extension = stored::from_bytes::<StoredExtension>(row)?;
+            catalog.add_extension(extension.into());
+        }
+        Kind::Collation => {
+            let collation = stored::from_bytes::<Collation>(row)?;
+            catalog.user_collations.push(Arc::new(collation));
+        }
+        Kind::Type => catalog.add_type(Arc::new(stored::from_bytes::<StoredType>(row)?.load()?)),
+        Kind::View => {
+            let view = stored::from_bytes::<StoredView>(row)?;
+            catalog.add(Relation::View(Arc::new(view.into())));
+        }
+        // These are read by `temporary::sweep`, `prepared::restore` and `decision_log`.
+        Kind::Temporary | Kind::Prepared | Kind::Decided => {}
+        // These belong to no single database, and are read by `shared` and `replica_sets`.
+        Kind::ReplicaSets | Kind::Coordinators => {}
+        Kind::Database | Kind::Defaults | Kind::Role => {}
+        Kind::Routine => catalog.routines.load(stored::from_bytes(row)?),
+        Kind::Publication => catalog.publications.push(Arc::new(stored::from_bytes(row)?)),
+        Kind::Acl => catalog.acls.load(stored::from_bytes(row)?),
+        Kind::Comments => {
+            let (class, object, texts) = stored::from_bytes::<StoredComments>(row)?.load();
+            catalog.comments.load(class, object, texts);
+        }
+    }
+    Ok(())
 }

@@ -5,10 +5,12 @@ use crate::schema::Relation;
 use crate::shared::Shared;
 use crate::snapshot::Catalog;
 
+pub(crate) const PLUGIN_SCHEMA: &str = "cairn_plugin";
+
 impl Catalog {
     /// Finds a relation in the schema `cairn_plugin`. The schema counts only if a superuser owns it.
     pub fn plugin_relation(&self, shared: &Shared, name: &str) -> Option<&Relation> {
-        let schema = self.schema("cairn_plugin")?.oid;
+        let schema = self.schema(PLUGIN_SCHEMA)?.oid;
         self.relation(schema, name).filter(|_| shared.is_superuser(self.owner(class::SCHEMA, schema)))
     }
 }

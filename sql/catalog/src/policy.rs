@@ -1,13 +1,13 @@
 //! Row-level security: a table's switches and policies.
 //!
 //! They are stored with the table's owner and grants, in its [`ObjectAcl`]. Like privileges, the current ones therefore
-//! also apply to queries of the past.
+//! also apply to queries of the past. The system relations of the past show the policies of that time.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::acl::ObjectAcl;
+use crate::acl::{Acls, ObjectAcl};
 use crate::comment::class;
 use crate::edit::Edit;
 use crate::error::CatalogError;
@@ -141,21 +141,31 @@ impl PolicyCondition {
         self.reads.iter().cloned().map(ViewRead::from).collect()
     }
 
-    /// Returns whether the relation is the policy's table or is named in a subquery.
+    /// Returns whether the relation is the policy's table or is named in a subquery or a `regclass` constant.
     pub fn depends_on(&self, relation: Oid) -> bool {
         self.reads.iter().any(|read| read.oid == relation.0)
+            || crate::functions::stored_text::relations_in(&self.text).contains(&relation)
     }
 }
 
 impl Catalog {
+    fn defined_acls(&self) -> &Acls {
+        self.past_access.as_ref().map_or(&self.acls, |past| &past.acls)
+    }
+
     /// Returns a table's row-level security, or `None` if it uses none.
     pub fn row_security(&self, table: Oid) -> Option<&RowSecurity> {
-        self.stored_acl(class::RELATION, table).map(|entry| &entry.row_security).filter(|own| !own.is_unused())
+        self.defined_acls()
+            .0
+            .get(&(class::RELATION, table))
+            .map(|entry| &entry.row_security)
+            .filter(|own| !own.is_unused())
     }
 
     /// Returns a table's row-level security if it restricts `who`.
     pub fn active_row_security(&self, shared: &Shared, who: &Identity, table: Oid) -> Option<&RowSecurity> {
-        let security = self.row_security(table).filter(|own| own.enabled && !who.superuser)?;
+        let security = self.stored_acl(class::RELATION, table).map(|entry| &entry.row_security);
+        let security = security.filter(|own| own.enabled && !who.superuser)?;
         let bypasses = shared.role_by_oid(who.role).is_some_and(|role| role.bypass_row_security);
         (!bypasses && (security.forced || !self.owns(who, class::RELATION, table))).then_some(security)
     }
@@ -163,7 +173,7 @@ impl Catalog {
     /// Returns all policies with their tables, oldest first.
     pub fn policies(&self) -> Vec<(&Arc<Table>, &Arc<Policy>)> {
         let mut all = Vec::new();
-        for entry in self.all_acls().filter(|entry| !entry.row_security.policies.is_empty()) {
+        for entry in self.defined_acls().0.values().filter(|entry| !entry.row_security.policies.is_empty()) {
             let Some(table) = self.table(entry.subject().1) else { continue };
             all.extend(entry.row_security.policies.iter().map(|policy| (table, policy)));
         }

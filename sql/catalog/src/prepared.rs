@@ -5,13 +5,24 @@
 
 use std::collections::BTreeMap;
 
-use cairn_txn::{Direction, KeyRange, PreparedAt, Shard, Txn};
+use cairn_txn::{Direction, KeyRange, PreparedAt, Shard, SpaceId, Txn};
 use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
 use crate::schema::Oid;
-use crate::spaces::{Kind, OBJECTS, object_key, parse_object_key};
+use crate::spaces::{COUNTERS, Kind, OBJECTS, object_key, parse_object_key};
 use crate::stored;
+
+/// The space of the rows of distributed transactions. Unlike [`OBJECTS`], it does not make followers reload the catalog.
+#[doc(hidden)]
+pub const PARTS: SpaceId = COUNTERS;
+
+/// Prepared transactions from this number on are stored in [`PARTS`].
+#[doc(hidden)]
+pub const FIRST_PART_NUMBER: u32 = 1 << 30;
+
+/// The prefix of their keys. No counter's name begins with it.
+const PART_PREFIX: &[u8] = b"\xffp";
 
 /// One prepared transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -62,22 +73,39 @@ impl PreparedTransaction {
 
 /// Returns where the prepared transaction with this number is stored.
 pub fn place(number: u32) -> PreparedAt {
-    PreparedAt { space: OBJECTS, key: object_key(Kind::Prepared, Oid(number)) }
+    match number >= FIRST_PART_NUMBER {
+        true => PreparedAt { space: PARTS, key: [PART_PREFIX, &number.to_be_bytes()[..]].concat() },
+        false => PreparedAt { space: OBJECTS, key: object_key(Kind::Prepared, Oid(number)) },
+    }
+}
+
+/// Returns the number of the prepared transaction that is stored at this place.
+#[doc(hidden)]
+pub fn number_at(at: &PreparedAt) -> Option<u32> {
+    number_of_row(at.space, &at.key)
+}
+
+fn number_of_row(space: SpaceId, key: &[u8]) -> Option<u32> {
+    match space == PARTS {
+        true => key.strip_prefix(PART_PREFIX)?.first_chunk().copied().map(u32::from_be_bytes),
+        false => parse_object_key(key).filter(|(kind, _)| *kind == Kind::Prepared).map(|(_, number)| number.0),
+    }
 }
 
 /// Recovers the prepared transactions after a restart, reacquires their locks and returns them. Must run before any
 /// other transaction takes locks.
 pub fn restore(shard: &mut Shard, txn: &Txn) -> Result<BTreeMap<u32, PreparedTransaction>, CatalogError> {
     let mut found: BTreeMap<u32, (Vec<u8>, Vec<u8>)> = BTreeMap::new();
-    let mut cursor = shard.scan(txn, OBJECTS, KeyRange::ALL, Direction::Forward)?;
-    while let Some(entry) = cursor.next()? {
-        if let Some((Kind::Prepared, number)) = parse_object_key(entry.key) {
-            let (note, body) = found.entry(number.0).or_default();
-            let part = if note.is_empty() { note } else { body };
-            part.extend_from_slice(entry.value);
+    for space in [OBJECTS, PARTS] {
+        let mut cursor = shard.scan(txn, space, KeyRange::ALL, Direction::Forward)?;
+        while let Some(entry) = cursor.next()? {
+            if let Some(number) = number_of_row(space, entry.key) {
+                let (note, body) = found.entry(number).or_default();
+                let part = if note.is_empty() { note } else { body };
+                part.extend_from_slice(entry.value);
+            }
         }
     }
-    drop(cursor);
     let mut restored = BTreeMap::new();
     for (number, (note, body)) in found {
         let transaction = PreparedTransaction { promised: true, ..stored::from_bytes(&note)? };

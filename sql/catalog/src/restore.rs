@@ -3,14 +3,13 @@
 //! ```text
 //!   primary replica set   prepared transactions ... are aborted
 //!                         replica sets ............ wait for instances that have restored their data
-//!   other replica sets    prepared transactions ... commit if the primary has a decision record, and abort otherwise
+//!   other replica sets    prepared transactions ... commit if any replica set has a decision row, and abort otherwise
 //!                         tables .................. are marked with the new cluster id
 //! ```
 //!
-//! The primary's state determines every outcome. At the backup point no commit decision was in progress, and all
-//! replica sets had received the earlier ones. A transaction that is still prepared on the primary was therefore
-//! neither acknowledged nor visible. A transaction that has committed on the primary was prepared on all participants
-//! before the backup point.
+//! A backup point cuts all logs at one timestamp. A transaction that has committed anywhere below it was prepared on all
+//! participants below it. One that is undecided everywhere was neither acknowledged before the backup began, nor visible
+//! to a commit in the backup. If the primary replica set takes part in a transaction, it decides first.
 //!
 //! The new cluster id protects the original cluster. Without it, a restored primary that can reach the original replica
 //! sets would change their rows and resolve their transactions.
@@ -43,13 +42,13 @@ impl RestoredCluster {
     /// Detaches a restored primary replica set from the original cluster, and gives it the cluster id `name`.
     pub fn from_primary(shard: &mut Shard, name: String) -> Result<Self, CatalogError> {
         let (before, committed) = in_transaction(shard, |shard, txn| {
-            Ok((decision_log::name(shard, txn, name.clone())?, decision_log::all(shard, txn)?.into_keys().collect()))
+            Ok((decision_log::name(shard, txn, name.clone())?, decision_log::committed(shard, txn)?))
         })?;
         let mut copied = Self { name, before, committed, clusters: BTreeSet::new() };
         copied.decide(shard, |_| Decision::Abort)?;
         copied.clusters = Self::others(shard)?;
         in_transaction(shard, |shard, txn| {
-            copied.committed.iter().try_for_each(|one| decision_log::forget(shard, txn, one))?;
+            copied.committed.iter().try_for_each(|one| decision_log::remove(shard, txn, one))?;
             decision_log::rename(shard, txn, &copied.name)?;
             let mut sets = replica_sets::read(shard, txn)?;
             if sets.is_empty() {
@@ -70,11 +69,25 @@ impl RestoredCluster {
         Ok(clusters.map(|cluster| cluster.to_string()).collect())
     }
 
+    /// Learns the commits of another restored replica set. Returns whether it can be taken over now. Otherwise that must
+    /// wait until the commits of all replica sets are known.
+    #[doc(hidden)]
+    pub fn learn_commits(&mut self, shard: &mut Shard) -> Result<bool, CatalogError> {
+        in_transaction(shard, |shard, txn| {
+            self.committed.extend(decision_log::committed(shard, txn)?);
+            let is_known = |one: &PreparedTransaction| one.clusters.is_empty() || self.committed.contains(&one.gid);
+            Ok(prepared::restore(shard, txn)?.values().all(is_known))
+        })
+    }
+
     /// Attaches another restored replica set to the new cluster.
     pub fn take_over(&self, shard: &mut Shard) -> Result<(), CatalogError> {
         let outcome = |one: &str| if self.committed.contains(one) { Decision::Commit } else { Decision::Abort };
         self.decide(shard, outcome)?;
         in_transaction(shard, |shard, txn| {
+            for gid in decision_log::committed(shard, txn)?.iter().filter(|gid| gid.starts_with(&self.before)) {
+                decision_log::remove(shard, txn, gid)?;
+            }
             for catalog in catalogs(shard, txn)? {
                 let marked = catalog.comments().filter(|(_, text)| ***text == *self.before);
                 let marked: Vec<Subject> = marked.map(|(subject, _)| subject).collect();
@@ -105,7 +118,7 @@ fn catalogs(shard: &Shard, txn: &Txn) -> Result<Vec<Catalog>, CatalogError> {
     homes.map(|home| load_from(shard, txn, home)).collect()
 }
 
-fn in_transaction<T>(
+pub(crate) fn in_transaction<T>(
     shard: &mut Shard,
     work: impl FnOnce(&mut Shard, &mut Txn) -> Result<T, CatalogError>,
 ) -> Result<T, CatalogError> {

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::lexer::token::TokenKind;
+use cairn_sql_types::lexer::tokenize;
 use cairn_sql_types::resolve::{is_polymorphic, substitute};
 use cairn_sql_types::user::MARK;
 use cairn_sql_types::{SqlError, TypeId};
@@ -316,6 +318,13 @@ impl Routine {
         support.into_iter().flatten().flatten().map(Oid).chain(texts.flat_map(called_routines)).collect()
     }
 
+    /// Returns the relations that a SQL-standard body and the parameter defaults name.
+    pub fn required_relations(&self) -> Vec<Oid> {
+        let defaults = self.parameters.iter().filter_map(|parameter| parameter.default.as_deref());
+        let in_body = self.standard_body.iter().flat_map(|body| &body.relations).map(|oid| Oid(*oid));
+        in_body.chain(defaults.flat_map(crate::functions::stored_text::relations_in)).collect()
+    }
+
     /// Formats the parameter list of CREATE FUNCTION. `defaults` includes the default values.
     pub(crate) fn arguments(&self, defaults: bool, shown: impl Fn(TypeId) -> String) -> String {
         let one = |own: &Parameter| {
@@ -338,7 +347,7 @@ impl Routine {
         Some(match self.standard_body.as_ref()?.atomic {
             true if self.body.is_empty() => "BEGIN ATOMIC\nEND".to_owned(),
             true => format!("BEGIN ATOMIC\n {};\nEND", self.body),
-            false => format!("RETURN {}", self.body.strip_prefix("SELECT ").unwrap_or(&self.body)),
+            false => format!("RETURN {}", without_alias(self.body.strip_prefix("SELECT ").unwrap_or(&self.body))),
         })
     }
 
@@ -384,21 +393,47 @@ impl Routine {
         let words = if words.is_empty() { String::new() } else { format!(" {}\n", words.join(" ")) };
         let kind = self.kind.name();
         let mut quote = format!("${kind}$");
-        while self.body.contains(&quote) {
+        // The closing quote could complete a tag at the end of the body.
+        while self.body.contains(&quote[..quote.len() - 1]) {
             quote.insert(quote.len() - 1, 'x');
         }
         let body = self.standard_body_text().map(|text| shown_text(&text));
         let returns = if self.is_procedure() { String::new() } else { format!(" RETURNS {}\n", self.returns(&shown)) };
-        format!(
-            "CREATE OR REPLACE {} {}.{}({})\n{returns} LANGUAGE {}\n{words}{}{}\n",
+        let header = format!(
+            "CREATE OR REPLACE {} {}.{}({})\n{returns} LANGUAGE {}\n{words}{}",
             kind.to_uppercase(),
             quote_ident(schema),
             quote_ident(&self.name),
             shown_text(&self.arguments(true, &shown)),
             self.language.name(),
             self.config.iter().map(|(name, value)| set_clause(name, value)).collect::<String>(),
-            body.unwrap_or_else(|| format!("AS {quote}{}{quote}", self.body)),
-        )
+        );
+        let body = body.unwrap_or_else(|| format!("AS {quote}{}{quote}", self.body));
+        format!("{}{body}\n", with_begin_quoted(header))
+    }
+}
+
+/// Quotes the name `begin` in a routine's header, where `psql` would take it for the start of the body.
+fn with_begin_quoted(mut header: String) -> String {
+    for token in tokenize(&header).unwrap_or_default().iter().rev() {
+        if matches!(&token.kind, TokenKind::Word(word) if &**word == "begin") {
+            header.replace_range(token.start as usize..token.end as usize, "\"begin\"");
+        }
+    }
+    header
+}
+
+/// Removes the alias that a stored select-list item may have, and that RETURN does not allow.
+fn without_alias(item: &str) -> &str {
+    match tokenize(item).unwrap_or_default().as_slice() {
+        [.., last, keyword, name, _]
+            if name.kind != TokenKind::Punct(')')
+                && keyword.kind == TokenKind::Word("as".into())
+                && last.kind != TokenKind::Punct('.') =>
+        {
+            &item[..last.end as usize]
+        }
+        _ => item,
     }
 }
 

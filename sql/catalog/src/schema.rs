@@ -15,7 +15,7 @@ use crate::sharding::BucketPlacement;
 use crate::trigger::Trigger;
 
 /// An object identifier, as in PostgreSQL. User objects start at 16384.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Oid(pub u32);
 
 impl Oid {

@@ -15,6 +15,9 @@ use crate::spaces::{SEQUENCES, sequence_key};
 /// Number of values per reservation: the requested one and, like PostgreSQL's `SEQ_LOG_VALS`, 32 more.
 const RESERVE: i64 = 33;
 
+/// A sequence always has room for this many more ranges of the size that it grants.
+const RANGES_LEFT_MIN: u64 = 1024;
+
 /// A sequence's position.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Position {
@@ -81,6 +84,25 @@ impl Sequences {
         Ok(value)
     }
 
+    /// Allocates up to `wanted` consecutive values, and returns the first and their number. A range takes only a small
+    /// part of the remaining values, so that unused ranges do not exhaust the sequence.
+    #[doc(hidden)]
+    pub fn next_range(&mut self, sequence: &Sequence, wanted: u32) -> Result<(i64, u32), Exhausted> {
+        let first = self.next(sequence)?;
+        let bound = if sequence.increment > 0 { sequence.max } else { sequence.min };
+        let share = bound.abs_diff(first) / sequence.increment.unsigned_abs() / RANGES_LEFT_MIN;
+        let more = u32::try_from(share).unwrap_or(u32::MAX).min(wanted.saturating_sub(1));
+        let mut live = self.live(sequence);
+        live.position.last += sequence.increment * i64::from(more);
+        live.left -= i64::from(more);
+        if live.left < 0 {
+            live.left = RESERVE - 1;
+            self.unsaved.insert(sequence.place, reserved(sequence, live.position.last));
+        }
+        self.live.insert(sequence.place, live);
+        Ok((first, more + 1))
+    }
+
     /// Undoes an allocation whose value was never visible, unless later values have been allocated.
     pub fn take_back(&mut self, place: Oid, before: Position, after: Position) {
         if let Some(live) = self.live.get_mut(&place)
@@ -133,6 +155,12 @@ impl Sequences {
     /// Returns whether [`Self::flush`] would store anything.
     pub fn has_unsaved(&self) -> bool {
         !self.unsaved.is_empty()
+    }
+
+    /// Returns what [`Self::flush`] would store, by position key.
+    #[doc(hidden)]
+    pub fn unsaved(&self) -> impl Iterator<Item = (Oid, Position)> {
+        self.unsaved.iter().map(|(place, position)| (*place, *position))
     }
 
     /// Stores the reservations and positions changed since the last call, in a transaction of its own. Must be called
@@ -244,6 +272,16 @@ mod tests {
             reservations.extend(sequences.unsaved.drain().map(|(_, position)| position.last));
         }
         assert_eq!(reservations, [RESERVE, 2 * RESERVE]);
+    }
+
+    #[test]
+    fn a_range_is_stored_and_shrinks_near_the_end() {
+        let (long, short) = (sequence(-2, i64::MIN, -1, false), sequence(1, 1, 3000, false));
+        let mut sequences = Sequences::default();
+        assert_eq!(sequences.next_range(&long, 100), Ok((-1, 100)));
+        assert!(sequences.unsaved[&long.place].last <= -199);
+        assert_eq!(sequences.next(&long), Ok(-201));
+        assert_eq!(Sequences::default().next_range(&short, 100), Ok((1, 3)));
     }
 
     #[test]

@@ -142,7 +142,7 @@ impl Defaults {
 }
 
 /// A snapshot of the shared catalog.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Shared {
     /// All databases but the first.
     pub databases: Vec<Database>,
@@ -296,6 +296,7 @@ fn copy_definitions(
         match parse_object_key(entry.key) {
             Some((
                 Kind::Database
+                | Kind::Coordinators
                 | Kind::Defaults
                 | Kind::Role
                 | Kind::Prepared

@@ -52,7 +52,9 @@ pub struct Catalog {
     pub(crate) types: Arc<crate::user_types::UserTypes>,
     pub(crate) comments: Comments,
     pub(crate) acls: Acls,
+    pub(crate) past_access: Option<Arc<crate::past_privileges::PastAccess>>,
     pub(crate) routines: Routines,
+    pub(crate) publications: Vec<Arc<crate::publication::Publication>>,
     /// If set, iteration returns only these relations. Lookups still find all.
     listed: Option<Arc<[Oid]>>,
 }

@@ -9,7 +9,7 @@
 
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
 use cairn_base::{EngineCode, SpaceId};
-use cairn_txn::SpaceOptions;
+use cairn_txn::{Engine, EngineError, SpaceOptions, Timestamp};
 
 use crate::schema::Oid;
 
@@ -23,6 +23,26 @@ pub const SEQUENCES: SpaceId = SpaceId::new(SYSTEM_ENGINE, 2);
 pub const COUNTERS: SpaceId = SpaceId::new(SYSTEM_ENGINE, 3);
 /// The first number of a user space. Lower ones are reserved for system spaces.
 pub const FIRST_USER_SPACE: u32 = 1024;
+
+/// Returns whether `engine` has a space of a permanent table. `system` is the engine of the system spaces. This tries
+/// each space number that was ever allocated, for an engine that cannot list its spaces.
+#[doc(hidden)]
+pub fn stores_tables(system: &dyn Engine, code: EngineCode, engine: &dyn Engine) -> Result<bool, EngineError> {
+    let mut row = Vec::new();
+    match system.get(COUNTERS, &crate::edit::counter_of(code), Timestamp::MAX, &mut row) {
+        Ok(true) => {}
+        Ok(false) | Err(EngineError::NoSuchSpace(_)) => return Ok(false),
+        Err(error) => return Err(error),
+    }
+    let next = <[u8; 8]>::try_from(row.as_slice()).map_or(i64::MAX, i64::from_be_bytes);
+    for number in (FIRST_USER_SPACE..=SpaceId::NUMBER_MAX).take_while(|number| i64::from(*number) < next) {
+        match engine.get(SpaceId::new(code, number), &[], Timestamp::MAX, &mut row) {
+            Err(EngineError::NoSuchSpace(_)) => {}
+            read => return read.map(|_| true),
+        }
+    }
+    Ok(false)
+}
 
 /// What a row of [`OBJECTS`] describes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,8 +63,12 @@ pub(crate) enum Kind {
     Acl = 25,
     /// A user-defined function.
     Routine = 26,
+    /// A publication.
+    Publication = 27,
     /// The spaces of a temporary table or an uncommitted bulk load, for cleanup after a crash.
     Temporary = 100,
+    /// Marks a cluster in which every instance coordinates. Stored only in the first database's space.
+    Coordinators = 60,
     /// A user-defined collation.
     Collation = 23,
     /// All comments of one object.
@@ -66,6 +90,7 @@ impl Kind {
             Kind::View,
             Kind::Type,
             Kind::Extension,
+            Kind::Coordinators,
             Kind::Collation,
             Kind::Comments,
             Kind::Prepared,
@@ -77,6 +102,7 @@ impl Kind {
             Kind::Role,
             Kind::Acl,
             Kind::Routine,
+            Kind::Publication,
         ];
         { kinds }.into_iter().find(|kind| *kind as i16 == code)
     }

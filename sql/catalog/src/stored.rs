@@ -318,26 +318,17 @@ fn action_from(letter: char) -> Result<ForeignAction, CatalogError> {
     })
 }
 
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let pairs = text.as_bytes().chunks(2);
-    pairs.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()).collect()
-}
-
 pub(crate) fn store_missing(ty: Type, value: &Datum) -> Result<String, CatalogError> {
     let mut bytes = Vec::new();
     RowLayout::new(&[ty])
         .encode(std::slice::from_ref(value), &mut bytes)
         .map_err(|error| CatalogError::Corrupt(error.to_string()))?;
-    Ok(to_hex(&bytes))
+    Ok(hex::encode(bytes))
 }
 
 pub(crate) fn load_missing(ty: Type, text: &str) -> Result<Datum, CatalogError> {
     let corrupt = || CatalogError::Corrupt("invalid missing value of a column".to_owned());
-    let bytes = from_hex(text).ok_or_else(corrupt)?;
+    let bytes = hex::decode(text).map_err(|_| corrupt())?;
     RowLayout::new(&[ty]).decode_column(&bytes, 0).map_err(|_| corrupt())
 }
 

@@ -15,6 +15,7 @@
 use std::sync::Arc;
 
 use cairn_base::{EngineCode, SpaceId};
+use cairn_txn::change_log::{CHANGE_LOG, ChangeCapture};
 use cairn_txn::{BulkLoadDraft, Direction, KeyRange, Shard, Txn, TxnError};
 
 use crate::counters;
@@ -32,6 +33,12 @@ const FIRST_SCHEMA: u32 = 0x6000_0000;
 pub(crate) const FIRST_SPACE: u32 = SpaceId::NUMBER_MAX.div_ceil(2);
 
 impl Oid {
+    /// Returns whether this OID was assigned to a temporary object.
+    #[doc(hidden)]
+    pub fn is_temporary_object(self) -> bool {
+        (FIRST_OID..FIRST_SCHEMA).contains(&self.0)
+    }
+
     /// Returns the OID of a session's temporary schema.
     pub fn temporary_schema(process: i32) -> Self {
         Oid(FIRST_SCHEMA + process.unsigned_abs() % (1 << 28))
@@ -126,7 +133,12 @@ fn row_of(spaces: impl Iterator<Item = SpaceId>) -> Vec<u8> {
 /// Extracts a [bulk load](Shard::draft_ahead) batch from a transaction's writes to the spaces that it has created, if
 /// they have at least `bytes_min` bytes. Until the transaction commits, a cleanup record lists those spaces.
 pub fn draft_ahead(shard: &mut Shard, txn: &mut Txn, bytes_min: usize) -> Result<Option<BulkLoadDraft>, CatalogError> {
-    let Some(going) = shard.bulk_load_spaces(txn, bytes_min) else { return Ok(None) };
+    let Some(mut going) = shard.bulk_load_spaces(txn, bytes_min) else { return Ok(None) };
+    if ChangeCapture::can_spill(txn) && ChangeCapture::spill_space(txn).is_none() {
+        let space = crate::edit::number_space(shard, txn, CHANGE_LOG.engine())?;
+        ChangeCapture::create_spill_space(shard, txn, space)?;
+    }
+    going.extend(ChangeCapture::spill_space(txn));
     let key = match txn.bulk_load_marker() {
         Some(key) => key.to_vec(),
         None => object_key(Kind::Temporary, new_oid(shard)?).to_vec(),

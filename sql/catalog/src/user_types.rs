@@ -109,12 +109,17 @@ impl Catalog {
 
     /// Returns whether a value of type `outer` can contain one of type `inner`.
     pub fn holds(&self, outer: TypeId, inner: TypeId) -> bool {
-        let outer = outer.element().unwrap_or(outer);
-        outer == inner
-            || outer.is_user_defined()
-                && self.user_type(outer).is_some_and(|ty| {
-                    ty.attributes().unwrap_or_default().iter().any(|own| self.holds(own.ty.id, inner))
-                })
+        let (mut pending, mut seen) = (vec![outer], Vec::new());
+        while let Some(next) = pending.pop().map(|ty| ty.element().unwrap_or(ty)) {
+            if next == inner {
+                return true;
+            } else if let Some(ty) = self.user_type(next).filter(|_| !seen.contains(&next)) {
+                seen.push(next);
+                pending.extend(ty.attributes().unwrap_or_default().iter().map(|own| own.ty.id));
+                pending.extend(ty.domain().map(|domain| domain.base.id));
+            }
+        }
+        false
     }
 
     /// Returns the first table column whose values can contain this type.

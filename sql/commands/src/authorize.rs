@@ -11,16 +11,19 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::ddl::{Ddl, TypeDdl};
+use cairn_sql_binder::ddl::{Ddl, RoutineDdl, TypeDdl};
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::{DatabaseCommand, DefaultsChange, RoleCommand, RoleOptions, Utility};
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::role::{CHECKPOINT, Identity, Role};
+use cairn_sql_catalog::routine::Routine;
 use cairn_sql_catalog::shared::Shared;
 use cairn_sql_exec::auth::current_role::is_bootstrap_superuser;
 use cairn_sql_exec::auth::parameters::{Checked, check_file_access, denied, may_store_default, parameter_denied};
+use cairn_sql_exec::auth::reserved::check_channel;
 use cairn_sql_exec::auth::role_switch::is_restricted;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::settings::definition;
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::databases;
@@ -38,11 +41,27 @@ pub fn authorize(backend: &Backend, statement: &Statement) -> Checked {
         | Statement::Update(_)
         | Statement::Delete(_)
         | Statement::Merge(_) => Ok(()),
-        Statement::Ddl(ddl) => require(
-            !(is_restricted(&backend.activity) && creates_temporary(ddl)),
-            "cannot create temporary table within security-restricted operation",
-        ),
+        Statement::Ddl(ddl) => {
+            if let Ddl::Routine(RoutineDdl::Put { routine, .. }) = &**ddl {
+                authorize_routine_settings(backend, routine)?;
+            }
+            require(
+                !(is_restricted(&backend.activity) && creates_temporary(ddl)),
+                "cannot create temporary table within security-restricted operation",
+            )
+        }
         Statement::Utility(utility) => authorize_utility(backend, utility),
+    }
+}
+
+/// Only a superuser may give a routine a SET clause for a parameter that only superusers can set.
+fn authorize_routine_settings(backend: &Backend, routine: &Routine) -> Checked {
+    let catalog = backend.catalog();
+    let old = catalog.routine(routine.oid());
+    let mut added = routine.config.iter().filter(|&setting| old.is_none_or(|old| !old.config.contains(setting)));
+    match added.find(|(name, _)| definition(name).is_some() && !may_store_default(name)) {
+        Some((name, _)) if !backend.session_identity().identity.superuser => Err(parameter_denied(name)),
+        Some(_) | None => Ok(()),
     }
 }
 
@@ -51,6 +70,8 @@ fn authorize_utility(backend: &Backend, utility: &Utility) -> Checked {
         true => Err(denied(format!("cannot execute {command} within security-restricted operation"))),
         false => Ok(()),
     };
+    let may_use =
+        |channel: &str| check_channel(&backend.session_identity().identity, &backend.shared_catalog(), channel);
     match utility {
         Utility::Database(command) => authorize_database(backend, command),
         Utility::Role(command) => authorize_role(backend, command),
@@ -59,19 +80,22 @@ fn authorize_utility(backend: &Backend, utility: &Utility) -> Checked {
         }
         Utility::AlterSystem(_) => authorize_superuser(backend, "ALTER SYSTEM"),
         Utility::Plugin(command) => authorize_superuser(backend, command.tag()),
+        Utility::Subscription(command) => authorize_superuser(backend, command.tag()),
         Utility::Backup(directory) => {
             authorize_superuser(backend, "BACKUP")?;
             if directory.is_some() { check_file_access(backend) } else { Ok(()) }
         }
+        Utility::CheckTable { .. } => authorize_superuser(backend, "CHECK TABLE"),
         Utility::Checkpoint => require(
             backend.session_identity().identity.has(CHECKPOINT),
             "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT",
         ),
+        Utility::Notify { channel, .. } => may_use(channel),
         // These leave state in the session.
         Utility::Prepare { .. } => unrestricted("PREPARE"),
         Utility::Deallocate(_) => unrestricted("DEALLOCATE"),
         Utility::Discard(_) => unrestricted("DISCARD"),
-        Utility::Listen(_) => unrestricted("LISTEN"),
+        Utility::Listen(channel) => unrestricted("LISTEN").and_then(|()| may_use(channel)),
         Utility::Unlisten(_) => unrestricted("UNLISTEN"),
         Utility::Close(_) => unrestricted("CLOSE"),
         Utility::Declare { hold: true, .. } => unrestricted("DECLARE CURSOR WITH HOLD"),
@@ -102,8 +126,7 @@ fn authorize_utility(backend: &Backend, utility: &Utility) -> Checked {
         | Utility::ImportSnapshot(_)
         | Utility::SetConstraints { .. }
         | Utility::Show(_)
-        | Utility::Fetch { .. }
-        | Utility::Notify { .. } => Ok(()),
+        | Utility::Fetch { .. } => Ok(()),
     }
 }
 
@@ -204,6 +227,11 @@ impl<'a> User<'a> {
             side_effects.check_signal_privilege(&self.identity, "pg_terminate_backend", &[Datum::Int4(other)])
         })
     }
+}
+
+/// Requires the privilege to terminate the other sessions of a database, including those on other instances.
+pub(crate) fn authorize_termination(backend: &Backend, database: Oid) -> Checked {
+    User::of(backend).map_or(Ok(()), |user| user.require_terminate(database))
 }
 
 pub(crate) fn authorize_superuser(backend: &Backend, command: &str) -> Checked {

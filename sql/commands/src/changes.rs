@@ -43,6 +43,7 @@ impl TableChanges {
 
 /// Subscribes to a table's changes. Every later statement sees all changes committed before the subscription.
 pub fn subscribe_to_changes(backend: &mut Backend, table: &Arc<Table>) -> TableChanges {
+    backend.with_txn(|_, txn| txn.read_in_log_order());
     let subscription = backend.with_txn(|shard, _| shard.subscribe(vec![table.space]));
     TableChanges { table: table.clone(), subscription, keys: VecDeque::new() }
 }

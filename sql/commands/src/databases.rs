@@ -13,6 +13,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::EngineEntry;
+use cairn_sql_exec::core::cluster_sessions;
 use cairn_sql_exec::core::database::{Database, SharedChange};
 use cairn_sql_exec::execute::statements::ResultOptions;
 use cairn_sql_exec::failure::{Failure, catalog_error};
@@ -161,6 +162,8 @@ async fn wait_until_database_unused(
     // A prepared transaction makes the command fail, so no session is terminated then.
     let has_prepared = backend.core.prepared.table().values().any(|prepared| prepared.database == oid.0);
     if matches!(command, DatabaseCommand::Drop { force: true, .. }) && !has_prepared {
+        backend.interruptible(deadline, cluster_sessions::refresh(&backend.core)).await?;
+        crate::authorize::authorize_termination(backend, oid)?;
         let found = backend.core.databases.borrow().get(&oid).cloned();
         let others = found.map(|database| backend.core.sessions.in_database(&database, backend.process));
         for process in others.unwrap_or_default() {
@@ -297,6 +300,7 @@ async fn check_no_other_sessions(
     let Some(database) = found else { return Err(no_database(name).into()) };
     let limit = backend.core.instant() + SESSION_EXIT_TIMEOUT;
     loop {
+        backend.interruptible(deadline, cluster_sessions::refresh(&backend.core)).await?;
         let others = backend.core.sessions.in_database(&database, backend.process);
         let left = backend.core.prepared.table().values().filter(|left| left.database == oid.0).count();
         if left > 0 {

@@ -8,6 +8,7 @@ use cairn_sql_exec::client::{Formats, NullClient};
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::execute::{modify, select, stages, suspended};
 use cairn_sql_exec::failure::{Failure, txn_error};
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::transaction::locks;
 use cairn_sql_types::{Datum, TypeId};
@@ -37,28 +38,42 @@ pub async fn run_in_statement_view(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
-    let prepared = prepare::prepare_one(backend, text, types)?;
-    let core = backend.core.clone();
-    let active = backend.state.active().expect("a transaction is running");
-    core.with_shard(|shard| shard.begin_part(&mut active.txn)).map_err(txn_error)?;
-    let prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
-    if let Some(Statement::Query(_)) = prepared.statement() {
-        let mut pending = select::collect_query(backend, &prepared, params, deadline).await?;
-        let mut rows = Vec::with_capacity(pending.rows.len());
-        while let Some(row) = suspended::next_pending_row(backend, &mut pending, deadline).await? {
-            rows.push(row);
+    statement_future(backend, text, types, params, deadline).await
+}
+
+/// Keeps the code in this crate, in one copy for all callers.
+#[inline(never)]
+fn statement_future<'a>(
+    backend: &'a mut Backend,
+    text: &'a str,
+    types: &'a [TypeId],
+    params: &'a [Datum],
+    deadline: Option<Instant>,
+) -> BoxFuture<'a, Result<Vec<Vec<Datum>>, Failure>> {
+    Box::pin(async move {
+        let prepared = prepare::prepare_one(backend, text, types)?;
+        let core = backend.core.clone();
+        let active = backend.state.active().expect("a transaction is running");
+        core.with_shard(|shard| shard.begin_part(&mut active.txn)).map_err(txn_error)?;
+        let prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
+        if let Some(Statement::Query(_)) = prepared.statement() {
+            let mut pending = select::collect_query(backend, &prepared, params, deadline).await?;
+            let mut rows = Vec::with_capacity(pending.rows.len());
+            while let Some(row) = suspended::next_pending_row(backend, &mut pending, deadline).await? {
+                rows.push(row);
+            }
+            return Ok(rows);
         }
-        return Ok(rows);
-    }
-    if let Some(Statement::Ddl(_)) = prepared.statement() {
-        let locked = Box::pin(ddl::lock_catalog_and_rebind(backend, prepared, deadline)).await?;
-        Box::pin(ddl::run_local_ddl(backend, &locked, params, false, deadline, &mut NullClient)).await?;
-        return Ok(Vec::new());
-    }
-    let formats = Formats::default();
-    let options = ResultOptions { formats: &formats, rows_max: Some(0), describe: false, alone: false };
-    Ok(match modify::run_write(backend, prepared, params, options, deadline, &mut NullClient).await? {
-        Completed::Suspended(pending) => pending.rows.into(),
-        Completed::Tag(_) | Completed::Empty => Vec::new(),
+        if let Some(Statement::Ddl(_)) = prepared.statement() {
+            let locked = Box::pin(ddl::lock_catalog_and_rebind(backend, prepared, deadline)).await?;
+            Box::pin(ddl::run_local_ddl(backend, &locked, params, false, deadline, &mut NullClient)).await?;
+            return Ok(Vec::new());
+        }
+        let formats = Formats::default();
+        let options = ResultOptions { formats: &formats, rows_max: Some(0), describe: false, alone: false };
+        Ok(match modify::run_write(backend, prepared, params, options, deadline, &mut NullClient).await? {
+            Completed::Suspended(pending) => pending.rows.into(),
+            Completed::Tag(_) | Completed::Empty => Vec::new(),
+        })
     })
 }

@@ -17,6 +17,8 @@
 //! `ddl::online` (moves that allow concurrent use), `copy`, `roles`, `databases`, `explain`, `large_object`.
 
 pub mod authorize;
+#[doc(hidden)]
+pub mod capture;
 pub mod changes;
 pub mod copy;
 pub mod databases;

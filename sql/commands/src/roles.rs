@@ -372,6 +372,9 @@ fn describe_owned_object(backend: &Backend, catalog: &Catalog, rights: &ObjectAc
             let kind = catalog.relation_by_oid(object).map_or("relation", relation_kind);
             format!("{kind} {}", name(TypeId::REGCLASS))
         }
+        class::PUBLICATION if let Some(own) = catalog.publications().iter().find(|own| own.oid == object.0) => {
+            format!("publication {}", own.name)
+        }
         _ => "an object".to_owned(),
     }
 }
@@ -442,6 +445,9 @@ fn drop_owned_steps(catalog: &Catalog, roles: &[Oid], cascade: bool) -> Vec<Step
                 "ROUTINE",
                 format!("{}.{}({types})", schema(Oid(routine.schema)), quote_ident(&routine.name)),
             ));
+        } else if of == class::PUBLICATION {
+            let publication = catalog.publications().iter().find(|own| own.oid == object.0);
+            found.extend(publication.map(|own| (8, "PUBLICATION", quote_ident(&own.name))));
         } else if of == class::COLLATION {
             found.extend(catalog.collation_text(object.0, &[]).map(|name| (6, "COLLATION", name)));
         } else if of == class::EXTENSION {

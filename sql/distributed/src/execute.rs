@@ -1,17 +1,18 @@
 //! Distributed statement execution.
 //!
-//! The coordinator sends a statement unchanged if its replica sets can run it independently, merges their results if a
-//! merge plan exists, and otherwise runs it itself over rows that it fetches.
+//! Every coordinator tries the same cases in order. It runs a compiled statement on its one shard, sends a statement
+//! unchanged if its shards can run it independently, merges their results if a merge plan exists, and otherwise runs it
+//! itself over rows that it fetches.
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::plan_constants;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::command_name::command_name;
+use cairn_sql_exec::core::activity;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions, is_plain_read};
 use cairn_sql_exec::execute::suspended::{self, PendingRows};
 use cairn_sql_exec::execute::{locality, modify, remote_routines, remote_views, select, stages};
@@ -26,16 +27,22 @@ use crate::constraints::cross_shard;
 use crate::dml::{by_coordinator, global_tables, insert};
 use crate::participant::connection::ExecutionMode;
 use crate::participant::session_context;
+use crate::query::local_route::local_route;
 use crate::query::results::{self, RemoteResult};
-use crate::query::{counters, fast_path, gather, local_route, partial, routing, sizes};
+use crate::query::{compiled, counters, gather, partial, routing, sizes};
 use crate::schema::propagate;
 use crate::state::RemoteStateExt;
-use crate::transaction::pending_commits::RowSet;
 use crate::transaction::{coordinator, snapshot};
 
 /// Returns the 0A000 error for an unsupported feature.
 pub(crate) fn unsupported(what: &str) -> SqlError {
     SqlError::unsupported(what)
+}
+
+/// Returns whether one shard runs the whole statement. As a transaction of its own, it then needs no other snapshot.
+#[doc(hidden)]
+pub fn runs_on_one_shard(backend: &mut Backend, prepared: &Prepared, params: &[Datum]) -> bool {
+    local_route(backend, prepared).is_some() && compiled::choose_shard(backend, prepared, params).is_some()
 }
 
 /// Runs a statement that may access remote tables. Returns its result, or, as the inner `Err`, the statement that
@@ -48,11 +55,33 @@ pub async fn run_distributed(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
-    let alone = options.alone && !backend.in_block();
     remote_views::number_statement(backend, &prepared);
     remote_routines::count_accesses(backend, &prepared);
+    match compiled::run_compiled(backend, &prepared, params, options, deadline, client).await? {
+        Some(completed) => Ok(Ok(completed)),
+        None => Box::pin(run_uncompiled(backend, prepared, params, options, deadline, client)).await,
+    }
+}
+
+async fn run_uncompiled(
+    backend: &mut Backend,
+    prepared: Rc<Prepared>,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
+    let alone = options.alone && !backend.in_block();
     if matches!(prepared.statement(), Some(Statement::Ddl(_))) {
         return Ok(Err(propagate::fetch_rows_for_ddl(backend, prepared, params, deadline).await?));
+    }
+    if backend.accesses_remote_tables(&prepared) {
+        snapshot::open_distributed_snapshot(backend, deadline).await?;
+    }
+    // The analytics executor does this for the system views, but `cairn_locate` also runs on the core.
+    if prepared.bound.as_ref().is_some_and(|bound| bound.flags.clusters && !bound.flags.system) {
+        Box::pin(activity::fetch_replica_set_status(backend, deadline)).await?;
+        activity::take_activity_snapshot(backend, &prepared);
     }
     if prepared.bound.as_ref().is_some_and(|bound| bound.flags.sizes) {
         Box::pin(sizes::refresh_remote_sizes(backend, deadline)).await?;
@@ -61,33 +90,30 @@ pub async fn run_distributed(
         Box::pin(counters::refresh_remote_counts(backend, deadline)).await?;
     }
     if !backend.accesses_remote_tables(&prepared) && !locality::writes_by_key(backend, &prepared, params) {
-        let Some(shard) = local_route::participant_for_global_read(backend, &prepared) else {
-            return Ok(Err(prepared));
-        };
-        let mut rows = RowSet::default();
-        prepared.tables().iter().for_each(|used| rows.add(used.table, None));
-        backend.remote_state.get_mut().accessed_rows = Some((rows, false));
-        return Ok(Ok(run_pushed_down(backend, &[shard], &prepared, params, options, deadline, client).await?));
+        return Ok(Err(prepared));
     }
     Box::pin(global_tables::sync_global_replicas(backend, deadline)).await?;
     select::check_locking_allowed(backend, &prepared)?;
-    let Some(mut statement) = prepared.statement().cloned() else { return Ok(Err(prepared)) };
+    let Some(statement) = prepared.statement() else { return Ok(Err(prepared)) };
     if prepared.tables().iter().any(|used| used.write) {
-        backend.check_tables_writable(command_name(&statement), prepared.tables())?;
+        backend.check_tables_writable(command_name(statement), prepared.tables())?;
         session_context::check_role_for_writes(backend, &prepared)?;
+        prepared
+            .tables()
+            .iter()
+            .filter(|used| used.write)
+            .for_each(|used| backend.activity.record_remote_write(used.table));
     }
     let changes = !matches!(statement, Statement::Query(_));
-    backend.remote_state.get_mut().accessed_rows =
-        (!prepared.locks()).then(|| (routing::accessed_row_set(backend, &mut statement, params), changes));
-    backend.remote_state.get_mut().relocating_table = table_with_key_update(&statement);
+    backend.remote_state.get_mut().only_reads = !changes && !prepared.locks();
+    backend.remote_state.get_mut().relocating_table = table_with_key_update(statement);
     let runs_others = prepared.calls_procedures() || modify::fires_triggers(backend, &prepared);
     backend.remote_state.get_mut().is_autocommit =
         alone && !runs_others && !cross_shard::affects_cross_shard_constraints(backend, &prepared);
-    backend.remote_state.get_mut().is_fast_path_eligible = alone
-        && backend.core.shared_snapshot.get().is_some()
-        && fast_path::fast_path_target(backend, &prepared, params).is_some();
-    if let (StatementLocation::Remote(location), true) =
-        (locality::locate_statement(backend, &prepared), routing::can_push_down(backend, &prepared, &mut statement))
+    if prepared.is_shippable.get() != Some(&false)
+        && let StatementLocation::Remote(location) = locality::locate_statement(backend, &prepared)
+        && let Some(mut statement) = prepared.statement().cloned()
+        && routing::can_push_down(backend, &prepared, &mut statement)
     {
         if let Some(sets) = routing::pushdown_targets(backend, &location, &prepared, &mut statement, params)? {
             return Ok(Ok(run_pushed_down(backend, &sets, &prepared, params, options, deadline, client).await?));
@@ -121,9 +147,9 @@ async fn run_pushed_down(
     let mut answer = RemoteResult::begin(prepared, options, client);
     // An autocommit statement on one replica set commits there in one phase.
     let state = backend.remote_state.get();
-    let alone = sets.len() == 1 && state.is_autocommit && !state.has_participants();
+    let alone = sets.len() == 1 && state.can_commit_alone();
     if alone && changes {
-        coordinator::wait_before_one_phase_commit(backend, &sets[0], deadline).await?;
+        coordinator::wait_for_catalog_log(backend, deadline).await?;
     }
     if sets.len() > 1 && !changes && !prepared.locks() {
         snapshot::hold_statement_snapshot(backend, sets, deadline).await?;
@@ -159,8 +185,20 @@ async fn run_scatter_gather(
         return Ok(Err(partial::finish_partial_aggregation(backend, prepared, apart, sets, &values, deadline).await?));
     }
     let types: Vec<TypeId> = prepared.columns().unwrap_or(&[]).iter().map(|column| column.ty.id).collect();
-    let rows = partial::collect_and_merge(backend, sets, (prepared.text_as_bound(), &values), &types, &merge, deadline)
-        .await?;
+    // If any rows will do, a locking query visits one replica set at a time, until it has enough.
+    let (at_once, wanted) = match &merge {
+        MergePlan::Sort { order, limit: Some(limit) } if order.is_empty() && prepared.locks() => (1, *limit),
+        _ => (usize::MAX, usize::MAX),
+    };
+    let mut rows = Vec::new();
+    for sets in sets.chunks(at_once) {
+        let query = (prepared.text_as_bound(), &values[..]);
+        rows.extend(partial::collect_and_merge(backend, sets, query, &types, &merge, deadline).await?);
+        if rows.len() >= wanted {
+            rows.truncate(wanted);
+            break;
+        }
+    }
     let mut answer = RemoteResult::begin(prepared, options, client);
     answer.add_command_tag(&format!("SELECT {}", rows.len()));
     answer.held.rows = rows.into();
@@ -179,12 +217,8 @@ async fn run_on_coordinator(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
-    if let Some(write) =
-        whole.statement().filter(|_| locality::writes_remote_table(&whole) && whole.has_constants.get() != Some(&false))
-    {
-        // As in PostgreSQL, an error in a constant expression fails the write before it consumes sequence values.
-        let computes = backend.with_fold_context(|context| plan_constants(write, params, context))?;
-        whole.has_constants.get_or_init(|| computes);
+    if locality::writes_remote_table(&whole) {
+        insert::check_constants(backend, &whole, params)?;
     }
     let prepared = if whole.may_have_stages() {
         stages::run_stages_and_locks(backend, whole, params, deadline).await?

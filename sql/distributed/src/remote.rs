@@ -9,6 +9,8 @@ use std::time::Instant;
 use cairn_sql_binder::ddl::{Ddl, SetTier};
 use cairn_sql_binder::tree::{Cte, Query, Statement};
 use cairn_sql_binder::utility::Copy;
+use cairn_sql_catalog::capture_rules::is_captured_on_shards;
+use cairn_sql_catalog::cumulative::ShardCounter;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::system::cluster::TableMove;
 use cairn_sql_catalog::{Catalog, Oid};
@@ -17,6 +19,7 @@ use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::gate::FastPathGate;
 use cairn_sql_exec::execute::modify::WriteResult;
+use cairn_sql_exec::execute::stages::Rows;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::layers::{BoxFuture, CoreSlot, RemoteSlot, Slot};
 use cairn_sql_exec::plan::prepared::Prepared;
@@ -27,15 +30,16 @@ use cairn_sql_router::placement::Placement;
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::TxnId;
 
+use crate::commit::messages::{self, Request};
 use crate::constraints::{capture, cross_shard, foreign_keys};
-use crate::dml::{by_coordinator, copy, insert, row_by_row};
+use crate::dml::{by_coordinator, copy, insert, row_by_row, single_shard};
 use crate::participant::pool::DistributedState;
 use crate::participant::{databases, savepoints};
-use crate::query::{explain, fast_path_gate, gather, locking};
+use crate::query::{explain, gather, locking};
 use crate::schema::set_tier::{self, LoadTarget};
 use crate::schema::{progress, propagate, set_engine};
 use crate::state::{CoreStateExt, RemoteStateExt};
-use crate::transaction::recovery::Coordinator;
+use crate::transaction::recovery::{Coordinator, verify_replica_set};
 use crate::transaction::{coordinator, snapshot, snapshot_placement};
 
 /// The distributed layer. Its state is in the `remote_state` slots of each backend and core.
@@ -47,12 +51,24 @@ impl Remote for Distributed {
         Slot::new(DistributedState::default())
     }
 
-    fn new_core_state(&self, gate: Arc<FastPathGate>) -> Slot<CoreSlot> {
-        Slot::new(Coordinator::new(gate))
+    fn new_core_state(&self, _: Arc<FastPathGate>) -> Slot<CoreSlot> {
+        Slot::new(Coordinator::default())
     }
 
     fn has_exported_snapshot(&self, core: &Core, process: i32) -> bool {
         core.remote_state.get().snapshots.borrow().contains_key(&process)
+    }
+
+    fn ask_for_changes<'a>(
+        &self,
+        core: &'a Rc<Core>,
+        shard: &'a str,
+        request: String,
+    ) -> BoxFuture<'a, Result<String, SqlError>> {
+        Box::pin(async move {
+            verify_replica_set(core, shard).await?;
+            messages::ask(core, shard, &Request::Changes(request)).await
+        })
     }
 
     fn rebalancer_transaction(&self, core: &Core) -> Option<TxnId> {
@@ -68,7 +84,7 @@ impl Remote for Distributed {
     }
 
     fn on_abort(&self, backend: &mut Backend) {
-        backend.remote_state.get_mut().abort_participants();
+        backend.remote_state.get_mut().abort_participants(&backend.core);
     }
 
     fn on_rollback_to(&self, backend: &mut Backend, position: usize, savepoint: &Savepoint) {
@@ -96,8 +112,8 @@ impl Remote for Distributed {
         backend.remote_state.get().remote_work_done
     }
 
-    fn is_fast_path_closed(&self, backend: &Backend) -> bool {
-        backend.remote_state.get().is_fast_path_eligible && !fast_path_gate::try_open_fast_path(&backend.core)
+    fn is_fast_path_closed(&self, _: &Backend) -> bool {
+        false
     }
 
     fn suspend_statement(&self, backend: &mut Backend) -> Box<dyn Any> {
@@ -130,9 +146,14 @@ impl Remote for Distributed {
         rows: Vec<Vec<Datum>>,
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<(), Failure>> {
-        Box::pin(
-            async move { set_tier::load_moved_rows(backend, &LoadTarget::of(table.clone()), rows, deadline).await },
-        )
+        Box::pin(async move {
+            let load = LoadTarget::of(table.clone());
+            // Shards do not capture moved rows.
+            match is_captured_on_shards(&backend.catalog(), table) {
+                true => set_tier::load_rows(backend, &load, rows, deadline).await,
+                false => set_tier::load_moved_rows(backend, &load, rows, deadline).await,
+            }
+        })
     }
 
     fn begin_change_capture(&self, backend: &mut Backend) {
@@ -188,6 +209,16 @@ impl Remote for Distributed {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<WriteResult, Failure>> {
         Box::pin(by_coordinator::write_selected_rows(backend, write, rows, params, deadline))
+    }
+
+    fn lock_target_rows<'a>(
+        &self,
+        backend: &'a mut Backend,
+        query: &'a Prepared,
+        params: &'a [Datum],
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Option<Rows>, Failure>> {
+        Box::pin(single_shard::lock_target_rows(backend, query, params, deadline))
     }
 
     fn push_down_copy<'a>(
@@ -345,7 +376,15 @@ impl Remote for Distributed {
         backend: &'a mut Backend,
         mut client: ClientRef<'a>,
     ) -> BoxFuture<'a, Result<(), SqlError>> {
-        Box::pin(async move { coordinator::commit_with_participants(backend, &mut client).await })
+        Box::pin(async move {
+            let counters = backend.remote_state.get().local_transaction_counters();
+            let done = coordinator::commit_with_participants(backend, &mut client).await;
+            if let (Some(counters), Ok(())) = (counters, &done) {
+                counters.increment(ShardCounter::LocalTransactions);
+            }
+            backend.remote_state.get_mut().release_sessions(&backend.core);
+            done
+        })
     }
 
     fn begin_distributed_read<'a>(

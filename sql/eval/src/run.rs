@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cairn_sql_types::compare::try_compare;
 use cairn_sql_types::functions::array;
 use cairn_sql_types::kernel::ScalarFn;
-use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId, io, large};
+use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId, footprint, guard, io, large};
 use smallvec::SmallVec;
 
 use crate::code::{Callee, Code, Subscript};
@@ -18,6 +18,9 @@ type Evaluated = Result<Datum, SqlError>;
 
 /// The arguments of a call. Up to four are stored without allocation.
 type Args = SmallVec<[Datum; 4]>;
+
+/// ANY or ALL over more elements is limited as one call.
+const UNGUARDED_TESTS_MAX: usize = 64;
 
 impl Code {
     /// Evaluates the expression.
@@ -57,7 +60,10 @@ impl Code {
             }
             Code::Coalesce(args) => coalesce(args, frame),
             Code::Length { arg, ty, explicit } => {
-                cairn_sql_types::casts::coerce_length(arg.eval(frame)?, *ty, *explicit)
+                let value = arg.eval(frame)?;
+                let may_grow = matches!(value, Datum::Array(_)) || ty.id == TypeId::BIT;
+                let coerce = || cairn_sql_types::casts::coerce_length(value, *ty, *explicit);
+                if may_grow { guard::run(|| frame.context.host.limits(), coerce) } else { coerce() }
             }
             Code::InList { arg, list, equal, negated } => in_list(arg, list, equal, *negated, frame),
             other => other.eval_rare(frame),
@@ -79,10 +85,20 @@ impl Code {
                 value if R::OFFLOADS_LARGE_CALLS && value.is_large() => {
                     offload(large::Callee::ViaText(*from, *to), &[value], frame)
                 }
-                value => io::input(frame.context, *to, &io::output_string(frame.context, from.id, &value)),
+                value => {
+                    let convert = || io::input(frame.context, *to, &io::output_string(frame.context, from.id, &value));
+                    match guard::attempt(convert) {
+                        Err(error) if large::is_offloaded(&error) => {
+                            offload(large::Callee::ViaText(*from, *to), &[value], frame)
+                        }
+                        done => done,
+                    }
+                }
             },
             Code::ArrayCast { arg, element, to } => match arg.eval(frame)? {
-                Datum::Array(array) => array_cast(&array, element, *to, frame),
+                Datum::Array(array) => {
+                    guard::run(|| frame.context.host.limits(), || array_cast(&array, element, *to, frame))
+                }
                 other => Ok(other),
             },
             Code::Element => frame.element.cloned().ok_or_else(|| out_of_scope("array element")),
@@ -91,7 +107,13 @@ impl Code {
                     let tests = array.elements.iter().map(|element| {
                         test.eval(&Frame { element: Some(element), ..*frame }).map(|value| truth(&value))
                     });
-                    quantified(tests, *all)
+                    match array.elements.len() > UNGUARDED_TESTS_MAX {
+                        true => guard::run(
+                            || frame.context.host.limits(),
+                            || quantified(tests.inspect(|_| guard::work(100)), *all),
+                        ),
+                        false => quantified(tests, *all),
+                    }
                 }
                 _ => Ok(Datum::Null),
             },
@@ -114,13 +136,13 @@ impl Code {
             }
             Code::Array { elements, element, nested } => {
                 let values = eval_all(elements, frame)?.into_vec();
-                array::build(values, *element, *nested)
+                guard::run(|| frame.context.host.limits(), || array::build(values, *element, *nested))
             }
             Code::Subscript { array, subscripts } => {
                 let parts = subscripts.iter().map(Subscript::part);
                 array::subscript(&array.eval(frame)?, parts, |code: &Code| code.eval(frame))
             }
-            Code::Row(args, types) => Ok(Datum::record(types.clone(), eval_all(args, frame)?.into_vec())),
+            Code::Row(args, types) => Ok(Datum::record(types.clone(), row_fields(args, frame)?)),
             Code::SubValue(sub) => match frame.sub(*sub)? {
                 SubqueryResult::Value(value) => Ok(value.clone()),
                 _ => Err(SqlError::internal("missing result of scalar subquery")),
@@ -168,7 +190,7 @@ fn binary<R: RowSource>(kernel: ScalarFn, strict: bool, args: &[Code; 2], frame:
     if R::OFFLOADS_LARGE_CALLS && (values[0].is_large() || values[1].is_large()) {
         return offload(large::Callee::Scalar(kernel), &values, frame);
     }
-    match kernel(frame.context, &values) {
+    match guard::attempt(|| kernel(frame.context, &values)) {
         Err(error) if large::is_offloaded(&error) => offload(large::Callee::Scalar(kernel), &values, frame),
         done => done,
     }
@@ -192,15 +214,17 @@ fn invoke<R: RowSource>(callee: &Callee, values: &[Datum], frame: &Frame<'_, R>)
     let takes_long = R::OFFLOADS_LARGE_CALLS && values.iter().any(Datum::is_large);
     let done = match callee {
         Callee::Host(function) => {
-            return frame.call_once(callee, || frame.context.host.call(function, frame.context, values));
+            return frame
+                .call_once(callee, || guard::catch(|| frame.context.host.call(function, frame.context, values)));
         }
         Callee::Volatile(name, kernel) => {
-            return frame.call_once(callee, || frame.context.host.draw(name, *kernel, frame.context, values));
+            return frame
+                .call_once(callee, || guard::catch(|| frame.context.host.draw(name, *kernel, frame.context, values)));
         }
         Callee::Routine => return frame.call_once(callee, || crate::routine::call_pure(frame.context, values)),
         _ if takes_long => Err(large::offloaded()),
-        Callee::Scalar(kernel) => kernel(frame.context, values),
-        Callee::Typed(kernel, types) => kernel(frame.context, types, values),
+        Callee::Scalar(kernel) => guard::attempt(|| kernel(frame.context, values)),
+        Callee::Typed(kernel, types) => guard::attempt(|| kernel(frame.context, types, values)),
     };
     match (done, callee) {
         (Err(error), Callee::Scalar(kernel)) if large::is_offloaded(&error) => {
@@ -215,6 +239,12 @@ fn invoke<R: RowSource>(callee: &Callee, values: &[Datum], frame: &Frame<'_, R>)
 
 pub(crate) fn eval_all<R: RowSource>(codes: &[Code], frame: &Frame<'_, R>) -> Result<Args, SqlError> {
     codes.iter().map(|code| code.eval(frame)).collect()
+}
+
+fn row_fields<R: RowSource>(args: &[Code], frame: &Frame<'_, R>) -> Result<Vec<Datum>, SqlError> {
+    let fields = eval_all(args, frame)?.into_vec();
+    footprint::check_nesting(&fields)?;
+    Ok(fields)
 }
 
 /// Returns the truth value of a condition; `None` is unknown.
@@ -315,7 +345,7 @@ fn quantified(tests: impl Iterator<Item = Result<Option<bool>, SqlError>>, all: 
 
 fn array_cast<R: RowSource>(array: &Array, element: &Code, to: TypeId, frame: &Frame<'_, R>) -> Evaluated {
     let cast = |value: &Datum| element.eval(&Frame { element: Some(value), ..*frame });
-    let elements = array.elements.iter().map(cast).collect::<Result<Vec<_>, _>>()?;
+    let elements = array.elements.iter().inspect(|_| guard::work(100)).map(cast).collect::<Result<Vec<_>, _>>()?;
     let element = to.element().ok_or_else(|| SqlError::internal("target of array cast is not an array type"))?;
     Ok(Datum::Array(Arc::new(Array { element, dimensions: array.dimensions.clone(), elements })))
 }

@@ -49,6 +49,8 @@ pub struct SessionAudit {
     running: Option<RunningStatement>,
     /// Whether the transaction contains a recorded write.
     pub(crate) needs_outcome: bool,
+    /// Whether another instance has accepted the session. That instance has recorded the login.
+    pub(crate) is_delegate: bool,
     /// Set while a DO or CALL runs, which unlike a function does not raise the call depth.
     pub is_in_procedure: bool,
     /// Whether the error that is about to be sent to the client has an event.
@@ -96,7 +98,9 @@ pub fn start(backend: &mut Backend, log: AuditLog) {
         database: Some(activity.database_name.clone()),
         process: Some(backend.process),
     });
-    log.record(Event::new(EventKind::Login, Some(actor.clone())));
+    if !backend.audit.is_delegate {
+        log.record(Event::new(EventKind::Login, Some(actor.clone())));
+    }
     backend.audit.log = Some((log, actor));
 }
 
@@ -149,6 +153,7 @@ pub fn end_statement(backend: &mut Backend, failure: Option<&Failure>) {
     let Some(RunningStatement { event, outcome }) = backend.audit.running.take() else { return };
     match event {
         Some(event) => record_statement(backend, event, failure),
+        None if matches!(failure, Some(Failure::Move)) => {}
         None => {
             let is_denied = state_of(failure) == SqlState::INSUFFICIENT_PRIVILEGE;
             backend.audit.is_error_recorded |= failure.is_some() && !is_denied;
@@ -161,9 +166,13 @@ pub fn end_statement(backend: &mut Backend, failure: Option<&Failure>) {
 
 /// Records the event of an admitted statement that has ended.
 pub fn record_statement(backend: &mut Backend, event: Event, failure: Option<&Failure>) {
+    // The instance that repeats the statement records it.
+    if matches!(failure, Some(Failure::Move)) {
+        return;
+    }
     backend.audit.is_error_recorded = failure.is_some() && !event.is_nested;
     backend.audit.record_admitted(with_state(event, state_of(failure)));
-    // The single-shard fast path commits without a local transaction, and a statement can fail before it has one.
+    // A single-shard statement commits without a local transaction, and a statement can fail before it has one.
     if backend.audit.running.is_none() && !is_nested(backend) && matches!(backend.state, TransactionState::Idle) {
         let kind = if failure.is_none() { EventKind::Commit } else { EventKind::Rollback };
         record_outcome(backend, kind, SqlState::SUCCESSFUL_COMPLETION);
@@ -242,6 +251,7 @@ fn state_of(failure: Option<&Failure>) -> SqlState {
         None => SqlState::SUCCESSFUL_COMPLETION,
         Some(Failure::Sql(error)) => error.state(),
         Some(Failure::Io(_)) => SqlState::of(b"08006"),
+        Some(Failure::Move | Failure::RetryOnPrimary) => SqlState::INTERNAL_ERROR,
     }
 }
 

@@ -27,7 +27,7 @@ use crate::core::reader::OffloadedActivity;
 use crate::cumulative::BackendStatistics;
 use crate::dispatcher::Dispatcher;
 use crate::execute::offload::OffloadedCalls;
-use crate::functions::host::SessionSequences;
+use crate::functions::sequences::SessionSequences;
 use crate::functions::set_config::PendingSettings;
 use crate::functions::side_effects::SideEffects;
 use crate::layers::{Layers, RemoteSlot, RoutineSlot, SessionSlot, Slot};
@@ -92,6 +92,8 @@ pub struct Backend {
     pub(crate) time_recorded: Cell<bool>,
     /// Settings that a failure or a function has changed and that still need a ParameterStatus message.
     pub(crate) unreported_settings: Vec<&'static str>,
+    /// What a participant reports together with its clock.
+    pub(crate) clock_answer: String,
     /// The transaction has changed the role, so `is_superuser` may differ from the value last reported.
     pub(crate) role_changed: bool,
     /// The running statement's pending `set_config` calls.
@@ -100,6 +102,8 @@ pub struct Backend {
     pub side_effects: SideEffects,
     /// The transaction-level advisory locks, in acquisition order.
     pub transaction_locks: Vec<(AdvisoryKey, AdvisoryMode)>,
+    /// On a coordinator, the tables that the transaction uses.
+    pub(crate) table_locks: Option<crate::transaction::table_locks::SessionLocks>,
     /// The transaction's pending LISTEN, UNLISTEN and NOTIFY actions.
     pub(crate) pending_notifications: PendingNotifications,
     /// Signals that notifications are available. `None` if the session does not listen.
@@ -134,6 +138,11 @@ pub struct Backend {
     pub(crate) call_depth: usize,
     /// Notices that functions have raised and that are not yet sent.
     pub(crate) deferred_notices: Vec<(Severity, SqlError)>,
+    /// Their estimated memory.
+    pub(crate) deferred_notice_bytes: usize,
+    /// The deadline of the statement whose routine is running.
+    pub(crate) outer_deadline: std::rc::Weak<std::time::Instant>,
+    pub(crate) output: crate::execute::output::OutputControl,
     /// The number of consecutive short reads.
     pub consecutive_reads: u32,
     /// An internal statement is being bound, with the privileges of the bootstrap superuser.
@@ -207,40 +216,34 @@ impl Backend {
         database: Rc<Database>,
         database_name: String,
     ) -> Result<Self, SqlError> {
+        Self::open_since(core, info, role, database, database_name, None)
+    }
+
+    /// `began` is the login time of a session that another instance has admitted.
+    pub(crate) fn open_since(
+        core: Rc<Core>,
+        info: ConnectInfo,
+        role: Oid,
+        database: Rc<Database>,
+        database_name: String,
+        began: Option<i64>,
+    ) -> Result<Self, SqlError> {
         let mut settings = core.settings.clone();
         settings.database.clone_from(&database_name);
         settings.use_ctype(database.catalog_spaces.ascii_ctype);
         apply_stored_defaults(&mut settings, &core.shared.borrow(), database.oid, role);
-        settings.decoded().quotas.check_connections(&core, &core.shared.borrow(), role)?;
+        if began.is_none() {
+            let count = || core.sessions.count_by_role(role);
+            settings.decoded().quotas.check_connections(&core.shared.borrow(), role, count)?;
+        }
         settings.set_internal("session_authorization", &info.user);
         for (name, value) in &info.settings {
             check_parameter(name, false, || core.shared.borrow().is_superuser(role))?;
             settings.set_default_from(name, value, Source::Client)?;
         }
-        let activity = Rc::new(SessionActivity {
-            process: info.process,
-            user: info.user.clone(),
-            role: Cell::new(role),
-            switched: RefCell::default(),
-            participant: Cell::default(),
-            database: database.clone(),
-            database_name,
-            origin: info.origin,
-            began: core.now(),
-            application: RefCell::new(settings.get("application_name")?),
-            state: Cell::default(),
-            changed: Cell::new(core.now()),
-            statement_began: Cell::default(),
-            transaction_began: Cell::default(),
-            txn: Cell::default(),
-            query: RefCell::default(),
-            remote_blockers: RefCell::default(),
-            wait_event: Cell::default(),
-            trigger_depth: Cell::default(),
-            transition_tables: RefCell::default(),
-            offloaded: RefCell::default(),
-            lock_holder: RefCell::default(),
-        });
+        let began = began.unwrap_or_else(|| core.now());
+        let activity = Rc::new(SessionActivity::new(&info, role, database.clone(), database_name, began));
+        activity.application.replace(settings.get("application_name")?);
         let who = compute_identity(&settings, &activity, &core.shared.borrow(), &core.config.owner);
         settings.set_internal(IS_SUPERUSER, who.is_superuser_setting());
         core.sessions.register(activity.clone());
@@ -278,10 +281,12 @@ impl Backend {
             time_recorded: Cell::new(false),
             sequences: RefCell::default(),
             unreported_settings: Vec::new(),
+            clock_answer: String::new(),
             role_changed: false,
             set_config: RefCell::default(),
             side_effects,
             transaction_locks: Vec::new(),
+            table_locks: None,
             pending_notifications: PendingNotifications::default(),
             notification_signal: None,
             inherited_view: None,
@@ -298,6 +303,9 @@ impl Backend {
             files_denied: false,
             call_depth: 0,
             deferred_notices: Vec::new(),
+            deferred_notice_bytes: 0,
+            outer_deadline: std::rc::Weak::new(),
+            output: Default::default(),
             consecutive_reads: 0,
             offloaded_activity: None,
             mobility: Mobility::Fixed,
@@ -367,8 +375,10 @@ impl Backend {
                 self.unreported_settings.push(IS_SUPERUSER);
             }
         }
-        let changed: Vec<_> =
+        let clock = crate::transaction::timestamps::take_clock_report(self);
+        let mut changed: Vec<_> =
             self.unreported_settings.drain(..).filter_map(|name| Some((name, self.settings.get(name).ok()?))).collect();
+        changed.extend(clock);
         for (name, value) in &changed {
             if *name == "application_name" {
                 value.clone_into(&mut self.activity.application.borrow_mut());
@@ -383,7 +393,7 @@ impl Backend {
         self.settings.decoded().min_messages
     }
 
-    /// Returns the number of consecutive short reads and single-shard fast-path statements.
+    /// Returns the number of consecutive short reads.
     #[inline]
     pub fn reads_in_a_row(&self) -> u32 {
         // A reader core would not know that it must wait for in-doubt transactions.
@@ -473,9 +483,12 @@ impl Backend {
             self.core.with_shard(|shard| shard.abort(active.txn));
             self.count_rollback();
         }
+        self.table_locks = None;
+        self.core.grantor.proxies.forget_session(self.process);
         self.core.sessions.unregister(self.process);
         self.core.backends.unregister(self.process);
         self.core.advisory.unlock_all(self.process, true);
+        self.core.slots.retain(|slot| slot.session != Some(self.process));
         if self.notification_signal.take().is_some() {
             self.core.notifications.borrow_mut().unlisten_all(self.process);
         }

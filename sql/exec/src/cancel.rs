@@ -111,7 +111,8 @@ impl CancelFlag {
 
     /// Returns whether the session has been terminated.
     #[inline]
-    pub(crate) fn is_terminated(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_terminated(&self) -> bool {
         self.0.termination.get().is_some()
     }
 

@@ -11,7 +11,7 @@ use cairn_sql_types::kernel::EvalContext;
 use crate::tag::Tag;
 
 /// Text or binary form of a value on the wire.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub enum Format {
     /// Text.
     #[default]
@@ -135,6 +135,10 @@ pub trait Client {
     }
     /// Flushes the buffer if it is large. This invalidates earlier marks.
     async fn relieve(&mut self) -> io::Result<()>;
+    /// Sends the notices of a long command that has no other output yet. This invalidates earlier marks.
+    async fn flush_notices(&mut self) -> io::Result<()> {
+        self.relieve().await
+    }
     /// Flushes the buffer, then receives the next message of COPY FROM STDIN.
     async fn copy_input(&mut self) -> io::Result<CopyInput>;
 }

@@ -33,6 +33,7 @@ fn ddl_name(ddl: &Ddl) -> &'static str {
         Ddl::CreateTableAs { .. } => "CREATE TABLE AS",
         Ddl::CreateSchema { .. } => "CREATE SCHEMA",
         Ddl::CreateExtension { .. } => "CREATE EXTENSION",
+        Ddl::SetExtensionSchema(_) => "ALTER EXTENSION",
         Ddl::DropExtensions { .. } => "DROP EXTENSION",
         Ddl::CreateIndex { .. } => "CREATE INDEX",
         Ddl::CreateSequence { .. } => "CREATE SEQUENCE",
@@ -59,7 +60,10 @@ fn ddl_name(ddl: &Ddl) -> &'static str {
         Ddl::SetIndexOptions { .. } => "ALTER INDEX",
         Ddl::Cluster { .. } => "CLUSTER",
         Ddl::Reindex { .. } => "REINDEX",
-        Ddl::Maintained { tag, .. } | Ddl::Statistics { tag, .. } | Ddl::Triggers { tag, .. } => tag,
+        Ddl::Maintained { tag, .. }
+        | Ddl::Publication { tag, .. }
+        | Ddl::Statistics { tag, .. }
+        | Ddl::Triggers { tag, .. } => tag,
         Ddl::Type(ddl) => ddl.tag(),
         Ddl::Collation(CollationDdl::Put { tag, .. }) => tag,
         Ddl::Collation(CollationDdl::Drop { .. }) => "DROP COLLATION",

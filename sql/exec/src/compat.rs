@@ -1,4 +1,4 @@
-//! The former interface for running writes and split queries, on top of [`Run`](crate::execute::driver::Run).
+//! Released items of retired mechanisms.
 
 /// Former items of [`crate::execute::modify`].
 pub(crate) mod in_modify {
@@ -91,6 +91,185 @@ pub mod row_calls {
         match prepared.query() {
             Some(_) => collect_query(backend, prepared, params, deadline).await.map(Some),
             None => Ok(None),
+        }
+    }
+}
+
+/// The gate that once paused all per-core shards. An exclusive lock now closes only its own table.
+pub mod gate {
+    use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+    use cairn_sql_catalog::schema::Table;
+    use tokio::sync::Notify;
+
+    /// The gate. The server never opens it.
+    #[derive(Debug, Default)]
+    pub struct FastPathGate {
+        /// A generation counter, which is odd while the gate is open.
+        generation: AtomicU64,
+        /// Number of fast-path writes in flight.
+        writes_in_flight: AtomicUsize,
+        drained: Notify,
+        /// Signals the waiting sessions that the gate has opened, or that the primary core has refused to open it.
+        answered: Notify,
+        refusals: AtomicU64,
+        /// Signals the primary core that a session waits for the gate to open.
+        demand: Notify,
+    }
+
+    /// The permit for one fast-path statement.
+    pub struct Permit<'a> {
+        /// The gate that issued the permit.
+        pub gate: &'a FastPathGate,
+        generation: u64,
+        is_write: bool,
+    }
+
+    impl FastPathGate {
+        /// Returns whether fast-path statements may start.
+        pub fn is_open(&self) -> bool {
+            self.generation.load(Ordering::SeqCst) % 2 == 1
+        }
+
+        /// Opens the gate, so that fast-path statements may start.
+        pub fn open(&self) {
+            self.generation.fetch_or(1, Ordering::SeqCst);
+            self.answered.notify_waiters();
+        }
+
+        /// Asks the primary core to open the gate. Returns `true` when it is open, and `false` after [`Self::refuse`].
+        #[deprecated(note = "use `transaction::locks`, which also works on a coordinator")]
+        pub async fn wait_until_open(&self) -> bool {
+            let refusals = self.refusals.load(Ordering::SeqCst);
+            loop {
+                let (answered, is_open) = (self.answered.notified(), self.is_open());
+                if is_open || self.refusals.load(Ordering::SeqCst) != refusals {
+                    return is_open;
+                }
+                self.demand.notify_one();
+                answered.await;
+            }
+        }
+
+        /// Ends the waits for a gate that will not open soon.
+        pub fn refuse(&self) {
+            self.refusals.fetch_add(1, Ordering::SeqCst);
+            self.answered.notify_waiters();
+        }
+
+        /// Waits on the primary core for a call of [`Self::wait_until_open`].
+        pub async fn wait_for_demand(&self) {
+            self.demand.notified().await;
+        }
+
+        /// Closes the gate: no further fast-path statement starts.
+        pub fn close(&self) {
+            if self.is_open() {
+                self.generation.fetch_add(1, Ordering::SeqCst);
+            }
+        }
+
+        /// Returns a permit, or `None` if the gate is closed.
+        #[deprecated(note = "use `transaction::locks`, which also works on a coordinator")]
+        pub fn try_permit(&self, is_write: bool) -> Option<Permit<'_>> {
+            // Increment before reading the generation: if this statement misses the closing of the gate, the primary core
+            // sees the count.
+            if is_write {
+                self.writes_in_flight.fetch_add(1, Ordering::SeqCst);
+            }
+            Some(Permit { gate: self, generation: self.generation.load(Ordering::SeqCst), is_write })
+                .filter(|permit| permit.generation % 2 == 1)
+        }
+
+        /// Waits, after the gate has been closed, until no fast-path write is in flight.
+        pub async fn wait_for_writes(&self) {
+            loop {
+                let drained = self.drained.notified();
+                if self.writes_in_flight.load(Ordering::SeqCst) == 0 {
+                    return;
+                }
+                drained.await;
+            }
+        }
+    }
+
+    impl Permit<'_> {
+        /// Returns whether the gate has stayed open since the permit was issued.
+        pub fn is_valid(&self) -> bool {
+            self.gate.generation.load(Ordering::SeqCst) == self.generation
+        }
+    }
+
+    impl Drop for Permit<'_> {
+        fn drop(&mut self) {
+            if self.is_write && self.gate.writes_in_flight.fetch_sub(1, Ordering::SeqCst) == 1 && !self.gate.is_open() {
+                self.gate.drained.notify_waiters();
+            }
+        }
+    }
+
+    /// Returns whether fast-path statements can access rows of this table.
+    pub fn is_fast_path_table(table: &Table) -> bool {
+        !table.clusters.is_empty() || !table.copies.is_empty()
+    }
+}
+
+/// The former table locks of transactions on per-core shards.
+pub mod local_locks {
+    use std::sync::{Arc, Mutex};
+
+    use cairn_sql_types::SqlError;
+
+    use super::gate::FastPathGate;
+    use crate::backend::Backend;
+    use crate::lease::cache::lock;
+    use crate::plan::prepared::Prepared;
+
+    /// A list of locks that is always empty.
+    #[derive(Debug, Default)]
+    pub struct LocalLocks {
+        participant: Mutex<Option<(Arc<str>, i32)>>,
+        deadlock: Mutex<Option<SqlError>>,
+    }
+
+    impl LocalLocks {
+        /// Returns `false`, which asks the caller to run the statement on the catalog shard.
+        #[deprecated(note = "use `transaction::locks`, which also works on a coordinator")]
+        pub fn try_lock(&self, _: &FastPathGate, _: &Backend, _: &Prepared) -> bool {
+            false
+        }
+
+        /// Does nothing.
+        pub fn release(&self) {}
+
+        /// Returns `false`.
+        pub fn is_transferred(&self) -> bool {
+            false
+        }
+
+        /// Never returns.
+        pub async fn wait_for_transfer(&self) {
+            std::future::pending().await
+        }
+
+        /// Stores a shard and a process ID.
+        pub fn set_participant(&self, shard: &Arc<str>, process: i32) {
+            *lock(&self.participant) = Some((shard.clone(), process));
+        }
+
+        /// Returns what [`Self::set_participant`] has stored.
+        pub fn participant(&self) -> Option<(Arc<str>, i32)> {
+            lock(&self.participant).clone()
+        }
+
+        /// Stores an error.
+        pub fn report_deadlock(&self, error: SqlError) {
+            *lock(&self.deadlock) = Some(error);
+        }
+
+        /// Takes the error that [`Self::report_deadlock`] has stored.
+        pub fn take_deadlock(&self) -> Option<SqlError> {
+            lock(&self.deadlock).take()
         }
     }
 }

@@ -9,10 +9,11 @@ use cairn_sql_binder::utility::FetchDirection;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_parser::plpgsql::Block;
 use cairn_sql_short::TriggerEvent;
-use cairn_sql_types::Datum;
+use cairn_sql_types::{Datum, SqlError};
 
 use crate::backend::Backend;
 use crate::client_ref::ClientRef;
+use crate::core::Core;
 use crate::core::activity::ActivitySnapshot;
 use crate::execute::statements::{Completed, ResultOptions};
 use crate::failure::Failure;
@@ -82,6 +83,24 @@ pub trait Dispatcher {
         args: &'a [Datum],
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<Datum, Failure>>;
+
+    /// Executes a function of replication slots as part of the calling statement.
+    #[doc(hidden)]
+    fn call_replication_function<'a>(
+        &self,
+        _: &'a mut Backend,
+        name: &'a str,
+        _: &'a [Datum],
+        _: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Datum, Failure>> {
+        Box::pin(std::future::ready(Err(SqlError::unsupported(format!("function {name}()")).into())))
+    }
+
+    /// Answers a request for this shard's change log.
+    #[doc(hidden)]
+    fn serve_changes<'a>(&self, _: &'a Core, _request: &'a str) -> BoxFuture<'a, Result<String, SqlError>> {
+        Box::pin(std::future::ready(Err(SqlError::unsupported("reading the change log of a shard"))))
+    }
 
     /// Runs the ON COMMIT actions, just before the commit.
     fn run_on_commit_actions<'a>(

@@ -3,6 +3,7 @@
 use std::io;
 
 use cairn_sql_catalog::CatalogError;
+use cairn_sql_types::error_cause::Cause;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::TxnError;
 
@@ -13,11 +14,19 @@ pub enum Failure {
     Sql(SqlError),
     /// The connection was lost.
     Io(io::Error),
+    /// The session must move to another core and process the message again. The message has had no effect.
+    Move,
+    /// A reader core cannot run the statement, which has had no effect. The primary core runs it again.
+    RetryOnPrimary,
 }
 
 impl From<SqlError> for Failure {
     fn from(error: SqlError) -> Self {
-        Failure::Sql(error)
+        match error.cause_data() {
+            Some(Cause::Move) => Failure::Move,
+            Some(Cause::RetryOnPrimary) => Failure::RetryOnPrimary,
+            _ => Failure::Sql(error),
+        }
     }
 }
 
@@ -26,6 +35,10 @@ impl From<Failure> for SqlError {
         match failure {
             Failure::Sql(error) => error,
             Failure::Io(error) => SqlError::new(SqlState::IO_ERROR, error.to_string()),
+            Failure::Move => SqlError::internal("the statement must run on another core").with_cause(Cause::Move),
+            Failure::RetryOnPrimary => {
+                SqlError::unsupported_message("statement cannot run on a reader core").with_cause(Cause::RetryOnPrimary)
+            }
         }
     }
 }
@@ -51,7 +64,9 @@ pub fn txn_error(error: TxnError) -> SqlError {
 
 /// Returns error 40001, for a transaction that had no effect and can be retried.
 pub fn serialization_failure(message: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::SERIALIZATION_FAILURE, message).hint("The transaction might succeed if retried.")
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+        .hint("The transaction might succeed if retried.")
+        .with_cause(Cause::Conflict)
 }
 
 /// Converts a catalog error.

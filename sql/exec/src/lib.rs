@@ -10,7 +10,7 @@
 //!   distributed      coordinator, rebalancer         implements Remote
 //!   commands         DDL, roles, COPY
 //!   plpgsql          interpreter, trigger driver
-//!   exec             this crate; calls upward only through Dispatcher, Remote and PluginHost
+//!   exec             this crate; calls upward only through Dispatcher, Remote, PluginHost and SubscriptionHost
 //! ```
 //!
 //! **Invariants**
@@ -40,12 +40,20 @@ pub mod execute;
 pub mod failure;
 pub mod functions;
 pub mod layers;
+#[doc(hidden)]
+pub mod lease;
+#[doc(hidden)]
+pub mod moved_rows;
 pub mod names;
 pub mod plan;
 pub mod plugins;
 pub mod quota;
 pub mod remote;
+#[doc(hidden)]
+pub mod schema_messages;
 pub mod settings;
+#[doc(hidden)]
+pub mod subscriptions;
 pub mod tag;
 pub mod time_travel;
 pub mod transaction;

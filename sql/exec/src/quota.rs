@@ -17,7 +17,6 @@ use cairn_sql_types::{SqlError, SqlState};
 use rustc_hash::FxHashMap;
 
 use crate::backend::Backend;
-use crate::core::Core;
 use crate::settings::number::Unit;
 use crate::settings::parse_duration_ms;
 use crate::transaction::state::{ActiveTransaction, Savepoint, TransactionState};
@@ -47,6 +46,11 @@ impl Quotas {
         Self { is_participant: true, ..Self::default() }
     }
 
+    /// Returns a session's memory quota, if there is a limit.
+    pub(crate) fn memory(&self, session: &Arc<SessionMemory>) -> Option<MemoryQuota> {
+        (self.memory_bytes > 0).then(|| MemoryQuota::new(session.clone(), self.memory_bytes))
+    }
+
     /// Decodes the checked value of a setting, if it is a quota.
     pub(crate) fn apply(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
         let bytes = || Unit::KILOBYTES.count(value).parse::<usize>().unwrap_or(0).saturating_mul(1024);
@@ -64,11 +68,16 @@ impl Quotas {
 
     /// Fails with 53300 if the role has its `CONNECTION LIMIT` of sessions, or else `cairn.role_connection_limit`. The
     /// setting does not apply to superusers, so that it cannot lock them out.
-    pub(crate) fn check_connections(&self, core: &Core, shared: &Shared, role: Oid) -> Result<(), SqlError> {
+    pub(crate) fn check_connections(
+        &self,
+        shared: &Shared,
+        role: Oid,
+        count: impl FnOnce() -> usize,
+    ) -> Result<(), SqlError> {
         let Some(entry) = shared.role_by_oid(role) else { return Ok(()) };
         let default = (self.connections > 0 && !entry.superuser).then_some(self.connections);
         match entry.sessions_max.map(|limit| limit as usize).or(default) {
-            Some(limit) if core.sessions.count_by_role(role) >= limit => {
+            Some(limit) if count() >= limit => {
                 let message = format!("too many connections for role \"{}\"", entry.name);
                 Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message))
             }
@@ -121,6 +130,9 @@ impl Backend {
     pub fn check_quotas(&self) -> Result<(), SqlError> {
         let Some(active) = open_transaction(self) else { return Ok(()) };
         let bytes = active.txn.memory_bytes()
+            + self.deferred_notice_bytes
+            + self.pending_notifications.memory_bytes()
+            + self.settings.memory_bytes()
             + self.transaction_locks.len() * ADVISORY_LOCK_BYTES
             + active.savepoints.len() * size_of::<Savepoint>();
         self.charge_memory(&mut active.memory.borrow_mut(), bytes)?;
@@ -163,12 +175,8 @@ pub(crate) fn limit_buffers(backend: &Backend, bytes_max: usize) -> usize {
 /// Returns the value of [`MEMORY_BUDGET`] for the session's participants, or `None` without a limit.
 pub fn participant_memory_budget(backend: &Backend) -> Option<String> {
     let limit = Some(backend.settings.decoded().quotas.memory_bytes).filter(|limit| *limit > 0)?;
-    // A reader core sends its settings only once. On the primary core each change costs a round trip, so the value is
-    // rounded.
-    let left = match backend.core.is_reader() {
-        true => limit,
-        false => backend.memory_quota().available().next_multiple_of(limit / 16).min(limit),
-    };
+    // The value is rounded, so that it rarely needs to be sent again. Zero would mean no limit.
+    let left = backend.memory_quota().available().next_multiple_of(limit / 16).clamp(1, limit);
     Some(left.div_ceil(1024).to_string())
 }
 

@@ -41,6 +41,17 @@ pub trait Remote {
     /// Returns whether the session with this process id has a snapshot that spans replica sets.
     fn has_exported_snapshot(&self, core: &Core, process: i32) -> bool;
 
+    /// Sends a request for its change log to a shard, and returns the reply.
+    #[doc(hidden)]
+    fn ask_for_changes<'a>(
+        &self,
+        _: &'a Rc<Core>,
+        _shard: &'a str,
+        _request: String,
+    ) -> BoxFuture<'a, Result<String, SqlError>> {
+        Box::pin(std::future::ready(Err(SqlError::unsupported("collecting the changes of shards"))))
+    }
+
     /// Returns the transaction of the rebalancer's running step.
     fn rebalancer_transaction(&self, core: &Core) -> Option<TxnId>;
 
@@ -71,7 +82,8 @@ pub trait Remote {
     /// Returns whether the running statement has finished its work on other replica sets.
     fn is_applied_remotely(&self, backend: &Backend) -> bool;
 
-    /// Returns whether the last statement suited the single-shard fast path, but that path cannot open now.
+    /// Returns `false`.
+    #[deprecated(note = "reader cores no longer run statements on shards")]
     fn is_fast_path_closed(&self, backend: &Backend) -> bool;
 
     /// Saves the state of the running statement before it calls a function that runs other statements.
@@ -143,6 +155,18 @@ pub trait Remote {
         params: &'a [Datum],
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<WriteResult, Failure>>;
+
+    /// Runs the query that locks the rows of an UPDATE or DELETE, if one statement on one shard can find them.
+    #[doc(hidden)]
+    fn lock_target_rows<'a>(
+        &self,
+        _: &'a mut Backend,
+        _query: &'a Prepared,
+        _params: &'a [Datum],
+        _deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Option<crate::execute::stages::Rows>, Failure>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
 
     /// Forwards a COPY that involves a single remote replica set. Returns `None` if the coordinator must run it.
     fn push_down_copy<'a>(

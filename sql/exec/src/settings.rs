@@ -2,8 +2,12 @@
 //! the transaction.
 
 pub mod assign;
+mod image;
 pub mod number;
 pub(crate) mod others;
+#[doc(hidden)]
+pub mod pinned;
+mod pooled;
 pub(crate) mod stamps;
 pub mod system;
 pub mod table;
@@ -11,6 +15,8 @@ pub mod table;
 mod tests;
 pub mod value;
 
+#[doc(hidden)]
+pub use self::stamps::{FORWARDED, FORWARDED_IF_SET};
 pub use self::table::Definition;
 pub use self::table::Kind;
 pub use self::table::definition;
@@ -60,8 +66,12 @@ pub struct Decoded {
     pub search_path: Vec<String>,
     /// `default_transaction_isolation`.
     pub isolation: IsolationLevel,
-    /// `default_transaction_read_only`.
+    /// Whether transactions are read-only by default, because of either of the next two.
     pub read_only: bool,
+    /// `default_transaction_read_only`.
+    prefers_read_only: bool,
+    /// `cairn.read_only`.
+    forbids_writes: bool,
     /// `lock_timeout` in milliseconds, 0: none.
     pub lock_timeout_ms: u64,
     /// Whether `session_replication_role` is `replica`, which disables foreign key checks and ordinary triggers.
@@ -96,6 +106,8 @@ pub struct Decoded {
     pub handover_position: u32,
     /// `cairn.witness`: the tables whose row changes are reported to the coordinator.
     pub captured_tables: Option<Arc<str>>,
+    /// `cairn.catalog_version`: the version with which the coordinator has routed the statement, or 0.
+    pub(crate) catalog_version: u64,
     /// `role`, or `None` for `none`.
     pub role: Option<String>,
     /// `session_authorization`, if it has been set.
@@ -109,29 +121,40 @@ pub struct Decoded {
 }
 
 /// One session's settings.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+#[serde(into = "image::SettingsImage", try_from = "image::SettingsImage")]
 pub struct Settings {
     /// Defaults from the server and the client, which override the built-in ones.
     defaults: FxHashMap<&'static str, String>,
+    /// The defaults of custom parameters. Their current values are always in `session`.
+    custom_defaults: FxHashMap<String, String>,
     /// The origin of each default that was not set by the server itself.
     sources: FxHashMap<&'static str, Source>,
     session: FxHashMap<String, String>,
     /// The database name that the client used.
     pub database: String,
+    /// Whether the client has asked for reports of the session's state.
+    is_pooled: bool,
     decoded: Decoded,
     /// The undo log. SET LOCAL is undone when the transaction ends, and SET when it aborts.
     undo: Vec<Undo>,
+    /// The size of the values that the session has set, and of the undo log.
+    bytes: usize,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 struct Undo {
     name: String,
     before: Option<String>,
     local: bool,
 }
 
+fn entry_bytes(name: &str, value: Option<&String>) -> usize {
+    value.map_or(0, |value| size_of::<Undo>() + name.len() + value.len())
+}
+
 /// A position in the undo log of settings.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct SettingsMark(usize);
 
 impl Settings {
@@ -139,11 +162,14 @@ impl Settings {
     pub fn new(server: &[(String, String)]) -> Result<Self, SqlError> {
         let mut settings = Self {
             defaults: FxHashMap::default(),
+            custom_defaults: FxHashMap::default(),
             sources: FxHashMap::default(),
             session: FxHashMap::default(),
             database: String::new(),
+            is_pooled: false,
             decoded: Decoded::initial(),
             undo: Vec::new(),
+            bytes: 0,
         };
         for (name, value) in server {
             match definition(name).filter(|definition| definition.context == "postmaster") {
@@ -166,8 +192,10 @@ impl Settings {
                 self.decoded.apply(definition.name, &value)?;
                 self.defaults.insert(definition.name, value);
             }
+            None if name == pooled::STARTUP_PARAMETER => self.is_pooled = value == "on",
             None => {
                 check_custom_name(name)?;
+                self.custom_defaults.insert(name.to_lowercase(), value.to_owned());
                 self.session.insert(name.to_lowercase(), value.to_owned());
             }
         }
@@ -219,12 +247,44 @@ impl Settings {
         }
     }
 
+    /// Returns the value of a setting by its exact name, or `None` if it has its built-in default.
+    #[doc(hidden)]
+    pub fn explicit_value(&self, name: &str) -> Option<&str> {
+        self.session.get(name).or_else(|| self.defaults.get(name)).map(String::as_str)
+    }
+
     /// Returns the custom parameters, such as `app.tenant`, sorted by name.
     pub fn custom(&self) -> Vec<(&str, &str)> {
         let custom = self.session.iter().filter(|(name, _)| name.contains('.') && definition(name).is_none());
         let mut custom: Vec<(&str, &str)> = custom.map(|(name, value)| (name.as_str(), value.as_str())).collect();
         custom.sort_unstable();
         custom
+    }
+
+    /// Returns a hash of the settings in [`FORWARDED`] and [`FORWARDED_IF_SET`].
+    #[doc(hidden)]
+    pub fn forwarded_stamp(&self) -> u64 {
+        self.decoded.stamps.forwarded()
+    }
+
+    /// Makes the last change permanent. If it was a reset, a custom parameter becomes undefined.
+    fn keep_last_change(&mut self, is_reset: bool) {
+        let Some(Undo { name, before, .. }) = self.undo.pop() else { return };
+        let removed =
+            if is_reset && !self.custom_defaults.contains_key(&name) { self.session.remove(&name) } else { None };
+        self.bytes =
+            self.bytes.saturating_sub(entry_bytes(&name, before.as_ref()) + entry_bytes(&name, removed.as_ref()));
+    }
+
+    /// Returns whether `cairn.restoring` is on.
+    #[doc(hidden)]
+    pub fn is_restoring(&self) -> bool {
+        self.explicit_value("cairn.restoring") == Some("on")
+    }
+
+    /// Returns the value of a parameter with a qualified name, if the session has set it. `name` must be in lower case.
+    pub(crate) fn custom_value(&self, name: &str) -> Option<&str> {
+        self.session.get(name).filter(|_| name.contains('.')).map(String::as_str)
     }
 
     fn value_of(&self, definition: &Definition) -> &str {
@@ -272,6 +332,7 @@ impl Settings {
         };
         let before = self.session.get(&key).cloned();
         self.store(&key, value)?;
+        self.bytes += entry_bytes(&key, before.as_ref());
         self.undo.push(Undo { name: key.clone(), before: before.clone(), local });
         let Some(definition) = definition.filter(|definition| definition.reported) else { return Ok(None) };
         let now = self.get(&key)?;
@@ -281,7 +342,17 @@ impl Settings {
 
     /// Returns the notice for a parameter that was just set, if it now asks for behaviour that Cairn does not have.
     pub(crate) fn no_effect_notice(&self, name: &str) -> Option<SqlError> {
-        let definition = others::with_notice(&name.to_ascii_lowercase())?;
+        let definition = definition(name)?;
+        if definition.name == "quote_all_identifiers" && self.value_of(definition) == "on" {
+            let message =
+                "parameter \"quote_all_identifiers\" has no effect in Cairn except on quote_ident() and format()";
+            return Some(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        }
+        let is_planner_switch = definition.name.starts_with("enable_")
+            || matches!(definition.name, "geqo" | "parallel_leader_participation");
+        if !is_planner_switch {
+            others::with_notice(definition.name)?;
+        }
         let is_of_vectors = definition.name.starts_with("hnsw.") || definition.name.starts_with("ivfflat.");
         let reason = if is_of_vectors { ": vector search is exact" } else { "" };
         let message = || format!("parameter \"{}\" has no effect in Cairn{reason}", definition.name);
@@ -294,7 +365,8 @@ impl Settings {
         match (definition(name), value) {
             (Some(definition), Some(value)) => self.check(definition, value),
             (Some(definition), None) => Ok(self.default_of(definition).to_owned()),
-            (None, value) => Ok(value.unwrap_or_default().to_owned()),
+            (None, Some(value)) => Ok(value.to_owned()),
+            (None, None) => Ok(self.custom_defaults.get(&name.to_lowercase()).cloned().unwrap_or_default()),
         }
     }
 
@@ -320,6 +392,11 @@ impl Settings {
         Ok(reports)
     }
 
+    #[inline]
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Returns the undo position, for a savepoint.
     pub fn mark(&self) -> SettingsMark {
         SettingsMark(self.undo.len())
@@ -340,6 +417,7 @@ impl Settings {
         let is_named = |undo: &Undo| undo.name.eq_ignore_ascii_case(name);
         while let Some(at) = self.undo.iter().rposition(is_named).filter(|at| *at >= mark.0 && self.undo[*at].local) {
             let undo = self.undo.remove(at);
+            self.bytes = self.bytes.saturating_sub(entry_bytes(&undo.name, undo.before.as_ref()));
             self.store(&undo.name, undo.before).expect("a value that was in force is valid");
         }
     }
@@ -349,6 +427,7 @@ impl Settings {
         // Names with a SET that persists, which overrides any earlier SET LOCAL.
         let mut persistent: Vec<String> = Vec::new();
         for undo in self.undo.split_off(mark.0.min(self.undo.len())).into_iter().rev() {
+            self.bytes = self.bytes.saturating_sub(entry_bytes(&undo.name, undo.before.as_ref()));
             if persistent.contains(&undo.name) {
                 continue;
             }
@@ -370,12 +449,14 @@ impl Settings {
         if let Some(effective) = effective {
             self.decoded.apply(key, &effective)?;
         }
-        match value {
+        let replaced = match value {
             Some(value) => self.session.insert(key.to_owned(), value),
             None if definition(key).is_some() => self.session.remove(key),
             // A custom parameter remains defined, as in PostgreSQL.
-            None => self.session.insert(key.to_owned(), String::new()),
+            None => self.session.insert(key.to_owned(), self.custom_defaults.get(key).cloned().unwrap_or_default()),
         };
+        self.bytes =
+            self.bytes.saturating_sub(entry_bytes(key, replaced.as_ref())) + entry_bytes(key, self.session.get(key));
         Ok(())
     }
 }
@@ -415,6 +496,11 @@ impl Decoded {
         if self.read_only { Access::ReadOnly } else { Access::ReadWrite }
     }
 
+    /// Returns the access mode of a transaction that asks for READ ONLY or READ WRITE.
+    pub(crate) fn granted_access(&self, read_only: bool) -> Access {
+        if read_only || self.forbids_writes { Access::ReadOnly } else { Access::ReadWrite }
+    }
+
     fn initial() -> Self {
         Self {
             eval: EvalSettings::default(),
@@ -423,6 +509,8 @@ impl Decoded {
             search_path: vec!["$user".to_owned(), "public".to_owned()],
             isolation: IsolationLevel::Serializable,
             read_only: false,
+            prefers_read_only: false,
+            forbids_writes: false,
             lock_timeout_ms: 0,
             replica: false,
             statement_timeout_ms: 0,
@@ -440,6 +528,7 @@ impl Decoded {
             is_stepwise: false,
             handover_position: 0,
             captured_tables: None,
+            catalog_version: 0,
             role: None,
             login: None,
             helpers: 2,
@@ -469,7 +558,14 @@ impl Decoded {
             "standard_conforming_strings" => self.plain_escapes = value == "off",
             "search_path" => self.search_path = names(value).unwrap_or_default(),
             "default_transaction_isolation" => self.isolation = parse_isolation(value)?,
-            "default_transaction_read_only" => self.read_only = value == "on",
+            "default_transaction_read_only" => {
+                self.prefers_read_only = value == "on";
+                self.read_only = self.prefers_read_only || self.forbids_writes;
+            }
+            "cairn.read_only" => {
+                self.forbids_writes = value == "on";
+                self.read_only = self.prefers_read_only || self.forbids_writes;
+            }
             "session_replication_role" => self.replica = value == "replica",
             "lock_timeout" => self.lock_timeout_ms = parse_duration_ms(value)?,
             "statement_timeout" => self.statement_timeout_ms = parse_duration_ms(value)?,
@@ -495,6 +591,7 @@ impl Decoded {
                 self.views = (newest.parse().unwrap_or(0), read.parse().unwrap_or(0));
             }
             "cairn.witness" => self.captured_tables = Some(value).filter(|value| !value.is_empty()).map(Arc::from),
+            "cairn.catalog_version" => self.catalog_version = value.parse().unwrap_or(0),
             "cairn.transaction_start" => {
                 self.eval.transaction_start = value.parse().unwrap_or(self.eval.transaction_start);
             }

@@ -171,56 +171,25 @@ fn with_subdirectories(mut pending: Vec<PathBuf>, pattern: &Path) -> Result<Vec<
 
 /// Returns whether a name matches a pattern with `*`, `?` and `[a-z]`. A leading dot must be matched literally.
 fn matches(pattern: &str, name: &str) -> bool {
-    let (pattern, name): (Vec<char>, Vec<char>) = (pattern.chars().collect(), name.chars().collect());
-    if name.first() == Some(&'.') && pattern.first() != Some(&'.') {
-        return false;
-    }
-    let (mut at, mut place) = (0, 0);
-    // The position of the last `*`, and the position in the name up to which it has matched.
-    let mut star: Option<(usize, usize)> = None;
-    while place < name.len() {
-        let taken = match pattern.get(at) {
-            Some('*') => {
-                star = Some((at, place));
-                at += 1;
-                continue;
-            }
-            Some('?') => Some(1),
-            Some('[') => class(&pattern[at..], name[place]),
-            Some(one) if *one == name[place] => Some(1),
-            _ => None,
-        };
-        match (taken, star) {
-            (Some(taken), _) => (at, place) = (at + taken, place + 1),
-            (None, Some((begun, took))) => {
-                star = Some((begun, took + 1));
-                (at, place) = (begun + 1, took + 1);
-            }
-            (None, None) => return false,
+    // Unlike a shell, the library lacks `[^a]`, and refuses an unclosed bracket and `**` within a name.
+    let (mut translated, mut rest) = (String::new(), pattern);
+    while let Some(first) = rest.chars().next() {
+        let mut length = first.len_utf8();
+        match first {
+            '*' if translated.ends_with('*') => {}
+            '[' => match rest.match_indices(']').find(|(end, _)| !matches!(&rest[1..*end], "" | "!" | "^")) {
+                Some((end, _)) => {
+                    length = end + 1;
+                    translated += &rest[..length].replacen("[^", "[!", usize::from(rest.starts_with("[^")));
+                }
+                None => translated += "[[]",
+            },
+            _ => translated.push(first),
         }
+        rest = &rest[length..];
     }
-    pattern[at..].iter().all(|rest| *rest == '*')
-}
-
-/// Returns the length of the class `[a-z]` or `[!a-z]` at the start of `pattern` if it matches `one`. An unclosed
-/// bracket is literal.
-fn class(pattern: &[char], one: char) -> Option<usize> {
-    let Some(end) = pattern.iter().skip(2).position(|end| *end == ']').map(|end| end + 2) else {
-        return (one == '[').then_some(1);
-    };
-    let inside = &pattern[1..end];
-    let negated = matches!(inside.first(), Some('!' | '^'));
-    let mut inside = if negated { &inside[1..] } else { inside };
-    let mut found = false;
-    while let Some(first) = inside.first() {
-        let (low, high, length) = match inside {
-            [low, '-', high, ..] => (*low, *high, 3),
-            _ => (*first, *first, 1),
-        };
-        found |= (low..=high).contains(&one);
-        inside = &inside[length..];
-    }
-    (found != negated).then_some(end + 1)
+    (pattern.starts_with('.') || !name.starts_with('.'))
+        && glob::Pattern::new(&translated).is_ok_and(|pattern| pattern.matches(name))
 }
 
 #[cfg(test)]
@@ -238,6 +207,8 @@ mod tests {
             ("*a*b", "xxaxxbxb", true),
             ("[a-c]1", "b1", true),
             ("[!a-c]1", "b1", false),
+            ("[^a-c]1", "d1", true),
+            ("a**[", "abc[", true),
             ("[", "[", true),
             ("", "a", false),
         ] {

@@ -38,6 +38,8 @@ pub mod plpgsql;
 pub mod plugin;
 pub mod position;
 pub mod stack;
+#[doc(hidden)]
+pub mod subscription;
 pub mod utility;
 
 use std::borrow::Cow;

@@ -8,6 +8,7 @@ use cairn_sql_types::{SqlError, SqlState};
 
 use crate::plpgsql::Block;
 use crate::plugin::PluginCommand;
+use crate::subscription::SubscriptionCommand;
 
 /// A utility statement that contains no expression and no name for the binder to resolve.
 #[derive(Clone, Debug)]
@@ -88,6 +89,8 @@ pub enum PlainUtility {
     Backup(Option<String>),
     /// CREATE, ALTER and DROP PLUGIN
     Plugin(Arc<PluginCommand>),
+    /// CREATE, ALTER and DROP SUBSCRIPTION
+    Subscription(Arc<SubscriptionCommand>),
 }
 
 /// The output format of EXPLAIN.

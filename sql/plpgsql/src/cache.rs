@@ -43,6 +43,8 @@ pub(crate) struct Routines {
     pub(crate) until_check: Cell<u32>,
     /// The number of cursor names that have been generated.
     pub(crate) unnamed_cursors: Cell<u64>,
+    /// The addresses of the values that running calls have charged to the role.
+    pub(crate) charged_values: RefCell<rustc_hash::FxHashSet<usize>>,
 }
 
 /// A call that waits for a SQL statement.

@@ -109,6 +109,7 @@ pub(crate) async fn call_routine(
     may_commit: bool,
     deadline: Option<Instant>,
 ) -> Result<Datum, Failure> {
+    let _deadline = backend.share_deadline(deadline);
     if routine.strict && args.iter().any(Datum::is_null) {
         return Ok(Datum::Null);
     }
@@ -117,10 +118,12 @@ pub(crate) async fn call_routine(
     let result = match routine.language {
         Language::Sql => Box::pin(run_sql_body(backend, routine, args)).await,
         Language::Plpgsql => Box::pin(run_plpgsql(backend, routine, args, may_commit, deadline)).await,
-        Language::Wasm | Language::Plugin => match backend.core.plugins() {
-            Ok(plugins) => plugins.call(backend, routine, args, deadline).await.map_err(Failure::from),
-            Err(error) => Err(error.into()),
-        },
+        Language::Wasm | Language::Plugin => {
+            match backend.require_catalog_shard().and_then(|()| backend.core.plugins()) {
+                Ok(plugins) => plugins.call(backend, routine, args, deadline).await.map_err(Failure::from),
+                Err(error) => Err(error.into()),
+            }
+        }
     };
     call.leave(backend, routine);
     result

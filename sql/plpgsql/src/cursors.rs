@@ -46,6 +46,7 @@ impl Driver<'_> {
         scroll: Option<bool>,
         hold: bool,
     ) -> Result<(), Failure> {
+        backend.require_catalog_shard()?;
         self.check_cursor_variable(variable)?;
         let name = match &self.machine.values[variable] {
             Datum::Text(name) if backend.dispatcher.has_cursor(backend, name) => {
@@ -57,14 +58,14 @@ impl Driver<'_> {
             _ => self.unused_cursor_name(backend),
         };
         let prepared = ready.prepared.clone();
-        if prepared.query().is_some() && !prepared.calls_on_core() && !hold {
+        if prepared.query().is_some_and(|query| query.with.iter().all(|item| item.write.is_none())) && !hold {
             let option = scroll.map_or("", |scroll| if scroll { " SCROLL" } else { " NO SCROLL" });
             let text = format!("DECLARE {}{option} CURSOR FOR {}", quote_ident(&name), prepared.text);
             let prepared = pool_bind::prepare_async(backend, &text, &params_of(&prepared)).await.map_err(strip)?;
-            self.execute(backend, Ready { prepared, shape: None, ..ready }, 0).await?;
+            self.execute(backend, Ready { prepared, shape: None, ..ready }, 0, None).await?;
         } else {
             // DECLARE cannot suspend such a statement, so it runs to its end now.
-            self.execute(backend, ready, usize::MAX).await?;
+            self.execute(backend, ready, usize::MAX, None).await?;
             let columns = self.frame.result.columns.as_deref().or(prepared.columns());
             let columns = columns.ok_or_else(|| no_rows_error(&prepared))?.into();
             let (rows, scroll) = (std::mem::take(&mut self.frame.result.rows), scroll != Some(false));

@@ -3,16 +3,18 @@
 use std::io;
 
 use cairn_sql_binder::tree::OutputColumn;
-use cairn_sql_eval::routine::RAISE_ROUTINE;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, CopyInput, Format, Formats, Severity};
 use cairn_sql_exec::execute::statements::{self, Completed};
+use cairn_sql_exec::execute::suspended::PendingRows;
 use cairn_sql_exec::settings::assign;
 use cairn_sql_exec::settings::table::definition;
 use cairn_sql_exec::tag::Tag;
 use cairn_sql_short::RowView;
+use cairn_sql_types::error_cause::Cause;
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_sql_types::memory_quota::MemoryCharge;
+use cairn_sql_types::{Datum, SqlError, SqlState, footprint};
 
 /// The result of the last nested statement, and the buffered messages for the client.
 #[derive(Default)]
@@ -20,6 +22,8 @@ pub(crate) struct Frame {
     pub(crate) notices: Vec<(Severity, SqlError)>,
     pub(crate) settings: Vec<(String, String)>,
     pub(crate) result: StatementResult,
+    /// The bytes of the rows and notices received since [`Self::take_new_bytes`].
+    new_bytes: usize,
 }
 
 /// The result of a statement.
@@ -32,6 +36,11 @@ pub(crate) struct StatementResult {
     pub(crate) count: usize,
     /// The maximum number of rows to store.
     pub(crate) rows_max: usize,
+    /// The rows of a loop's query, if it computes them on demand.
+    pub(crate) pending: Option<PendingRows>,
+    /// The estimated memory of the stored rows.
+    bytes: usize,
+    memory: MemoryCharge,
 }
 
 /// Moves a function's notices and parameter changes to the session, which sends them later.
@@ -51,6 +60,12 @@ impl Frame {
         for (name, value) in self.settings.drain(..) {
             client.parameter_status(&name, &value);
         }
+    }
+
+    /// Returns the bytes received since the last call, for which the caller accounts from now on.
+    pub(crate) fn take_new_bytes(&mut self) -> usize {
+        (self.result.bytes, self.result.memory) = (0, MemoryCharge::default());
+        std::mem::take(&mut self.new_bytes)
     }
 
     /// Returns the number of rows that the last statement returned or changed.
@@ -82,6 +97,7 @@ impl Frame {
             _ => Severity::Notice,
         };
         if severity >= minimum || severity == Severity::Info {
+            self.new_bytes += footprint::of_notice(&notice);
             self.notices.push((severity, notice));
         }
     }
@@ -89,7 +105,7 @@ impl Frame {
     /// Sends a WARNING if an EXCEPTION handler is about to catch an error for a feature that Cairn lacks. PostgreSQL
     /// would have run the statement, so the handler's result may differ from PostgreSQL's.
     pub(crate) fn warn_of_missing_feature(&mut self, error: &SqlError) {
-        if is_missing_feature(error) {
+        if matches!(error.cause_data(), Some(Cause::MissingFeature)) {
             let message = format!("exception handler caught a missing feature: {}", error.fields().message);
             let warning = SqlError::new(SqlState::WARNING, message)
                 .detail("PostgreSQL may run the statement without an error and return a different result.");
@@ -98,31 +114,33 @@ impl Frame {
     }
 }
 
-/// Returns whether this is 0A000 for a feature that only Cairn lacks. It tests the message, because the error may come
-/// from a shard.
-fn is_missing_feature(error: &SqlError) -> bool {
-    /// Parts of the messages with which PostgreSQL refuses the same statements.
-    const IN_POSTGRESQL: [&str; 3] = ["on system columns is", "multidimensional arrays is", "COPY (SELECT INTO) is"];
-    let fields = error.fields();
-    let message = fields.message.as_str();
-    let is_refusal = message.ends_with(" is not supported") && !IN_POSTGRESQL.iter().any(|part| message.contains(part));
-    let is_missing_extension = message.starts_with("extension ") && message.ends_with(" is not available");
-    fields.state == SqlState::FEATURE_NOT_SUPPORTED
-        && fields.routine != Some(RAISE_ROUTINE)
-        && (is_refusal || is_missing_extension)
-}
-
 impl Client for Frame {
     fn row_description(&mut self, columns: &[OutputColumn], _: &Formats) {
         self.result.columns = Some(columns.to_vec());
     }
 
-    fn row(&mut self, _: &EvalContext<'_>, _: &[OutputColumn], _: &Formats, row: &RowView<'_>) -> Result<(), SqlError> {
+    fn row(
+        &mut self,
+        context: &EvalContext<'_>,
+        _: &[OutputColumn],
+        _: &Formats,
+        row: &RowView<'_>,
+    ) -> Result<(), SqlError> {
         // Evaluate the values even if the row is discarded, because evaluation can fail.
         let values = row.to_datums()?;
+        // The row may become a record variable, and then a field of the next row.
+        footprint::check_nesting(&values)?;
         let result = &mut self.result;
         result.count += 1;
         if result.rows.len() < result.rows_max {
+            let bytes = size_of::<Vec<Datum>>() + footprint::of_all(&values);
+            self.new_bytes += bytes;
+            result.bytes += bytes;
+            if !result.memory.matches(result.bytes)
+                && let Some(quota) = context.host.limits().memory
+            {
+                result.memory.resize(&quota, result.bytes)?;
+            }
             result.rows.push(values);
         }
         Ok(())
@@ -135,6 +153,7 @@ impl Client for Frame {
     fn portal_suspended(&mut self) {}
 
     fn notice(&mut self, severity: Severity, notice: &SqlError) {
+        self.new_bytes += footprint::of_notice(notice);
         self.notices.push((severity, notice.clone()));
     }
 
@@ -157,6 +176,9 @@ impl Client for Frame {
     fn rewind(&mut self, mark: usize) {
         self.result.count = mark;
         self.result.rows.truncate(mark);
+        if mark == 0 {
+            self.result.bytes = 0;
+        }
     }
 
     async fn relieve(&mut self) -> io::Result<()> {

@@ -12,13 +12,16 @@ use cairn_sql_exec::client::Client;
 use cairn_sql_exec::execute::offload;
 use cairn_sql_exec::execute::statements::Completed;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::quota;
 use cairn_sql_exec::transaction::{control, in_doubt, savepoint};
-use cairn_sql_parser::plpgsql::Block;
+use cairn_sql_parser::plpgsql::{Block, Direction};
 use cairn_sql_parser::stack::StackGuard;
-use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_sql_types::{Datum, SqlError, SqlState, footprint, guard};
 
 use crate::cache::{self, Body, Routines};
 use crate::frame::{self, Frame};
+use crate::memory::CallMemory;
+use crate::query_loops::QueryLoop;
 use crate::statements::CachedStatement;
 
 /// The time after which a body yields the core.
@@ -26,6 +29,9 @@ const TIME_SLICE: Duration = Duration::from_millis(1);
 
 /// The number of instructions between two readings of the clock.
 const CHECK_INTERVAL: u32 = 48;
+
+/// Under a memory quota, a time slice ends once it has allocated this much.
+const SLICE_BYTES_MAX: usize = 1 << 20;
 
 /// The maximum nesting depth of calls and triggers. It bounds their heap memory; the stack is checked separately.
 const DEPTH_MAX: usize = 2000;
@@ -42,8 +48,11 @@ pub(crate) struct Driver<'a> {
     pub(crate) may_commit: bool,
     /// The cursors of FOR loops that survive the transaction, each with the handler depth at which it was opened.
     pub(crate) held_cursors: Vec<(Arc<str>, usize)>,
+    /// The running loops over queries, innermost last.
+    pub(crate) loops: Vec<QueryLoop>,
     /// The number of savepoints that the callers have.
     outer_savepoints: usize,
+    memory: CallMemory,
 }
 
 /// Executes DO. `may_commit` allows COMMIT and ROLLBACK, and requires that no transaction block is open.
@@ -113,12 +122,15 @@ impl<'a> Driver<'a> {
             routines: cache::routines(backend).clone(),
             may_commit: false,
             held_cursors: Vec::new(),
+            loops: Vec::new(),
+            memory: CallMemory::new(cache::routines(backend).clone()),
             outer_savepoints: backend.state.active_ref().map_or(0, |active| active.savepoints.len()),
         }
     }
 
     /// Runs the body to its end. The result remains in the machine.
     pub(crate) async fn run(&mut self, backend: &mut Backend) -> Result<(), Failure> {
+        let _deadline = backend.share_deadline(self.deadline);
         if self.routines.callers.borrow().len() >= DEPTH_MAX || StackGuard::new().check().is_err() {
             let error = SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded");
             return Err(error.hint("Check the functions and triggers for infinite recursion.").into());
@@ -129,7 +141,7 @@ impl<'a> Driver<'a> {
                 Ok(request) => self.serve(backend, request).await,
                 Err(error) => Err(error.into()),
             };
-            match served {
+            match served.and(self.check_memory(backend)) {
                 Ok(()) => {}
                 Err(Failure::Sql(error)) => Box::pin(self.recover(backend, error)).await?,
                 Err(failure) => return Err(failure),
@@ -137,11 +149,27 @@ impl<'a> Driver<'a> {
         }
     }
 
+    /// Fails with 53200 if the call holds more memory than its role has left.
+    fn check_memory(&mut self, backend: &Backend) -> Result<(), Failure> {
+        if !quota::has_memory_limit(backend) {
+            return Ok(());
+        }
+        let updated = self.memory.update(backend, &self.machine, self.frame);
+        if updated.is_err() && self.memory.is_far_above_limit(backend) {
+            self.machine.discard_handlers();
+        }
+        Ok(updated?)
+    }
+
     /// Executes instructions until the machine has a request or the time slice ends.
     fn resume(&mut self, backend: &Backend) -> Result<Request<'a>, SqlError> {
         let (bound, routines) = (self.body.bound(backend), &*self.routines);
         let mut until_check = routines.until_check.get();
+        let heap = quota::has_memory_limit(backend).then(guard::HeapMark::now);
         let should_pause = || {
+            if heap.is_some_and(|heap| heap.growth() > SLICE_BYTES_MAX) {
+                return true;
+            }
             if until_check > 0 {
                 until_check -= 1;
                 return false;
@@ -151,10 +179,15 @@ impl<'a> Driver<'a> {
         };
         let request = backend.with_fold_context(|context| self.machine.run(&bound.assignments, context, should_pause));
         routines.until_check.set(until_check);
+        self.memory.note(heap.map_or(0, guard::HeapMark::growth));
         request
     }
 
     async fn serve(&mut self, backend: &mut Backend, request: Request<'a>) -> Result<(), Failure> {
+        // A statement may recurse, and so never return to the check that follows it.
+        if matches!(request, Request::Query(_) | Request::Command(_)) {
+            self.check_memory(backend)?;
+        }
         match request {
             Request::Done => {}
             Request::Pause => {
@@ -175,6 +208,15 @@ impl<'a> Driver<'a> {
     async fn run_command(&mut self, backend: &mut Backend, command: &Command) -> Result<(), Failure> {
         match command {
             Command::Run(query, destination) => self.run_query(backend, query, destination).await?,
+            Command::Fetch { cursor, direction: Direction::Relative, row: Some(row), found, .. }
+                if self.is_loop(*cursor) =>
+            {
+                self.machine.values[*found] = Datum::Bool(self.store_nulls_if_empty(*row));
+            }
+            Command::Fetch { cursor, found, .. } if self.is_loop(*cursor) => {
+                self.machine.values[*found] = Datum::Bool(self.next_batch(backend).await?);
+            }
+            Command::Close(cursor) if self.is_loop(*cursor) => drop(self.loops.pop()),
             Command::Fetch { cursor, direction, count, row, found } => {
                 let direction = self.fetch_direction(*direction, *count)?;
                 let has_row = self.fetch(backend, *cursor, direction, *row).await?;
@@ -182,6 +224,7 @@ impl<'a> Driver<'a> {
             }
             Command::Close(cursor) => self.close_cursor(backend, *cursor)?,
             Command::EndTransaction { commit, chain } => {
+                Box::pin(self.complete_loops(backend)).await?;
                 Box::pin(self.end_transaction(backend, *commit, *chain)).await?
             }
             Command::CallStack(into) => {
@@ -228,6 +271,7 @@ impl<'a> Driver<'a> {
         let (shared, values) = (assignment.clone(), self.machine.values.clone());
         let value =
             offload::run_on_pool(backend, self.deadline, move |context| shared.evaluate(context, &values)).await??;
+        self.memory.note(footprint::of(&value));
         self.machine.complete(&assignment, value)
     }
 
@@ -252,6 +296,7 @@ impl<'a> Driver<'a> {
             machine.catch(error, context).map(|error| frame.warn_of_missing_feature(error))
         });
         let depth = self.machine.handler_depth();
+        self.loops.retain(|open| caught.is_ok() && open.handler_depth <= depth);
         for (name, _) in self.held_cursors.extract_if(.., |(_, opened)| caught.is_err() || *opened > depth) {
             // The body may have closed it with a SQL statement.
             let _ = backend.dispatcher.close_cursor(backend, &name);
@@ -278,6 +323,8 @@ impl<'a> Driver<'a> {
 
     /// Executes COMMIT or ROLLBACK, and begins the next transaction.
     async fn end_transaction(&mut self, backend: &mut Backend, commit: bool, chain: bool) -> Result<(), SqlError> {
+        // After this, a coordinator could no longer roll the call back to hand it over.
+        backend.require_catalog_shard()?;
         let refuse = |message: &str| Err(SqlError::new(SqlState::of(b"2D000"), message));
         match (self.may_commit, self.machine.handler_depth(), commit) {
             (false, ..) => return refuse("invalid transaction termination"),

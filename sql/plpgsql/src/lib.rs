@@ -20,9 +20,9 @@
 //! - A body yields the core about every millisecond, and then honors cancellation and the statement's deadline.
 //! - Calls and triggers that nest too deeply fail with 54001.
 //!
-//! **Reading order:** `call`, `interpreter`, `cache`, `statements`, `cursors`, `sql`, `frame`, `trigger_call`,
-//! `triggers`, `remote_writes`. `sql_body` and `aggregate` run SQL-language routines and user-defined aggregates.
-//! `spi` runs the statements of plugins and background tasks.
+//! **Reading order:** `call`, `interpreter`, `cache`, `statements`, `cursors`, `query_loops`, `sql`, `frame`,
+//! `trigger_call`, `triggers`, `remote_writes`. `sql_body` and `aggregate` run SQL-language routines and user-defined
+//! aggregates. `spi` runs the statements of plugins and background tasks.
 
 mod aggregate;
 pub mod cache;
@@ -30,6 +30,8 @@ pub mod call;
 mod cursors;
 mod frame;
 pub mod interpreter;
+mod memory;
+mod query_loops;
 mod redundant_updates;
 pub mod remote_writes;
 pub mod spi;

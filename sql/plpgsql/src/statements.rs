@@ -8,6 +8,7 @@ use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::{ProcedureCall, Utility};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::command_name::command_name;
+use cairn_sql_exec::execute::on_demand::Demand;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::{pool_bind, prepare};
@@ -16,11 +17,14 @@ use cairn_sql_parser::parse;
 use cairn_sql_parser::position::strip;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::large::is_offloaded;
-use cairn_sql_types::{Array, Datum, SqlError, SqlState, Type, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use crate::cache::{self, Caller};
 use crate::interpreter::Driver;
 use crate::sql::{self, Nested};
+
+/// EXECUTE parses and binds a longer text on the worker pool, under the role's limits.
+const INLINE_TEXT_BYTES_MAX: usize = 128 << 10;
 
 /// A static statement with its plan.
 pub(crate) struct CachedStatement {
@@ -128,12 +132,19 @@ impl Driver<'_> {
         let types: Vec<TypeId> = using.iter().map(|arg| self.machine.shapes.get(*arg).ty.id).collect();
         let params: Vec<Datum> = using.iter().map(|arg| self.machine.values[*arg].clone()).collect();
         let mut last = None;
-        for statement in &parse(&text).map_err(strip)? {
+        let statements = match text.len() > INLINE_TEXT_BYTES_MAX {
+            true => Box::pin(pool_bind::parse_on_pool(backend, &text)).await,
+            false => parse(&text),
+        };
+        for statement in &statements.map_err(strip)? {
             if let Some(earlier) = last.take() {
-                self.execute(backend, earlier, 0).await?;
+                self.execute(backend, earlier, 0, None).await?;
                 backend.yield_and_check(self.deadline).await?;
             }
             let prepared = match types.is_empty() {
+                _ if statement.text().len() > INLINE_TEXT_BYTES_MAX => {
+                    Box::pin(pool_bind::prepare_on_pool(backend, statement.text(), &types)).await
+                }
                 true => pool_bind::bind_simple_async(backend, statement).await,
                 false => pool_bind::prepare_async(backend, statement.text(), &types).await,
             };
@@ -152,6 +163,7 @@ impl Driver<'_> {
         backend: &mut Backend,
         ready: Ready,
         rows_max: usize,
+        demand: Option<Demand>,
     ) -> Result<Option<Arc<Shape>>, Failure> {
         let Ready { prepared, params, dynamic_text, shape } = ready;
         let is_dynamic = dynamic_text.is_some();
@@ -161,6 +173,9 @@ impl Driver<'_> {
             && self.machine.handler_depth() == 0
             && !is_dynamic
             && matches!(prepared.statement(), Some(Statement::Utility(utility)) if runs_body(utility));
+        if alone {
+            Box::pin(self.complete_loops(backend)).await?;
+        }
         let checked = self.check_allowed(&prepared, is_dynamic);
         self.routines.callers.borrow_mut().push(caller);
         control::leave_implicit_block(backend, alone);
@@ -168,7 +183,7 @@ impl Driver<'_> {
             Ok(()) => {
                 sql::run_nested(
                     backend,
-                    Nested { prepared: &prepared, params: &params, rows_max, counts_all: is_dynamic, alone },
+                    Nested { prepared: &prepared, params: &params, rows_max, counts_all: is_dynamic, demand, alone },
                     self.frame,
                 )
                 .await
@@ -228,7 +243,7 @@ impl Driver<'_> {
         let (assignment, query) = (self.assignment(backend, number)?, self.body.bound(backend).queries[number].clone());
         let query = query.ok_or_else(|| SqlError::internal("expression has no query"))?;
         self.define_savepoints(backend)?;
-        let shape = self.execute(backend, self.ready(&query), 2).await?;
+        let shape = self.execute(backend, self.ready(&query), 2, None).await?;
         // Concurrent DDL has changed the result type, which the assignment's cast does not expect.
         if shape.is_none_or(|shape| shape.field_types != query.shape.field_types) {
             let message = "could not serialize access due to a concurrent schema change";
@@ -261,7 +276,7 @@ impl Driver<'_> {
             Destination::Arguments(variable, is_variable) => {
                 let prepared = ready.prepared.clone();
                 let call = check_call(&prepared, is_variable)?;
-                self.execute(backend, ready, 1).await?;
+                self.execute(backend, ready, 1, None).await?;
                 let row = self.frame.result.rows.pop().unwrap_or_default();
                 self.store_arguments(*variable, call, is_variable.len(), row);
                 return Ok(());
@@ -274,7 +289,13 @@ impl Driver<'_> {
         let is_write =
             matches!(prepared.statement(), Some(Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)));
         let is_dml = !matches!(prepared.statement(), None | Some(Statement::Ddl(_) | Statement::Utility(_)));
-        let shape = self.execute(backend, ready, rows_max).await?;
+        let demand = match destination {
+            // As in PostgreSQL, EXECUTE ... INTO runs its query to the end.
+            Destination::Row(_, strict) if is_static => Some(Demand::AtMost(1 + usize::from(*strict))),
+            Destination::Rows(_) => Some(Demand::Batch(self.batch_rows(true))),
+            _ => None,
+        };
+        let shape = self.execute(backend, ready, rows_max, demand).await?;
         let (rows, mut count) = (std::mem::take(&mut self.frame.result.rows), self.frame.result.count);
         if is_static && is_dml && !matches!(destination, Destination::Rows(_))
             || matches!(destination, Destination::Result)
@@ -303,9 +324,7 @@ impl Driver<'_> {
             }
             (Destination::Rows(_) | Destination::Result, None) => return Err(no_rows_error(&prepared).into()),
             (Destination::Rows(array), Some(shape)) => {
-                let rows = rows.into_iter().map(|row| Datum::record(shape.field_types.clone(), row)).collect();
-                let rows = Datum::Array(Arc::new(Array::from_elements(TypeId::RECORD, rows)));
-                self.machine.store(*array, rows, &shape.array());
+                self.open_loop(*array, rows, shape);
                 return Ok(());
             }
             (Destination::Result, Some(shape)) => {

@@ -104,7 +104,8 @@ impl CompiledTrigger {
         let body = match known {
             Some(body) => body,
             None => {
-                let block = Block { steps: vec![Step::Return(Some(text.clone()))], ..Block::default() };
+                let text = cairn_sql_binder::with_builtins_qualified(text)?;
+                let block = Block { steps: vec![Step::Return(Some(text))], ..Block::default() };
                 let signature = Signature { result: TypeId::BOOL, ..Signature::inline("").with_trigger_variables() };
                 let body = Box::pin(Body::new(backend, &block, signature, false, deadline)).await?;
                 self.condition.borrow_mut().insert(body).clone()

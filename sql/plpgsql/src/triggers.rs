@@ -1,9 +1,12 @@
 //! The firing of one event's triggers. The executor decides when an event happens; this module tests the WHEN conditions,
 //! defers constraint triggers and calls the functions in the order of the triggers' names.
 
+use std::rc::Rc;
 use std::time::Instant;
 
+use cairn_sql_exec::auth::role_switch::RoleSwitch;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::activity::SessionActivity;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::transaction::{control, deferred_triggers};
 use cairn_sql_short::TriggerEvent;
@@ -11,6 +14,25 @@ use cairn_sql_types::Datum;
 
 use crate::frame::{self, Frame};
 use crate::trigger_call::CompiledTrigger;
+
+/// Adds one to `pg_trigger_depth()` while it exists. In PostgreSQL a referential action is itself a trigger, within which
+/// BEFORE triggers and WHEN conditions run.
+struct ActionDepth(Rc<SessionActivity>);
+
+impl ActionDepth {
+    fn enter(backend: &Backend, event: &TriggerEvent) -> Option<Self> {
+        event.is_action.then(|| {
+            backend.activity.trigger_depth.set(backend.activity.trigger_depth.get() + 1);
+            Self(backend.activity.clone())
+        })
+    }
+}
+
+impl Drop for ActionDepth {
+    fn drop(&mut self) {
+        self.0.trigger_depth.set(self.0.trigger_depth.get() - 1);
+    }
+}
 
 /// Fires the triggers of an event. Returns the row that BEFORE ROW or INSTEAD OF triggers returned, which is empty for a
 /// deletion, or `None` if they skip it.
@@ -51,10 +73,17 @@ async fn call_triggers(
     deadline: Option<Instant>,
     frame: &mut Frame,
 ) -> Result<Option<Vec<Datum>>, Failure> {
+    let _owner = RoleSwitch::for_triggers(backend, &event);
     let triggers: Vec<_> = event.triggers(backend.settings.decoded().replica).cloned().collect();
     for trigger in &triggers {
+        if trigger.constraint.is_some() {
+            // A deferred trigger fires during the commit, which cannot be handed over.
+            backend.require_catalog_shard()?;
+        }
         let compiled = CompiledTrigger::get(backend, trigger, &event.table)?;
+        let depth = ActionDepth::enter(backend, &event);
         let holds = event.selected.is_some() || compiled.holds(backend, &event, deadline, frame).await?;
+        let _depth = depth.filter(|_| event.before);
         if !holds || deferred_triggers::defer_trigger(backend, &event, trigger) {
             continue;
         }
@@ -70,11 +99,14 @@ async fn call_triggers(
 /// Returns the OIDs of the event's triggers whose WHEN conditions hold.
 pub async fn select_triggers(
     backend: &mut Backend,
-    event: TriggerEvent,
+    mut event: TriggerEvent,
     deadline: Option<Instant>,
 ) -> Result<Vec<u32>, Failure> {
+    event.is_action |= backend.remote_routines.postponed.is_some();
     let (mut frame, implicit) = (Frame::default(), control::enter_implicit_block(backend));
     let result = async {
+        let _owner = event.is_action.then(|| RoleSwitch::for_action(backend, &event.table));
+        let _depth = ActionDepth::enter(backend, &event);
         let mut selected = Vec::new();
         for trigger in event.triggers(backend.settings.decoded().replica) {
             if CompiledTrigger::get(backend, trigger, &event.table)?

@@ -1,5 +1,6 @@
 //! Encoding of backend messages. Each function appends one message to the connection's output buffer.
 
+use cairn_sql_types::error_cause::{CAUSE_FIELD, Cause};
 use cairn_sql_types::io::int::print;
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -27,7 +28,7 @@ pub fn message(out: &mut Vec<u8>, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
 
 /// Appends a NUL-terminated string. Embedded NUL bytes are dropped, because they would end it early.
 pub fn text(out: &mut Vec<u8>, text: &str) {
-    out.extend(text.bytes().filter(|byte| *byte != 0));
+    text.split('\0').for_each(|part| out.extend_from_slice(part.as_bytes()));
     out.push(0);
 }
 
@@ -188,16 +189,22 @@ pub fn copy_data(out: &mut Vec<u8>, data: &[u8]) {
 
 /// ErrorResponse
 pub fn error(out: &mut Vec<u8>, error: &SqlError) {
+    error_with_cause(out, error, None);
+}
+
+/// ErrorResponse, with a further field for a coordinator.
+#[doc(hidden)]
+pub fn error_with_cause(out: &mut Vec<u8>, error: &SqlError, cause: Option<&Cause>) {
     let severity = if error.fields().fatal { "FATAL" } else { "ERROR" };
-    report(out, b'E', severity, error);
+    report(out, b'E', severity, error, cause.and_then(Cause::encode));
 }
 
 /// NoticeResponse; `severity` is NOTICE, WARNING, INFO...
 pub fn notice(out: &mut Vec<u8>, severity: &str, notice: &SqlError) {
-    report(out, b'N', severity, notice);
+    report(out, b'N', severity, notice, None);
 }
 
-fn report(out: &mut Vec<u8>, kind: u8, severity: &str, error: &SqlError) {
+fn report(out: &mut Vec<u8>, kind: u8, severity: &str, error: &SqlError, cause: Option<String>) {
     let fields = error.fields();
     let SqlState(state) = fields.state;
     message(out, kind, |out| {
@@ -218,6 +225,7 @@ fn report(out: &mut Vec<u8>, kind: u8, severity: &str, error: &SqlError) {
             (b'c', &fields.column),
             (b'd', &fields.data_type),
             (b'n', &fields.constraint),
+            (CAUSE_FIELD, &cause),
         ];
         for (code, value) in optional {
             if let Some(value) = value {

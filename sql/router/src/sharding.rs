@@ -8,7 +8,7 @@ use cairn_sql_catalog::schema::{Distribution, Table};
 use cairn_sql_catalog::sharding::BUCKETS;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::key::{decode_key, encode_key};
-use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+use cairn_sql_types::{Datum, SqlError, TypeId};
 
 /// Maximum number of parameter values per remote statement.
 const VALUES_MAX: usize = 20_000;
@@ -124,14 +124,14 @@ pub fn insert_values_clause(table: &Table, into: &[usize], rows: usize, taken: u
     }
 }
 
-/// Returns the distribution key values of a row. Fails with 23502 if one is missing or NULL.
+/// Returns the distribution key values of a row. Fails with 0A000 if one is missing or NULL.
 fn distribution_values(table: &Table, row: &[Datum], places: &[Option<usize>]) -> Result<Vec<Datum>, SqlError> {
     let value = |(place, column): (&Option<usize>, &usize)| match place.map(|place| &row[place]) {
         Some(value) if !matches!(value, Datum::Null) => Ok(value.clone()),
         _ => {
             let name = &table.columns[*column].name;
-            let message = format!("null value in DISTRIBUTED BY column \"{name}\"");
-            Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message))
+            let value = if table.columns[*column].generated { "generated" } else { "null" };
+            Err(SqlError::unsupported(format!("a {value} value in DISTRIBUTED BY column \"{name}\"")))
         }
     };
     places.iter().zip(distribution_columns(table)).map(value).collect()

@@ -217,8 +217,10 @@ fn administrative_kind(backend: &Backend, statement: &Statement) -> Option<Event
     Some(match &**utility {
         Utility::Role(RoleCommand::Grant { .. } | RoleCommand::Members { .. }) => EventKind::Privilege,
         Utility::Role(_) | Utility::SetDefaults { role: Some(_), .. } => EventKind::Role,
-        Utility::Database(_) | Utility::Plugin(_) | Utility::SetDefaults { .. } => EventKind::Ddl,
-        Utility::AlterSystem(_) => EventKind::System,
+        Utility::Database(_) | Utility::Plugin(_) | Utility::Subscription(_) | Utility::SetDefaults { .. } => {
+            EventKind::Ddl
+        }
+        Utility::AlterSystem(_) | Utility::CheckTable { repair: true, .. } => EventKind::System,
         Utility::Backup(_) => EventKind::Backup,
         // Without these, a reader of the log could not tell which writes of the transaction have committed.
         Utility::Savepoint(_) | Utility::RollbackTo(_) if backend.audit.has_recorded_write() => EventKind::Statement,
@@ -253,7 +255,7 @@ fn may_write(prepared: &Prepared) -> bool {
     let Statement::Utility(utility) = &bound.statement else { return has_writes };
     match &**utility {
         Utility::Do(_) | Utility::Call(_) | Utility::Role(_) | Utility::Database(_) => true,
-        Utility::SetDefaults { .. } | Utility::AlterSystem(_) => true,
+        Utility::SetDefaults { .. } | Utility::AlterSystem(_) | Utility::Subscription(_) => true,
         // A statement with past queries is bound only when it runs.
         Utility::TimeTravel(command) => !matches!(command, TimeTravel::Begin { .. }),
         Utility::Copy(copy) => has_writes || copy.from || copy.file.is_some(),

@@ -103,11 +103,23 @@ impl Session {
     /// The released name of `fast_path_outcome`.
     #[deprecated(note = "renamed to `fast_path_outcome`")]
     pub fn fared(&self) -> FastPathOutcome {
-        self.fast_path_outcome()
+        FastPathOutcome::Refused
+    }
+
+    /// Returns [`FastPathOutcome::Refused`].
+    #[deprecated(note = "reader cores no longer run statements on shards")]
+    pub fn fast_path_outcome(&self) -> FastPathOutcome {
+        FastPathOutcome::Refused
     }
 }
 
 impl Core {
+    /// The former name of [`Self::serve_coordinators`].
+    #[deprecated(note = "renamed to `serve_coordinators`")]
+    pub async fn open_gate_on_demand(self: Rc<Self>) {
+        self.serve_coordinators().await
+    }
+
     /// The released name of `response_counter`.
     #[deprecated(note = "renamed to `response_counter`")]
     pub fn answers(&self) -> Arc<AtomicU64> {

@@ -16,7 +16,6 @@ use cairn_sql_catalog::system::cluster::Rebalancing;
 use cairn_sql_catalog::system::cluster::ReplicaSetContents;
 use cairn_sql_catalog::system::unbuilt_indexes::reindex_commands;
 use cairn_sql_distributed::participant::replica_sets;
-use cairn_sql_distributed::query::fast_path_gate;
 use cairn_sql_distributed::remote::Distributed;
 use cairn_sql_distributed::schema::{progress, rebalancer};
 use cairn_sql_distributed::transaction::backup_point::{self, BackupPoint};
@@ -26,6 +25,7 @@ use cairn_sql_exec::core::reader::CatalogSnapshot;
 use cairn_sql_exec::core::standby::OpenFollowerError;
 use cairn_sql_exec::core::{Core as ExecCore, CoreConfig};
 use cairn_sql_exec::layers::Layers;
+use cairn_sql_exec::lease::{self, LeaseServer};
 use cairn_sql_types::SqlError;
 use cairn_sql_types::password;
 use cairn_sql_types::row::RowLayout;
@@ -206,10 +206,15 @@ impl Core {
         self.inner.publish_to_readers(readers)
     }
 
-    /// Opens the fast-path gate whenever local transactions wait for it. The primary core of a server with per-core
-    /// shards must run this as a task. It never returns.
-    pub async fn open_gate_on_demand(self: Rc<Self>) {
-        fast_path_gate::open_gate_on_demand(&self.inner).await
+    /// Serves the coordinators of per-core shards. The primary core must run this as a task. It never returns.
+    pub async fn serve_coordinators(self: Rc<Self>) {
+        lease::serve_coordinators(&self.inner).await
+    }
+
+    /// Makes this core, which has just become the leader of a replica set, the grantor of catalog leases.
+    #[doc(hidden)]
+    pub fn lease_server(&self, term: u64, instances: &[String]) -> Result<LeaseServer, SqlError> {
+        LeaseServer::new(self.inner.clone(), term, instances)
     }
 
     /// Sets the snapshot for the reader core's next statement. `schema_changed` means that DDL has committed since the
@@ -219,9 +224,7 @@ impl Core {
         self.inner.set_read_snapshot(guard, schema_changed, catalog_snapshot)
     }
 
-    /// Returns whether an offloaded session on this reader core has started a fast-path statement since the last call.
-    /// Such a statement does not need the core's snapshot. The caller must await it, and can then read its outcome with
-    /// [`Session::fast_path_outcome`](crate::Session::fast_path_outcome).
+    /// Returns `false`, because reader cores run no statements on shards.
     #[inline]
     pub fn take_fast_path_started(&self) -> bool {
         self.inner.take_fast_path_started()
@@ -263,6 +266,12 @@ impl Core {
         self.inner.owning_cluster_ids()
     }
 
+    /// Returns whether this replica set has committed a distributed transaction that its primary may have to resolve.
+    #[doc(hidden)]
+    pub fn has_decisions(&self) -> bool {
+        cairn_sql_distributed::commit::shard::has_decisions(&self.inner)
+    }
+
     /// Reloads the catalogs if replicated records have changed them.
     #[inline]
     pub fn refresh(&self) -> Result<(), SqlError> {
@@ -273,6 +282,14 @@ impl Core {
     #[inline]
     pub fn take_shard(&self, placeholder: Shard) -> Shard {
         self.inner.take_shard(placeholder)
+    }
+
+    /// Starts and stops the workers of subscriptions, in the background. The server calls this every second.
+    #[doc(hidden)]
+    pub fn maintain_subscriptions(&self) {
+        if let Some(subscriptions) = self.inner.services.subscriptions() {
+            subscriptions.maintain(&self.inner);
+        }
     }
 
     /// Places the services of plugins and runs their jobs, in the background. The server calls this every second.
@@ -365,6 +382,12 @@ impl Core {
     /// from occasional polling, it contacts only replica sets that have unresolved work.
     pub async fn resolve_in_doubt(&self) -> Result<(), SqlError> {
         recovery::resolve_in_doubt(&self.inner).await
+    }
+
+    /// Measures the clock offsets of the replica sets and sets their commit wait.
+    #[doc(hidden)]
+    pub async fn measure_clocks(&self) -> Result<(), SqlError> {
+        cairn_sql_distributed::transaction::clock_offsets::measure_clocks(&self.inner).await
     }
 }
 

@@ -1,8 +1,8 @@
 //! SQL cursors: DECLARE, FETCH, MOVE, CLOSE.
 //!
 //! A cursor reads the snapshot of its DECLARE, so it does not see later changes. A forward-only cursor pulls rows from
-//! the suspended query on demand. `SCROLL` and `WITH HOLD` cursors are materialized at once, and spill to a file if
-//! they are large.
+//! the suspended query on demand. A `WITH HOLD` cursor is materialized at once, and so is a `SCROLL` cursor unless its
+//! rows have effects. Both spill to a file if they are large.
 //!
 //! If neither SCROLL nor NO SCROLL is given and PostgreSQL could scan its plan backward, the fetched rows are buffered
 //! up to a limit. A cursor for a table's changes never ends: a later FETCH may return more rows.
@@ -24,7 +24,7 @@ use cairn_sql_exec::dispatcher::StoredCursor;
 use cairn_sql_exec::execute::select::RunningQuery;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::execute::suspended::{self, PendingRows};
-use cairn_sql_exec::execute::{sinks, stages};
+use cairn_sql_exec::execute::{on_demand, sinks, stages};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
@@ -33,6 +33,7 @@ use cairn_sql_types::memory_quota::MemoryCharge;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{LockMode, Wait};
 
+use crate::current_of::CurrentRow;
 use crate::portal::OBJECT_BYTES;
 use crate::state::SessionStateExt;
 use crate::utility;
@@ -49,9 +50,14 @@ pub(crate) struct Cursor {
     pub(crate) columns: Arc<[OutputColumn]>,
     /// The table that the cursor scans, for WHERE CURRENT OF. If set, each row has its `ctid` as an extra last column.
     rows_of: Option<Oid>,
+    pub(crate) current_row: CurrentRow,
+    /// Whether FETCH computes its rows on the core.
+    is_on_demand: bool,
+    /// Whether it was declared SCROLL, so that it is materialized when its buffer is full.
+    must_scroll: bool,
     rows: CursorRows,
     /// The position: 0 before the first row, n on row n, and the row count plus 1 after the last row.
-    at: usize,
+    pub(crate) at: usize,
     pub(crate) scroll: bool,
     pub(crate) hold: bool,
     /// Whether the running transaction declared it.
@@ -146,24 +152,45 @@ pub(crate) async fn declare_cursor(
     // Use the query as rebound after locking, because the catalog may have changed during the wait.
     let prepared = locks::lock_statement_tables(backend, prepared.clone(), deadline).await?;
     Box::pin(snapshot::begin_distributed_read(backend, &prepared, false, deadline)).await?;
+    Box::pin(cairn_sql_exec::transaction::timestamps::await_parts_on_tables(backend, &prepared, None, deadline))
+        .await?;
     let DeclareArgs { name, query, rows_of, hold, scroll, binary } = declare_args(&prepared);
     if !query.locking.is_empty() {
         backend.check_tables_writable(locking_name(query), prepared.tables())?;
     }
-    let running = stages::start_inner_query(backend, query, &prepared, params, deadline).await?;
-    let rows = if hold || scroll == Some(true) {
-        CursorRows::Materialized(materialize_rows(backend, running, deadline).await?)
-    } else {
-        let more = Some(suspended::suspend_query(backend, running));
-        let pending = PendingRows { more, ..PendingRows::default() };
-        match scroll.is_none() && supports_backward_scan(query) {
-            true => CursorRows::Buffered { pending, rows: Vec::new(), ended: false },
-            false => CursorRows::Streaming { pending, current: None },
+    let opened =
+        if hold { None } else { Box::pin(on_demand::declare(backend, query, &prepared, params, deadline)).await? };
+    let (is_on_demand, must_scroll) = (opened.is_some(), scroll == Some(true));
+    let stream = |pending| match scroll.unwrap_or_else(|| supports_backward_scan(query)) {
+        true => CursorRows::Buffered { pending, rows: Vec::new(), ended: false },
+        false => CursorRows::Streaming { pending, current: None },
+    };
+    let rows = match opened {
+        Some(pending) => stream(pending),
+        None => {
+            let running = stages::start_inner_query(backend, query, &prepared, params, deadline).await?;
+            match hold || must_scroll {
+                true => CursorRows::Materialized(materialize_rows(backend, running, deadline).await?),
+                false => stream(PendingRows {
+                    more: Some(suspended::suspend_query(backend, running)),
+                    ..PendingRows::default()
+                }),
+            }
         }
     };
+    let current_row = CurrentRow::new(backend, rows_of.filter(|_| !hold));
     let scroll = scroll.unwrap_or_else(|| supports_backward_scan(query));
     let columns = query.columns[..query.columns.len() - usize::from(rows_of.is_some())].into();
-    let cursor = Cursor { rows_of, scroll, hold, binary, ..new_cursor(backend, &prepared, columns, rows)? };
+    let cursor = Cursor {
+        rows_of,
+        current_row,
+        is_on_demand,
+        must_scroll,
+        scroll,
+        hold,
+        binary,
+        ..new_cursor(backend, &prepared, columns, rows)?
+    };
     backend.session_state.get_mut().cursors.insert(name.to_owned(), cursor);
     Ok(())
 }
@@ -242,6 +269,9 @@ fn new_cursor(
         memory,
         columns,
         rows_of: None,
+        current_row: CurrentRow::default(),
+        is_on_demand: false,
+        must_scroll: false,
         rows,
         at: 0,
         failed: false,
@@ -263,15 +293,46 @@ async fn materialize_rows(
 ) -> Result<Spool, Failure> {
     let mut spool = backend.core.analytics.spool();
     while let Some(rows) = backend.interruptible(deadline, running.rows.next()).await? {
-        let rows = rows?;
-        let push = backend.core.analytics.compute(move || {
-            spool.push(rows)?;
-            Ok::<_, SqlError>(spool)
-        });
-        spool = backend.interruptible(deadline, push).await???;
+        backend.check_interrupts(deadline)?;
+        spool = push_rows(backend, spool, rows?, deadline).await?;
     }
     backend.absorb_reads(&running.reads);
     Ok(spool)
+}
+
+async fn push_rows(
+    backend: &Backend,
+    mut spool: Spool,
+    rows: Vec<Vec<Datum>>,
+    deadline: Option<Instant>,
+) -> Result<Spool, SqlError> {
+    let push = backend.core.analytics.compute(move || {
+        spool.push(rows)?;
+        Ok::<_, SqlError>(spool)
+    });
+    backend.interruptible(deadline, push).await??
+}
+
+/// Materializes a SCROLL cursor that has buffered its rows so far.
+async fn materialize_buffered(
+    backend: &mut Backend,
+    cursor: &mut Cursor,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let CursorRows::Buffered { pending, rows, .. } = &mut cursor.rows else { return Ok(()) };
+    let mut spool = backend.core.analytics.spool();
+    loop {
+        rows.extend(suspended::next_row_of(backend, pending, usize::MAX, deadline).await?);
+        rows.extend(pending.rows.drain(..));
+        if rows.is_empty() {
+            break;
+        }
+        spool = push_rows(backend, spool, std::mem::take(rows), deadline).await?;
+    }
+    cursor.memory = MemoryCharge::default();
+    cursor.memory.add(&backend.memory_quota(), OBJECT_BYTES + spool.memory_bytes())?;
+    cursor.rows = CursorRows::Materialized(spool);
+    Ok(())
 }
 
 pub(crate) async fn run_fetch(
@@ -307,7 +368,10 @@ async fn fetch_from_cursor(
 ) -> Result<u64, Failure> {
     let deadline = backend.statement_deadline();
     if matches!(direction, FetchDirection::Absolute(row) if row < 0) {
-        buffer_all_rows(backend, cursor, deadline).await?;
+        match cursor.must_scroll {
+            true => Box::pin(materialize_buffered(backend, cursor, deadline)).await?,
+            false => buffer_all_rows(backend, cursor, deadline).await?,
+        }
     }
     let step = cursor.step(direction)?;
     let columns = cursor.columns.clone();
@@ -336,6 +400,9 @@ async fn fetch_from_cursor(
         }
     }
     sinks::send_utility_rows(backend, &columns, &gathered, options, client)?;
+    if cursor.is_on_demand {
+        on_demand::end_fetch(backend, deadline, client).await?;
+    }
     backend.flush_if_full(deadline, client).await?;
     Ok(count)
 }
@@ -347,6 +414,12 @@ async fn next_cursor_row(
     progress: &mut FetchProgress,
     deadline: Option<Instant>,
 ) -> Result<Option<Vec<Datum>>, Failure> {
+    if cursor.must_scroll
+        && matches!(cursor.rows, CursorRows::Buffered { .. })
+        && progress.rows_needed(cursor.at) > BUFFERED_VALUES_MAX / cursor.columns.len().max(1)
+    {
+        Box::pin(materialize_buffered(backend, cursor, deadline)).await?;
+    }
     match &mut cursor.rows {
         CursorRows::Materialized(spool) => {
             let Some(row) = progress.next_materialized(&mut cursor.at, spool.len()) else { return Ok(None) };
@@ -363,7 +436,7 @@ async fn next_cursor_row(
         CursorRows::Buffered { pending, rows, ended } => {
             let wanted = progress.rows_needed(cursor.at);
             while rows.len() < wanted && !*ended {
-                match suspended::next_pending_row(backend, pending, deadline).await? {
+                match suspended::next_row_of(backend, pending, progress.rows_ahead(rows.len()), deadline).await? {
                     Some(row) => retain_row(backend, &mut cursor.memory, rows, row)?,
                     None => *ended = true,
                 }
@@ -388,10 +461,12 @@ async fn next_cursor_row(
             Ok(None)
         }
         CursorRows::Streaming { pending, current } => loop {
+            let ahead = progress.rows_ahead(cursor.at);
             match progress.next_streamed(cursor.at) {
                 StreamAction::Nothing => return Ok(None),
                 StreamAction::Current => return Ok(current.clone()),
-                StreamAction::Next { wanted } => match suspended::next_pending_row(backend, pending, deadline).await? {
+                StreamAction::Next { wanted } => match suspended::next_row_of(backend, pending, ahead, deadline).await?
+                {
                     Some(row) => {
                         cursor.at += 1;
                         *current = Some(row.clone());
@@ -429,7 +504,7 @@ async fn buffer_all_rows(backend: &mut Backend, cursor: &mut Cursor, deadline: O
         return Ok(());
     };
     while !*ended {
-        match suspended::next_pending_row(backend, pending, deadline).await? {
+        match suspended::next_row_of(backend, pending, usize::MAX, deadline).await? {
             Some(row) => retain_row(backend, &mut cursor.memory, rows, row)?,
             None => *ended = true,
         }
@@ -506,6 +581,14 @@ impl FetchProgress {
         }
     }
 
+    /// Returns how many rows after row `at` the cursor will pass.
+    fn rows_ahead(&self, at: usize) -> usize {
+        match self.step {
+            Step::Forward(_) | Step::Backward(_) => self.left,
+            Step::To(row) => row.saturating_sub(at),
+        }
+    }
+
     /// Returns the next action for a streaming cursor on row `at`.
     fn next_streamed(&mut self, at: usize) -> StreamAction {
         if self.left == 0 {
@@ -535,7 +618,7 @@ impl FetchProgress {
 
 impl Cursor {
     /// Returns the cursor's name, table and current `ctid`, for `WHERE CURRENT OF`.
-    pub(crate) fn current_of(&self, name: &str) -> Vec<Datum> {
+    pub(crate) fn current_of(&self, backend: &Backend, name: &str) -> Vec<Datum> {
         let row = match (&self.rows, self.at.checked_sub(1)) {
             (_, None) | (CursorRows::Changes(_), _) => None,
             (CursorRows::Streaming { current, .. }, _) => current.clone(),
@@ -543,6 +626,7 @@ impl Cursor {
             (CursorRows::Materialized(spool), Some(at)) => spool.recent(at, 1).and_then(|mut rows| rows.pop()),
         };
         let address = row.filter(|_| self.rows_of.is_some()).and_then(|mut row| row.pop()).unwrap_or(Datum::Null);
+        let address = self.current_row.follow(backend, address);
         vec![Datum::text(name), self.rows_of.map_or(Datum::Null, |table| Datum::Oid(table.0)), address]
     }
 

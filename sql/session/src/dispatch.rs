@@ -8,7 +8,6 @@ use cairn_sql_binder::tree::Statement;
 use cairn_sql_commands::authorize::authorize;
 use cairn_sql_commands::ddl;
 use cairn_sql_distributed::execute;
-use cairn_sql_distributed::query::fast_path;
 use cairn_sql_distributed::schema::propagate;
 use cairn_sql_distributed::transaction::snapshot;
 use cairn_sql_exec::audit::record_statement;
@@ -16,7 +15,8 @@ use cairn_sql_exec::auth::redact::redact;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
 use cairn_sql_exec::core::activity;
-use cairn_sql_exec::core::reader::{self, retry_on_primary_error};
+use cairn_sql_exec::core::reader;
+use cairn_sql_exec::core::slots::sources;
 use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions, is_plain_read};
 use cairn_sql_exec::execute::{locality, modify, select, stages};
 use cairn_sql_exec::failure::Failure;
@@ -28,29 +28,33 @@ use cairn_sql_plpgsql::remote_writes;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::Access;
 
-use crate::{audit, utility};
+use crate::local::statements::{admit_nested, check_admitted};
+use crate::{audit, current_of, utility};
 
 /// Runs a statement. The caller reports the result to the client, and calls `statement_failed` on an error.
 pub(crate) async fn run_statement(
     backend: &mut Backend,
-    prepared: Rc<Prepared>,
+    mut prepared: Rc<Prepared>,
     params: &[Datum],
     options: ResultOptions<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     if backend.core.is_reader() {
-        if options.alone && locality::has_remote_tables(backend, &prepared) {
-            let done = Box::pin(fast_path::run_fast_path(backend, prepared.clone(), params, options, client)).await;
-            return done.map_err(|failure| redact(backend, Some(&prepared), failure));
-        }
-        if !(options.alone && is_plain_read(&prepared)) {
-            return Err(retry_on_primary_error().into());
+        if backend.output_control().is_held {
+            prepared = admit_nested(backend, prepared, params).await?;
+        } else if backend.core.is_coordinator() {
+            check_admitted(backend, &prepared)?;
+        } else if !(options.alone && is_plain_read(&prepared)) {
+            return Err(Failure::RetryOnPrimary);
         }
     }
     check_not_failed(backend, &prepared)?;
     send_binder_notices(&prepared, client);
     let Some(statement) = prepared.statement() else { return Ok(Completed::Empty) };
     authorize(backend, statement)?;
+    if backend.core.slots().has_log() {
+        cairn_publisher::refuse_ctid_range(backend, &prepared.text)?;
+    }
     let done = match statement {
         Statement::Ddl(_) | Statement::Utility(_)
             if backend.audit.has_log()
@@ -119,8 +123,8 @@ async fn run_data_statement(
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     let is_remote = backend.accesses_remote_tables(&prepared);
-    let is_autocommit_read =
-        options.alone && matches!(backend.state, TransactionState::Idle) && is_plain_read(&prepared) && !is_remote;
+    let is_autocommit = options.alone && matches!(backend.state, TransactionState::Idle);
+    let is_autocommit_read = is_autocommit && is_plain_read(&prepared) && !is_remote;
     if in_doubt::has_in_doubt_transactions(backend) && matches!(backend.state, TransactionState::Idle) {
         // Resolve in-doubt transactions first, or they would commit after this transaction's snapshot.
         in_doubt::wait_for_in_doubt_writes(backend, &prepared, backend.statement_deadline()).await?;
@@ -135,7 +139,12 @@ async fn run_data_statement(
             {
                 backend.restart_statement()?;
             }
-            revalidate::rebind_if_stale(backend, prepared).await?
+            let prepared = revalidate::rebind_if_stale(backend, prepared).await?;
+            cairn_sql_exec::lease::fence::check(backend, &prepared)?;
+            prepared
+        }
+        false if matches!(prepared.statement(), Some(Statement::Ddl(_))) => {
+            Box::pin(ddl::lock_order::lock_ddl_tables(backend, prepared, deadline)).await?
         }
         false => locks::lock_statement_tables(backend, prepared, deadline).await?,
     };
@@ -150,16 +159,27 @@ async fn run_data_statement(
     {
         active.deferrals.check_at_statement_end();
     }
+    let needs_row = prepared.statement().map_or(Ok(false), |own| current_of::check_current_row(backend, own))?;
     if backend.core.is_reader() {
-        reader::check_runs_on_reader(backend, &prepared)?;
+        match backend.core.is_coordinator() {
+            // The statement may have been bound again since it was admitted.
+            true => check_admitted(backend, &prepared)?,
+            false => reader::check_runs_on_reader(backend, &prepared)?,
+        }
     }
     if backend.core.has_remote_tiers() {
-        Box::pin(snapshot::begin_distributed_read(backend, &prepared, options.alone, deadline)).await?;
+        if backend.core.slots().sources.exist() && sources::reads_current_lsn(&prepared) {
+            backend.interruptible(deadline, cairn_publisher::collect_changes(&backend.core)).await??;
+        }
+        if !(is_autocommit && execute::runs_on_one_shard(backend, &prepared, params)) {
+            Box::pin(snapshot::begin_distributed_read(backend, &prepared, options.alone, deadline)).await?;
+        }
         if !matches!(prepared.statement(), Some(Statement::Ddl(_))) {
             propagate::prepare_write_capture(backend, &prepared);
         }
         match Box::pin(execute::run_distributed(backend, prepared, params, options, deadline, client)).await? {
             Ok(completed) => {
+                current_of::check_row_found(needs_row, &completed)?;
                 backend.end_statement(deadline, client).await?;
                 return Ok(completed);
             }
@@ -186,6 +206,7 @@ async fn run_data_statement(
         },
         None => Completed::Empty,
     };
+    current_of::check_row_found(needs_row, &completed)?;
     if is_autocommit_read && backend.side_effects.is_empty() {
         let has_participants = backend.core.has_remote_tiers() && backend.remote.has_participants(backend);
         // A query that is still running on the pool may yet have side effects.

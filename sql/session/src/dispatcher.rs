@@ -10,6 +10,7 @@ use cairn_sql_commands::{large_object, temp_tables};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Formats;
 use cairn_sql_exec::client_ref::ClientRef;
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::activity::ActivitySnapshot;
 use cairn_sql_exec::dispatcher::{Dispatcher, StoredCursor};
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
@@ -20,7 +21,7 @@ use cairn_sql_parser::plpgsql::Block;
 use cairn_sql_plpgsql::{call, interpreter, remote_writes, triggers};
 use cairn_sql_short::TriggerEvent;
 use cairn_sql_types::functions::row_address::CURSOR_PLACES;
-use cairn_sql_types::{Datum, TypeId};
+use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use crate::cursor::{self, Cursor};
 use crate::state::{NamedObjects, SessionStateExt};
@@ -87,7 +88,8 @@ impl Dispatcher for SessionDispatcher {
             CursorNow { name, statement: &it.text, hold, binary, scroll, declared }.row()
         };
         snapshot.insert(activity::CURSORS, backend.session_state.get().cursors.iter().map(cursor).collect());
-        let places = backend.session_state.get().cursors.iter().map(|(name, it)| it.current_of(name)).collect();
+        let places =
+            backend.session_state.get().cursors.iter().map(|(name, it)| it.current_of(backend, name)).collect();
         snapshot.insert(CURSOR_PLACES, places);
         let prepared = backend.session_state.get().statements.with_names().map(|(name, it)| {
             let types: Vec<TypeId> = it.params.iter().map(|ty| ty.id).collect();
@@ -105,6 +107,20 @@ impl Dispatcher for SessionDispatcher {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<Datum, Failure>> {
         Box::pin(large_object::call_large_object_function(backend, name, args, deadline))
+    }
+
+    fn call_replication_function<'a>(
+        &self,
+        backend: &'a mut Backend,
+        name: &'a str,
+        args: &'a [Datum],
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Datum, Failure>> {
+        cairn_publisher::call_function(backend, name, args, deadline)
+    }
+
+    fn serve_changes<'a>(&self, core: &'a Core, request: &'a str) -> BoxFuture<'a, Result<String, SqlError>> {
+        cairn_publisher::serve_changes(core, request)
     }
 
     fn run_on_commit_actions<'a>(

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_sql_catalog::comment::class;
@@ -13,10 +14,15 @@ use cairn_sql_exec::core::Core as ExecCore;
 use cairn_sql_plpgsql::spi;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, SqlState};
+use futures::stream::{FuturesUnordered, StreamExt};
 
 use crate::Core;
 
 const PASS_ROWS_MAX: usize = 100_000;
+/// The slow triggers of one role can delay only its own tables.
+const PASSES_PER_OWNER_MAX: usize = 4;
+/// The interval at which passes start while others run.
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const TRANSACTION_ROWS_MAX: usize = 100;
 /// The pause after a pass, as a multiple of the time of its query. It bounds the cost for a table without an index.
 const PAUSE_FACTOR: u32 = 20;
@@ -39,26 +45,88 @@ pub struct RowExpiry {
 impl RowExpiry {
     /// Runs the passes that are due, until `stops` is true. Returns the tables whose pass has failed, with the errors.
     pub async fn run(&mut self, core: &Core, stops: &dyn Fn() -> bool) -> Vec<(String, SqlError)> {
-        let (core, mut failures) = (&core.inner, Vec::new());
-        self.paused_until.retain(|_, until| *until > core.instant());
-        let catalogs: Vec<_> = core.databases.borrow().values().map(|own| (own.oid, own.catalog())).collect();
-        for (database, catalog) in &catalogs {
-            for (table, column) in catalog.tables().filter_map(|table| Some((table, table.expiry_column()?))) {
-                if stops() || self.paused_until.contains_key(&(*database, table.oid)) {
+        let mut failures = Vec::new();
+        self.run_reporting(core, stops, &mut |table, error| failures.push((table.to_owned(), error))).await;
+        failures
+    }
+
+    /// Like [`Self::run`], but reports each failure at once. The passes run concurrently, and further ones start while
+    /// a slow one lasts.
+    #[doc(hidden)]
+    pub async fn run_reporting(
+        &mut self,
+        core: &Core,
+        stops: &dyn Fn() -> bool,
+        report: &mut dyn FnMut(&str, SqlError),
+    ) {
+        let core = &core.inner;
+        let (mut passes, mut running) = (FuturesUnordered::new(), BTreeMap::<(Oid, Oid), Oid>::new());
+        let (mut waiting, mut next_round) = (Vec::<Pass>::new(), core.instant());
+        loop {
+            if core.instant() >= next_round {
+                let is_known = |pass: &Pass| {
+                    running.contains_key(&pass.key()) || waiting.iter().any(|other: &Pass| other.key() == pass.key())
+                };
+                let due: Vec<Pass> = self.due(core).into_iter().filter(|pass| !is_known(pass)).collect();
+                waiting.extend(due);
+                next_round = core.instant() + ROUND_INTERVAL;
+            }
+            for pass in std::mem::take(&mut waiting).into_iter().filter(|_| !stops()) {
+                let owner = pass.catalog.owner(class::RELATION, pass.table.oid);
+                if running.values().filter(|other| **other == owner).count() >= PASSES_PER_OWNER_MAX {
+                    waiting.push(pass);
                     continue;
                 }
-                let pause = match Box::pin(run_pass(core, *database, catalog, table, column, stops)).await {
-                    Ok(pause) => pause,
-                    Err(error) if is_conflict(&error) => continue,
-                    Err(error) => {
-                        failures.push((table.name.to_string(), error));
-                        PAUSE_AFTER_ERROR
-                    }
-                };
-                self.paused_until.insert((*database, table.oid), core.instant() + pause);
+                running.insert(pass.key(), owner);
+                passes.push(Box::pin(async move {
+                    let done = run_pass(core, pass.database, &pass.catalog, &pass.table, pass.column, stops).await;
+                    (pass, done)
+                }));
+            }
+            let until_round = next_round.saturating_duration_since(core.instant());
+            let Ok(ended) = core.timeout(until_round, passes.next()).await else { continue };
+            let Some((pass, done)) = ended else { return };
+            running.remove(&pass.key());
+            let pause = match done {
+                Ok(pause) => pause,
+                Err(error) if is_conflict(&error) => continue,
+                // A live copy receives the deletions from its source.
+                Err(error) if error.state() == SqlState::READ_ONLY_SQL_TRANSACTION => PAUSE_AFTER_ERROR,
+                Err(error) => {
+                    report(&pass.table.name, error);
+                    PAUSE_AFTER_ERROR
+                }
+            };
+            self.paused_until.insert(pass.key(), core.instant() + pause);
+        }
+    }
+
+    /// Returns a pass for each table that is not paused.
+    fn due(&mut self, core: &ExecCore) -> Vec<Pass> {
+        self.paused_until.retain(|_, until| *until > core.instant());
+        let mut due = Vec::new();
+        for database in core.databases.borrow().values() {
+            let catalog = database.catalog();
+            for (table, column) in catalog.tables().filter_map(|table| Some((table, table.expiry_column()?))) {
+                due.push(Pass { database: database.oid, catalog: catalog.clone(), table: table.clone(), column });
             }
         }
-        failures
+        due.retain(|pass| !self.paused_until.contains_key(&pass.key()));
+        due
+    }
+}
+
+/// A pass that is due.
+struct Pass {
+    database: Oid,
+    catalog: Arc<Catalog>,
+    table: Arc<Table>,
+    column: usize,
+}
+
+impl Pass {
+    fn key(&self) -> (Oid, Oid) {
+        (self.database, self.table.oid)
     }
 }
 

@@ -43,8 +43,8 @@ impl Session {
         }
         let types: Vec<Type> = found.args.iter().map(|ty| (*ty).into()).collect();
         let values = arguments.iter().copied();
-        let params =
-            backend.with_eval_context(|context| read_params(context, &types, values, |index| formats.of(index)))?;
+        let params = backend
+            .with_eval_context(|context| read_params(context, &types, values, |index| formats.of(index), false))?;
         backend.ensure_transaction(None)?;
         backend.begin_statement()?;
         let deadline = backend.statement_deadline();

@@ -22,9 +22,11 @@
 
 mod audit;
 mod backup;
+mod check;
 mod compat;
 mod core;
 mod cumulative;
+mod current_of;
 mod cursor;
 mod dispatch;
 mod dispatcher;
@@ -33,9 +35,12 @@ mod function_call;
 mod local;
 mod long_messages;
 mod named;
+mod pooled;
 mod portal;
 mod protocol;
 mod replan;
+#[doc(hidden)]
+pub mod replication;
 mod services;
 mod session;
 mod state;
@@ -51,30 +56,42 @@ pub use cairn_sql_catalog::cumulative::{
 };
 pub use cairn_sql_catalog::replica_sets::{JoiningInstance, Release, ReplicaSet, SetAssignment, SetInstance};
 pub use cairn_sql_catalog::restore::RestoredCluster;
+#[doc(hidden)]
+pub use cairn_sql_catalog::spaces::{SYSTEM_ENGINE, stores_tables};
 pub use cairn_sql_catalog::system::cluster::{
     InstanceOverview, Rebalancing, ReplicaSetContents, ReplicaSetOverview, instance_uuid,
 };
 pub use cairn_sql_distributed::query::fast_path::FastPathOutcome;
 pub use cairn_sql_distributed::transaction::backup_point::BackupPoint;
+#[doc(hidden)]
+pub use cairn_sql_distributed::transaction::handover::CancelKey;
 pub use cairn_sql_exec::auth::current_role::CleartextMethod;
 pub use cairn_sql_exec::backend::{ConnectInfo, LeadershipProof};
 pub use cairn_sql_exec::cancel::{CancelFlag, Termination};
 pub use cairn_sql_exec::client::{Client, CopyInput, Format, Formats, Severity};
 pub use cairn_sql_exec::core::activity::Origin;
 pub use cairn_sql_exec::core::backup::{BackupRequest, LocalSnapshots};
+#[doc(hidden)]
+pub use cairn_sql_exec::core::cluster_sessions::{InstanceReport, SessionReport, Signal, SignalKind, SignalSender};
 pub use cairn_sql_exec::core::dirty_bytes::DirtyBytes;
 pub use cairn_sql_exec::core::reader::CatalogSnapshot;
 pub use cairn_sql_exec::core::replica_sets::PeerConnection;
 pub use cairn_sql_exec::core::standby::OpenFollowerError;
 pub use cairn_sql_exec::core::{CoreConfig, EngineEntry, LocalFuture, from_postgres_micros, to_postgres_micros};
 pub use cairn_sql_exec::failure::Failure;
+#[doc(hidden)]
+pub use cairn_sql_exec::lease::{LeaseHolder, LeaseServer, Profile};
 pub use cairn_sql_exec::plan::prepared::Columns;
 pub use cairn_sql_exec::plugins::PluginHost;
 pub use cairn_sql_exec::settings;
+#[doc(hidden)]
+pub use cairn_sql_exec::subscriptions::SubscriptionHost;
 pub use cairn_sql_exec::tag::Tag;
 pub use cairn_sql_exec::time_travel::settings::configured as history_settings;
 pub use cairn_sql_exec::transaction::handover::is_move_request;
 pub use cairn_sql_exec::transaction::notify::Notification;
+#[doc(hidden)]
+pub use cairn_sql_exec::transaction::table_locks::MovingLocks;
 pub use cairn_sql_short::{Cell, RowView};
 pub use cairn_txn::SnapshotGuard;
 
@@ -83,6 +100,8 @@ pub use crate::compat::*;
 pub use crate::core::{BackupPointSession, Core};
 pub use crate::expiry::RowExpiry;
 pub use crate::local::{MovingSession, ShardCoordinator};
+#[doc(hidden)]
+pub use crate::local::{OpenParticipant, PIPE_BYTES, SessionImage};
 pub use crate::long_messages::LONG_BYTES;
 pub use crate::services::Services;
 pub use crate::session::Session;

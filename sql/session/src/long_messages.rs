@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cairn_sql_distributed::participant::setup;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Format, Formats};
 use cairn_sql_exec::execute::offload;
@@ -15,6 +16,7 @@ use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use crate::portal::{self, NamedStatement, read_params};
 use crate::session::Session;
+use crate::state::SessionStateExt;
 use crate::{audit, protocol, replan};
 
 /// The size in bytes above which a text or message is processed on the worker pool.
@@ -22,14 +24,15 @@ pub const LONG_BYTES: usize = 16 << 10;
 
 /// Handles a Query message with a long text.
 pub(crate) async fn long_query(backend: &mut Backend, text: &str, client: &mut impl Client) -> Result<(), Failure> {
+    let skipped = std::mem::take(&mut backend.session_state.get_mut().movement.statements_done);
     let statements = pool_bind::parse_on_pool(backend, text).await?;
     if statements.is_empty() {
         client.empty_query();
         return Ok(());
     }
     let alone = statements.len() == 1;
-    let mut done = Ok(());
-    for statement in &statements {
+    let (mut done, mut completed) = (Ok(()), skipped);
+    for statement in statements.iter().skip(skipped) {
         let long = statement.range.len() > LONG_BYTES;
         let prepared = match long {
             true => pool_bind::bind_on_pool(backend, statement, Vec::new(), true).await,
@@ -43,6 +46,8 @@ pub(crate) async fn long_query(backend: &mut Backend, text: &str, client: &mut i
                 }
                 done
             }
+            // The catalog shard reports the error, and audits it.
+            Err(_) if backend.core.is_coordinator() => Err(Failure::Move),
             Err(error) => {
                 audit::record_unbound(backend, statement.text(), &error);
                 Err(error.into())
@@ -51,10 +56,16 @@ pub(crate) async fn long_query(backend: &mut Backend, text: &str, client: &mut i
         if done.is_err() {
             break;
         }
+        completed += 1;
     }
     backend.core.analytics.discard(statements);
-    done?;
-    Ok(protocol::end_implicit_transaction(backend, client).await?)
+    if done.is_ok() {
+        done = protocol::end_implicit_transaction(backend, client).await.map_err(Failure::from);
+    }
+    if matches!(done, Err(Failure::Move)) {
+        backend.session_state.get_mut().movement.statements_done = completed;
+    }
+    done
 }
 
 impl Session {
@@ -62,6 +73,10 @@ impl Session {
     pub async fn parse_long(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
         let backend = &mut self.backend;
         backend.begin_message()?;
+        if setup::is_reserved(name) && backend.is_participant() {
+            let Some(text) = Box::pin(setup::interpret(backend, name, text)).await? else { return Ok(()) };
+            return Box::pin(self.parse_long("", &text, types)).await;
+        }
         portal::check_new_statement(backend, name)?;
         backend.record_statement_time();
         let text = &*prepare::normalize_escapes(backend, text)?;
@@ -74,6 +89,7 @@ impl Session {
             }
             Some(statement) => pool_bind::bind_on_pool(backend, &statement, prepare::parameters(types), false).await?,
         };
+        portal::admit_parse(backend, name, &prepared)?;
         let prepared = if replan::would_wait_for_ddl(backend, &prepared) {
             replan::lock_tables_and_prepare(backend, prepared, types).await?
         } else {
@@ -97,11 +113,13 @@ impl Session {
         backend.record_statement_time();
         let statement: Rc<NamedStatement> =
             portal::check_bind(backend, portal, statement, values.len(), &result_formats)?;
+        portal::admit_bind(backend, portal, &statement)?;
         let types: Arc<[Type]> = statement.params.clone();
         let formats: Vec<Format> = (0..values.len()).map(|index| formats.of(index)).collect();
+        let is_participant = backend.is_participant();
         let read = move |context: &EvalContext<'_>| {
             let values = values.iter().map(|value| value.clone().map(|range| &message[range]));
-            read_params(context, &types, values, |index| formats[index])
+            read_params(context, &types, values, |index| formats[index], is_participant)
         };
         let params = offload::run_on_pool(backend, backend.statement_deadline(), read).await??;
         portal::store_portal(backend, portal, statement, params, result_formats)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::Statement as BoundStatement;
 use cairn_sql_binder::utility::Utility;
+use cairn_sql_distributed::participant::setup;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Format, Formats};
 use cairn_sql_exec::execute::sinks::row_bytes;
@@ -44,6 +45,8 @@ pub(crate) struct NamedStatement {
     pub(crate) from_sql: Option<Rc<str>>,
     /// The form in which it moves to other cores.
     pub(crate) image: OnceCell<Arc<StatementImage>>,
+    /// Identifies it and its copy on another instance.
+    pub(crate) id: OnceCell<u64>,
     pub(crate) _memory: MemoryCharge,
 }
 
@@ -92,12 +95,12 @@ impl Session {
     /// tells the caller to use `parse_long`.
     pub fn try_parse(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
         let backend = &mut self.backend;
+        if setup::is_reserved(name) && backend.is_participant() {
+            return setup::try_interpret(backend, name, text)?.map_or(Ok(()), |text| self.try_parse("", &text, types));
+        }
         let prepared = prepare_for_parse(backend, name, text, types)?;
-        if backend.mobility == Mobility::OnCoordinator
-            && !(coordinator_may_store(backend, name) && statements::may_parse(backend, &prepared))
-        {
-            Err(move_request())
-        } else if replan::would_wait_for_ddl(backend, &prepared) {
+        admit_parse(backend, name, &prepared)?;
+        if replan::would_wait_for_ddl(backend, &prepared) {
             Err(large::offloaded())
         } else {
             store_statement(backend, name, prepared)
@@ -117,16 +120,14 @@ impl Session {
         let backend = &mut self.backend;
         backend.record_statement_time();
         let statement = check_bind(backend, portal, statement, count, &result_formats)?;
-        if backend.mobility == Mobility::OnCoordinator && !coordinator_may_bind(backend, portal, &statement) {
-            return Err(move_request());
-        }
+        admit_bind(backend, portal, &statement)?;
         let types = &statement.params;
         let encoding = backend.encoding();
         let format = |index| formats.of(index);
         let params = match plain_params(types, values.clone(), format) {
             Some(params) => params,
             None => backend.with_eval_context(|context| match encoding.is_plain() {
-                true => read_params(context, types, values, format),
+                true => read_params(context, types, values, format, backend.is_participant()),
                 false => read_encoded_params(context, types, values, format, encoding),
             })?,
         };
@@ -211,8 +212,23 @@ pub(crate) fn charge_statement(backend: &Backend, name: &str, prepared: &Prepare
     }
 }
 
+/// Fails with a move request if the session is on a coordinator that may not answer this Parse.
+#[inline]
+pub(crate) fn admit_parse(backend: &mut Backend, name: &str, prepared: &Prepared) -> Result<(), SqlError> {
+    let is_admitted = backend.mobility != Mobility::OnCoordinator
+        || coordinator_may_store(backend, name) && statements::may_parse(backend, prepared);
+    if is_admitted { Ok(()) } else { Err(move_request()) }
+}
+
+/// Like [`admit_parse`], for a Bind.
+#[inline]
+pub(crate) fn admit_bind(backend: &Backend, portal: &str, statement: &NamedStatement) -> Result<(), SqlError> {
+    let is_admitted = backend.mobility != Mobility::OnCoordinator || coordinator_may_bind(backend, portal, statement);
+    if is_admitted { Ok(()) } else { Err(move_request()) }
+}
+
 /// Returns whether a shard's coordinator may create an object. The catalog shard enforces the limits.
-fn coordinator_may_store(backend: &Backend, name: &str) -> bool {
+pub(crate) fn coordinator_may_store(backend: &Backend, name: &str) -> bool {
     name.is_empty() || objects::has_room(backend) && !quota::has_memory_limit(backend)
 }
 
@@ -236,6 +252,7 @@ pub(crate) fn new_named_statement(
     Ok(NamedStatement {
         _memory: charge_statement(backend, name, &prepared)?,
         image: OnceCell::new(),
+        id: OnceCell::new(),
         params: prepared.params().into(),
         columns,
         prepared: prepared.into(),
@@ -338,12 +355,14 @@ pub(crate) fn read_params<'a>(
     types: &[Type],
     values: impl Iterator<Item = Option<&'a [u8]>>,
     format: impl Fn(usize) -> Format,
+    is_participant: bool,
 ) -> Result<Vec<Datum>, SqlError> {
     let mut params = Vec::with_capacity(types.len());
     for (index, (ty, value)) in types.iter().zip(values).enumerate() {
         let datum = match (value, format(index)) {
             (None, _) => Datum::Null,
             (Some(bytes), Format::Text) => cairn_sql_types::io::input(context, *ty, text_of(bytes)?)?,
+            (Some(bytes), Format::Binary) if is_participant => io::receive_from_peer(context, ty.id, bytes)?,
             (Some(bytes), Format::Binary) => cairn_sql_types::io::receive(context, ty.id, bytes)?,
         };
         params.push(check_param_domain(context, *ty, datum)?);
@@ -375,7 +394,7 @@ fn read_encoded_params<'a>(
         value => Ok(value.map(<[u8]>::to_vec)),
     };
     let values = types.iter().zip(values).enumerate().map(recode).collect::<Result<Vec<_>, SqlError>>()?;
-    read_params(context, types, values.iter().map(Option::as_deref), format)
+    read_params(context, types, values.iter().map(Option::as_deref), format, false)
 }
 
 pub(crate) fn no_portal(name: &str) -> SqlError {

@@ -2,9 +2,11 @@
 
 use std::rc::Rc;
 
+use cairn_sql_distributed::commit;
 use cairn_sql_exec::audit::is_audited;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats};
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::activity;
 use cairn_sql_exec::cumulative::record_fetch;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
@@ -15,10 +17,10 @@ use cairn_sql_exec::plan::pool_bind;
 use cairn_sql_exec::plan::prepare::{self, ParameterizedStatement};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::tag::Tag;
-use cairn_sql_exec::transaction::handover::{Mobility, is_move_request, move_request};
+use cairn_sql_exec::transaction::handover::Mobility;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::{control, deferred, deferred_triggers};
-use cairn_sql_parser::parse;
+use cairn_sql_parser::{parse, with_escapes};
 use cairn_sql_types::Datum;
 
 use crate::local::{departure, statements};
@@ -38,7 +40,16 @@ impl Session {
         activity::report_active(backend, text);
         backend.session_state.get_mut().portals.remove("");
         backend.session_state.get_mut().statements.remove("");
-        let text = &*prepare::normalize_escapes(backend, text)?;
+        if commit::shard::is_request(text) && backend.is_participant() {
+            return Ok(commit::shard::respond(backend, text, ClientRef::new(client)).await?);
+        }
+        // The statements that have run before a move may have changed how the text would be read.
+        let movement = &mut backend.session_state.get_mut().movement;
+        if movement.statements_done == 0 {
+            movement.query_has_escapes = backend.settings.decoded().plain_escapes;
+        }
+        let text = if movement.query_has_escapes { with_escapes(text)? } else { text.into() };
+        let text = &*text;
         if text.len() <= LONG_BYTES
             && let Some(ParameterizedStatement { prepared, params }) = prepare::lookup_simple_query(backend, text)
         {
@@ -77,11 +88,11 @@ impl Session {
                 let options = ResultOptions { formats: &formats, rows_max, describe: false, alone: last };
                 let completed = if is_for_coordinator(backend, &prepared, &params, options) {
                     match statements::run(backend, &prepared, &params, options, client).await {
-                        Err(Failure::Sql(error)) if is_move_request(&error) => {
+                        Err(Failure::Move) => {
                             if let Some(portal) = backend.session_state.get_mut().portals.get_mut(name) {
                                 (portal.params, portal.formats, portal.progress) = (params, formats, PortalState::New);
                             }
-                            return Err(error.into());
+                            return Err(Failure::Move);
                         }
                         completed => completed,
                     }
@@ -106,14 +117,23 @@ impl Session {
                 }
                 completed
             }
-            PortalState::Done => Ok(Completed::Tag(done_tag(&statement))),
+            PortalState::Done => {
+                dispatch::check_not_failed(backend, &statement.prepared.borrow())?;
+                Ok(Completed::Tag(done_tag(&statement)))
+            }
         };
+        // PostgreSQL suspends a query that reaches the limit even if no row is left. A coordinator needs no such step.
+        let is_at_limit = rows_max.is_some()
+            && matches!(&completed, Ok(Completed::Tag(tag)) if tag.parts().1 == rows_max)
+            && statement.prepared.borrow().query().is_some()
+            && !backend.is_participant();
         // BEGIN, COMMIT and DISCARD may have closed the portal.
         let mut portal = backend.session_state.get_mut().portals.get_mut(name);
         if let Some(portal) = &mut portal {
             portal.formats = formats;
         }
         match completed? {
+            Completed::Tag(_) if is_at_limit => client.portal_suspended(),
             Completed::Tag(tag) => client.command_complete(&tag),
             Completed::Empty => client.empty_query(),
             Completed::Suspended(pending) => {
@@ -156,9 +176,6 @@ impl Session {
 async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Client) -> Result<(), Failure> {
     let is_on_coordinator = backend.mobility == Mobility::OnCoordinator;
     if text.len() > LONG_BYTES {
-        if is_on_coordinator {
-            return Err(move_request().into());
-        }
         departure::pin(backend);
         return long_messages::long_query(backend, text, client).await;
     }
@@ -173,7 +190,7 @@ async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Clie
         while let Some(statement) = statements.get(done) {
             let prepared = match is_on_coordinator {
                 // The catalog shard reports the error, and audits it.
-                true => prepare::bind_simple(backend, statement).map_err(|_| move_request())?,
+                true => prepare::bind_simple(backend, statement).map_err(|_| Failure::Move)?,
                 false => {
                     let prepared = pool_bind::bind_simple_async(backend, statement).await;
                     prepared.inspect_err(|error| audit::record_unbound(backend, statement.text(), error))?
@@ -189,7 +206,7 @@ async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Clie
         Ok(end_implicit_transaction(backend, client).await?)
     };
     let result = run_rest.await;
-    if matches!(&result, Err(Failure::Sql(error)) if is_move_request(error)) {
+    if matches!(&result, Err(Failure::Move)) {
         backend.session_state.get_mut().movement.statements_done = done;
     }
     result
@@ -254,7 +271,10 @@ pub(crate) async fn run_simple(
     // Commit a single statement before completing it. Its output is still buffered, and is discarded if the commit
     // fails.
     if alone && let Err(error) = end_implicit_transaction(backend, client).await {
-        client.rewind(mark);
+        // As for a local constraint, the output precedes the violation of a deferred one on another replica set.
+        if !error.state().as_str().starts_with("23") {
+            client.rewind(mark);
+        }
         return Err(error.into());
     }
     cumulative::record(backend, &prepared, text, cumulative::rows_of(&completed, None), alone);
@@ -293,7 +313,7 @@ pub(crate) async fn end_implicit_transaction(
     match &backend.state {
         TransactionState::Implicit(active) if active.is_plain_read => control::commit_plain_read(backend).await,
         TransactionState::Implicit(_) if backend.mobility == Mobility::OnCoordinator => {
-            Box::pin(statements::commit_implicit(backend)).await
+            statements::commit_implicit(backend, client).await
         }
         TransactionState::Implicit(_) => control::commit_transaction(backend, client).await,
         _ => Ok(()),

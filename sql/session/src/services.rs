@@ -11,6 +11,7 @@ use cairn_sql_exec::core::dirty_bytes::DirtyBytes;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
 use cairn_sql_exec::core::{Core as ExecCore, LocalFuture, Runtime};
 use cairn_sql_exec::plugins::PluginHost;
+use cairn_sql_exec::subscriptions::SubscriptionHost;
 use cairn_sql_types::SqlError;
 use cairn_txn::{Encoded, EngineError, ReadTask};
 
@@ -48,6 +49,11 @@ pub trait Services {
     fn plugins(&self) -> Option<Rc<dyn PluginHost>> {
         None
     }
+    /// Returns the subscriptions of this core, if it can run any.
+    #[doc(hidden)]
+    fn subscriptions(&self) -> Option<Rc<dyn SubscriptionHost>> {
+        None
+    }
     /// Returns the count of unsaved changes, or `None` if commits are durable.
     fn dirty_bytes(&self) -> Option<&DirtyBytes> {
         None
@@ -55,6 +61,16 @@ pub trait Services {
     /// Returns the statistics that the cores of this instance share. By default each core has its own.
     fn statistics(&self) -> Arc<CumulativeStatistics> {
         Arc::default()
+    }
+    /// Returns the logical clock that all shards and coordinators of this process share. By default each has its own.
+    #[doc(hidden)]
+    fn shared_clock(&self) -> Option<Arc<cairn_txn::SharedClock>> {
+        None
+    }
+    /// Returns how long a distributed commit waits for its participants to apply it, if that is not the default.
+    #[doc(hidden)]
+    fn commit_delivery_wait(&self) -> Option<Duration> {
+        None
     }
     /// Sleeps for `time`.
     fn pause(&self, time: Duration) -> LocalFuture<()> {
@@ -108,6 +124,18 @@ impl Runtime for Adapter {
 
     fn plugins(&self) -> Option<Rc<dyn PluginHost>> {
         self.0.plugins()
+    }
+
+    fn shared_clock(&self) -> Option<Arc<cairn_txn::SharedClock>> {
+        self.0.shared_clock()
+    }
+
+    fn commit_delivery_wait(&self) -> Option<Duration> {
+        self.0.commit_delivery_wait()
+    }
+
+    fn subscriptions(&self) -> Option<Rc<dyn SubscriptionHost>> {
+        self.0.subscriptions()
     }
 
     fn has_shard(&self, name: &str) -> bool {

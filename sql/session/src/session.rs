@@ -3,16 +3,15 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
-use cairn_sql_distributed::query::fast_path::{self, FastPathOutcome};
 use cairn_sql_exec::backend::{Backend, ConnectInfo, LeadershipProof};
 use cairn_sql_exec::client::Severity;
 use cairn_sql_exec::quota;
 use cairn_sql_exec::transaction::notify::Notification;
 use cairn_sql_types::SqlError;
 use cairn_sql_types::encoding::Encoding;
+use cairn_sql_types::error_cause::CAUSE_PARAMETER;
 
 use crate::core::Core;
-use crate::local::statements;
 
 /// One client's session. Its methods are the messages of PostgreSQL's protocol.
 pub struct Session {
@@ -23,6 +22,12 @@ impl Session {
     /// Opens a session. Fails if the role may not log in to the database, or if an initial setting is invalid.
     pub fn open(core: Rc<Core>, info: ConnectInfo) -> Result<Self, SqlError> {
         Backend::open(core.inner.clone(), info).map(|backend| Self { backend })
+    }
+
+    /// Returns whether the client is a coordinator, which needs the causes of errors.
+    #[doc(hidden)]
+    pub fn serves_coordinator(&self) -> bool {
+        self.backend.is_participant() || self.backend.settings.get(CAUSE_PARAMETER).is_ok()
     }
 
     /// Makes this a participant session. Its read-only transactions see the newest commits and wait for the log if
@@ -76,7 +81,7 @@ impl Session {
         self.backend.min_messages()
     }
 
-    /// Returns the number of consecutive short reads and single-shard fast-path statements.
+    /// Returns the number of consecutive short reads.
     #[inline]
     pub fn reads_in_a_row(&self) -> u32 {
         self.backend.reads_in_a_row()
@@ -136,7 +141,6 @@ impl Session {
     /// Fails the transaction after a statement's error. Must be called for every error that is sent to the client.
     #[inline]
     pub fn statement_failed(&mut self) {
-        statements::abort(&mut self.backend);
         self.backend.statement_failed()
     }
 
@@ -152,11 +156,5 @@ impl Session {
     #[inline]
     pub fn with_type_names_in_error<'e>(&self, error: &'e SqlError) -> Cow<'e, SqlError> {
         self.backend.with_type_names_in_error(error)
-    }
-
-    /// Returns the outcome of the last fast-path statement.
-    #[inline]
-    pub fn fast_path_outcome(&self) -> FastPathOutcome {
-        fast_path::fast_path_outcome(&self.backend)
     }
 }

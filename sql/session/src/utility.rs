@@ -6,8 +6,9 @@ use std::time::Instant;
 use cairn_sql_binder::tree::{Expr, Statement as Bound};
 use cairn_sql_binder::utility::{Discard, TableLock, TransactionModes, Utility};
 use cairn_sql_commands::ddl::apply;
-use cairn_sql_commands::{copy, databases, explain, roles, temp_tables};
+use cairn_sql_commands::{capture, copy, databases, explain, roles, temp_tables};
 use cairn_sql_distributed::participant::savepoints;
+use cairn_sql_distributed::query::sizes::refresh_remote_sizes;
 use cairn_sql_distributed::transaction::coordinator::{self, ALL_ROWS_SETTING};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
@@ -15,7 +16,7 @@ use cairn_sql_exec::execute::sinks;
 use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
-use cairn_sql_exec::plan::{pool_bind, revalidate};
+use cairn_sql_exec::plan::{pool_bind, revalidate, statistics};
 use cairn_sql_exec::settings::assign::{self, join_set_values};
 use cairn_sql_exec::settings::table::Definition;
 use cairn_sql_exec::settings::value;
@@ -27,6 +28,7 @@ use cairn_sql_plpgsql::{call, interpreter};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 use cairn_txn::{Decision, LockMode, Wait};
 
+use crate::local::moving;
 use crate::portal::{self, NamedStatement, check_param_domain};
 use crate::state::SessionStateExt;
 use crate::{audit, backup, cursor, dispatch, replan};
@@ -48,6 +50,11 @@ pub(crate) async fn run_utility(
         control::leave_implicit_block(backend, implicit);
         return done;
     }
+    if matches!(**utility, Utility::Database(_) | Utility::Role(_))
+        && let Some(host) = backend.core.services.subscriptions()
+    {
+        host.check_dependents(backend, utility).await?;
+    }
     let deadline = backend.statement_deadline();
     let tag = match &**utility {
         Utility::Begin { modes, start } => {
@@ -57,7 +64,12 @@ pub(crate) async fn run_utility(
         Utility::TimeTravel(command) => {
             return Box::pin(run_time_travel(backend, command, &prepared, params, options, client)).await;
         }
-        Utility::Commit { chain } => control::commit_block(backend, *chain, client).await?,
+        Utility::Commit { chain } => {
+            if backend.is_failed() {
+                moving::check_commit(backend, client)?;
+            }
+            control::commit_block(backend, *chain, client).await?
+        }
         Utility::Rollback { chain } => control::rollback_block(backend, *chain, client)?,
         Utility::Do(block) => {
             let may_commit = !options.is_one_of_several() && backend.call_depth() == 0;
@@ -72,7 +84,10 @@ pub(crate) async fn run_utility(
             backend.audit.is_in_procedure = outer;
             return done;
         }
-        Utility::PrepareTransaction(gid) => two_phase::prepare_transaction(backend, gid, client).await?,
+        Utility::PrepareTransaction(gid) => {
+            moving::check_commit(backend, client)?;
+            two_phase::prepare_transaction(backend, gid, client).await?
+        }
         Utility::CommitPrepared(gid) => {
             two_phase::finish_prepared(backend, gid, Decision::Commit, options.alone).await?
         }
@@ -154,6 +169,9 @@ pub(crate) async fn run_utility(
             return explain::run_explain(backend, &prepared, params, options, deadline, client).await;
         }
         Utility::Vacuum { vacuum, .. } => return run_vacuum(backend, *vacuum, options, deadline).await,
+        Utility::CheckTable { table, repair } => {
+            return Box::pin(crate::check::run_check_table(backend, &prepared, *table, *repair, options, client)).await;
+        }
         Utility::Checkpoint => {
             let checkpoint = backend.core.services.checkpoint();
             let done = backend.interruptible(deadline, checkpoint).await?;
@@ -201,6 +219,15 @@ pub(crate) async fn run_utility(
             }
             command.tag()
         }
+        Utility::Subscription(command) => {
+            let unsupported = || SqlError::unsupported("subscribing on this server");
+            let host = backend.core.services.subscriptions().ok_or_else(unsupported)?;
+            let is_alone = control::check_outside_block(backend, command.tag(), options).is_ok();
+            for (severity, notice) in host.execute(backend, command, is_alone).await? {
+                client.notice(severity, &notice);
+            }
+            command.tag()
+        }
         Utility::Backup(directory) => {
             return Box::pin(backup::run_backup(backend, &prepared, directory.clone(), options, client)).await;
         }
@@ -223,6 +250,9 @@ pub(crate) async fn run_utility(
             "NOTIFY"
         }
     };
+    if matches!(**utility, Utility::Role(_) | Utility::SetDefaults { .. }) {
+        capture::capture_role_statement(backend, utility, &prepared.text, options.alone, client)?;
+    }
     Ok(Completed::tag(tag))
 }
 
@@ -436,7 +466,14 @@ async fn run_vacuum(
     options: ResultOptions<'_>,
     deadline: Option<Instant>,
 ) -> Result<Completed, Failure> {
-    backend.core.statistics.clear();
+    Box::pin(statistics::analyze(backend, deadline)).await?;
+    // An unreachable replica set leaves the earlier estimates in place.
+    if backend.core.has_remote_tiers()
+        && let Err(error) = Box::pin(refresh_remote_sizes(backend, deadline)).await
+        && error.state() == SqlState::QUERY_CANCELED
+    {
+        return Err(error.into());
+    }
     if !vacuum {
         return Ok(Completed::tag("ANALYZE"));
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cairn_base::{CommitOutcome, EngineCode};
 use cairn_sql_catalog::Catalog;
+use cairn_sql_types::error_cause::Cause;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, large};
 use cairn_txn::{ReadTask, Shard, Ticket, Txn, TxnError};
@@ -242,7 +243,9 @@ pub fn sql_error(error: &TxnError) -> SqlError {
             };
             answer.detail(edges.iter().map(line).collect::<Vec<_>>().join("\n"))
         }
-        TxnError::Serialization(_) => answer.hint("The transaction might succeed if retried."),
+        TxnError::Serialization(_) => {
+            answer.hint("The transaction might succeed if retried.").with_cause(Cause::Conflict)
+        }
         TxnError::TooLarge { .. } => answer.hint(
             "Split the work into several transactions. The limit does not apply to COPY into a table that is empty \
              or was created in the same transaction.",

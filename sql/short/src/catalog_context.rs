@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::functions::{Facts, reg_in};
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host};
 use cairn_sql_types::user::UserType;
 use cairn_sql_types::zone::Zone;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
-/// A host that only resolves user-defined types. That suffices, because binding folds only immutable calls.
+/// A host that only resolves names and types. That suffices, because binding folds only immutable calls.
 struct NoSession<'a>(&'a Catalog);
 
 impl Host for NoSession<'_> {
@@ -21,8 +22,10 @@ impl Host for NoSession<'_> {
         None
     }
 
-    fn reg_in(&self, _: TypeId, name: &str) -> Result<u32, SqlError> {
-        Err(SqlError::unsupported(format_args!("the name \"{name}\" in a constraint")))
+    fn reg_in(&self, ty: TypeId, name: &str) -> Result<u32, SqlError> {
+        let public = self.0.schema("public").map(|schema| schema.oid);
+        let search_path = std::iter::once(Oid::PG_CATALOG).chain(public).collect();
+        reg_in(self.0, &Facts { search_path, ..Facts::default() }, ty, name)
     }
 
     fn user_type(&self, ty: TypeId) -> Option<Arc<UserType>> {

@@ -17,6 +17,7 @@ use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_catalog::history::drop_or_retire;
 use cairn_sql_catalog::schema::{Check, Column, ForeignKey, Index, Table};
+use cairn_sql_types::error_cause::ViolationKind;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{Direction, KeyRange, Shard, Txn};
@@ -26,7 +27,7 @@ use crate::constant;
 use crate::eval::{Frame, Source, compile};
 use crate::inverted::InvertedIndex;
 use crate::partition::{PartitionConstraint, key_space, partition_space};
-use crate::plan::{NotShort, ParentKey, PlanOptions, Planner, is_volatile};
+use crate::plan::{NotShort, PlanOptions, Planner, is_volatile};
 use crate::row_ids::{self, RowIds};
 use crate::scratch::Scratch;
 use crate::shape::{Entry, IndexRef, IndexShape, KeyPart, TableShape};
@@ -35,6 +36,8 @@ use crate::write::messages::{self, ErrorContext};
 mod domain;
 mod rewrite;
 mod task;
+#[doc(hidden)]
+pub mod verify;
 
 pub use rewrite::NewValues;
 pub use task::Task;
@@ -202,6 +205,12 @@ impl Batch {
     }
 }
 
+/// Captures the next batch of a table's rows as inserts.
+#[doc(hidden)]
+pub fn capture_rows(data: &mut DataContext<'_>, table: &Arc<Table>, place: &mut ScanPosition) -> Result<Step, Stop> {
+    data.each_row(table.space, place, &mut |data, _, row| crate::capture::capture_insert(data, table, row))
+}
+
 /// CREATE INDEX: inserts an entry for every row. A duplicate raises 23505 `could not create unique index`.
 fn fill_index(
     data: &mut DataContext<'_>,
@@ -293,7 +302,7 @@ pub(crate) fn not_unique(
 ) -> SqlError {
     let error = SqlError::new(SqlState::UNIQUE_VIOLATION, format!("could not create unique index \"{name}\""));
     let error = match messages::key(errors, table, parts, index, row) {
-        Ok(key) => error.detail(format!("Key {key} is duplicated.")),
+        Ok(key) => error.with_violation(ViolationKind::DuplicateInBuild, key),
         Err(_) => error,
     };
     messages::with_table(errors, error, table, Some(name))
@@ -471,7 +480,8 @@ fn check_foreign_key(
         return Ok(Step::Done);
     }
     let planner = Planner::new(data.catalog, PlanOptions::default());
-    let ParentKey { parent, which, columns, .. } = planner.parent(key).map_err(unsupported)?;
+    let reference = planner.parent(key).map_err(unsupported)?;
+    let (parent, which) = (reference.parent.clone(), reference.which);
     if place.is_start() {
         data.shard.guard(data.txn, parent.space(which), KeyRange::ALL)?;
         for partition in data.catalog.descendants(&parent.table) {
@@ -488,7 +498,7 @@ fn check_foreign_key(
                 false => Ok(()),
             };
         }
-        let possible = parent.key_from(which, &columns, row, &mut wanted)?;
+        let possible = reference.encode(table, row, data.eval, &mut wanted)?;
         if possible && wanted == last {
             return Ok(());
         }
@@ -520,6 +530,7 @@ fn insert_rows(
         row_ids::encode(id, &mut key);
         table.layout.encode(row, &mut bytes).map_err(SqlError::from)?;
         data.shard.put_fresh(data.txn, table.space, &key, &bytes)?;
+        crate::capture::capture_insert(data, table, &bytes)?;
         done += 1;
         written += bytes.len();
         if written >= BATCH_BYTES || Instant::now() >= end {

@@ -78,6 +78,14 @@ impl Deferrals {
         }
     }
 
+    /// Returns the SET CONSTRAINTS commands that lead to the current modes; `None` means ALL.
+    #[doc(hidden)]
+    pub fn mode_changes(&self) -> Vec<(Option<Oid>, bool)> {
+        let Deferrals::Own(own) = self else { return Vec::new() };
+        let named = own.named.iter().map(|(constraint, deferred)| (Some(*constraint), *deferred));
+        own.all.map(|deferred| (None, deferred)).into_iter().chain(named).collect()
+    }
+
     /// Applies SET CONSTRAINTS; `None` means ALL.
     pub fn set(&mut self, constraints: Option<&[Oid]>, deferred: bool) {
         let own = self.own();

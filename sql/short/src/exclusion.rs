@@ -16,8 +16,8 @@
 use std::ops::Bound;
 
 use cairn_base::key::{KeyWriter, prefix_end};
-use cairn_sql_catalog::functions::index_key_text;
 use cairn_sql_catalog::schema::{Index, Table};
+use cairn_sql_types::error_cause::ViolationKind;
 use cairn_sql_types::kernel::{Body, EvalContext, Function};
 use cairn_sql_types::key::is_indexable;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, resolve};
@@ -27,7 +27,7 @@ use crate::api::Stop;
 use crate::eval::Source;
 use crate::shape::{IndexShape, KeyPart};
 use crate::text::shown;
-use crate::write::messages::{ErrorContext, with_table};
+use crate::write::messages::{ErrorContext, key_value, with_table};
 
 /// SQLSTATE `exclusion_violation`.
 pub(crate) const EXCLUSION_VIOLATION: SqlState = SqlState::of(b"23P01");
@@ -196,25 +196,19 @@ impl IndexShape {
         (new, old): (&[Datum], &[Datum]),
         existing: bool,
     ) -> SqlError {
-        let names: Vec<String> = self.index.columns.iter().map(|column| index_key_text(table, column)).collect();
-        let key = |values: &[Datum]| {
+        let texts = |values: &[Datum]| -> Vec<String> {
             let types = exclusion.columns.iter().map(|(part, _)| part.encoding.ty);
             let value = |(value, ty): (&Datum, TypeId)| shown(value, ty, errors.context);
-            let values: Vec<String> = values.iter().zip(types).map(value).collect();
-            format!("({})=({})", names.join(", "), values.join(", "))
+            values.iter().zip(types).map(value).collect()
         };
         let name = &self.index.name;
-        let (message, detail) = match existing {
-            true => (
-                format!("could not create exclusion constraint \"{name}\""),
-                // PostgreSQL names the older row first.
-                format!("Key {} conflicts with key {}.", key(old), key(new)),
-            ),
-            false => (
-                format!("conflicting key value violates exclusion constraint \"{name}\""),
-                format!("Key {} conflicts with existing key {}.", key(new), key(old)),
-            ),
+        let (problem, first, kind) = match existing {
+            // PostgreSQL names the older row first.
+            true => ("could not create", old, ViolationKind::ExclusionInBuild(texts(new))),
+            false => ("conflicting key value violates", new, ViolationKind::Exclusion(texts(old))),
         };
-        with_table(errors, SqlError::new(EXCLUSION_VIOLATION, message).detail(detail), table, Some(name))
+        let key = self.index.columns.iter().zip(texts(first)).map(|(part, text)| key_value(table, part, text));
+        let error = SqlError::new(EXCLUSION_VIOLATION, format!("{problem} exclusion constraint \"{name}\""));
+        with_table(errors, error.with_violation(kind, key.collect()), table, Some(name))
     }
 }

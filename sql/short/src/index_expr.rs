@@ -23,6 +23,9 @@ pub(crate) struct IndexExprs {
     pub(crate) predicate: Option<IndexExpr>,
     /// The table columns that the expressions and the predicate read.
     pub(crate) uses: Vec<usize>,
+    /// Whether an expression, and whether the predicate, [may drift](Expr::may_drift).
+    pub(crate) key_may_drift: bool,
+    pub(crate) predicate_may_drift: bool,
 }
 
 /// A bound and compiled index expression or predicate.
@@ -71,7 +74,9 @@ impl IndexExprs {
             .map(|text| IndexExpr::new(text, catalog, |binder, rel| binder.bound_index_predicate(table, rel, text)));
         let read = expressions.iter().map(|(_, stored)| &**stored).chain(&predicate);
         let uses = read.flat_map(|stored| stored.expr.columns()).map(|(_, column, _)| column).collect();
-        Some(Box::new(Self { expressions, predicate, uses }))
+        let key_may_drift = expressions.iter().any(|(_, stored)| stored.expr.may_drift());
+        let predicate_may_drift = predicate.as_ref().is_some_and(|stored| stored.expr.may_drift());
+        Some(Box::new(Self { expressions, predicate, uses, key_may_drift, predicate_may_drift }))
     }
 
     /// See [`crate::shape::IndexShape::values`].
@@ -87,13 +92,24 @@ impl IndexExprs {
         {
             return Ok(None);
         }
+        self.encode_values(parts, row, context, out).map(Some)
+    }
+
+    /// Appends the row's indexed values regardless of the predicate, and returns whether one is NULL.
+    pub(crate) fn encode_values(
+        &self,
+        parts: &[KeyPart],
+        row: &Source<'_>,
+        context: &EvalContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, SqlError> {
         let mut has_null = false;
         for part in parts {
             let value = self.part(part.column, row, context)?;
             has_null |= value.is_null();
             part.encoding.encode(&value, &mut KeyWriter::new(out))?;
         }
-        Ok(Some(has_null))
+        Ok(has_null)
     }
 
     /// Returns the value of a column or an indexed expression, by its column number.
@@ -131,6 +147,10 @@ impl IndexExpr {
             bind(&mut binder, rel).map(|expr| (rel, expr))
         });
         let (rel, expr, code) = match bound {
+            // Index maintenance cannot be suspended for a call.
+            Ok((rel, expr)) if expr.any(Expr::needs_query) => {
+                (rel, expr, Err(SqlError::unsupported("calling a function that runs SQL statements in an index")))
+            }
             Ok((rel, expr)) => {
                 let code = compile(&expr, Some(rel)).map_err(|reason| SqlError::unsupported(reason.0));
                 (rel, expr, code)

@@ -34,11 +34,15 @@
 
 mod api;
 mod build;
+#[doc(hidden)]
+pub mod capture;
 mod catalog_context;
 mod compat;
 mod constant;
 mod copy;
 mod counters;
+#[doc(hidden)]
+pub mod cursor;
 pub mod ddl;
 mod deferral;
 mod deparse;
@@ -47,6 +51,8 @@ mod eval;
 mod exclusion;
 mod exec;
 mod explain;
+#[doc(hidden)]
+pub mod foreign_key;
 mod index_expr;
 mod inverted;
 mod partition;

@@ -58,6 +58,9 @@ pub struct TriggerEvent {
     pub selected: Option<Vec<u32>>,
     /// Whether the event has been deferred and is now due.
     pub is_due: bool,
+    /// Whether a referential action has caused the event.
+    #[doc(hidden)]
+    pub is_action: bool,
     /// The old and the new transition table, each as an array of records, if a trigger reads them.
     pub transition_rows: Option<[Datum; 2]>,
 }
@@ -66,7 +69,19 @@ impl TriggerEvent {
     /// Returns the event of a statement's triggers.
     pub fn of_statement(table: Arc<Table>, event: Event, before: bool, assigned: Arc<[usize]>) -> Self {
         let (old, new, selected, transition_rows) = (None, None, None, None);
-        Self { table, event, before, row: false, assigned, old, new, selected, is_due: false, transition_rows }
+        Self {
+            table,
+            event,
+            before,
+            row: false,
+            assigned,
+            old,
+            new,
+            selected,
+            is_due: false,
+            is_action: false,
+            transition_rows,
+        }
     }
 
     /// Turns a statement's event into that of one of its rows.

@@ -6,6 +6,7 @@ use cairn_sql_catalog::cumulative::CoreStatistics;
 use cairn_sql_types::Datum;
 use cairn_txn::ReadView;
 
+use crate::cursor::{KeyWatches, ReturnedRows};
 use crate::exec::Execution;
 
 /// The state that a session lends to every statement: reusable buffers, and the suspended statement.
@@ -16,6 +17,8 @@ pub struct Scratch {
     pub execution: Option<Box<Execution>>,
     /// The view through which the next statement reads, if it must not see all of the transaction's writes.
     pub view: Option<ReadView>,
+    /// Present while a cursor's query runs.
+    pub(crate) cursor: Option<ReturnedRows>,
     /// Receives the counts of scans and written rows.
     pub(crate) statistics: Arc<CoreStatistics>,
 }
@@ -36,12 +39,14 @@ pub(crate) struct WriteBuffers {
     pub(crate) found: Vec<u8>,
     pub(crate) values: Vec<Datum>,
     pub(crate) changes: Vec<(usize, Datum)>,
+    pub(crate) key_watches: KeyWatches,
+    pub(crate) capture: crate::capture::CaptureCache,
 }
 
 impl Scratch {
     /// Creates the state of a session on the core that writes `statistics`.
     pub fn new(statistics: Arc<CoreStatistics>) -> Self {
-        Self { write: WriteBuffers::default(), execution: None, view: None, statistics }
+        Self { write: WriteBuffers::default(), execution: None, view: None, cursor: None, statistics }
     }
 
     /// Returns whether a statement is suspended, so that executing its plan resumes it.
@@ -59,7 +64,7 @@ impl Scratch {
 
     /// Clears the buffers and releases excess capacity.
     pub(crate) fn reset(&mut self) {
-        let WriteBuffers { key, old, new, entry, new_entry, found, values, changes } = &mut self.write;
+        let WriteBuffers { key, old, new, entry, new_entry, found, values, changes, .. } = &mut self.write;
         [key, old, new, entry, new_entry, found].into_iter().for_each(reset);
         values.clear();
         changes.clear();

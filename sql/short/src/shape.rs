@@ -9,7 +9,6 @@ use cairn_sql_binder::tree::ROW_ID_COLUMN;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Index, Table, TableKey};
 use cairn_sql_types::collation::sort_key;
-use cairn_sql_types::comparison::KeyValue;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::key::{KeyColumn, decode_key as decode_value};
 use cairn_sql_types::row::RowLayout;
@@ -189,26 +188,6 @@ impl TableShape {
     }
 }
 
-impl TableShape {
-    /// Appends a unique key of this table, with values from `columns` of another table's row. Returns `false` if a
-    /// value is NULL or outside the key's type, so that no such key can exist.
-    pub(crate) fn key_from(
-        &self,
-        which: IndexRef,
-        columns: &[usize],
-        row: &Source<'_>,
-        out: &mut Vec<u8>,
-    ) -> Result<bool, SqlError> {
-        for (part, column) in self.parts(which).iter().zip(columns) {
-            match KeyValue::of(row.column(*column)?, part.encoding.ty) {
-                KeyValue::Exact(value) => part.encoding.encode(&value, &mut KeyWriter::new(out))?,
-                _ => return Ok(false),
-            }
-        }
-        Ok(true)
-    }
-}
-
 impl IndexShape {
     /// Builds the shape of an index. Its expressions are added to `expressions`, which the table's indexes share.
     pub(crate) fn new(
@@ -253,7 +232,8 @@ impl IndexShape {
         if !unique {
             out.extend_from_slice(pk);
         }
-        check_length(out.len() - start, &self.index.name)?;
+        let limit = if self.index.sort_keys.is_some() { KEY_BYTES_MAX } else { UNCOLLATED_KEY_BYTES_MAX };
+        check_limit(out.len() - start, limit, &self.index.name)?;
         Ok(if unique { Entry::Unique } else { Entry::Shared })
     }
 
@@ -269,6 +249,12 @@ impl IndexShape {
             None => encode(&self.parts, row, out).map(Some),
             Some(computed) => computed.encode(&self.parts, row, context, out),
         }
+    }
+
+    /// Returns whether a row's stored entries can differ from those that are computed for it now.
+    #[inline]
+    pub(crate) fn may_drift(&self) -> bool {
+        self.computed.as_ref().is_some_and(|computed| computed.key_may_drift || computed.predicate_may_drift)
     }
 
     /// Returns the predicate of a partial index.
@@ -333,12 +319,19 @@ fn encode(parts: &[KeyPart], row: &Source<'_>, out: &mut Vec<u8>) -> Result<bool
     Ok(has_null)
 }
 
+/// The longest key without sort keys.
+const UNCOLLATED_KEY_BYTES_MAX: usize = KEY_BYTES_MAX / 4;
+
 /// Raises 54000 if a key of this length cannot be stored.
 pub(crate) fn check_length(length: usize, index: &str) -> Result<(), SqlError> {
-    if length <= KEY_BYTES_MAX {
+    check_limit(length, UNCOLLATED_KEY_BYTES_MAX, index)
+}
+
+fn check_limit(length: usize, limit: usize, index: &str) -> Result<(), SqlError> {
+    if length <= limit {
         return Ok(());
     }
-    let message = format!("index row size {length} exceeds maximum {KEY_BYTES_MAX} for index \"{index}\"");
+    let message = format!("index row size {length} exceeds maximum {limit} for index \"{index}\"");
     Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
 }
 

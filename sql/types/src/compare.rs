@@ -13,6 +13,7 @@ use cairn_base::key::KeyOrder;
 use crate::datum::{Array, Datum, Interval, Record};
 use crate::error::{SqlError, SqlState};
 use crate::functions::lower;
+use crate::guard;
 use crate::kernel::{EvalContext, EvalSettings, NoCatalogHost};
 use crate::text_search::query;
 use crate::ty::TypeId;
@@ -106,11 +107,13 @@ fn compare_arrays(a: &Array, b: &Array) -> Ordering {
 }
 
 fn compare_slices(element: TypeId, a: &[Datum], b: &[Datum]) -> Ordering {
+    guard::work(a.len().min(b.len()));
     let mut pairs = a.iter().zip(b).map(|(a, b)| compare(element, a, b));
     pairs.find(|order| order.is_ne()).unwrap_or_else(|| a.len().cmp(&b.len()))
 }
 
 fn compare_records(a: &Record, b: &Record) -> Ordering {
+    guard::work(10);
     let mut pairs = a.typed().zip(b.iter()).map(|((ty, a), b)| compare(ty, a, b));
     pairs.find(|order| order.is_ne()).unwrap_or_else(|| a.len().cmp(&b.len()))
 }

@@ -9,7 +9,7 @@ use crate::ty::TypeId;
 
 /// One SQL value, of any type. The type itself is known from the expression or column it came from; several types share
 /// a representation (all string types are `Text`, all oid aliases are `Oid`).
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub enum Datum {
     /// NULL of any type.
     Null,
@@ -59,7 +59,7 @@ pub enum Datum {
 }
 
 /// PostgreSQL's interval. The three fields are independent and are never normalized implicitly.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Interval {
     /// Months (years are 12).
     pub months: i32,
@@ -70,7 +70,7 @@ pub struct Interval {
 }
 
 /// A PostgreSQL array: elements in row-major order with dimensions and lower bounds.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Array {
     /// The element type.
     pub element: TypeId,
@@ -80,14 +80,17 @@ pub struct Array {
     pub elements: Vec<Datum>,
 }
 
-/// A row value: its fields and their types. The field names belong to the row type.
-#[derive(Clone, Debug)]
+/// A row value: its fields and their types. A composite type has the field names; a `record` carries its own.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Record {
     /// The type of each field. For a record stored by an older version, this may be another type with the same
     /// representation.
     pub types: Arc<[TypeId]>,
     fields: Vec<Datum>,
+    /// The field names, as a `text[]`. They are never stored or compared.
+    names: Option<Arc<Array>>,
     /// Set only in a plan's constants: see [`crate::functions::pure_call`]. It is never stored or compared.
+    #[serde(skip)]
     attachment: Option<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -96,7 +99,7 @@ impl Record {
     pub fn new(types: impl Into<Arc<[TypeId]>>, fields: Vec<Datum>) -> Self {
         let types = types.into();
         debug_assert_eq!(types.len(), fields.len(), "every field has a type");
-        Self { types, fields, attachment: None }
+        Self { types, fields, names: None, attachment: None }
     }
 
     pub(crate) fn with_attachment(self, attachment: Arc<dyn Any + Send + Sync>) -> Self {
@@ -106,6 +109,28 @@ impl Record {
     #[inline]
     pub(crate) fn attachment(&self) -> Option<&(dyn Any + Send + Sync)> {
         self.attachment.as_deref()
+    }
+
+    /// Sets the field names, which are the elements of a `text[]`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_names(mut self, names: Arc<Array>) -> Self {
+        self.names = Some(names);
+        self
+    }
+
+    /// Returns the field names, if the record has any.
+    #[doc(hidden)]
+    pub fn names(&self) -> Option<&Arc<Array>> {
+        self.names.as_ref()
+    }
+
+    /// Returns the name of a field. Fields without names are `f1`, `f2` and so on.
+    pub fn field_name(&self, at: usize) -> Arc<str> {
+        match self.names.as_ref().and_then(|names| names.elements.get(at)) {
+            Some(Datum::Text(name)) => name.clone(),
+            _ => format!("f{}", at + 1).into(),
+        }
     }
 
     /// Returns the fields for modification. A new value must have its field's type.

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::error_cause::{Cause, ShownValue, Violation, ViolationKind};
+
 /// A five-character SQLSTATE. See PostgreSQL, appendix A.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SqlState(pub [u8; 5]);
@@ -26,7 +28,13 @@ impl fmt::Debug for SqlState {
 
 /// An error as the client sees it. Boxed, so that `Result<Datum, SqlError>` stays small.
 #[derive(Clone, Debug)]
-pub struct SqlError(Box<ErrorFields>);
+pub struct SqlError(Box<Contents>);
+
+#[derive(Clone, Debug)]
+struct Contents {
+    fields: ErrorFields,
+    cause: Option<Cause>,
+}
 
 /// The fields of an ErrorResponse.
 #[derive(Clone, Debug)]
@@ -62,7 +70,7 @@ pub struct ErrorFields {
 impl SqlError {
     /// Creates an error with a SQLSTATE and a primary message.
     pub fn new(state: SqlState, message: impl Into<String>) -> Self {
-        Self(Box::new(ErrorFields {
+        let fields = ErrorFields {
             state,
             message: message.into(),
             detail: None,
@@ -76,12 +84,13 @@ impl SqlError {
             context: None,
             routine: None,
             fatal: false,
-        }))
+        };
+        Self(Box::new(Contents { fields, cause: None }))
     }
 
     /// Creates error `0A000` with the message "`what` is not supported".
     pub fn unsupported(what: impl fmt::Display) -> Self {
-        Self::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{what} is not supported"))
+        Self::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{what} is not supported")).with_cause(Cause::MissingFeature)
     }
 
     /// Creates error `0A000` with the given message.
@@ -96,62 +105,85 @@ impl SqlError {
 
     /// Returns all fields.
     pub fn fields(&self) -> &ErrorFields {
-        &self.0
+        &self.0.fields
     }
 
     /// Returns all fields for modification.
     pub fn fields_mut(&mut self) -> &mut ErrorFields {
-        &mut self.0
+        &mut self.0.fields
+    }
+
+    /// Returns the data behind the error.
+    #[doc(hidden)]
+    pub fn cause_data(&self) -> Option<&Cause> {
+        self.0.cause.as_ref()
+    }
+
+    /// Sets the data behind the error.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_cause(mut self, cause: Cause) -> Self {
+        self.0.cause = Some(cause);
+        self
+    }
+
+    /// Attaches the values that violate a constraint. DETAIL shows all of them, until the session has checked them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_violation(mut self, kind: ViolationKind, values: Vec<ShownValue>) -> Self {
+        let violation = Violation { kind, values };
+        self.0.fields.detail = violation.detail();
+        self.with_cause(Cause::Violation(violation))
     }
 
     /// Returns the SQLSTATE.
     pub fn state(&self) -> SqlState {
-        self.0.state
+        self.0.fields.state
     }
 
     /// Sets the DETAIL field.
     #[must_use]
     pub fn detail(mut self, detail: impl Into<String>) -> Self {
-        self.0.detail = Some(detail.into());
+        self.0.fields.detail = Some(detail.into());
         self
     }
 
     /// Sets the HINT field.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
-        self.0.hint = Some(hint.into());
+        self.0.fields.hint = Some(hint.into());
         self
     }
 
     /// Sets the CONTEXT field, unless it is already set.
     #[must_use]
     pub fn context(mut self, context: impl FnOnce() -> String) -> Self {
-        self.0.context.get_or_insert_with(context);
+        self.0.fields.context.get_or_insert_with(context);
         self
     }
 
     /// Appends a line to the CONTEXT field.
     #[must_use]
     pub fn within(mut self, context: impl FnOnce() -> String) -> Self {
-        let context = match self.0.context.take() {
+        let context = match self.0.fields.context.take() {
             Some(inner) => format!("{inner}\n{}", context()),
             None => context(),
         };
-        self.0.context = Some(context);
+        self.0.fields.context = Some(context);
         self
     }
 
     /// Sets the position (in characters starting from 1), unless it is already set.
     #[must_use]
     pub fn at(mut self, position: u32) -> Self {
-        self.0.position.get_or_insert(position);
+        self.0.fields.position.get_or_insert(position);
         self
     }
 }
 
 impl fmt::Display for SqlError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.0.state.as_str(), self.0.message)
+        write!(f, "{}: {}", self.0.fields.state.as_str(), self.0.fields.message)
     }
 }
 

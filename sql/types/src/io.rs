@@ -20,7 +20,7 @@ mod utf8;
 pub mod uuid;
 pub(crate) mod xml;
 
-pub use binary::{receive, receive_built_in, send, send_built_in};
+pub use binary::{receive, receive_built_in, receive_from_peer, send, send_built_in};
 pub use boolean::parse as parse_bool;
 pub(crate) use record::{attribute_input, check_attribute_domain};
 pub(crate) use snapshot::numbers as snapshot_numbers;

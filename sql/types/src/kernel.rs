@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use crate::datum::Datum;
 use crate::error::SqlError;
+use crate::guard;
 use crate::large;
 use crate::ty::TypeId;
 use crate::user::UserType;
@@ -251,6 +252,11 @@ pub trait Host {
     fn grow(&self, bytes: usize) -> Result<(), SqlError> {
         large::check_memory(bytes)
     }
+    /// Returns the limits of a long call on this thread.
+    #[doc(hidden)]
+    fn limits(&self) -> guard::Limits {
+        guard::Limits::default()
+    }
     /// Runs a call that may be slow, or offloads it and returns the [`large::offloaded`] error.
     fn compute(&self, context: &EvalContext<'_>, call: large::Call) -> Result<Datum, SqlError> {
         call.run(context)
@@ -259,6 +265,10 @@ pub trait Host {
     /// should start again on another thread and `may_offload` allows that. `started` is `None` at a call's first check.
     fn check_long_call(&self, started: &mut Option<Instant>, _may_offload: bool) -> Result<(), SqlError> {
         large::check_inline_time(started.get_or_insert_with(Instant::now).elapsed())
+    }
+    /// Returns whether a setting that [`EvalSettings`] lacks has this value, which must not be its built-in default.
+    fn has_setting(&self, _name: &str, _value: &str) -> bool {
+        false
     }
     /// Looks up a user-defined type (see [`crate::user`]). The default implementation has no catalog and returns
     /// `None`.
@@ -269,6 +279,17 @@ pub trait Host {
     /// each element.
     fn check_domain(&self, domain: TypeId, _value: Datum, _context: &EvalContext<'_>) -> Result<Datum, SqlError> {
         Err(SqlError::internal(format!("cannot look up domain {} without a catalog", domain.0)))
+    }
+    /// Returns whether the statement copies existing rows to another replica set. CHECK constraints do not apply to
+    /// them, because a stored row need not satisfy one that is NOT VALID or depends on the time.
+    #[doc(hidden)]
+    fn is_moving_rows(&self) -> bool {
+        false
+    }
+    /// Returns the replication origin of the session's writes, or an empty name if they are local.
+    #[doc(hidden)]
+    fn replication_origin(&self) -> &str {
+        ""
     }
     /// Returns the rows of a session-specific `pg_catalog` relation, such as `pg_settings`. The default implementation
     /// returns none.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
+use crate::guard;
 use crate::io;
 use crate::kernel::{EvalContext, Host, ScalarFn, TypedFn};
 use crate::ty::{Type, TypeId};
@@ -38,6 +39,7 @@ impl Datum {
         match self {
             Datum::Text(text) => text.len() > LARGE_BYTES,
             Datum::Bytea(bytes) | Datum::Packed(TypeId::TSVECTOR, bytes) => bytes.len() > LARGE_BYTES,
+            Datum::Packed(_, bytes) => bytes.len() > 16 * LARGE_BYTES,
             Datum::Array(array) => array.elements.len() > LARGE_ELEMENTS,
             _ => false,
         }
@@ -86,13 +88,14 @@ pub struct Call {
 }
 
 impl Call {
-    /// Runs the call on the current thread.
+    /// Runs the call on the current thread, under the host's limits.
     pub fn run(&self, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
-        match &self.callee {
+        let call = || match &self.callee {
             Callee::Scalar(kernel) => kernel(context, &self.args),
             Callee::Typed(kernel, types) => kernel(context, types, &self.args),
             Callee::ViaText(from, to) => io::input(context, *to, &io::output_string(context, from.id, &self.args[0])),
-        }
+        };
+        guard::run(|| context.host.limits(), call)
     }
 
     /// Returns whether two calls are identical, and so have the same result within one statement.
@@ -134,8 +137,12 @@ pub fn check_inline_time(elapsed: Duration) -> Result<(), SqlError> {
     if elapsed < INLINE_TIME_MAX {
         return check_low_memory();
     }
-    let detail = format!("A function call in this context must finish within {} s.", INLINE_TIME_MAX.as_secs());
-    Err(SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to a long function call").detail(detail))
+    Err(long_call_error(INLINE_TIME_MAX))
+}
+
+pub(crate) fn long_call_error(limit: Duration) -> SqlError {
+    let detail = format!("A function call in this context must finish within {} s.", limit.as_secs_f64());
+    SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to a long function call").detail(detail)
 }
 
 /// Whether the process is low on memory. Set through [`set_low_memory`].

@@ -54,6 +54,7 @@
 //! | [`packed`], [`range`] | network, bit string, money, geometric and vector types; ranges |
 //! | [`text_search`] | `tsvector` and `tsquery`, the parser, dictionaries, ranking and headlines |
 //! | [`user`], [`extension`] | enums, domains and composite types; objects that belong to extensions |
+//! | `guard`, `footprint` | limits on one call's memory and time; size and depth of values |
 //! | [`large`], [`memory_quota`] | offloading of slow calls; memory checks; memory accounting per role |
 //! | [`password`], [`secret`] | password verifiers; secure random bytes |
 //!
@@ -72,15 +73,22 @@ pub mod datetime;
 pub mod datum;
 pub mod encoding;
 pub mod error;
+#[doc(hidden)]
+pub mod error_cause;
 pub mod extension;
+#[doc(hidden)]
+pub mod footprint;
 pub mod format;
 pub mod functions;
+#[doc(hidden)]
+pub mod guard;
 pub mod info;
 pub mod inverted;
 pub mod io;
 pub mod kernel;
 pub mod key;
 pub mod large;
+pub mod lexer;
 pub mod members;
 pub mod memory_quota;
 pub mod numeric;

@@ -11,6 +11,12 @@ use crate::{SqlError, SqlState, large};
 /// The granularity of the accounting. A statement that needs less memory touches no counter.
 pub const STEP_BYTES: usize = 64 << 10;
 
+/// The working memory of a call that is not counted: enough for an ordinary batch of the analytics executor.
+const FREE_CALL_BYTES: usize = 4 << 20;
+
+/// The working memory that a role's calls may use under the smallest quota.
+const CALL_LIMIT_MIN: usize = 16 << 20;
+
 #[inline]
 fn whole_steps(bytes: usize) -> usize {
     bytes & !(STEP_BYTES - 1)
@@ -19,7 +25,12 @@ fn whole_steps(bytes: usize) -> usize {
 /// The memory of all sessions of a role. It is signed, because one thread may release a step before another has
 /// finished adding it.
 #[derive(Debug, Default)]
-pub struct RoleMemory(AtomicIsize);
+pub struct RoleMemory {
+    held: AtomicIsize,
+    /// The working memory of running function calls. It has a limit of its own, because an operator that can spill
+    /// may hold the whole quota while its input is computed.
+    in_calls: AtomicUsize,
+}
 
 /// The memory of one session.
 #[derive(Debug)]
@@ -42,21 +53,21 @@ impl SessionMemory {
     }
 
     fn role_bytes(&self) -> usize {
-        self.role.0.load(Ordering::Relaxed).max(0).cast_unsigned()
+        self.role.held.load(Ordering::Relaxed).max(0).cast_unsigned()
     }
 
     /// Adds bytes, and returns whether that raised the role's counter.
     fn add(&self, bytes: usize) -> bool {
         let before = self.used.fetch_add(bytes, Ordering::Relaxed);
         let steps = whole_steps(before + bytes) - whole_steps(before);
-        self.role.0.fetch_add(steps.cast_signed(), Ordering::Relaxed);
+        self.role.held.fetch_add(steps.cast_signed(), Ordering::Relaxed);
         steps > 0
     }
 
     fn release(&self, bytes: usize) {
         let before = self.used.fetch_sub(bytes, Ordering::Relaxed);
         let steps = whole_steps(before) - whole_steps(before - bytes);
-        self.role.0.fetch_sub(steps.cast_signed(), Ordering::Relaxed);
+        self.role.held.fetch_sub(steps.cast_signed(), Ordering::Relaxed);
     }
 }
 
@@ -73,6 +84,18 @@ impl MemoryQuota {
         Self { session, limit: if limit == 0 { usize::MAX } else { limit } }
     }
 
+    /// Returns the limit in bytes.
+    #[doc(hidden)]
+    pub fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// Returns the quota unless it is unlimited.
+    #[doc(hidden)]
+    pub fn if_limited(self) -> Option<Self> {
+        (self.limit < usize::MAX).then_some(self)
+    }
+
     /// Returns the bytes that the session can still use, which are at least one step.
     pub fn available(&self) -> usize {
         self.limit.saturating_sub(self.session.role_bytes()).max(STEP_BYTES)
@@ -86,7 +109,8 @@ impl MemoryQuota {
     /// Replaces the error of an executor that ran out of memory, if the role's limit is the cause. `own_limit` is the
     /// limit that the executor has without a quota.
     pub fn explain(&self, error: SqlError, own_limit: usize) -> SqlError {
-        let is_exhausted = error.state() == SqlState::OUT_OF_MEMORY && error.fields().message == "out of memory";
+        // An error with a context comes from a routine, not from the executor.
+        let is_exhausted = error.state() == SqlState::OUT_OF_MEMORY && error.fields().context.is_none();
         match is_exhausted && self.available() < own_limit && large::check_low_memory().is_ok() {
             true => self.exceeded(),
             false => error,
@@ -144,6 +168,37 @@ impl Drop for MemoryCharge {
     fn drop(&mut self) {
         if let Some(session) = &self.session {
             session.release(self.bytes);
+        }
+    }
+}
+
+/// The working memory that a running call has charged to its role. Dropping the charge releases it.
+#[derive(Debug, Default)]
+pub(crate) struct CallCharge {
+    bytes: usize,
+    role: Option<Arc<RoleMemory>>,
+}
+
+impl CallCharge {
+    /// Sets the charge for a call that uses `bytes`. Only an increase can fail, with 53200.
+    pub(crate) fn resize(&mut self, quota: &MemoryQuota, bytes: usize) -> Result<(), SqlError> {
+        let bytes = whole_steps(bytes.saturating_sub(FREE_CALL_BYTES));
+        if bytes == self.bytes {
+            return Ok(());
+        }
+        let (before, limit) = (self.bytes, quota.limit.max(CALL_LIMIT_MIN));
+        let resized = |all: usize| (all - before).checked_add(bytes).filter(|all| bytes < before || *all <= limit);
+        let role = self.role.get_or_insert_with(|| quota.session.role.clone());
+        role.in_calls.fetch_update(Ordering::Relaxed, Ordering::Relaxed, resized).map_err(|_| quota.exceeded())?;
+        self.bytes = bytes;
+        Ok(())
+    }
+}
+
+impl Drop for CallCharge {
+    fn drop(&mut self) {
+        if let Some(role) = &self.role {
+            role.in_calls.fetch_sub(self.bytes, Ordering::Relaxed);
         }
     }
 }

@@ -91,9 +91,10 @@ pub fn is_argon2(stored: &str) -> bool {
 /// Parses an Argon2 hash. Its cost is limited, because any role can store one, and any client can make the server
 /// compute it.
 fn parse_argon2(text: &str) -> Option<PasswordHash> {
-    let hash = PasswordHash::new(text).ok().filter(|hash| hash.salt.is_some() && hash.hash.is_some())?;
+    let mut hash = PasswordHash::new(text).ok().filter(|hash| hash.salt.is_some() && hash.hash.is_some())?;
     Algorithm::new(hash.algorithm.as_str()).ok()?;
-    hash.version.map(Version::try_from).transpose().ok()?;
+    // The field was introduced with version 19, so a hash without it has version 16.
+    Version::try_from(*hash.version.get_or_insert(16)).ok()?;
     let params = Params::try_from(&hash).ok()?;
     (params.m_cost() <= 256 << 10 && params.t_cost() <= 16 && params.p_cost() <= 16).then_some(hash)
 }
@@ -109,7 +110,7 @@ fn is_md5(text: &str) -> bool {
 
 fn md5(password: &str, role: &str) -> String {
     let hash = Md5::new().chain_update(password).chain_update(role).finalize();
-    hash.iter().fold("md5".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+    format!("md5{}", hex::encode(hash))
 }
 
 /// Returns the `rolpassword` value for a password, or `None` if the password is empty. A password that is already

@@ -6,14 +6,14 @@ use std::hash::{Hash, Hasher};
 pub use crate::compat::ty::*;
 
 /// A type's OID. Built-in types have the same OIDs as in PostgreSQL, because drivers hard-code them.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct TypeId(pub u32);
 
 /// A type with its modifier: `numeric(10,2)`, `varchar(20)`, `timestamp(3)`. The modifier is PostgreSQL's `atttypmod`
 /// (-1: none; varchar and char: length + 4; numeric: ((precision << 16) | (scale & 0x7ff)) + 4; times: digits).
 ///
 /// Equality and hashing ignore the [`TypeAnnotations`].
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, serde::Serialize, serde::Deserialize)]
 pub struct Type {
     /// The type's OID.
     pub id: TypeId,
@@ -24,7 +24,7 @@ pub struct Type {
 }
 
 /// Properties of an expression's type that do not affect the representation of its values.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct TypeAnnotations {
     /// The declared domain, or array of a domain. The values have the domain's base type.
     pub domain: Option<TypeId>,
@@ -33,7 +33,7 @@ pub struct TypeAnnotations {
 }
 
 /// An expression's collation and its derivation. The numbers are `pg_collation` OIDs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub enum Collated {
     /// Derived from the operands, or the default collation.
     #[default]

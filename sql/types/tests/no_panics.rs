@@ -2,9 +2,6 @@
 //! combined randomly with a fixed seed. `SEED=...` selects another seed, and `ROUNDS=...` sets the number of calls per
 //! function. Builds with overflow checks also detect arithmetic overflow.
 
-#[path = "expressions/host.rs"]
-mod host;
-
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use cairn_sql_types::datum::Datum;
@@ -191,8 +188,8 @@ fn no_kernel_panics() {
     let seed = number("SEED").unwrap_or(0x5eed);
     let rounds = number("ROUNDS").unwrap_or(5);
     println!("SEED={seed}");
-    let settings = host::settings();
-    let context = EvalContext { settings: &settings, host: &host::NoHost };
+    let settings = crate::host::settings();
+    let context = EvalContext { settings: &settings, host: &crate::host::NoHost };
     let mut all: Vec<&'static Function> = functions::all().collect();
     all.sort_by_key(|function| function.oid);
     let mut random = Random(seed | 1);

@@ -50,6 +50,8 @@ pub(crate) struct Buffered {
     proven: usize,
     /// Prevents flushing within a long result, because the output may still be discarded.
     pub(crate) holds_output: bool,
+    /// Cleared by each read and flush, which invalidate a [`Self::mark`].
+    pub(crate) can_roll_back: bool,
 }
 
 /// A socket with its unprocessed input and unsent output, in transit to another core.
@@ -57,6 +59,7 @@ pub(crate) struct DetachedBuffers {
     socket: DetachedStream,
     input: (Vec<u8>, usize),
     output: (Vec<u8>, usize),
+    can_roll_back: bool,
 }
 
 impl Buffered {
@@ -68,7 +71,17 @@ impl Buffered {
     /// Creates the target of [`Self::restore_all`].
     pub(crate) fn detached() -> Self {
         let (stream, input, output) = (Stream::Elsewhere, Vec::new(), Vec::new());
-        Self { stream, input, consumed: 0, output, sent: 0, standing: None, proven: 0, holds_output: false }
+        Self {
+            stream,
+            input,
+            consumed: 0,
+            output,
+            sent: 0,
+            standing: None,
+            proven: 0,
+            holds_output: false,
+            can_roll_back: false,
+        }
     }
 
     /// Prepares for [`Self::take_all`]. An in-process stream cannot leave its thread, so a task there relays it.
@@ -82,12 +95,20 @@ impl Buffered {
 
     /// Detaches the socket and the buffers. Only a database without a lease has cores to move them to.
     pub(crate) fn take_all(&mut self) -> io::Result<DetachedBuffers> {
-        let Self { stream, input, consumed, output, sent, standing, .. } = std::mem::replace(self, Self::detached());
+        let Self { stream, input, consumed, output, sent, standing, can_roll_back, .. } =
+            std::mem::replace(self, Self::detached());
         assert!(standing.is_none(), "a replicated database has no per-core shards");
-        Ok(DetachedBuffers { socket: stream.detach()?, input: (input, consumed), output: (output, sent) })
+        Ok(DetachedBuffers {
+            socket: stream.detach()?,
+            input: (input, consumed),
+            output: (output, sent),
+            can_roll_back,
+        })
     }
 
-    pub(crate) fn restore_all(&mut self, DetachedBuffers { socket, input, output }: DetachedBuffers) -> io::Result<()> {
+    pub(crate) fn restore_all(&mut self, buffers: DetachedBuffers) -> io::Result<()> {
+        let DetachedBuffers { socket, input, output, can_roll_back } = buffers;
+        self.can_roll_back = can_roll_back;
         ((self.input, self.consumed), (self.output, self.sent)) = (input, output);
         self.stream = Stream::attach(socket)?;
         Ok(())
@@ -151,6 +172,12 @@ impl Buffered {
         self.output.truncate(written);
     }
 
+    /// Puts messages in front of the unprocessed input.
+    pub(crate) fn prepend_input(&mut self, messages: Vec<u8>) {
+        self.input.splice(..self.consumed, messages);
+        (self.consumed, self.can_roll_back) = (0, false);
+    }
+
     /// Returns the unprocessed input.
     pub(crate) fn pending(&self) -> &[u8] {
         &self.input[self.consumed..]
@@ -180,7 +207,7 @@ impl Buffered {
         } else {
             self.input.drain(..self.consumed);
         }
-        self.consumed = 0;
+        (self.consumed, self.can_roll_back) = (0, false);
         if self.input.capacity() - self.input.len() < READ_BYTES / 2 {
             self.input.reserve(self.room());
         }
@@ -219,6 +246,7 @@ impl Buffered {
     /// Sends all output. Cancellation-safe: a later call resumes without sending any byte twice.
     pub(crate) async fn flush(&mut self) -> io::Result<()> {
         if !self.output.is_empty() {
+            self.can_roll_back = false;
             // Check the lease only now, after all reads that produced the output.
             if let Some(standing) = &self.standing
                 && self.proven < self.output.len()

@@ -1,12 +1,32 @@
 //! The session registry. It enforces the session limit and delivers cancel requests, which arrive on separate
 //! connections and identify a session by process id and secret key.
+//!
+//! A process id below 2^30 contains the number of the instance that has accepted the session. The sessions of a shard
+//! have higher ones.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cairn_sql_session::{CancelFlag, Termination};
+use cairn_sql_session::{CancelFlag, Core, Signal, SignalKind, SignalSender, Termination};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+
+/// The low bits of a process id, which distinguish the sessions of one accepting instance.
+const SESSION_BITS: u32 = 18;
+/// The first process id without an instance number.
+const FIRST_SHARD_PROCESS: i32 = 1 << 30;
+/// The highest instance number.
+pub(crate) const INSTANCES_MAX: u16 = (FIRST_SHARD_PROCESS >> SESSION_BITS) as u16 - 1;
+
+/// Returns the instance number in a process id.
+pub(crate) fn instance_of(process: i32) -> Option<u16> {
+    (0..FIRST_SHARD_PROCESS).contains(&process).then_some((process >> SESSION_BITS) as u16)
+}
+
+/// Chooses an instance number. An instance keeps it across leaders, so a new one must not prefer any.
+pub(crate) fn random_instance(core: &Core) -> u16 {
+    1 + (core.next_random() % u64::from(INSTANCES_MAX)) as u16
+}
 
 /// All sessions of the server, including those that are still authenticating.
 #[derive(Clone, Debug)]
@@ -23,6 +43,10 @@ struct Entries {
     rng: StdRng,
     /// Set while the server is terminating its sessions.
     terminating: Option<Termination>,
+    /// The number in new process ids.
+    instance: Option<u16>,
+    /// Receives the cancel requests for the sessions of other instances.
+    forward: Option<SignalSender>,
 }
 
 #[derive(Debug)]
@@ -55,7 +79,7 @@ impl CancelRegistry {
     }
 
     fn with_rng(sessions_max: usize, rng: StdRng) -> Self {
-        let entries = Entries { by_process: BTreeMap::new(), rng, terminating: None };
+        let entries = Entries { by_process: BTreeMap::new(), rng, terminating: None, instance: None, forward: None };
         Self { entries: Arc::new(Mutex::new(entries)), sessions_max }
     }
 
@@ -66,16 +90,26 @@ impl CancelRegistry {
 
     /// Like [`Self::register`], with a limit that is higher by `reserve`.
     pub(crate) fn register_with_reserve(&self, reserve: usize) -> Option<Registration> {
+        self.insert(None, reserve)
+    }
+
+    /// Registers a session that has a process id. Returns `None` also if that is in use.
+    pub(crate) fn register_as(&self, process: i32, reserve: usize) -> Option<Registration> {
+        self.insert(Some(process), reserve)
+    }
+
+    fn insert(&self, process: Option<i32>, reserve: usize) -> Option<Registration> {
         let mut entries = self.lock();
-        let Entries { by_process, rng, terminating } = &mut *entries;
-        if by_process.len() >= self.sessions_max.saturating_add(reserve) {
+        let Entries { by_process, rng, terminating, instance, forward: _ } = &mut *entries;
+        let first = instance.map(|number| i32::from(number) << SESSION_BITS);
+        let ids = first.map_or(FIRST_SHARD_PROCESS..i32::MAX, |first| first..first + (1 << SESSION_BITS));
+        if by_process.len() >= self.sessions_max.saturating_add(reserve).min(ids.len() / 2) {
             return None;
         }
-        let process = loop {
-            let process = rng.random_range(1..i32::MAX);
-            if !by_process.contains_key(&process) {
-                break process;
-            }
+        let is_free = |process: &i32| !by_process.contains_key(process);
+        let process = match process {
+            Some(_) => process.filter(is_free)?,
+            None => std::iter::repeat_with(|| rng.random_range(ids.clone())).find(is_free)?,
         };
         let secret = rng.random();
         let flag = CancelFlag::default();
@@ -89,9 +123,45 @@ impl CancelRegistry {
     /// Processes a cancel request. A wrong key is silently ignored.
     pub fn cancel(&self, process: i32, secret: &[u8]) {
         let entries = self.lock();
-        if let Some(entry) = entries.by_process.get(&process).filter(|entry| entry.secret == secret) {
+        if let Some(forward) = entries.forward.as_ref().filter(|_| instance_of(process) != entries.instance) {
+            // No response tells a client whether its request has arrived.
+            let _ = forward.send(Signal { process, kind: SignalKind::CancelRequest(secret.to_vec()) });
+        } else if let Some(entry) = entries.by_process.get(&process).filter(|entry| entry.secret == secret) {
             entry.flag.raise();
         }
+    }
+
+    /// Sets the number in new process ids, and the channel for cancel requests with any other.
+    pub(crate) fn join_cluster(&self, instance: Option<u16>, forward: SignalSender) {
+        let mut entries = self.lock();
+        (entries.instance, entries.forward) = (instance, Some(forward));
+    }
+
+    /// Processes a signal from another instance.
+    pub(crate) fn deliver(&self, Signal { process, kind }: Signal) {
+        match (kind, self.flag_of(process)) {
+            (SignalKind::CancelRequest(secret), _) => self.cancel(process, &secret),
+            (SignalKind::Cancel, Some(flag)) => flag.raise(),
+            (SignalKind::Terminate, Some(flag)) => flag.end_session(),
+            (_, None) => {}
+        }
+    }
+
+    /// Terminates a session. Returns whether it exists.
+    pub(crate) fn terminate(&self, process: i32) -> bool {
+        self.flag_of(process).inspect(CancelFlag::end_session).is_some()
+    }
+
+    /// Terminates the delegates of an instance's sessions, and returns their number.
+    pub(crate) fn terminate_instance(&self, number: u16, reason: Termination) -> usize {
+        let (entries, first) = (self.lock(), i32::from(number) << SESSION_BITS);
+        let delegates = entries.by_process.range(first..first + (1 << SESSION_BITS));
+        delegates.clone().for_each(|(_, entry)| entry.flag.terminate(reason));
+        delegates.count()
+    }
+
+    fn flag_of(&self, process: i32) -> Option<CancelFlag> {
+        self.lock().by_process.get(&process).map(|entry| entry.flag.clone())
     }
 
     /// Terminates every session for a server shutdown.

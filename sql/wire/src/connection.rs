@@ -1,7 +1,10 @@
 //! The lifecycle and message loop of a client connection.
 
+mod accepted;
+mod delegate;
 mod messages;
 mod moves;
+mod replication;
 
 use std::io;
 use std::rc::Rc;
@@ -10,18 +13,24 @@ use std::time::Duration;
 
 use cairn_sql_protocol::backend::{self, TransactionStatus};
 use cairn_sql_protocol::frontend::{self, Frontend, ProtocolError};
-use cairn_sql_session::{CancelFlag, FailedMessage, Severity, Termination, is_move_request};
-use cairn_sql_session::{ConnectInfo, Core, Failure, FastPathOutcome, LONG_BYTES, Origin, Session};
+use cairn_sql_session::replication::{ReplicationConnection, connect};
+use cairn_sql_session::{CancelFlag, FailedMessage, Severity, Termination};
+use cairn_sql_session::{ConnectInfo, Core, Failure, LONG_BYTES, Origin, Session};
 use cairn_sql_types::large::is_offloaded;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 use tokio_rustls::TlsAcceptor;
 
+use self::accepted::DelegateHandle;
+pub(crate) use self::delegate::serve_delegate;
 use self::messages::{audit_error, call, extended, long};
-pub(crate) use self::moves::MovingConnection;
+pub(crate) use self::moves::{ConnectionImage, MovingConnection, ParticipantHost, serve_open_participant};
+use crate::ErasedFuture;
 use crate::auth::{Admission, Auth, Binding};
 use crate::buffer::{Buffered, LeaderLease};
 use crate::cancel::{CancelRegistry, Registration};
 use crate::client_address::ClientAddress;
+use crate::cluster::control::DelegateOptions;
+use crate::cluster::link::CatalogLink;
 use crate::encoding::{incoming, outgoing};
 use crate::handshake::{Outcome, StartupParameters, handshake};
 use crate::login::{Login, LoginServices};
@@ -49,6 +58,7 @@ pub enum ConnectionError {
 }
 
 /// The configuration and services that a listener's connections share.
+#[derive(Clone)]
 pub struct ListenerContext {
     /// The core that runs the sessions.
     pub core: Rc<Core>,
@@ -99,53 +109,98 @@ pub async fn serve_login(
     login: Login<'_>,
     report: &dyn Fn(&CancelFlag),
 ) -> Result<(), ConnectionError> {
-    let Outcome::Session { buffered, client, registration } = handshake(stream, listener, &login).await? else {
-        return Ok(());
-    };
-    report(&registration.flag);
-    let mut buffered = *buffered;
-    buffered.standing = listener.standing.clone();
-    let origin = Origin { client: login.address.client, server: login.address.server, tls: buffered.stream().tls() };
-    match open(&listener.core, &client, &login, origin, &registration) {
-        Ok((session, warning)) => {
-            if let Some(warning) = warning {
-                let start = buffered.output.len();
-                backend::notice(&mut buffered.output, Severity::Warning.as_str(), &warning);
-                outgoing(&mut buffered.output, start, 0, session.encoding());
+    login_future(stream, listener, login, report, None).await
+}
+
+/// Like [`serve_login`], on an instance that is not the catalog leader. The listener's core must be that of the link's
+/// coordinator.
+#[doc(hidden)]
+pub async fn serve_accepted(
+    stream: Stream,
+    listener: &ListenerContext,
+    login: Login<'_>,
+    link: &Rc<CatalogLink>,
+) -> Result<(), ConnectionError> {
+    let secret = link.with_leader(|leader| leader.secret).unwrap_or(listener.secret);
+    let listener = ListenerContext { secret, ..listener.clone() };
+    login_future(stream, &listener, login, &|_| {}, Some(link)).await
+}
+
+#[inline(never)]
+fn login_future<'a>(
+    stream: Stream,
+    listener: &'a ListenerContext,
+    login: Login<'a>,
+    report: &'a dyn Fn(&CancelFlag),
+    link: Option<&'a Rc<CatalogLink>>,
+) -> ErasedFuture<'a, Result<(), ConnectionError>> {
+    Box::pin(async move {
+        let Outcome::Session { buffered, client, registration } =
+            handshake(stream, listener, &login, link.map(Rc::as_ref)).await?
+        else {
+            return Ok(());
+        };
+        report(&registration.flag);
+        let mut buffered = *buffered;
+        buffered.standing = listener.standing.clone();
+        let origin =
+            Origin { client: login.address.client, server: login.address.server, tls: buffered.stream().tls() };
+        let (files, is_replication) = (login.admission.is_none_or(|admission| admission.files), client.is_replication);
+        let options = DelegateOptions { files, is_replication, is_login: false };
+        let mut delegate = link.map(|link| Box::new(DelegateHandle::new(link, &registration, options)));
+        let opened =
+            Box::pin(open(&listener.core, &client, &login, origin, &registration, delegate.as_deref_mut())).await;
+        let opened = opened.and_then(|(session, warning)| {
+            let replication = (is_replication && link.is_none()).then(|| connect(&session).map(Box::new));
+            Ok((replication.transpose()?, session, warning))
+        });
+        match opened {
+            Ok((replication, session, warning)) => {
+                if let Some(warning) = warning {
+                    let start = buffered.output.len();
+                    backend::notice(&mut buffered.output, Severity::Warning.as_str(), &warning);
+                    outgoing(&mut buffered.output, start, 0, session.encoding());
+                }
+                send_session_start(&mut buffered.output, &session, &registration);
+                let attention = listener.attention.clone();
+                let mut connection = Connection::new(buffered, session, attention);
+                connection.hosts.clone_from(&listener.hosts);
+                if replication.is_some() {
+                    (connection.replication, connection.hosts) = (replication, None);
+                } else if listener.keeps_readers {
+                    connection.stays_on_primary = true;
+                    connection.session.become_participant();
+                } else if let Some(hosts) = &listener.hosts {
+                    connection.coordinators = hosts.coordinators.link(&mut connection.session, registration.process);
+                }
+                let ended = match delegate {
+                    Some(delegate) => Box::pin(connection.run_accepted(*delegate)).await,
+                    None => connection.run().await,
+                };
+                connection.coordinators = None;
+                connection.session.close();
+                connection.finish(ended).await
             }
-            send_session_start(&mut buffered.output, &session, &registration);
-            let attention = listener.attention.clone();
-            let mut connection = Connection::new(buffered, session, attention);
-            connection.hosts.clone_from(&listener.hosts);
-            if listener.keeps_readers {
-                connection.stays_on_primary = true;
-                connection.session.become_participant();
-            } else if let Some(hosts) = &listener.hosts {
-                connection.coordinators = hosts.coordinators.link(&mut connection.session, registration.process);
+            Err(mut error) => {
+                login.record_failure(&client, &error);
+                error.fields_mut().fatal = true;
+                backend::error(&mut buffered.output, &error);
+                buffered.flush().await?;
+                buffered.shutdown().await;
+                Err(ConnectionError::Fatal(error))
             }
-            let ended = connection.run().await;
-            connection.coordinators = None;
-            connection.session.close();
-            connection.finish(ended).await
         }
-        Err(mut error) => {
-            login.record_failure(&client, &error);
-            error.fields_mut().fatal = true;
-            backend::error(&mut buffered.output, &error);
-            buffered.flush().await?;
-            buffered.shutdown().await;
-            Err(ConnectionError::Fatal(error))
-        }
-    }
+    })
 }
 
 /// Opens the session of an authenticated client, and returns it with a warning for the client, if any.
-fn open(
+async fn open(
     core: &Rc<Core>,
     client: &StartupParameters,
     login: &Login<'_>,
     origin: Origin,
     registration: &Registration,
+    delegate: Option<&mut DelegateHandle>,
 ) -> Result<(Session, Option<SqlError>), SqlError> {
     // The client has no cancel key yet, so the server has terminated the session.
     if registration.flag.is_raised() {
@@ -167,6 +222,11 @@ fn open(
         cancel: registration.flag.clone(),
     };
     let mut session = Session::open(core.clone(), info)?;
+    match delegate {
+        Some(delegate) => delegate.admit(&mut session).await?,
+        None if admission.is_some() => session.check_connection_limits().await?,
+        None => {}
+    }
     if admission.is_some_and(|admission| !admission.files) {
         session.deny_files();
     }
@@ -214,9 +274,12 @@ pub(crate) struct Connection {
     interrupted: Option<Action>,
     /// The buffer positions at which the last [`Self::step`] began.
     step_start: (usize, usize),
+    /// Set on a replication connection.
+    replication: Option<Box<ReplicationConnection>>,
 }
 
 /// The part of processing a message that may have to wait.
+#[derive(serde::Serialize, serde::Deserialize)]
 enum Action {
     Simple(String),
     Execute {
@@ -231,7 +294,7 @@ enum Action {
     Sync,
     Flush,
     End,
-    /// The catalog shard must process the next message in the input, unless it is a Parse that can wait for the gate.
+    /// The catalog shard must process the next message in the input.
     HandOver,
 }
 
@@ -252,6 +315,7 @@ impl Connection {
             coordinators: None,
             interrupted: None,
             step_start: (0, 0),
+            replication: None,
         }
     }
 
@@ -263,16 +327,6 @@ impl Connection {
 
     pub(crate) fn into_buffered(self) -> Buffered {
         self.buffered
-    }
-
-    pub(crate) fn fast_path_outcome(&self) -> FastPathOutcome {
-        self.session.fast_path_outcome()
-    }
-
-    /// Continues [`Self::process_until`] after an error that is a final result.
-    pub(crate) async fn resume_after_error(&mut self, end: usize) -> Result<bool, ConnectionError> {
-        self.failed = false;
-        self.process_until(end).await
     }
 
     /// Processes buffered messages until `end` bytes of input remain. Returns `false` if one failed or cannot be
@@ -425,7 +479,7 @@ impl Connection {
     /// Processes messages until one may have to wait, and returns the remaining work. Returns `None` when no complete
     /// message is left.
     fn step(&mut self) -> Result<Option<Action>, ConnectionError> {
-        self.step_start = self.buffered.mark();
+        (self.step_start, self.buffered.can_roll_back) = (self.buffered.mark(), true);
         loop {
             let (pending, output) = self.buffered.input_and_output();
             let Some(frame) = frontend::next(pending)? else { return Ok(None) };
@@ -482,13 +536,15 @@ impl Connection {
     }
 
     async fn simple(&mut self, text: &str) -> Result<(), ConnectionError> {
+        if self.replication.is_some() && Box::pin(self.try_replication_command(text)).await? {
+            return Ok(());
+        }
         let mut responses = Responses::new(&mut self.buffered, &self.session);
         let outcome = self.session.simple_query(text, &mut responses).await;
-        if let Err(Failure::Sql(error)) = &outcome {
-            if is_move_request(error) {
-                self.interrupted = Some(Action::Simple(text.to_owned()));
-                return Ok(());
-            }
+        if let Err(Failure::Move) = outcome {
+            self.interrupted = Some(Action::Simple(text.to_owned()));
+            return Ok(());
+        } else if let Err(Failure::Sql(error)) = &outcome {
             self.session.audit_error(FailedMessage::Text(text), error);
         }
         self.report_outcome(outcome)?;
@@ -503,13 +559,15 @@ impl Connection {
         let mut responses = Responses::new(&mut self.buffered, &self.session);
         let limit = u64::try_from(rows_max).ok().filter(|rows| *rows > 0);
         let outcome = self.session.execute(portal, limit, last, &mut responses).await;
-        if let Err(Failure::Sql(error)) = &outcome {
-            if is_move_request(error) {
+        if let Err(failure) = &outcome {
+            if let Failure::Move = failure {
                 self.interrupted = Some(Action::Execute { portal: portal.to_owned(), rows_max, last });
                 return Ok(());
             }
             self.skipping = true;
-            self.session.audit_error(FailedMessage::Execute(portal), error);
+            if let Failure::Sql(error) = failure {
+                self.session.audit_error(FailedMessage::Execute(portal), error);
+            }
         }
         self.report_outcome(outcome)
     }
@@ -517,6 +575,12 @@ impl Connection {
     async fn long(&mut self, message: Vec<u8>) -> Result<(), ConnectionError> {
         let message = Arc::new(message);
         let outcome = long(&mut self.session, &message).await;
+        // As in `step`. An interruption is final, because the catalog shard would not see it.
+        let is_repeatable = |error: &SqlError| error.state() != SqlState::QUERY_CANCELED && !error.fields().fatal;
+        if self.session.is_on_coordinator() && outcome.as_ref().is_err_and(is_repeatable) {
+            self.interrupted = Some(Action::Long(Arc::unwrap_or_clone(message)));
+            return Ok(());
+        }
         self.skipping = outcome.is_err();
         if let (Err(error), Ok(Some(frame))) = (&outcome, frontend::next(&message)) {
             audit_error(&mut self.session, &frame, error);
@@ -553,7 +617,7 @@ impl Connection {
         let failed = std::mem::take(&mut self.skipping);
         let mut responses = Responses::new(&mut self.buffered, &self.session);
         let outcome = self.session.sync(failed, &mut responses).await;
-        if matches!(&outcome, Err(Failure::Sql(error)) if is_move_request(error)) {
+        if matches!(&outcome, Err(Failure::Move)) {
             self.interrupted = Some(Action::Sync);
             return Ok(());
         }
@@ -570,8 +634,9 @@ impl Connection {
         match outcome {
             Ok(()) => Ok(()),
             Err(Failure::Sql(error)) if error.fields().fatal => Err(ConnectionError::Fatal(error)),
-            Err(Failure::Sql(error)) => {
-                self.fail(&error);
+            // A reader core discards the output of a failed batch, and passes the batch to the primary core.
+            Err(failure @ (Failure::Sql(_) | Failure::Move | Failure::RetryOnPrimary)) => {
+                self.fail(&failure.into());
                 Ok(())
             }
             Err(Failure::Io(error)) => Err(match error.downcast::<ProtocolError>() {
@@ -583,6 +648,8 @@ impl Connection {
 
     fn fail(&mut self, error: &SqlError) {
         self.failed = true;
+        let cause = self.session.take_move_error().filter(|_| error.state() == SqlState::IN_FAILED_SQL_TRANSACTION);
+        let error = cause.as_ref().unwrap_or(error);
         self.session.audit_error(FailedMessage::Other, error);
         let error = self.session.with_type_names_in_error(error);
         self.session.count_error(&error);
@@ -591,7 +658,7 @@ impl Connection {
         let proven = error.state() == SqlState::SERIALIZATION_FAILURE && self.buffered.discard_if_deposed();
         let out = &mut self.buffered.output;
         let start = out.len();
-        backend::error(out, &error);
+        backend::error_with_cause(out, &error, error.cause_data().filter(|_| self.session.serves_coordinator()));
         outgoing(out, start, 0, self.session.encoding());
         if proven {
             self.buffered.prove();
@@ -615,6 +682,8 @@ impl Connection {
             }
             self.send_notifications();
         }
+        self.session
+            .report_pooled_state(|name, value| backend::parameter_status(&mut self.buffered.output, name, value));
         self.apply_keepalive();
         let status = match (self.session.in_block(), self.session.is_failed()) {
             (false, _) => TransactionStatus::Idle,

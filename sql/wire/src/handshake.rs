@@ -13,6 +13,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::auth::{Auth, Exchange, Verifier};
 use crate::buffer::Buffered;
 use crate::cancel::Registration;
+use crate::cluster::link::CatalogLink;
 use crate::connection::ListenerContext;
 use crate::login::Login;
 use crate::stream::Stream;
@@ -25,6 +26,8 @@ const NEWEST_VERSION: u32 = 3 << 16;
 pub(crate) struct StartupParameters {
     pub(crate) user: String,
     pub(crate) database: Option<String>,
+    /// `replication=database`
+    pub(crate) is_replication: bool,
     /// The other parameters, which become initial settings.
     pub(crate) settings: Vec<(String, String)>,
 }
@@ -47,11 +50,16 @@ enum FirstPacket {
 
 /// Runs the handshake within the authentication timeout, and sends any rejection to the client. As in PostgreSQL, a
 /// client that sends no startup packet in time is dropped without a message.
-pub(crate) async fn handshake(stream: Stream, listener: &ListenerContext, login: &Login<'_>) -> io::Result<Outcome> {
+pub(crate) async fn handshake(
+    stream: Stream,
+    listener: &ListenerContext,
+    login: &Login<'_>,
+    link: Option<&CatalogLink>,
+) -> io::Result<Outcome> {
     let deadline = Instant::now() + listener.authentication_timeout;
     match timeout_at(deadline, read_startup(stream, listener)).await {
         Ok(Ok(FirstPacket::Session { buffered, version, parameters })) => {
-            begin(*buffered, version, parameters, listener, login, deadline).await
+            begin(*buffered, version, parameters, listener, login, link, deadline).await
         }
         Ok(Ok(FirstPacket::Over)) => Ok(Outcome::Over),
         Ok(Err(error)) => Err(error),
@@ -128,6 +136,7 @@ async fn begin(
     parameters: Vec<(String, String)>,
     listener: &ListenerContext,
     login: &Login<'_>,
+    link: Option<&CatalogLink>,
     deadline: Instant,
 ) -> io::Result<Outcome> {
     if version >> 16 != 3 {
@@ -148,6 +157,9 @@ async fn begin(
         login.record_failure(&client, &too_many());
         return refuse(buffered, too_many()).await;
     };
+    if let Err(error) = refresh_roles(link).await {
+        return refuse(buffered, error).await;
+    }
     let timed_out = || SqlError::new(SqlState::QUERY_CANCELED, "canceling authentication due to timeout");
     let done = tokio::select! {
         biased;
@@ -165,8 +177,19 @@ async fn begin(
         }
         None => return Ok(Outcome::Over),
     }
+    if let Err(error) = refresh_roles(link).await {
+        return refuse(buffered, error).await;
+    }
     backend::authentication(&mut buffered.output, 0, &[]);
     Ok(Outcome::Session { buffered: Box::new(buffered), client, registration })
+}
+
+/// Makes an accepting instance's cached roles current. The client decides how much time passes between its messages.
+async fn refresh_roles(link: Option<&CatalogLink>) -> Result<(), SqlError> {
+    match link {
+        Some(link) => Box::pin(link.wait_for_catalog()).await,
+        None => Ok(()),
+    }
 }
 
 fn unsupported_version(version: u32) -> SqlError {
@@ -175,19 +198,22 @@ fn unsupported_version(version: u32) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
 }
 
-fn too_many() -> SqlError {
+pub(crate) fn too_many() -> SqlError {
     SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already")
 }
 
 fn parse_startup_parameters(parameters: Vec<(String, String)>) -> Result<StartupParameters, SqlError> {
-    let mut client = StartupParameters { user: String::new(), database: None, settings: Vec::new() };
+    let mut client =
+        StartupParameters { user: String::new(), database: None, is_replication: false, settings: Vec::new() };
     for (name, value) in parameters {
         match name.as_str() {
             "user" => client.user = value,
             "database" => client.database = Some(value).filter(|name| !name.is_empty()),
             "options" => client.settings.extend(command_line(&value)?),
+            "replication" if value == "database" => client.is_replication = true,
             "replication" if !matches!(value.as_str(), "false" | "off" | "no" | "0") => {
-                return Err(SqlError::unsupported("the replication protocol"));
+                return Err(SqlError::unsupported("physical replication")
+                    .hint("For logical replication, connect to a database with replication=database."));
             }
             "replication" => {}
             _ if name.starts_with("_pq_.") => {}

@@ -2,39 +2,30 @@
 //!
 //! A login has a time limit. After one has exceeded it, only one login at a time tries the directory and the others
 //! fail at once, so a directory that hangs cannot occupy the instance's connection slots.
+//!
+//! `ldap3` reads responses of any size and depth, and panics on malformed ones. It therefore runs in a task of its own,
+//! and reaches the directory through a socket pair that limits the response.
 
-use std::fmt::Write as _;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::BytesMut;
 use cairn_sql_types::{SqlError, SqlState};
-use lber::common::TagClass;
-use lber::structure::{PL, StructureTag};
+use ldap3::exop::Exop;
+use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, StdStream};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-/// The BER tags of universal types.
-const INTEGER: u64 = 2;
-const OCTET_STRING: u64 = 4;
-const ENUMERATED: u64 = 10;
-const SEQUENCE: u64 = 16;
-/// The application tags of requests. The tag of a response is one higher.
-const BIND: u64 = 0;
-const UNBIND: u64 = 2;
-const EXTENDED: u64 = 23;
-
-const VERSION: u8 = 3;
-const START_TLS_OID: &[u8] = b"1.3.6.1.4.1.1466.20037";
+const START_TLS_OID: &str = "1.3.6.1.4.1.1466.20037";
 /// The result codes that refuse the user: constraintViolation (a locked account), noSuchObject,
-/// inappropriateAuthentication and invalidCredentials.
-const REFUSALS: [u8; 4] = [19, 32, 48, 49];
+/// inappropriateAuthentication, invalidCredentials, insufficientAccessRights and unwillingToPerform (a disabled account).
+const REFUSALS: [u32; 6] = [19, 32, 48, 49, 50, 53];
 /// The limit also bounds the recursion of the BER parser.
-const RESPONSE_BYTES_MAX: usize = 4096;
+const RESPONSE_BYTES_MAX: u64 = 4096;
 
 /// The address of a directory server, and the way to log in to it.
 pub struct LdapSettings {
@@ -54,7 +45,7 @@ pub struct LdapSettings {
 
 /// The directory server of the roles that are `USING LDAP`.
 pub struct Directory {
-    settings: LdapSettings,
+    settings: Arc<LdapSettings>,
     /// Whether the last login exceeded the time limit.
     is_unresponsive: AtomicBool,
     /// Held by the login that tries an unresponsive directory.
@@ -64,20 +55,24 @@ pub struct Directory {
 impl Directory {
     /// Creates the client. It connects only for a login.
     pub fn new(settings: LdapSettings) -> Self {
-        Self { settings, is_unresponsive: AtomicBool::new(false), probe: Semaphore::new(1) }
+        Self { settings: Arc::new(settings), is_unresponsive: AtomicBool::new(false), probe: Semaphore::new(1) }
     }
 
     /// Returns whether the directory accepts the password, which must not be empty: that would be an anonymous bind.
     pub(crate) async fn accepts(&self, user: &str, password: &[u8]) -> Result<bool, SqlError> {
-        let LdapSettings { host, port, dn_format, timeout, .. } = &self.settings;
+        let LdapSettings { host, port, dn_format, timeout, .. } = &*self.settings;
+        let Ok(password) = String::from_utf8(password.to_vec()) else { return Ok(false) };
         let silent =
             || unavailable(user, format!("The LDAP server did not respond within {} ms.", timeout.as_millis()));
         let _probe = match self.is_unresponsive.load(Ordering::Relaxed) {
             true => Some(self.probe.try_acquire().map_err(|_| silent())?),
             false => None,
         };
-        let name = dn_format.replace("$USER", &escape(user));
-        let result = tokio::time::timeout(*timeout, self.connect_and_bind(&name, password)).await;
+        // Active Directory also takes `user@domain` and `domain\user`, which are not DNs and have no escapes.
+        let value = if dn_format.contains('=') { ldap3::dn_escape(user) } else { user.into() };
+        let login = connect_and_bind(self.settings.clone(), dn_format.replace("$USER", &value), password);
+        let result =
+            tokio::spawn(tokio::time::timeout(*timeout, login)).await.unwrap_or_else(|_| Ok(Err(no_response())));
         self.is_unresponsive.store(result.is_err(), Ordering::Relaxed);
         let error = match result {
             Ok(Ok(accepted)) => return Ok(accepted),
@@ -88,21 +83,6 @@ impl Directory {
         tracing::warn!(%host, port, reason, "LDAP authentication is unavailable");
         Err(error)
     }
-
-    async fn connect_and_bind(&self, name: &str, password: &[u8]) -> io::Result<bool> {
-        let LdapSettings { host, port, tls, start_tls, .. } = &self.settings;
-        let mut tcp = TcpStream::connect((host.as_str(), *port)).await?;
-        tcp.set_nodelay(true)?;
-        let Some(tls) = tls else { return bind(tcp, name, password).await };
-        if *start_tls {
-            let code = request(&mut tcp, 1, EXTENDED, vec![primitive(TagClass::Context, 0, START_TLS_OID)]).await?;
-            if code != 0 {
-                return Err(io::Error::other(format!("StartTLS was refused with result code {code}")));
-            }
-        }
-        let server = ServerName::try_from(host.clone()).map_err(io::Error::other)?;
-        bind(tls.connect(server, tcp).await?, name, password).await
-    }
 }
 
 /// Returns error 08006, for a login that the directory has neither accepted nor refused.
@@ -111,77 +91,69 @@ pub(crate) fn unavailable(user: &str, detail: String) -> SqlError {
         .detail(detail)
 }
 
-/// Escapes an attribute value of a distinguished name (RFC 4514). Any character may be escaped, so all ASCII
-/// punctuation is, except that of ordinary user names.
-fn escape(value: &str) -> String {
-    let mut escaped = String::with_capacity(value.len());
-    for character in value.chars() {
-        if character.is_ascii_alphanumeric() || !character.is_ascii() || matches!(character, '.' | '-' | '_') {
-            escaped.push(character);
-        } else {
-            let _ = write!(escaped, "\\{:02x}", u32::from(character));
-        }
-    }
-    escaped
+fn no_response() -> io::Error {
+    io::Error::other("the server sent no valid LDAP response")
 }
 
-async fn bind(mut stream: impl AsyncRead + AsyncWrite + Unpin, name: &str, password: &[u8]) -> io::Result<bool> {
-    let fields = vec![
-        primitive(TagClass::Universal, INTEGER, &[VERSION]),
-        primitive(TagClass::Universal, OCTET_STRING, name.as_bytes()),
-        primitive(TagClass::Context, 0, password),
-    ];
-    let code = request(&mut stream, 2, BIND, fields).await?;
-    // The server may already have closed the connection.
-    let _ = send(&mut stream, 3, primitive(TagClass::Application, UNBIND, &[])).await;
-    match code {
+async fn connect_and_bind(settings: Arc<LdapSettings>, name: String, password: String) -> io::Result<bool> {
+    let LdapSettings { host, port, tls, start_tls, .. } = &*settings;
+    let mut tcp = TcpStream::connect((host.as_str(), *port)).await?;
+    tcp.set_nodelay(true)?;
+    let Some(tls) = tls else { return bind(tcp, name, password).await };
+    if *start_tls {
+        let code = exchange(&mut tcp, Request::StartTls).await?;
+        if code != 0 {
+            return Err(io::Error::other(format!("StartTLS was refused with result code {code}")));
+        }
+    }
+    let server = ServerName::try_from(host.clone()).map_err(io::Error::other)?;
+    bind(tls.connect(server, tcp).await?, name, password).await
+}
+
+async fn bind(stream: impl AsyncRead + AsyncWrite, name: String, password: String) -> io::Result<bool> {
+    match exchange(stream, Request::Bind { name, password }).await? {
         0 => Ok(true),
-        _ if REFUSALS.contains(&code) => Ok(false),
-        _ => Err(io::Error::other(format!("the bind was refused with result code {code}"))),
+        code if REFUSALS.contains(&code) => Ok(false),
+        code => Err(io::Error::other(format!("the bind was refused with result code {code}"))),
+    }
+}
+
+enum Request {
+    StartTls,
+    Bind { name: String, password: String },
+}
+
+impl Request {
+    async fn send(self, mut ldap: Ldap) -> Result<u32, LdapError> {
+        match self {
+            Self::StartTls => Ok(ldap.extended(Exop { name: Some(START_TLS_OID.to_owned()), val: None }).await?.1.rc),
+            Self::Bind { name, password } => {
+                let code = ldap.simple_bind(&name, &password).await?.rc;
+                // The server may already have closed the connection.
+                let _ = ldap.unbind().await;
+                Ok(code)
+            }
+        }
     }
 }
 
 /// Sends a request, and returns the result code of its response.
-async fn request(
-    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    id: u8,
-    operation: u64,
-    fields: Vec<StructureTag>,
-) -> io::Result<u8> {
-    send(stream, id, StructureTag { class: TagClass::Application, id: operation, payload: PL::C(fields) }).await?;
-    let invalid = || io::Error::other("the response is not valid LDAP");
-    let (mut buffer, mut length) = (vec![0; RESPONSE_BYTES_MAX], 0);
-    while length < buffer.len() {
-        match stream.read(&mut buffer[length..]).await? {
-            0 => return Err(io::Error::other("the server closed the connection")),
-            count => length += count,
-        }
-        match lber::parse::parse_tag(&buffer[..length]) {
-            Ok((_, message)) => return result_code(message, id, operation + 1).ok_or_else(invalid),
-            Err(error) if error.is_incomplete() => {}
-            Err(_) => break,
-        }
+async fn exchange(stream: impl AsyncRead + AsyncWrite, request: Request) -> io::Result<u32> {
+    let (library, relay) = UnixStream::pair()?;
+    let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(library.into_std()?));
+    let (connection, ldap) = LdapConnAsync::with_settings(settings, "ldapi:///").await.map_err(io::Error::other)?;
+    let ((from_server, mut to_server), (mut requests, mut responses)) = (tokio::io::split(stream), relay.into_split());
+    let send = async {
+        tokio::join!(request.send(ldap), connection.drive(), tokio::io::copy(&mut requests, &mut to_server)).0
+    };
+    let receive = async {
+        // After an error or at the limit, the library sees the end of the stream and fails its request.
+        let _ = tokio::io::copy(&mut from_server.take(RESPONSE_BYTES_MAX), &mut responses).await;
+        let _ = responses.shutdown().await;
+        std::future::pending::<io::Result<u32>>().await
+    };
+    tokio::select! {
+        code = send => code.map_err(|_| no_response()),
+        never = receive => never,
     }
-    Err(invalid())
-}
-
-async fn send(stream: &mut (impl AsyncWrite + Unpin), id: u8, operation: StructureTag) -> io::Result<()> {
-    let payload = PL::C(vec![primitive(TagClass::Universal, INTEGER, &[id]), operation]);
-    let mut bytes = BytesMut::new();
-    lber::write::encode_into(&mut bytes, StructureTag { class: TagClass::Universal, id: SEQUENCE, payload })?;
-    stream.write_all(&bytes).await?;
-    stream.flush().await
-}
-
-/// Returns the result code of a message if it is the expected response.
-fn result_code(message: StructureTag, id: u8, operation: u64) -> Option<u8> {
-    let mut fields = message.expect_constructed()?.into_iter();
-    fields.next()?.expect_primitive().filter(|own| *own == [id])?;
-    let response = fields.next()?.match_class(TagClass::Application)?.match_id(operation)?;
-    let code = response.expect_constructed()?.into_iter().next()?.match_id(ENUMERATED)?.expect_primitive()?;
-    <[u8; 1]>::try_from(code).ok().map(|[code]| code)
-}
-
-fn primitive(class: TagClass, id: u64, bytes: &[u8]) -> StructureTag {
-    StructureTag { class, id, payload: PL::P(bytes.to_vec()) }
 }

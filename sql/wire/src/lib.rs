@@ -30,12 +30,14 @@
 //! 3. `cancel`: the session limit and cancel requests.
 //! 4. `reader_core` and `io_offload`: moving read-only sessions and socket I/O off the primary core.
 //! 5. `shard_coordinator` and `connection::moves`: moving connections to the cores of per-core shards.
+//! 6. `cluster`: sessions on the instance that has accepted them, and their hand-over to the catalog leader.
 
 pub mod auth;
 mod binding;
 mod buffer;
 mod cancel;
 mod client_address;
+mod cluster;
 mod compat;
 mod connection;
 mod encoding;
@@ -54,7 +56,14 @@ pub use auth::{Admission, Auth, Binding, Verifier};
 pub use buffer::LeaderLease;
 pub use cancel::{CancelRegistry, Registration};
 pub use client_address::ClientAddress;
+#[doc(hidden)]
+pub use cluster::{
+    directory::{CatalogLeader, SessionDirectory},
+    link::{AcceptingInstance, CatalogLink},
+};
 pub use compat::*;
+#[doc(hidden)]
+pub use connection::serve_accepted;
 pub use connection::{ConnectionError, ListenerContext, serve, serve_and_report, serve_login};
 pub use handshake::{reject_over_limit, reject_with_error};
 pub use ldap::{Directory, LdapSettings};
@@ -64,3 +73,7 @@ pub use response_signal::ResponseSignal;
 pub use shard_coordinator::{CoordinatorInbox, Coordinators, serve_coordinator};
 pub use stream::{Pipe, Stream};
 pub use transport::TcpTransport;
+
+/// Every crate that awaits an `async fn` compiles its body again, and that of everything it awaits. A function that is
+/// never inlined and returns this type keeps the code in this crate.
+type ErasedFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + 'a>>;

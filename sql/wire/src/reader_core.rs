@@ -19,12 +19,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use cairn_sql_protocol::frontend::{self, Frontend};
-use cairn_sql_session::{CatalogSnapshot, Core, FastPathOutcome, Session, SessionState, SnapshotGuard};
+use cairn_sql_session::{CatalogSnapshot, Core, Session, SessionState, SnapshotGuard};
 use cairn_sql_types::SqlError;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::ErasedFuture;
 use crate::buffer::Buffered;
-use crate::connection::{Connection, ConnectionError};
+use crate::connection::Connection;
 use crate::io_offload::{RelayTask, relay};
 use crate::shard_coordinator::Coordinators;
 use crate::stream::{DetachedStream, Stream};
@@ -135,16 +136,29 @@ pub async fn serve_reader_core(
     shared: Arc<CatalogSnapshot>,
     may_answer: Box<dyn Fn() -> bool>,
     number: usize,
-    mut tasks: mpsc::UnboundedReceiver<OffloadTask>,
+    tasks: mpsc::UnboundedReceiver<OffloadTask>,
 ) {
-    let host = Rc::new(ReaderCore { core, shared, may_answer, number, catalog_version: Cell::new(0) });
-    while let Some(task) = tasks.recv().await {
-        let host = host.clone();
-        match task {
-            OffloadTask::Session(session) => tokio::task::spawn_local(async move { host.serve(*session).await }),
-            OffloadTask::Connection(load) => tokio::task::spawn_local(relay(load)),
-        };
-    }
+    reader_core_future(core, shared, may_answer, number, tasks).await
+}
+
+#[inline(never)]
+fn reader_core_future(
+    core: Rc<Core>,
+    shared: Arc<CatalogSnapshot>,
+    may_answer: Box<dyn Fn() -> bool>,
+    number: usize,
+    mut tasks: mpsc::UnboundedReceiver<OffloadTask>,
+) -> ErasedFuture<'static, ()> {
+    Box::pin(async move {
+        let host = Rc::new(ReaderCore { core, shared, may_answer, number, catalog_version: Cell::new(0) });
+        while let Some(task) = tasks.recv().await {
+            let host = host.clone();
+            match task {
+                OffloadTask::Session(session) => tokio::task::spawn_local(async move { host.serve(*session).await }),
+                OffloadTask::Connection(load) => tokio::task::spawn_local(relay(load)),
+            };
+        }
+    })
 }
 
 struct ReaderCore {
@@ -167,7 +181,7 @@ impl ReaderCore {
             Some(Ok(session)) => {
                 let mut connection = Connection::offloaded(buffered, session);
                 while let Some(batch) = next_batch(&mut connection).await {
-                    let Ok(answered) = self.answer(&mut connection, &batch).await else { return };
+                    let answered = self.answer(&mut connection, &batch);
                     if answered != Some(true) {
                         needs_primary = answered.is_some();
                         break;
@@ -204,39 +218,23 @@ impl ReaderCore {
     }
 
     /// Runs a batch at one snapshot. Returns `Some(true)` if it was answered, `Some(false)` if it needs the primary
-    /// core, and `None` after a temporary obstacle. In the last two cases it had no effect. After an error it may have
-    /// had one, and the connection must close.
-    async fn answer(&self, connection: &mut Connection, batch: &Batch) -> Result<Option<bool>, ConnectionError> {
-        let Some(look) = self.begin_snapshot() else { return Ok(None) };
+    /// core, and `None` after a temporary obstacle. In the last two cases it had no effect.
+    fn answer(&self, connection: &mut Connection, batch: &Batch) -> Option<bool> {
+        let look = self.begin_snapshot()?;
         let watermark = &self.shared.tide;
         let begun = connection.buffered.mark();
         let end = connection.buffered.pending().len() - batch.length;
-        let (mut answered, fast_path) = {
+        let answered = {
             let mut work = pin!(connection.process_until(end));
             let done = work.as_mut().poll(&mut Context::from_waker(Waker::noop()));
             let is_valid = watermark.is_valid(look) && (self.may_answer)();
             watermark.release(self.number);
-            match (self.core.take_fast_path_started(), done) {
-                (false, done) => (is_valid.then_some(matches!(done, Poll::Ready(Ok(true)))), None),
-                (true, Poll::Ready(done)) => (None, Some(done)),
-                (true, Poll::Pending) => (None, Some(work.await)),
-            }
+            is_valid.then_some(matches!(done, Poll::Ready(Ok(true))))
         };
-        match fast_path.map(|done| (connection.fast_path_outcome(), done)) {
-            Some((FastPathOutcome::Answered, done)) => {
-                if !done? {
-                    // The statement's error is final, but the Sync has not been processed yet.
-                    Box::pin(connection.resume_after_error(end)).await?;
-                }
-                answered = Some(true);
-            }
-            Some((FastPathOutcome::Refused, _)) => answered = Some(false),
-            Some((FastPathOutcome::Hindered, _)) | None => {}
-        }
         if answered != Some(true) {
             connection.buffered.roll_back_to(begun);
         }
-        Ok(answered)
+        answered
     }
 }
 

@@ -10,7 +10,7 @@ use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::info::TypeInfo;
 use cairn_sql_types::io::{output, send};
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, guard};
 
 use crate::buffer::Buffered;
 use crate::encoding::{lossy, outgoing};
@@ -126,11 +126,11 @@ fn value(
         Cell::Value(value) => value,
         Cell::Ref(value) => value,
     };
-    match format {
+    let write = |out: &mut Vec<u8>| match format {
         Format::Text => output(context, ty.id, datum, out),
         Format::Binary => send(context, ty.id, datum, out),
-    }
-    Ok(())
+    };
+    guard::write_value(context.host, datum, out, write)
 }
 
 impl Client for Responses<'_> {
@@ -210,6 +210,10 @@ impl Client for Responses<'_> {
         self.buffered.flush_if_full().await
     }
 
+    async fn flush_notices(&mut self) -> io::Result<()> {
+        self.buffered.flush().await
+    }
+
     async fn copy_input(&mut self) -> io::Result<CopyInput> {
         loop {
             let violated = |error: ProtocolError| io::Error::new(io::ErrorKind::InvalidData, error);
@@ -237,7 +241,7 @@ impl Client for Responses<'_> {
 
 /// Decodes a message during COPY FROM STDIN. Flush and Sync are ignored, as in PostgreSQL. Any other message that is
 /// not part of COPY ends the connection.
-fn copy_message(frame: Frame<'_>) -> Result<Option<CopyInput>, ProtocolError> {
+pub(crate) fn copy_message(frame: Frame<'_>) -> Result<Option<CopyInput>, ProtocolError> {
     if !matches!(frame.kind, b'd' | b'c' | b'f' | b'H' | b'S') {
         return Err(ProtocolError::InCopy(frame.kind));
     }

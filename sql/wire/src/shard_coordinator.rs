@@ -10,11 +10,12 @@ use std::io;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use cairn_sql_session::{Session, ShardCoordinator};
+use cairn_sql_session::{MovingSession, PIPE_BYTES, Session, ShardCoordinator};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::cancel::{CancelRegistry, Registration};
-use crate::connection::{Connection, MovingConnection};
+use crate::ErasedFuture;
+use crate::cancel::CancelRegistry;
+use crate::connection::{Connection, MovingConnection, ParticipantHost, serve_open_participant};
 use crate::reader_core::core_stopped;
 use crate::response_signal::ResponseSignal;
 use crate::stream::Stream;
@@ -106,22 +107,34 @@ pub async fn serve_coordinator(
     coordinator: Rc<ShardCoordinator>,
     cancels: CancelRegistry,
     attention: Rc<ResponseSignal>,
-    CoordinatorInbox(mut requests): CoordinatorInbox,
+    inbox: CoordinatorInbox,
 ) {
-    let idle = Rc::new(IdleCopies::default());
-    let core = Rc::new(CoordinatorCore { coordinator, cancels, attention, idle: Rc::downgrade(&idle) });
-    while let Some(request) = requests.recv().await {
-        match request {
-            Request::Serve(visit) => {
-                let copy = idle.borrow_mut().remove(&visit.connection.session.process());
-                match copy {
-                    Some(copy) => drop(copy.send(visit)),
-                    None => drop(tokio::task::spawn_local(core.clone().serve(visit))),
+    coordinator_future(coordinator, cancels, attention, inbox).await
+}
+
+#[inline(never)]
+fn coordinator_future(
+    coordinator: Rc<ShardCoordinator>,
+    cancels: CancelRegistry,
+    attention: Rc<ResponseSignal>,
+    CoordinatorInbox(mut requests): CoordinatorInbox,
+) -> ErasedFuture<'static, ()> {
+    Box::pin(async move {
+        let idle = Rc::new(IdleCopies::default());
+        let core = Rc::new(CoordinatorCore { coordinator, cancels, attention, idle: Rc::downgrade(&idle) });
+        while let Some(request) = requests.recv().await {
+            match request {
+                Request::Serve(visit) => {
+                    let copy = idle.borrow_mut().remove(&visit.connection.session.process());
+                    match copy {
+                        Some(copy) => drop(copy.send(visit)),
+                        None => drop(tokio::task::spawn_local(core.clone().serve(visit))),
+                    }
                 }
+                Request::Forget(process) => drop(idle.borrow_mut().remove(&process)),
             }
-            Request::Forget(process) => drop(idle.borrow_mut().remove(&process)),
         }
-    }
+    })
 }
 
 /// The tasks of idle copies, by process ID. A task closes its copy when its sender is dropped.
@@ -137,32 +150,26 @@ struct CoordinatorCore {
 impl CoordinatorCore {
     /// Opens a copy of a session, and serves this visit and the following ones in it.
     async fn serve(self: Rc<Self>, mut visit: Visit) {
-        let Some((mut copy, mut registration)) = self.open_copy(&visit.connection) else { return self.refuse(visit) };
-        loop {
+        let Some(copy) = self.coordinator.new_copy(&visit.connection.session) else { return self.refuse(visit) };
+        let mut copy = Connection::for_copy(copy, self.attention.clone());
+        while self.coordinator.update_copy(&visit.connection.session, &mut copy.session) {
             // On failure, dropping the visit reports the lost connection to the original task.
             let Ok(connection) = copy.serve_copy(visit.connection).await else { return };
             visit.connection = connection;
+            self.release_participants(&mut copy.session, &mut visit.connection.session);
             if visit.connection.ended.is_some() {
-                drop((copy, registration));
+                drop(copy);
                 return visit.send();
             }
-            let kept = self.release_participant(&mut copy.session, registration, &mut visit.connection);
+            if visit.connection.session.destination().is_none() {
+                self.coordinator.count_handover();
+            }
             let next = self.register_idle(visit.connection.session.process());
             visit.send();
             let Ok(next) = next.await else { return };
-            let Some(kept) = kept.or_else(|| self.cancels.register()) else { return self.refuse(next) };
-            if !self.coordinator.reuse_copy(&next.connection.session, &mut copy.session, kept.process) {
-                return self.refuse(next);
-            }
-            (visit, registration) = (next, kept);
+            visit = next;
         }
-    }
-
-    /// Returns a new copy, and the shard's registration of its participant.
-    fn open_copy(&self, connection: &MovingConnection) -> Option<(Connection, Registration)> {
-        let registration = self.cancels.register()?;
-        let copy = self.coordinator.open_copy(&connection.session, None, registration.process)?;
-        Some((Connection::for_copy(copy, self.attention.clone()), registration))
+        self.refuse(visit);
     }
 
     /// Returns a connection to the catalog shard without serving it.
@@ -171,25 +178,15 @@ impl CoordinatorCore {
         drop(visit.back.send(visit.connection));
     }
 
-    /// Serves the participant of a departing session in its own task, if the transaction still needs it. Otherwise the
-    /// copy keeps the participant, and this returns its registration.
-    fn release_participant(
-        &self,
-        copy: &mut Session,
-        registration: Registration,
-        connection: &mut MovingConnection,
-    ) -> Option<Registration> {
-        let moving = &mut connection.session;
-        if moving.destination().is_none() {
-            self.coordinator.count_handover();
+    /// Serves each participant of a departing session on a pipe, whose other end moves with the session.
+    fn release_participants(&self, copy: &mut Session, moving: &mut MovingSession) {
+        for participant in copy.take_departed_participants() {
+            let (own, other) = tokio::io::duplex(PIPE_BYTES);
+            let host =
+                ParticipantHost { cancels: self.cancels.clone(), attention: self.attention.clone(), lease: None };
+            let (own, never) = (Stream::Inside(Box::new(own)), Box::pin(std::future::pending()));
+            moving.add_participant(other, serve_open_participant(participant, own, Some(host), never));
         }
-        let Some((participant, pipe)) = copy.release_participant(moving, registration.secret, &registration.flag)
-        else {
-            return Some(registration);
-        };
-        let (pipe, attention) = (Stream::Inside(Box::new(pipe)), self.attention.clone());
-        tokio::task::spawn_local(Connection::serve_participant(participant, pipe, registration, attention));
-        None
     }
 
     /// Returns the channel on which an idle copy receives its session's next visit.

@@ -18,8 +18,9 @@ pub fn start(server: &Server, threads: &[Thread], logs: &[Log]) -> Result<Rc<Cor
     if !server.environment.shards.is_empty() {
         let coordinators = start_shards(server, &primary, threads, &logs[1..])?;
         listener.hosts = Some(Rc::new(ReaderCores::new(Vec::new()).with_coordinators(coordinators)));
-        threads[0].spawn(primary.clone().open_gate_on_demand());
+        threads[0].spawn(primary.clone().serve_coordinators());
     }
+    threads[0].enter(|| crate::cluster::lead(server, &listener, None))?;
     threads[0].enter(|| server.listen(listener));
     Ok(primary)
 }
@@ -35,6 +36,7 @@ fn start_shards(server: &Server, primary: &Core, threads: &[Thread], logs: &[Log
         let reader = thread.enter(|| server.open_reader(&catalog))?;
         let listener = shard.listener(&core, None);
         let coordinator = ShardCoordinator::new(name.into(), &core, &reader, number);
+        thread.spawn(coordinator.watch_own_shard());
         thread.spawn(serve_coordinator(coordinator, listener.cancels.clone(), listener.attention.clone(), inbox));
         thread.enter(|| shard.listen(listener));
         server.environment.world.shard_counters.borrow_mut().push(server.statistics.shard(name));

@@ -11,7 +11,8 @@
 //!   or else:       hot/1, hot/2, ... are per-core shards in the process of home, each with a coordinator
 //! ```
 //!
-//! `home` is the primary replica set, which coordinates all transactions that use several shards.
+//! `home` is the primary replica set, with the catalog shard. In a [`cluster`], clients also connect to the
+//! coordinators of all other instances.
 //!
 //! **Invariants.**
 //!
@@ -29,6 +30,7 @@
 pub mod campaign;
 pub mod check;
 pub mod client;
+pub mod cluster;
 pub mod cores;
 pub mod log;
 pub mod net;
@@ -37,6 +39,7 @@ pub mod pipe;
 pub mod raft;
 pub mod replica_set;
 pub mod run;
+pub mod script;
 pub mod server;
 pub mod swarm;
 pub mod thread;

@@ -26,6 +26,12 @@ impl Disk {
         Self { records: RefCell::new(vec![record.into()]), written: Cell::new(1) }
     }
 
+    /// Returns a disk with the records up to `last`.
+    pub fn copy_up_to(&self, last: LogIndex) -> Self {
+        let records = self.records.borrow()[..last.0 as usize].to_vec();
+        Self { written: Cell::new(records.len()), records: RefCell::new(records) }
+    }
+
     /// Returns the number of records.
     pub fn count(&self) -> usize {
         self.records.borrow().len()

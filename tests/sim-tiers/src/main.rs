@@ -69,19 +69,29 @@ fn many(count: &str, rest: &[&str]) -> Option<ExitCode> {
     Some(ExitCode::FAILURE)
 }
 
-/// Checks that the named deliberate bugs, or all of them, are detected.
+/// Checks that the named deliberate bugs, or all that have no scenario, are detected.
 #[cfg(feature = "deliberate-bugs")]
 fn bugs(only: &[&str]) -> ExitCode {
     use cairn_base::fault::{Fault, switch};
 
     /// A bug counts as undetected after this many seeds.
     const SEEDS_MAX: u64 = 10_000;
-    /// Bugs in lower layers that a change of leader turns into wrong results of distributed transactions.
-    const FAILOVER: [Fault; 2] = [Fault::LeaseWithoutQuorum, Fault::RestartForgetsLocks];
+    /// The bugs that seeds must find. The scripted scenarios of `tests/it/bugs.rs` detect the others.
+    const SEARCHED: [Fault; 6] = [
+        Fault::CountBeforeAllPromise,
+        Fault::MoveUnderWriters,
+        Fault::MoveWithoutChanges,
+        Fault::DropParticipant,
+        Fault::LeaseWithoutQuorum,
+        Fault::RestartForgetsLocks,
+    ];
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let mut escaped = false;
-    let wanted = |fault: &&Fault| only.is_empty() || only.contains(&format!("{fault:?}").as_str());
-    for fault in Fault::TIERS.iter().chain(&FAILOVER).filter(wanted) {
+    let wanted = |fault: &&Fault| match only {
+        [] => SEARCHED.contains(fault),
+        _ => only.contains(&format!("{fault:?}").as_str()),
+    };
+    for fault in Fault::TIERS.iter().chain(Fault::CLUSTER).chain(Fault::ALL).filter(wanted) {
         let mut first = 0;
         let detected = loop {
             switch(Some(*fault));

@@ -39,6 +39,7 @@ pub struct Host {
 struct Listeners {
     is_replicated: bool,
     all: Vec<Listener>,
+    slow_requests: NextHoldUp,
 }
 
 #[derive(Clone)]
@@ -92,6 +93,20 @@ impl Net {
         }
     }
 
+    /// Removes the listeners that a member has only while it leads.
+    pub fn stop_leading(&self, host: &Rc<Host>) {
+        for set in self.listeners.borrow_mut().values_mut().filter(|set| set.is_replicated) {
+            set.all.retain(|listener| !Rc::ptr_eq(&listener.host, host));
+        }
+    }
+
+    /// Returns the addresses with this ending that have a listener.
+    pub fn addresses(&self, ending: &str) -> Vec<String> {
+        let listeners = self.listeners.borrow();
+        let open = listeners.iter().filter(|(name, set)| name.ends_with(ending) && !set.all.is_empty());
+        open.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Returns the listeners of a replica set that would answer a handshake now.
     fn responsive(&self, from: Option<&Rc<Host>>, name: &str) -> Vec<Listener> {
         let responds = |host: &Rc<Host>| !host.is_paused.get() && host.offline_until.get() <= self.time.now();
@@ -122,15 +137,7 @@ impl Net {
         name: &str,
         patience: Option<u64>,
     ) -> Result<Box<dyn PeerConnection>, String> {
-        let delay = self.delay.draw(&mut self.rng.borrow_mut());
-        self.time.sleep(delay).await;
-        let Listener { host, arrivals } = self.find_leader(from, name).await?;
-        let rng = self.rng.borrow_mut().split();
-        let hold_up = if name == COORDINATOR { NextHoldUp::default() } else { self.hold_up.clone() };
-        let hosts = from.into_iter().chain([&host]).cloned().collect();
-        let (own, other) = pipe(&self.time, self.delay, rng, hold_up, hosts);
-        arrivals.send(other).map_err(|_| format!("no listener at {name}"))?;
-        self.links.borrow_mut().push(Rc::downgrade(own.link()));
+        let (own, host) = self.dial(from, name).await?;
         let Some(patience) = patience.filter(|_| self.is_replicated(name)) else { return Ok(Box::new(own)) };
         let watched = Rc::new((self.clone(), from.cloned(), name.to_owned(), host));
         Ok(Box::new(Watched::new(own, move || {
@@ -140,6 +147,22 @@ impl Net {
                 net.until_replaced(from.as_ref(), name, host, patience).await;
             })
         })))
+    }
+
+    /// Connects to a replica set, or to another service, whose address has a space. Also returns the machine.
+    pub async fn dial(&self, from: Option<&Rc<Host>>, name: &str) -> Result<(Pipe, Rc<Host>), String> {
+        let delay = self.delay.draw(&mut self.rng.borrow_mut());
+        self.time.sleep(delay).await;
+        let Listener { host, arrivals } = self.find_leader(from, name).await?;
+        let rng = self.rng.borrow_mut().split();
+        let hold_up =
+            if name == COORDINATOR || name.contains(' ') { NextHoldUp::default() } else { self.hold_up.clone() };
+        let hosts = from.into_iter().chain([&host]).cloned().collect();
+        let (mut own, other) = pipe(&self.time, self.delay, rng, hold_up, hosts);
+        own.slow_requests = self.listeners.borrow()[name].slow_requests.clone();
+        arrivals.send(other).map_err(|_| format!("no listener at {name}"))?;
+        self.links.borrow_mut().push(Rc::downgrade(own.link()));
+        Ok((own, host))
     }
 
     /// Completes when another member responds as the leader, and `old` does not.
@@ -165,6 +188,11 @@ impl Net {
     /// Sets or clears the next request from the coordinator to a participant that is delayed.
     pub fn hold_up(&self, next: Option<HoldUp>) {
         self.hold_up.set(next);
+    }
+
+    /// Sets or clears a delay for all matching requests to a replica set. Their connections stay open.
+    pub fn delay_requests(&self, name: &str, delay: Option<HoldUp>) {
+        self.listeners.borrow()[name].slow_requests.set(delay);
     }
 
     /// Breaks a random connection.

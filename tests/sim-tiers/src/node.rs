@@ -10,13 +10,14 @@ use cairn_sim::chance::Chance;
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::Core;
 
-use crate::cores;
 use crate::log::{Disk, Log};
 use crate::net::Host;
 use crate::raft::{self, Peers, Replica};
 use crate::server::{Environment, Server};
+use crate::swarm::Coordinators;
 use crate::thread::Thread;
 use crate::world::World;
+use crate::{cluster, cores};
 
 /// One member of a replica set, running or crashed.
 pub struct Node {
@@ -88,6 +89,16 @@ impl Node {
         }
     }
 
+    /// Returns the disk of its own shard.
+    pub fn disk(&self) -> Rc<Disk> {
+        self.disks[0].1.clone()
+    }
+
+    /// Returns the disk of one of its shards.
+    pub fn disk_of(&self, shard: &str) -> Option<&Disk> {
+        self.disks.iter().find(|(name, _)| name == shard).map(|(_, disk)| &**disk)
+    }
+
     /// Returns the number of records in its own log.
     pub fn records(&self) -> usize {
         self.disks[0].1.count()
@@ -123,6 +134,7 @@ impl Node {
     /// Starts the process as the server does, recovering from its logs.
     pub fn start(&mut self, world: &Rc<World>, analytics: &Arc<Analytics>, rng: &mut SimRng) -> Result<(), BoxError> {
         let environment = Rc::new(Environment {
+            shared_clock: Default::default(),
             world: world.clone(),
             analytics: analytics.clone(),
             host: self.host.clone(),
@@ -134,6 +146,9 @@ impl Node {
         let logs: Vec<Log> = self.disks.iter().map(|(_, disk)| Log::open(disk.clone())).collect();
         let threads: Vec<Thread> = (0..self.cores().max(1)).map(|_| Thread::default()).collect();
         let server = Server::new(&self.disks[0].0, &environment)?;
+        if world.swarm.coordinators != Coordinators::Standalone {
+            threads[0].spawn(cluster::hold_leases(server.clone()));
+        }
         let database = match self.membership.clone() {
             Some((peers, id)) => {
                 Database::Replicated(threads[0].enter(|| Replica::start(server, logs[0].clone(), peers, id))?)

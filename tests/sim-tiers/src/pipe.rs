@@ -102,6 +102,8 @@ pub struct Pipe {
     own: usize,
     sleep: Option<Sleep>,
     hold_up: NextHoldUp,
+    /// Delays every matching write, without breaking the connection.
+    pub(crate) slow_requests: NextHoldUp,
     /// Whether this end considers the connection broken.
     has_given_up: bool,
 }
@@ -117,7 +119,14 @@ pub fn pipe(time: &Time, delay: Delay, rng: SimRng, hold_up: NextHoldUp, hosts: 
     let ways = [RefCell::default(), RefCell::default()];
     let link =
         Rc::new(Link { time: time.clone(), delay, rng: RefCell::new(rng), ways, broken: Cell::new(false), hosts });
-    let end = |own, hold_up| Pipe { link: link.clone(), own, sleep: None, hold_up, has_given_up: false };
+    let end = |own, hold_up| Pipe {
+        link: link.clone(),
+        own,
+        sleep: None,
+        hold_up,
+        slow_requests: NextHoldUp::default(),
+        has_given_up: false,
+    };
     (end(0, hold_up), end(1, NextHoldUp::default()))
 }
 
@@ -170,7 +179,7 @@ impl AsyncRead for Pipe {
 
 impl AsyncWrite for Pipe {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let Self { link, own, hold_up, has_given_up, .. } = self.get_mut();
+        let Self { link, own, hold_up, slow_requests, has_given_up, .. } = self.get_mut();
         // A write to a closed peer fails immediately.
         let gone = link.ways[1 - *own].borrow().closed.is_some_and(|closed| closed <= link.time.now());
         if link.broken.get() || gone || *has_given_up {
@@ -185,6 +194,8 @@ impl AsyncWrite for Pipe {
             *has_given_up = true;
             arrives += time;
         }
+        let slow = slow_requests.get().filter(|slow| String::from_utf8_lossy(bytes).contains(slow.words));
+        arrives += slow.map_or(0, |slow| slow.time);
         way.last = arrives;
         way.sent.push_back((arrives, bytes.to_vec()));
         way.wake();

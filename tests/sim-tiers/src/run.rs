@@ -1,5 +1,6 @@
 //! Runs one seed: starts the replica sets and clients, and schedules their threads.
 
+mod backup;
 mod faults;
 
 use std::cell::RefCell;
@@ -31,6 +32,9 @@ use crate::world::{COORDINATOR, Count, World};
 /// Time limit for the cluster to converge after the faults stop. Draining two replica sets one row at a time over a
 /// slow network takes 150 s.
 const CONVERGENCE_TIMEOUT: u64 = 600 * SECOND;
+
+/// The runs from this seed on include a consumer of a replication slot.
+pub const FIRST_PUBLISHING_SEED: u64 = 1_000_000_000;
 
 /// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
@@ -112,7 +116,11 @@ pub fn run(plan: Plan, analytics: &Arc<Analytics>) -> Result<Outcome, Box<Failur
     let runtime = idle_runtime();
     let _entered = runtime.enter();
     let mut rng = SimRng::new(plan.seed);
-    let mut run = Run::new(Swarm::draw(&mut rng.split()), rng, plan.print, analytics.clone());
+    let mut swarm = Swarm::draw(&mut rng.split());
+    if plan.seed >= FIRST_PUBLISHING_SEED {
+        swarm.add_consumer();
+    }
+    let mut run = Run::new(swarm, rng, plan.print, analytics.clone());
     let world = run.world.clone();
     let done = catch_unwind(AssertUnwindSafe(|| run.play()));
     let panic = PANICS.take().unwrap_or_default().into_iter().next();
@@ -171,7 +179,8 @@ impl Run {
         let time = Time::default();
         let net = Net::new(time.clone(), swarm.messages, rng.split());
         let world = World::new(swarm, time, net, print);
-        let sets = vec![ReplicaSet::new(COORDINATOR, &world), ReplicaSet::new("cold", &world)];
+        let cold = if world.swarm.forms_cold { "cold/1" } else { "cold" };
+        let sets = vec![ReplicaSet::new(COORDINATOR, &world), ReplicaSet::new(cold, &world)];
         Self {
             world,
             analytics,
@@ -223,8 +232,12 @@ impl Run {
             self.start(place);
         }
         self.run_until(|run| run.sets.iter().all(ReplicaSet::is_stable));
+        if self.world.swarm.forms_cold {
+            self.join("cold");
+            self.run_until(|run| run.sets[0].core().is_some_and(|core| !core.replica_sets().is_empty()));
+        }
         for joined in 1..=self.world.swarm.clusters as usize {
-            self.join();
+            self.join("hot");
             self.run_for(200 * MILLI);
             self.sync_processes();
             self.run_until(|run| run.sets.len() == 2 + joined);
@@ -254,6 +267,11 @@ impl Run {
             Some(Err(trouble)) => self.world.violate("live", format!("the final checks failed to run: {trouble}")),
             None => self.world.violate("live", "the cluster did not converge"),
         }
+    }
+
+    /// Returns the leader of a replica set.
+    pub fn leader_of(&self, name: &str) -> Option<&crate::node::Node> {
+        self.sets.iter().find(|set| set.name == name)?.leader()
     }
 
     /// Returns the number of records in the log of a replica set's leader.

@@ -11,17 +11,21 @@ use cairn_cluster::{BoxError, Guarded};
 use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{
-    CatalogSnapshot, Core, CoreConfig, CumulativeStatistics, EngineEntry, LocalFuture, PeerConnection, RemoteTier,
-    ReplicaSetOverview, Services, to_postgres_micros,
+    CatalogSnapshot, Core, CoreConfig, CumulativeStatistics, EngineEntry, LocalFuture, PeerConnection, Profile,
+    RemoteTier, ReplicaSetOverview, Services, to_postgres_micros,
 };
 use cairn_sql_wire::{Auth, CancelRegistry, LeaderLease, ListenerContext, Stream, serve};
+use cairn_txn::change_log::CHANGE_LOG;
 use cairn_txn::{CommitLog, Encoded, Engine, EngineError, Engines, NoApplier, Persisted, ReadTask, Shard, ShardConfig};
 use tokio::sync::Notify;
 
+use crate::cluster::{CATALOG_PARTICIPANTS, Leading};
 use crate::log::{Log, NoLog};
 use crate::net::{Arrivals, Host};
 use crate::raft::Lease;
 use crate::time::{MILLI, SECOND, Time};
+use crate::workload::marks::ObservedLog;
+use crate::workload::{Workload, has};
 use crate::world::{COORDINATOR, World};
 
 /// Interval at which a coordinator checks whether an unresponsive participant has been replaced.
@@ -43,6 +47,8 @@ pub struct Environment {
     pub host: Rc<Host>,
     /// The machine's clock.
     pub clock: Rc<dyn Clock>,
+    /// The logical clock of its cores.
+    pub shared_clock: Arc<cairn_txn::SharedClock>,
     /// The source of the process's seeds.
     pub rng: RefCell<SimRng>,
     /// The names of the process's per-core shards.
@@ -57,6 +63,7 @@ impl Environment {
 }
 
 /// The engine of one shard, which outlives a change of role.
+#[derive(Clone)]
 pub struct Server {
     /// The name of its replica set.
     pub name: String,
@@ -64,19 +71,39 @@ pub struct Server {
     pub environment: Rc<Environment>,
     /// The statistics that its primary core and reader cores share.
     pub statistics: Arc<CumulativeStatistics>,
+    /// Its listener, while it leads.
+    pub leading: Leading,
     engine: Arc<dyn Engine>,
+    /// Stands in for vinyl in the runs that need a change log.
+    change_log: Option<Arc<dyn Engine>>,
 }
 
 impl Server {
     /// Opens an empty engine.
     pub fn new(name: &str, environment: &Rc<Environment>) -> Result<Self, BoxError> {
-        let engine = Arc::new(Memtx::open(MemtxConfig { memory_bytes_max: None }, None, &|_, _| {})?);
-        Ok(Self { name: name.to_owned(), environment: environment.clone(), statistics: Arc::default(), engine })
+        let open = || {
+            Memtx::open(MemtxConfig { memory_bytes_max: None }, None, &|_, _| {})
+                .map(|engine| Arc::new(engine) as Arc<dyn Engine>)
+        };
+        let (engine, change_log) = (open()?, has(&environment.world, Workload::Consume).then(open).transpose()?);
+        Ok(Self {
+            name: name.to_owned(),
+            environment: environment.clone(),
+            statistics: Arc::default(),
+            leading: Leading::default(),
+            engine,
+            change_log,
+        })
     }
 
     /// Opens a shard over the engine, which has applied everything up to `start`.
     pub fn open_shard(&self, log: impl CommitLog + 'static, start: Persisted) -> Shard {
-        let (engines, clock) = (Engines::new([(MEMTX_CODE, self.engine.clone())]), self.environment.clock.clone());
+        let change_log = self.change_log.clone().map(|engine| (CHANGE_LOG.engine(), engine));
+        let (engines, clock) = (
+            Engines::new([(MEMTX_CODE, self.engine.clone())].into_iter().chain(change_log)),
+            self.environment.clock.clone(),
+        );
+        let log = ObservedLog(log, self.environment.world.clone());
         Shard::new(ShardConfig::default(), engines, Box::new(log), Box::new(NoApplier), clock, start)
     }
 
@@ -122,6 +149,15 @@ impl Server {
         )?)
     }
 
+    /// Opens the core, without engines, from which a cluster instance's coordinator is made.
+    pub fn open_leased_reader(&self, catalog: &Arc<CatalogSnapshot>, profile: &Profile) -> Result<Rc<Core>, BoxError> {
+        let Environment { analytics, clock, .. } = &*self.environment;
+        let (log, applier, start) = (Box::new(NoLog), Box::new(NoApplier), Persisted::default());
+        let shard = Shard::new(ShardConfig::default(), Engines::new([]), log, applier, clock.clone(), start);
+        let (config, seed) = (profile.apply_to(self.config()), self.environment.seed());
+        Ok(Core::open_reader(config, shard, catalog, analytics.clone(), clock.clone(), self.services(None), seed)?)
+    }
+
     fn services(&self, lease: Option<Lease>) -> Rc<SimServices> {
         let (environment, statistics) = (self.environment.clone(), self.statistics.clone());
         Rc::new(SimServices { environment, statistics, kicked: Rc::default(), lease })
@@ -130,7 +166,8 @@ impl Server {
     fn config(&self) -> CoreConfig {
         let Environment { world, clock, shards, .. } = &*self.environment;
         let (tier, far_tiers) = if self.name == COORDINATOR {
-            let cold = RemoteTier { clusters: vec![("cold".into(), 1)], ..RemoteTier::named("cold") };
+            let external = if world.swarm.forms_cold { Vec::new() } else { vec![("cold".into(), 1)] };
+            let cold = RemoteTier { clusters: external, ..RemoteTier::named("cold") };
             let clusters = shards.iter().map(|name| (name.as_str().into(), 1)).collect();
             ("default", vec![cold, RemoteTier { clusters, ..RemoteTier::named("hot") }])
         } else {
@@ -200,7 +237,8 @@ async fn maintain_shard(core: Rc<Core>, engine: Arc<dyn Engine>, time: Time, kic
     }
 }
 
-async fn accept(listener: Rc<ListenerContext>, mut arrivals: Arrivals) {
+/// Serves the connections that arrive.
+pub async fn accept(listener: Rc<ListenerContext>, mut arrivals: Arrivals) {
     while let Some(pipe) = arrivals.recv().await {
         let listener = listener.clone();
         tokio::task::spawn_local(async move {
@@ -210,23 +248,25 @@ async fn accept(listener: Rc<ListenerContext>, mut arrivals: Arrivals) {
     }
 }
 
-/// Spawns the tasks that resolve in-doubt transactions and rebalance rows, as the server does.
+/// Spawns the tasks that resolve in-doubt transactions, rebalance rows and compare clocks, as the server does.
 fn spawn_maintenance(core: &Rc<Core>, world: &World) {
-    let (time, settles, moves) = (&world.time, world.swarm.settles, world.swarm.moves);
-    let (own, own_time) = (core.clone(), time.clone());
+    repeat(core, &world.time, world.swarm.settles, async |core| core.resolve_in_doubt().await);
+    repeat(core, &world.time, world.swarm.moves, async |core| core.rebalance_tiers().await);
+    if has(world, Workload::Consume) {
+        repeat(core, &world.time, SECOND, async |core| cairn_sql_session::replication::maintain_slots(core).await);
+    }
+    if world.swarm.measures_clocks {
+        repeat(core, &world.time, 2 * SECOND, async |core| core.measure_clocks().await);
+    }
+}
+
+/// Runs `work` periodically. What fails is retried in the next round.
+fn repeat<T: 'static>(core: &Rc<Core>, time: &Time, interval: u64, work: impl AsyncFn(&Rc<Core>) -> T + 'static) {
+    let (core, time) = (core.clone(), time.clone());
     tokio::task::spawn_local(async move {
-        while !own.has_failed() {
-            // Unreachable participants are retried in the next round.
-            let _ = own.resolve_in_doubt().await;
-            own_time.sleep(settles).await;
-        }
-    });
-    let (own, own_time) = (core.clone(), time.clone());
-    tokio::task::spawn_local(async move {
-        while !own.has_failed() {
-            // Failures are retried in the next round. `cairn status` reports them.
-            let _ = own.rebalance_tiers().await;
-            own_time.sleep(moves).await;
+        while !core.has_failed() {
+            work(&core).await;
+            time.sleep(interval).await;
         }
     });
 }
@@ -265,6 +305,7 @@ impl Services for SimServices {
         if self.has_shard(cluster) {
             return Box::pin(std::future::ready(self.environment.world.net.connect_in_process(cluster)));
         }
+        let cluster = if cluster.is_empty() { CATALOG_PARTICIPANTS } else { cluster };
         let (environment, lease, cluster) = (self.environment.clone(), self.lease.clone(), cluster.to_owned());
         Box::pin(async move {
             let line = environment.world.net.connect(Some(&environment.host), &cluster, Some(SILENCE_MAX)).await?;
@@ -273,6 +314,15 @@ impl Services for SimServices {
                 None => line,
             })
         })
+    }
+
+    /// A short wait lets clients overtake their commits often.
+    fn commit_delivery_wait(&self) -> Option<Duration> {
+        Some(Duration::from_millis(400))
+    }
+
+    fn shared_clock(&self) -> Option<Arc<cairn_txn::SharedClock>> {
+        Some(self.environment.shared_clock.clone())
     }
 
     fn has_shard(&self, name: &str) -> bool {

@@ -48,6 +48,13 @@ pub struct Swarm {
     pub replicates_participants: bool,
     /// Initial number of per-core shards in the coordinator's process. If there are any, they are the sharded tier.
     pub cores: usize,
+    /// Which instances coordinate.
+    pub coordinators: Coordinators,
+    /// Whether the replica set of the tier `cold` joins like the others. Otherwise it is external, and only the catalog
+    /// shard runs statements once it has a table.
+    pub forms_cold: bool,
+    /// Whether commits wait for the measured offset of the clocks.
+    pub measures_clocks: bool,
     /// Number of rows per rebalancing batch.
     pub rows_moved: u64,
     /// Interval between resolutions of in-doubt transactions, in nanoseconds.
@@ -56,6 +63,17 @@ pub struct Swarm {
     pub moves: u64,
     /// Maximum clock skew between replica sets, in nanoseconds.
     pub skew: u64,
+}
+
+/// The instances that coordinate transactions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Coordinators {
+    /// Only the process of the catalog shard.
+    Standalone,
+    /// At first only the catalog leader, with the formats of a rolling upgrade, and later all instances.
+    Upgrading,
+    /// All instances.
+    Everywhere,
 }
 
 /// How clients send a statement.
@@ -88,6 +106,8 @@ pub enum FaultKind {
     PreparedParticipant,
     /// One core of the coordinator's process is descheduled.
     CorePause,
+    /// An instance is suspended, often for longer than its catalog lease and its remote sessions last.
+    Freeze,
     /// A replica set joins, or the coordinator restarts with one more core.
     Join,
     /// A replica set is expelled.
@@ -120,10 +140,19 @@ impl Swarm {
             swarm.settles = swarm.settles.max(500 * MILLI);
             swarm.moves = swarm.moves.max(50 * MILLI);
         }
+        if rng.percent(40) {
+            swarm.workloads.push((Workload::Marks, rng.choose(&[5, 20])));
+        }
         swarm.replicates_participants = rng.percent(60);
         swarm.faults.push((FaultKind::Leader, rng.choose(&[0, 1, 5])));
         swarm.faults.push((FaultKind::PreparedParticipant, rng.choose(&[0, 3, 10])));
-        if rng.percent(42) {
+        swarm.measures_clocks = swarm.skew < SECOND && rng.percent(50);
+        if rng.percent(60) {
+            swarm.forms_cold = rng.percent(80);
+            if swarm.forms_cold {
+                swarm.coordinators = if rng.percent(20) { Coordinators::Upgrading } else { Coordinators::Everywhere };
+                swarm.faults.push((FaultKind::Freeze, rng.choose(&[0, 0, 1])));
+            }
             swarm.replicates_primary = rng.percent(75);
             if swarm.replicates_primary && rng.percent(35) {
                 swarm.require_lists();
@@ -131,11 +160,17 @@ impl Swarm {
             return swarm;
         }
         // Only a standalone server can have per-core shards.
-        (swarm.cores, swarm.clusters) = (rng.choose(&[2, 2, 3]), 0);
+        (swarm.cores, swarm.clusters, swarm.forms_cold) = (rng.choose(&[2, 2, 3]), 0, true);
         swarm.faults.push((FaultKind::CorePause, rng.choose(&[0, 3, 10])));
         swarm.require_lists();
         swarm.workloads.push((Workload::Local, rng.choose(&[3, 10, 20])));
         swarm
+    }
+
+    /// Replaces the workloads with transfers and their consumer. Tables still move if they would have.
+    pub(crate) fn add_consumer(&mut self) {
+        self.workloads.retain(|(workload, _)| *workload == Workload::Travel);
+        self.workloads.extend([(Workload::Bank, 6), (Workload::Consume, 2)]);
     }
 
     /// Makes `Append` one of the workloads. It detects stale reads, and `Local` uses its tables.
@@ -206,6 +241,9 @@ impl Swarm {
             replicates_primary: false,
             replicates_participants: false,
             cores: 0,
+            coordinators: Coordinators::Standalone,
+            forms_cold: false,
+            measures_clocks: false,
             rows_moved: rng.choose(&[1, 2, 5, 500]),
             // Each round queries all replica sets.
             settles: rng.choose(&[100 * MILLI, 500 * MILLI, 2 * SECOND]),

@@ -12,6 +12,7 @@ use cairn_sim::world::Violation;
 use cairn_sql_session::{ShardCounter, ShardCounters};
 
 use crate::client::{Client, ClientError, OUTDATED, Rows};
+use crate::cluster::CLIENTS;
 use crate::net::Net;
 use crate::swarm::{QueryProtocol, Swarm};
 use crate::time::{MILLI, Time};
@@ -40,6 +41,8 @@ pub struct World {
     pub elections_during_commits: Count,
     /// The counters of all per-core shards, including those of crashed processes.
     pub shard_counters: RefCell<Vec<Arc<ShardCounters>>>,
+    /// Counts the starts of a catalog shard without Raft, in place of terms.
+    pub restarts: Count,
     trace: RefCell<Trace>,
     violation: RefCell<Option<Violation>>,
 }
@@ -63,6 +66,7 @@ impl World {
             committing,
             elections_during_commits,
             shard_counters,
+            restarts: Count::default(),
             trace,
             violation,
         })
@@ -124,12 +128,14 @@ impl World {
         Client::connect_to(&self.net, COORDINATOR, self.swarm.database).await
     }
 
-    /// Like [`Self::session`], but retries until it succeeds. Some clients abandon a leader that has been replaced and
+    /// Connects to a random coordinator, until that succeeds. Some clients abandon a leader that has been replaced and
     /// others wait for it, so that two leaders have clients at once. Returns `None` if clients must stop.
     pub async fn connect(&self, rng: &mut SimRng) -> Option<Client> {
         while !self.is_over.get() {
             let patience = rng.percent(75).then_some(100 * MILLI);
-            if let Ok(client) = Client::open(&self.net, COORDINATOR, self.swarm.database, patience).await {
+            let instances = self.net.addresses(CLIENTS);
+            let address = instances.get(rng.place(instances.len() + 1)).map_or(COORDINATOR, String::as_str);
+            if let Ok(client) = Client::open(&self.net, address, self.swarm.database, patience).await {
                 return Some(client);
             }
             let pause = rng.between(1, 20) * MILLI;

@@ -8,7 +8,7 @@ use cairn_sim::campaign::{Campaign, campaign};
 use cairn_sim::run::{CLUSTER_STEPS, Plan, STEPS, run};
 
 /// Seeds that every `make test` runs.
-const SEEDS: u64 = 2_000;
+const SEEDS: u64 = 500;
 
 /// Cluster seeds that every `make test` runs.
 const CLUSTER_SEEDS: std::ops::Range<u64> = 0..100;

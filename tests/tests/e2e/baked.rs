@@ -15,10 +15,10 @@ use rand::{Rng, SeedableRng};
 
 use crate::shell::{cairn, directory, fails, outcome, succeeds};
 
-#[path = "../../../fuzz/targets/src/damage.rs"]
+#[path = "../../fuzz/targets/src/damage.rs"]
 mod damage;
 #[allow(unreachable_pub)]
-#[path = "../../../fuzz/targets/src/baked/mod.rs"]
+#[path = "../../fuzz/targets/src/baked/mod.rs"]
 mod target;
 
 fn fixture(name: &str) -> String {

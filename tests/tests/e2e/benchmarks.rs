@@ -62,19 +62,30 @@ fn every_everyday_query_runs() {
 fn scale_compares_shards_with_a_plain_node() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let protocol = "prepared".to_owned();
-    let options = scale::Options { cairn: None, shards: vec![2], crossing: vec![50], seconds: 1, clients: 4, protocol };
+    let options = scale::Options {
+        cairn: None,
+        shards: vec![2],
+        crossing: vec![50],
+        seconds: 1,
+        transactions: Some(100),
+        clients: 4,
+        protocol,
+        layout: scale::Layout::Cores,
+        ledger: true,
+        settings: vec!["instance.wal.segment_bytes=4M".to_owned()],
+    };
     let table = scale::measure(&options, directory.path()).expect("the benchmark runs and the balances add up");
     let rows: Vec<Vec<&str>> =
         table.lines().skip(2).map(|line| line.split_terminator('|').skip(1).map(str::trim).collect()).collect();
     let labels: Vec<_> = rows.iter().map(|row| (row[0], row[1])).collect();
     assert_eq!(labels, [("plain", ""), ("2", "50 % crossing"), ("2", "random shard")], "{table}");
-    assert_eq!((rows[0][4], rows[0][6]), ("1.00", "1.00"), "{table}");
+    assert_eq!((rows[0][4], rows[0][7]), ("1.00", "1.00"), "{table}");
     let is_number = |cell: &&str| cell.parse().is_ok_and(f64::is_finite);
-    assert!(rows.iter().all(|row| row[2..7].iter().all(is_number)), "{table}");
+    assert!(rows.iter().all(|row| row[2..8].iter().all(is_number)), "{table}");
 
     let has_view = Server::start(&[]).connect().query("SELECT * FROM cairn_stat_shards").is_ok();
     for row in &rows[1..] {
-        assert_eq!(row[7..].iter().map(is_number).collect::<Vec<_>>(), [has_view; 4], "{table}");
+        assert_eq!(row[8..].iter().map(is_number).collect::<Vec<_>>(), [has_view; 4], "{table}");
     }
 }
 

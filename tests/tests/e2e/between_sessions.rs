@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use cairn_tests::{Client, Server};
 
-/// Sends a statement without waiting for its response.
-fn begin(client: &mut Client, text: &str) {
+/// Sends a statement and returns once it waits for a lock or sleeps.
+fn start_waiting(server: &Server, client: &mut Client, text: &str) {
     client.ask(text);
-    // Give the statement time to block before the other session continues.
-    std::thread::sleep(Duration::from_millis(200));
+    server.connect().until_session(client.key, "(wait_event_type = 'Lock' or wait_event = 'PgSleep')");
 }
 
 /// Reads a notification and returns its channel and payload.
@@ -32,22 +31,22 @@ fn notifications_come_at_commit_in_order_once_and_between_transactions() {
     sender.ok("select pg_notify('a', n::text) from generate_series(2, 3) n");
     listener.set_timeout(Duration::from_millis(300));
     assert!(listener.read().is_err(), "nothing before the commit");
-    listener.set_timeout(Duration::from_secs(30));
+    listener.set_timeout(Duration::from_secs(120));
     sender.ok("commit");
     assert_eq!([(); 3].map(|()| next_notification(&mut listener)), ["a one", "a 2", "a 3"]);
     // A listener receives notifications only after its transaction ends.
     listener.ok("begin");
     sender.ok("notify a, 'later'");
     listener.ok("select 1");
-    begin(&mut listener, "commit");
+    listener.ask("commit");
     let kinds: Vec<u8> = listener.read_to_ready().expect("an answer").iter().map(|message| message.kind).collect();
     assert_eq!(kinds, b"CAZ");
     // A session receives its own notifications, and none after UNLISTEN.
-    begin(&mut listener, "notify a, 'self'");
+    listener.ask("notify a, 'self'");
     assert_eq!(listener.read_to_ready().expect("an answer").len(), 3);
     listener.ok("unlisten *");
     sender.ok("notify a");
-    begin(&mut listener, "select 1");
+    listener.ask("select 1");
     assert!(listener.read_to_ready().expect("an answer").iter().all(|message| message.kind != b'A'));
 }
 
@@ -60,7 +59,7 @@ fn advisory_locks_are_waited_for_with_timeout_and_deadlock() {
     two.ok("set lock_timeout = '100ms'");
     assert_eq!(two.err("select pg_advisory_lock(1)"), "55P03");
     two.ok("reset lock_timeout");
-    begin(&mut two, "select pg_advisory_lock(1)");
+    start_waiting(&server, &mut two, "select pg_advisory_lock(1)");
     let waits = "select pid, pg_blocking_pids(pid) = array[pg_backend_pid()] from pg_stat_activity where wait_event = 'advisory'";
     assert_eq!(one.ok(waits).text(), format!("{},t", two.key.0));
     one.ok("select pg_advisory_unlock(1)");
@@ -70,7 +69,7 @@ fn advisory_locks_are_waited_for_with_timeout_and_deadlock() {
     one.ok("insert into t values (1, 0)");
     one.ok("begin");
     one.ok("update t set n = 1 where id = 1");
-    begin(&mut one, "select pg_advisory_lock(1)");
+    start_waiting(&server, &mut one, "select pg_advisory_lock(1)");
     two.ok("begin");
     assert_eq!(two.err("update t set n = 2 where id = 1"), "40P01");
     two.ok("rollback");
@@ -78,7 +77,7 @@ fn advisory_locks_are_waited_for_with_timeout_and_deadlock() {
     assert_eq!(one.outcome(), "ok");
     one.ok("commit");
     // Disconnecting releases the lock.
-    begin(&mut two, "select pg_advisory_lock(1)");
+    start_waiting(&server, &mut two, "select pg_advisory_lock(1)");
     drop(one);
     assert_eq!(two.outcome(), "ok");
 }
@@ -92,7 +91,7 @@ fn advisory_lock_waiter_sees_the_holders_commit() {
     one.ok("select pg_advisory_xact_lock(5)");
     one.ok("insert into version values (1)");
     two.ok("begin");
-    begin(&mut two, "select pg_advisory_xact_lock(5)");
+    start_waiting(&server, &mut two, "select pg_advisory_xact_lock(5)");
     one.ok("commit");
     assert_eq!(two.outcome(), "ok");
     assert_eq!(two.ok("select count(*) from version").value(), "1");
@@ -158,7 +157,8 @@ fn referential_actions_lock_their_tables_against_ddl() {
 fn sessions_can_be_seen_cancelled_and_ended_by_others() {
     let server = Server::start(&[]);
     let (mut one, mut two) = (server.connect(), server.connect());
-    begin(&mut two, "select pg_sleep(60)");
+    two.ask("select pg_sleep(60)");
+    one.until_active(two.key);
     let seen = "select state, query, application_name, client_addr from pg_stat_activity where pid <> pg_backend_pid()";
     assert_eq!(one.ok(seen).text(), "active,select pg_sleep(60),cairn-tests,127.0.0.1");
     let process = two.key.0;
@@ -167,7 +167,7 @@ fn sessions_can_be_seen_cancelled_and_ended_by_others() {
     two.ok("begin");
     two.ok("select 1");
     let state = format!("select state, query from pg_stat_activity where pid = {process}");
-    std::thread::sleep(Duration::from_millis(50));
+    one.until_session(two.key, "state <> 'active'");
     assert_eq!(one.ok(&state).text(), "idle in transaction,select 1");
     one.ok("select pg_terminate_backend(pid) from pg_stat_activity where pid <> pg_backend_pid()");
     assert_eq!(cairn_tests::client::failure(&two.read().expect("a termination message").body).code, "57P01");
@@ -185,7 +185,7 @@ fn role_can_cancel_its_own_sessions_but_not_a_superusers() {
     assert_eq!(cop.err(&cancel(&admin)), "42501");
     assert_eq!(cop.err(&cancel(&admin).replace("cancel", "terminate")), "42501");
     for stops in [&mut ann, &mut cop] {
-        begin(&mut own, "select pg_sleep(60)");
+        start_waiting(&server, &mut own, "select pg_sleep(60)");
         assert_eq!(stops.ok(&cancel(&own)).value(), "t");
         assert_eq!(own.outcome(), "57014");
     }
@@ -263,7 +263,6 @@ fn database_created_from_a_template_is_an_independent_copy() {
     }
     // DDL in one database does not wait for users of the table with the same OID in the other.
     source.ok("begin; select * from memtx_t where id = 1");
-    copy.set_timeout(Duration::from_secs(20));
     copy.ok("alter table memtx_t add column more int");
     source.ok("commit");
     source.ok("drop table memtx_t cascade");

@@ -11,7 +11,7 @@ pub(crate) const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 const P521: &str = "ec -pkeyopt ec_paramgen_curve:P-521";
 const PSS: &str = "-sigopt rsa_padding_mode:pss";
 
-fn openssl(directory: &Path, arguments: &str) {
+pub(crate) fn openssl(directory: &Path, arguments: &str) {
     require(Command::new(program("openssl")).args(arguments.split_whitespace()).current_dir(directory));
 }
 

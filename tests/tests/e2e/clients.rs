@@ -3,8 +3,9 @@
 //! A SQL script creates a schema, migrates it, writes, reads, rolls back and drops everything. They are not part of
 //! `make test`, because `scripts/install-tools clients` takes a while. These scripts also pass on PostgreSQL 15.
 
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use cairn_tests::Server;
 use cairn_tests::tools::tool;
@@ -38,6 +39,57 @@ fn redis_clients_work_unmodified() {
         server.restart().expect("the server starts");
         assert!(run(command.env("REDIS_URL", url)), "{name} failed");
     }
+}
+
+/// Each consumer creates its slot if necessary and prints `ready`. It prints the ids that are inserted into `item` up to
+/// its argument, confirms them, and exits.
+#[test]
+#[ignore = "run by `make clients`"]
+fn replication_consumers_continue_after_a_failover() {
+    let offsets = tempfile::tempdir().unwrap();
+    let consumers = || {
+        let mut debezium = Command::new("java");
+        debezium
+            .arg("-cp")
+            .arg(tool("debezium/*"))
+            .arg("clients/debezium/Consumer.java")
+            .env("OFFSETS", offsets.path().join("offsets"));
+        scripts(&["logical_replication"], &["psycopg2_replication"]).into_iter().chain([("debezium", debezium)])
+    };
+    let mut cluster = cairn_tests::Cluster::bootstrap(3);
+    cluster.connect(0).ok("create table item (id int primary key); create publication items for table item");
+    for ((name, command), id) in consumers().zip(1..) {
+        // Debezium first sends the existing rows.
+        let first = if name == "debezium" { 1 } else { id };
+        assert_eq!(consume(&cluster.instances[0], command, id), Vec::from_iter(first..=id), "{name}");
+    }
+    cluster.connect(0).ok("checkpoint");
+    for _ in 0..2 {
+        let instance = cluster.another(3);
+        cluster.admit(instance);
+    }
+    cluster.wait_until_healthy(3);
+    cluster.instances[0].kill();
+    for ((name, command), id) in consumers().zip(4..) {
+        let mut ids = consume(&cluster.instances[cluster.leader()], command, id);
+        // A consumer may exit before it confirms its last transaction.
+        ids.retain(|own| *own != id - 3);
+        assert_eq!(ids, [id - 2, id - 1, id], "{name}");
+    }
+}
+
+/// Runs a consumer, inserts a row when it is ready, and returns the ids that it prints.
+fn consume(server: &Server, command: Command, id: u32) -> Vec<u32> {
+    let mut child = server.client_command(command).arg(id.to_string()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut ids = Vec::new();
+    for line in BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap) {
+        match line.as_str() {
+            "ready" => drop(server.connect().ok(&format!("insert into item values ({id})"))),
+            line => ids.extend(line.parse::<u32>().inspect_err(|_| eprintln!("{line}"))),
+        }
+    }
+    assert!(child.wait().unwrap().success());
+    ids
 }
 
 /// Checks every schema that a client or a driver creates, with its rows, just before the script drops a part of it.

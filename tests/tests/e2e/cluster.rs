@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use cairn_tests::faults::Faults;
 use cairn_tests::full_disk::{FillDisk, Preloaded};
 use cairn_tests::pairs::{self, WriteOutcomes};
-use cairn_tests::{Client, Cluster, ENGINES, Server, number, seed};
+use cairn_tests::{Client, Cluster, ENGINES, Server, eventually, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -129,13 +129,15 @@ fn replication_factor_changes_under_load() {
     for engine in ENGINES {
         client.ok(&format!("create table {engine}_t (id int primary key) using {engine}"));
     }
-    let stop = AtomicBool::new(false);
+    let (stop, commits) = (AtomicBool::new(false), AtomicUsize::new(0));
     let reported = thread::scope(|scope| {
-        let writer = scope.spawn(|| pairs::write(&cluster, 0, 1, &stop, &AtomicUsize::new(0)));
+        let writer = scope.spawn(|| pairs::write(&cluster, 0, 1, &stop, &commits));
         for copies in [3, 1, 4] {
             let output = cluster.command(&["replication-factor", &copies.to_string()]).expect("the command succeeds");
             assert!(output.contains(&format!("replication factor is now {copies}.")), "{output}");
             cluster.wait_until_healthy(copies);
+            let before = commits.load(Ordering::Relaxed);
+            eventually(60, "commits continue", || commits.load(Ordering::Relaxed) > before + 3);
         }
         stop.store(true, Ordering::Relaxed);
         writer.join().expect("the thread does not panic")
@@ -235,6 +237,9 @@ fn commit_in_flight_gets_its_outcome_after_a_leader_change() {
 fn survivor_of_a_lost_quorum_can_be_recovered() {
     let mut cluster = Cluster::start(3);
     cluster.connect(0).ok("create table t as select n from generate_series(1, 1000) n");
+    // The commit needed only two of the instances.
+    let caught_up = "select count(*) from cairn_raft where behind = 0";
+    eventually(60, "all instances have the table", || cluster.connect(0).ok(caught_up).value() == "3");
     let recover = |server: &Server, more: &[&str]| {
         let mut command = cairn_tests::server::command(&cairn_tests::server::binary());
         let output = command.args(["recover", "--data-dir"]).arg(server.data()).args(more).output().expect("run");
@@ -273,7 +278,7 @@ fn wiped_first_instance_rejoins_instead_of_bootstrapping() {
 
 #[test]
 fn views_show_the_replicas() {
-    let cluster = Cluster::start(2);
+    let cluster = Cluster::start_stable(2);
     let alone = Server::start(&[]);
     let mut single = alone.connect();
     assert_eq!(single.ok("select name, role, online from cairn_instance").text(), "i1,leader,t");
@@ -358,7 +363,7 @@ fn wait_for_log(instance: &mut Server, reason: &str) {
 
 #[test]
 fn misconfigured_instance_does_not_affect_the_cluster() {
-    let mut cluster = Cluster::start(2);
+    let mut cluster = Cluster::start_stable(2);
     cluster.connect(0).ok("create table t (id int primary key)");
     // The peer address belongs to another service.
     let mut lost = cluster.another(0);

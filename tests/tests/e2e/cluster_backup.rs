@@ -21,7 +21,7 @@ fn pairs(client: &mut Client) -> i64 {
 
 #[test]
 fn backup_is_consistent_and_opens_as_a_node_or_a_cluster() {
-    let cluster = Cluster::start(2);
+    let cluster = Cluster::start_stable(2);
     let mut client = cluster.connect(0);
     for engine in ENGINES {
         client.ok(&format!("create table {engine}_t (id int primary key, v text) using {engine}"));

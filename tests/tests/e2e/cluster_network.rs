@@ -91,7 +91,7 @@ impl Shared {
                 }
                 Some(_) => client = None,
             }
-            thread::sleep(Duration::from_micros(rng.random_range(0..2_000)));
+            thread::sleep(Duration::from_micros(rng.random_range(0..8_000)));
         }
         acknowledged
     }
@@ -118,6 +118,7 @@ impl Shared {
                 }
                 Err(_) => client = None,
             }
+            thread::sleep(Duration::from_millis(2));
         }
         reads
     }
@@ -168,12 +169,12 @@ fn network_faults_cause_no_stale_reads_or_lost_commits() {
             })
             .collect();
         for nth in 0..troubles as usize {
-            let before = shared.newest.load(Ordering::SeqCst);
             let victim = if rng.random_bool(0.7) { shared.cluster.leader() } else { rng.random_range(0..3) };
             let trouble = FAULTS[nth % FAULTS.len()];
             let lasts = Duration::from_millis(rng.random_range(300..3_000));
             println!("{nth}: instance {} is {trouble:?} for {lasts:?}", victim + 1);
             shared.trouble(trouble, victim, lasts);
+            let before = shared.newest.load(Ordering::SeqCst);
             let deadline = Instant::now() + Duration::from_secs(60);
             while shared.newest.load(Ordering::SeqCst) < before + 20 {
                 assert!(Instant::now() < deadline, "commits have stopped: {}", shared.cluster.status());

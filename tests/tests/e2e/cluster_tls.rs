@@ -89,6 +89,7 @@ fn instances_authenticate_with_certificates() {
     let mut cluster = Cluster::default();
     for _ in 0..2 {
         let mut instance = cluster.another(2);
+        instance.set_parameter("cluster.election_timeout_ms", "10000");
         ours.parameters().iter().for_each(|(key, file)| instance.set_parameter(key, file));
         instance.set_parameter("instance.pg.tls_certificate", &ours.file("instance.pem"));
         instance.set_parameter("instance.pg.tls_key", &ours.file("instance.key"));

@@ -31,6 +31,7 @@ fn a_collated_index_serves_equality_ranges_and_order() {
         client.ok(&format!(r#"create table t (id int primary key, name varchar collate "en-x-icu") using {engine}"#));
         client.ok("insert into t select g, (array['a', 'B'])[1 + g % 2] || g from generate_series(1000, 5999) g");
         client.ok("create index by_name on t (name)");
+        client.ok("analyze");
         for (query, rows, access) in [
             ("select id from t where name = 'B1001'", "1001", "Index Cond"),
             ("select id from t where name = any ('{B1001,a1002}') order by name", "1002;1001", "Index Cond"),

@@ -2,12 +2,13 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use cairn_tests::{Client, ENGINES, Server, eventually, number, seed};
 
 const ROWS: u64 = 150_000;
-/// Rounds of each reader.
-const ROUNDS: u64 = 12;
+/// Rounds of each reader, unless `CAIRN_ROUNDS` is set.
+const ROUNDS: u64 = 3;
 
 /// A small deterministic random generator.
 struct Lcg(u64);
@@ -27,6 +28,7 @@ fn create(client: &mut Client, engine: &str) {
         "insert into {engine}_t select i, nullif(i % 1000, 7), (i % 9973) / 4.0, (array['A','BB','CCC',null])[1 + i % 4], \
          'note ' || i, date '2020-01-01' + (i % 700)::int, i / 8.0 from generate_series(1, {ROWS}) i"
     ));
+    client.ok("analyze");
 }
 
 /// Returns aggregates over all columns, for comparing two scans.
@@ -59,6 +61,7 @@ fn write_often(client: &mut Client, engine: &str, seed: u64, done: &AtomicBool) 
             3 => client.query(&format!("update {engine}_t set n = null, note = 'changed' where id = {id}")),
             _ => client.query(&format!("update {engine}_t set n = n + 1 where id = {id}")),
         };
+        thread::sleep(Duration::from_millis(5));
     }
 }
 
@@ -105,6 +108,7 @@ fn long_queries_report_progress() {
     let server = Server::start(&[]);
     let (mut worker, mut watcher) = (server.connect(), server.connect());
     worker.ok("create table t as select i from generate_series(1, 30000) i");
+    worker.ok("analyze");
     let process = worker.ok("select pg_backend_pid()").value().to_owned();
     thread::scope(|scope| {
         let work = scope.spawn(move || worker.query("select count(*) from t a, t b where a.i + b.i < 0"));

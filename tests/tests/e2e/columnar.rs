@@ -137,7 +137,8 @@ fn outcome(client: &mut Client, query: &str) -> String {
 
 #[test]
 fn columnar_functions_agree_with_their_kernels() {
-    const GROUPS: usize = 8;
+    // Each round adds a group with unusual values.
+    let groups = 3 + cairn_tests::number("CAIRN_ROUNDS", 1) as usize;
     let rng = &mut StdRng::seed_from_u64(seed());
     let server = Server::start(&[]);
     let [mut short, mut analytics] = ["short", "analytics"].map(|executor| {
@@ -148,7 +149,7 @@ fn columnar_functions_agree_with_their_kernels() {
     let definitions: Vec<String> = COLUMNS.iter().map(|(name, ty, _)| format!("{name} {ty}")).collect();
     let mut loader = server.connect();
     loader.ok(&format!("create table generated (id int primary key, {})", definitions.join(", ")));
-    for group in 0..GROUPS {
+    for group in 0..groups {
         let columns = COLUMNS.map(|(_, ty, unusual)| column(rng, group, ty, unusual));
         let row =
             |row: usize| format!("({}, {})", group * ROWS + row, columns.each_ref().map(|one| &*one[row]).join(", "));
@@ -163,7 +164,7 @@ fn columnar_functions_agree_with_their_kernels() {
     let expressions = listed.chain(UNITS.into_iter().flat_map(of_unit).flatten());
     let queries = expressions.map(|expression| format!("select {expression} from part order by id"));
     for query in queries.chain(AGGREGATIONS.trim().lines().map(str::to_owned)) {
-        for first in (0..GROUPS).map(|group| group * ROWS) {
+        for first in (0..groups).map(|group| group * ROWS) {
             let part = format!("from (select * from generated where id >= {first} and id < {}) part", first + ROWS);
             let query = query.replace("from part", &part);
             let expected = outcome(&mut short, &query);

@@ -1,286 +1,277 @@
 //! An exhaustive model check of distributed commit: every order of steps, messages and crashes.
 //!
-//! Part 0 is the coordinator, and parts 1 and 2 are participants. Each has a log that is flushed asynchronously, and a
-//! crash may lose the unflushed records. The steps mirror the server's commit and in-doubt resolution. Each `Mistake`
-//! takes a step too early, and the model must detect it.
+//! Three participants, of which the first is the primary, have logs that are flushed asynchronously. Each may crash any
+//! number of times. The coordinator, a resolver and the removal of decision rows run concurrently, and take their
+//! decisions from the server's own rules. Each `Mistake` drops one rule, and the model must detect it.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
-/// Maximum number of crashes per execution.
-const CRASHES: u8 = 4;
-const OTHERS: [usize; 2] = [1, 2];
-const ALL: u8 = 0b110;
+use cairn_sql_distributed::commit::rules::{self, Outcome, Status, Vote};
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
+const PRIMARY: usize = 0;
+const PARTS: usize = 3;
+const PREPARED_AT: [u64; PARTS] = [2, 3, 1];
+const COMMITTED_AT: u64 = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 enum Record {
+    #[default]
+    Nothing,
     Prepared,
-    Commit,
-    Abort,
-    /// All participants know that the transaction has committed.
+    Committed,
     Forgotten,
 }
-use Record::{Abort, Commit, Forgotten, Prepared};
 
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 struct Part {
-    log: Vec<Record>,
-    written: usize,
-    /// The coordinator is waiting for the prepare record to be flushed.
-    awaited: bool,
+    newest: Record,
+    durable: Record,
+    /// The prepare request has arrived.
+    was_asked: bool,
+    /// The transaction's writes were discarded before it prepared.
+    lost_writes: bool,
 }
 
-impl Part {
-    fn last(&self) -> Option<Record> {
-        self.log.last().copied()
-    }
-
-    fn is_written(&self) -> bool {
-        self.written == self.log.len()
-    }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum Coordinator {
+    Voting([Vote; PARTS]),
+    GivingUp,
+    /// Its outcome may reach any participant at any later time.
+    Sending(Outcome),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
-enum Message {
-    Prepare(usize),
-    Prepared(usize),
-    Commit(usize),
-    Rollback(usize),
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum Resolver {
+    Asking([Option<Status>; PARTS]),
+    Proposing(Outcome),
+    Sending(Outcome),
 }
 
-/// The coordinator's state for the transaction.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
-enum Work {
-    #[default]
-    Begin,
-    /// Collecting votes. The mask holds the participants that have prepared.
-    Voting(u8),
-    Aborting,
-    Notifying,
-    /// Background resolution. The mask holds the participants that were queried or have the decision durably.
-    Resolving(u8),
-}
-
-/// A step taken too early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Mistake {
     AcknowledgesBeforeAllVotes,
-    NotifiesBeforeCommitIsDurable,
-    AbortsBeforeAbortIsDurable,
-    TrustsUnflushedPrepare,
+    AbortsWithoutThePrimary,
+    ReportsUnknownAsAborted,
+    ReportsSilenceAsAborted,
+    SendsBeforeThePrimaryHasLogged,
+    StatusIgnoresRecordsInFlight,
+    StatusLeavesUnpreparedWork,
+    StatusFromADeposedLeader,
+    PrepareBeginsATransaction,
     ForgetsUnflushedCommit,
 }
 
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct World {
-    parts: [Part; 3],
-    messages: BTreeSet<Message>,
-    work: Work,
-    /// The result that the client received.
-    answer: Option<bool>,
-    crashes: u8,
+    parts: [Part; PARTS],
+    coordinator: Coordinator,
+    resolver: Resolver,
+    /// A participant has committed, or the client was told so.
+    saw_commit: bool,
+    /// A prepared participant has aborted, or the client was told so.
+    saw_abort: bool,
 }
 
 impl World {
+    fn start() -> Self {
+        Self {
+            parts: Default::default(),
+            coordinator: Coordinator::Voting([Vote::Silent; PARTS]),
+            resolver: Resolver::Asking([None; PARTS]),
+            saw_commit: false,
+            saw_abort: false,
+        }
+    }
+
     /// Returns all successor states.
     fn next(&self, mistake: Option<Mistake>) -> Vec<World> {
         let mut next = Vec::new();
         let mut can = |change: &dyn Fn(&mut World)| {
-            let mut world = self.clone();
+            let mut world = *self;
             change(&mut world);
-            next.push(world);
+            next.extend((world != *self).then_some(world));
         };
-        let errs = |one| mistake == Some(one);
-        for at in 0..3 {
-            if !self.parts[at].is_written() {
-                can(&|world| world.write(at));
-            }
-            if self.crashes < CRASHES {
-                // Unflushed records may or may not have reached the disk.
-                for kept in [self.parts[at].written, self.parts[at].log.len()] {
-                    can(&|world| world.crash(at, kept));
-                }
-            }
+        for at in 0..PARTS {
+            can(&|world| world.flush(at));
+            can(&|world| world.crash(at));
+            can(&|world| world.prepare(at, mistake));
+            can(&|world| world.coordinator_hears(at, mistake));
+            can(&|world| world.resolver_contacts(at, mistake));
+            can(&|world| world.forget(at, mistake));
         }
-        for message in &self.messages {
-            can(&|world| world.deliver(*message));
-        }
-        let own = &self.parts[0];
-        match self.work {
-            Work::Begin => can(&|world| {
-                world.parts[0].log.push(Prepared);
-                world.messages.extend(OTHERS.map(Message::Prepare));
-                world.work = Work::Voting(0);
-            }),
-            Work::Voting(prepared) => {
-                let enough = prepared == ALL || (errs(Mistake::AcknowledgesBeforeAllVotes) && prepared != 0);
-                if enough && own.written > 0 {
-                    can(&|world| {
-                        world.parts[0].log.push(Commit);
-                        world.answer = Some(true);
-                        world.work = Work::Notifying;
-                    });
-                }
-                // An error, a cancel request, a lost connection.
-                can(&|world| {
-                    world.parts[0].log.push(Abort);
-                    world.work = Work::Aborting;
-                });
-            }
-            Work::Aborting if own.is_written() || errs(Mistake::AbortsBeforeAbortIsDurable) => can(&|world| {
-                world.messages.extend(OTHERS.map(Message::Rollback));
-                world.answer = Some(false);
-                world.work = Work::Resolving(0);
-            }),
-            Work::Notifying if own.is_written() || errs(Mistake::NotifiesBeforeCommitIsDurable) => can(&|world| {
-                world.messages.extend(OTHERS.map(Message::Commit));
-                world.work = Work::Resolving(0);
-            }),
-            Work::Aborting | Work::Notifying => {}
-            Work::Resolving(done) => match own.last() {
-                Some(Prepared) => {
-                    for at in OTHERS {
-                        can(&|world| world.ask(at, errs(Mistake::TrustsUnflushedPrepare)));
-                    }
-                    if done == ALL {
-                        can(&|world| world.conclude(Commit));
-                    }
-                }
-                Some(Commit) if own.is_written() => {
-                    for at in OTHERS {
-                        can(&|world| world.resolve(at, Commit, errs(Mistake::ForgetsUnflushedCommit)));
-                    }
-                    if done == ALL {
-                        can(&|world| world.conclude(Forgotten));
-                    }
-                }
-                Some(Commit) => {}
-                Some(Abort | Forgotten) | None => {
-                    for at in OTHERS {
-                        can(&|world| world.resolve(at, Abort, false));
-                    }
-                }
-            },
-        }
+        can(&|world| world.coordinator_stops_waiting(mistake));
+        can(&|world| world.resolver = Resolver::Asking([None; PARTS]));
         next
     }
 
-    fn write(&mut self, at: usize) {
+    fn flush(&mut self, at: usize) {
+        self.parts[at].durable = self.parts[at].newest;
+    }
+
+    fn crash(&mut self, at: usize) {
         let part = &mut self.parts[at];
-        part.written = part.log.len();
-        if std::mem::take(&mut part.awaited) && part.last() == Some(Prepared) {
-            self.messages.insert(Message::Prepared(at));
+        part.newest = part.durable;
+        part.lost_writes |= part.durable == Record::Nothing;
+    }
+
+    fn prepare(&mut self, at: usize, mistake: Option<Mistake>) {
+        let part = &mut self.parts[at];
+        if !part.was_asked && (!part.lost_writes || mistake == Some(Mistake::PrepareBeginsATransaction)) {
+            (part.was_asked, part.newest) = (true, Record::Prepared);
         }
     }
 
-    fn crash(&mut self, at: usize, kept: usize) {
-        self.crashes += 1;
+    fn status(&mut self, at: usize, mistake: Option<Mistake>) -> Status {
         let part = &mut self.parts[at];
-        part.log.truncate(kept);
-        (part.written, part.awaited) = (kept, false);
-        if at == 0 {
-            // The coordinator's requests may still arrive, but the responses are lost.
-            self.messages.retain(|message| !matches!(message, Message::Prepared(_)));
-            self.work = Work::Resolving(0);
+        part.lost_writes |= !part.was_asked && mistake != Some(Mistake::StatusLeavesUnpreparedWork);
+        match part.newest {
+            Record::Prepared => Status::Prepared(PREPARED_AT[at]),
+            Record::Committed => Status::Committed(COMMITTED_AT),
+            Record::Nothing | Record::Forgotten => Status::Unknown,
         }
     }
 
-    fn deliver(&mut self, message: Message) {
-        self.messages.remove(&message);
-        match message {
-            Message::Prepare(at) => {
-                self.parts[at].log.push(Prepared);
-                self.parts[at].awaited = true;
+    fn decide(&mut self, at: usize, outcome: Outcome, mistake: Option<Mistake>) -> Status {
+        if self.parts[at].newest != Record::Prepared {
+            return self.status(at, mistake);
+        }
+        self.observe(Some(outcome));
+        let (record, status) = match outcome {
+            Outcome::Commit(at) => (Record::Committed, Status::Committed(at)),
+            Outcome::Abort => (Record::Nothing, Status::Aborted),
+        };
+        self.parts[at].newest = record;
+        status
+    }
+
+    fn observe(&mut self, outcome: Option<Outcome>) {
+        self.saw_abort |= outcome == Some(Outcome::Abort);
+        if let Some(Outcome::Commit(at)) = outcome {
+            assert_eq!(at, COMMITTED_AT, "the commit timestamp is the greatest prepare timestamp");
+            self.saw_commit = true;
+        }
+    }
+
+    /// The coordinator's current request to a participant completes.
+    fn coordinator_hears(&mut self, at: usize, mistake: Option<Mistake>) {
+        let part = self.parts[at];
+        match &mut self.coordinator {
+            Coordinator::Voting(votes) if part.durable != Record::Nothing => {
+                votes[at] = Vote::Prepared(PREPARED_AT[at]);
             }
-            Message::Prepared(at) => {
-                if let Work::Voting(prepared) = &mut self.work {
-                    *prepared |= 1 << at;
+            Coordinator::Voting(votes) if part.lost_writes && !part.was_asked => votes[at] = Vote::Refused,
+            Coordinator::GivingUp if at == PRIMARY => {
+                let status = self.decide(PRIMARY, Outcome::Abort, mistake);
+                self.flush(PRIMARY);
+                let outcome = rules::final_outcome(status).expect("the primary has decided");
+                let assumed = (mistake == Some(Mistake::ReportsUnknownAsAborted)).then_some(outcome);
+                self.observe(rules::reported_outcome([Some(status)]).or(assumed));
+                self.coordinator = Coordinator::Sending(outcome);
+            }
+            &mut Coordinator::Sending(outcome) => {
+                let status = self.decide(at, outcome, mistake);
+                self.observe(rules::reported_outcome([Some(status)]));
+            }
+            Coordinator::Voting(_) | Coordinator::GivingUp => {}
+        }
+    }
+
+    /// All votes have arrived, or the coordinator was cancelled or has lost a connection.
+    fn coordinator_stops_waiting(&mut self, mistake: Option<Mistake>) {
+        let Coordinator::Voting(votes) = self.coordinator else { return };
+        let outcome = rules::count_votes(votes).or(match mistake {
+            Some(Mistake::AcknowledgesBeforeAllVotes) => Some(Outcome::Commit(COMMITTED_AT)),
+            Some(Mistake::AbortsWithoutThePrimary) => Some(Outcome::Abort),
+            _ => None,
+        });
+        self.observe(outcome.or((mistake == Some(Mistake::ReportsSilenceAsAborted)).then_some(Outcome::Abort)));
+        self.coordinator = outcome.map_or(Coordinator::GivingUp, Coordinator::Sending);
+    }
+
+    fn resolver_contacts(&mut self, at: usize, mistake: Option<Mistake>) {
+        match self.resolver {
+            Resolver::Asking(mut statuses) => {
+                let is_stale = mistake == Some(Mistake::StatusFromADeposedLeader);
+                statuses[at] = Some(if is_stale { Status::Unknown } else { self.status(at, mistake) });
+                if mistake != Some(Mistake::StatusIgnoresRecordsInFlight) {
+                    self.flush(at);
                 }
+                self.resolver = rules::verdict(statuses).map_or(Resolver::Asking(statuses), Resolver::Proposing);
             }
-            Message::Commit(at) => self.decide(at, Commit),
-            Message::Rollback(at) => self.decide(at, Abort),
+            Resolver::Proposing(outcome) if at == PRIMARY => {
+                let status = self.decide(PRIMARY, outcome, mistake);
+                if mistake != Some(Mistake::SendsBeforeThePrimaryHasLogged) {
+                    self.flush(PRIMARY);
+                }
+                self.resolver = Resolver::Sending(rules::final_outcome(status).expect("the primary has decided"));
+            }
+            Resolver::Proposing(_) => {}
+            Resolver::Sending(outcome) => {
+                self.decide(at, outcome, mistake);
+            }
         }
     }
 
-    fn decide(&mut self, at: usize, decision: Record) {
-        if self.parts[at].last() == Some(Prepared) {
-            self.parts[at].log.push(decision);
+    /// Removes a decision row if the commit is durable on all participants.
+    fn forget(&mut self, at: usize, mistake: Option<Mistake>) {
+        let is_done = |part: &Part| {
+            let record = if mistake == Some(Mistake::ForgetsUnflushedCommit) { part.newest } else { part.durable };
+            matches!(record, Record::Committed | Record::Forgotten)
+        };
+        if self.parts.iter().all(is_done) {
+            self.parts[at].newest = Record::Forgotten;
         }
-    }
-
-    /// Asks a participant whether it has prepared.
-    fn ask(&mut self, at: usize, careless: bool) {
-        if self.parts[at].last() != Some(Prepared) {
-            return self.conclude(Abort);
-        }
-        if !careless {
-            self.write(at);
-        }
-        self.done(at);
-    }
-
-    /// Sends the decision to a participant, which applies it if it has prepared.
-    fn resolve(&mut self, at: usize, decision: Record, careless: bool) {
-        self.decide(at, decision);
-        if !careless {
-            self.write(at);
-        }
-        self.done(at);
-    }
-
-    fn done(&mut self, at: usize) {
-        if let Work::Resolving(done) = &mut self.work {
-            *done |= 1 << at;
-        }
-    }
-
-    fn conclude(&mut self, record: Record) {
-        self.parts[0].log.push(record);
-        self.work = Work::Resolving(0);
     }
 
     /// Returns whether atomicity is violated or the client received the wrong result.
     fn is_broken(&self) -> bool {
-        let any_log_has = |record| self.parts.iter().any(|part| part.log.contains(&record));
-        let (done, undone) = (any_log_has(Commit), any_log_has(Abort));
-        let lacks = self.parts.iter().any(|part| !part.log.contains(&Prepared));
-        (done && (undone || lacks)) || (self.answer == Some(true) && undone) || (self.answer == Some(false) && done)
+        self.saw_commit && (self.saw_abort || self.parts.iter().any(|part| part.lost_writes))
+    }
+
+    /// Returns whether a resolver that runs undisturbed leaves no participant prepared.
+    fn can_be_resolved(mut self) -> bool {
+        self.resolver = Resolver::Asking([None; PARTS]);
+        (0..2 * PARTS).for_each(|step| self.resolver_contacts(step % PARTS, None));
+        self.parts.iter().all(|part| part.newest != Record::Prepared)
     }
 }
 
-/// Explores all states. Returns their number and the first broken one, if any.
-fn explore(mistake: Option<Mistake>) -> (usize, Option<World>) {
-    let mut seen = HashSet::from([World::default()]);
-    let mut open = vec![World::default()];
+/// Returns all reachable states, or the first broken one.
+fn explore(mistake: Option<Mistake>) -> Result<HashSet<World>, Box<World>> {
+    let mut seen = HashSet::from([World::start()]);
+    let mut open = vec![World::start()];
     while let Some(world) = open.pop() {
-        for next in world.next(mistake) {
-            if next.is_broken() {
-                return (seen.len(), Some(next));
-            }
-            // Bound the logs, because delayed messages could restart a resolved transaction indefinitely.
-            if next.parts.iter().all(|part| part.log.len() < 5) && seen.insert(next.clone()) {
-                open.push(next);
-            }
+        if world.is_broken() {
+            return Err(Box::new(world));
         }
+        open.extend(world.next(mistake).into_iter().filter(|next| seen.insert(*next)));
     }
-    (seen.len(), None)
+    Ok(seen)
 }
 
 #[test]
-fn distributed_commit_is_atomic() {
-    let (states, broken) = explore(None);
-    assert!(broken.is_none(), "{broken:#?}");
-    assert!(states > 5_000, "only {states} states");
+fn distributed_commit_is_atomic_and_can_always_be_resolved() {
+    let states = explore(None).expect("no state is broken");
+    println!("{} states", states.len());
+    assert!(states.len() > 5_000, "only {} states", states.len());
+    assert!(states.iter().any(|world| world.parts.iter().all(|part| part.durable == Record::Forgotten)));
+    assert_eq!(states.iter().find(|world| !world.can_be_resolved()), None);
 }
 
 #[test]
 fn the_model_notices_mistakes() {
     for mistake in [
         Mistake::AcknowledgesBeforeAllVotes,
-        Mistake::NotifiesBeforeCommitIsDurable,
-        Mistake::AbortsBeforeAbortIsDurable,
-        Mistake::TrustsUnflushedPrepare,
+        Mistake::AbortsWithoutThePrimary,
+        Mistake::ReportsUnknownAsAborted,
+        Mistake::ReportsSilenceAsAborted,
+        Mistake::SendsBeforeThePrimaryHasLogged,
+        Mistake::StatusIgnoresRecordsInFlight,
+        Mistake::StatusLeavesUnpreparedWork,
+        Mistake::StatusFromADeposedLeader,
+        Mistake::PrepareBeginsATransaction,
         Mistake::ForgetsUnflushedCommit,
     ] {
-        assert!(explore(Some(mistake)).1.is_some(), "{mistake:?} goes unnoticed");
+        assert!(explore(Some(mistake)).is_err(), "{mistake:?} goes unnoticed");
     }
 }

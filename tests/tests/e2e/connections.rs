@@ -19,8 +19,9 @@ fn connection_limit_is_enforced() {
     assert_eq!(refused, "53300: sorry, too many clients already");
     // A cancel request needs no connection slot.
     clients[0].ask("select pg_sleep(60)");
-    std::thread::sleep(Duration::from_millis(300));
-    cancel(server.port(), clients[0].key).expect("the cancel request is delivered");
+    let key = clients[0].key;
+    clients[1].until_active(key);
+    cancel(server.port(), key).expect("the cancel request is delivered");
     let answers = clients[0].read_to_ready().expect("the statement ends");
     let error = answers.iter().find(|message| message.kind == b'E').expect("it was cancelled");
     assert_eq!(failure(&error.body).code, "57014");
@@ -29,7 +30,17 @@ fn connection_limit_is_enforced() {
 }
 
 #[test]
-fn silent_connections_are_limited_and_time_out() {
+fn silent_connections_are_limited() {
+    let server = Server::start(&[&format!("instance.pg.connections_max={SESSIONS}")]);
+    let _client = server.connect();
+    let _silent: Vec<_> = (0..2 * SESSIONS - 1).map(|_| connect(&server)).collect();
+    let mut answer = Vec::new();
+    connect(&server).read_to_end(&mut answer).expect("an answer");
+    assert_eq!(failure(answer.get(5..).expect("a message")).code, "53300");
+}
+
+#[test]
+fn silent_connections_time_out() {
     let server =
         Server::start(&[&format!("instance.pg.connections_max={SESSIONS}"), "instance.pg.authentication_timeout=2"]);
     let mut client = server.connect();
@@ -38,9 +49,6 @@ fn silent_connections_are_limited_and_time_out() {
     let mut silent: Vec<_> = (0..2 * SESSIONS - 1).map(|_| connect(&server)).collect();
     // A partial startup packet does not stop the timeout.
     silent[0].write_all(&[0, 0, 0, 50, 0, 3]).expect("written");
-    let mut answer = Vec::new();
-    connect(&server).read_to_end(&mut answer).expect("an answer");
-    assert_eq!(failure(answer.get(5..).expect("a message")).code, "53300");
     for stream in &mut silent {
         let mut rest = Vec::new();
         stream.read_to_end(&mut rest).expect("closed in time");
@@ -77,12 +85,12 @@ fn idle_core_sleeps() {
     }
 }
 
-#[test]
-fn authentication_times_out() {
+/// Starts a server for one session, and a connection that has been asked for its password.
+fn unfinished_login(timeout_seconds: u32) -> (Server, TcpStream) {
     let server = Server::start(&[
         "instance.pg.auth=scram-sha-256",
         "instance.pg.password=secret",
-        "instance.pg.authentication_timeout=1",
+        &format!("instance.pg.authentication_timeout={timeout_seconds}"),
         "instance.pg.connections_max=1",
     ]);
     let mut half_open = connect(&server);
@@ -93,8 +101,18 @@ fn authentication_times_out() {
     let mut request = [0; 5];
     half_open.read_exact(&mut request).expect("asked for a password");
     assert_eq!(request[0], b'R');
-    // The unauthenticated connection holds the only slot.
+    (server, half_open)
+}
+
+#[test]
+fn an_unfinished_login_counts_towards_the_limit() {
+    let (server, _half_open) = unfinished_login(600);
     assert!(server.try_connect().err().expect("no room").to_string().starts_with("53300"));
+}
+
+#[test]
+fn authentication_times_out() {
+    let (_server, mut half_open) = unfinished_login(3);
     let mut rest = Vec::new();
     half_open.read_to_end(&mut rest).expect("ended in time");
     let at = rest.windows(2).position(|bytes| bytes == b"SF").expect("an error");
@@ -147,6 +165,6 @@ fn startup_packet_cannot_set_read_only_parameters() {
 
 fn connect(server: &Server) -> TcpStream {
     let stream = TcpStream::connect(("127.0.0.1", server.port())).expect("connected");
-    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a positive duration");
+    stream.set_read_timeout(Some(Duration::from_secs(120))).expect("a positive duration");
     stream
 }

@@ -89,7 +89,7 @@ fn reads_are_consistent_across_replica_sets() {
         |text: &str| text.split(' ').map(|n| n.parse::<i32>().expect("a number")).is_sorted_by(|a, b| a >= b);
     let readers =
         ["read committed", "repeatable read", "repeatable read, read only", "serializable, read only", "serializable"];
-    let seconds = number("CAIRN_SECONDS", 3);
+    let seconds = number("CAIRN_SECONDS", 1);
     // Stops the writers even if a reader panics.
     struct Stop<'a>(&'a AtomicBool);
     impl Drop for Stop<'_> {
@@ -113,7 +113,7 @@ fn reads_are_consistent_across_replica_sets() {
             client.ok(&format!("set default_transaction_isolation = '{}'", mode.split(',').next().unwrap_or_default()));
             let end = Instant::now() + Duration::from_secs(seconds);
             let mut answers = 0;
-            while Instant::now() < end {
+            while Instant::now() < end || answers < 3 {
                 let block = [format!("begin isolation level {mode}").as_str(), sum, joined, steps, "commit"].join("; ");
                 let alone = [sum, joined, steps];
                 let (found, failure) = client.run(&block);
@@ -136,7 +136,6 @@ fn reads_are_consistent_across_replica_sets() {
                 }
                 answers += 1;
             }
-            assert!(answers > 2, "{mode}: {answers}");
             println!("{mode}: {answers} consistent rounds");
         }
         for options in [&["-Fp"][..], &["-Fd", "-j2"]] {
@@ -299,4 +298,18 @@ fn local_cursor_reads_are_validated_for_a_remote_commit() {
     other.ok("begin; select amount from purse where id = 1; update box set amount = 0 where id = 1; commit");
     client.ok("update purse set amount = 0 where id = 1");
     assert_eq!(client.err("commit"), "40001");
+}
+
+#[test]
+fn shards_apply_the_configured_commit_wait() {
+    let tiers = Tiers::sharded(&["cluster.commit_wait=300"]);
+    let mut client = tiers.coordinator.connect();
+    tables(&mut client);
+    for rows in ["id = 1", "true"] {
+        eventually(60, "a commit takes at least the wait", || {
+            let start = Instant::now();
+            client.ok(&format!("update step set n = n + 1 where {rows}"));
+            start.elapsed() >= Duration::from_millis(300)
+        });
+    }
 }

@@ -41,6 +41,12 @@ fn tables_round_trip_through_files() {
     std::fs::write(place.path().join("bad.csv"), "3,1\n4,-1\n").expect("write a file");
     let failure = client.query(&format!("copy t (id, n) from '{dir}/bad.csv' csv")).expect_err("a check");
     assert_eq!((&*failure.code, &*failure.context), ("23514", "COPY t, line 2: \"4,-1\""));
+    let header = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
+    for (bytes, context) in [(header[..12].to_vec(), ""), ([&header[..], &[0, 9][..]].concat(), "COPY t, line 1")] {
+        std::fs::write(place.path().join("bad.bin"), bytes).expect("write a file");
+        let failure = client.query(&format!("copy t from '{dir}/bad.bin' (format binary)")).expect_err("a bad format");
+        assert_eq!((&*failure.code, &*failure.context), ("22P04", context));
+    }
     assert_eq!(client.err(&format!("begin read only; copy t from '{dir}/some.csv'")), "25006");
     client.ok("rollback");
     client.ok(&format!("begin read only; copy t to '{dir}/t.txt'; commit"));

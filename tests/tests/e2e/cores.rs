@@ -1,5 +1,7 @@
 //! Read-only sessions on reader cores. They see consistent snapshots that include every acknowledged commit.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
@@ -16,11 +18,11 @@ const ROUNDS: u64 = 1_000;
 /// Each reader requests a schema change after this many rounds, by which time it has been offloaded.
 const ROUNDS_BETWEEN: u64 = 200;
 
-/// Returns the number of the server's open sockets.
-fn sockets(server: &Server) -> usize {
+/// Returns the names of the server's open sockets.
+fn sockets(server: &Server) -> BTreeSet<PathBuf> {
     let files = std::fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("it runs").flatten();
     let names = files.filter_map(|file| std::fs::read_link(file.path()).ok());
-    names.filter(|name| name.to_string_lossy().starts_with("socket:")).count()
+    names.filter(|name| name.to_string_lossy().starts_with("socket:")).collect()
 }
 
 /// A lower bound for the CPU time of `READS` reads on any machine.
@@ -42,21 +44,13 @@ fn offloaded_reads_are_current_and_consistent() {
 
 #[test]
 fn offloaded_reads_on_a_leader_are_current_and_consistent() {
-    let cluster = without_io_offload(3);
+    let cluster = without_io_offload("10000");
     read_beside_writers(&cluster.instances[cluster.leader()]);
 }
 
 /// Starts a cluster without I/O offload, so that the other cores only run reads.
-fn without_io_offload(copies: usize) -> Cluster {
-    let mut cluster = Cluster::default();
-    for _ in 0..copies {
-        let mut instance = cluster.another(copies);
-        instance.set_parameter("instance.pg.io_offload", "off");
-        instance.restart().expect("it starts");
-        cluster.instances.push(instance);
-    }
-    cluster.wait_until_healthy(copies);
-    cluster
+fn without_io_offload(election_timeout_ms: &str) -> Cluster {
+    Cluster::start_with(3, &[("instance.pg.io_offload", "off"), ("cluster.election_timeout_ms", election_timeout_ms)])
 }
 
 fn read_beside_writers(server: &Server) {
@@ -143,7 +137,7 @@ fn readers(server: &Server, count: usize, text: &str) -> Vec<Client> {
 #[test]
 fn reader_cores_of_a_deposed_leader_serve_no_stale_reads() {
     const VALUE: &str = "select v from t where id = 1";
-    let cluster = without_io_offload(3);
+    let cluster = without_io_offload("3000");
     let leader = cluster.leader();
     let old = &cluster.instances[leader];
     old.connect().ok("create table t (id int primary key, v text); insert into t values (1, 'old')");
@@ -273,7 +267,7 @@ fn offloaded_session_can_be_terminated() {
     let process = client.key.0;
     assert_eq!(first.ok(&format!("select pg_terminate_backend({process})")).value(), "t");
     // A query that races with the termination may still succeed.
-    assert!((0..10).any(|_| client.query("select v from t where id = 1").is_err()), "it was not ended");
+    eventually(60, "the session ends", || client.query("select v from t where id = 1").is_err());
     let mut another = server.connect();
     read_often(&mut another, "select v from t where id = 1");
     read_often(&mut another, "select v from t where id = 1");
@@ -327,11 +321,12 @@ fn connection_with_offloaded_io_behaves_normally() {
     let others = "select count(*) from pg_stat_activity where pid <> pg_backend_pid()";
     drop(server.connect());
     eventually(10, "the other sessions are gone", || other.ok(others).value() == "0");
+    // The sockets of those sessions may still be closing.
     let before = sockets(&server);
     let mut deaf = server.connect();
     deaf.ok("select 1");
     deaf.write(&query("select repeat('x', 1000) from generate_series(1, 100000)")).unwrap();
     eventually(10, "the client that does not read is connected", || other.ok(others).value() == "1");
     other.ok(&format!("select pg_terminate_backend({})", deaf.key.0));
-    eventually(20, "its socket is closed", || sockets(&server) == before);
+    eventually(20, "its socket is closed", || sockets(&server).is_subset(&before));
 }

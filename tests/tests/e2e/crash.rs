@@ -14,7 +14,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use cairn_tests::files::{cut, files, last_segment};
-use cairn_tests::{Bank, Client, ENGINES, Server, bank, number, seed};
+use cairn_tests::{Bank, Client, ENGINES, Server, bank, eventually, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -106,6 +106,7 @@ fn crash_under_load(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, cove
     server.set_parameter("instance.durability", ["sync", "sync", "os"][rng.random_range(0..3)]);
     server.set_parameter("instance.wal.device", ["auto", "portable"][rng.random_range(0..2)]);
     let load = bank.load(server, rng);
+    eventually(60, "the load commits", || bank.acknowledged() > 0);
     std::thread::sleep(Duration::from_millis(rng.random_range(20..400)));
     server.kill();
     let mut failures = load.end();

@@ -44,6 +44,7 @@ const ALLOWED: &[(&str, &str)] = &[
         "base sql-analytics sql-binder sql-catalog sql-exec sql-files sql-parser sql-protocol sql-router \
          sql-short sql-types txn",
     ),
+    ("cairn-publisher", "sql-binder sql-catalog sql-exec sql-protocol sql-types txn"),
     ("cairn-sql-plpgsql", "base sql-binder sql-catalog sql-eval sql-exec sql-parser sql-short sql-types"),
     (
         "cairn-sql-distributed",
@@ -53,13 +54,13 @@ const ALLOWED: &[(&str, &str)] = &[
     (
         "cairn-sql-session",
         "base sql-analytics sql-audit sql-binder sql-catalog sql-commands sql-distributed sql-exec sql-parser \
-         sql-plpgsql sql-short sql-types txn",
+         publisher sql-plpgsql sql-short sql-types txn",
     ),
     // The crates above the session reach exec, commands, plpgsql and distributed only through it.
     ("cairn-sql-wire", "sql-binder sql-protocol sql-session sql-types"),
     // Plugins see only the SDK, and the host reaches the sandbox only through the SDK's traits.
     ("cairn-plugin", ""),
-    ("cairn-plugin-wasm", "plugin"),
+    ("cairn-plugin-wasm", "plugin sql-types"),
     (
         "cairn-plugin-host",
         "plugin sql-binder sql-catalog sql-exec sql-parser sql-plpgsql sql-router sql-short sql-types",
@@ -73,34 +74,40 @@ const ALLOWED: &[(&str, &str)] = &[
     // The client sees a database only through the protocol.
     ("cairn-client", ""),
     ("cairn-http", "client"),
+    ("cairn-subscriber", "client"),
+    ("cairn-kafka", "client subscriber"),
+    ("cairn-launcher", "client kafka sql-binder sql-catalog sql-exec sql-parser sql-plpgsql sql-types subscriber"),
     ("cairn-cluster", "base config engine-api raft replica sql-session sql-types sql-wire storage txn wal"),
     ("cairn-backup", "base cluster config engine-api raft sql-session sql-types storage txn"),
     // The only crate that knows the built-in engines.
     (
         "cairn-node",
         "backup baked base client cluster config engine-api memtx sql-analytics sql-session sql-types sql-wire \
-         plugin-host storage txn vinyl wal",
+         launcher plugin-host storage txn vinyl wal",
     ),
     (
         "cairn",
-        "backup client cluster config congee dump http node plugin plugin-host plugin-wasm redb redis shell sql-session",
+        "backup client cluster config congee dump http move node plugin plugin-host plugin-wasm redb redis shell sql-session \
+         sql-types",
     ),
     // The C library sees only the Rust library.
     ("cairn-c", "cairn"),
     // The tools are ordinary clients.
     ("cairn-dump", "client"),
+    ("cairn-move", "client dump subscriber"),
     ("cairn-shell", "client dump"),
     // Released package names.
     ("cairn-core", "replica"),
     ("cairn-replication", "raft"),
-    // Benchmarks and the list of released items may use every crate.
+    // Benchmarks and the programs of released versions may use every crate.
     ("cairn-bench-suite", "*"),
     ("cairn-released", "*"),
     // The simulators.
     ("cairn-sim", "base engine-api engine-testkit memtx raft replica serial storage txn wal"),
     (
         "cairn-sim-tiers",
-        "base cluster memtx raft replica serial sim sql-analytics sql-protocol sql-session sql-wire storage txn",
+        "base cluster engine-api memtx raft replica serial sim sql-analytics sql-catalog sql-protocol sql-session \
+         sql-wire storage txn",
     ),
     ("cairn-serial", ""),
     ("cairn-negative", "base sim"),
@@ -128,6 +135,9 @@ const OWNERS: &[(&str, &str)] = &[
     ("pgwire", "cairn-sql-wire"),
     ("wasmtime", "cairn-plugin-wasm"),
     ("mlua", "cairn-redis"),
+    ("ldap3", "cairn-sql-wire"),
+    ("rustyline", "cairn-shell"),
+    ("x509-parser", "cairn-client"),
     ("clap", "cairn"),
 ];
 

@@ -1,6 +1,7 @@
 //! Unique and foreign key constraints across replica sets behave as on a single node.
 
 use std::process::Command;
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
@@ -351,6 +352,7 @@ fn distributed_ddl_is_atomic_across_crashes() {
     let mut next = 0;
     for crash in 0..number("CAIRN_CRASHES", 4) {
         let (port, begin) = (tiers.coordinator.port(), next);
+        let (committed, commits) = mpsc::channel();
         let migrates = thread::spawn(move || {
             let (mut client, mut answered) = (Client::connect(port).expect("a connection"), Vec::new());
             for number in begin.. {
@@ -359,7 +361,10 @@ fn distributed_ddl_is_atomic_across_crashes() {
                      update thing set c{number} = c{number} + 1; insert into migration values ({number}); commit"
                 );
                 match client.query(&migration) {
-                    Ok(_) => answered.push(number),
+                    Ok(_) => {
+                        answered.push(number);
+                        committed.send(()).expect("the test is running");
+                    }
                     Err(failure) if ["40001", "40P01", "55P03"].contains(&failure.code.as_str()) => {
                         client.query("rollback").map(drop).unwrap_or(())
                     }
@@ -368,7 +373,8 @@ fn distributed_ddl_is_atomic_across_crashes() {
             }
             unreachable!("the loop ends when a server crashes")
         });
-        thread::sleep(Duration::from_millis(rng.random_range(300..2_500)));
+        commits.recv_timeout(Duration::from_secs(120)).expect("a migration commits");
+        thread::sleep(Duration::from_millis(rng.random_range(0..300)));
         let victim = if crash % 2 == 0 {
             &mut tiers.coordinator
         } else {

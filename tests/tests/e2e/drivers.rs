@@ -50,7 +50,8 @@ pub(crate) fn scripts() -> Vec<(&'static str, Command)> {
 
 fn jdbc_script() -> Command {
     let mut command = Command::new("java");
-    command.args(["-cp", PGJDBC]).arg(script("Jdbc.java"));
+    // The optimizing compiler and the parallel collector cost a short program more than they save.
+    command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", PGJDBC]).arg(script("Jdbc.java"));
     command
 }
 
@@ -59,8 +60,8 @@ fn script(name: &str) -> PathBuf {
     Path::new("drivers").join(name)
 }
 
-fn python_script(name: &str) -> Command {
-    require(Command::new(python()).args(["-c", "import asyncpg, django, psycopg, sqlalchemy"]));
+pub(crate) fn python_script(name: &str) -> Command {
+    require(Command::new(python()).args(["-c", "import django"]));
     let mut command = Command::new(python());
     // `-B` keeps bytecode files out of the source tree.
     command.arg("-B").arg(script(name));

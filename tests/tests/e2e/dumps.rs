@@ -10,6 +10,7 @@ use cairn_tests::{Client, Server, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+mod definitions;
 mod generated;
 mod native;
 pub(crate) mod proxy;
@@ -126,7 +127,7 @@ fn names_are_qualified_for_an_empty_search_path() {
         "public.strpos(mail, ",
         r#"'{"in progress","a,\"b''"}'::public.phase[]"#,
         "(source)::oid <> ('public.numbers'::regclass)::oid",
-        "nextval('public.numbers')",
+        "nextval('public.numbers'::regclass)",
         "p public.phase DEFAULT 'new'::public.phase)",
     ] {
         assert!(before.contains(expected), "{expected} is not in the dump:\n{before}");

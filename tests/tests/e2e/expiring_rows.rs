@@ -1,5 +1,7 @@
 //! `WITH (expires = ...)`: hidden rows, replaced keys and background deletion.
 
+use std::time::Duration;
+
 use cairn_tests::{Client, Cluster, ENGINES, Server, eventually};
 
 /// Runs each statement after rows 2 and 3 of `t` have expired. The open transaction keeps them from being deleted.
@@ -36,7 +38,11 @@ fn check_hidden_rows(client: &mut Client, more: &[(&str, &str)]) {
 }
 
 fn wait_until_stored(client: &mut Client, table: &str, rows: &str) {
-    eventually(60, "the expired rows are deleted", || {
+    // A pass ends when it cannot lock the table, so the pauses grow until one fits between two probes.
+    let mut pause = Duration::ZERO;
+    eventually(240, "the expired rows are deleted", || {
+        pause += Duration::from_millis(300);
+        std::thread::sleep(pause);
         let stored = client.query(&format!("begin; alter table {table} reset (expires); select count(*) from {table}"));
         client.ok("rollback");
         stored.is_ok_and(|stored| stored.value() == rows)

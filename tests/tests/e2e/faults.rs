@@ -6,9 +6,9 @@
 //!                             or it exits with status 1, and its last line gives the reason and the file
 //!   disarm -> start -> no acknowledged commit is lost, and every transaction is atomic
 //! ```
-//! `CAIRN_FAULTS` (20) sets the number of rounds, and `make faults` runs 500. Each round draws an entry of [`POINTS`]
-//! and a call number. The preloaded library cannot intercept io_uring, so a file size limit makes the kernel fail those
-//! writes.
+//! `CAIRN_FAULTS` (8) sets the number of faults to trigger, and `make faults` sets 500. Each round draws an entry of
+//! [`POINTS`] and a call number. The preloaded library cannot intercept io_uring, so a file size limit makes the kernel
+//! fail those writes.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -55,7 +55,7 @@ const POINTS: &[(&str, &str, &[&str], u64)] = &[
     ("read", "*/vinyl/CURRENT", &["eio"], 2),
     ("rename", "*/vinyl/*", &["eio", "enospc", "lie"], 2),
     ("sync", "*/vinyl", &["eio", "lie"], 5),
-    ("open", "*/data/*", &["eio", "enospc"], 40),
+    ("open", "/proc/self/fd/*", &["eio", "enospc"], 40),
     ("write", "*/data/*", &["eio", "enospc", "torn", "short"], 300),
     ("sync", "*/data/*", &["eio", "lie"], 300),
     ("read", "*/data/*", &["eio"], 40),
@@ -79,23 +79,66 @@ struct Outcomes {
 #[test]
 fn every_io_error_ends_in_a_clear_error_and_a_consistent_reopen() {
     let seed = seed();
-    let (began, rounds) = (Instant::now(), number("CAIRN_FAULTS", 20));
+    let (began, wanted) = (Instant::now(), number("CAIRN_FAULTS", 8));
     let mut outcomes = Outcomes::default();
-    for round in 0..rounds {
+    // Whether the load reaches a call number in time depends on the machine.
+    while outcomes.rounds - outcomes.not_triggered < wanted {
+        assert!(outcomes.not_triggered < wanted + 30, "too few faults were triggered: {outcomes:?}");
         // Each round has its own seed, so `CAIRN_SEED=seed+round CAIRN_FAULTS=1` repeats it.
-        let seed = seed + round;
+        let seed = seed + outcomes.rounds;
         let mut rng = StdRng::seed_from_u64(seed);
         let fault = draw(&mut rng);
-        let at_start = rng.random_bool(0.4);
+        let at_start = rng.random_bool(0.4) || occurs_only_at_start(&fault);
         println!("CAIRN_SEED={seed}: {fault}{}", if at_start { ", at the start" } else { "" });
         let round_began = Instant::now();
         run_round(&mut rng, &fault, at_start, &mut outcomes);
         println!("  {:.1} s", round_began.elapsed().as_secs_f64());
-        if (round + 1) % 20 == 0 || round + 1 == rounds {
-            println!("{} of {rounds} rounds in {:.0} s: {outcomes:?}", round + 1, began.elapsed().as_secs_f64());
-        }
     }
-    assert!(rounds < 10 || outcomes.not_triggered < outcomes.rounds / 2, "too few faults were triggered: {outcomes:?}");
+    println!("{:.0} s: {outcomes:?}", began.elapsed().as_secs_f64());
+}
+
+/// Returns whether a running server never makes the call.
+fn occurs_only_at_start(fault: &Fault) -> bool {
+    match fault.operation {
+        "read" => !["*/vinyl/*.sst", "*/data/*"].contains(&fault.pattern),
+        operation => [("open", "*/vinyl/MANIFEST-*"), ("rename", "*/vinyl/*")].contains(&(operation, fault.pattern)),
+    }
+}
+
+#[test]
+fn every_failed_call_of_wal_recovery_names_its_file() {
+    let mut server = Server::prepare(&[&bank::SMALL[..], &["instance.wal.device=portable"]].concat());
+    let faults = Faults::new(&mut server);
+    server.restart().expect("nothing fails yet");
+    server.connect().ok("create table t as select 7");
+    for operation in ["open", "read", "write", "sync", "unlink"] {
+        for first in 1.. {
+            server.kill();
+            faults.arm(&Fault { operation, answer: "eio", first, count: 1, pattern: "*/log/*" });
+            let Err(reported) = server.restart() else {
+                assert!(first > 1, "recovery ignored a failed {operation}");
+                break;
+            };
+            let file = faults.fired().pop().expect("the fault has fired");
+            assert!(last_line(&reported).contains(&*file.to_string_lossy()), "{}: {reported}", file.display());
+        }
+        faults.disarm();
+        server.restart().expect("the fault is gone");
+        assert_eq!(server.connect().ok("table t").value(), "7");
+    }
+}
+
+#[test]
+fn a_segment_that_cannot_be_created_is_named() {
+    let mut server = Server::prepare(&[&bank::SMALL[..], &["instance.wal.device=portable"]].concat());
+    let faults = Faults::new(&mut server);
+    server.restart().expect("nothing fails yet");
+    let mut client = server.connect();
+    client.ok("create table filler (body text)");
+    faults.arm(&Fault { operation: "unlink", answer: "eio", first: 1, count: 0, pattern: "*/log/prepare.tmp" });
+    let insert = "insert into filler select repeat(md5(n::text), 100) from generate_series(1, 20) n";
+    assert!((0..1000).any(|_| client.query(insert).is_err()), "the log needed no new segment");
+    stopped(&mut server, &faults);
 }
 
 fn draw(rng: &mut StdRng) -> Fault {
@@ -180,9 +223,8 @@ enum Effect {
 /// Runs a load until the fault has fired and taken effect, or until the timeout. A full disk is temporary, because
 /// committed batches wait for space, and so do VACUUM and queries that must see them.
 fn run_until_fault(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, faults: &Faults, full: bool) -> Effect {
-    let log_offset = server.stderr().len();
-    let Ok(mut client) = server.try_connect() else { return stopped(server, log_offset, faults) };
-    let Ok(load) = bank.try_load(server, rng) else { return stopped(server, log_offset, faults) };
+    let Ok(mut client) = server.try_connect() else { return stopped(server, faults) };
+    let Ok(load) = bank.try_load(server, rng) else { return stopped(server, faults) };
     let deadline = Instant::now() + TIMEOUT;
     let mut failures = Vec::new();
     std::thread::scope(|scope| {
@@ -207,14 +249,14 @@ fn run_until_fault(server: &mut Server, bank: &mut Bank, rng: &mut StdRng, fault
         assert!(CODES.contains(&failure.code.as_str()), "{failure}, lives: {lives}\n{}", server.stderr());
     }
     if !lives {
-        return stopped(server, log_offset, faults);
+        return stopped(server, faults);
     }
     if failures.is_empty() { Effect::Nothing } else { Effect::ClientError }
 }
 
 /// Returns whether the server keeps running. A lost connection means that it is about to exit.
 fn lives(server: &mut Server, failures: &[Failure]) -> bool {
-    let deadline = Instant::now() + Duration::from_secs(5);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while failures.iter().any(|failure| failure.code == "lost") && server.is_running() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -222,9 +264,9 @@ fn lives(server: &mut Server, failures: &[Failure]) -> bool {
 }
 
 /// Waits for the server to exit and checks that it reports the reason.
-fn stopped(server: &mut Server, log_offset: usize, faults: &Faults) -> Effect {
+fn stopped(server: &mut Server, faults: &Faults) -> Effect {
     let status = server.wait_for_end();
-    let reported = server.stderr().split_off(log_offset);
+    let reported = server.stderr();
     assert_eq!(status.code(), Some(1), "{reported}");
     names_a_file(last_line(&reported), faults);
     Effect::Stopped

@@ -12,23 +12,23 @@ use cairn_tests::files::files;
 use cairn_tests::redis::{self, RedisClient};
 use cairn_tests::{Client, Cluster, Server, corpus, eventually, server};
 
-const SMALL_FILES: [&str; 2] = ["instance.wal.segment_bytes=1M", "instance.vinyl.write_buffer=1M"];
+pub(crate) const SMALL_FILES: [&str; 2] = ["instance.wal.segment_bytes=1M", "instance.vinyl.write_buffer=1M"];
 
 /// The committed archives whose names start with this prefix.
-fn fixtures(prefix: &str) -> Vec<PathBuf> {
+pub(crate) fn fixtures(prefix: &str) -> Vec<PathBuf> {
     let mut found = files(Path::new("fixtures"), "gz");
     found.retain(|path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(prefix)));
     assert!(!found.is_empty(), "no fixture starts with {prefix}");
     found
 }
 
-fn unpack(fixture: &Path, directory: &Path) {
+pub(crate) fn unpack(fixture: &Path, directory: &Path) {
     std::fs::create_dir_all(directory).expect("a directory");
     let status = Command::new("tar").arg("-xzf").arg(fixture).arg("-C").arg(directory).status();
     assert!(status.expect("tar").success());
 }
 
-fn pack(directory: &Path, name: &str) {
+pub(crate) fn pack(directory: &Path, name: &str) {
     let fixture = format!("fixtures/{name}.tar.gz");
     assert!(!Path::new(&fixture).exists(), "{fixture} exists, and a fixture never changes");
     let mut tar = Command::new("tar");
@@ -36,19 +36,19 @@ fn pack(directory: &Path, name: &str) {
     assert!(tar.arg("-C").arg(directory).arg(".").status().expect("tar").success());
 }
 
-fn run_script(client: &mut Client, name: &str) {
+pub(crate) fn run_script(client: &mut Client, name: &str) {
     for statement in corpus::statements(&Path::new("fixtures").join(name)) {
         client.ok(&statement.text);
     }
 }
 
-fn assert_answers(client: &mut Client, answers: &[(&str, &str)]) {
+pub(crate) fn assert_answers(client: &mut Client, answers: &[(&str, &str)]) {
     for (query, expected) in answers {
         assert_eq!(client.ok(query).text(), *expected, "{query}");
     }
 }
 
-fn assert_errors(client: &mut Client, errors: &[(&str, &str)]) {
+pub(crate) fn assert_errors(client: &mut Client, errors: &[(&str, &str)]) {
     for (statement, sqlstate) in errors {
         assert_eq!(client.err(statement), *sqlstate, "{statement}");
     }
@@ -223,6 +223,21 @@ fn collated_indexes_of_released_versions_find_their_rows() {
 }
 
 #[test]
+fn subscriptions_of_released_versions_open() {
+    for fixture in fixtures("subscriptions-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        server.restart().expect("the fixture opens");
+        let sales = "select subslotname, subskiplsn, subpublications from pg_subscription where subdisableonerr";
+        let renamed = "alter subscription clicks rename to hits; select name, kind from cairn_subscription order by 1";
+        assert_answers(
+            &mut server.connect(),
+            &[(sales, "reports,1/A0,{one,Two}"), (renamed, "hits,kafka;sales,logical")],
+        );
+    }
+}
+
+#[test]
 fn stored_vectors_of_released_versions_are_read() {
     for fixture in fixtures("vectors-") {
         let mut server = Server::prepare(&SMALL_FILES);
@@ -382,7 +397,7 @@ impl Deployment {
         let mut command = server::command(&server::binary());
         command.arg("run").arg("--data-dir").arg(self.directory.join(name));
         command.args(["--pg-listen", &format!("127.0.0.1:{port}"), "--iproto-listen", &address(instance)]);
-        command.args(["--tier", tier]);
+        command.args(["--tier", tier, "-c", "instance.pg.busy_poll=0"]);
         match instance {
             0 => command.args(["--init-replication-factor", "2"]),
             _ => command.args(["--peer", &address(0)]),
@@ -495,7 +510,14 @@ fn a_released_archive_of_a_sharded_cluster_is_restored() {
 #[ignore = "run by `make fixture`"]
 fn write_a_fixture() {
     let name = std::env::var("CAIRN_FIXTURE").expect("CAIRN_FIXTURE names the new fixture");
-    if name.starts_with("tiers-") { write_tiers(&name) } else { write_objects(&name) }
+    match name.split('-').next() {
+        Some("release") => crate::fixture_release::write(&name),
+        Some("parts") => crate::fixture_parts::write(&name),
+        Some("kafka") => crate::kafka::write_fixture(&name),
+        Some("tiers") => write_tiers(&name),
+        Some("publications") => crate::publishing::fixture::write(&name),
+        _ => write_objects(&name),
+    }
 }
 
 fn restart_with_redis(server: &mut Server) -> RedisClient {

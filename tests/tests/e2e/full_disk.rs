@@ -108,6 +108,8 @@ fn fill_and_free(server: &mut Server, disk: &dyn FillDisk) {
         let written = write(&mut client, 6000, &mut done).is_ok();
         written || client.query("rollback").is_err()
     });
+    // Vinyl resumes independently of the WAL.
+    eventually(60, "the engines write again", || client.query("checkpoint").is_ok());
     (6001..6200).for_each(|id| assert!(write(&mut client, id, &mut done).is_ok()));
     client.ok("checkpoint");
     server.kill();

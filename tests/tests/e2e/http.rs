@@ -287,3 +287,87 @@ fn quotas_apply_to_requests() {
     admin.ok("alter system reset all");
     assert_eq!(outcome("select 1"), "200 ok");
 }
+
+#[test]
+fn paused_uploads_do_not_block_other_requests() {
+    let (_server, http) = Http::start(&["instance.memory=true"]);
+    let pause = |framing: &&str| {
+        let mut stream = http.send(QUERY, &format!("{framing}\r\nExpect: 100-continue\r\n"), "").expect("a request");
+        // The listener sends this when it starts to read the body.
+        stream.read_exact(&mut [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()]).expect("an interim response");
+        stream
+    };
+    let framings = ["Transfer-Encoding: chunked", "Content-Length: 16777216"];
+    let mut paused: Vec<TcpStream> = framings.iter().cycle().take(20).map(pause).collect();
+    assert_eq!(http.outcome("", SELECT), "200 ok");
+    assert_eq!(http.outcome("", &(" ".repeat(1 << 20) + SELECT)), "200 ok");
+    let mut response = String::new();
+    write!(paused[0], "{:x}\r\n{SELECT}\r\n0\r\n\r\n", SELECT.len()).expect("the upload is still open");
+    paused[0].read_to_string(&mut response).expect("a response");
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+}
+
+#[test]
+fn parameters_keep_their_types_where_the_statement_accepts_them() {
+    let (_server, http) = Http::start(&["instance.memory=true"]);
+    http.rows("CREATE TABLE t (n int, code text, flag bool, doc jsonb, price numeric, ratio real)");
+    http.ok(json!({"sql": "INSERT INTO t VALUES (?, ?, ?, ?, ?, ?)", "params": [2, 7, 1, 5, 0.1 + 0.2, 0.1]}));
+    for (select, params, expected) in [
+        ("? < ?, greatest(?, ?), 7 * ?, ?", json!([9, 10, 9, 10, 1.5, true]), json!([true, 10, 10.5, true])),
+        ("json_build_array(?, ?, ?, ?)", json!([1, "1", [1], {"a": 1}]), json!([[1, "1", [1], {"a": 1}]])),
+        ("? * ?, n > ?, n < ?", json!([200, 200, 1.5, 1_u64 << 40]), json!([40_000, true, true])),
+        ("n = ANY(?), cardinality(?)", json!([[1.5, 2], ["a"]]), json!([true, 1])),
+        ("code = ?, ? < ?, flag = ?, doc = ?", json!([7, 9, 10, 1, 5]), json!([true, true, true, true])),
+        ("price, ratio = ?", json!([0.1]), json!(["0.30000000000000004", true])),
+    ] {
+        let statement = |alias: &str| json!({"sql": format!("SELECT {select} FROM t {alias}"), "params": params});
+        assert_eq!(http.ok(statement("alone"))["rows"][0], expected, "{select}");
+        assert_eq!(http.ok(json!({"statements": [statement("batch")]}))["results"][0]["rows"][0], expected, "{select}");
+    }
+    let stored = json!({"sql": "UPDATE t SET code = greatest(?, ?) RETURNING code", "params": [9.5, 10.5]});
+    assert_eq!(http.ok(stored)["rows"], json!([["10.5"]]));
+    let typed =
+        json!({"sql": "SELECT length(?), ? < ?", "params": ["\\x00", 9, 10], "types": ["bytea", "unknown", "unknown"]});
+    assert_eq!(http.ok(typed)["rows"], json!([[1, false]]));
+    assert_eq!(http.outcome("", r#"{"sql": "SELECT ?", "params": [1], "types": ["nothing"]}"#), "400 22023");
+    assert_eq!(http.outcome("", r#"{"sql": "SELECT ?", "params": [1, 2]}"#), "400 08P01");
+}
+
+#[test]
+fn json_parameters_arrive_unchanged() {
+    let (_server, http) = Http::start(&["instance.memory=true"]);
+    for value in [r#"{"$serde_json::private::Number": "1"}"#.to_owned(), "[".repeat(500) + &"]".repeat(500)] {
+        let (_, answer) =
+            http.request(QUERY, "", &format!(r#"{{"sql": "SELECT ?::jsonb::text", "params": [ {value} ]}}"#));
+        assert_eq!(answer["rows"], json!([[value]]), "{answer}");
+    }
+}
+
+#[test]
+fn an_index_serves_a_parameter_of_another_type() {
+    let (server, http) = Http::start(&["instance.memory=true"]);
+    server.connect().ok(
+        "CREATE TABLE t (id bigint PRIMARY KEY, d date UNIQUE, ts timestamp UNIQUE, tz timestamptz UNIQUE);
+         INSERT INTO t SELECT n, d, d, d FROM (SELECT n, date '2025-12-31' + n AS d FROM generate_series(1, 2000) n) days",
+    );
+    http.rows("ANALYZE t");
+    for (condition, value, data_type, count, is_indexed) in [
+        ("id = $1", "2.0", "float8", 1, true),
+        ("id = $1", "2.5", "numeric", 0, false),
+        ("id = $1 / 2", "3", "numeric", 0, false),
+        ("$1=ts", "2026-01-02", "date", 1, true),
+        ("ts BETWEEN $1 AND $1", "2026-01-02 05:00:00+05", "timestamptz", 1, true),
+        ("tz <= $1 AND tz >= $1", "2026-01-02 00:00:00", "timestamp", 1, true),
+        ("d = $1", "2026-01-02T00:00:00", "timestamp", 1, true),
+        ("d < $1", "2026-01-02T00:00:00.5", "timestamp", 2, true),
+        ("d IN ($1, $1)", "2026-01-02 05:00:00+05", "timestamptz", 1, true),
+    ] {
+        let run = |start: &str| {
+            http.ok(
+                json!({"sql": format!("{start} * FROM t WHERE {condition}"), "params": [value], "types": [data_type]}),
+            )
+        };
+        assert_eq!(run("SELECT")["row_count"], count, "{condition} with {value}");
+        assert!(!is_indexed || run("EXPLAIN SELECT").to_string().contains("Index"), "{condition} with {value}");
+    }
+}

@@ -177,6 +177,7 @@ impl Tables {
         for index in INDEXES {
             tables.indexed.ok(&format!("create index concurrently on t using {index}"));
         }
+        tables.indexed.ok("analyze");
         let plan = tables.indexed.ok("explain select id from t where tags @> '{a}' order by id").text();
         assert!(plan.contains("Inverted Index Scan") || clauses.contains("tier"), "{plan}");
         tables.compare("create index");

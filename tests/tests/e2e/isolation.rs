@@ -8,17 +8,17 @@
 //! The scripts themselves are tested in two ways. They must detect anomalies when validation is deliberately broken,
 //! and with `CAIRN_ISOLATION_PORT` they must observe every anomaly that PostgreSQL's weaker levels allow.
 //!
-//! A step that does not respond within [`STEP`] is assumed to be waiting for a lock. The script continues and collects
-//! the result later.
+//! A step ends when the server responds or shows the session waiting for a lock. In that case the script continues and
+//! collects the result later.
 
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cairn_tests::{Answer, Client, Failure, LEVELS, Server};
 
-const STEP: Duration = Duration::from_millis(150);
-const END: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(20);
+const END: Duration = Duration::from_secs(120);
 
 /// Name, index of the weakest level that must prevent it, script.
 type Anomaly = (&'static str, usize, fn(&mut World) -> bool);
@@ -145,7 +145,7 @@ impl World {
 
     /// Opens a session and begins a transaction at the script's level.
     fn begin(&self) -> Session {
-        let mut session = Session::new(self.connect(), self.tables.clone());
+        let mut session = Session::new(self.connect(), self.port, self.tables.clone());
         session.step(&format!("begin isolation level {}", self.level));
         session
     }
@@ -162,6 +162,8 @@ impl World {
 
 /// A connection on its own thread, so that its statements may wait for locks.
 struct Session {
+    port: u16,
+    process: i32,
     tables: [String; 2],
     statements: Sender<String>,
     answers: Receiver<Result<Answer, Failure>>,
@@ -170,7 +172,8 @@ struct Session {
 }
 
 impl Session {
-    fn new(mut client: Client, tables: [String; 2]) -> Self {
+    fn new(mut client: Client, port: u16, tables: [String; 2]) -> Self {
+        let process = client.key.0;
         let (statements, inbox) = mpsc::channel::<String>();
         let (outbox, answers) = mpsc::channel();
         thread::spawn(move || {
@@ -180,22 +183,29 @@ impl Session {
                 }
             }
         });
-        Self { tables, statements, answers, got: Vec::new(), sent: 0 }
+        Self { port, process, tables, statements, answers, got: Vec::new(), sent: 0 }
     }
 
-    /// Sends a statement, with `$a` and `$b` replaced by the tables, and waits briefly for its result. Returns its
-    /// index.
+    /// Sends a statement, with `$a` and `$b` replaced by the tables, and waits until it ends or is blocked. Returns
+    /// its index.
     fn step(&mut self, statement: &str) -> usize {
         let statement = statement.replace("$a", &self.tables[0]).replace("$b", &self.tables[1]);
         self.statements.send(statement).expect("the session's thread lives");
         self.sent += 1;
+        let began = Instant::now();
         while self.got.len() < self.sent {
-            match self.answers.recv_timeout(STEP) {
+            match self.answers.recv_timeout(POLL) {
                 Ok(answer) => self.got.push(answer),
-                Err(_) => break,
+                Err(_) if self.is_blocked() => break,
+                Err(_) => assert!(began.elapsed() < END, "a statement neither ends nor waits for a lock"),
             }
         }
         self.sent - 1
+    }
+
+    fn is_blocked(&self) -> bool {
+        let query = format!("select wait_event_type from pg_stat_activity where pid = {}", self.process);
+        Client::connect(self.port).expect("a connection").ok(&query).text() == "Lock"
     }
 
     fn read(&mut self, id: usize) -> usize {

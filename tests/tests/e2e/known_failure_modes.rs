@@ -30,7 +30,8 @@ fn leader_crashes_while_sending_a_snapshot() {
     let image = joiner.data().join("shards/0.new");
     thread::scope(|scope| {
         let joins = scope.spawn(|| joiner.restart());
-        eventually(60, "the first rows arrive", || image.exists());
+        // The directory exists only during the transfer.
+        eventually(60, "the first rows arrive", || image.exists() || joins.is_finished());
         thread::sleep(Duration::from_millis(rng.random_range(0..200)));
         cluster.instances[leader].signal(libc::SIGKILL);
         joins.join().expect("the thread does not panic").expect("the next leader sends them all");

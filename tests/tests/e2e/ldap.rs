@@ -201,9 +201,13 @@ fn a_directory_that_hangs_or_breaks_fails_only_its_own_roles() {
     server.restart().expect("the server starts");
     create_users(&server, &["alice"]);
     // The last is a successful BindResponse to another request.
-    for response in
-        [&b""[..], b"HTTP/1.1 400\r\n\r\n", &[0x30; 5000], b"\x30\x0c\x02\x01\x09\x61\x07\x0a\x01\0\x04\0\x04\0"]
-    {
+    for response in [
+        &b""[..],
+        b"\x30\0",
+        b"HTTP/1.1 400\r\n\r\n",
+        &[0x30; 5000],
+        b"\x30\x0c\x02\x01\x09\x61\x07\x0a\x01\0\x04\0\x04\0",
+    ] {
         std::thread::scope(|scope| {
             let login = scope.spawn(|| log_in(&server, "alice", "wonderland"));
             let (mut stream, _) = directory.accept().expect("the server connects");
@@ -223,6 +227,28 @@ fn a_directory_that_hangs_or_breaks_fails_only_its_own_roles() {
         assert!(format!("{error:?}").contains("did not respond within 100 ms"), "{error:?}");
     }
     assert_eq!(server.connect().ok("select 1").value(), "1");
+}
+
+#[test]
+fn a_principal_name_is_not_escaped_and_a_disabled_account_is_refused() {
+    let directory = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let mut server = Server::prepare(&["instance.memory=true"]);
+    use_directory(&mut server, &directory.local_addr().expect("an address").to_string());
+    server.set_parameter("instance.ldap.dn_format", "$USER");
+    server.restart().expect("the server starts");
+    for (user, code, outcome) in [("ann+x@corp.example", 0, "ok"), ("corp\\bob", 53, "28P01"), ("eve", 52, "08006")] {
+        create_users(&server, &[user]);
+        std::thread::scope(|scope| {
+            let login = scope.spawn(|| log_in(&server, user, "secret"));
+            let (mut stream, mut header) = (directory.accept().expect("the server connects").0, [0; 2]);
+            stream.read_exact(&mut header).expect("a request");
+            let mut request = vec![0; header[1].into()];
+            stream.read_exact(&mut request).expect("a request");
+            stream.write_all(&[0x30, 12, 2, 1, request[2], 0x61, 7, 10, 1, code, 4, 0, 4, 0]).expect("a write");
+            assert!(String::from_utf8_lossy(&request).contains(user), "{request:?}");
+            assert_eq!(login.join().expect("no panic"), outcome);
+        });
+    }
 }
 
 #[test]
@@ -259,6 +285,9 @@ fn argon2_hashes_are_stored_and_verified() {
         let error = admin.execute(&format!("alter user ann password '{}'", ARGON2.replace(from, to))).expect_err(to);
         assert_eq!(error.code(), "22023", "{to}");
     }
+    let version_16 = "$argon2i$m=256,t=2,p=1$c29tZXNhbHQ$/U3YPXYsSb3q9XxHvc0MLxur+GP960kN9j7emXX8zwY";
+    admin.execute(&format!("alter user ann password '{version_16}'")).expect("a change");
+    assert_eq!([log_in(&server, "ann", "password"), log_in(&server, "ann", "other")], ["ok", "28P01"]);
     admin.execute("alter user dan password 'own'; alter user ann valid until '2000-01-01'").expect("two changes");
     assert_eq!([log_in(&server, "dan", "own"), log_in(&server, "ann", "password")], ["ok", "28P01"]);
 }

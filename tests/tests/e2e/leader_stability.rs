@@ -50,7 +50,7 @@ impl Drop for SetOnDrop<'_> {
 
 #[test]
 fn memory_levels_off_under_updates() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_stable(3);
     let mut client = patient(cluster.connect(cluster.leader()));
     client.ok("create table t (id int primary key, n int, body text)");
     client.ok("insert into t select id, 0, repeat(md5(id::text), 62) from generate_series(0, 19999) id");
@@ -178,6 +178,7 @@ fn keep_connecting(port: u16, done: &AtomicBool) {
         if pool.len() > 10 {
             pool.pop_front();
         }
+        thread::sleep(Duration::from_millis(2));
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use cairn_tests::client::cancel;
 use cairn_tests::{Client, Server};
 
-const ROWS: u32 = 300_000;
+const ROWS: u32 = 100_000;
 
 /// Creates a table without indexes, so that DDL must scan all of it.
 fn heap(client: &mut Client, engine: &str, rows: u32) {
@@ -18,18 +18,21 @@ fn heap(client: &mut Client, engine: &str, rows: u32) {
         let last = (first + step).min(rows) - 1;
         client.ok(&format!("insert into heap select i, md5(i::text) from generate_series({first}, {last}) i"));
     }
+    client.ok("analyze");
 }
 
 /// Asserts that a statement fails with 57014, first by a cancel request and then by `statement_timeout`.
 fn cancelled_and_timed_out(server: &Server, client: &mut Client, statement: &str) {
-    client.ask(statement);
-    thread::sleep(Duration::from_millis(30));
+    // If the statement ends before the request arrives, the sleep keeps its transaction open. The timeout below has no
+    // such race, and shows that the statement itself can be interrupted.
+    client.ask(&format!("{statement}; select pg_sleep(600)"));
+    server.connect().until_active(client.key);
     cancel(server.port(), client.key).expect("the cancel request is delivered");
     let answers = client.read_to_ready().expect("an answer");
     let error = answers.iter().find(|message| message.kind == b'E').map(|message| message.body.clone());
     let error = error.unwrap_or_else(|| panic!("not cancelled: {statement}"));
     assert_eq!(cairn_tests::client::failure(&error).code, "57014", "{statement}");
-    client.ok("set statement_timeout = '20ms'");
+    client.ok("set statement_timeout = '5ms'");
     assert_eq!(client.err(statement), "57014", "{statement}");
     client.ok("reset statement_timeout");
 }
@@ -131,7 +134,7 @@ fn yielding_update_uses_one_snapshot() {
 fn other_sessions_run_during_long_ddl() {
     let server = Server::start(&[]);
     let mut client = server.connect();
-    heap(&mut client, "memtx", ROWS);
+    heap(&mut client, "memtx", 3 * ROWS);
     client.ok("create table small (id int primary key)");
     client.ok("insert into small values (1)");
     let mut other = server.connect();
@@ -145,7 +148,7 @@ fn other_sessions_run_during_long_ddl() {
         took
     });
     let mut answered = 0;
-    while !walker.is_finished() {
+    while answered <= 20 && !walker.is_finished() {
         other.ok("select id from small where id = 1");
         answered += 1;
     }

@@ -30,6 +30,8 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/backup.md", 2),
     ("docs/user/bindings.md", 0),
     ("docs/user/baked.md", 2),
+    ("docs/user/check.md", 1),
+    ("docs/user/cluster-sessions.md", 0),
     ("docs/user/collations.md", 2),
     ("docs/user/compatibility.md", 1),
     ("docs/user/configuration.md", 1),
@@ -38,10 +40,15 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/files.md", 1),
     ("docs/user/http.md", 2),
     ("docs/user/install.md", 1),
+    ("docs/user/kafka.md", 1),
+    ("docs/user/kafka-sink.md", 1),
+    ("docs/user/live-copy.md", 1),
     ("docs/user/monitoring.md", 3),
+    ("docs/user/move.md", 0),
     ("docs/user/partitioning.md", 1),
     ("docs/user/picodata.md", 1),
     ("docs/user/plugins.md", 1),
+    ("docs/user/publications.md", 1),
     ("docs/user/quotas.md", 1),
     ("docs/user/redis.md", 3),
     ("docs/user/replication.md", 7),
@@ -49,11 +56,12 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/sharding.md", 10),
     ("docs/user/shell.md", 3),
     ("docs/user/sql.md", 3),
+    ("docs/user/subscriptions.md", 1),
     ("docs/user/time-travel.md", 3),
 ];
 
 const PSQL: &str = "psql -h 127.0.0.1 -p 4327 -U postgres -v ON_ERROR_STOP=1";
-const TIMEOUT_SECONDS: u64 = 60;
+const TIMEOUT_SECONDS: u64 = 120;
 
 fn read(path: &str) -> String {
     fs::read_to_string(Path::new("..").join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
@@ -121,7 +129,7 @@ impl Terminal {
     fn shell(&mut self, line: &str) -> Command {
         let line = match line.split(' ').collect::<Vec<_>>()[..] {
             ["cairn", "run" | "config" | "restore" | "recover" | "--version", ..] => line.to_owned(),
-            ["cairn", "sql" | "admin" | "start" | "dump" | "bake", ..] => line.to_owned(),
+            ["cairn", "sql" | "admin" | "start" | "dump" | "bake" | "check" | "copy", ..] => line.to_owned(),
             ["cairn", name, ..] if !line.contains("--peer") => {
                 line.replacen(&format!("cairn {name}"), &format!("cairn {name} --peer 127.0.0.1:3301"), 1)
             }
@@ -136,10 +144,12 @@ impl Terminal {
             .env("CAIRN_PG_LISTEN", self.localize("127.0.0.1:4327"))
             .env("CAIRN_IPROTO_LISTEN", self.localize("127.0.0.1:3301"))
             .env("CAIRN_PG_SOCKET_DIRS", "")
+            .env("CAIRN_PG_BUSY_POLL", "0")
+            .env("CAIRN_WAL_SEGMENT_BYTES", "4M")
             .env("no_proxy", "*")
             .env("PSQLRC", "/dev/null")
             .env("PGCLIENTENCODING", "UTF8")
-            .env("PGCONNECT_TIMEOUT", "10")
+            .env("PGCONNECT_TIMEOUT", "120")
             .stdin(Stdio::null());
         shell
     }
@@ -308,7 +318,7 @@ fn every_page_of_the_user_guide_is_tested() {
 
 #[test]
 fn named_make_targets_exist() {
-    let makefile = read("Makefile");
+    let makefile = ["Makefile", "tests/long.mk", "bench-suite/bench.mk"].map(read).concat();
     assert!(makefile.contains("\nrun: build\n\t$(CAIRN) run\n"), "`make run` is no longer `cairn run`");
     for &(page, _) in PAGES {
         let text = read(page);

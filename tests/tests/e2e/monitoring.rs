@@ -171,6 +171,7 @@ fn both_executors_count_scans() {
     client.ok("create table t (id int primary key, n int, tags int[]); create index t_n on t (n)");
     client.ok("create index t_tags on t using gin (tags)");
     client.ok("insert into t select i, i, array[i] from generate_series(1, 500) i");
+    client.ok("analyze t");
     let counts = "select concat_ws(' ', seq_scan, seq_tup_read, idx_scan, idx_tup_fetch) from pg_stat_user_tables";
     let indexes =
         "select string_agg(indexrelname || '=' || idx_scan, ' ' order by indexrelname) from pg_stat_user_indexes";

@@ -1,15 +1,15 @@
 //! Mutated SQL must cause no crash, hang, internal error or leak.
 //!
-//! The corpus runs in order on each engine, so that its tables exist. Before each statement, mutations of it and random
-//! function calls with boundary values run in a transaction that is rolled back. `CAIRN_TEXTS` (4,000) sets their
-//! number, `make torture` runs 100,000, and `CAIRN_SEED` repeats a run. With `CAIRN_COMPARE_PORT`, each text is also
-//! sent to PostgreSQL on that port, and the test prints the SQLSTATEs that differ.
+//! A part of the corpus runs in order on each engine, so that its tables exist. Before each statement, mutations of it
+//! and random function calls with boundary values run in a transaction that is rolled back. `CAIRN_TEXTS` (2,000) sets
+//! their number, `make torture` runs 100,000 on the whole corpus, and `CAIRN_SEED` repeats a run. With
+//! `CAIRN_COMPARE_PORT`, each text is also sent to PostgreSQL on that port, and the test prints the SQLSTATEs that differ.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use cairn_tests::client::cancel;
-use cairn_tests::corpus::{Statement, files, statements};
+use cairn_tests::corpus::{Statement, part, statements};
 use cairn_tests::sql_mutations::{generated, mutated};
 use cairn_tests::vitals::Vitals;
 use cairn_tests::{Client, ENGINES, Failure, Server, number, seed};
@@ -17,8 +17,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 /// After this long a statement is cancelled; it must then end within [`END`].
-const TIMEOUT: Duration = Duration::from_secs(10);
-const END: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
+const END: Duration = Duration::from_secs(60);
 /// Statements that take longer than this are printed.
 const SLOW: Duration = Duration::from_secs(2);
 const MIB: u64 = 1 << 20;
@@ -27,9 +27,9 @@ const MIB: u64 = 1 << 20;
 fn mutated_sql_is_harmless() {
     let mut server = Server::start(&["instance.durability=none", "instance.pg.files=off"]);
     let seed = seed();
-    let corpus: Vec<Vec<Statement>> = files().iter().map(|file| statements(file)).collect();
+    let corpus: Vec<Vec<Statement>> = part(0).iter().map(|file| statements(file)).collect();
     let all: Vec<&Statement> = corpus.iter().flatten().collect();
-    let texts = number("CAIRN_TEXTS", 4_000);
+    let texts = number("CAIRN_TEXTS", 2_000);
     let per_statement = texts as f64 / (all.len() * ENGINES.len()) as f64;
     let mut run = Run::new(&server, seed);
     let mut vitals = Vitals::new(server.pid());

@@ -1,7 +1,6 @@
 //! Row locks and writes in subqueries and CTEs, under contention from another session.
 
 use std::thread;
-use std::time::Duration;
 
 use cairn_tests::{Client, ENGINES, Server};
 
@@ -68,7 +67,7 @@ fn blocked_cte_sees_the_latest_rows_and_keeps_earlier_writes() {
             client.ok("commit");
             (client, answer)
         });
-        thread::sleep(Duration::from_millis(100));
+        server.connect().until_one_waits(60);
         holder.ok("commit");
         let (back, answer) = waiting.join().expect("the waiting session");
         client = back;
@@ -85,7 +84,7 @@ fn cursors_and_copies_lock_and_write_what_they_read() {
     client.ok("begin");
     client.ok("declare mine cursor for select id from job where id < 3 order by id for update");
     assert_eq!(client.ok("fetch 1 from mine").value(), "1");
-    assert_eq!(holder.ok("select id from job order by id limit 1 for update skip locked").value(), "3");
+    assert_eq!(holder.ok("select id from job order by id limit 1 for update skip locked").value(), "2");
     client.ok("commit");
     let (answers, failure) =
         client.run_copy("copy (select id from job order by id limit 2 for update) to stdout", None);

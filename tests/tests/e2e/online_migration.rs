@@ -79,6 +79,7 @@ fn move_while_written(server: &Server, change: &str, rng: &mut StdRng) {
         });
         while !stop.load(Ordering::Relaxed) && !moves.is_finished() {
             write(&mut writer, &mut own);
+            thread::sleep(std::time::Duration::from_millis(3));
         }
     });
     (0..20).for_each(|_| write(&mut writer, rng));

@@ -24,7 +24,7 @@ enum Expect {
 
 use Expect::{Differs, Error, Ok as Fine, OkOrDeep};
 
-const SLOW: Duration = Duration::from_secs(60);
+const SLOW: Duration = Duration::from_secs(120);
 
 fn nested(open: &str, inner: &str, close: &str, depth: usize) -> String {
     format!("{}{inner}{}", open.repeat(depth), close.repeat(depth))
@@ -152,7 +152,7 @@ fn statements_of_every_size_are_answered() {
     for (name, text, expect) in statements() {
         let mut client =
             Client::connect(port).unwrap_or_else(|error| panic!("no connection after {wrong}{name}: {error}"));
-        client.ok("set statement_timeout = '40s'");
+        client.ok("set statement_timeout = '100s'");
         client.set_timeout(SLOW);
         let began = Instant::now();
         let (_, failed) = client.run(&text);
@@ -306,9 +306,10 @@ fn startup_packets_of_every_size_are_refused_or_answered() {
     let whole = startup(&[("user", "postgres"), ("database", "postgres")]);
     let talk = |bytes: &[u8]| {
         let mut stream = std::net::TcpStream::connect(("127.0.0.1", server.port())).expect("connected");
-        stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a positive duration");
-        stream.write_all(bytes).expect("sent");
-        stream.shutdown(std::net::Shutdown::Write).expect("half closed");
+        stream.set_read_timeout(Some(SLOW)).expect("a positive duration");
+        // These fail if the server has already refused the packet and reset the connection.
+        let _ = stream.write_all(bytes);
+        let _ = stream.shutdown(std::net::Shutdown::Write);
         let mut answer = Vec::new();
         // A connection reset is also acceptable.
         let _ = stream.read_to_end(&mut answer);
@@ -342,7 +343,7 @@ fn out_of_order_requests_are_harmless() {
     let mut vitals = Vitals::new(server.pid());
     let connect = || {
         let stream = std::net::TcpStream::connect(("127.0.0.1", server.port())).expect("connected");
-        stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a positive duration");
+        stream.set_read_timeout(Some(SLOW)).expect("a positive duration");
         stream
     };
     let hello = startup(&[("user", "postgres")]);
@@ -363,9 +364,9 @@ fn out_of_order_requests_are_harmless() {
         assert_eq!(answer[..2], *b"NE");
         assert_eq!(failure(&answer[6..]).code, "0A000");
     }
-    // Bytes after Terminate are ignored.
+    // Bytes after Terminate are ignored. The server may close the connection before all are written.
     let mut client = server.connect();
-    client.write(&[frame(b'X', b""), vec![0xff; 100_000]].concat()).expect("sent");
+    let _ = client.write(&[frame(b'X', b""), vec![0xff; 100_000]].concat());
     assert!(client.read().is_err(), "the connection is closed");
     // Connections that close during the startup packet.
     for number in 0..500 {

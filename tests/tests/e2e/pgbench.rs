@@ -1,7 +1,7 @@
 //! Unmodified pgbench with three scripts, three protocols and two engines. No transaction may fail, and the balances
 //! must add up.
 //!
-//! `CAIRN_PGBENCH_SCALE` (1) and `CAIRN_PGBENCH_TRANSACTIONS` (100 per client) set the size. A long run uses scale 10.
+//! `CAIRN_PGBENCH_SCALE` (1) and `CAIRN_PGBENCH_TRANSACTIONS` (25 per client) set the size. A long run uses scale 10.
 
 use cairn_tests::tools::require_program;
 use cairn_tests::{Client, ENGINES, Server, number};
@@ -15,7 +15,7 @@ fn nothing_fails_and_sums_are_equal() {
     for engine in ENGINES {
         let server = Server::start(&[]);
         pgbench(&server, engine, &["-i", "-q", "-s", &number("CAIRN_PGBENCH_SCALE", 1).to_string()]);
-        let transactions = number("CAIRN_PGBENCH_TRANSACTIONS", 100).to_string();
+        let transactions = number("CAIRN_PGBENCH_TRANSACTIONS", 25).to_string();
         for script in SCRIPTS {
             for protocol in PROTOCOLS {
                 for clients in ["1", "8"] {

@@ -89,6 +89,8 @@ fn a_large_table_is_searched_in_columns_and_exactly() {
         "create table item as select g as id, array[{}]::vector({DIMENSIONS}) as embedding from generate_series(1, {ROWS}) g",
         elements.join(", ")
     ));
+    // The choice of executor uses the engine's row count, which lags a large commit. ANALYZE waits for it.
+    client.ok("analyze");
     type Term = fn(i64, i64) -> i64;
     let metrics: [(&str, Term); 3] =
         [("<->", |a, b| (a - b).pow(2)), ("<#>", |a, b| -a * b), ("<+>", |a, b| (a - b).abs())];

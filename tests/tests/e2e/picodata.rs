@@ -105,6 +105,7 @@ impl Instance {
     fn spawn(directory: &Path, name: &str, listen: u16, peer: u16, more: &[&str]) -> Self {
         let mut run = command(&binary());
         run.args(["run", "--instance-name", name, "--listen", &format!(":{listen}"), "--peer", &format!(":{peer}")]);
+        run.args(["-c", "instance.pg.busy_poll=0", "-c", "instance.wal.segment_bytes=4M"]);
         run.arg("--instance-dir").arg(directory.join(name)).args(["-c", "instance.pg.socket_dirs="]).args(more);
         Self(run.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the cairn binary runs"))
     }
@@ -200,7 +201,11 @@ fn an_instance_of_a_tier_keeps_its_name() {
     assert_eq!(client.ok("select pico_instance_name()").value(), "default_1_1");
     let tiers = "select name, replication_factor, can_vote from _pico_tier order by 1";
     assert_eq!(client.ok(tiers).text(), "default,1,t;hot,1,f");
-    let uuid = client.ok("select uuid from cairn_instance where replicaset = 'hot/2'").text();
+    let mut uuid = String::new();
+    eventually(60, "the instance reports its UUID", || {
+        uuid = client.ok("select uuid from cairn_instance where replicaset = 'hot/2' and uuid is not null").text();
+        !uuid.is_empty()
+    });
     cluster.ask(0, &["expel", &uuid]).expect("the instance is expelled");
     eventually(60, "the instance is gone", || !client.ok(names).text().contains("hot/2"));
 }

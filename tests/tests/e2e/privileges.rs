@@ -240,3 +240,15 @@ fn outcome(session: &mut Client, text: &str) -> String {
     };
     parts.iter().flat_map(|part| part.split_whitespace()).collect::<Vec<_>>().join(" ")
 }
+
+#[test]
+fn a_temporary_materialized_view_is_refreshed_as_the_current_user() {
+    let server = Server::start(&["instance.memory=true"]);
+    server.connect().ok("create user ann; create table secret as select 1 as n");
+    let mut ann = Client::connect_as(server.port(), "ann", "postgres").expect("a login");
+    ann.ok("create materialized view pg_temp.who as select current_user");
+    ann.ok("refresh materialized view who");
+    assert_eq!(ann.ok("table who").value(), "ann");
+    ann.ok("create materialized view pg_temp.copied as table secret with no data");
+    assert_eq!(ann.err("refresh materialized view copied"), "42501");
+}

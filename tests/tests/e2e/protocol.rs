@@ -1,7 +1,6 @@
 //! The wire protocol without a driver: message order, error recovery, cancellation, COPY, portals and SCRAM.
 
 use std::thread;
-use std::time::Duration;
 
 use cairn_tests::client::{Message, cancel, failure};
 use cairn_tests::frames::{bind, execute, parse, sync};
@@ -146,9 +145,9 @@ fn cancel_ends_a_waiting_statement() {
     let mut waiter = server.connect();
     let key = waiter.key;
     let waiting = thread::spawn(move || waiter.query("update t set name = 'mine' where id = 1"));
-    thread::sleep(Duration::from_millis(300));
+    server.connect().until_blocked(key);
     cancel(server.port(), (key.0, key.1 ^ 1)).expect("a wrong secret is ignored");
-    thread::sleep(Duration::from_millis(100));
+    server.connect().until_blocked(key);
     assert!(!waiting.is_finished(), "a wrong secret cancels nothing");
     cancel(server.port(), key).expect("asked");
     assert_eq!(waiting.join().expect("the thread does not panic").expect_err("cancelled").code, "57014");
@@ -250,4 +249,20 @@ fn side_effects_of_a_cursor_apply_before_the_next_statement() {
     let answer = client.ok("begin; declare c cursor for select pg_advisory_unlock(1), set_config('app.x', 'set', true); \
                             fetch c; select count(*) || current_setting('app.x') from pg_locks where locktype = 'advisory'");
     assert_eq!(answer.value(), "0set");
+}
+
+#[test]
+fn a_query_that_ends_at_the_row_limit_is_suspended_on_both_executors() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table two (id int primary key); insert into two values (1), (2)");
+    for executor in ["short", "analytics"] {
+        client.ok(&format!("set cairn.executor = {executor}"));
+        for (executes, expected) in [(execute(2), "12DDsCZ"), (execute(1).repeat(2), "12DsDsCZ")] {
+            client.write(&[parse("table two"), bind(), executes, execute(1), sync()].concat()).expect("sent");
+            let answers = client.read_to_ready().expect("answers");
+            assert_eq!(kinds(&answers), expected, "{executor}");
+            assert_eq!(answers[answers.len() - 2].body, b"SELECT 0\0");
+        }
+    }
 }

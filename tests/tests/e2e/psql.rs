@@ -57,7 +57,7 @@ fn a_plan_begins_with_costs_unless_they_are_off() {
     let server = Server::start(&[]);
     let schema =
         "create table t (id int primary key, a text); insert into t select g, 'x' from generate_series(1, 500) g";
-    assert!(server.psql(&["-q", "-c", schema]).status.success());
+    assert!(server.psql(&["-q", "-c", schema, "-c", "analyze t"]).status.success());
     let first = |statement: &str| {
         let output = server.psql(&["-A", "-t", "-c", statement]);
         String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or_default().to_owned()

@@ -1,9 +1,11 @@
-//! Statements that a naive plan would run in quadratic time. The table is large enough that such a plan exceeds the
-//! client's timeout.
+//! Statements that a naive plan would run in quadratic time. The table is large enough that such a plan exceeds a
+//! limit of CPU time, which other load on the machine does not affect.
 
+use cairn_tests::vitals::Vitals;
 use cairn_tests::{Client, Server};
 
 const ROWS: u64 = 100_000;
+const CPU_SECONDS_MAX: u64 = 30;
 
 /// Creates a table in which `v` and `s` equal the id, and `tags` holds the id and its successor. One extra row has
 /// NULLs.
@@ -14,12 +16,16 @@ fn table(server: &Server, tail: &str) -> Client {
         "insert into t select i, i, i, array[i, i + 1], date '2000-01-01' + i from generate_series(1, {ROWS}) i"
     ));
     client.ok("insert into t values (0)");
+    client.ok("analyze");
     client
 }
 
-fn assert_counts(client: &mut Client, cases: &[(&str, u64)]) {
+fn assert_counts(server: &Server, client: &mut Client, cases: &[(&str, u64)]) {
+    let vitals = Vitals::new(server.pid());
     for (statement, count) in cases {
+        let before = vitals.cpu_seconds();
         let answer = client.ok(statement);
+        assert!(vitals.cpu_seconds() < before + CPU_SECONDS_MAX, "too much work for {statement:.200}");
         let found = if answer.rows.is_empty() { answer.tag.rsplit(' ').next().expect("a tag") } else { answer.value() };
         assert_eq!(found, count.to_string(), "{statement:.200}");
     }
@@ -31,6 +37,7 @@ fn membership_tests_use_lookups() {
     let even: Vec<String> = (1..=ROWS / 2).map(|half| (2 * half).to_string()).collect();
     let (list, half) = (even.join(","), ROWS / 2);
     assert_counts(
+        &server,
         &mut table(&server, ", primary key (id))"),
         &[
             ("select count(*) from t where v not in (select 2 * v from t where id > 0)", half),
@@ -53,6 +60,7 @@ fn membership_tests_use_lookups() {
 fn joins_use_hashing() {
     let server = Server::start(&[]);
     assert_counts(
+        &server,
         &mut table(&server, ", primary key (id))"),
         &[
             ("select count(*) from t a join t b on b.id = any (a.tags)", 2 * ROWS - 1),
@@ -70,6 +78,7 @@ fn joins_use_hashing() {
 fn window_frames_and_set_functions_take_linear_time() {
     let server = Server::start(&[]);
     assert_counts(
+        &server,
         &mut table(&server, ", primary key (id))"),
         &[
             (
@@ -92,7 +101,8 @@ fn rows_without_a_key_are_changed_on_other_shards() {
     let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
     let mut client = table(&server, ") distributed by (id) in tier cores");
     client.ok("create table gone as select generate_series(1, 30000) id");
-    assert_counts(&mut client, &[("delete from t using gone where gone.id = t.v", 30_000)]);
+    client.ok("analyze");
+    assert_counts(&server, &mut client, &[("delete from t using gone where gone.id = t.v", 30_000)]);
 }
 
 /// Workers that take jobs from a queue read only their own rows, so none gets a serialization failure.

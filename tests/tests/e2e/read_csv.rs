@@ -1,7 +1,6 @@
 //! `read_csv`: format detection, type inference, options and errors.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use cairn_tests::client::cancel;
 use cairn_tests::{Client, Server};
@@ -181,8 +180,9 @@ fn a_cancel_request_ends_the_reading() {
     let mut world = World::new();
     let path = world.file("long.csv", "id,name\n".to_owned() + &"1,a name\n".repeat(3_000_000));
     let (port, key) = (world.server.port(), world.client.key);
+    let mut watcher = world.server.connect();
     let canceller = std::thread::spawn(move || {
-        std::thread::sleep(Duration::from_millis(1500));
+        watcher.until_active(key);
         cancel(port, key).expect("the cancel request is delivered");
     });
     let text =

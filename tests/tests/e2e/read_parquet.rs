@@ -32,7 +32,7 @@ impl World {
 }
 
 fn fixture(name: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/parquet").join(name);
+    let path = std::path::absolute(Path::new("fixtures/parquet").join(name)).expect("a working directory");
     path.with_extension("parquet").display().to_string()
 }
 

@@ -54,7 +54,8 @@ fn read_only_transactions_keep_their_snapshot_while_rows_move() {
     create_items(&mut admin, 2000);
     admin.ok("create table part (id int primary key references item, kind int) distributed by (id) in tier hot");
     admin.ok("create table kind (id int primary key) distributed globally");
-    admin.ok("insert into kind values (0), (1); insert into part select id, id % 2 from item");
+    admin.ok("insert into kind values (0), (1)");
+    admin.ok("insert into part select id, id % 2 from item");
     let begin = |mode: &str| {
         let mut reader = cluster.connect(0);
         reader.ok("prepare one as select amount from item where id = $1");
@@ -103,7 +104,27 @@ fn read_only_transactions_keep_their_snapshot_while_rows_move() {
     }
 }
 
-/// The old placement must not be applied to rows that DDL has rewritten.
+/// The commit wait keeps the only step of the move prepared on all shards, so the snapshot includes it as a late commit.
+#[test]
+fn a_snapshot_can_begin_while_a_move_commits() {
+    let mut tiers = Tiers::sharded(&[]);
+    create_items(&mut tiers.coordinator.connect(), 100);
+    let mut shards = [0, 1].map(|nth| tiers.connect_directly(nth));
+    tiers.coordinator.set_parameter("cluster.commit_wait", "1000");
+    tiers.coordinator.set_parameter("cluster.weights", "hot/2=2");
+    tiers.reconfigure();
+    let mut reader = tiers.coordinator.connect();
+    eventually(120, "the step has prepared", || {
+        shards.iter_mut().all(|shard| !shard.ok("select gid from pg_prepared_xacts").rows.is_empty())
+            || reader.ok(BUCKETS).text() == "1000 2000"
+    });
+    reader.ok("begin isolation level repeatable read read only; select 1; lock table item in access share mode");
+    assert_eq!(reader.ok("select count(*), sum(id) from item").text(), "100,5050");
+    for id in 1..=100 {
+        assert_eq!(reader.ok(&format!("select amount from item where id = {id}")).text(), "100");
+    }
+}
+
 #[test]
 fn inverted_index_entries_move_with_their_rows_and_are_backed_up() {
     let cluster = cluster_with(2);
@@ -125,6 +146,7 @@ fn inverted_index_entries_move_with_their_rows_and_are_backed_up() {
     assert_eq!(restored.connect(0).ok(search).text(), "60,18300");
 }
 
+/// The old placement must not be applied to rows that DDL has rewritten.
 #[test]
 fn a_table_that_was_resharded_by_ddl_still_fails_an_older_snapshot() {
     let cluster = cluster_with(2);
@@ -157,7 +179,7 @@ fn a_replica_set_is_not_removed_under_a_read_only_transaction() {
     assert_eq!(reader.ok("select (select count(*) from item), count(*) from unsharded").text(), "1000,2");
 }
 
-/// The long form is `CAIRN_ROWS=100000`.
+/// The long form is `make rebalancing`.
 #[test]
 fn dumps_are_complete_and_consistent_while_rows_move() {
     let rows = number("CAIRN_ROWS", 6000);
@@ -166,7 +188,7 @@ fn dumps_are_complete_and_consistent_while_rows_move() {
     create_items(&mut admin, rows);
     admin.ok("create table other (id int primary key, amount int) distributed by (id) in tier hot");
     admin.ok("insert into other select generate_series(-500, -1), 100");
-    let dump = |round: u32| {
+    let dump = |round: u64| {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("dump").display().to_string();
         if round % 3 != 2 {
@@ -195,10 +217,10 @@ fn dumps_are_complete_and_consistent_while_rows_move() {
             }
         });
         let mut weights = [5, 1].into_iter().cycle();
-        for round in 0..12 {
+        for round in 0..number("CAIRN_DUMPS", 3) {
             // Each dump starts during a move.
             eventually(120, "rows are moving", || {
-                let is_moving = cluster.status().contains("are moving");
+                let is_moving = admin.ok("select count(*) from cairn_share where state = 'moving'").value() != "0";
                 let unfinished = "select count(*) from cairn_share where buckets <> buckets_wanted";
                 if !is_moving && admin.ok(unfinished).value() == "0" {
                     set_weight(&cluster, "hot/2", weights.next().expect("a cycle has no end"));
@@ -389,10 +411,10 @@ fn a_wait_for_a_row_on_a_shard_is_visible() {
     ] {
         holder.ok("begin; update item set amount = 1 where id = 7");
         waiter.ask(statement);
-        observer.until_one_waits(20);
-        assert_eq!(observer.ok(&activity).text(), "Lock,transactionid", "{statement}");
-        assert_eq!(observer.ok(&blockers).text(), format!("{{{holding}}}"), "{statement}");
-        assert_eq!(observer.ok(locks).text(), format!("{waiting},ShareLock,{holding}"), "{statement}");
+        // These views omit a replica set that is slow to answer.
+        until(&mut observer, &activity, "Lock,transactionid");
+        until(&mut observer, &blockers, &format!("{{{holding}}}"));
+        until(&mut observer, locks, &format!("{waiting},ShareLock,{holding}"));
         holder.ok("commit");
         assert_eq!(waiter.outcome(), "ok", "{statement}");
         assert_eq!(observer.ok(&blockers).text(), "{}", "{statement}");

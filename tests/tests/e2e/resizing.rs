@@ -104,6 +104,7 @@ fn write(port: u16, writer: usize, seed: u64, stop: &AtomicBool) -> WriterResult
     let mut client: Option<Client> = None;
     let mut last = Instant::now();
     while !stop.load(Ordering::Relaxed) {
+        thread::sleep(Duration::from_millis(20));
         let Some(connection) = client.as_mut() else {
             client = Client::connect(port).ok();
             continue;
@@ -206,9 +207,21 @@ fn pgbench_continues_while_a_tier_is_resized() {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
-    output(cluster.instances[0].client_program("pgbench").args(["-i", "-q"]));
+    let accounts = number("CAIRN_ROWS", 5000);
+    output(cluster.instances[0].client_program("pgbench").args(["-i", "-I", "t"]));
+    client.ok("insert into pgbench_branches values (1, 0)");
+    client.ok("insert into pgbench_tellers select generate_series(1, 10), 1, 0");
+    client.ok(&format!("insert into pgbench_accounts select generate_series(1, {accounts}), 1, 0"));
+    output(cluster.instances[0].client_program("pgbench").args(["-i", "-I", "p"]));
+    // The built-in script, paced and with this number of accounts.
+    let shown = cluster.instances[0].client_program("pgbench").arg("--show-script=tpcb-like").output();
+    let text = String::from_utf8(shown.expect("pgbench can be run").stderr).expect("UTF-8");
+    let script = cluster.instances[0].data().with_file_name("script.sql");
+    std::fs::write(&script, format!("\\sleep 50 ms\n{}", text.replace("100000", &accounts.to_string())))
+        .expect("a file");
     let logs = tempfile::tempdir().expect("a directory");
     let mut pgbench = cluster.instances[0].client_program("pgbench");
+    pgbench.arg("-f").arg(&script);
     pgbench.args(["-n", "-c", "4", "-T", "2", "--max-tries", "0", "-l"]).current_dir(logs.path());
     thread::scope(|scope| {
         let changes = scope.spawn(|| grow_and_shrink(&mut cluster, instances));
@@ -225,7 +238,7 @@ fn pgbench_continues_while_a_tier_is_resized() {
     let sums = "select (select sum(abalance) from pgbench_accounts), (select sum(tbalance) from pgbench_tellers), \
                 (select sum(bbalance) from pgbench_branches), (select count(distinct aid) from pgbench_accounts)";
     let sum = client.ok("select sum(delta) from pgbench_history").value().to_owned();
-    assert_eq!(client.ok(sums).text(), format!("{sum},{sum},{sum},100000"));
+    assert_eq!(client.ok(sums).text(), format!("{sum},{sum},{sum},{accounts}"));
     let longest = times.iter().max().expect("there were some") / 1000;
     println!("1 to {instances} instances and back: {} transactions, the longest took {longest} ms", times.len());
 }

@@ -9,7 +9,7 @@ use cairn_tests::client::cancel;
 use cairn_tests::{Client, Server, eventually, number};
 
 /// Enough consecutive statements for a session to be offloaded to another core.
-const IN_A_ROW: usize = 300;
+const IN_A_ROW: usize = 100;
 const ACCOUNTS: u64 = 40;
 
 pub(crate) fn start(cores: usize) -> Server {
@@ -112,7 +112,7 @@ fn a_start_that_could_lose_rows_is_refused() {
 }
 
 #[test]
-fn single_shard_fast_path_matches_the_general_path() {
+fn autocommit_statements_on_a_coordinator_reach_their_shards() {
     let server = start(2);
     let mut watcher = server.connect();
     let mut client = offloaded_session(&server, &mut watcher);
@@ -134,14 +134,13 @@ fn single_shard_fast_path_matches_the_general_path() {
             "the row is on the right shard"
         );
     }
-    // This query needs the primary core, and so does one with very many rows.
     assert_eq!(value(&mut client, "select count(*) from account"), ACCOUNTS + 9);
     let many = "select g from account, generate_series(1, 2500) g where id = 1";
     assert_eq!(offloaded_session(&server, &mut watcher).ok(many).rows.len(), 2_500);
 }
 
 #[test]
-fn single_shard_fast_path_waits_for_locks() {
+fn a_statement_on_a_coordinator_waits_for_locks() {
     const CHANGE: &str = "update account set n = n + 1 where id = 1";
     let server = start(2);
     let (mut watcher, mut holder) = (server.connect(), server.connect());
@@ -160,7 +159,7 @@ fn single_shard_fast_path_waits_for_locks() {
 }
 
 #[test]
-fn single_shard_fast_path_can_be_cancelled() {
+fn a_statement_on_a_coordinator_can_be_cancelled() {
     let server = start(2);
     let mut client = offloaded_session(&server, &mut server.connect());
     client.ask("select count(*) from account, generate_series(1, 100000) a, generate_series(1, 10000000) b where id = 1 and a + b = n");
@@ -174,14 +173,31 @@ fn single_shard_fast_path_can_be_cancelled() {
     assert_eq!(cairn_tests::client::failure(&first.expect("it has ended").body).code, "57014");
 }
 
-/// Cancel requests arrive continuously, so some hit a commit in progress.
+const CHANGES: [&str; 3] = [
+    "update account set n = n + 1 where id = 1",
+    "update account set n = n + 1 where id = 1 returning n",
+    "begin; update account set n = n + 1 where id = 1; commit",
+];
+
 #[test]
 fn cancelled_write_has_no_effect() {
-    const CHANGES: [&str; 3] = [
-        "update account set n = n + 1 where id = 1",
-        "update account set n = n + 1 where id = 1 returning n",
-        "begin; update account set n = n + 1 where id = 1; commit",
-    ];
+    let server = start(1);
+    let (mut client, mut holder, mut watcher) = (server.connect(), server.connect(), server.connect());
+    for change in CHANGES {
+        holder.ok("begin; update account set n = n + 100 where id = 1");
+        client.ask(change);
+        watcher.until_one_waits(60);
+        cancel(server.port(), client.key).expect("sent");
+        assert_eq!(client.outcome(), "57014", "{change}");
+        client.ok("rollback");
+        holder.ok("rollback");
+        assert_eq!(value(&mut watcher, "select n from account where id = 1 for update"), 0, "{change}");
+    }
+}
+
+/// Cancel requests arrive continuously, so some may hit a commit in progress. Either side may win each race.
+#[test]
+fn write_that_races_with_a_cancel_reports_its_true_outcome() {
     let server = start(1);
     let mut client = server.connect();
     let (key, port, done) = (client.key, server.port(), &AtomicBool::default());
@@ -203,7 +219,7 @@ fn cancelled_write_has_no_effect() {
         done.store(true, Ordering::SeqCst);
     });
     let count = |outcome: &str| outcomes.get(outcome).copied().unwrap_or(0);
-    assert!(count("done") > 0 && count("57014") > 0, "{outcomes:?}");
+    assert_eq!(count("done") + count("57014") + count("40001") + count("40003"), 600, "{outcomes:?}");
     let found = value(&mut server.connect(), "select n from account where id = 1");
     // A disk stall can outlast the wait for a cancelled commit, whose outcome is then unknown.
     assert!((count("done")..=count("done") + count("40003")).contains(&found), "{found} happened: {outcomes:?}");
@@ -297,7 +313,6 @@ fn count_up(mut client: Client, id: u64, count: &AtomicU64, all: &AtomicU64, don
 fn offloaded_session_sees_acknowledged_cross_shard_commits() {
     let server = start(2);
     let mut writer = server.connect();
-    // Update by key, because a statement on all shards would itself block the fast path.
     let changes: String = (1..=ACCOUNTS).map(|id| format!("update account set n = n + 1 where id = {id};")).collect();
     for round in 1..=10 {
         let mut reader = offloaded_session(&server, &mut writer);
@@ -328,7 +343,7 @@ fn cross_shard_updates_are_atomic_across_crashes() {
 }
 
 #[test]
-fn the_single_shard_fast_path_follows_schema_privileges() {
+fn a_coordinator_follows_schema_privileges() {
     let server = start(3);
     let mut admin = server.connect();
     admin.ok("create role app login; grant all on account to app; create schema closed");

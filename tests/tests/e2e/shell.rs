@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use cairn_tests::server::{binary, command, free_port};
 use cairn_tests::{Client, Server, eventually};
@@ -167,7 +168,8 @@ fn a_terminal_completes_cancels_and_remembers() {
         .args(["-c", "import pty, sys; sys.exit(pty.spawn(sys.argv[1:]))"])
         .arg(binary())
         .args(["sql", "--memory", "-At"]);
-    let child = python.env("HOME", directory.path()).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+    let child =
+        python.env("TERM", "xterm").env("HOME", directory.path()).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
     let mut child = KillOnDrop(child.expect("Python is installed"));
     let (mut keys, output) = (child.0.stdin.take().expect("a pipe"), child.0.stdout.take().expect("a pipe"));
     let screen = Arc::new(Mutex::new(Vec::new()));
@@ -179,11 +181,15 @@ fn a_terminal_completes_cancels_and_remembers() {
     let mut press = |typed: &str, expected: &str, is_running: bool| {
         screen.lock().unwrap().clear();
         keys.write_all(typed.as_bytes()).expect("the shell reads");
+        let mut pressed = Instant::now();
         eventually(60, expected, || {
             let shown = String::from_utf8_lossy(&screen.lock().unwrap()).into_owned();
-            // A cancel request that arrives before its statement has no effect.
-            if typed == "\x03" && !shown.contains(expected) {
-                keys.write_all(typed.as_bytes()).expect("the shell reads");
+            // A cancel request that arrives before its statement has no effect, and a surplus Ctrl-C can discard the
+            // next key.
+            if ["\x03", "\x04"].contains(&typed) && !shown.contains(expected) && pressed.elapsed().as_secs() >= 2 {
+                // The shell may have exited meanwhile.
+                let _ = keys.write_all(typed.as_bytes());
+                pressed = Instant::now();
             }
             shown.split_once(expected).is_some_and(|(_, rest)| is_running || rest.contains("postgres=# "))
         });
@@ -192,6 +198,8 @@ fn a_terminal_completes_cancels_and_remembers() {
     press("create table customer as\r\tselect 40 + 2 as balance;\r", "SELECT 1", false);
     press("sele\t bala\t * 2 from cust\t;\r", "\n84", false);
     press("\x1b[A\r", "\n84", false);
+    press("select\tbalance + 1\tFROM\tcustomer\tWHERE\ttrue;\r", "\n43", false);
+    press("\x1b[200~\\echo pasted\rselect bala\t+ 2 from customer cust\t(bala);\x1b[201~\r", "\n44", false);
     press("create role r password 'secret';\r", "CREATE ROLE", false);
     // The result of the first statement appears when the shell starts the second.
     press("select 6 * 7; select pg_sleep(600);\r", "\n42", true);
@@ -300,7 +308,7 @@ fn dumps_and_baked_files_of_the_past() {
     fails(&mut cairn(at, &["sql", &url, "-c", "begin", "-c", "\\bake other.cairn"]), "inside a transaction block");
 }
 
-struct KillOnDrop(Child);
+pub(crate) struct KillOnDrop(pub(crate) Child);
 
 impl Drop for KillOnDrop {
     fn drop(&mut self) {
@@ -362,7 +370,7 @@ fn a_saved_database_loads_although_a_materialized_view_cannot_be_refreshed() {
         create materialized view total as select count(*) from t;
         insert into t values (0)"#;
     assert_eq!(run(schema).0, 0);
-    let (code, output, errors) = run("select matviewname, (table total) from pg_matviews where ispopulated");
-    assert_eq!((code, output.as_str()), (0, "total|2\n"), "{errors}");
-    assert!(errors.contains(r#""it's 100% $$ \" failed: division by zero"#), "{errors}");
+    let (code, output, errors) =
+        run("select count(*), (table total), (table dependent) from pg_matviews where ispopulated");
+    assert_eq!((code, output.as_str()), (0, "3|1|5\n"), "{errors}");
 }

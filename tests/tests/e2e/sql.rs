@@ -3,33 +3,94 @@
 //!
 //! `make record` runs the statements on PostgreSQL and writes `.out` files with the notices, column names and type
 //! OIDs, rows and tag, or with the error's SQLSTATE, position, message, detail and hint. The analytics executor may return
-//! 0A000 when it is forced. `CAIRN_CORPUS_MODE` selects one mode. A last pass uses the extended protocol.
+//! 0A000 when it is forced. `CAIRN_CORPUS_MODE` selects one mode. Each pass is a test. Five passes read every
+//! file. The others read a [`part`], unless `make corpus` runs them.
 
 use std::fmt::Write;
+use std::path::PathBuf;
 
-use cairn_tests::corpus::{Statement, answers, files, statements};
-use cairn_tests::{Answer, Client, Cluster, ENGINES, Failure, Server, Tiers, number};
+use cairn_tests::corpus::{Statement, answers, files, marked_statements, part, statements};
+use cairn_tests::{Answer, Client, Cluster, Failure, Server, Tiers, number};
 
 #[test]
 fn answers_are_those_of_postgresql() {
     if let Ok(port) = std::env::var("CAIRN_RECORD_PORT") {
         return record(port.parse().expect("CAIRN_RECORD_PORT is a port"));
     }
-    let server = Server::start(&[]);
-    compare(|| server.connect(), &["auto", STEPWISE, "analytics", "extended"]);
+    compare_on_one_server("memtx", "auto", &files());
 }
 
 #[test]
-fn answers_are_the_same_on_one_core() {
+fn answers_are_those_of_postgresql_memtx_stepwise() {
+    compare_on_one_server("memtx", STEPWISE, &files());
+}
+
+#[test]
+fn answers_are_those_of_postgresql_memtx_analytics() {
+    compare_on_one_server("memtx", "analytics", &files());
+}
+
+#[test]
+fn answers_are_those_of_postgresql_memtx_extended() {
+    compare_on_one_server("memtx", "extended", &part(0));
+}
+
+#[test]
+fn answers_are_those_of_postgresql_vinyl_auto() {
+    compare_on_one_server("vinyl", "auto", &files());
+}
+
+#[test]
+fn answers_are_those_of_postgresql_vinyl_stepwise() {
+    compare_on_one_server("vinyl", STEPWISE, &part(1));
+}
+
+#[test]
+fn answers_are_those_of_postgresql_vinyl_analytics() {
+    compare_on_one_server("vinyl", "analytics", &part(2));
+}
+
+#[test]
+fn answers_are_those_of_postgresql_vinyl_extended() {
+    compare_on_one_server("vinyl", "extended", &part(3));
+}
+
+fn compare_on_one_server(engine: &str, mode: &str, files: &[PathBuf]) {
+    if is_selected(mode) {
+        let server = Server::start(&[]);
+        compare(|| server.connect(), engine, mode, files);
+    }
+}
+
+#[test]
+fn answers_are_those_of_postgresql_on_one_core_memtx() {
+    compare_on_one_core("memtx", &part(4));
+}
+
+#[test]
+fn answers_are_those_of_postgresql_on_one_core_vinyl() {
+    compare_on_one_core("vinyl", &part(5));
+}
+
+#[test]
+fn answers_are_the_same_on_three_instances_memtx() {
+    compare_on_three_instances("memtx", &part(0));
+}
+
+#[test]
+fn answers_are_the_same_on_three_instances_vinyl() {
+    compare_on_three_instances("vinyl", &part(1));
+}
+
+fn compare_on_one_core(engine: &str, files: &[PathBuf]) {
     let server = Server::start(&["instance.cores=1"]);
-    compare(|| server.connect(), &["auto"]);
+    compare(|| server.connect(), engine, "auto", files);
 }
 
-#[test]
-fn answers_are_the_same_on_three_instances() {
-    let cluster = Cluster::start(3);
+fn compare_on_three_instances(engine: &str, files: &[PathBuf]) {
+    let cluster = Cluster::start_stable(3);
     let follower = (cluster.leader() + 1) % 3;
-    compare(|| cluster.connect(follower), &["auto"]);
+    compare(|| cluster.connect(follower), engine, "auto", files);
 }
 
 /// Every table is remote, and sharded by its primary key if it has one. Without ORDER BY, rows may therefore come in
@@ -37,30 +98,59 @@ fn answers_are_the_same_on_three_instances() {
 #[test]
 fn answers_are_the_same_on_sharded_tables() {
     let tiers = Tiers::sharded(&[]);
-    compare(|| tiers.coordinator.connect(), &[SHARDED]);
+    compare(|| tiers.coordinator.connect(), "memtx", SHARDED, &part(3));
 }
 
 #[test]
 fn answers_are_the_same_where_each_core_has_a_shard() {
     let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
-    compare(|| server.connect(), &[CORES]);
+    compare(|| server.connect(), "memtx", CORES, &files());
+}
+
+#[test]
+fn answers_are_the_same_after_a_handover_at_the_first_statement() {
+    compare_with_handover(1);
+}
+
+/// `CAIRN_HANDOVERS` is the highest position.
+#[test]
+fn answers_are_the_same_after_a_handover_at_a_later_statement() {
+    (2..=number("CAIRN_HANDOVERS", 2)).for_each(compare_with_handover);
+}
+
+#[test]
+fn answers_are_the_same_after_a_handover_on_demand() {
+    compare_with_handover(1_000);
 }
 
 /// Every transaction starts on a shard's core, and is handed over before its statement number `position`, or earlier if
-/// it needs the catalog shard. `CAIRN_HANDOVERS` is the highest position. One more pass forces no hand-over.
+/// it needs the catalog shard.
+fn compare_with_handover(position: u64) {
+    let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
+    let connect = || {
+        let mut client = server.connect();
+        client.ok(&format!("set cairn.handover_position = {position}"));
+        client
+    };
+    compare(connect, "memtx", CORES, &part(position));
+    let sum = |column| server.connect().ok(&format!("select sum({column}) from cairn_stat_shards")).text();
+    println!("position {position}: {} hand-overs, {} local", sum("handovers"), sum("local_transactions"));
+    assert_ne!(sum("handovers"), "0");
+}
+
+/// The client connects to an instance of a shard. Position 0 hands over only on demand. `CAIRN_HANDOVERS` is the highest
+/// position.
 #[test]
-fn answers_are_the_same_after_a_handover_at_each_position() {
-    for position in (1..=number("CAIRN_HANDOVERS", 2)).chain([1_000]) {
-        let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
+#[ignore = "takes minutes: make handovers"]
+fn answers_are_the_same_after_a_handover_over_the_network() {
+    for position in 0..=number("CAIRN_HANDOVERS", 4) {
+        let cluster = Cluster::with_coordinators(1, 2);
         let connect = || {
-            let mut client = server.connect();
-            client.ok(&format!("set cairn.handover_position = {position}"));
+            let mut client = cluster.connect_accepted(1);
+            client.ok(&format!("set cairn.handover_position = {}", if position == 0 { 1_000 } else { position }));
             client
         };
-        compare(connect, &[CORES]);
-        let sum = |column| server.connect().ok(&format!("select sum({column}) from cairn_stat_shards")).text();
-        println!("position {position}: {} hand-overs, {} local", sum("handovers"), sum("local_transactions"));
-        assert_ne!(sum("handovers"), "0");
+        compare(connect, "memtx", SHARDED, &files());
     }
 }
 
@@ -75,46 +165,113 @@ fn is_sharded(mode: &str) -> bool {
     [SHARDED, CORES].contains(&mode)
 }
 
-/// Runs all files on both engines in each mode.
-fn compare(connect: impl Fn() -> Client, modes: &[&str]) {
+fn is_selected(mode: &str) -> bool {
+    !std::env::var("CAIRN_CORPUS_MODE").is_ok_and(|only| only != mode)
+}
+
+/// Runs the files on one engine in one mode.
+fn compare(connect: impl Fn() -> Client, engine: &str, mode: &str, files: &[PathBuf]) {
+    if !is_selected(mode) {
+        return;
+    }
+    let unsharded = is_sharded(mode).then(|| Server::start(&["instance.memory=true"]));
     let (mut wrong, mut compared, mut failures) = (String::new(), 0, 0);
-    for file in files() {
+    let (mut refused, mut after_refusal, mut by_order) = (0, 0, 0);
+    for file in files {
         let name = file.file_stem().expect("a file").to_string_lossy().into_owned();
         let expected = answers(&std::fs::read_to_string(file.with_extension("out")).expect("run `make record` first"));
-        let statements = statements(&file);
+        let statements = statements(file);
         assert_eq!(statements.len(), expected.len(), "{name}: run `make record` again");
-        for engine in ENGINES {
-            for mode in modes.iter().filter(|mode| !is_sharded(mode) || engine == ENGINES[0]) {
-                if std::env::var("CAIRN_CORPUS_MODE").is_ok_and(|only| only != *mode) {
-                    continue;
-                }
-                let mut run = Run::new(connect(), engine, mode);
-                for (statement, expected) in statements.iter().zip(&expected) {
-                    let answer = run.answer(statement);
-                    compared += 1;
-                    if let Some(problem) = problem(statement, &answer, expected, mode) {
-                        failures += 1;
-                        wrong += &format!("--- {name} {engine} {mode}: {problem}\n{}\n", statement.text);
-                        wrong += &format!("PostgreSQL:\n{expected}Cairn:\n{answer}\n");
-                    }
-                }
+        let marked = |directive: &str| if is_sharded(mode) { marked_statements(file, directive) } else { Vec::new() };
+        let (in_scan_order, in_any_order) = (marked("scan order"), marked("any order"));
+        let mut run = Run::new(connect(), engine, mode);
+        let mut replay = unsharded
+            .as_ref()
+            .filter(|_| statements.iter().any(|statement| statement.in_one_place))
+            .map(|server| Replay { run: Run::new(server.connect(), engine, "auto"), has_skipped: false });
+        for (at, (statement, expected)) in statements.iter().zip(&expected).enumerate() {
+            let answer = run.answer(statement);
+            compared += 1;
+            let is_refusal = statement.in_one_place && error_code(&answer) == Some("0A000");
+            if let Some(replay) = replay.as_mut().filter(|_| is_refusal && !statement.refused && answer != *expected) {
+                replay.skip(run.client.status);
+                refused += 1;
+                continue;
+            }
+            let replayed = replay.as_mut().and_then(|replay| replay.answer(statement));
+            let Some(problem) = problem(statement, &answer, expected, mode) else { continue };
+            if statement.in_one_place && replayed.as_ref().is_some_and(|own| is_same_on_shards(statement, &answer, own))
+            {
+                after_refusal += 1;
+            } else if in_scan_order.contains(&at) && outline(&answer) == outline(expected)
+                || in_any_order.contains(&at) && sorted(&answer) == sorted(replayed.as_ref().unwrap_or(expected))
+            {
+                by_order += 1;
+            } else {
+                failures += 1;
+                wrong += &format!("--- {name} {engine} {mode}: {problem}\n{}\n", statement.text);
+                wrong.extend(replayed.filter(|own| own != expected).map(|own| format!("Without the refused:\n{own}")));
+                wrong += &format!("PostgreSQL:\n{expected}Cairn:\n{answer}\n");
             }
         }
     }
     println!("{compared} answers compared");
+    if is_sharded(mode) {
+        println!("{refused} refused on shards, {after_refusal} changed by a refusal, {by_order} by order");
+    }
     assert!(wrong.is_empty(), "{failures} of {compared} answers differ:\n{wrong}");
+}
+
+/// Runs a file on unsharded tables, without the statements that sharded tables refuse. After a refusal the recorded
+/// answers may no longer apply, and this run supplies the expected ones.
+struct Replay {
+    run: Run<'static>,
+    has_skipped: bool,
+}
+
+impl Replay {
+    /// Skips a statement whose refusal has left the sharded session with this transaction status.
+    fn skip(&mut self, status: u8) {
+        self.has_skipped = true;
+        if status != self.run.client.status {
+            self.run.client.run(if status == b'E' { "select 1 / 0" } else { "rollback" });
+        }
+    }
+
+    /// Runs a statement, and returns its answer if an earlier one was skipped.
+    fn answer(&mut self, statement: &Statement) -> Option<String> {
+        let answer = self.run.answer(statement);
+        self.has_skipped.then_some(answer)
+    }
+}
+
+fn error_code(answer: &str) -> Option<&str> {
+    answer.lines().find_map(|line| line.strip_prefix("ERROR ")?.get(..5))
+}
+
+/// Returns the SQLSTATE of an error, or else the columns and the command tag.
+fn outline(answer: &str) -> [Option<&str>; 2] {
+    match error_code(answer) {
+        None => [answer.lines().find(|line| !line.starts_with("NOTICE ")), answer.lines().next_back()],
+        code => [code, None],
+    }
+}
+
+fn sorted(answer: &str) -> Vec<&str> {
+    let mut lines: Vec<&str> = answer.lines().collect();
+    lines.sort_unstable();
+    lines
+}
+
+/// Returns whether two answers are equal, apart from the order of rows if the statement has no ORDER BY.
+fn is_same_on_shards(statement: &Statement, answer: &str, expected: &str) -> bool {
+    answer == expected
+        || !statement.text.to_ascii_lowercase().contains("order by") && sorted(answer) == sorted(expected)
 }
 
 /// Describes how a result differs from the expected one, if it does.
 fn problem(statement: &Statement, answer: &str, expected: &str, mode: &str) -> Option<&'static str> {
-    let sorted = |text: &str| {
-        let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-        lines.sort();
-        lines
-    };
-    let is_same_but_for_order =
-        || !statement.text.to_ascii_lowercase().contains("order by") && sorted(answer) == sorted(expected);
-    if is_sharded(mode) && (statement.in_one_place || is_same_but_for_order()) {
+    if is_sharded(mode) && is_same_on_shards(statement, answer, expected) {
         return None;
     }
     let refused = answer.starts_with("ERROR 0A000");
@@ -193,7 +350,8 @@ fn answer(client: &mut Client, statement: &Statement, extended: bool) -> String 
         false => client.run_copy(&statement.text, data),
     };
     let mut text = String::new();
-    for notice in client.notices.drain(..) {
+    // PostgreSQL implements the parameters that Cairn only stores.
+    for notice in client.notices.drain(..).filter(|notice| !notice.message.contains("has no effect in Cairn")) {
         text += &message("NOTICE", &notice);
     }
     match failure {

@@ -2,12 +2,8 @@
 //! and DECLARE see the catalog left by the DDL that they waited for.
 
 use std::thread;
-use std::time::Duration;
 
 use cairn_tests::{Client, ENGINES, LEVELS, Server};
-
-/// Long enough for a statement to reach the row that it waits for.
-const BLOCK_DELAY: Duration = Duration::from_millis(300);
 
 const UPDATE: &str = "update target set v = target.v + s.total \
     from (select id, sum(w) over () as total from source) s where s.id = target.id";
@@ -28,7 +24,7 @@ fn rows_are_found_again_after_a_wait() {
                 let updated = second.query(UPDATE);
                 (second, updated)
             });
-            thread::sleep(BLOCK_DELAY);
+            server.connect().until_one_waits(60);
             assert!(!waiting.is_finished(), "{engine}, {level}: it did not wait");
             first.ok("commit");
             let (mut second, updated) = waiting.join().expect("the thread does not panic");
@@ -65,6 +61,7 @@ fn copy_and_cursors_see_the_catalog_that_they_waited_for() {
         ];
         ddl.ok(&format!("begin; {}", change.join(";")));
         let (mut copying, mut declaring) = (server.connect(), server.connect());
+        let keys = [copying.key, declaring.key];
         let copy = format!("copy {engine}_t from stdin");
         let copying = thread::spawn(move || copying.run_copy(&copy, Some("2\t2\n")).1);
         declaring.ok("begin isolation level read committed");
@@ -73,7 +70,7 @@ fn copy_and_cursors_see_the_catalog_that_they_waited_for() {
             declaring.ok(&declare);
             declaring.ok("fetch all from c").text()
         });
-        thread::sleep(BLOCK_DELAY);
+        keys.into_iter().for_each(|key| server.connect().until_blocked(key));
         assert!(!copying.is_finished() && !declaring.is_finished(), "{engine}: they did not wait");
         ddl.ok("commit");
         assert_eq!(copying.join().expect("the thread does not panic"), None, "{engine}");

@@ -1,7 +1,5 @@
 //! Temporary tables are private to their session, block no other session, and disappear after a crash.
 
-use std::time::Duration;
-
 use cairn_tests::{ENGINES, Server};
 
 #[test]
@@ -9,7 +7,6 @@ fn temporary_tables_are_private_and_block_no_other_session() {
     let server = Server::start(&[]);
     for engine in ENGINES {
         let (mut one, mut two) = (server.connect(), server.connect());
-        two.set_timeout(Duration::from_secs(20));
         one.ok(&format!("begin; create temp table t (id serial primary key, v text unique) using {engine}"));
         one.ok("insert into t (v) values ('mine')");
         // The transaction that created the temporary table is still open.

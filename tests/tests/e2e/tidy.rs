@@ -80,14 +80,34 @@ fn targets_without_a_test_binary_have_no_unit_tests() {
     }
 }
 
+/// Rustdoc would not run examples in a crate whose manifest turns them off.
+#[test]
+fn libraries_without_documentation_tests_have_no_examples() {
+    let metadata = cargo_metadata::MetadataCommand::new().no_deps().exec().expect("cargo metadata");
+    let sources = files("rs");
+    let targets = metadata.packages.iter().flat_map(|package| &package.targets);
+    for target in targets.filter(|target| target.is_lib() && !target.doctest) {
+        let file = target.src_path.strip_prefix(&metadata.workspace_root).expect("inside the workspace");
+        let scope = root().join(file.parent().expect("a directory"));
+        for path in sources.iter().filter(|path| path.starts_with(&scope)) {
+            let text = read(path);
+            let fences = text.lines().filter_map(|line| line.trim_start_matches([' ', '/', '!']).strip_prefix("```"));
+            let has_example = fences.step_by(2).any(|language| ["", "rust", "no_run"].contains(&language));
+            assert!(!has_example, "{} has an example, but `doctest = false`", path.display());
+        }
+    }
+}
+
 #[test]
 fn every_crate_has_crate_documentation() {
     let opens = |path: &PathBuf| {
         path.ends_with("src/lib.rs") || path.ends_with("src/main.rs") && !path.with_file_name("lib.rs").exists()
     };
-    // The packages in compat/ only re-export another one, and the sample plugins are one short file each.
+    // The compatibility packages only re-export another one, and the sample plugins are one short file each.
     let is_exempt = |path: &PathBuf| {
-        ["compat", "plugin/examples", "tests/plugin-probe"].iter().any(|own| path.starts_with(root().join(own)))
+        ["replication/compat", "plugin/examples", "tests/plugin-probe"]
+            .iter()
+            .any(|own| path.starts_with(root().join(own)))
     };
     for path in files("rs").into_iter().filter(opens).filter(|path| !is_exempt(path)) {
         let lines = read(&path).lines().take_while(|line| line.starts_with("//!")).count();
@@ -150,9 +170,6 @@ const FIXED_NAMES: &[&str] = &[
     "Stream::Elsewhere",
     "    Elsewhere,",
     "CountBeforeAllPromise",
-    "OvertakeNews",
-    "ReadOldNews",
-    "TwoMoments",
     // A serialization crate, and the trait that wit-bindgen generates.
     "postcard::",
     "`postcard`",
@@ -193,9 +210,11 @@ fn code_and_documents_use_no_retired_words() {
     let is_exempt = |path: &PathBuf| {
         path.ends_with("compat.rs") || path.ends_with("tidy.rs") || path.starts_with(root().join("tests/released"))
     };
+    // The exact test is slow in an unoptimized build.
+    let candidate = regex::Regex::new(&format!("(?i){}", RETIRED_WORDS.replace(' ', "|"))).expect("a valid pattern");
     let mut found = Vec::new();
     for path in files("rs").into_iter().chain(files("md")).filter(|path| !is_exempt(path)) {
-        for (number, line) in read(&path).lines().enumerate() {
+        for (number, line) in read(&path).lines().enumerate().filter(|(_, line)| candidate.is_match(line)) {
             found.extend(retired_word(line).map(|word| format!("{}:{}: \"{word}\"", path.display(), number + 1)));
         }
     }

@@ -11,6 +11,8 @@ const SETS: &str =
 /// Starts an instance with a peer address and these settings.
 fn join(cluster: &mut Cluster, parameters: &[(&str, &str)]) {
     let mut instance = cluster.another(1);
+    // These tests expect no failover.
+    instance.set_parameter("cluster.election_timeout_ms", "5000");
     parameters.iter().for_each(|(key, value)| instance.set_parameter(key, value));
     instance.restart().unwrap_or_else(|error| panic!("an instance did not start: {error}"));
     cluster.instances.push(instance);
@@ -85,7 +87,7 @@ fn a_tier_is_made_and_changed_without_a_restart() {
     cluster.instances[2].kill();
     let silent = "select leader is null, copies, copies_wanted, weight from cairn_replicaset where name = 'warm/2'";
     assert_eq!(client.ok(silent).text(), "t,0,2,2");
-    assert_eq!(client.ok("select name from cairn_instance where not online").text(), "warm_2_1");
+    until(&mut client, "select name from cairn_instance where not online", "warm_2_1");
 }
 
 #[test]
@@ -99,7 +101,7 @@ fn instances_without_rows_take_clients_or_vote() {
     assert_eq!(client.err("create table item (id int) in tier compute"), "55000");
     client.ok("create table item (id int primary key) distributed globally; insert into item values (1)");
     assert_eq!(cluster.connect(0).ok("select id from item").value(), "1");
-    assert_eq!(client.ok("select rows from cairn_replicaset where tier = 'compute'").value(), "0");
+    until(&mut client, "select rows from cairn_replicaset where tier = 'compute'", "0");
 
     cluster.command(&["copies", "2"]).expect("it may keep more");
     join(&mut cluster, &[tiers]);
@@ -153,6 +155,7 @@ fn a_table_changes_its_tier_and_its_engine_while_it_is_written() {
                     }
                     Err(failure) => assert_eq!(failure.code, "40001", "{}", failure.message),
                 }
+                thread::sleep(std::time::Duration::from_millis(5));
             }
             written
         });
@@ -177,7 +180,7 @@ fn row_can_be_referenced_as_soon_as_it_is_acknowledged() {
     client.ok(
         "create table child (id int primary key, parent varchar(9) references parent) distributed by (id) in tier hot",
     );
-    for id in 0..200 {
+    for id in 0..60 {
         client.ok(&format!("insert into parent values ('p{id}', 'm{id}')"));
         client.ok(&format!("insert into child values ({id}, 'p{id}')"));
     }
@@ -202,7 +205,7 @@ fn every_database_can_have_sharded_tables() {
     assert_eq!(connect("store").ok("select count(*) from item").value(), "100");
     assert_eq!(connect("shop").ok("select count(*) from item").value(), "1");
     let sizes = "select n_live_tup, pg_table_size(relid) > 100 from pg_stat_user_tables";
-    assert_eq!(connect("store").ok(sizes).text(), "100,t");
+    until(&mut connect("store"), sizes, "100,t");
     assert_eq!(client.err("create database twin template store"), "0A000");
 
     assert_eq!([there(0), there(1)], ["2", "2"]);
@@ -248,6 +251,8 @@ fn leftover_remote_table_does_not_block_a_rename() {
     eventually(60, "the replica set has replicas of the tables", || {
         tiers.connect_directly(0).query("select from one, next.one").is_ok()
     });
+    // Wait until the coordinator has durably registered the replicas.
+    client.ok("create table later (id int)");
     tiers.coordinator.set_parameter("cluster.tiers", "");
     tiers.coordinator.restart().expect("it starts without the cluster");
     let mut client = tiers.coordinator.connect();

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use cairn_tests::server::free_port;
-use cairn_tests::{Client, Cluster, Server, eventually};
+use cairn_tests::{Client, Cluster, Server, Tiers, eventually};
 
 fn signal_all(cluster: &Cluster, signal: i32) {
     cluster.instances.iter().for_each(|instance| instance.signal(signal));
@@ -69,8 +69,21 @@ fn frozen_participant_leader_is_not_waited_for() {
     cold.instances[cold.leader()].signal(libc::SIGSTOP);
     assert_eq!(client.err("insert into t values (2)"), "40001");
     client.ok("rollback");
-    // Such a transaction waits up to a second for each replica set's snapshot.
+    // Such a transaction needs the new leader for its snapshot.
     primary.connect(0).ok("begin isolation level repeatable read; insert into t values (1); commit");
+}
+
+#[test]
+fn a_snapshot_waits_for_a_replica_set_that_pauses_briefly() {
+    let tiers = Tiers::start(&[]);
+    let (mut client, cold) = (tiers.coordinator.connect(), &tiers.remote[0].instances[0]);
+    client.ok("create table t (id int primary key) in tier cold");
+    client.ok("begin isolation level repeatable read; table t; commit");
+    cold.signal(libc::SIGSTOP);
+    client.ask("begin isolation level repeatable read; table t; commit");
+    std::thread::sleep(Duration::from_millis(1200));
+    cold.signal(libc::SIGCONT);
+    assert_eq!(client.outcome(), "ok");
 }
 
 #[test]
@@ -113,7 +126,11 @@ fn client_forwarded_by_a_tier_to_a_frozen_leader_is_disconnected() {
 
 #[test]
 fn follower_read_does_not_abort_a_prepared_transaction() {
-    let (mut primary, remote) = Cluster::with_tiers(&["cold", "slow"], 2);
+    // An election would abort the transaction.
+    let stable = ("cluster.election_timeout_ms", "5000");
+    let remote = ["cold", "slow"].map(|tier| Cluster::start_with(2, &[("instance.tier", tier), stable]));
+    let tiers = format!("cold=127.0.0.1:{},slow=127.0.0.1:{}", remote[0].peers[0], remote[1].peers[0]);
+    let mut primary = Cluster::start_with(3, &[("cluster.tiers", tiers.as_str()), stable]);
     let (leader, port) = (primary.leader(), free_port());
     let follower = &mut primary.instances[(leader + 1) % 3];
     follower.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{port}"));
@@ -131,7 +148,7 @@ fn follower_read_does_not_abort_a_prepared_transaction() {
     writer.ask("commit");
     let mut cold = remote[0].connect(0);
     eventually(60, "one participant has prepared", || cold.ok("select count(*) from pg_prepared_xacts").value() == "1");
-    assert_eq!(reader.ok("select count(*) from t").value(), "0");
+    assert_eq!(reader.ok("select count(*) from t where id = 2").value(), "0");
     signal_all(&remote[1], libc::SIGCONT);
     assert_eq!(writer.outcome(), "ok");
     assert_eq!(writer.ok("select (select count(*) from t) + (select count(*) from u)").value(), "2");

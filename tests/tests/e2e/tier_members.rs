@@ -174,6 +174,32 @@ fn configured_replica_set_without_its_data_is_rejected() {
     assert_eq!(tiers.coordinator.connect().ok("select count(*) from t").value(), "100");
 }
 
+/// The coordinator crashes before it logs the outcome, so it still expects the table that `hot/1` has dropped.
+#[test]
+fn in_doubt_drop_of_the_last_table_is_resolved() {
+    let mut tiers = Tiers::sharded(&[]);
+    let [mut client, mut other] = [(); 2].map(|()| tiers.coordinator.connect());
+    let create = "create table t (id int primary key) distributed by (id) in tier hot";
+    client.ok(create);
+    client.ok("create table near ()");
+    let (mut shard, prepared) = (tiers.connect_directly(0), "select gid from pg_prepared_xacts");
+    client.ok("begin; drop table t");
+    tiers.remote[1].instances[0].signal(libc::SIGSTOP);
+    client.ask("commit");
+    eventually(60, "hot/1 has prepared", || !shard.ok(prepared).rows.is_empty());
+    // This makes the coordinator's own prepare record durable.
+    other.ok("insert into near default values");
+    tiers.coordinator.kill();
+    tiers.remote[1].instances[0].signal(libc::SIGCONT);
+    let gid = shard.ok(prepared).text();
+    shard.ok(&format!("commit prepared '{gid}'"));
+
+    tiers.reconfigure();
+    let mut client = tiers.coordinator.connect();
+    client.ok(&format!("{create}; insert into t select generate_series(1, 100)"));
+    assert_eq!(client.ok("select count(*) from t").value(), "100");
+}
+
 fn with_two_sets() -> Cluster {
     let mut cluster = Cluster::with_hot_tier(1);
     (0..2).for_each(|_| cluster.add_hot());
@@ -200,7 +226,7 @@ fn session_distinguishes_a_removed_replica_set_from_a_new_one_of_the_same_name()
     assert_all_rows(&cluster);
 }
 
-/// With a global unique index, every replica set in the transaction's snapshot takes part in its commit.
+/// A replica set in the transaction's snapshot takes part in its commit only if a statement has used it.
 #[test]
 fn removed_replica_set_takes_no_part_in_a_commit() {
     let cluster = with_two_sets();
@@ -209,7 +235,7 @@ fn removed_replica_set_takes_no_part_in_a_commit() {
     client.ok("create table near (id int)");
     client.ok("begin isolation level repeatable read; insert into near values (1)");
     expel_second_set(&cluster);
-    assert_eq!(client.err("commit"), "40001");
+    client.ok("commit");
     client.ok("begin isolation level repeatable read; insert into near values (2); commit");
-    assert_eq!(client.ok("select id from near").value(), "2");
+    assert_eq!(client.ok("select id from near order by id").text(), "1;2");
 }

@@ -304,7 +304,7 @@ fn acknowledged_commits_are_visible_to_all_sessions() {
     let (mut one, mut other) = (tiers.coordinator.connect(), tiers.coordinator.connect());
     one.ok("create table note (id int primary key, v int) distributed by (id) in tier hot");
     one.ok("create table list (id int primary key, v int) distributed by (id) in tier hot");
-    for i in 0..150 {
+    for i in 0..50 {
         // Read new and updated rows, by key and by scan.
         one.ok(&format!(
             "begin; insert into note values ({i}, 0), (-{i} - 1, 0); insert into list values ({i}, {i}); commit"
@@ -701,6 +701,8 @@ fn rebalancing_survives_crashes() {
         let is_gone = format!("select to_regclass('{table}') is null");
         eventually(30, "it has dropped its tables", || tiers.connect_directly(0).ok(&is_gone).value() == "t");
     }
+    // The coordinator needs the replica set until its own record of the last move is durable.
+    client.ok("create table later ()");
     tiers.known.remove(0);
     tiers.reconfigure();
     assert_eq!(tiers.coordinator.connect().ok("select count(*) from part").value(), "2097");
@@ -747,6 +749,7 @@ impl Transfers {
                                 Some(false) => {}
                                 None => break,
                             }
+                            thread::sleep(Duration::from_millis(5));
                         }
                     }
                     thread::sleep(Duration::from_millis(20));

@@ -158,7 +158,7 @@ fn random_points_match_the_record_across_ddl_and_restarts() {
 #[test]
 fn random_points_match_the_record_across_failovers() {
     let reads = number("CAIRN_PAST_READS", 400).div_ceil(8);
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, &[("cluster.election_timeout_ms", "3000")]);
     let mut client = cluster.connect(cluster.leader());
     client.ok("alter system set cairn.history_retention = '1 hour'");
     let mut recorder = Recorder::new(&mut client);
@@ -174,7 +174,7 @@ fn random_points_match_the_record_across_failovers() {
 
 #[test]
 fn followers_retain_the_commits_right_after_history_is_turned_on() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, &[("cluster.election_timeout_ms", "3000")]);
     let leader = cluster.leader();
     let mut client = cluster.connect(leader);
     client.ok("create table t (id int primary key, n int)");

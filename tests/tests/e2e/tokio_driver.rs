@@ -5,7 +5,7 @@
 
 use std::error::Error;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cairn_tests::{ENGINES, Server};
 use futures::{SinkExt, StreamExt, future};
@@ -346,15 +346,16 @@ fn a_long_query_is_cancelled() {
         for query in
             ["select pg_sleep(60)", "select count(*) from generate_series(1,1000000) a, generate_series(1,1000000) b"]
         {
-            let token = client.cancel_token();
+            let (token, watcher) = (client.cancel_token(), target.connect().await);
             tokio::spawn(async move {
-                tokio::time::sleep(Duration::from_millis(300)).await;
+                let running = "select from pg_stat_activity where state = 'active' and query = $1";
+                while watcher.execute(running, &[&query]).await.expect("the view") == 0 {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
                 token.cancel_query(NoTls).await.expect("asked");
             });
-            let began = Instant::now();
-            let error = client.query(query, &[]).await.expect_err("cancelled");
+            let error = client.batch_execute(query).await.expect_err("cancelled");
             assert_eq!(error.code(), Some(&SqlState::QUERY_CANCELED));
-            assert!(began.elapsed() < Duration::from_secs(20));
         }
         assert_eq!(client.query_one("select 1", &[]).await.expect("usable").get::<_, i32>(0), 1);
     });

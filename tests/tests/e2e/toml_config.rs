@@ -130,3 +130,25 @@ fn the_warning_about_unsaved_changes_can_be_turned_off() {
         assert_eq!(server.stderr().contains("are in no dump"), warns && writes, "{}", server.stderr());
     }
 }
+
+#[test]
+fn roles_is_another_name_of_privileges() {
+    let (mut server, directory) = (Server::prepare(&[]), tempfile::tempdir().expect("a directory"));
+    let file = directory.path().join("users.toml");
+    std::fs::write(&file, "[[auth.users]]\nusername = 'app'\nroles = ['read', 'write']").expect("a new file");
+    server.set_environment("CAIRN_CONFIG_FILE", file);
+    server.restart().expect("a start");
+    assert_eq!(server.connect().ok("select count(*) from pg_auth_members where member = 'app'::regrole").value(), "2");
+}
+
+#[test]
+fn the_variables_of_the_tests_do_not_stop_a_server() {
+    let mut server = Server::prepare(&[]);
+    for name in ["CAIRN_TOOLS", "CAIRN_ROUNDS", "CAIRN_CORPUS"] {
+        server.set_environment(name, "1");
+    }
+    server.restart().expect("a start");
+    server.kill();
+    server.set_environment("CAIRN_PG_PASWORD", "mistyped");
+    assert!(server.refused().contains("CAIRN_PG_PASSWORD"));
+}

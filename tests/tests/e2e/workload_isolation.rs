@@ -1,38 +1,40 @@
 //! Workload isolation. Long statements and clients that do not read their results must not block other sessions.
 
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cairn_tests::client::{cancel, failure};
 use cairn_tests::vitals::Vitals;
 use cairn_tests::{Client, Server};
 
+use crate::containment::wait_for_workers;
+
 /// Starts a server with a small table for key lookups and a larger one for joins.
 fn prepared() -> (Server, Client) {
-    let server = Server::start(&[]);
+    // A slow fsync would look like a blocked core.
+    let server = Server::start(&["instance.memory=true"]);
     let mut client = server.connect();
-    client.set_timeout(Duration::from_secs(120));
     client.ok("create table small (id int primary key, v int not null)");
     client.ok("insert into small select i, 0 from generate_series(1, 1000) i");
     client.ok("create table big (id int primary key, s text not null)");
     client.ok("insert into big select i, md5(i::text) from generate_series(1, 20000) i");
+    client.ok("analyze");
     (server, client)
 }
 
-/// Counts the point statements and analytical queries that complete while `busy` is running.
-fn served_beside(server: &Server, busy: &JoinHandle<()>) -> (usize, usize) {
-    let (mut client, mut analyst) = (server.connect(), server.connect());
-    let (mut short, mut large) = (0, 0);
+/// Counts the rounds of small statements that complete while `busy` is running.
+fn served_beside(client: &mut Client, busy: &JoinHandle<()>) -> usize {
+    let mut rounds = 0;
     while !busy.is_finished() {
         client.ok("select v from small where id = 7");
         client.ok("update small set v = v + 1 where id = 8");
-        short += 1;
-        if short % 20 == 0 {
-            analyst.ok("select v % 7, count(*) from small group by 1");
-            large += 1;
+        rounds += 1;
+        if rounds % 20 == 0 {
+            client.ok("select v % 7, count(*) from small group by 1");
+            thread::sleep(Duration::from_millis(50));
         }
     }
-    (short, large)
+    rounds
 }
 
 /// Runs `work` on its own connection and thread.
@@ -101,25 +103,14 @@ fn endless_queries_share_the_processors() {
         assert_eq!(client.ok("select count(*) from big where s like '%'").value(), "20000");
     }
     for join in &mut joins {
+        client.until_active(join.key);
         cancel(server.port(), join.key).expect("the cancel request is delivered");
         let answers = join.read_to_ready().expect("an answer");
         let error = answers.iter().find(|message| message.kind == b'E').expect("it was cancelled");
         assert_eq!(failure(&error.body).code, "57014");
     }
     // The worker threads of cancelled queries also stop.
-    let until = Instant::now() + Duration::from_secs(60);
-    while computing(&server) > 0 && Instant::now() < until {
-        thread::sleep(Duration::from_millis(20));
-    }
-    assert_eq!(computing(&server), 0, "worker threads still run after the cancellation");
-}
-
-/// Returns the number of running threads in the analytical pool.
-fn computing(server: &Server) -> usize {
-    let tasks = std::fs::read_dir(format!("/proc/{}/task", server.pid())).expect("it runs");
-    // A thread may exit while this reads the directory.
-    let stats = tasks.flatten().filter_map(|task| std::fs::read_to_string(task.path().join("stat")).ok());
-    stats.filter(|stat| stat.contains("(analytics) R")).count()
+    wait_for_workers(&server, JOIN);
 }
 
 /// Returns statements that would occupy the core for a second or more if they did not yield.
@@ -158,9 +149,10 @@ fn long_statement_yields_the_core() {
     client.ok("create table follower (id int primary key, one int references one on update cascade on delete cascade)");
     client.ok("create index on follower (one)");
     client.ok("insert into follower select i, 1 from generate_series(1, 100000) i");
+    client.ok("analyze");
     for (what, statement) in long_statements() {
         let busy = beside(&server, move |client| drop(client.ok(&statement)));
-        let (short, _) = served_beside(&server, &busy);
+        let short = served_beside(&mut client, &busy);
         busy.join().unwrap_or_else(|_| panic!("{what} failed"));
         // If the core were blocked, only two or three would complete.
         assert!(short > 3, "{short} beside {what}");
@@ -176,8 +168,8 @@ fn long_statement_yields_the_core() {
 fn long_statement_can_be_cancelled() {
     let (server, mut client) = prepared();
     for statement in ["select length(regexp_replace(repeat('ab ', 30000000), 'b', 'c', 'g'))", JOIN] {
-        client.ask(statement);
-        thread::sleep(Duration::from_millis(100));
+        client.ask(&format!("{statement}; select pg_sleep(600)"));
+        server.connect().until_active(client.key);
         cancel(server.port(), client.key).expect("the cancel request is delivered");
         let answers = client.read_to_ready().expect("an answer");
         let error = answers.iter().find(|message| message.kind == b'E').expect("it was cancelled");

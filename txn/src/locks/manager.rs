@@ -168,6 +168,12 @@ impl LockManager {
         own.is_none_or(|own| own < mode) && !entry.free_for(mode, own)
     }
 
+    /// Returns the flag with which the holder of a lock records that it has deleted the key.
+    pub(crate) fn deletion_flag(&self, space: SpaceId, key: &[u8]) -> Option<&std::cell::Cell<bool>> {
+        let slot = self.index.find(hash(space, key), |slot| self.is_at(*slot, space, key))?;
+        self.entries.get(slot as usize).as_ref().map(|entry| &entry.is_deleted)
+    }
+
     /// Cancels a wait. Returns `false` if it was already granted, timed out or cancelled.
     pub(crate) fn cancel(&mut self, ticket: Ticket, events: &mut Vec<Event>) -> bool {
         let Some(txn) = self.tickets.remove(&ticket) else { return false };
@@ -200,6 +206,7 @@ impl LockManager {
             let Held { slot, before } = held.log.pop().expect("longer than the mark");
             let entry = self.entry(slot);
             entry.holders.set(held.txn, before);
+            entry.is_deleted.set(false);
             if entry.has_waiters() || !entry.is_kept {
                 self.grant(slot, events);
             }

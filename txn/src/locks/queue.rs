@@ -1,5 +1,6 @@
 //! One lock: its holders and its queue of waiters.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 
 use cairn_base::{SpaceId, fault};
@@ -17,6 +18,8 @@ pub(super) struct Entry {
     pub(super) holders: Holders,
     /// Whether it is in the [idle cache](super::idle::Idle). It may be in use again.
     pub(super) is_kept: bool,
+    /// Whether the holder has deleted the key.
+    pub(super) is_deleted: Cell<bool>,
     queue: VecDeque<Waiter>,
 }
 
@@ -33,7 +36,15 @@ pub(super) struct Waiter {
 impl Entry {
     pub(super) fn new(space: SpaceId, key: &[u8], hash: u64) -> Self {
         let key = KeyBuf::from_slice(key);
-        Self { space, key, hash, holders: Holders::default(), is_kept: false, queue: VecDeque::new() }
+        Self {
+            space,
+            key,
+            hash,
+            holders: Holders::default(),
+            is_kept: false,
+            is_deleted: Cell::new(false),
+            queue: VecDeque::new(),
+        }
     }
 
     pub(super) fn is_idle(&self) -> bool {

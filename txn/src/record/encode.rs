@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use cairn_base::{SpaceId, Timestamp};
-use cairn_engine_api::SpaceOptions;
+use cairn_engine_api::{Op, SpaceOptions};
 
-use super::{FORMAT_VERSION, HEADER_BYTES, TAG_CREATE, TAG_DELETE, TAG_DROP, TAG_PUT, varint};
+use super::{FORMAT_VERSION, HEADER_BYTES, Ops, TAG_CREATE, TAG_DELETE, TAG_DROP, TAG_PUT, varint};
+use crate::change_log::CHANGE_LOG;
 
 /// The size of an operation's tag and space id.
 const OP_PREFIX: usize = 1 + 4;
@@ -84,6 +85,13 @@ impl RecordWriter {
         self.advance(end);
     }
 
+    /// Declares that the next operations write rows of the change log, whose keys receive the commit timestamp.
+    pub(crate) fn begin_stamped_keys(&mut self) {
+        assert!(self.at < 1 << 24, "only the creations of spaces precede them");
+        let offset = (self.at as u32).to_le_bytes();
+        self.buffer()[1..4].copy_from_slice(&offset[..3]);
+    }
+
     /// Writes the header and returns the buffer.
     pub(crate) fn finish(self, at: Timestamp) -> Arc<[u8]> {
         let mut bytes = self.finish_unstamped();
@@ -121,8 +129,29 @@ pub(crate) fn stamp(record: &mut Arc<[u8]>, at: Timestamp) {
     stamp_bytes(Arc::get_mut(record).expect("a record is shared after its commit"), at);
 }
 
+/// Like [`stamp`], for a part that has committed at an earlier timestamp, which its rows of the change log get.
+pub(crate) fn stamp_late(record: &mut Arc<[u8]>, at: Timestamp, committed: Timestamp) {
+    let record = Arc::get_mut(record).expect("a record is shared after its commit");
+    stamp_bytes(record, committed);
+    record[8..HEADER_BYTES].copy_from_slice(&at.0.to_le_bytes());
+}
+
 pub(super) fn stamp_bytes(record: &mut [u8], at: Timestamp) {
     record[8..HEADER_BYTES].copy_from_slice(&at.0.to_le_bytes());
+    let mut next = stamped_keys_offset(record);
+    while next.is_some()
+        && let (Op::Put { space: CHANGE_LOG, key, value }, after) = Ops::op_and_next(record, next)
+    {
+        let start = after.map_or(record.len(), |after| after as usize) - value.len() - key.len();
+        record[start..start + 8].copy_from_slice(&at.0.to_be_bytes());
+        next = after;
+    }
+}
+
+/// Returns the offset of a record's first row of the change log.
+#[inline]
+pub(crate) fn stamped_keys_offset(record: &[u8]) -> Option<u32> {
+    Some(u32::from_le_bytes([record[1], record[2], record[3], 0])).filter(|offset| *offset != 0)
 }
 
 const fn text_len(text: &str) -> usize {

@@ -4,7 +4,7 @@
 //! encoding. The layout is little-endian and is specified in `docs/formats/commit-record.md`:
 //!
 //! ```text
-//!  header  version u8 | reserved [u8; 3] | operations u32 | commit timestamp u64                       16 bytes
+//!  header  version u8 | stamped keys u24 | operations u32 | commit timestamp u64                       16 bytes
 //!  op      tag u8 | space u32 | ...
 //!            1 create   setting count varint, then per setting: name length varint, name, value length varint, value
 //!            2 drop
@@ -13,6 +13,9 @@
 //! ```
 //! Spaces are created first, then keys are written in (space, key) order, then spaces are dropped. Decoding is checked:
 //! malformed input gives a [`RecordError`], never a panic.
+//!
+//! The rows of the change log precede the other keys. The header has their offset, and their keys start with the commit
+//! timestamp, which is filled in together with the header's.
 
 use std::sync::Arc;
 
@@ -28,7 +31,7 @@ mod varint;
 
 pub use decode::{Ops, RecordError, RecordView};
 use encode::stamp_bytes;
-pub(crate) use encode::{RecordWriter, stamp};
+pub(crate) use encode::{RecordWriter, stamp, stamp_late, stamped_keys_offset};
 pub use reference::Reference;
 
 /// Version of the format that this code writes and reads.

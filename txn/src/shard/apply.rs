@@ -79,6 +79,15 @@ impl Shard {
         self.store.progress.iter().all(|progress| progress.unapplied.front().is_none_or(|oldest| oldest.index > index))
     }
 
+    /// Asks for [`Event::Applied`] until all commits so far are applied. Returns the index of the last one, or `None` if
+    /// they already are.
+    #[doc(hidden)]
+    pub fn request_all_applied(&self) -> Option<LogIndex> {
+        let index = Some(self.last.index).filter(|index| !self.is_applied(*index))?;
+        self.apply_wanted.set(self.apply_wanted.get().max(index));
+        Some(index)
+    }
+
     /// Returns the position that a checkpoint of `engine` would cover now: the newest durable record if the engine has
     /// applied all of its durable records, and otherwise the last one that it applied. This is the `upto` argument of
     /// [`Engine::checkpoint`](cairn_engine_api::Engine::checkpoint).

@@ -61,7 +61,7 @@ impl Shard {
         let state = txn.state_mut();
         // The previous statement may have been abandoned while it waited for a lock.
         self.locks.stop_waiting(&mut state.locks, &mut self.events);
-        self.release_retained_snapshot(state);
+        self.pins.release_retained_snapshot(state);
         let first = state.statements == 0 || state.statement.passes_on;
         if first {
             state.durable_reads = state.access == Access::ReadOnly;
@@ -70,7 +70,9 @@ impl Shard {
         let imported = std::mem::take(&mut state.imported);
         if (first && !imported) || state.isolation == Isolation::ReadCommitted {
             self.take_snapshot(state);
+            state.began = state.snapshot.at;
         }
+        state.missed_commit.set(false);
         state.statements += 1;
         state.has_read.set(false);
         state.drop_credit();
@@ -131,7 +133,7 @@ impl Shard {
     pub fn resume_statement(&mut self, txn: &mut Txn) -> Result<bool, TxnError> {
         self.check_alive()?;
         let state = txn.state_mut();
-        if state.statement.stale {
+        if state.statement.stale || state.missed_commit.get() {
             return Ok(false);
         }
         self.locks.settle(&mut state.locks);
@@ -206,7 +208,8 @@ impl Shard {
 
     fn refresh(&mut self, state: &mut State) -> Result<(), TxnError> {
         let Statement { stale, waited, first, .. } = state.statement;
-        if !stale && !waited {
+        let stale = state.missed_commit.take() || stale;
+        if !stale && (!waited || state.is_fixed) {
             return Ok(());
         }
         if state.isolation == Isolation::ReadCommitted || (first && !state.tracking) {
@@ -228,7 +231,7 @@ impl Shard {
 
     /// Advances a serializable transaction's snapshot to the newest commit if nothing that it read has changed.
     pub(super) fn extend(&mut self, state: &mut State) -> Result<(), Conflict> {
-        if state.snapshot.at == self.last.at {
+        if state.snapshot.at >= self.last.at {
             return Ok(());
         }
         if state.pinned {
@@ -246,6 +249,7 @@ impl Shard {
         if state.registered == Registered::Past {
             return;
         }
+        state.is_fixed = false;
         // The catalog publishes a new space's id at commit, so the space must be visible even before it is durable.
         let seen = state.after.max(state.snapshot.index).max(self.spaces_changed);
         let plain = state.durable_reads && seen <= self.acknowledged.index;
@@ -254,12 +258,11 @@ impl Shard {
         if state.registered == registered && state.snapshot.at == snapshot.at {
             return;
         }
-        debug_assert!(snapshot.at >= state.snapshot.at, "snapshots never go back");
-        if state.registered == Registered::Tracked && state.guard_hold.is_none() && !state.guards.get_mut().is_empty() {
-            // The window must reach back to the oldest guard until the transaction ends.
-            state.guard_hold = Some(state.snapshot.at);
-            state.registered = Registered::No;
-        }
+        debug_assert!(
+            snapshot.at >= state.snapshot.at || snapshot.index >= state.snapshot.index,
+            "snapshots never go back"
+        );
+        state.hold_guards();
         self.close_snapshot(state);
         match registered {
             Registered::Plain => self.plain.add(snapshot.at),
@@ -280,13 +283,14 @@ impl Shard {
 
     fn forget_tracked(&mut self, at: Timestamp) {
         self.tracked.remove(at);
-        self.store.window.prune(self.tracked.oldest().unwrap_or(self.last.at));
+        let pinned = self.shared_clock.oldest_pin().min(self.last.at);
+        self.store.window.prune(self.tracked.oldest().map_or(pinned, |oldest| oldest.min(pinned)));
     }
 
     /// Closes all snapshots of a transaction.
     pub(super) fn close_reads(&mut self, state: &mut State) {
         self.close_snapshot(state);
-        self.release_retained_snapshot(state);
+        self.pins.release_retained_snapshot(state);
         if let Some(at) = state.guard_hold.take() {
             self.forget_tracked(at);
         }

@@ -20,6 +20,7 @@ use cairn_base::{LogIndex, SpaceId, Timestamp};
 use super::Shard;
 use super::commit::{encode, encode_rows, encoded_len, rows_len};
 use super::large::Encoded;
+use crate::change_log::{ChangeCapture, Spill};
 use crate::error::TxnError;
 use crate::record::{Record, RecordWriter};
 use crate::run::{Contents, Run};
@@ -30,6 +31,7 @@ use crate::writeset::{BulkLoad, SpaceChange, WriteSet};
 #[derive(Debug)]
 pub struct BulkLoadDraft {
     writes: WriteSet,
+    spill: Option<Spill>,
     batch: BulkLoadBatch,
     bytes_max: usize,
 }
@@ -44,7 +46,10 @@ pub struct BulkLoadBatch {
 impl BulkLoadDraft {
     /// Encodes the record. This is slow, so call it on a worker thread.
     pub fn encode(self) -> (Encoded, BulkLoadBatch) {
-        let Self { writes, batch, bytes_max } = self;
+        let Self { mut writes, spill, batch, bytes_max } = self;
+        if let Some(spill) = spill {
+            spill.rows().for_each(|(key, row)| writes.write(spill.space, &key, Some(row)));
+        }
         let created = || {
             let created = writes.spaces().iter().filter_map(|change| match change {
                 SpaceChange::Created(space, options) => Some((*space, options)),
@@ -98,17 +103,27 @@ impl Shard {
     /// for every batch, and `named` is its value, which lists these spaces and those of earlier batches. The running
     /// statement's work so far can no longer be undone. The caller must then call [`Self::submit_bulk_load`] or abort.
     pub fn draft_bulk_load(&self, txn: &mut Txn, note: (SpaceId, Vec<u8>), named: &[u8]) -> Option<BulkLoadDraft> {
+        let spill_space = ChangeCapture::spill_space(txn);
         let state = txn.state_mut();
-        let (first, spaces) = batch(&state.writes)?;
+        let (first, mut spaces) = batch(&state.writes)?;
         let mark = state.writes.space_mark(first);
         let mut writes = state.writes.part(mark, &spaces);
         writes.write(note.0, &note.1, Some(named));
+        let spill = spill_space.map(|space| state.writes.changes.spill(space));
+        spaces.extend(spill_space);
         state.statement.kept.writes = state.writes.mark();
-        if !state.statement.start.writes.is_within(&mark) {
+        if !state.statement.start.writes.is_within(&mark)
+            || (spill.is_some() && state.statement.start.writes.changes > 0)
+        {
             state.statement.start.writes = state.writes.mark();
             state.statement.is_final = true;
         }
-        Some(BulkLoadDraft { writes, batch: BulkLoadBatch { spaces, note }, bytes_max: self.config.batch_bytes_max })
+        Some(BulkLoadDraft {
+            writes,
+            spill,
+            batch: BulkLoadBatch { spaces, note },
+            bytes_max: self.config.batch_bytes_max,
+        })
     }
 
     /// Submits a bulk-load record to the log. After an error the transaction must be aborted. To bound memory use, wait
@@ -140,6 +155,7 @@ impl Shard {
     fn publish_unseen(&mut self, bytes: Arc<[u8]>, contents: Contents, at: Timestamp, index: LogIndex) {
         let record = Rc::new(Record { bytes, at, index });
         let engines = self.enqueue_run(&record, &contents);
+        self.shared_clock.observe(at);
         self.store.window.pass(at);
         self.store.overlay.add_run(Rc::new(Run::new(Rc::clone(&record), contents)), engines);
         self.append(record);

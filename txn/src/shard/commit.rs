@@ -76,11 +76,17 @@ impl Shard {
         let at = self.next_timestamp();
         let (bytes, contents, index) = match encoded {
             None => {
+                if let Some(row) = state.stamped_row.take() {
+                    state.writes.write(row.space, &row.key, Some(&row.value(at)));
+                }
                 let bytes = encode(&state.writes, ops_bytes).finish(at);
                 let index = self.submit(&bytes)?;
                 (bytes, None, index)
             }
-            Some(encoded) => {
+            Some(mut encoded) => {
+                if let Some(row) = state.stamped_row.take() {
+                    encoded.stamp_row(row.space, &row.key, at);
+                }
                 let (bytes, contents, index) = self.submit_encoded(encoded, at)?;
                 (bytes, Some(contents), index)
             }
@@ -95,7 +101,7 @@ impl Shard {
 
     /// Returns the next commit timestamp.
     pub(super) fn next_timestamp(&self) -> Timestamp {
-        let next = self.last.at.max(self.floor.get()).advance(self.clock.wall_micros());
+        let next = self.last.at.max(self.floor.get()).max(self.shared_clock.now()).advance(self.clock.wall_micros());
         if fault!(ReuseATimestamp) { self.last.at } else { next }
     }
 
@@ -145,7 +151,8 @@ impl Shard {
     pub(super) fn publish(&mut self, bytes: Arc<[u8]>, contents: Option<Contents>, at: Timestamp, index: LogIndex) {
         self.publisher.notify(at, &bytes);
         let record = Rc::new(Record { bytes, at, index });
-        let observed = self.tracked.oldest().is_some();
+        self.shared_clock.observe(at);
+        let observed = self.tracked.oldest().is_some() || self.shared_clock.oldest_pin() < at;
         if record.view().len() >= self.config.run_ops_min {
             let contents = contents.unwrap_or_else(|| Contents::of(&record.bytes));
             let engines = self.enqueue_run(&record, &contents);
@@ -163,10 +170,14 @@ impl Shard {
         self.append(record);
     }
 
-    /// Registers `record` as the newest commit.
+    /// Registers `record` as the newest commit. The shared clock must have observed it.
     pub(super) fn append(&mut self, record: Rc<Record>) {
+        if self.shared_clock.oldest_pin() < record.at {
+            self.positions.push_back(self.last);
+        }
         self.last = Snapshot { at: record.at, index: record.index };
         self.floor.raise(record.at);
+        self.change_capture.count(&record.bytes, record.index, self.acknowledged.index);
         self.unstable.push_back(record);
     }
 
@@ -226,7 +237,7 @@ pub(super) fn encoded_len(writes: &WriteSet) -> usize {
         SpaceChange::Created(_, options) => RecordWriter::create_len(options),
         SpaceChange::Dropped(_) => RecordWriter::drop_len(),
     });
-    spaces.sum::<usize>() + rows_len(surviving(writes))
+    spaces.sum::<usize>() + writes.changes.encoded_len() + rows_len(surviving(writes))
 }
 
 /// A space, a key, and the new row or `None` for a deletion.
@@ -257,6 +268,9 @@ pub(super) fn encode(writes: &WriteSet, ops_bytes: usize) -> RecordWriter {
         if let SpaceChange::Created(space, options) = change {
             record.create(*space, options);
         }
+    }
+    if writes.changes.len() > 0 {
+        writes.changes.encode(&mut record);
     }
     encode_rows(&mut record, surviving(writes));
     for change in space_changes(writes) {

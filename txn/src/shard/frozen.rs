@@ -5,8 +5,9 @@ use std::sync::Arc;
 use cairn_base::{LogIndex, SpaceId};
 use cairn_engine_api::{Direction, KeyRange};
 
-use super::Shard;
+use super::{Shard, late};
 use crate::error::TxnError;
+use crate::readset::Read;
 use crate::txn::{State, Txn};
 use crate::view::{Frozen, ReadLog, SnapshotView};
 use crate::writeset::{SpaceChange, WriteSet};
@@ -23,11 +24,14 @@ impl Shard {
         if ready > LogIndex::ZERO {
             self.apply_wanted.set(self.apply_wanted.get().max(ready));
         }
+        let late = late_writes(self, state, spaces)?;
         let (feed, feed_wanted) = self.publisher.feed(self.last.at);
         let view = SnapshotView {
             engines: self.store.engines.clone(),
-            at: state.view_snapshot(),
-            own: Arc::new(own_writes(state, spaces)),
+            // Columns that were cached above the newest commit would be useless to other snapshots.
+            at: if state.is_fixed { state.view_snapshot().min(self.last.at) } else { state.view_snapshot() },
+            has_late_commits: !late.is_empty(),
+            own: Arc::new(own_writes(state, spaces, late)),
             reads: Arc::new(ReadLog::new(state.tracking, self.config.reads_bytes_max)),
             // The column cache knows nothing of the past.
             feed: feed.filter(|_| !txn.is_in_past()),
@@ -45,9 +49,23 @@ impl Shard {
     }
 }
 
-/// Copies the transaction's writes to `spaces`.
-fn own_writes(state: &State, spaces: &[SpaceId]) -> WriteSet {
-    let mut own = WriteSet::default();
+/// Copies the writes of the snapshot's late commits to `spaces`. The engines and the column cache lack them, as they
+/// lack the transaction's own.
+fn late_writes(shard: &Shard, state: &State, spaces: &[SpaceId]) -> Result<WriteSet, TxnError> {
+    let mut writes = WriteSet::default();
+    for space in spaces.iter().filter(|_| late::may_matter(shard, state)) {
+        for run in late::visible(shard, state, *space, Read::Range(KeyRange::ALL))? {
+            state.depends_on(run.record.index);
+            for (key, version) in run.scan(*space, KeyRange::ALL, Direction::Forward) {
+                writes.write(*space, key, version.row);
+            }
+        }
+    }
+    Ok(writes)
+}
+
+/// Adds the transaction's writes to `spaces` to `own`.
+fn own_writes(state: &State, spaces: &[SpaceId], mut own: WriteSet) -> WriteSet {
     own.set_bulk_load(state.writes.bulk_load().cloned());
     for change in state.writes.spaces() {
         if let SpaceChange::Created(space, _) = change {

@@ -18,6 +18,7 @@ use cairn_base::limits::MIB;
 use cairn_base::{SpaceId, Timestamp};
 
 use super::commit::{Commit, encode, encoded_len};
+use super::prepare::overwrite;
 use super::{Shard, bulk_load};
 use crate::error::TxnError;
 use crate::locks::TxnId;
@@ -145,6 +146,12 @@ impl Encoded {
         self.contents.dropped.iter().copied()
     }
 
+    /// Replaces the first eight bytes of a row with `at`. The record's file lacks them, so the log gets the whole record.
+    pub(super) fn stamp_row(&mut self, space: SpaceId, key: &[u8], at: Timestamp) {
+        overwrite(&mut self.record, (space, key), 0, at.0.to_be_bytes());
+        self.record_file = None;
+    }
+
     /// Stamps the record with `at` and returns it with its index and its file.
     pub(super) fn stamped(mut self, at: Timestamp) -> (Arc<[u8]>, Contents, Option<LargeRecordFile>) {
         stamp(&mut self.record, at);
@@ -158,7 +165,8 @@ impl Shard {
     pub fn take_writes(&self, txn: &mut Txn) -> Option<Draft> {
         let writes = &mut txn.state_mut().writes;
         let bytes_max = self.config.batch_bytes_max;
-        let large = writes.len() >= self.config.run_ops_min || writes.bytes() >= BYTES_MIN;
+        let large =
+            writes.len() >= self.config.run_ops_min || writes.bytes() + writes.changes.memory_bytes() >= BYTES_MIN;
         large.then(|| Draft::new(bulk_load::take(writes), bytes_max))
     }
 

@@ -72,6 +72,20 @@ impl Shard {
         self.locks.cancel(ticket, &mut self.events)
     }
 
+    /// Returns the position of the transaction's next lock, for [`Self::release_locks_since`].
+    #[doc(hidden)]
+    pub fn lock_mark(&mut self, txn: &mut Txn) -> usize {
+        let locks = &mut txn.state_mut().locks;
+        self.locks.settle(locks);
+        locks.mark()
+    }
+
+    /// Releases the locks taken since `mark`. The transaction must not have read or written anything under them.
+    #[doc(hidden)]
+    pub fn release_locks_since(&mut self, txn: &mut Txn, mark: usize) {
+        self.locks.release_to(&mut txn.state_mut().locks, mark, &mut self.events);
+    }
+
     /// Returns the mode in which the transaction holds a lock on a key.
     pub fn lock_held(&self, txn: &Txn, space: SpaceId, key: &[u8]) -> Option<LockMode> {
         self.locks.mode_of(txn.id(), space, key)

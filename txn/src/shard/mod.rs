@@ -21,6 +21,7 @@ use crate::locks::LockManager;
 use crate::ports::{Applier, CommitLog};
 use crate::read_watermark::ReadWatermark;
 use crate::record::Record;
+use crate::shared_clock::SharedClock;
 use crate::snapshots::{ActiveSet, Snapshot};
 use crate::txn::{Orphans, State, StatePool};
 use crate::validate::{BackwardValidator, Validator};
@@ -28,14 +29,17 @@ use crate::validate::{BackwardValidator, Validator};
 mod apply;
 mod begin;
 pub(crate) mod bulk_load;
+pub(crate) mod change_capture;
 mod commit;
 mod exported;
 mod follow;
 mod frozen;
 mod history;
 mod large;
+mod late;
 mod lock;
 mod lock_status;
+mod parts;
 mod pin;
 mod prepare;
 mod read;
@@ -44,8 +48,10 @@ mod replay;
 mod savepoint;
 mod shared;
 mod store;
+mod undecided;
 mod validation;
 mod write;
+mod write_checks;
 
 pub use bulk_load::{BulkLoadBatch, BulkLoadDraft};
 pub use commit::Commit;
@@ -54,6 +60,7 @@ pub use follow::ReplicatedRecord;
 pub use history::{History, HistoryError, HistoryStatus, Retention, TimestampFloor};
 pub use large::{Draft, Encoded, LargeRecordFile};
 pub use lock_status::{SeenLock, SeenLocks};
+pub use parts::Parts;
 pub use prepare::{Decision, PrepareDraft, PreparedAt, Proposal, Unfinished};
 pub use read_view::{ReadView, SuspendedStatement};
 pub use replay::ReplayError;
@@ -113,8 +120,12 @@ pub struct Shard {
     spaces_changed: LogIndex,
     /// Spaces that replicated records have changed.
     followed: FxHashSet<SpaceId>,
-    /// Prepared transactions, in the order in which they were prepared.
-    undecided: Vec<prepare::Undecided>,
+    undecided: undecided::UndecidedSet,
+    late: late::LateCommits,
+    /// Commits get timestamps above this clock too, and its pins count as open snapshots.
+    shared_clock: Arc<SharedClock>,
+    /// The commits before the newest one, back to the oldest of those pins.
+    positions: VecDeque<Snapshot>,
     /// Whether a space was dropped or a transaction is prepared, so that commits need extra checks.
     has_obstacles: bool,
     /// The commit that last returned [`TxnError::Undecided`].
@@ -129,6 +140,7 @@ pub struct Shard {
     read_watermark: Option<Arc<ReadWatermark>>,
     events: Vec<Event>,
     publisher: ChangePublisher,
+    change_capture: Rc<change_capture::ChangeCapture>,
     /// The index that a session is waiting to see applied, or zero.
     apply_wanted: Cell<LogIndex>,
     /// When sessions that found an engine busy should retry, in monotonic nanoseconds.
@@ -216,7 +228,10 @@ impl Shard {
             durable: start_at,
             spaces_changed: LogIndex::ZERO,
             followed: FxHashSet::default(),
-            undecided: Vec::new(),
+            undecided: undecided::UndecidedSet::default(),
+            late: late::LateCommits::default(),
+            shared_clock: Arc::default(),
+            positions: VecDeque::new(),
             has_obstacles: false,
             unfinished: None,
             unstable: VecDeque::new(),
@@ -227,6 +242,7 @@ impl Shard {
             read_watermark: None,
             events: Vec::new(),
             publisher: ChangePublisher::default(),
+            change_capture: Rc::default(),
             apply_wanted: Cell::new(LogIndex::ZERO),
             busy_retry: Cell::new(None),
             idle: StatePool::default(),
@@ -266,6 +282,7 @@ impl Shard {
             self.release_some(txn);
         }
         self.locks.shed();
+        Parts::prune(self);
         History::advance(self);
         let now = self.clock.monotonic_nanos();
         self.locks.expire(now, &mut self.events);
@@ -304,7 +321,8 @@ impl Shard {
         if fault!(WatermarkIgnoresSnapshots) {
             return self.durable.at;
         }
-        let open = [self.tracked.oldest(), self.plain.oldest(), self.pins.oldest()];
+        let open =
+            [self.tracked.oldest(), self.plain.oldest(), self.pins.oldest(), Some(self.shared_clock.oldest_pin())];
         let oldest = open.into_iter().flatten().fold(self.durable.at.min(History::horizon(self)), Timestamp::min);
         self.read_watermark.as_ref().map_or(oldest, |read_watermark| read_watermark.gc_watermark(oldest))
     }

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use cairn_base::Timestamp;
 
 use super::Shard;
-use crate::txn::Txn;
+use super::read_view::ReadView;
+use crate::mode::Isolation;
+use crate::txn::{State, Txn};
 
 /// The pin count of each timestamp.
 #[derive(Debug, Default)]
@@ -14,6 +16,23 @@ pub(super) struct Pins(BTreeMap<Timestamp, usize>);
 impl Pins {
     pub(super) fn add(&mut self, at: Timestamp) {
         *self.0.entry(at).or_default() += 1;
+    }
+
+    fn remove(&mut self, at: Timestamp) {
+        if let Some(count) = self.0.get_mut(&at) {
+            *count -= 1;
+            if *count == 0 {
+                self.0.remove(&at);
+            }
+        }
+    }
+
+    /// Releases the snapshot that [`Shard::suspend_statement`] retained.
+    #[inline]
+    pub(super) fn release_retained_snapshot(&mut self, state: &mut State) {
+        if let Some(at) = state.retained_snapshot.take() {
+            self.remove(at);
+        }
     }
 
     pub(super) fn oldest(&self) -> Option<Timestamp> {
@@ -33,13 +52,21 @@ impl Shard {
         at
     }
 
+    /// Keeps a view readable in later statements, and returns the timestamp to unpin. Under READ COMMITTED the view gets
+    /// its own snapshot. Unlike [`Self::pin`], it lets a serializable transaction advance its snapshot, so the reader must
+    /// record its reads as it makes them.
+    #[doc(hidden)]
+    pub fn pin_view(&mut self, txn: &Txn, view: &mut ReadView) -> Timestamp {
+        let at = view.snapshot.unwrap_or(txn.snapshot());
+        if txn.isolation() == Isolation::ReadCommitted {
+            view.snapshot = Some(at);
+        }
+        self.pins.add(at);
+        at
+    }
+
     /// Releases a pin.
     pub fn unpin(&mut self, at: Timestamp) {
-        if let Some(count) = self.pins.0.get_mut(&at) {
-            *count -= 1;
-            if *count == 0 {
-                self.pins.0.remove(&at);
-            }
-        }
+        self.pins.remove(at);
     }
 }

@@ -15,8 +15,8 @@
 //!
 //! In a distributed transaction, each participant prepares its part and receives the decision later. A transaction that
 //! is prepared on this shard may thus have committed already, followed by others. This has two consequences:
-//! - The caller accounts for it when it chooses a transaction's first snapshot, but a snapshot that advances
-//!   automatically does not. Such a transaction is validated even if it wrote nothing.
+//! - Reads wait for it ([`super::parts`]), but those made before a snapshot advanced did not. Such a transaction is
+//!   validated even if it wrote nothing.
 //! - A transaction that read what a [participant](PrepareDraft::into_part) overwrites may not commit before it.
 //!   Otherwise a transaction that begins after the participant's client was acknowledged would have to see that commit
 //!   too.
@@ -31,13 +31,15 @@ use cairn_engine_api::{KeyRange, Op};
 
 use super::commit::{Commit, encoded_len};
 use super::large::{Draft, Encoded, KEYS_MIN};
-use super::{Shard, bulk_load};
-use crate::claims::{Body, Claim, RestoreError, Watched};
+use super::undecided::{Undecided, UndecidedSet, only_key};
+use super::{Parts, Shard, bulk_load};
+use crate::claims::{Body, Claim, RestoreError, TIMESTAMP_OFFSET, Watched};
 use crate::error::{Conflict, TxnError};
+use crate::event::Event;
 use crate::locks::{Acquired, LockMode, Request, TxnId, Wait};
 use crate::mode::{Access, Isolation};
-use crate::readset::{Read, ReadSet};
-use crate::record::{Record, RecordView, stamp};
+use crate::readset::Read;
+use crate::record::{Record, RecordView, stamp, stamp_late};
 use crate::run::{Contents, Run};
 use crate::txn::{State, Txn};
 use crate::writeset::{SpaceChange, WriteSet};
@@ -47,7 +49,7 @@ const PART_BYTES: usize = MIB;
 
 /// The location of a prepared transaction: the rows whose keys start with `key`. Row 0 holds the caller's note, and the
 /// other rows hold the transaction.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct PreparedAt {
     /// A space of a persistent engine.
     pub space: SpaceId,
@@ -79,7 +81,7 @@ pub struct PrepareDraft {
     bytes_max: usize,
     locks: Vec<Claim>,
     reads: Watched,
-    is_part: bool,
+    role: Role,
 }
 
 /// A transaction that is ready to be prepared.
@@ -92,7 +94,7 @@ pub struct Proposal {
     reads: Watched,
     /// The record that stores the prepared transaction as rows.
     rows: Encoded,
-    is_part: bool,
+    role: Role,
 }
 
 /// A commit that is waiting for a prepared transaction. [`Shard::resume_commit`] resumes it. Dropping it aborts the
@@ -102,6 +104,8 @@ pub struct Proposal {
 pub struct Unfinished {
     txn: Txn,
     rest: Rest,
+    /// The prepared transaction that it waits for.
+    pub(super) blocker: TxnId,
 }
 
 #[derive(Debug)]
@@ -110,23 +114,15 @@ enum Rest {
     Prepare(Box<Proposal>),
 }
 
-/// A prepared transaction that awaits its decision.
-pub(super) struct Undecided {
-    at: PreparedAt,
-    parts: u32,
-    txn: TxnId,
-    writes: Run,
-    reads: Watched,
-    is_part: bool,
-    /// The transaction's state, which retains only its locks.
-    state: Box<State>,
-}
-
-impl Undecided {
-    /// Returns whether it writes anything in `reads`.
-    fn replaces(&self, reads: &ReadSet) -> bool {
-        reads.iter().any(|read| self.writes.touches(read.space, read.read))
-    }
+/// The relation of a prepared transaction to other shards.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Role {
+    /// A client's own PREPARE TRANSACTION.
+    Whole,
+    /// A part whose coordinator delays the readers.
+    Part,
+    /// A part that readers wait for.
+    TimedPart { stores_timestamp: bool },
 }
 
 impl PrepareDraft {
@@ -135,7 +131,23 @@ impl PrepareDraft {
     /// outcome.
     #[must_use]
     pub fn into_part(self) -> Self {
-        Self { is_part: true, ..self }
+        Self { role: Role::Part, ..self }
+    }
+
+    /// Like [`Self::into_part`], but readers of its keys wait for the decision. With `stores_timestamp` they do so after
+    /// a restart too, which needs version 2 of the format.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_timed_part(self, stores_timestamp: bool) -> Self {
+        Self { role: Role::TimedPart { stores_timestamp }, ..self }
+    }
+
+    /// Adds a write of a row that no other transaction knows. It needs no statement, and a full engine accepts it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_row(mut self, space: SpaceId, key: &[u8], row: &[u8]) -> Self {
+        self.writes.write(space, key, Some(row));
+        self
     }
 
     /// Returns whether it is large enough to encode on another thread.
@@ -154,7 +166,8 @@ impl PrepareDraft {
             self.writes.write(self.at.space, &self.at.part(part), None);
         }
         let record = Draft::new(self.writes, self.bytes_max).encode();
-        let body = Body { record: record.record(), locks: self.locks, reads: self.reads };
+        let prepared = (self.role == Role::TimedPart { stores_timestamp: true }).then_some(Timestamp::ZERO);
+        let body = Body { prepared, record: record.record(), locks: self.locks, reads: self.reads };
         let bytes = body.to_bytes();
         let mut rows = WriteSet::default();
         rows.write(self.at.space, &self.at.part(0), Some(&self.note));
@@ -163,7 +176,7 @@ impl PrepareDraft {
             rows.write(self.at.space, &self.at.part(part), Some(bytes));
         }
         let (reads, rows) = (body.reads, Draft::new(rows, self.bytes_max).encode());
-        Proposal { at: self.at, parts, record, reads, rows, is_part: self.is_part }
+        Proposal { at: self.at, parts, record, reads, rows, role: self.role }
     }
 }
 
@@ -186,7 +199,7 @@ impl Shard {
         let reads = state.reads.get_mut();
         let reads = Watched::of(reads.iter().map(|read| (read.space, read.read)).chain(guarded));
         let (locks, writes) = (locks.collect(), bulk_load::take(&mut state.writes));
-        PrepareDraft { at, note, writes, bytes_max: self.config.batch_bytes_max, locks, reads, is_part: false }
+        PrepareDraft { at, note, writes, bytes_max: self.config.batch_bytes_max, locks, reads, role: Role::Whole }
     }
 
     /// Prepares a transaction. Once [`Commit::wait`] is durable, neither a conflict nor a crash can prevent its commit.
@@ -216,70 +229,87 @@ impl Shard {
         }
         self.store.check_written(&proposal.record)?;
         self.check_prepared_spaces(proposal.record.dropped())?;
-        if self.undecided.iter().any(|other| proposal.record.written().any(|space| other.writes.drops(space))) {
+        let is_dropped =
+            |space| self.undecided.writer(space, Read::Point(&[]), |other| other.writes.drops(space)).is_some();
+        if proposal.record.written().any(is_dropped) {
             return Err(self.stats.refuse(Conflict::ConcurrentUpdate));
         }
         self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
         // Decisions can arrive in any order, so neither transaction may write what the other has read.
-        let meets = |other: &Undecided| {
-            writes_into(proposal.record.record(), &other.reads)
-                || proposal.reads.iter().any(|(space, range)| other.writes.touches(space, Read::Range(range)))
-        };
-        if let Some(other) = self.undecided.iter().find(|other| meets(other)).map(|other| (other.at.space, other.txn)) {
+        let other = reader_of(&self.undecided, proposal.record.record()).or_else(|| {
+            proposal.reads.iter().find_map(|(space, range)| {
+                self.undecided.writer(space, only_key(range).map_or(Read::Range(range), Read::Point), |_| true)
+            })
+        });
+        if let Some(other) = other.map(|other| (other.at.space, other.txn())) {
             return Err(self.wait_for_decision(state, Rest::Prepare(Box::new(proposal)), other));
         }
-        let Proposal { at, parts, record, reads, rows, is_part } = proposal;
-        let mut storing = self.begin(Isolation::ReadCommitted, Access::ReadWrite)?;
-        self.begin_statement(&mut storing)?;
-        let commit = self.commit_encoded(storing, rows)?;
+        let Proposal { at, parts, record, reads, rows, role } = proposal;
+        let (now, (mut rows, row_contents)) = (self.next_timestamp(), rows.into_parts());
+        if matches!(role, Role::TimedPart { stores_timestamp: true }) {
+            overwrite(&mut rows, (at.space, &at.part(1)), TIMESTAMP_OFFSET, now.0.to_le_bytes());
+        }
+        stamp(&mut rows, now);
+        let index = self.submit(&rows)?;
+        self.publish(rows, Some(row_contents), now, index);
+        self.stats.commits += 1;
         let (bytes, contents) = record.into_parts();
-        Ok((commit, Stored { at, parts, bytes, contents, reads, is_part }))
+        let (is_part, prepared) = (role != Role::Whole, matches!(role, Role::TimedPart { .. }).then_some(now));
+        let commit = Commit { at: now, wait: Some(index), wrote: true };
+        Ok((commit, Stored { at, parts, bytes, contents, reads, is_part, prepared }))
     }
 
     /// Commits or aborts a prepared transaction. After [`TxnError::LogFull`] or [`TxnError::LogRefused`] it is still
     /// prepared, and the caller should retry.
     pub fn decide(&mut self, at: &PreparedAt, decision: Decision) -> Result<Commit, TxnError> {
         self.check_alive()?;
-        let slot = self.undecided.iter().position(|undecided| undecided.at == *at);
-        let slot = slot.ok_or(TxnError::NotPrepared)?;
-        let undecided = self.undecided.remove(slot);
-        let decided = match decision {
-            Decision::Commit => self.commit_prepared(undecided),
+        let undecided = self.undecided.remove(at).ok_or(TxnError::NotPrepared)?;
+        match decision {
+            Decision::Commit => self.commit_prepared(undecided, None, None),
             Decision::Abort => self.abort_prepared(undecided),
-        };
-        self.note_obstacles();
-        decided
-    }
-
-    fn commit_prepared(&mut self, undecided: Undecided) -> Result<Commit, TxnError> {
-        let Undecided { at: home, parts, txn, writes, reads, is_part, state } = undecided;
-        let (record, contents) = writes.into_parts();
-        let mut bytes = Rc::into_inner(record).expect("a prepared record is not shared").bytes;
-        let at = self.next_timestamp();
-        stamp(&mut bytes, at);
-        match self.submit(&bytes) {
-            Ok(index) => {
-                self.publish(bytes, Some(contents), at, index);
-                self.stats.commits += 1;
-                self.finish(state);
-                Ok(Commit { at, wait: Some(index), wrote: true })
-            }
-            Err(error) => {
-                let writes = undecided_run(bytes, contents);
-                self.undecided.push(Undecided { at: home, parts, txn, writes, reads, is_part, state });
-                Err(error)
-            }
         }
     }
 
+    /// Logs a prepared transaction's record. See [`Parts::commit`] for the other arguments.
+    pub(super) fn commit_prepared(
+        &mut self,
+        undecided: Undecided,
+        committed: Option<Timestamp>,
+        row: Option<(SpaceId, &[u8])>,
+    ) -> Result<Commit, TxnError> {
+        let (record, contents) = undecided.writes.into_parts();
+        let mut bytes = Rc::into_inner(record).expect("a prepared record is not shared").bytes;
+        if let Some((row, committed)) = row.zip(committed) {
+            overwrite(&mut bytes, row, 0, committed.0.to_be_bytes());
+        }
+        let at = self.next_timestamp();
+        // Readers of the change log are held back only by a part whose prepare timestamp is known.
+        stamp_late(&mut bytes, at, undecided.prepared.and(committed).unwrap_or(at));
+        let index = match self.submit(&bytes) {
+            Ok(index) => index,
+            Err(error) => {
+                self.undecided.insert(Undecided { writes: undecided_run(bytes, contents), ..undecided });
+                return Err(error);
+            }
+        };
+        if let Some(prepared) = undecided.prepared {
+            let record = Rc::new(Record { bytes: bytes.clone(), at, index });
+            self.late.push(prepared, committed, Run::new(record, contents.clone()));
+        }
+        self.publish(bytes, Some(contents), at, index);
+        self.stats.commits += 1;
+        end_prepared(self, undecided.state, undecided.prepared.is_some());
+        Ok(Commit { at, wait: Some(index), wrote: true })
+    }
+
     fn abort_prepared(&mut self, undecided: Undecided) -> Result<Commit, TxnError> {
-        let removed = self.remove_rows(&undecided.at, undecided.parts);
+        let removed = self.remove_rows(&undecided.at, undecided.rows);
         match &removed {
             Ok(_) => {
                 self.stats.aborts += 1;
-                self.finish(undecided.state);
+                end_prepared(self, undecided.state, undecided.prepared.is_some());
             }
-            Err(_) => self.undecided.push(undecided),
+            Err(_) => self.undecided.insert(undecided),
         }
         removed
     }
@@ -296,7 +326,7 @@ impl Shard {
     /// Restores a transaction that was prepared before a restart or by the previous leader. `body` is the concatenation
     /// of its rows after the note. Call it before any other transaction can lock or write.
     pub fn restore_prepared(&mut self, at: PreparedAt, body: &[u8]) -> Result<(), RestoreError> {
-        let Body { record, locks, reads } = Body::parse(body)?;
+        let Body { prepared, record, locks, reads } = Body::parse(body)?;
         RecordView::parse(record)?.ops().try_for_each(|op| op.map(drop))?;
         self.last_txn += 1;
         let mut state = Box::new(State::new(self.config.reads_bytes_max, &self.orphans));
@@ -317,12 +347,15 @@ impl Shard {
             |op: &Op<'_>| matches!(op, Op::Delete { space, key } if *space == at.space && key.starts_with(&at.key));
         let parts = crate::record::ops(record).filter(|(_, op)| own(op)).count() as u32;
         let contents = Contents::of(record);
-        self.add_undecided(Stored { at, parts, bytes: record.into(), contents, reads, is_part: false }, state);
+        self.add_undecided(
+            Stored { at, parts, bytes: record.into(), contents, reads, is_part: prepared.is_some(), prepared },
+            state,
+        );
         Ok(())
     }
 
     fn add_undecided(&mut self, stored: Stored, mut state: Box<State>) {
-        let Stored { at, parts, bytes, contents, reads, is_part } = stored;
+        let Stored { at, parts, bytes, contents, reads, is_part, prepared } = stored;
         let txn = state.locks.txn;
         let request = Request {
             space: at.space,
@@ -333,33 +366,26 @@ impl Shard {
         };
         let held = self.locks.acquire(&mut state.locks, request, &mut self.events);
         debug_assert!(matches!(held, Acquired::Now), "the decision lock is free before the prepare");
-        self.undecided.push(Undecided {
-            at,
-            parts,
-            txn,
-            writes: undecided_run(bytes, contents),
-            reads,
-            is_part,
-            state,
-        });
+        let writes = undecided_run(bytes, contents);
+        self.undecided.insert(Undecided { at, rows: parts, writes, reads, is_part, prepared, state });
         self.note_obstacles();
     }
 
     /// Returns whether the commit of a prepared transaction would write to `space`.
     pub fn may_write(&self, at: &PreparedAt, space: SpaceId) -> bool {
-        let found = self.undecided.iter().find(|undecided| undecided.at == *at);
+        let found = self.undecided.get(at);
         found.is_some_and(|undecided| undecided.writes.touches(space, Read::Range(KeyRange::ALL)))
     }
 
     /// Returns the id under which a prepared transaction holds its locks.
     pub fn prepared_txn(&self, at: &PreparedAt) -> Option<TxnId> {
-        self.undecided.iter().find(|undecided| undecided.at == *at).map(|undecided| undecided.txn)
+        self.undecided.get(at).map(Undecided::txn)
     }
 
     /// Returns whether the commit of any prepared transaction would write this key. A row that such a commit deletes
     /// must remain until then.
     pub fn may_write_key(&self, space: SpaceId, key: &[u8]) -> bool {
-        self.undecided.iter().any(|undecided| undecided.writes.touches(space, Read::Point(key)))
+        self.undecided.writer(space, Read::Point(key), |_| true).is_some()
     }
 
     /// Returns the number of prepared transactions.
@@ -402,14 +428,14 @@ impl Shard {
             Some(encoded) => self.check_prepared_spaces(encoded.dropped())?,
         }
         self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
-        let disturbs = |other: &Undecided| match &*encoded {
-            None => state.writes.iter().any(|(space, key, _)| other.reads.contains(space, key)),
-            Some(encoded) => writes_into(encoded.record(), &other.reads),
+        let disturbed = match &*encoded {
+            None => state.writes.iter().find_map(|(space, key, _)| self.undecided.reader(space, key)),
+            Some(encoded) => reader_of(&self.undecided, encoded.record()),
         };
         let reads = state.reads.get_mut();
-        let overtakes = |other: &Undecided| other.is_part && other.replaces(reads);
-        let meets = |other: &&Undecided| disturbs(other) || overtakes(other);
-        let other = self.undecided.iter().find(meets).map(|other| (other.at.space, other.txn));
+        let superseded =
+            || reads.iter().find_map(|read| self.undecided.writer(read.space, read.read, |other| other.is_part));
+        let other = disturbed.or_else(superseded).map(|other| (other.at.space, other.txn()));
         match other {
             None => Ok(()),
             Some(other) => Err(self.wait_for_decision(state, Rest::Commit(encoded.take()), other)),
@@ -429,7 +455,7 @@ impl Shard {
     pub(super) fn check_nothing_missed(&mut self, state: &mut State) -> Result<(), TxnError> {
         self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
         let reads = state.reads.get_mut();
-        let is_missed = self.undecided.iter().any(|other| other.replaces(reads));
+        let is_missed = reads.iter().any(|read| self.undecided.writer(read.space, read.read, |_| true).is_some());
         if is_missed { Err(self.stats.refuse(Conflict::ReadWriteDependency)) } else { Ok(()) }
     }
 
@@ -443,7 +469,7 @@ impl Shard {
                 self.stats.lock_waits += 1;
                 let ended = State::new(self.config.reads_bytes_max, &self.orphans);
                 let txn = Txn::new(Box::new(std::mem::replace(state, ended)));
-                self.unfinished = Some(Unfinished { txn, rest });
+                self.unfinished = Some(Unfinished { txn, rest, blocker: other });
                 TxnError::Undecided(ticket)
             }
             Acquired::Deadlock(edges) => TxnError::Deadlock(edges),
@@ -464,6 +490,7 @@ struct Stored {
     contents: Contents,
     reads: Watched,
     is_part: bool,
+    prepared: Option<Timestamp>,
 }
 
 /// Returns the key of the lock on which commits wait for a decision. No row has this key.
@@ -475,12 +502,37 @@ fn undecided_run(bytes: Arc<[u8]>, contents: Contents) -> Run {
     Run::new(Rc::new(Record { bytes, at: Timestamp::ZERO, index: LogIndex::ZERO }), contents)
 }
 
-/// Returns whether a record writes any key in `reads`.
-fn writes_into(record: &[u8], reads: &Watched) -> bool {
-    crate::record::ops(record).any(|(_, op)| match op {
-        Op::Put { space, key, .. } | Op::Delete { space, key } => reads.contains(space, key),
-        Op::CreateSpace { .. } | Op::DropSpace { .. } => false,
+/// Releases the locks of a decided transaction, and wakes the readers of a timed part.
+fn end_prepared(shard: &mut Shard, state: Box<State>, is_timed: bool) {
+    shard.finish(state);
+    shard.note_obstacles();
+    if is_timed {
+        Parts::prune(shard);
+        shard.events.push(Event::Applied(shard.store.applied_through(shard.last.index.max(shard.durable.index))));
+    }
+}
+
+/// Returns a prepared transaction that has read a key that `record` writes.
+fn reader_of<'a>(undecided: &'a UndecidedSet, record: &[u8]) -> Option<&'a Undecided> {
+    if undecided.is_empty() {
+        return None;
+    }
+    crate::record::ops(record).find_map(|(_, op)| match op {
+        Op::Put { space, key, .. } | Op::Delete { space, key } => undecided.reader(space, key),
+        Op::CreateSpace { .. } | Op::DropSpace { .. } => None,
     })
+}
+
+/// Replaces eight bytes at `offset` of a row that the record writes. Does nothing if there are no such bytes.
+pub(super) fn overwrite(record: &mut Arc<[u8]>, row: (SpaceId, &[u8]), offset: usize, bytes: [u8; 8]) {
+    let record = Arc::get_mut(record).expect("a record is not shared before its commit");
+    let found = crate::record::ops(record).find_map(|(_, op)| match op {
+        Op::Put { space, key, value } if (space, key) == row => value.get(offset..offset + bytes.len()),
+        _ => None,
+    });
+    if let Some(start) = found.map(|found| found.as_ptr() as usize - record.as_ptr() as usize) {
+        record[start..start + bytes.len()].copy_from_slice(&bytes);
+    }
 }
 
 impl Proposal {
@@ -494,11 +546,5 @@ impl Unfinished {
     /// Abandons the commit and returns its transaction.
     pub fn into_txn(self) -> Txn {
         self.txn
-    }
-}
-
-impl std::fmt::Debug for Undecided {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Undecided").field("at", &self.at).field("txn", &self.txn).finish_non_exhaustive()
     }
 }

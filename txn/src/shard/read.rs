@@ -6,12 +6,13 @@ use std::sync::Arc;
 use cairn_base::SpaceId;
 use cairn_engine_api::{Direction, KeyRange};
 
-use super::Shard;
+use super::{Shard, late};
 use crate::bounds::OwnedRange;
 use crate::column_read_set::ColumnReadSet;
 use crate::cursor::TxnCursor;
 use crate::error::TxnError;
 use crate::fetch::ReadTask;
+use crate::readset::Read;
 use crate::txn::{State, Txn};
 use crate::writeset::WriteMark;
 
@@ -39,6 +40,11 @@ impl Shard {
         if state.records_reads() {
             state.reads.borrow_mut().point(space, key, columns);
         }
+        if late::may_matter(self, state)
+            && let Some(found) = late_row(self, state, space, key, out)?
+        {
+            return Ok(found);
+        }
         self.store.get_at(state, space, key, state.read_timestamp(space), out)
     }
 
@@ -52,7 +58,17 @@ impl Shard {
     ) -> Result<TxnCursor<'a>, TxnError> {
         let state = self.reading(txn)?;
         let tracking = state.records_reads() && !state.writes.created(space);
-        self.store.scan_at(state, space, range, direction, state.read_timestamp(space), tracking)
+        let at = state.read_timestamp(space);
+        if !late::may_matter(self, state) {
+            return self.store.scan_at(state, space, range, direction, at, tracking);
+        }
+        let runs = late::visible(self, state, space, Read::Range(range))?;
+        let mut cursor = self.store.scan_at(state, space, range, direction, at, tracking)?;
+        if !runs.is_empty() {
+            let runs = runs.into_iter().map(|run| run.scan(space, range, direction));
+            cursor.merge.set_overlay(self.store.overlay.scan(space, range, at, direction).with_runs(runs));
+        }
+        Ok(cursor)
     }
 
     /// Reads one row for a unique or foreign key check. Under SERIALIZABLE this is [`Self::get`]. At weaker levels it
@@ -66,6 +82,7 @@ impl Shard {
         if let Some(found) = own_row(state, None, space, key, out) {
             return Ok(found);
         }
+        await_earlier_parts(self, state, space, Read::Point(key))?;
         let range = KeyRange { start: Bound::Included(key), end: Bound::Included(key) };
         state.remember_guard(space, range, self.last.at);
         self.store.get_at(state, space, key, self.last.at, out)
@@ -84,6 +101,7 @@ impl Shard {
         if state.tracking {
             return self.scan(txn, space, range, direction);
         }
+        await_earlier_parts(self, state, space, Read::Range(range))?;
         state.remember_guard(space, range, self.last.at);
         self.store.scan_at(state, space, range, direction, self.last.at, false)
     }
@@ -118,6 +136,7 @@ impl Shard {
         direction: Direction,
     ) -> Result<TxnCursor<'a>, TxnError> {
         let state = self.reading(txn)?;
+        await_earlier_parts(self, state, space, Read::Range(range))?;
         self.store.scan_at(state, space, range, direction, self.last.at, false)
     }
 
@@ -180,4 +199,26 @@ fn own_row(state: &State, mark: Option<&WriteMark>, space: SpaceId, key: &[u8], 
         }
         None => state.writes.has_whole(space).then_some(false),
     }
+}
+
+/// Reads a late commit's write of `key`. Returns `None` if the snapshot includes none.
+#[inline(never)]
+fn late_row(
+    shard: &Shard,
+    state: &State,
+    space: SpaceId,
+    key: &[u8],
+    out: &mut Vec<u8>,
+) -> Result<Option<bool>, TxnError> {
+    let runs = late::visible(shard, state, space, Read::Point(key))?;
+    let Some(version) = runs.into_iter().rev().find_map(|run| run.get(space, key)) else { return Ok(None) };
+    state.depends_on(version.index);
+    out.extend_from_slice(version.row.unwrap_or_default());
+    Ok(Some(version.row.is_some()))
+}
+
+/// Makes a read of the newest versions wait for the parts that may have committed before the statement began.
+#[inline]
+fn await_earlier_parts(shard: &Shard, state: &State, space: SpaceId, read: Read<'_>) -> Result<(), TxnError> {
+    if late::may_matter(shard, state) { late::check_decided(shard, space, read, state.began) } else { Ok(()) }
 }

@@ -8,7 +8,7 @@ use cairn_base::{SpaceId, Timestamp};
 
 use super::Shard;
 use crate::mode::Isolation;
-use crate::txn::{State, Statement, Txn};
+use crate::txn::{Statement, Txn};
 use crate::writeset::WriteMark;
 
 /// What [`Shard::get`], [`Shard::scan`] and [`Shard::frozen`] see. Constraint checks always see the newest versions.
@@ -104,13 +104,5 @@ impl Shard {
             }
         }
         SuspendedStatement { statement: state.statement, has_read: state.has_read.get() }
-    }
-
-    /// Releases the snapshot that [`Self::suspend_statement`] retained.
-    #[inline]
-    pub(super) fn release_retained_snapshot(&mut self, state: &mut State) {
-        if let Some(at) = state.retained_snapshot.take() {
-            self.unpin(at);
-        }
     }
 }

@@ -20,6 +20,7 @@ mod order;
 mod tests;
 
 use crate::blocks::{Arena, At, Blocks};
+use crate::change_log::ChangeBuffer;
 use order::{Order, Place, head};
 
 /// The size of the space id that precedes each stored key. It is big-endian, so that one comparison orders by space and
@@ -38,6 +39,8 @@ pub(crate) struct WriteSet {
     spaces_at: Vec<WriteMark>,
     /// The state of the bulk load, whose rows are no longer buffered.
     bulk_load: Option<Arc<BulkLoad>>,
+    /// The entries for the change log.
+    pub(crate) changes: ChangeBuffer,
     /// An estimate of the entries' encoded size in a record. It never underestimates.
     bytes: usize,
     /// Whether anything was written or rolled back since [`Self::clear`]. Most transactions only read.
@@ -103,6 +106,8 @@ pub struct WriteMark {
     undo: usize,
     /// The number of earlier space changes.
     pub(crate) spaces: usize,
+    /// The length of the earlier entries for the change log.
+    pub(crate) changes: usize,
     bytes: usize,
 }
 
@@ -147,7 +152,10 @@ impl WriteSet {
     /// Estimates the memory of the buffered writes.
     #[inline]
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.bytes + self.entries.len() * size_of::<Entry>() + self.undo.len() * size_of::<Undo>()
+        self.bytes
+            + self.changes.memory_bytes()
+            + self.entries.len() * size_of::<Entry>()
+            + self.undo.len() * size_of::<Undo>()
     }
 
     pub(crate) fn write(&mut self, space: SpaceId, key: &[u8], value: Written<'_>) {
@@ -170,6 +178,11 @@ impl WriteSet {
                 self.entries.push(Entry { key_at, key_len, value, undo_link: 0 });
             }
         }
+    }
+
+    pub(crate) fn append_change(&mut self, txn: u64, entry: &[u8]) {
+        self.used = true;
+        self.changes.append(txn, entry);
     }
 
     pub(crate) fn change_space(&mut self, change: SpaceChange) {
@@ -333,7 +346,8 @@ impl WriteSet {
     /// and all space changes. Marks up to `mark` remain valid.
     pub(crate) fn part(&mut self, mark: WriteMark, batch: &[SpaceId]) -> WriteSet {
         let kept = self.beginning(mark);
-        let whole = std::mem::replace(self, kept);
+        let mut whole = std::mem::replace(self, kept);
+        self.changes = std::mem::take(&mut whole.changes);
         for write in whole.since(mark).filter(|write| !batch.contains(&write.space)) {
             self.write(write.space, write.key, write.now);
         }
@@ -387,6 +401,7 @@ impl WriteSet {
             spaces: self.spaces.clone(),
             spaces_at: self.spaces_at.iter().enumerate().map(later).collect(),
             bulk_load: self.bulk_load.clone(),
+            changes: ChangeBuffer::default(),
             bytes: mark.bytes,
             used: true,
         }
@@ -398,6 +413,7 @@ impl WriteSet {
             entries: self.entries.len(),
             undo: self.undo.len(),
             spaces: self.spaces.len(),
+            changes: self.changes.len(),
             bytes: self.bytes,
         }
     }
@@ -420,6 +436,7 @@ impl WriteSet {
         self.spaces.truncate(mark.spaces);
         self.spaces_at.truncate(mark.spaces);
         self.arena.truncate(mark.arena);
+        self.changes.truncate(mark.changes);
         self.bytes = mark.bytes;
     }
 
@@ -435,6 +452,7 @@ impl WriteSet {
         self.spaces.clear();
         self.spaces_at.clear();
         self.bulk_load = None;
+        self.changes.truncate(0);
         self.bytes = 0;
     }
 

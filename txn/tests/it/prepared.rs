@@ -291,3 +291,21 @@ fn a_snapshot_that_has_moved_past_it_is_validated_without_writes() {
         }
     }
 }
+
+#[test]
+fn a_large_commit_logs_its_decision_row_and_timestamp_in_one_record() {
+    let mut world = World::new();
+    let mut txn = world.rw(Isolation::Serializable);
+    for key in 0..30 {
+        world.put(&mut txn, T, &key.to_string(), &"x".repeat(100_000));
+    }
+    Parts::put_stamped(&mut txn, T, b"decision".to_vec(), b"00000000shards");
+    let mut encoded = world.shard.take_writes(&mut txn).unwrap().encode();
+    encoded.set_file(LargeRecordFile { file: 1, checksum: 0, needless: None });
+    let commit = world.shard.commit_encoded(txn, encoded).unwrap();
+
+    let (index, logged) = world.log.borrow().records.last().unwrap().clone();
+    assert_eq!(commit.wait, Some(index));
+    let row = [&b"decision"[..], &commit.at.0.to_be_bytes()[..], &b"shards"[..]].concat();
+    assert!(logged.ends_with(&row));
+}

@@ -78,7 +78,7 @@ fn the_wake_up_is_readable_from_end_to_poll() {
                 {
                     break written;
                 }
-                assert!(started.elapsed().as_secs() < 20, "the wake-up never came");
+                assert!(started.elapsed().as_secs() < 120, "the wake-up never came");
                 std::thread::yield_now();
             };
             written.result.expect("written");

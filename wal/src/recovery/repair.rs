@@ -1,6 +1,7 @@
 //! Prepares a recovered log for writing: truncates its torn tail and makes the rest durable.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use cairn_base::fault;
@@ -30,12 +31,15 @@ pub(crate) fn repair(
     rng: &mut dyn Rng,
 ) -> Result<Recovered, OpenError> {
     let report = report(place, &walked, resume)?;
-    let context = format!("prepare the log in {}", place.dir.display());
-    let recovered = match walked.found {
+    match walked.found {
         None => create(place, options, resume, rng, report),
         Some(found) => repair_found(place, &found, report),
-    };
-    recovered.map_err(OpenError::io(context))
+    }
+}
+
+/// Returns a function that adds the operation and the path to an I/O error.
+fn failed(operation: &str, path: &Path) -> impl FnOnce(io::Error) -> OpenError + use<> {
+    OpenError::io(format!("{operation} {}", path.display()))
 }
 
 /// Creates a new log. The first segment is renamed into place after its header is durable, so a crash cannot leave
@@ -46,37 +50,37 @@ fn create(
     resume: Resume,
     rng: &mut dyn Rng,
     report: Recovery,
-) -> io::Result<Recovered> {
+) -> Result<Recovered, OpenError> {
     let (log, number, last) = (LogId(rng.next_u64()), SegmentNumber::FIRST, resume.floor);
     let first = last.next();
     let header = SegmentHeader { log, number, first, follows: last, durable: last, recycled: false };
-    let temporary = place.dir.join(TEMPORARY_NAME);
-    place.disk.create_dir_all(&place.dir)?;
-    remove_if_present(&*place.disk, &temporary)?;
-    let file = place.disk.open(&temporary, OpenMode::CreateNew)?;
-    file.allocate(options.segment_bytes)?;
-    file.write_at(&header.encode(), 0)?;
-    file.sync_data()?;
-    place.disk.rename(&temporary, &place.dir.join(segment_name(number)))?;
-    place.disk.sync_dir(&place.dir)?;
-    let active = ActiveSegment::open(number, file, SEGMENT_HEADER_BYTES as u64)?;
+    let (temporary, path) = (place.dir.join(TEMPORARY_NAME), place.dir.join(segment_name(number)));
+    place.disk.create_dir_all(&place.dir).map_err(failed("create", &place.dir))?;
+    remove_if_present(&*place.disk, &temporary).map_err(failed("remove", &temporary))?;
+    let file = place.disk.open(&temporary, OpenMode::CreateNew).map_err(failed("create", &temporary))?;
+    file.allocate(options.segment_bytes).map_err(failed("allocate", &temporary))?;
+    file.write_at(&header.encode(), 0).map_err(failed("write", &temporary))?;
+    file.sync_data().map_err(failed("sync", &temporary))?;
+    place.disk.rename(&temporary, &path).map_err(failed("create", &path))?;
+    place.disk.sync_dir(&place.dir).map_err(failed("sync", &place.dir))?;
+    let active = ActiveSegment::open(number, file, SEGMENT_HEADER_BYTES as u64).map_err(failed("read", &path))?;
     Ok(Recovered { log, spans: vec![SegmentSpan { number, first }], active, last, report: Recovery { last, ..report } })
 }
 
-fn repair_found(place: &Place, found: &Found, mut report: Recovery) -> io::Result<Recovered> {
+fn repair_found(place: &Place, found: &Found, mut report: Recovery) -> Result<Recovered, OpenError> {
     let kept = kept_segments(found);
     remove_others(place, found, kept)?;
     let end = found.end_segment();
-    let file = place.disk.open(&end.path, OpenMode::Write)?;
-    if cut_tail(found, &file)? && report.torn.is_none() {
+    let file = place.disk.open(&end.path, OpenMode::Write).map_err(failed("open", &end.path))?;
+    if cut_tail(found, &file).map_err(failed("truncate", &end.path))? && report.torn.is_none() {
         let reason = "remains of an unfinished write".to_owned();
         report.torn = Some(TornTail { file: end.path.clone(), offset: found.end_offset, reason });
     }
     make_durable(place, found)?;
-    file.sync_data()?;
-    place.disk.sync_dir(&place.dir)?;
+    file.sync_data().map_err(failed("sync", &end.path))?;
+    place.disk.sync_dir(&place.dir).map_err(failed("sync", &place.dir))?;
     let spans = found.segments[kept..=found.end].iter().filter_map(span).collect();
-    let active = ActiveSegment::open(end.number, file, found.end_offset)?;
+    let active = ActiveSegment::open(end.number, file, found.end_offset).map_err(failed("read", &end.path))?;
     Ok(Recovered { log: found.log, spans, active, last: found.last, report })
 }
 
@@ -98,11 +102,13 @@ fn kept_segments(found: &Found) -> usize {
 }
 
 /// Removes the segments that are not part of the log: leftovers before it, and prepared or truncated ones after it.
-fn remove_others(place: &Place, found: &Found, kept: usize) -> io::Result<()> {
-    let others = found.segments[..kept].iter().chain(&found.segments[found.end + 1..]);
-    others.map(|segment| &segment.path).try_for_each(|path| place.disk.remove(path))?;
-    remove_if_present(&*place.disk, &place.dir.join(TEMPORARY_NAME))?;
-    place.disk.sync_dir(&place.dir)
+fn remove_others(place: &Place, found: &Found, kept: usize) -> Result<(), OpenError> {
+    for segment in found.segments[..kept].iter().chain(&found.segments[found.end + 1..]) {
+        place.disk.remove(&segment.path).map_err(failed("remove", &segment.path))?;
+    }
+    let temporary = place.dir.join(TEMPORARY_NAME);
+    remove_if_present(&*place.disk, &temporary).map_err(failed("remove", &temporary))?;
+    place.disk.sync_dir(&place.dir).map_err(failed("sync", &place.dir))
 }
 
 /// Zeroes the last segment after the end of the log, where an incomplete write may be. Old data in a recycled file
@@ -117,13 +123,14 @@ fn cut_tail(found: &Found, file: &Arc<dyn DiskFile>) -> io::Result<bool> {
 
 /// Rewrites and syncs the records without a witness, because the OS may have marked their pages clean after a failed
 /// sync. This applies in every durability mode, because the engines receive the recovered records.
-fn make_durable(place: &Place, found: &Found) -> io::Result<()> {
+fn make_durable(place: &Place, found: &Found) -> Result<(), OpenError> {
     for stretch in &found.unvouched.stretches {
-        let file = place.disk.open(&found.segments[stretch.segment].path, OpenMode::Write)?;
+        let path = &found.segments[stretch.segment].path;
+        let file = place.disk.open(path, OpenMode::Write).map_err(failed("open", path))?;
         if !fault!(NoRewrite) {
-            rewrite(&*file, stretch)?;
+            rewrite(&*file, stretch).map_err(failed("rewrite", path))?;
         }
-        file.sync_data()?;
+        file.sync_data().map_err(failed("sync", path))?;
     }
     Ok(())
 }

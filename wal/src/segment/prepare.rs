@@ -204,13 +204,12 @@ impl Workshop {
         let spare = self.spares.pop_front();
         let source = match spare {
             Some(spare) => self.path(spare),
-            None => self.fresh_file().map_err(|error| io::Error::new(kind(&error), error.to_string()))?,
+            None => self.fresh_file().map_err(|error| naming("create", &self.dir.join(TEMPORARY_NAME), &error))?,
         };
         self.make(number, &source, spare.is_some()).map_err(|error| {
             // Remove the partial file so that it does not fill the disk. Only the original error is reported.
             let _ = self.disk.remove(&source);
-            let path = self.path(number);
-            io::Error::new(kind(&error), format!("prepare segment {}: {error}", path.display()))
+            naming(&format!("prepare segment {} from", segment_name(number)), &source, &error)
         })
     }
 
@@ -246,9 +245,10 @@ impl Workshop {
 
     fn drop_spares(&mut self) -> io::Result<()> {
         for spare in std::mem::take(&mut self.spares) {
-            self.disk.remove(&self.path(spare))?;
+            let path = self.path(spare);
+            self.disk.remove(&path).map_err(|error| naming("remove", &path, &error))?;
         }
-        self.disk.sync_dir(&self.dir)
+        self.disk.sync_dir(&self.dir).map_err(|error| naming("sync", &self.dir, &error))
     }
 
     fn length(&self, number: SegmentNumber) -> io::Result<u64> {
@@ -266,6 +266,11 @@ pub(crate) fn remove_if_present(disk: &dyn Disk, path: &Path) -> io::Result<()> 
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     }
+}
+
+/// Adds the failed operation and its file to an error, which the log reports only when it needs the segment.
+fn naming(operation: &str, path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(kind(error), format!("{operation} {}: {error}", path.display()))
 }
 
 /// Returns the error's kind. A shortage of descriptors or memory counts as a full disk, because it is also transient

@@ -1,8 +1,10 @@
-//! `scale`: the capacity and CPU cost of transaction blocks with one shard per core, relative to a plain node.
+//! `scale`: the capacity and CPU cost of transaction blocks on several shards.
 //!
-//! Capacity is transactions per CPU second of the server's busiest thread, so it can be measured with more shards than
-//! processors. The plain node runs before each sharded server, and the sum of its samples is the baseline.
+//! Capacity is transactions per CPU second of the busiest thread or process, so it can be measured with more shards than
+//! processors. The ideal is the capacity of as many separate unsharded databases, loaded at the same time. One plain
+//! node runs before each sharded database, and the sum of its samples is the other baseline.
 
+mod deployment;
 mod sample;
 mod workload;
 
@@ -10,6 +12,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
 
+use self::deployment::Deployment;
+pub use self::deployment::Layout;
 use self::sample::{HEADER, Sample};
 use self::workload::{Bank, Placement};
 use crate::error::BenchError;
@@ -29,12 +33,24 @@ pub struct Options {
     /// Duration of each sample.
     #[arg(long, default_value_t = 9, value_parser = value_parser!(u32).range(1..))]
     pub seconds: u32,
+    /// Transactions per client in each sample, instead of a duration.
+    #[arg(long, conflicts_with = "seconds", value_parser = value_parser!(u32).range(1..))]
+    pub transactions: Option<u32>,
     /// Number of clients. Use a multiple of each number of shards, for an even load.
     #[arg(long, default_value_t = 32, value_parser = value_parser!(u32).range(1..=1000))]
     pub clients: u32,
     /// The query protocol.
     #[arg(long, default_value = "prepared", value_parser = ["simple", "extended", "prepared"])]
     pub protocol: String,
+    /// What a shard runs on.
+    #[arg(long, value_enum, default_value_t = Layout::Cores)]
+    pub layout: Layout,
+    /// Debit through a ledger table with a serial key, two foreign keys and a trigger.
+    #[arg(long)]
+    pub ledger: bool,
+    /// A setting of every server.
+    #[arg(long = "setting", value_name = "KEY=VALUE")]
+    pub settings: Vec<String>,
 }
 
 /// Runs the benchmark with its servers in `directory`, and returns a Markdown table.
@@ -43,19 +59,28 @@ pub struct Options {
 /// If a server or pgbench fails, or if the balances do not match the committed transactions.
 pub fn measure(options: &Options, directory: &Path) -> Result<String, BenchError> {
     let cairn = options.cairn.clone().map_or_else(binary, Ok)?;
-    let mut plain = Bank::start(options, &cairn, None, &directory.join("plain"))?;
-    let (mut baseline, mut rows) = (Sample::default(), Vec::new());
+    let separate = |count: u32, name: &str| {
+        Bank::load(options, Deployment::separate(&cairn, options, count, &directory.join(name))?, directory)
+    };
+    let mut plain = separate(1, "plain")?;
+    let (mut baseline, mut results) = (Sample::default(), Vec::new());
     for (position, &shards) in options.shards.iter().enumerate() {
         baseline.add(&plain.run(Placement::LOCAL, options.seconds)?);
-        let mut bank = Bank::start(options, &cairn, Some(shards), &directory.join(position.to_string()))?;
+        let ideal = separate(shards, &format!("ideal{position}"))?.run(Placement::LOCAL, options.seconds)?;
+        let sharded = Deployment::sharded(&cairn, options, shards, &directory.join(position.to_string()))?;
+        let mut bank = Bank::load(options, sharded, directory)?;
         let fixed = options.crossing.iter().map(|&crossing_percent| Placement::Fixed { crossing_percent });
         let placements = if shards == 1 { vec![Placement::LOCAL] } else { fixed.chain([Placement::Random]).collect() };
+        let mut samples = Vec::new();
         for placement in placements {
-            rows.push((shards.to_string(), placement.to_string(), bank.run(placement, options.seconds)?));
+            samples.push((placement.to_string(), bank.run(placement, options.seconds)?));
         }
+        results.push((shards.to_string(), ideal, samples));
     }
-    let mut table = vec![HEADER.map(str::to_owned).to_vec(), baseline.cells("plain", "", &baseline)];
-    table.extend(rows.iter().map(|(shards, blocks, sample)| sample.cells(shards, blocks, &baseline)));
+    let mut table = vec![HEADER.map(str::to_owned).to_vec(), baseline.cells("plain", "", &baseline, &baseline)];
+    for (shards, ideal, samples) in &results {
+        table.extend(samples.iter().map(|(blocks, sample)| sample.cells(shards, blocks, &baseline, ideal)));
+    }
     Ok(markdown(&table))
 }
 

@@ -1,20 +1,22 @@
-//! The CPU time and the shard counters that a server accumulates during one pgbench run.
+//! The CPU time and the shard counters that the servers accumulate during one pgbench run.
 
 use std::process::Command;
 use std::time::Duration;
 
+use super::deployment::{Deployment, Layout};
 use crate::error::BenchError;
 use crate::process::{thread_cpu, thread_cpu_since};
 use crate::scenario::summary;
 use crate::server::{SqlServer, query};
 
 /// The columns of the table. Those from `CPU us` onwards are per transaction.
-pub(super) const HEADER: [&str; 11] = [
+pub(super) const HEADER: [&str; 12] = [
     "shards",
     "blocks",
     "tps",
     "capacity",
     "/ plain",
+    "/ ideal",
     "CPU us",
     "/ plain",
     "messages",
@@ -29,46 +31,61 @@ const COUNTERS: &str =
 pub(super) struct Sample {
     pub(super) transactions: u64,
     seconds: f64,
-    busiest_thread: Duration,
+    /// The CPU time of the busiest thread, or on machines of the busiest process.
+    busiest: Duration,
     all_threads: Duration,
     /// The growth of [`COUNTERS`]. It is empty if the server reports none.
     counters: Vec<f64>,
 }
 
 impl Sample {
-    pub(super) fn take(server: &dyn SqlServer, pgbench: &mut Command) -> Result<Self, BenchError> {
-        let (counters_before, cpu_before) = (counters(server)?, thread_cpu(server.process()));
-        let summary = summary(pgbench)?;
-        let cpu = thread_cpu_since(server.process(), &cpu_before);
-        if summary.failed > 0 || summary.transactions == 0 {
-            let output = format!("{} transactions committed and {} failed", summary.transactions, summary.failed);
-            return Err(BenchError::Program { program: "pgbench".to_owned(), output });
+    /// Runs the pgbench commands at the same time.
+    pub(super) fn take(deployment: &Deployment, commands: Vec<Command>) -> Result<Self, BenchError> {
+        let counters_before = counters(deployment)?;
+        let cpu_before: Vec<_> = deployment.servers.iter().map(|server| thread_cpu(server.process())).collect();
+        let summaries = std::thread::scope(|scope| {
+            let runs: Vec<_> = commands.into_iter().map(|mut run| scope.spawn(move || summary(&mut run))).collect();
+            runs.into_iter().map(|run| run.join().expect("pgbench's thread")).collect::<Result<Vec<_>, _>>()
+        })?;
+        let mut sample = Self::default();
+        for (server, before) in deployment.servers.iter().zip(&cpu_before) {
+            let threads = thread_cpu_since(server.process(), before);
+            let process: Duration = threads.iter().sum();
+            sample.all_threads += process;
+            sample.busiest = sample.busiest.max(match deployment.layout {
+                Layout::Cores => threads.into_iter().max().unwrap_or_default(),
+                Layout::Machines => process,
+            });
         }
-        Ok(Self {
-            transactions: summary.transactions,
-            seconds: summary.transactions as f64 / summary.tps,
-            busiest_thread: cpu.iter().copied().max().unwrap_or_default(),
-            all_threads: cpu.iter().sum(),
-            counters: counters(server)?.iter().zip(counters_before).map(|(after, before)| after - before).collect(),
-        })
+        for summary in summaries {
+            if summary.failed > 0 || summary.transactions == 0 {
+                let output = format!("{} transactions committed and {} failed", summary.transactions, summary.failed);
+                return Err(BenchError::Program { program: "pgbench".to_owned(), output });
+            }
+            sample.transactions += summary.transactions;
+            sample.seconds = sample.seconds.max(summary.transactions as f64 / summary.tps);
+        }
+        sample.counters = counters(deployment)?.iter().zip(counters_before).map(|(now, before)| now - before).collect();
+        Ok(sample)
     }
 
     /// Adds the transactions and times of another sample of the plain node, which has no shard counters.
     pub(super) fn add(&mut self, other: &Self) {
         self.transactions += other.transactions;
         self.seconds += other.seconds;
-        self.busiest_thread += other.busiest_thread;
+        self.busiest += other.busiest;
         self.all_threads += other.all_threads;
     }
 
     /// Returns a cell for each column of [`HEADER`].
-    pub(super) fn cells(&self, shards: &str, blocks: &str, plain: &Self) -> Vec<String> {
+    pub(super) fn cells(&self, shards: &str, blocks: &str, plain: &Self, ideal: &Self) -> Vec<String> {
         let mut cells = vec![
             shards.to_owned(),
             blocks.to_owned(),
             format!("{:.0}", self.transactions as f64 / self.seconds),
             format!("{:.0}", self.capacity()),
             format!("{:.2}", self.capacity() / plain.capacity()),
+            format!("{:.2}", self.capacity() / ideal.capacity()),
             format!("{:.0}", self.cpu_micros()),
             format!("{:.2}", self.cpu_micros() / plain.cpu_micros()),
         ];
@@ -78,7 +95,7 @@ impl Sample {
     }
 
     fn capacity(&self) -> f64 {
-        self.transactions as f64 / self.busiest_thread.as_secs_f64()
+        self.transactions as f64 / self.busiest.as_secs_f64()
     }
 
     fn cpu_micros(&self) -> f64 {
@@ -86,12 +103,12 @@ impl Sample {
     }
 }
 
-/// Returns the sums over all shards, or nothing if the server has no shards or lacks the view.
-fn counters(server: &dyn SqlServer) -> Result<Vec<f64>, BenchError> {
-    if query(server, "SELECT to_regclass('cairn_stat_shards') IS NULL")? == "t" {
+/// Returns the sums over all shards, or nothing for unsharded databases.
+fn counters(deployment: &Deployment) -> Result<Vec<f64>, BenchError> {
+    if deployment.tier.is_none() {
         return Ok(Vec::new());
     }
-    let row = query(server, COUNTERS)?;
+    let row = query(&deployment.servers[0], COUNTERS)?;
     let sums = row.split('|').take_while(|sum| !sum.is_empty());
     sums.map(|sum| sum.parse().map_err(|_| BenchError::parse("the shard counters", &row))).collect()
 }

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use super::Options;
+use super::deployment::{Deployment, wait_for};
 use super::sample::Sample;
-use crate::error::{BenchError, output};
-use crate::scenario::{HEALTHY_TIMEOUT, pgbench, write_script};
-use crate::server::{Cairn, Launch, psql, query};
+use crate::error::BenchError;
+use crate::scenario::{pgbench, write_script};
+use crate::server::{Cairn, query};
 
 /// It is rounded up so that each client has equally many customers on each shard.
 const CUSTOMERS: u32 = 4096;
@@ -21,6 +21,11 @@ const BLOCK: &str = "BEGIN;
 SELECT balance FROM account WHERE customer = :payer AND id = 1;
 SELECT rate FROM currency WHERE id = :currency;
 UPDATE account SET balance = balance - 1 WHERE customer = :payer AND id = 1;
+UPDATE account SET balance = balance + 1 WHERE customer = :payee AND id = 2;
+COMMIT;";
+const LEDGER_BLOCK: &str = "BEGIN;
+SELECT balance FROM account WHERE customer = :payer AND id = 1;
+INSERT INTO entry (customer, account, currency, amount) VALUES (:payer, 1, :currency, -1) RETURNING id;
 UPDATE account SET balance = balance + 1 WHERE customer = :payee AND id = 2;
 COMMIT;";
 
@@ -46,85 +51,90 @@ impl fmt::Display for Placement {
     }
 }
 
-/// A running server with the workload's tables.
+/// Running servers with the workload's tables.
 pub(super) struct Bank<'a> {
     options: &'a Options,
-    server: Cairn,
+    deployment: Deployment,
     directory: PathBuf,
-    shards: u32,
     /// The customer at position `n` is on shard `n % shards`.
     customers: Vec<u32>,
     committed: u64,
 }
 
 impl<'a> Bank<'a> {
-    /// Starts, loads and warms up a server. Without `shards`, it has one core and undistributed tables.
-    pub(super) fn start(
-        options: &'a Options,
-        cairn: &Path,
-        shards: Option<u32>,
-        directory: &Path,
-    ) -> Result<Self, BenchError> {
-        let (is_sharded, shards) = (shards.is_some(), shards.unwrap_or(1));
-        let (flags, by_customer, globally): (&[&str], _, _) = match is_sharded {
-            true => (&["--shard-per-core"], "DISTRIBUTED BY (customer) IN TIER cores", "DISTRIBUTED GLOBALLY"),
-            false => (&[], "", ""),
-        };
-        let launch = Launch::new(cairn, directory)?.args(&["--cores", &shards.to_string()]).args(flags);
-        let server = launch.settings(&["instance.pg.busy_poll=0"]).start()?;
-        let columns = "customer int, id int, balance bigint, PRIMARY KEY (customer, id)";
-        query(&server, &format!("CREATE TABLE account ({columns}) {by_customer}"))?;
-        query(&server, &format!("CREATE TABLE currency (id int PRIMARY KEY, rate int) {globally}"))?;
-        query(&server, "INSERT INTO currency SELECT n, n FROM generate_series(1, 100) n")?;
-        let count = CUSTOMERS.next_multiple_of(options.clients * shards);
-        let customers = match shards {
-            1 => (0..count).collect(),
-            _ => interleave_customers(&server, shards as usize, count as usize, directory)?,
-        };
-        let last = customers.iter().max().unwrap_or(&0);
-        let rows = format!("SELECT c, id, 0 FROM generate_series(0, {last}) c, generate_series(1, 2) id");
-        query(&server, &format!("INSERT INTO account {rows}"))?;
-        if is_sharded {
-            wait_for_global_table(&server)?;
+    /// Loads and warms up the servers.
+    pub(super) fn load(options: &'a Options, deployment: Deployment, directory: &Path) -> Result<Self, BenchError> {
+        let shards = deployment.shards;
+        let count = CUSTOMERS.next_multiple_of(options.clients.next_multiple_of(shards) * shards);
+        let mut customers: Vec<u32> = (0..count).collect();
+        for server in deployment.databases() {
+            query(server, &schema(deployment.tier, options.ledger))?;
+            if deployment.tier.is_some() {
+                customers = interleave_customers(server, shards as usize, count as usize)?;
+                // A join with the global table runs on the shards once they have their replicas.
+                wait_for(server, "EXPLAIN SELECT rate FROM account JOIN currency USING (id)", "On ")?;
+            }
+            let last = customers.iter().max().unwrap_or(&0);
+            let rows = format!("SELECT c, id, 0 FROM generate_series(0, {last}) c, generate_series(1, 2) id");
+            query(server, &format!("INSERT INTO account {rows}"))?;
         }
-        let mut bank = Self { options, server, directory: directory.to_owned(), shards, customers, committed: 0 };
+        if deployment.tier.is_some() && deployment.servers.len() > 1 {
+            // A client that an instance relays to the catalog leader gets a higher process id.
+            let is_own = |owner| wait_for(owner, "SELECT pg_backend_pid() < 2 ^ 30", "t");
+            deployment.owners().iter().try_for_each(is_own)?;
+        }
+        let mut bank = Self { options, deployment, directory: directory.to_owned(), customers, committed: 0 };
         bank.run(Placement::LOCAL, WARM_UP_SECONDS)?;
         Ok(bank)
     }
 
     /// Takes a sample and checks the balances.
     pub(super) fn run(&mut self, placement: Placement, seconds: u32) -> Result<Sample, BenchError> {
-        let mut command = pgbench(&self.server);
-        command.args(["-M", &self.options.protocol, "-c", &self.options.clients.to_string()]);
-        command.args(["-T", &seconds.to_string(), "--max-tries", "10", "-f"]);
-        let sample = Sample::take(&self.server, command.arg(write_script(&self.directory, &self.script(placement))?))?;
+        let (script, owners) = (write_script(&self.directory, &self.script(placement))?, self.deployment.owners());
+        let clients = (self.options.clients as usize).div_ceil(owners.len());
+        let length = self.options.transactions.map_or_else(|| format!("-T{seconds}"), |count| format!("-t{count}"));
+        let command = |(number, owner): (usize, &Cairn)| {
+            let mut command = pgbench(owner);
+            command.args(["-M", &self.options.protocol, "-c", &clients.to_string(), "-D", &format!("owner={number}")]);
+            command.args([length.as_str(), "--max-tries", "100", "-f"]).arg(&script);
+            command
+        };
+        let sample = Sample::take(&self.deployment, owners.iter().enumerate().map(command).collect())?;
         self.committed += sample.transactions;
-        let sums =
-            query(&self.server, "SELECT sum(balance) FROM account GROUP BY id ORDER BY id")?.replace('\n', " and ");
-        if sums != format!("-{0} and {0}", self.committed) {
-            let output = format!("debits and credits are {sums} after {} transfers", self.committed);
-            return Err(BenchError::Program { program: "the balance check".to_owned(), output });
+        for sum in ["-sum(balance) FROM account WHERE id = 1", "sum(balance) FROM account WHERE id = 2"] {
+            let mut total = 0;
+            for server in self.deployment.databases() {
+                let text = query(server, &format!("SELECT {sum}"))?;
+                total += text.parse::<u64>().map_err(|_| BenchError::parse("a sum of balances", &text))?;
+            }
+            if total != self.committed {
+                let output = format!("{sum} is {total} after {} transfers", self.committed);
+                return Err(BenchError::Program { program: "the balance check".to_owned(), output });
+            }
         }
         Ok(sample)
     }
 
     fn script(&self, placement: Placement) -> String {
-        let (shards, clients) = (self.shards, self.options.clients);
+        let (shards, owners) = (self.deployment.shards, self.deployment.owners().len());
+        let clients = self.options.clients.next_multiple_of(shards);
+        let block = if self.options.ledger { LEDGER_BLOCK } else { BLOCK };
         let (shard, crossing) = match placement {
-            Placement::Fixed { crossing_percent } => (format!(":client_id % {shards}"), crossing_percent),
+            Placement::Fixed { crossing_percent } => (format!(":client % {shards}"), crossing_percent),
             Placement::Random => (format!("random(0, {shards} - 1)"), 0),
         };
         let (groups, customer) = (self.customers.len() as u32 / (clients * shards), lookup(&self.customers, 0));
         format!(
-            "\\set shard {shard}\n\
-             \\set first (random(0, {groups} - 1) * {clients} + :client_id) * {shards}\n\
+            "\\set client :client_id * {owners} + :owner\n\
+             \\set shard {shard}\n\
+             \\set first (random(0, {groups} - 1) * {clients} + :client) * {shards}\n\
              \\set n :first + :shard\n\
              \\set payer {customer}\n\
              \\set distance CASE WHEN random(1, 100) <= {crossing} THEN random(1, {shards} - 1) ELSE 0 END\n\
              \\set n :first + (:shard + :distance) % {shards}\n\
              \\set payee {customer}\n\
              \\set currency random(1, 100)\n\
-             {BLOCK}"
+             {block}"
         )
     }
 }
@@ -139,33 +149,41 @@ fn lookup(values: &[u32], offset: usize) -> String {
     format!("CASE WHEN :n < {middle} THEN {} ELSE {} END", lookup(low, offset), lookup(high, middle))
 }
 
-/// Returns `count` customers, taken from each shard in turn. `EXPLAIN` reports the shard of a customer.
-fn interleave_customers(server: &Cairn, shards: usize, count: usize, directory: &Path) -> Result<Vec<u32>, BenchError> {
+/// Returns the statements that create the tables, in one transaction like a migration.
+fn schema(tier: Option<&str>, has_ledger: bool) -> String {
+    let sharded = tier.map(|tier| format!("DISTRIBUTED BY (customer) IN TIER {tier}")).unwrap_or_default();
+    let global = if tier.is_some() { "DISTRIBUTED GLOBALLY" } else { "" };
+    let accounts = format!(
+        "CREATE TABLE account (customer int, id int, balance bigint, PRIMARY KEY (customer, id)) {sharded};
+         CREATE TABLE currency (id int PRIMARY KEY, rate int) {global};
+         INSERT INTO currency SELECT n, n FROM generate_series(1, 100) n;"
+    );
+    if !has_ledger {
+        return accounts;
+    }
+    format!(
+        "{accounts}
+         CREATE TABLE entry (customer int, id bigserial, account int, currency int REFERENCES currency, amount int,
+             PRIMARY KEY (customer, id), FOREIGN KEY (customer, account) REFERENCES account) {sharded};
+         CREATE FUNCTION post() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+             UPDATE account SET balance = balance + NEW.amount WHERE customer = NEW.customer AND id = NEW.account;
+             RETURN NULL;
+         END $$;
+         CREATE TRIGGER post AFTER INSERT ON entry FOR EACH ROW EXECUTE FUNCTION post();"
+    )
+}
+
+/// Returns `count` customers, taken from each shard in turn. Replica sets are numbered in the order of their joining.
+fn interleave_customers(server: &Cairn, shards: usize, count: usize) -> Result<Vec<u32>, BenchError> {
     // The hash is uneven, so each shard needs spare candidates.
-    let explain = |customer| format!("EXPLAIN SELECT id FROM account WHERE customer = {customer};");
-    let statements: Vec<String> = (0..count + count / 8 + 64 * shards).map(explain).collect();
-    let plans = output(psql::command(server).arg("-f").arg(write_script(directory, &statements.join("\n"))?))?;
-    let owners = plans.lines().filter_map(|line| line.strip_prefix("On ")?.split(' ').next());
-    let mut by_shard = BTreeMap::<&str, Vec<u32>>::new();
-    for (owner, customer) in owners.zip(0..) {
-        by_shard.entry(owner).or_default().push(customer);
+    let last = count + count / 8 + 64 * shards;
+    let locate = format!("SELECT shard FROM generate_series(0, {last}) c, cairn_locate('account', c) ORDER BY c");
+    let owners = query(server, &locate)?;
+    let mut by_shard = BTreeMap::<(usize, &str), Vec<u32>>::new();
+    for (owner, customer) in owners.lines().zip(0..) {
+        by_shard.entry((owner.len(), owner)).or_default().push(customer);
     }
     let by_shard: Vec<_> = by_shard.into_values().collect();
     let customers: Option<_> = (0..count).map(|n| by_shard.get(n % shards)?.get(n / shards).copied()).collect();
-    customers.ok_or_else(|| BenchError::parse("enough customers on every shard", &plans))
-}
-
-/// Waits until the shards have their replicas of the global table, which is when a join with it runs on them.
-fn wait_for_global_table(server: &Cairn) -> Result<(), BenchError> {
-    let deadline = Instant::now() + HEALTHY_TIMEOUT;
-    loop {
-        let plan = query(server, "EXPLAIN SELECT rate FROM account JOIN currency USING (id)")?;
-        if plan.starts_with("On ") {
-            return Ok(());
-        }
-        if Instant::now() > deadline {
-            return Err(BenchError::parse("a join on the shards", &plan));
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    customers.ok_or_else(|| BenchError::parse("enough customers on every shard", &owners))
 }

@@ -15,16 +15,21 @@ Parameters = Sequence[Any] | Mapping[str, Any]
 
 
 def encode(parameters: Parameters) -> bytes:
-    """Returns the parameters as a JSON array or object."""
+    """Returns the parameters as a JSON array or object, followed by their types."""
     if isinstance(parameters, str | bytes) or not isinstance(parameters, Sequence | Mapping):
         raise ProgrammingError("parameters must be a sequence or a mapping", "22023")
     try:
         values: object
+        types: object
         if isinstance(parameters, Mapping):
             values = {name: _parameter(value) for name, value in parameters.items()}
+            types = named = {name: _type(value) for name, value in parameters.items()}
+            has_types = any(named.values())
         else:
             values = [_parameter(value) for value in parameters]
-        return _ENCODER.encode(values).encode()
+            types = listed = [_type(value) for value in parameters]
+            has_types = any(listed)
+        return (_ENCODER.encode(values) + (_ENCODER.encode(types) if has_types else "")).encode()
     except (TypeError, ValueError) as error:
         raise ProgrammingError(f"cannot send the parameters: {error}", "22023") from error
 
@@ -35,6 +40,32 @@ def _parameter(value: object) -> object:
     if isinstance(value, list | tuple):
         return [_parameter(element) for element in value]
     return value
+
+
+_TYPES: list[tuple[type | tuple[type, ...], str]] = [
+    (float, "float8"),
+    (decimal.Decimal, "numeric"),
+    ((bytes, bytearray, memoryview), "bytea"),
+    (datetime.date, "date"),
+    (datetime.timedelta, "interval"),
+    (uuid.UUID, "uuid"),
+]
+
+
+def _type(value: object) -> str | None:
+    """Returns the SQL type of a value or of a list's elements, unless its JSON shows the type."""
+    if value is None or isinstance(value, int | str):
+        return None
+    if isinstance(value, list | tuple):
+        names = {_type(element) for element in value if element is not None}
+        if "numeric" in names and all(isinstance(element, decimal.Decimal | int | float | None) for element in value):
+            return "numeric"
+        return names.pop() if len(names) == 1 else None
+    if isinstance(value, datetime.datetime):
+        return "timestamp" if value.utcoffset() is None else "timestamptz"
+    if isinstance(value, datetime.time):
+        return "time" if value.utcoffset() is None else "timetz"
+    return next((name for kind, name in _TYPES if isinstance(value, kind)), None)
 
 
 def _text(value: object) -> str:

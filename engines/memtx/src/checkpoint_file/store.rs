@@ -61,7 +61,7 @@ impl CheckpointStore {
         let names = disk.list(&dir).map_err(|error| EngineError::io(context("list"), error))?;
         for name in names.iter().filter(|name| name.ends_with(TEMPORARY_SUFFIX)) {
             // An incomplete checkpoint left by a crash.
-            disk.remove(&dir.join(name)).map_err(|error| EngineError::io(context("clean"), error))?;
+            remove(disk.as_ref(), &dir.join(name))?;
         }
         let newest = names.iter().filter_map(|name| index_of(name, SUFFIX)).max();
         if newest.is_some() {
@@ -216,7 +216,7 @@ impl CheckpointStore {
         for name in self.disk.list(&self.dir).map_err(error)? {
             let index = [SUFFIX, COVER_SUFFIX, HISTORY_SUFFIX].into_iter().find_map(|suffix| index_of(&name, suffix));
             if index.is_some_and(|index| index < self.image) {
-                self.disk.remove(&self.dir.join(name)).map_err(error)?;
+                remove(self.disk.as_ref(), &self.dir.join(name))?;
             }
         }
         Ok(())
@@ -225,6 +225,10 @@ impl CheckpointStore {
     fn path(&self, index: LogIndex, suffix: &str) -> PathBuf {
         self.dir.join(format!("{:020}{suffix}", index.0))
     }
+}
+
+fn remove(disk: &dyn Disk, path: &Path) -> Result<(), EngineError> {
+    disk.remove(path).map_err(|error| EngineError::io(format!("remove {}", path.display()), error))
 }
 
 /// Parses the log index from a file name with this suffix.

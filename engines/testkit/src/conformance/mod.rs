@@ -59,6 +59,7 @@ cases! {
     spaces::unknown_space_is_refused_whole false,
     spaces::create_use_and_drop_in_one_batch false,
     spaces::numbers_at_the_edges false,
+    spaces::spaces_are_listed false,
     spaces::settings_are_checked false,
     snapshots::bounds_of_every_kind false,
     snapshots::every_timestamp_of_one_key false,
@@ -101,7 +102,7 @@ pub fn run(name: &str, make: &dyn Fn() -> Box<dyn EngineFactory>) {
     }
 }
 
-/// Returns the seed from the environment, or else one fixed seed and a few random ones.
+/// Returns the seed from the environment, or else fixed seeds. Only `CAIRN_ROUNDS` draws random ones.
 fn seeds(case: &Case) -> Vec<u64> {
     let number = |name: &str| {
         let text = std::env::var(name).ok()?;
@@ -113,6 +114,6 @@ fn seeds(case: &Case) -> Vec<u64> {
     if !case.seeded {
         return vec![1];
     }
-    let more = number("CAIRN_ROUNDS").unwrap_or(3).saturating_sub(1);
-    std::iter::once(1).chain((0..more).map(|_| u64::from(rand::random::<u32>()))).collect()
+    let Some(rounds) = number("CAIRN_ROUNDS") else { return vec![1, 2, 3] };
+    std::iter::once(1).chain((1..rounds).map(|_| u64::from(rand::random::<u32>()))).collect()
 }

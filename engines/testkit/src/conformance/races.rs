@@ -78,9 +78,24 @@ impl Race {
         pins.iter().copied().min().unwrap_or(Timestamp::MAX).min(self.now())
     }
 
+    /// Waits until `condition` holds, or until another thread has ended the race.
+    fn wait_until(&self, condition: impl Fn() -> bool) {
+        while !condition() && !self.over.load(Ordering::Acquire) {
+            std::thread::yield_now();
+        }
+    }
+
+    fn readers_are_current(&self) -> bool {
+        self.pins.lock().expect("no thread panics with this lock").iter().all(|pin| *pin == self.now())
+    }
+
     /// Applies the history, with periodic garbage collection.
     fn write(&self, engine: &dyn Engine) -> Outcome {
         for (number, batch) in self.history.iter().enumerate().skip(1) {
+            // On a busy machine the writer could otherwise finish before any reader runs.
+            if number % 100 == 1 {
+                self.wait_until(|| self.readers_are_current());
+            }
             let mut stamp = batch.stamp;
             stamp.watermark = self.watermark();
             engine.apply(&batch.ops(), stamp)?;
@@ -102,6 +117,7 @@ impl Race {
             let readers: Vec<_> = (0..READERS)
                 .map(|reader| {
                     scope.spawn(move || -> Outcome {
+                        let _stop_others = StopOnDrop(&self.over);
                         let mut rng = StdRng::seed_from_u64(seed ^ reader << 32);
                         while !self.over.load(Ordering::Acquire) {
                             read(self, engine, reader, &mut rng)?;
@@ -121,7 +137,7 @@ impl Race {
     }
 }
 
-/// Stops the readers when dropped, even if the writer panics.
+/// Ends the race when dropped, even if its thread fails or panics.
 struct StopOnDrop<'a>(&'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
@@ -157,6 +173,7 @@ pub(super) fn readers_see_whole_snapshots(factory: &dyn EngineFactory, seed: u64
             for range in [KeyRange::ALL, range] {
                 check_range(race, engine, space, range, at)?;
             }
+            race.wait_until(|| race.now() > at);
         }
         Ok(())
     })
@@ -207,7 +224,7 @@ pub(super) fn newest_read_is_current(factory: &dyn EngineFactory, seed: u64) -> 
 
 /// An open cursor does not block the writer, garbage collection, a checkpoint or another reader.
 pub(super) fn cursor_does_not_block_the_writer(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const PATIENCE: Duration = Duration::from_secs(30);
     let engine = factory.open()?;
     let mut changes = vec![create(SPACE)];
     changes.extend((0..300).map(|n| put(&key(n), b"old")));

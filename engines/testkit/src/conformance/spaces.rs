@@ -106,3 +106,23 @@ pub(super) fn settings_are_checked(factory: &dyn EngineFactory, _seed: u64) -> O
     world.apply(&batch(1, [create(SPACE), put(&key(1), b"v"), delete(&key(2))]))?;
     world.check_all(time(1))
 }
+
+/// Backups and Raft snapshots copy the listed spaces, so the list has empty ones too, also after a restart.
+pub(super) fn spaces_are_listed(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
+    let [full, empty, dropped] = [1, 2, 3].map(|number| SpaceId::new(EngineCode(9), number));
+    let check = |world: &World<'_>| -> Outcome {
+        let listed = world.engine().spaces();
+        ensure!(listed.is_some(), "Engine::spaces is not implemented, so the engine's tables cannot be backed up");
+        let mut listed: Vec<SpaceId> = listed.into_iter().flatten().map(|(space, _)| space).collect();
+        listed.sort();
+        ensure!(listed == [full, empty], "the engine lists {listed:?} instead of {full:?} and {empty:?}");
+        Ok(())
+    };
+    let mut world = World::new(factory)?;
+    world.apply(&batch(1, [create(full), put_in(full, b"k", b"v"), create(empty), create(dropped)]))?;
+    world.apply(&batch(2, [drop_space(dropped)]))?;
+    check(&world)?;
+    world.checkpoint()?;
+    world.crash()?;
+    check(&world)
+}

@@ -284,6 +284,10 @@ impl Engine for Saboteur {
         Ok(Box::new(SpoiltCursor::new(self, inner, space, at)))
     }
 
+    fn spaces(&self) -> Option<Vec<(SpaceId, SpaceOptions)>> {
+        self.inner.spaces()
+    }
+
     fn persisted(&self) -> Persisted {
         if self.has(Fault::OverstatesPersisted) {
             return *self.applied.lock().expect("no panic under this lock");

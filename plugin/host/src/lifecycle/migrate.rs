@@ -13,6 +13,7 @@ use cairn_sql_plpgsql::spi;
 use cairn_sql_types::{Datum, SqlError};
 
 use super::Lifecycle;
+use crate::call_chains::Depth;
 use crate::error::{Result, about, error};
 use crate::migration::{Migration, substitute};
 use crate::package::sha256;
@@ -81,7 +82,7 @@ impl Lifecycle<'_> {
     async fn run_file(&self, id: &VersionId, script: &str, record: &str, params: &[Datum]) -> Result<()> {
         let mut backend = store::open_as_plugin(self.core, id)?;
         backend.cancel = self.admin.cancel.clone();
-        backend.plugin_state = Some(Rc::new(SessionState::for_service(id.clone(), 0)));
+        backend.plugin_state = Some(Rc::new(SessionState::for_service(id.clone(), Depth::default())));
         let work = async {
             spi::begin(&mut backend).await?;
             let superuser = RoleSwitch::restricted(&backend, OWNER);

@@ -1,6 +1,7 @@
 //! CREATE, ALTER and DROP PLUGIN. They run in internal sessions, and return once the reachable instances have followed.
 
 mod create;
+mod handlers;
 mod migrate;
 
 use std::rc::Rc;
@@ -142,6 +143,7 @@ impl Lifecycle<'_> {
                 self.notice(format!("service \"{service}\" will not run until it is added to a tier"))?;
             }
         }
+        Box::pin(self.check_handlers(&version)).await?;
         self.coordinator.candidate.replace(Some(version.id.clone()));
         let switch = async {
             let placement = self.settle(&version.id).await?;

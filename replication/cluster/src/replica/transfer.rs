@@ -70,6 +70,7 @@ impl Replica {
             self.cancels.end_all();
         }
         wait_until(deadline, || self.cancels.is_empty() && !self.is_changing_role()).await;
+        self.catalog_lease.release().await;
     }
 
     /// Stops serving, then asks followers to take over until one has, none is left, or the time is up.

@@ -10,6 +10,7 @@ import { type Draft, EditorPage } from "./editor/page";
 import { HealthBadge } from "./pages/health";
 import { Overview } from "./pages/overview";
 import { Plugins } from "./pages/plugins";
+import { Replication } from "./pages/replication";
 import { Sessions } from "./pages/sessions";
 import { Statements } from "./pages/statements";
 import { Tables } from "./pages/tables";
@@ -22,6 +23,7 @@ const PAGES = {
   sessions: "Sessions",
   statements: "Statements",
   tables: "Tables",
+  replication: "Replication",
   plugins: "Plugins",
   editor: "SQL editor",
 };
@@ -129,6 +131,7 @@ export function Shell({ onDatabase, onToggleTheme, onSignOut }: Props) {
         {page === "sessions" && <Sessions />}
         {page === "statements" && <Statements onEdit={openInEditor} />}
         {page === "tables" && <Tables key={login.database} onEdit={openInEditor} />}
+        {page === "replication" && <Replication key={login.database} />}
         {page === "plugins" && <Plugins key={login.database} />}
         {/* The editor stays mounted, so its text, result and running statement survive a visit to another page. */}
         <EditorPage key="editor" isVisible={page === "editor"} draft={draft} onCatalogChange={identity.refresh} />

@@ -175,3 +175,22 @@ test("the keyboard suffices, and the theme follows the system until it is chosen
   await shows(page, "Sign in");
   assert.equal(await theme(), "light");
 });
+
+test("subscriptions show their errors, and slots their lag", async (t) => {
+  const page = await signIn(t, server);
+  await visit(page, "Replication");
+  await shows(page, "This database has no subscriptions");
+  await server.query("SELECT pg_create_logical_replication_slot('waiting', 'test_decoding')");
+  await server.query("CREATE TABLE note (body text)");
+  await server.query("INSERT INTO note VALUES (repeat('x', 5000))");
+  await shows(rowOf(page, "Slots", "waiting"), "inactive");
+  await shows(rowOf(page, "Slots", "waiting"), /[1-9][0-9.]* KiB/);
+
+  // This port speaks HTTP, and the worker fails even before it connects.
+  const topic = `kafka://${new URL(page.url()).host}/notes`;
+  await server.query(`CREATE SUBSCRIPTION "<b>notes" CONNECTION '${topic}' WITH (into = 'missing', connect = false)`);
+  await shows(rowOf(page, "Subscriptions", "<b>notes"), "disabled");
+  await server.query(`ALTER SUBSCRIPTION "<b>notes" ENABLE`);
+  await rowOf(page, "Subscriptions", "<b>notes").getByRole("button").click();
+  await shows(page.getByRole("dialog"), "does not exist");
+});

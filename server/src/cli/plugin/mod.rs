@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use cairn_node::{BoxError, Registration};
 use cairn_plugin_host::{INSERT_PIECE, Package, SCHEMA};
+use cairn_plugin_wasm::WasmSandbox;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::target::{IfMissing, Login, Target};
@@ -116,7 +117,11 @@ impl Source {
         if !self.no_build && self.package.join("Cargo.toml").exists() {
             build::build(&self.package)?;
         }
-        Package::read(&self.package).map_err(|error| error.fields().message.clone().into())
+        let package = Package::read(&self.package).map_err(|error| error.fields().message.clone())?;
+        if let Some((path, bytes)) = package.component() {
+            WasmSandbox::validate(bytes).map_err(|error| format!("{path}: {}", error.message))?;
+        }
+        Ok(package)
     }
 }
 

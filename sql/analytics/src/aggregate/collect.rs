@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cairn_sql_types::{SqlError, SqlState, TypeId};
+use cairn_sql_types::{SqlError, SqlState, TypeId, guard};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryBuilder, StringViewBuilder};
 use datafusion::logical_expr::EmitTo;
 
@@ -49,6 +49,7 @@ impl Collected {
             let values = &mut self.slots[group];
             let before = values.bytes.capacity();
             let is_added = write(row, values)?;
+            guard::work(10);
             values.count += usize::from(is_added);
             self.bytes += values.bytes.capacity() - before;
             Ok(())

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use cairn_sql_types::compare::{HashKey, compare};
 use cairn_sql_types::kernel::{Aggregate, AggregateState};
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_types::{Datum, SqlError, TypeId, footprint, guard};
 use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, StructArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use datafusion::common::{Result, ScalarValue};
@@ -77,6 +77,11 @@ impl Call {
     /// Returns whether partial states can be merged.
     pub(crate) fn is_mergeable(&self) -> bool {
         mergeable_slots(self).is_some()
+    }
+
+    /// Returns whether the result is independent of the input order.
+    pub(crate) fn ignores_order(&self) -> bool {
+        matches!(self.name(), "min" | "max") || Call { distinct: false, ..self.clone() }.is_mergeable()
     }
 
     fn name(&self) -> &'static str {
@@ -188,7 +193,7 @@ impl Group {
 
     fn finish(&mut self, call: &Call) -> Result<Datum, SqlError> {
         match self {
-            Group::State(state) => state.finish(&call.run.eval()),
+            Group::State(state) => guard::run_repeatable(&*call.run.host, || state.finish(&call.run.eval())),
             Group::First(value) => Ok(value.clone().unwrap_or(Datum::Null)),
             Group::Count(count) => Ok(Datum::Int8(*count)),
             Group::Values(values) => {
@@ -243,12 +248,7 @@ pub(crate) fn size_of_datum(datum: &Datum) -> usize {
 
 /// Returns whether the aggregate's result is independent of the input order.
 pub(crate) fn ignores_order(function: &AggregateUDF) -> bool {
-    let Some(function) = function.inner().downcast_ref::<Udaf>() else { return false };
-    let is_extreme = match function.call.kernel {
-        Kernel::Library(aggregate) => matches!(aggregate.name, "min" | "max"),
-        _ => false,
-    };
-    is_extreme || mergeable_slots(&Call { distinct: false, ..Call::clone(&function.call) }).is_some()
+    function.inner().downcast_ref::<Udaf>().is_some_and(|function| function.call.ignores_order())
 }
 
 /// Returns whether several threads can compute partial results of this aggregate.
@@ -362,7 +362,11 @@ impl GroupsAccumulator for Groups {
             if self.call.stage == Stage::Last {
                 return typed.merge(values[0].as_struct().columns(), groups).map_err(wrap);
             }
-            return typed.update(&values[0], &Rows::new(&self.call, values, groups)).map_err(wrap);
+            return self
+                .call
+                .run
+                .guarded(|| typed.update(&values[0], &Rows::new(&self.call, values, groups)))
+                .map_err(wrap);
         }
         self.grow(total);
         self.call.run.note_row_wise(self.call.name());
@@ -370,12 +374,17 @@ impl GroupsAccumulator for Groups {
         let readers = values.iter().zip(&types).map(|(array, ty)| Reader::new(array, *ty).map_err(wrap));
         let readers = readers.collect::<Result<Vec<_>>>()?;
         let mut row = vec![Datum::Null; types.len()];
-        for (number, group) in groups.iter().enumerate() {
-            for (value, reader) in row.iter_mut().zip(&readers) {
-                *value = reader.get(number).map_err(wrap)?;
+        let update = || {
+            for (number, group) in groups.iter().enumerate() {
+                guard::work(footprint::of_all(&row));
+                for (value, reader) in row.iter_mut().zip(&readers) {
+                    *value = reader.get(number)?;
+                }
+                self.groups[*group].update(&self.call, &row)?;
             }
-            self.groups[*group].update(&self.call, &row).map_err(wrap)?;
-        }
+            Ok(())
+        };
+        self.call.run.guarded(update).map_err(wrap)?;
         self.rows += groups.len();
         if self.rows >= self.count_at {
             self.bytes = self.groups.iter().map(Group::bytes).sum();

@@ -2,7 +2,7 @@
 //! and then by the call's keys. A percentile reads one or two rows of its group; other aggregates consume them all.
 
 use cairn_base::key::KeyOrder;
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::{Datum, SqlError, guard};
 use datafusion::arrow::array::{ArrayRef, UInt32Array};
 use datafusion::arrow::compute::take;
 use datafusion::logical_expr::EmitTo;
@@ -121,7 +121,7 @@ impl Sorted<'_> {
             let rows = UInt32Array::from(rows.to_vec());
             let args = self.columns[..self.call.args.len()].iter().map(|column| arrow(take(column, &rows, None)));
             let args = args.collect::<Result<Vec<_>, _>>()?;
-            slots.update(&args[0], &Rows::new(self.call, &args, &groups))?;
+            self.call.run.guarded(|| slots.update(&args[0], &Rows::new(self.call, &args, &groups)))?;
         }
         slots.finish(EmitTo::All)
     }
@@ -135,7 +135,10 @@ impl Sorted<'_> {
             call.run.check_cancel()?;
             let rows;
             (rows, rest) = rest.split_at(rest.iter().take_while(|row| self.groups[**row as usize] == group).count());
-            out.push(&percentile(call, &readers, rows)?.map_or_else(|| consumed(call, &readers, rows), Ok)?)?;
+            out.push(
+                &percentile(call, &readers, rows)?
+                    .map_or_else(|| call.run.guarded(|| consumed(call, &readers, rows)), Ok)?,
+            )?;
         }
         Ok(out.finish())
     }
@@ -170,6 +173,7 @@ fn consumed(call: &Call, readers: &[Reader<'_>], rows: &[u32]) -> Result<Datum, 
         for (arg, reader) in args.iter_mut().zip(readers) {
             *arg = reader.get(*row as usize)?;
         }
+        guard::work(50);
         state.update(call, &args)?;
     }
     state.finish(call)

@@ -10,8 +10,8 @@
 //! ```
 //! The cache therefore has no visibility rules of its own. It learns of commits from [`cairn_txn::Feed`], up to the
 //! reader's snapshot, and treats the transaction's own writes like changed keys. It is never persisted and can be
-//! discarded at any time, which happens when it exceeds its memory limit, the feed ends, or the table's column types
-//! change.
+//! discarded at any time, which happens when it exceeds its memory limit, the feed ends, or the table's column
+//! definitions change.
 //!
 //! The first full scan requests the feed, and the second populates the cache. A scan rebuilds a part when it finds that
 //! a sixteenth of it has changed.
@@ -26,8 +26,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cairn_sql_catalog::schema::Table;
-use cairn_sql_types::TypeId;
+use cairn_sql_catalog::schema::{Column, Table};
+use cairn_sql_types::Type;
 use cairn_txn::{ChangeFeed, KeyRange, SnapshotView, SpaceId, Timestamp, Written};
 use rustc_hash::FxHashMap;
 
@@ -82,7 +82,7 @@ type Changed = BTreeMap<Vec<u8>, [Timestamp; 2]>;
 
 #[derive(Debug)]
 struct CachedTable {
-    types: Vec<TypeId>,
+    columns: Vec<ColumnDecoding>,
     parts: Vec<Arc<Part>>,
     used: u64,
 }
@@ -208,8 +208,8 @@ impl ColumnCache {
         state.consume_feed(at);
         state.uses += 1;
         let uses = state.uses;
-        let types = types(table);
-        if let Some(copy) = state.tables.get_mut(&table.space).filter(|copy| copy.types == types) {
+        let columns = decodings(table);
+        if let Some(copy) = state.tables.get_mut(&table.space).filter(|copy| copy.columns == columns) {
             copy.used = uses;
             return match copy.parts.iter().all(|part| part.read_at <= at) {
                 true => ScanMode::Read(copy.parts.clone()),
@@ -232,7 +232,7 @@ impl ColumnCache {
     pub(crate) fn sample(&self, table: &Table) -> Vec<Arc<Part>> {
         const PARTS: usize = 4;
         let state = self.state();
-        let Some(copy) = state.tables.get(&table.space).filter(|copy| copy.types == types(table)) else {
+        let Some(copy) = state.tables.get(&table.space).filter(|copy| copy.columns == decodings(table)) else {
             return Vec::new();
         };
         copy.parts.iter().step_by(copy.parts.len().div_ceil(PARTS)).cloned().collect()
@@ -247,7 +247,7 @@ impl ColumnCache {
         }
         let Some(changed) = state.loading.remove(&table.space) else { return };
         let used = state.uses;
-        state.tables.insert(table.space, CachedTable { types: types(table), parts, used });
+        state.tables.insert(table.space, CachedTable { columns: decodings(table), parts, used });
         for (key, [first, last]) in changed {
             state.note(table.space, &key, first);
             state.note(table.space, &key, last);
@@ -282,6 +282,20 @@ impl ColumnCache {
     }
 }
 
-fn types(table: &Table) -> Vec<TypeId> {
-    table.columns.iter().map(|column| column.ty.id).collect()
+/// Everything that determines a column's value, given the bytes of a stored row.
+#[derive(Debug, PartialEq)]
+struct ColumnDecoding {
+    ty: Type,
+    dropped: bool,
+    /// The value in rows that are older than the column. It is compared as text, because `1.0` equals `1.00`.
+    missing: Option<String>,
+}
+
+fn decodings(table: &Table) -> Vec<ColumnDecoding> {
+    let decoding = |column: &Column| ColumnDecoding {
+        ty: column.ty,
+        dropped: column.dropped,
+        missing: column.missing.as_ref().map(|value| format!("{value:?}")),
+    };
+    table.columns.iter().map(decoding).collect()
 }

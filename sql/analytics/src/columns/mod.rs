@@ -25,6 +25,7 @@ mod members;
 mod numbers;
 mod operation;
 mod repeats;
+mod retained;
 mod rows;
 mod step;
 #[cfg(test)]
@@ -36,7 +37,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::kernel::Body;
-use cairn_sql_types::{SqlError, TypeId};
+use cairn_sql_types::{SqlError, SqlState, TypeId, guard};
 use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::buffer::BooleanBuffer;
 
@@ -83,20 +84,28 @@ impl Program {
     /// Returns the error of the first row that has one. Evaluation by columns may have met a later row's before it.
     #[cold]
     fn first_error(&self, error: SqlError, batch: &Batch<'_>, live: Option<&BooleanBuffer>) -> SqlError {
+        if error.state() == SqlState::OUT_OF_MEMORY {
+            return error;
+        }
         self.repeatable.as_ref().and_then(|tree| ByRow::new(tree).eval(batch, live).err()).unwrap_or(error)
     }
 
     /// Evaluates the expression for all rows.
     pub(crate) fn values(&self, batch: &Batch<'_>) -> Result<ArrayRef, SqlError> {
-        self.step
-            .eval(batch, None)
-            .map_err(|error| self.first_error(error, batch, None))?
-            .into_array(self.ty, batch.rows)
+        let evaluate = || {
+            self.step
+                .eval(batch, None)
+                .map_err(|error| self.first_error(error, batch, None))?
+                .into_array(self.ty, batch.rows)
+        };
+        batch.run.guarded(|| retained::track(self, evaluate))
     }
 
     /// Returns the rows among `live` for which the condition is true.
     pub(crate) fn holds(&self, batch: &Batch<'_>, live: &BooleanBuffer) -> Result<BooleanBuffer, SqlError> {
-        let truth = self.step.truth(batch, Some(live)).map_err(|error| self.first_error(error, batch, Some(live)))?;
+        let truth = batch.run.guarded(|| {
+            self.step.truth(batch, Some(live)).map_err(|error| self.first_error(error, batch, Some(live)))
+        })?;
         Ok(live & &where_valid(truth.values(), &truth))
     }
 }
@@ -121,6 +130,9 @@ pub(crate) fn arrow<T>(result: Result<T, datafusion::arrow::error::ArrowError>) 
 
 /// Repeats a single value for this many rows.
 fn repeated(value: &ArrayRef, rows: usize) -> Result<ArrayRef, SqlError> {
+    if let Some(bytes) = value.as_any().downcast_ref::<datafusion::arrow::array::BinaryArray>() {
+        guard::reserve(bytes.value_data().len() * rows);
+    }
     let first = datafusion::arrow::array::UInt32Array::from_value(0, rows);
     let taken = arrow(datafusion::arrow::compute::take(value, &first, None))?;
     debug_assert_eq!(taken.len(), rows);

@@ -2,7 +2,7 @@
 
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::kernel::{Body, Function};
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_types::{Datum, SqlError, TypeId, guard};
 use datafusion::arrow::buffer::BooleanBuffer;
 
 use super::column::Column;
@@ -107,6 +107,7 @@ pub(super) fn each_row(
     batch.run.note_row_wise(name);
     let mut out = Writer::new(ty, batch.rows);
     for row in 0..batch.rows {
+        guard::work(50);
         // A single row can be expensive, and nested-loop joins have no other cancellation check.
         batch.run.check_cancel()?;
         match live.is_none_or(|live| live.value(row)) {

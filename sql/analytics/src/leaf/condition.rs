@@ -9,7 +9,7 @@ use datafusion::logical_expr::Expr;
 
 use crate::columns::Program;
 use crate::eval::{INPUT, RowExpr};
-use crate::function::Eval;
+use crate::push_down::tree_of;
 
 /// A condition whose inputs are columns of the leaf.
 #[derive(Clone, Debug)]
@@ -20,20 +20,34 @@ pub(crate) struct Condition {
     compiled: Arc<OnceLock<RowExpr>>,
 }
 
-/// If `expr` is an [`Eval`] call on plain columns, returns the function and the column names.
-fn open(expr: &Expr) -> Option<(&Eval, Vec<&str>)> {
-    let Expr::ScalarFunction(call) = expr else { return None };
-    let eval = call.func.inner().downcast_ref::<Eval>()?;
-    let names = call.args.iter().map(|arg| match arg {
-        Expr::Column(column) => Some(column.name.as_str()),
-        _ => None,
-    });
-    Some((eval, names.collect::<Option<_>>()?))
+/// Returns whether a scan can evaluate this filter: an `eval` call whose arguments are columns or such calls. Calls
+/// nest where a filter reads a computed column of a subquery.
+pub(crate) fn is_supported(expr: &Expr) -> bool {
+    let (Expr::ScalarFunction(call), Some(tree)) = (expr, tree_of(expr)) else { return false };
+    let is_read_once = |at: usize| tree.columns().iter().filter(|(_, input, _)| *input == at).count() == 1;
+    call.args
+        .iter()
+        .enumerate()
+        .all(|(at, arg)| matches!(arg, Expr::Column(_)) || is_read_once(at) && is_supported(arg))
 }
 
-/// Returns whether a scan can evaluate this filter.
-pub(crate) fn is_supported(expr: &Expr) -> bool {
-    open(expr).is_some()
+/// Converts a supported filter to one expression over the leaf's columns, which have these names.
+fn over_leaf(expr: &Expr, columns: &[String]) -> Result<Tree, SqlError> {
+    match (expr, tree_of(expr)) {
+        (Expr::ScalarFunction(call), Some(tree)) => with_arguments(tree.clone(), &call.args, columns),
+        _ => Err(SqlError::internal("unsupported filter was pushed down to a scan")),
+    }
+}
+
+fn with_arguments(tree: Tree, args: &[Expr], columns: &[String]) -> Result<Tree, SqlError> {
+    let Tree::Column(_, input, ty) = tree else {
+        return tree.map_children(&mut |child| with_arguments(child, args, columns));
+    };
+    let Expr::Column(column) = &args[input] else {
+        return Ok(Tree::Relabel(Box::new(over_leaf(&args[input], columns)?), ty));
+    };
+    let place = columns.iter().position(|name| *name == column.name);
+    Ok(Tree::Column(INPUT, place.ok_or_else(|| SqlError::internal("scan filter refers to another relation"))?, ty))
 }
 
 impl Condition {
@@ -50,12 +64,7 @@ impl Condition {
 
     /// Converts a pushed-down filter, given the names of the leaf's columns.
     pub(crate) fn new(expr: &Expr, columns: &[String]) -> Result<Self, SqlError> {
-        let (eval, names) =
-            open(expr).ok_or_else(|| SqlError::internal("unsupported filter was pushed down to a scan"))?;
-        let place = |name: &str| columns.iter().position(|column| column == name);
-        let places: Option<Vec<usize>> = names.into_iter().map(place).collect();
-        let places = places.ok_or_else(|| SqlError::internal("scan filter refers to another relation"))?;
-        Ok(Self::over(move_inputs((*eval.tree).clone(), &|input| places[input])?))
+        over_leaf(expr, columns).map(Self::over)
     }
 
     /// Returns the columns that the condition reads.

@@ -100,6 +100,9 @@ fn merit(access: &Access) -> (bool, usize, bool) {
 fn collect(tree: &Tree, table: &Table, run: &Run, terms: &mut FxHashMap<usize, Terms>) {
     match tree {
         Tree::And(args) => args.iter().for_each(|arg| collect(arg, table, run, terms)),
+        _ if let Some(bounds) = tree.columns().first().and_then(|(rel, ..)| tree.datetime_bounds(*rel)) => {
+            collect(&bounds, table, run, terms);
+        }
         Tree::Call { function, args, .. } => {
             let (Some(comparison), [left, right]) = (Comparison::of(function), args.as_slice()) else { return };
             match (column(left), column(right)) {

@@ -91,7 +91,8 @@ impl Leaf {
     /// Converts the pushed-down filters and chooses an access path.
     pub(crate) fn plan(&self, filters: &[Expr]) -> Result<(Vec<Condition>, Option<Access>)> {
         let conditions = filters.iter().map(|filter| Condition::new(filter, &self.names).map_err(wrap));
-        let conditions = conditions.collect::<Result<Vec<_>>>()?;
+        let mut conditions = conditions.collect::<Result<Vec<_>>>()?;
+        conditions.sort_by_cached_key(|condition| condition.tree.condition_cost());
         let access = match &self.source {
             Source::Table(table) => Some(key::choose(table, &conditions, &self.run).map_err(wrap)?),
             _ => None,

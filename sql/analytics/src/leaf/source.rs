@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use cairn_base::Timestamp;
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::functions::size::with_row_counts;
 use cairn_sql_catalog::schema::{Sequence, SystemRows, Table};
 use cairn_sql_catalog::system::visible_rows;
 use cairn_sql_parser::files::FileRelation;
@@ -371,10 +372,16 @@ impl Scan {
                     }
                     SystemRows::Session => self.run.host.session_rows(relation.name),
                 };
-                Ok(match about {
+                let rows = match about {
                     Some(relations) => Arc::new(rows(&self.run.catalog.only(relations))),
                     None => self.run.computed.rows(relation.oid, || rows(&self.run.catalog)),
-                })
+                };
+                let reads = |column: usize| {
+                    let tests = |condition: &Condition| condition.tree.columns().iter().any(|(_, at, _)| *at == column);
+                    self.wanted.columns.contains(&column) || self.wanted.conditions.iter().any(tests)
+                };
+                let counted = with_row_counts((*relation, rows.as_slice()), &reads, &self.run.catalog, &self.run.facts);
+                Ok(counted.map_or(rows, Arc::new))
             }
             Source::Sequence(sequence) => Ok(Arc::new(self.run.host.session_rows(&sequence.rows_name()))),
             Source::Values(rows) => {

@@ -167,6 +167,7 @@ impl Lowerer {
         let mut all = Vec::with_capacity(conditions.len());
         for condition in conditions {
             plan.volatile |= is_volatile(condition);
+            plan.base = None;
             if expr_names(condition).is_empty() && !is_volatile(condition) && self.run.view.is_some() {
                 self.gate(plan, condition)?;
             } else {

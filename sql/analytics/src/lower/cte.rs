@@ -33,6 +33,8 @@ pub(super) struct Item {
     domain: Option<Domain>,
     /// The materialization, once it has been planned.
     materialized: Option<MaterializedItem>,
+    /// [`super::Lowered::is_ordered`], once it has been planned.
+    is_ordered: bool,
 }
 
 #[derive(Clone)]
@@ -65,7 +67,12 @@ struct Rows {
 impl Lowerer {
     /// Brings CTEs into scope. The caller truncates `ctes` afterwards.
     pub(super) fn push_ctes(&mut self, items: &[Cte], domain: Option<&Domain>) {
-        let item = |cte: &Cte| Item { cte: Arc::new(cte.clone()), domain: domain.cloned(), materialized: None };
+        let item = |cte: &Cte| Item {
+            cte: Arc::new(cte.clone()),
+            domain: domain.cloned(),
+            materialized: None,
+            is_ordered: false,
+        };
         self.ctes.extend(items.iter().map(item));
     }
 
@@ -78,7 +85,15 @@ impl Lowerer {
     /// Plans a reference to an uncorrelated CTE.
     pub(super) fn cte(&mut self, rel: RelId, id: CteId) -> Result<Plan, SqlError> {
         let rows = self.item_rows(id)?;
-        Ok(relation(rows.plan, rel, &rows.columns, rows.volatile))
+        self.cte_relation(&rows, rel, id)
+    }
+
+    fn cte_relation(&mut self, rows: &Rows, rel: RelId, id: CteId) -> Result<Plan, SqlError> {
+        let mut plan = relation(rows.plan.clone(), rel, &rows.columns, rows.volatile);
+        if self.ctes.iter().any(|item| item.cte.id == id && item.is_ordered) {
+            self.record_positions(&mut plan, Name::Position(rel))?;
+        }
+        Ok(plan)
     }
 
     /// Joins a correlated CTE to `plan` on its outer columns.
@@ -91,7 +106,7 @@ impl Lowerer {
         on: &[cairn_sql_binder::tree::Expr],
     ) -> Result<Plan, SqlError> {
         let rows = self.item_rows(id)?;
-        let right = relation(rows.plan, rel, &rows.columns, rows.volatile);
+        let right = self.cte_relation(&rows, rel, id)?;
         let outer = rows.outer.iter().map(|(rel, column)| Ok(plan.slot(&Name::Column(*rel, *column))?.column.clone()));
         let keys =
             (outer.collect::<Result<_, SqlError>>()?, rows.domain.iter().map(|slot| slot.column.clone()).collect());
@@ -121,10 +136,15 @@ impl Lowerer {
             (None, false) => return Err(SqlError::internal("outer columns of WITH query are not in scope")),
         };
         let rows = match cte.recursive {
-            true => self.recursion(&cte, domain.as_ref())?,
+            true => {
+                // An uncorrelated recursion may be endless under LIMIT, so nothing may sort it.
+                self.ctes[place].is_ordered = domain.is_some();
+                self.recursion(&cte, domain.as_ref())?
+            }
             false => {
                 let lowered = self.query(&cte.query, domain.as_ref())?;
                 let mut lowered = self.sorted(lowered)?;
+                self.ctes[place].is_ordered = lowered.is_ordered;
                 lowered.columns.truncate(cte.query.columns.len());
                 Rows {
                     plan: lowered.plan,

@@ -294,8 +294,7 @@ impl Lowerer {
     /// Plans an uncorrelated subquery in FROM.
     fn derived(&mut self, rel: RelId, subquery: &Subquery) -> Result<Plan, SqlError> {
         let lowered = self.query(&subquery.query, None)?;
-        let lowered = self.sorted(lowered)?;
-        Ok(relation(lowered.plan, rel, &lowered.columns[..subquery.query.columns.len()], lowered.volatile))
+        self.ordered_relation(lowered, rel, subquery.query.columns.len())
     }
 
     /// Projects these columns under fresh names.
@@ -316,11 +315,14 @@ impl Lowerer {
     ) -> Result<Plan, SqlError> {
         let domain = self.domain(&mut plan, subquery, None)?;
         let lowered = self.query(&subquery.query, Some(&domain))?;
-        let right = relation(lowered.plan, rel, &lowered.columns[..subquery.query.columns.len()], lowered.volatile);
         let keys = (
             domain.columns.iter().map(|(_, slot)| slot.column.clone()).collect(),
             lowered.domain.iter().map(|slot| slot.column.clone()).collect(),
         );
+        if lowered.is_ordered {
+            self.record_positions(&mut plan, Name::OuterPosition(rel))?;
+        }
+        let right = self.ordered_relation(lowered, rel, subquery.query.columns.len())?;
         let mut both = plan.clone();
         both.scope.extend(right.scope.iter().map(|(name, slot)| (name.clone(), slot.clone())));
         let on = on.iter().map(|condition| both.condition(condition, &self.run)).collect::<Result<Vec<_>, _>>()?;

@@ -13,7 +13,7 @@ use datafusion::logical_expr::{Expr, lit};
 use rustc_hash::FxHashSet;
 
 use super::build::{aggregate, append_all, join_plans, needs_materializing, project};
-use super::scope::{Name, Plan, Slot, is_volatile, literal};
+use super::scope::{Name, Plan, Slot, literal};
 use super::{Domain, Lowerer};
 use crate::aggregate::{Call, Kernel, Stage};
 use crate::value::is_canonical;
@@ -51,26 +51,15 @@ fn has_fixed_scale(tree: &Tree) -> bool {
     has_scale && ty.id == TypeId::NUMERIC && matches!(function.body, Body::Scalar(_))
 }
 
-/// Guards an argument with the aggregate's FILTER, so that `sum(a / b) FILTER (WHERE b <> 0)` does not divide by zero.
-fn only_where(condition: Option<&Tree>, arg: Tree) -> Tree {
-    match condition {
-        Some(condition) if !matches!(arg, Tree::Const(..) | Tree::Column { .. }) && !is_volatile(condition) => {
-            let ty = arg.ty();
-            let nothing = Tree::Const(Datum::Null, ty);
-            Tree::Case { branches: vec![(condition.clone(), arg)], otherwise: Box::new(nothing), ty }
-        }
-        _ => arg,
-    }
-}
-
 impl Lowerer {
     /// Adds the grouping stage. Afterwards only group keys, aggregates and the domain's columns are in scope. `ids`
-    /// lists the calls of GROUPING().
+    /// lists the calls of GROUPING(), and `positions` give the order of the input.
     pub(super) fn group(
         &mut self,
         mut plan: Plan,
         grouping: &Grouping,
         ids: &[Vec<usize>],
+        positions: &[Slot],
         domain: Option<&Domain>,
     ) -> Result<Plan, SqlError> {
         let mut trees = Vec::with_capacity(grouping.keys.len());
@@ -88,6 +77,14 @@ impl Lowerer {
         }
         let calls = grouping.aggregates.iter().map(|call| self.prepare(&mut plan, call));
         let mut calls = calls.collect::<Result<Vec<_>, _>>()?;
+        let order = self.restoring_order(&mut plan, positions)?;
+        for call in calls.iter_mut().filter(|call| call.order.is_empty() && !call.call.distinct) {
+            if !order.is_empty() && !call.call.ignores_order() {
+                call.call.order =
+                    order.iter().map(|(slot, descending, first)| (slot.ty.id, *descending, *first)).collect();
+                call.order = order.iter().map(|(slot, ..)| slot.clone()).collect();
+            }
+        }
         let mut outer = Vec::new();
         for ((rel, column), _) in domain.iter().flat_map(|domain| &domain.columns) {
             let name = Name::Column(*rel, *column);
@@ -160,13 +157,18 @@ impl Lowerer {
     }
 
     fn prepare(&mut self, plan: &mut Plan, call: &AggregateCall) -> Result<Prepared, SqlError> {
-        let condition = call.filter.as_ref().map(|filter| self.without_subqueries(plan, filter.clone())).transpose()?;
-        let mut column = |this: &mut Self, expr: &Tree| {
-            let expr = this.without_subqueries(plan, expr.clone())?;
-            this.column_of(plan, &only_where(condition.as_ref(), expr))
-        };
-        let args = call.args.iter().map(|arg| column(self, arg)).collect::<Result<Vec<_>, _>>()?;
-        let order = call.order_by.iter().map(|sort| column(self, &sort.expr)).collect::<Result<Vec<_>, _>>()?;
+        let condition = call.filter.as_ref().map(|filter| self.filter_clause(plan, filter)).transpose()?;
+        let args = call.args.iter().map(|arg| self.filtered_argument(plan, condition.as_ref(), arg));
+        let args = args.collect::<Result<Vec<_>, _>>()?;
+        let rel = self.fresh_rel();
+        let mut order = Vec::with_capacity(call.order_by.len());
+        for sort in &call.order_by {
+            let shared = call.key_over_arguments(&sort.expr, &|at| Tree::Column(rel, at, call.args[at].ty()));
+            if shared.is_some() {
+                plan.scope.extend(args.iter().enumerate().map(|(at, slot)| (Name::Column(rel, at), slot.clone())));
+            }
+            order.push(self.filtered_argument(plan, condition.as_ref(), shared.as_ref().unwrap_or(&sort.expr))?);
+        }
         let filter = condition.as_ref().map(|filter| self.column_of(plan, filter)).transpose()?;
         let specs = call.order_by.iter().map(|sort| (sort.expr.ty().id, sort.descending, sort.nulls_first));
         let types: Vec<TypeId> = args.iter().map(|slot| slot.ty.id).collect();

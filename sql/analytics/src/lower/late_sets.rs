@@ -103,6 +103,7 @@ impl Lowerer {
             columns,
             domain,
             order: Vec::new(),
+            is_ordered: true,
             single: false,
             volatile: plan.volatile,
         })

@@ -15,6 +15,7 @@ use super::query::{NUMBER, bare};
 use super::scope::{Slot, is_volatile};
 use super::{Domain, Lowered, Lowerer};
 use crate::error;
+use crate::push_down::security_barrier;
 
 /// The value of LIMIT ALL.
 const ALL: i64 = i64::MAX;
@@ -29,7 +30,7 @@ impl Lowerer {
     ) -> Result<Lowered, SqlError> {
         // A limit that removes no rows disappears from the plan, so it cannot serve as a barrier.
         if query.is_security_barrier() {
-            lowered.plan = filter(lowered.plan, crate::push_down::security_barrier(query, &self.run)?)?;
+            lowered.plan = filter(lowered.plan, security_barrier(query.admits_leakproof_conditions(), &self.run)?)?;
         }
         self.within_counts(query, lowered, domain)
     }
@@ -48,6 +49,10 @@ impl Lowerer {
         }
         let (offset, limit) = (self.known_count(&query.offset, false)?, self.known_count(&query.limit, true)?);
         if (offset, limit) == (0, ALL) {
+            // Queries use OFFSET 0 to keep a condition that can fail away from the rows that a subquery removes.
+            if query.offset.is_some() && !query.is_security_barrier() {
+                lowered.plan = filter(lowered.plan, security_barrier(true, &self.run)?)?;
+            }
             return Ok(lowered);
         }
         lowered.single = false;
@@ -58,6 +63,9 @@ impl Lowerer {
         } else if has_tuples || query.with_ties {
             let condition = self.within(query, &mut lowered, lit(offset), lit(limit))?;
             lowered.plan = filter(lowered.plan, condition)?;
+            if limit == 1 && !query.with_ties {
+                (lowered.order, lowered.is_ordered) = (Vec::new(), false);
+            }
         } else {
             let order = lowered.order.clone();
             lowered = self.sorted(lowered)?;
@@ -90,7 +98,12 @@ impl Lowerer {
         let tuple = |side: &Lowered| side.domain.iter().map(|slot| slot.column.clone()).collect();
         let keys = (tuple(&counts), tuple(&lowered));
         let joined = join_plans(counts.plan, lowered.plan, JoinType::Inner, keys, Some(condition), true)?;
-        let slots: Vec<Slot> = lowered.columns.iter().chain(&lowered.domain).cloned().collect();
+        let mut slots: Vec<Slot> = lowered.columns.iter().chain(&lowered.domain).cloned().collect();
+        for (key, ..) in &lowered.order {
+            if slots.iter().all(|slot| slot.column != key.column) {
+                slots.push(key.clone());
+            }
+        }
         let volatile = lowered.volatile || counts.volatile;
         Ok(Lowered { plan: select(joined, &slots)?, single: false, volatile, ..lowered })
     }

@@ -6,13 +6,14 @@
 //!  select.rs         WHERE with subqueries, targets, DISTINCT
 //!  from.rs           scans, outer joins, LATERAL
 //!  order.rs          the order of inner joins
+//!  input_order.rs    the row order that a SELECT inherits from FROM
 //!  one_of.rs         hash joins on array elements
 //!  group.rs          GROUP BY, grouping sets, aggregates
 //!  late_sets.rs      set-returning functions that are expanded after sorting
 //!  subquery.rs       subqueries in expressions
 //!  quantified.rs     ANY and ALL over subqueries
 //!  per_row.rs        subqueries with volatile functions
-//!  lazy_branches.rs  subqueries in CASE and COALESCE
+//!  lazy_branches.rs  subqueries in CASE, COALESCE, AND and OR; FILTER
 //!  outer.rs          reduction and reordering of outer joins
 //!  outer_on.rs       subqueries in the ON clause of outer joins
 //!  cte.rs            common table expressions
@@ -35,6 +36,7 @@ mod condition;
 mod cte;
 mod from;
 mod group;
+mod input_order;
 mod join_keys;
 mod late_sets;
 mod lazy_branches;
@@ -86,6 +88,8 @@ struct Lowered {
     domain: Vec<Slot>,
     /// The requested order, not yet applied: (key, descending, nulls first).
     order: Vec<(Slot, bool, bool)>,
+    /// Whether the rows of each domain tuple have a defined order: `order` if there is one, or else that of the plan.
+    is_ordered: bool,
     /// Whether there is exactly one row per domain tuple.
     single: bool,
     volatile: bool,
@@ -102,6 +106,7 @@ pub(crate) struct Lowerer {
     row_numbers: Vec<RelId>,
     /// The conditions under which the current subquery's value is needed; see [`lazy_branches`].
     taken: Vec<Tree>,
+    shared: Vec<subquery::SharedValue>,
     tables: MemoryMode,
 }
 
@@ -115,6 +120,7 @@ pub(crate) fn lower(query: &Query, run: &Arc<Run>, tables: MemoryMode) -> Result
         working: Vec::new(),
         row_numbers: Vec::new(),
         taken: Vec::new(),
+        shared: Vec::new(),
         tables,
     };
     let lowered = lowerer.query(query, None)?;

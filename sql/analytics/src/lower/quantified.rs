@@ -107,7 +107,7 @@ impl Lowerer {
                     None => vec![self.join(tuples, rows.plan, JoinType::Inner, &[])?],
                 };
                 let plan = together(pairs.into_iter().map(|pairs| pairs.plan), &[&slots[..], &columns].concat())?;
-                Lowered { plan, columns, domain: slots, order: Vec::new(), single: false, volatile }
+                Lowered { plan, columns, domain: slots, order: Vec::new(), is_ordered: false, single: false, volatile }
             }
             None => self.query(&subquery.query, Some(&domain))?,
         };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Body, Distinct, Expr as Tree, Query, SetKind};
-use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
+use cairn_sql_types::{SqlError, SqlState, Type, TypeId, guard};
 use datafusion::common::JoinType;
 use datafusion::logical_expr::lit;
 
@@ -19,6 +19,8 @@ const DEPTH_MAX: u32 = 1 << 20;
 impl Lowerer {
     /// Plans a query. The sort order is returned instead of applied, unless LIMIT needs it.
     pub(super) fn query(&mut self, query: &Query, domain: Option<&Domain>) -> Result<Lowered, SqlError> {
+        guard::check_stack()?;
+        guard::poll(10_000)?;
         if self.next_column > DEPTH_MAX {
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "query is too complex"));
         }
@@ -53,9 +55,14 @@ impl Lowerer {
                 .ok_or_else(|| SqlError::internal("ORDER BY refers to a missing column"))
         };
         let order = query.order_by.iter().map(|key| Ok((slot(key.target)?, key.descending, key.nulls_first)));
-        let order = order.collect::<Result<Vec<_>, SqlError>>()?;
+        let mut order = order.collect::<Result<Vec<_>, SqlError>>()?;
         for (slot, ..) in &order {
             super::build::key(slot.expr(), slot.ty.id)?;
+        }
+        lowered.is_ordered |= !order.is_empty();
+        // The inherited order breaks ties, except where the ties themselves matter.
+        if !query.with_ties {
+            order.append(&mut lowered.order);
         }
         if let Body::Select(body) = &query.body
             && let Distinct::On(targets) = &body.distinct
@@ -94,7 +101,7 @@ impl Lowerer {
         let slots = (0..types.len()).map(|column| leaf.slot(&Name::Column(rel, column)).cloned());
         let columns = slots.collect::<Result<Vec<_>, _>>()?;
         let (plan, columns) = self.renamed(leaf.plan, &columns)?;
-        Ok(Lowered { plan, columns, domain: Vec::new(), order: Vec::new(), single, volatile })
+        Ok(Lowered { plan, columns, domain: Vec::new(), order: Vec::new(), is_ordered: !single, single, volatile })
     }
 
     /// Plans VALUES with column references or subqueries, as a UNION ALL of one SELECT per row.
@@ -133,7 +140,10 @@ impl Lowerer {
             let mut terms = Vec::new();
             union_terms(left, all, &mut terms);
             union_terms(right, all, &mut terms);
-            let terms = terms.into_iter().map(|term| Ok(visible(self.query(term, domain)?, width)));
+            let terms = terms.into_iter().map(|term| {
+                let term = self.query(term, domain)?;
+                Ok(visible(if all { self.sorted(term)? } else { term }, width))
+            });
             let terms = terms.collect::<Result<Vec<_>, SqlError>>()?;
             let rows = self.union_all(terms)?;
             return if all { Ok(rows) } else { self.distinct_rows(rows) };
@@ -147,6 +157,7 @@ impl Lowerer {
 
     /// Concatenates the rows of all terms.
     fn union_all(&mut self, terms: Vec<Lowered>) -> Result<Lowered, SqlError> {
+        let is_ordered = terms.iter().any(|term| term.is_ordered) || terms.iter().all(|term| term.single);
         let mut terms = terms.into_iter();
         let first = terms.next().ok_or_else(|| SqlError::internal("UNION has no inputs"))?;
         if terms.len() == 0 {
@@ -163,7 +174,7 @@ impl Lowerer {
         }
         let mut columns: Vec<Slot> = fresh.into_iter().map(|slot| Slot { nullable: true, ..slot }).collect();
         let domain = columns.split_off(first.columns.len());
-        Ok(Lowered { plan: append_all(plans), columns, domain, order: Vec::new(), single: false, volatile })
+        Ok(Lowered { plan: append_all(plans), columns, domain, order: Vec::new(), is_ordered, single: false, volatile })
     }
 
     /// Removes duplicate rows.
@@ -171,7 +182,7 @@ impl Lowerer {
         let mut plan = bare(&lowered);
         let mut columns = self.distinct(&mut plan, &lowered.columns, &lowered.domain)?;
         let domain = columns.split_off(lowered.columns.len());
-        Ok(Lowered { plan: plan.plan, columns, domain, ..lowered })
+        Ok(Lowered { plan: plan.plan, columns, domain, order: Vec::new(), is_ordered: false, ..lowered })
     }
 
     /// Plans INTERSECT as a semi-join and EXCEPT as an anti-join. With ALL, duplicates are numbered, and the `n`th on
@@ -181,7 +192,13 @@ impl Lowerer {
         let (mut left_plan, left_keys) = self.matching_keys(&left, all)?;
         let (right_plan, right_keys) = self.matching_keys(&right, all)?;
         left_plan.plan = join_plans(left_plan.plan, right_plan.plan, kind, (left_keys, right_keys), None, true)?;
-        Ok(Lowered { plan: left_plan.plan, single: false, volatile: left.volatile || right.volatile, ..left })
+        Ok(Lowered {
+            plan: left_plan.plan,
+            is_ordered: false,
+            single: false,
+            volatile: left.volatile || right.volatile,
+            ..left
+        })
     }
 
     fn matching_keys(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Expr as Tree, ROW_ID_COLUMN, RelId};
 use cairn_sql_types::kernel::Volatility;
-use cairn_sql_types::{Datum, SqlError, Type, TypeId};
+use cairn_sql_types::{Datum, SqlError, Type, TypeId, footprint};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use rustc_hash::FxHashMap;
@@ -23,6 +23,10 @@ pub(super) enum Name {
     Aggregate(usize),
     GroupingId(Vec<usize>),
     Window(usize),
+    /// The position of a row in an ordered FROM item; see [`super::input_order`].
+    Position(RelId),
+    /// The position of the outer row for which a LATERAL item was evaluated.
+    OuterPosition(RelId),
 }
 
 /// A column of a plan.
@@ -47,8 +51,8 @@ pub(super) struct Plan {
     pub(super) scope: FxHashMap<Name, Slot>,
     /// Whether executing the plan again may give a different result.
     pub(super) volatile: bool,
-    /// The plan before subqueries were joined to it. Domains are computed from it, so that each further subquery does
-    /// not recompute the earlier ones.
+    /// The plan before subqueries were joined to it, unless it has been filtered since. Domains are computed from it,
+    /// so that each further subquery does not recompute the earlier ones.
     pub(super) base: Option<LogicalPlan>,
 }
 
@@ -76,6 +80,8 @@ impl Plan {
     /// Translates an expression without subqueries to a DataFusion expression on this plan.
     pub(super) fn scalar(&self, expr: &Tree, run: &Arc<Run>) -> Result<Expr, SqlError> {
         match expr {
+            // DataFusion would copy a large literal for each row, outside the memory limits.
+            Tree::Const(value, _) if footprint::of(value) > 4 << 10 => self.call(expr, run),
             Tree::Const(value, ty) => literal(value, ty.id),
             Tree::Relabel(arg, _) => self.scalar(arg, run),
             other => match name_of(other) {
@@ -85,14 +91,9 @@ impl Plan {
         }
     }
 
-    /// Translates a condition for a filter or a join.
+    /// Translates a condition for a filter or a join. Even a bare column becomes a call, which a scan can evaluate.
     pub(super) fn condition(&self, expr: &Tree, run: &Arc<Run>) -> Result<Expr, SqlError> {
-        let mut names = false;
-        expr.walk(&mut |part| names = names || name_of(part).is_some());
-        match names {
-            true => self.scalar(expr, run),
-            false => Eval::call(expr.clone(), Vec::new(), run),
-        }
+        self.call(expr, run)
     }
 
     fn call(&self, expr: &Tree, run: &Arc<Run>) -> Result<Expr, SqlError> {

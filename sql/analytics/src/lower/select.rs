@@ -4,6 +4,7 @@ use cairn_sql_binder::tree::{Distinct, Expr as Tree, Select};
 use cairn_sql_types::SqlError;
 
 use super::condition::conjuncts;
+use super::input_order::input_positions;
 use super::late_sets::LateSets;
 use super::scope::{Name, Slot};
 use super::{Domain, Lowered, Lowerer};
@@ -29,8 +30,10 @@ impl Lowerer {
         for condition in late {
             self.condition(&mut plan, condition)?;
         }
+        let mut positions = input_positions(&plan, &select.from);
         if let Some(grouping) = &select.grouping {
-            plan = self.group(plan, grouping, &grouping_ids(select), domain)?;
+            plan = self.group(plan, grouping, &grouping_ids(select), &positions, domain)?;
+            positions.clear();
         }
         if let Some(having) = &select.having {
             let mut conditions = Vec::new();
@@ -41,7 +44,14 @@ impl Lowerer {
         }
         let mut targets = Vec::with_capacity(select.targets.len());
         if !select.windows.is_empty() {
-            self.windows(&mut plan, &select.windows, domain)?;
+            self.windows(&mut plan, &select.windows, &positions, domain)?;
+            if select.windows.iter().any(|call| !call.partition_by.is_empty() || !call.order_by.is_empty()) {
+                positions.clear();
+                // The join that attaches a correlated subquery would lose the window's order.
+                if domain.is_some() {
+                    positions.push(self.positions(&mut plan)?);
+                }
+            }
         }
         for target in &select.targets {
             targets.push(self.without_subqueries(&mut plan, target.expr.clone())?);
@@ -77,6 +87,8 @@ impl Lowerer {
             exprs.push(plan.slot(&Name::Column(*rel, *number))?.expr().alias(&column.name));
             own_domain.push(Slot { column, ..slot.clone() });
         }
+        let order = self.restoring_order(&mut plan, &positions)?;
+        exprs.extend(order.iter().map(|(slot, ..)| slot.expr()));
         let single = !sets
             && sets_late.is_none()
             && select.having.is_none()
@@ -88,7 +100,8 @@ impl Lowerer {
             plan: super::build::project(plan.plan, exprs)?,
             columns,
             domain: own_domain,
-            order: Vec::new(),
+            order,
+            is_ordered: sets || !positions.is_empty(),
             single,
             volatile: plan.volatile,
         };

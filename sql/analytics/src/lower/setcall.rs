@@ -101,7 +101,10 @@ impl Lowerer {
         ordinality: bool,
         keep: bool,
     ) -> Result<Plan, SqlError> {
-        let slots = match calls {
+        let is_lateral = calls.iter().any(|call| !call.columns().is_empty());
+        let calls: Vec<Tree> =
+            calls.iter().map(|call| if is_lateral { call.for_rescans() } else { call.clone() }).collect();
+        let slots = match calls.as_slice() {
             [plain] if !matches!(plain, Tree::SetCall { .. }) => {
                 // A scalar function gives one row with one column.
                 let plain = self.without_subqueries(&mut plan, plain.clone())?;
@@ -144,6 +147,9 @@ impl Lowerer {
         };
         for (number, slot) in slots.into_iter().enumerate() {
             plan.scope.insert(Name::Column(rel, number), slot);
+        }
+        if calls.iter().any(Tree::returns_set) {
+            self.record_positions(&mut plan, Name::Position(rel))?;
         }
         Ok(plan)
     }

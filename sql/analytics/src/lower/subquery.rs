@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use cairn_sql_binder::SubqueryId;
 use cairn_sql_binder::quantified::{QuantifiedTest, negator};
 use cairn_sql_binder::tree::{Body, Distinct, Expr as Tree, RelId, Select, Subquery};
 use cairn_sql_types::{Array, Datum, SqlError, Type, TypeId, aggregates};
@@ -39,9 +40,17 @@ fn reads_subquery(expr: &Tree) -> bool {
 pub(super) const BOOL: Type = Type::plain(TypeId::BOOL);
 const INT8: Type = Type::plain(TypeId::INT8);
 
+/// The result of a scalar subquery, which its further copies read.
+pub(super) struct SharedValue {
+    id: SubqueryId,
+    /// The conditions under which it has been computed.
+    taken: Vec<Tree>,
+    value: Tree,
+}
+
 impl Lowerer {
-    /// Builds the domain: the distinct tuples of the outer columns that a subquery and its test use. It may include
-    /// tuples that the plan has already filtered out, which the join back discards.
+    /// Builds the domain: the distinct tuples of the outer columns that a subquery and its test use. It has no tuples of rows
+    /// that the plan has filtered out, for which the subquery might fail.
     pub(super) fn domain(
         &mut self,
         plan: &mut Plan,
@@ -65,8 +74,14 @@ impl Lowerer {
             return Ok(Domain { plan: super::build::one_row().plan, columns: domain });
         }
         let has_all = |base: &LogicalPlan| domain.iter().all(|(_, slot)| base.schema().has_column(&slot.column));
+        let is_guarded = |base: &LogicalPlan| {
+            self.guards(plan, base).len() == self.taken.len()
+                || !subquery
+                    .query
+                    .any_expr(&mut |part| matches!(part, Tree::Call { .. } | Tree::ViaText(..)) && part.can_fail())
+        };
         let rows = match &plan.base {
-            Some(base) if has_all(base) && !needs_materializing(base) => base.clone(),
+            Some(base) if has_all(base) && !needs_materializing(base) && is_guarded(base) => base.clone(),
             _ => {
                 // The join with the subquery's result reads the plan a second time.
                 if plan.volatile || needs_materializing(&plan.plan) {
@@ -152,9 +167,7 @@ impl Lowerer {
                 }
                 let keys = domain_keys(&domain, &lowered);
                 let joined = join_plans(plan.plan.clone(), inner.plan.clone(), kind, keys, None, true)?;
-                let base = plan.tuples();
                 *plan = self.joined(plan.clone(), inner, kind, joined)?;
-                plan.base = base;
             }
         }
         Ok(())
@@ -186,7 +199,7 @@ impl Lowerer {
             return Ok(expr);
         }
         match set_of_array(expr)? {
-            Tree::Scalar(subquery, ty) => self.scalar_subquery(plan, &subquery, ty),
+            Tree::Scalar(subquery, ty) => self.shared_scalar_subquery(plan, &subquery, ty),
             Tree::ArraySubquery(subquery, ty) => self.array_subquery(plan, &subquery, ty),
             Tree::Exists { subquery, negated } => {
                 let domain = self.domain(plan, &subquery, None)?;
@@ -195,9 +208,25 @@ impl Lowerer {
                 Ok(Tree::IsNull { arg: Box::new(found), negated: !negated })
             }
             Tree::QuantifiedSubquery { subquery, test, all } => self.quantified(plan, &subquery, *test, all),
-            lazy @ (Tree::Case { .. } | Tree::Coalesce(..)) => self.without_lazy_subqueries(plan, lazy),
+            lazy @ (Tree::Case { .. } | Tree::Coalesce(..) | Tree::And(_) | Tree::Or(_)) => {
+                self.without_lazy_subqueries(plan, lazy)
+            }
             other => other.map_children(&mut |child| self.without_subqueries(plan, child)),
         }
+    }
+
+    fn shared_scalar_subquery(&mut self, plan: &mut Plan, subquery: &Subquery, ty: Type) -> Result<Tree, SqlError> {
+        let Some(id) = subquery.shared_identity() else { return self.scalar_subquery(plan, subquery, ty) };
+        let holds = |condition: &Tree| self.taken.iter().any(|own| own.is_same(condition));
+        let is_usable =
+            |known: &&SharedValue| known.id == id && plan.has(&known.value) && known.taken.iter().all(holds);
+        if let Some(known) = self.shared.iter().find(is_usable) {
+            return Ok(known.value.clone());
+        }
+        let value = self.scalar_subquery(plan, subquery, ty)?;
+        let taken = if subquery.outer.is_empty() { Vec::new() } else { self.taken.clone() };
+        self.shared.push(SharedValue { id, taken, value: value.clone() });
+        Ok(value)
     }
 
     fn scalar_subquery(&mut self, plan: &mut Plan, subquery: &Subquery, ty: Type) -> Result<Tree, SqlError> {
@@ -309,6 +338,7 @@ impl Lowerer {
         }
         let ty = test.ty();
         let test = self.without_subqueries(plan, test)?;
+        let test = self.value_if_taken(plan, test);
         let slot = self.column_of(plan, &test)?;
         let rel = self.fresh_rel();
         plan.scope.insert(Name::Column(rel, 0), slot);
@@ -396,6 +426,10 @@ fn simplified(test: Tree, left: &Plan, right: &Plan) -> Tree {
 /// row.
 fn set_of_array(expr: Tree) -> Result<Tree, SqlError> {
     let Tree::Quantified { array, test, all } = expr else { return Ok(expr) };
+    // The operands of a subquery's test are computed separately, where the value of a `Once` is not available.
+    if test.any(|part| matches!(part, Tree::Operand(_))) {
+        return Ok(Tree::Quantified { array, test, all });
+    }
     // If `y` is itself an array, ANY ranges over its elements, so the rewrite does not apply.
     let is_set = |array: &Tree| match array {
         Tree::ArraySubquery(subquery, _) => !subquery.query.columns[0].ty.id.nests(),

@@ -53,6 +53,7 @@ impl Lowerer {
         &mut self,
         plan: &mut Plan,
         calls: &[WindowCall],
+        positions: &[Slot],
         domain: Option<&Domain>,
     ) -> Result<(), SqlError> {
         let columns = domain.iter().flat_map(|domain| &domain.columns);
@@ -60,6 +61,8 @@ impl Lowerer {
         let outer = outer.collect::<Result<Vec<_>, _>>()?;
         let outer = self.bytewise_domain(plan, &outer)?;
         let calls = calls.iter().map(|call| self.prepare_window(plan, call, &outer)).collect::<Result<Vec<_>, _>>()?;
+        let order = self.restoring_order(plan, positions)?;
+        plan.plan = sort(plan.plan.clone(), &order)?;
         let slots = self.window_columns(plan, calls)?;
         for (number, slot) in slots.into_iter().enumerate() {
             plan.scope.insert(Name::Window(number), slot);
@@ -111,7 +114,12 @@ impl Lowerer {
         let sorted = self.tables == MemoryMode::TooLarge;
         if let (true, Some(first)) = (sorted, calls.first()) {
             let partition = first.partition.iter().map(|slot| (slot.clone(), false, false));
-            let order: Vec<_> = partition.chain(first.order.iter().cloned()).collect();
+            // The last key makes the sort stable.
+            let position = (self.positions(plan)?, false, false);
+            let mut order: Vec<_> = partition.chain(first.order.iter().cloned()).collect();
+            if !order.is_empty() {
+                order.push(position);
+            }
             plan.plan = sort(plan.plan.clone(), &order)?;
         }
         self.transformed(plan, (&types, Role::Read), |place| {
@@ -137,8 +145,10 @@ impl Lowerer {
     }
 
     fn prepare_window(&mut self, plan: &mut Plan, call: &WindowCall, outer: &[Slot]) -> Result<Prepared, SqlError> {
-        let args = call.args.iter().map(|arg| self.set_argument(plan, arg)).collect::<Result<Vec<_>, _>>()?;
-        let filter = call.filter.as_ref().map(|filter| self.set_argument(plan, filter)).transpose()?;
+        let condition = call.filter.as_ref().map(|filter| self.filter_clause(plan, filter)).transpose()?;
+        let args = call.args.iter().map(|arg| self.filtered_argument(plan, condition.as_ref(), arg));
+        let args = args.collect::<Result<Vec<_>, _>>()?;
+        let filter = condition.as_ref().map(|filter| self.column_of(plan, filter)).transpose()?;
         let mut partition = outer.to_vec();
         for expr in &call.partition_by {
             partition.push(self.set_argument(plan, expr)?);

@@ -191,7 +191,7 @@ impl Input<'_> {
             let filter = filter.map(|place| self.datums(place, TypeId::BOOL, first, peers)).transpose()?;
             let (len, filter, order) = (peers.rows(), filter.as_deref(), &[self.frame_key(first, peers)?]);
             let input = Partition { len, args: &args, filter, order, start_offset: None, end_offset: None };
-            values.extend(window.evaluate(&input, peers, before, &run.eval(), &|| run.check_cancel())?);
+            values.extend(run.guarded(|| window.evaluate(&input, peers, before, &run.eval(), &|| run.check_cancel()))?);
             Ok(())
         })?;
         Ok(Output::Datums(values))

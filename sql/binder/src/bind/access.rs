@@ -34,6 +34,10 @@ pub(crate) struct Access {
     unlockable: Vec<(RelId, SqlError)>,
     /// The current user at each reference to `pg_stat_activity` or a related view.
     activity_readers: Vec<Oid>,
+    /// The text belongs to a referential action. Its routines are not inlined, so the session checks each call.
+    pub(super) is_action: bool,
+    /// Set if the text is bound only for [`super::stored_calls`].
+    pub(super) visited_types: Option<super::stored_calls::VisitedTypes>,
 }
 
 /// The roles that apply to the text being bound.
@@ -95,6 +99,15 @@ pub(super) fn has_view_option(view: &View, option: &str) -> bool {
 }
 
 impl Binder<'_> {
+    /// Binds the checks and defaults of a referential action, which runs as `role` if that is given.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_action(mut self, role: Option<Oid>) -> Self {
+        self.access.scope.definer = role.map(|role| Identity { role, ..Identity::default() });
+        self.access.is_action = role.is_some();
+        self
+    }
+
     /// Returns `current_user` for the text being bound.
     pub(super) fn current_user(&self) -> &Identity {
         self.access.scope.definer.as_ref().unwrap_or(&self.settings.identity)
@@ -156,8 +169,12 @@ impl Binder<'_> {
 
     /// Binds a materialized view's query for REFRESH.
     pub(super) fn in_materialized_view<T>(&mut self, view: Oid, bind: impl FnOnce(&mut Self) -> T) -> T {
-        let definer = Some(self.identity_of(self.catalog.owner(class::RELATION, view)));
-        self.in_scope(Scope { definer, in_view: true, ..self.nested_scope() }, bind)
+        let mut scope = Scope { in_view: true, ..self.nested_scope() };
+        // A temporary one records no owner.
+        if self.catalog.table(view).is_none_or(|table| !table.schema.is_temporary_schema()) {
+            scope.definer = Some(self.identity_of(self.catalog.owner(class::RELATION, view)));
+        }
+        self.in_scope(scope, bind)
     }
 
     /// Binds a function's body. `definer` is the owner of a SECURITY DEFINER function.
@@ -217,6 +234,7 @@ pub(super) fn check_columns_for(
         return check_access(binder, relation, wanted);
     }
     let (_, name, oid) = relation.identity();
+    check_later_schema(binder, who, oid)?;
     let may_use = |column| binder.catalog.may_use_column(who, oid, column, wanted);
     let is_allowed = binder.catalog.may(who, Kind::Relation, oid, wanted)
         || may_use(None) && columns.iter().all(|column| may_use(Some(*column)));
@@ -291,11 +309,22 @@ pub(super) fn check_execute(
 ) -> Result<(), SqlError> {
     if !binder.access.scope.in_view && !is_resolved {
         check_schema(binder, Oid(routine.schema), Privileges::USAGE)?;
+        check_later_schema(binder, binder.checked_role(), routine.oid())?;
     }
     let executed = !binder.access.scope.unchecked && binder.view_edits.is_none() && binder.folding;
     match executed && !binder.catalog.may(binder.current_user(), Kind::Function, routine.oid(), Privileges::EXECUTE) {
         true => Err(privilege_denied(routine.kind.name(), name)),
         false => Ok(()),
+    }
+}
+
+/// In a past query, requires USAGE on the schema to which a named object has moved since.
+fn check_later_schema(binder: &Binder<'_>, who: &Identity, object: Oid) -> Result<(), SqlError> {
+    match binder.catalog.later_schema(object).filter(|_| !binder.access.scope.in_view) {
+        Some(schema) if !binder.catalog.may(who, Kind::Schema, schema.oid, Privileges::USAGE) => {
+            Err(privilege_denied("schema", &schema.name))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -170,6 +170,8 @@ impl Binder<'_> {
     /// Binds the INSERT that COPY FROM performs on these columns, with the other columns' defaults and the table's
     /// checks. Its source is empty, because the caller supplies the rows.
     pub fn table_insert(&mut self, table: &Arc<Table>, columns: &[usize]) -> Result<Insert, SqlError> {
+        self.check_write_calls(table, None)?;
+        columns.iter().try_for_each(|at| self.check_input_calls(table.columns[*at].declared().id))?;
         let rel = self.new_rel();
         let mut defaults = Vec::new();
         for (column, _) in table.live_columns().filter(|(column, _)| !columns.contains(column)) {

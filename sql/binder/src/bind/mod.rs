@@ -13,7 +13,7 @@
 //! | [`dml`], [`defaults`] | INSERT, UPDATE, DELETE and MERGE; stored defaults and checks |
 //! | [`routine`] | calls of user-defined functions |
 //! | [`plpgsql`] | expressions and statements of PL/pgSQL bodies |
-//! | [`ddl`], [`stored_text`], [`utility`] | DDL; the stored form of definitions; other commands |
+//! | [`ddl`], [`stored_text`], [`references`], [`utility`] | DDL; the stored form of definitions; other commands |
 //! | [`authorize`], [`access`] | privileges that commands and queries need |
 //! | [`row_security`] | the conditions that policies add |
 //! | [`rewrite`] | when calls with side effects are evaluated |
@@ -29,11 +29,13 @@ mod namespace;
 mod params;
 pub(crate) mod plpgsql;
 mod query;
+mod references;
 mod rewrite;
 mod routine;
 mod row_security;
 mod scope;
-mod stored_text;
+mod stored_calls;
+pub(crate) mod stored_text;
 mod time_travel;
 mod types;
 mod utility;
@@ -44,7 +46,7 @@ use std::sync::Arc;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Oid, ViewRead};
 use cairn_sql_types::kernel::{EvalContext, Volatility};
-use cairn_sql_types::{SqlError, SqlState};
+use cairn_sql_types::{SqlError, SqlState, guard};
 
 use self::access::activity_reader;
 use self::authorize::authorize;
@@ -69,8 +71,10 @@ use cairn_sql_parser::lexer::token::Pos;
 use cairn_sql_parser::stack::StackGuard;
 
 pub use self::ddl::domain::rules_of;
+pub use self::ddl::field_changes::{FieldChanges, StoredText};
 pub use self::ddl::partition::partition_index_name;
 pub(crate) use self::expr::collation::{IMPLICIT_COLLATION, collate_clause};
+pub(crate) use self::expr::field_names::NAMED_ROW;
 pub(crate) use self::expr::system_columns::equality;
 pub(crate) use self::query::target::output_name;
 pub use self::routine::aggregate::collects_values;
@@ -90,6 +94,8 @@ pub struct Binder<'a> {
     flags: Flags,
     notices: Vec<Notice>,
     stack: StackGuard,
+    /// The number of references to views so far, including those inside views.
+    view_references: usize,
     /// The text being bound.
     source: Arc<str>,
     clause: Clause,
@@ -118,6 +124,8 @@ pub struct Binder<'a> {
     view_edits: Option<Vec<(Pos, Pos, String)>>,
     /// While a view is being defined, the relations that it depends on.
     view_reads: Vec<ViewRead>,
+    /// While `view_edits` is set, the meaning of each name in the text.
+    references: references::References,
     /// While a view is being expanded, the relations that its names referred to when it was defined.
     view_bindings: Option<Arc<[ViewRead]>>,
     /// The PL/pgSQL variables in scope.
@@ -191,6 +199,7 @@ impl<'a> Binder<'a> {
             flags: Flags { read_only: true, ..Flags::default() },
             notices: Vec::new(),
             stack: StackGuard::new(),
+            view_references: 0,
             source: Arc::from(""),
             clause: Clause::Targets,
             folding: true,
@@ -206,6 +215,7 @@ impl<'a> Binder<'a> {
             access: access::Access::default(),
             view_edits: None,
             view_reads: Vec::new(),
+            references: references::References::default(),
             view_bindings: None,
             variables: None,
             routines: routine::RoutineState::default(),
@@ -242,12 +252,13 @@ impl<'a> Binder<'a> {
     ///
     /// An error's position counts characters from the start of the whole query text, as in PostgreSQL.
     pub fn bind(&mut self, statement: &ParsedStatement) -> Result<Bound, SqlError> {
-        self.stack = StackGuard::new();
+        self.stack = StackGuard::for_statement(statement.source.len());
         self.source = statement.source.clone();
         self.notices.extend(statement.notices.iter().cloned());
-        let tree = routine::bind_top_statement(self, statement)
+        let tree = guard::catch(|| routine::bind_top_statement(self, statement))
             .map_err(|error| cairn_sql_parser::position::in_characters(error, &statement.source))?;
         row_security::check_local(self)?;
+        self.check_temporary_actions(&tree)?;
         self.flags.staged = self.flags.locking && tree.has_stages();
         let params = self
             .params
@@ -321,7 +332,7 @@ impl<'a> Binder<'a> {
 /// Authorizes and binds a statement, which may be nested in EXPLAIN or in a CTE.
 fn bind_statement(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Statement, SqlError> {
     authorize(binder, statement)?;
-    Ok(match statement {
+    let bound = match statement {
         ast::Statement::Query(query) => {
             if let Some(ddl) = bind_select_into(binder, query)? {
                 return Ok(Statement::Ddl(Box::new(ddl)));
@@ -340,7 +351,9 @@ fn bind_statement(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result
             Statement::Ddl(Box::new(bind_ddl(binder, ddl)?))
         }
         ast::Statement::Utility(utility) => Statement::Utility(Box::new(bind_utility(binder, utility)?)),
-    })
+    };
+    references::record_target(binder, statement, &bound)?;
+    Ok(bound)
 }
 
 /// Returns a statement's result columns, or `None` if it returns no rows.
@@ -356,7 +369,7 @@ fn result_columns(statement: &Statement) -> Option<Vec<OutputColumn>> {
     }
 }
 
-/// Returns the result columns of SHOW, EXPLAIN, CALL and BACKUP. The session determines those of FETCH and EXECUTE.
+/// Returns the result columns of a utility statement. The session determines those of FETCH and EXECUTE.
 fn utility_columns(utility: &Utility) -> Option<Vec<OutputColumn>> {
     use cairn_sql_types::TypeId;
     let text = |name: &str, ty| OutputColumn { name: name.into(), ty: cairn_sql_types::Type::plain(ty), source: None };
@@ -364,6 +377,12 @@ fn utility_columns(utility: &Utility) -> Option<Vec<OutputColumn>> {
         Utility::Show(Some(name)) => vec![text(utility::setting_column_name(name), TypeId::TEXT)],
         Utility::Call(call) if !call.columns.is_empty() => call.columns.clone(),
         Utility::Backup(_) => vec![text("path", TypeId::TEXT), text("snapshot_time", TypeId::TIMESTAMPTZ)],
+        Utility::CheckTable { .. } => vec![
+            text("finding", TypeId::TEXT),
+            text("replicaset", TypeId::TEXT),
+            text("count", TypeId::INT8),
+            text("detail", TypeId::TEXT),
+        ],
         Utility::Show(None) => ["name", "setting", "description"].iter().map(|name| text(name, TypeId::TEXT)).collect(),
         Utility::Explain { format: crate::utility::ExplainFormat::Json, .. } => vec![text("QUERY PLAN", TypeId::JSON)],
         Utility::Explain { .. } => vec![text("QUERY PLAN", TypeId::TEXT)],

@@ -12,7 +12,8 @@ use super::{Binder, error_at};
 use cairn_sql_parser::ast::ObjectName;
 
 impl Binder<'_> {
-    /// Returns the effective search path. `pg_temp` and `pg_catalog` come first unless the setting lists them.
+    /// Returns the effective search path. `pg_temp` and `pg_catalog` come first unless the setting lists them. For
+    /// stored text, `pg_catalog` precedes all others.
     pub(crate) fn search_path(&self) -> Vec<Oid> {
         let listed: Vec<&str> = self
             .settings
@@ -24,8 +25,10 @@ impl Binder<'_> {
         let usable = |schema: &Oid| check_schema(self, *schema, Privileges::USAGE).is_ok();
         let temporary = if listed.contains(&"pg_temp") { None } else { Some("pg_temp") };
         let implicit = if listed.contains(&"pg_catalog") { None } else { Some("pg_catalog") };
-        temporary
+        let built_in = self.is_stored_text().then_some("pg_catalog");
+        built_in
             .into_iter()
+            .chain(temporary)
             .chain(implicit)
             .chain(listed)
             .filter_map(|name| find_schema(self, name))

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use cairn_sql_catalog::schema::{Oid, Relation};
 use cairn_sql_types::{SqlError, SqlState, Type};
 
+use super::references::{Meaning, record_column, record_name};
 use super::{Binder, Clause, error_at};
 use crate::tree::{AggregateCall, CteId, Expr, RelId, WindowCall};
 use crate::variables::ambiguous as ambiguous_variable;
@@ -38,6 +39,8 @@ pub(crate) struct ScopeItem {
     /// The relation's name if an alias hides it, for hints.
     pub(crate) original: Option<Arc<str>>,
     pub(crate) columns: Vec<ScopeColumn>,
+    /// The fields of a whole-row reference, if column aliases or a stored definition make `columns` differ from them.
+    pub(crate) row: Option<Arc<[ScopeColumn]>>,
     /// Whether qualified references (`name.column`) can use this item.
     pub(crate) qualified: bool,
     /// Whether unqualified references can use its columns.
@@ -91,7 +94,7 @@ pub(crate) struct Level {
     /// FROM items that exist but are not visible, as without LATERAL. They are used for hints.
     pub(crate) hidden: Vec<ScopeItem>,
     pub(crate) ctes: Vec<ScopeCte>,
-    /// The names of the CTEs that are not bound yet.
+    /// The names of the CTEs that are not bound yet, the next one last.
     pub(crate) later_ctes: Vec<Box<str>>,
     /// The columns of enclosing levels that this level uses.
     pub(crate) outer: Vec<OuterColumn>,
@@ -189,10 +192,14 @@ pub(super) fn bind_column_ref(binder: &mut Binder<'_>, parts: &[Name], pos: Pos)
     if found.as_ref().map_or_else(|error| error.state() != SqlState::AMBIGUOUS_COLUMN, Option::is_none)
         && let Some(parameter) = super::routine::body::bind_parameter_ref(binder, parts, pos)?
     {
+        if let Expr::Param(at, _) = parameter {
+            record_name(binder, parts, Meaning::Parameter(at));
+        }
         return Ok(parameter);
     }
     let Some(found) = found? else { return Err(unknown_column(binder, parts, pos)) };
     record_column_use(binder, &found, pos);
+    record_column(binder, parts, &found);
     Ok(found.column.expr)
 }
 

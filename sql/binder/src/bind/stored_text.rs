@@ -2,20 +2,94 @@
 //! regardless of its search path, time zone and date style. See [`cairn_sql_catalog::functions::stored_text`] for how
 //! it is shown.
 
-use cairn_sql_catalog::Oid;
-use cairn_sql_catalog::functions::stored_text::extension_tag;
+use cairn_sql_catalog::functions::stored_text::{append_tokens, extension_tag, plain_literal};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, NoCatalogHost};
+use cairn_sql_types::lexer::Lexer;
 use cairn_sql_types::user::{MARK, marked};
-use cairn_sql_types::{Datum, Type, TypeId};
+use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 
 use super::Binder;
 use super::expr::literal::{depends_on_session, output_value};
-use cairn_sql_parser::ast::{self, ExprKind, TypeName};
-use cairn_sql_parser::lexer::token::Pos;
+use cairn_sql_parser::ast::{self, ExprKind, Name, TypeName};
+use cairn_sql_parser::lexer::token::{Pos, Token, TokenKind};
 use cairn_sql_parser::lexer::tokenize;
 
+/// A replacement in SQL text: its start, its end and the new text.
+pub(crate) type Edit = (Pos, Pos, String);
+
+/// Returns a span of `source` with the replacements applied.
+pub(crate) fn apply_rewrites(source: &str, (start, end): (Pos, Pos), mut rewrites: Vec<Edit>) -> String {
+    rewrites.sort();
+    rewrites.dedup();
+    let mut text = String::new();
+    let mut position = start;
+    for (from, to, with) in rewrites {
+        if from < position || to > end {
+            continue;
+        }
+        append_tokens(&mut text, source.get(position as usize..from as usize).unwrap_or_default());
+        append_tokens(&mut text, &with);
+        position = to;
+    }
+    append_tokens(&mut text, source.get(position as usize..end as usize).unwrap_or_default());
+    text
+}
+
+/// Returns the tokens of a text from a position on.
+pub(crate) fn tokens_from(text: &str, pos: Pos) -> impl Iterator<Item = Token> + '_ {
+    let mut lexer = Lexer { text, at: text.floor_char_boundary(pos as usize) };
+    std::iter::from_fn(move || lexer.next_token().ok().filter(|token| token.kind != TokenKind::End))
+}
+
+/// Returns the end of the first token at or after a position.
+pub(crate) fn token_end(text: &str, pos: Pos) -> Pos {
+    tokens_from(text, pos).next().map_or(pos, |token| token.end)
+}
+
+/// Qualifies the built-in functions and types of a deparsed expression, for use outside of stored text.
+pub fn with_builtins_qualified(text: &str) -> Result<String, SqlError> {
+    let tokens = tokenize(text)?;
+    let edit = |(at, token): (usize, &Token)| {
+        let (TokenKind::Word(name) | TokenKind::Quoted(name)) = &token.kind else { return None };
+        let is_builtin = match tokens[..at].last().map(|previous| &previous.kind) {
+            Some(TokenKind::Punct('.')) => false,
+            Some(TokenKind::DoubleColon) => TypeId::by_internal_name(name).is_some_and(|ty| ty.extension().is_none()),
+            _ => text[token.end as usize..].starts_with('(') && super::routine::is_builtin_name(name),
+        };
+        let is_keyword = text[token.start as usize..token.end as usize] != quote_ident(name);
+        (is_builtin && !is_keyword).then(|| (token.start, token.start, "pg_catalog.".to_owned()))
+    };
+    Ok(apply_rewrites(text, (0, text.len() as Pos), tokens.iter().enumerate().filter_map(edit).collect()))
+}
+
 impl Binder<'_> {
+    /// Records a replacement, if a definition is being stored.
+    pub(super) fn edit(&mut self, from: Pos, to: Pos, text: String) {
+        if let Some(edits) = &mut self.view_edits {
+            edits.push((from, to, text));
+        }
+    }
+
+    /// Returns the stored form of a span and discards its replacements, so that the caller can move or copy the span.
+    fn take_stored(&mut self, start: Pos, end: Pos) -> String {
+        let is_inside = |edit: &mut Edit| (start..end).contains(&edit.0) && edit.1 <= end;
+        let inside = self.view_edits.as_mut().map(|edits| edits.extract_if(.., is_inside).collect());
+        apply_rewrites(&self.source, (start, end), inside.unwrap_or_default())
+    }
+
+    /// Returns a constant that names objects, such as a `regclass`, with their OIDs, so that it survives a rename.
+    pub(crate) fn stored_object_constant(&self, value: &Datum, ty: TypeId) -> Option<String> {
+        match value {
+            Datum::Oid(oid) => self.catalog.stored_object_constant(ty, *oid),
+            Datum::Array(array) if matches!(array.dimensions[..], [(1.., 1)]) => {
+                let elements = array.elements.iter().map(|element| self.stored_object_constant(element, array.element));
+                Some(format!("ARRAY[{}]", elements.collect::<Option<Vec<_>>>()?.join(", ")))
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the text of a constant in the default formats. Enum labels are written as their ranks, also inside
     /// arrays and rows, so that they survive a rename.
     pub(crate) fn stored_literal(&self, value: &Datum, ty: Type) -> String {
@@ -33,16 +107,20 @@ pub(super) fn rewrite_literal(binder: &mut Binder<'_>, text: &str, pos: Pos, val
     if binder.view_edits.is_none() {
         return;
     }
-    let written = quoted(text);
-    let rest = binder.source.get(pos as usize..).unwrap_or_default();
-    // A literal in another notation, such as E'...', is left unchanged.
-    let Some(after) = rest.strip_prefix(&written).filter(|after| !after.trim_start().starts_with('\'')) else {
-        return;
-    };
-    let stored = match value {
-        Datum::Oid(oid) if ty.id == TypeId::REGCLASS => qualified_relation(binder, Oid(*oid)),
+    let literal = tokens_from(&binder.source, pos).next();
+    let literal = literal.filter(|token| matches!(&token.kind, TokenKind::Text(written) if **written == *text));
+    let Some(Token { end, .. }) = literal else { return };
+    let after = &binder.source[end as usize..];
+    if let Some(mut stored) = binder.stored_object_constant(value, ty.id) {
+        let cast = format!("::{}", ty.name());
+        if after.starts_with(&cast) && stored.ends_with(&cast) {
+            stored.truncate(stored.len() - cast.len());
+        }
+        return binder.edit(pos, end, stored);
+    }
+    let stored = match ty.id {
         // `interval '-1' day` and `interval '-1'` have the same text.
-        _ if ty.id == TypeId::INTERVAL && ty.modifier >= 0 => None,
+        TypeId::INTERVAL if ty.modifier >= 0 => None,
         _ if ty.id.is_user_defined() || depends_on_session(ty.id, text) => Some(binder.stored_literal(value, ty)),
         _ => None,
     };
@@ -51,10 +129,9 @@ pub(super) fn rewrite_literal(binder: &mut Binder<'_>, text: &str, pos: Pos, val
     let needs_type = stored.contains(MARK) && !stored.starts_with(MARK) && !after.starts_with("::");
     let cast = if needs_type { format!("::{}", ty.name()) } else { String::new() };
     if let Some(rewrites) = &mut binder.view_edits {
-        let end = pos + written.len() as Pos;
         // The cast would rename an output column: see `preserve_output_name`.
         let alias = if needs_type && rewrites.contains(&(end, end, String::new())) { " AS \"?column?\"" } else { "" };
-        rewrites.push((pos, end, quoted(&stored) + &cast + alias));
+        rewrites.push((pos, end, plain_literal(&stored) + &cast + alias));
     }
 }
 
@@ -68,16 +145,6 @@ pub(super) fn rewrite_extension_name(binder: &mut Binder<'_>, oid: u32, name: &s
     if is_written && !is_qualified && !tag.is_empty() && !before.ends_with(&tag) {
         rewrites.push((pos, pos, tag));
     }
-}
-
-fn qualified_relation(binder: &Binder<'_>, oid: Oid) -> Option<String> {
-    let (schema, name, _) = binder.catalog.relation_by_oid(oid)?.identity();
-    let schema = binder.catalog.schema_by_oid(schema).filter(|schema| schema.oid != Oid::PG_CATALOG)?;
-    Some(format!("{}.{}", quote_ident(&schema.name), quote_ident(&name)))
-}
-
-fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
 }
 
 /// In the text of a view, replaces a type's name with its marked OID, so that the view survives a rename.
@@ -120,6 +187,7 @@ pub(super) fn preserve_output_name(binder: &mut Binder<'_>, target: &ast::Target
     if target.alias.is_some() || end <= target.expr.pos {
         return;
     }
+    binder.references.outputs.push((super::expr::leftmost_pos(&target.expr), end, name.into()));
     if is_named_after_replaced_type(rewrites, &target.expr, name) {
         rewrites.push((end, end, format!(" AS {}", quote_ident(name))));
     } else if name == "?column?" && binder.source.get(target.expr.pos as usize..).is_some_and(|it| it.starts_with('\''))
@@ -152,7 +220,7 @@ pub(super) fn preserve_item_name<'c>(
 }
 
 /// Returns the end of the function item at `start`: of its first parentheses, or of the WITH ORDINALITY after them.
-fn function_item_end(source: &str, start: Pos, ordinality: bool) -> Option<Pos> {
+pub(crate) fn function_item_end(source: &str, start: Pos, ordinality: bool) -> Option<Pos> {
     let (tokens, mut depth) = (tokenize(source).ok()?, 0);
     let close = tokens.iter().position(|token| {
         let text = source.get(token.start as usize..token.end as usize).filter(|_| token.start >= start);
@@ -168,4 +236,47 @@ fn is_named_after_replaced_type(rewrites: &[(Pos, Pos, String)], expr: &ast::Exp
         ExprKind::Cast(_, ty) => ty.name.last() == name && rewrites.iter().any(|(from, ..)| *from == ty.name.pos()),
         _ => false,
     }
+}
+
+/// In stored SQL, writes `(row).*` as the row's current fields. `star` is the position of the asterisk.
+pub(super) fn rewrite_row_expansion<'n>(binder: &mut Binder<'_>, star: Pos, fields: impl Iterator<Item = &'n str>) {
+    let Some((start, end)) = selected_operand(binder, star) else { return };
+    let row = binder.take_stored(start, end);
+    let fields: Vec<String> = fields.map(|field| format!("{row}.{}", quote_ident(field))).collect();
+    binder.edit(start, star + 1, fields.join(", "));
+}
+
+/// In stored SQL, writes the call `row.name` as `name(row)`, the notation that can identify the function.
+pub(super) fn rewrite_attribute_call(binder: &mut Binder<'_>, row: &ast::Expr, name: &Name) {
+    let Some((start, end)) = selected_operand(binder, name.pos) else { return };
+    let name_end = token_end(&binder.source, name.pos);
+    let (operand, function) = (binder.take_stored(start, end), binder.take_stored(name.pos, name_end));
+    let star = if matches!(row.kind, ExprKind::Star(_)) && !operand.ends_with(')') { ".*" } else { "" };
+    binder.edit(start, name_end, format!("{function}({operand}{star})"));
+}
+
+/// In stored SQL, writes the field selection `name(row)` as `(row).name`, so that no function can capture it.
+pub(super) fn rewrite_functional_field(binder: &mut Binder<'_>, name: &Name) {
+    let Some(end) = binder.view_edits.as_ref().and_then(|_| function_item_end(&binder.source, name.pos, false)) else {
+        return;
+    };
+    let start = token_end(&binder.source, name.pos);
+    let row = binder.take_stored(start, end);
+    binder.edit(name.pos, end, format!("{row}.{}", quote_ident(&name.text)));
+}
+
+/// While a definition is being stored, returns the span of `row` in `row.field`, given the position of `field`.
+fn selected_operand(binder: &Binder<'_>, field: Pos) -> Option<(Pos, Pos)> {
+    binder.view_edits.as_ref()?;
+    let tokens: Vec<Token> = tokens_from(&binder.source, 0).take_while(|token| token.start < field).collect();
+    let (_, operand) = tokens.split_last().filter(|(dot, _)| dot.kind == TokenKind::Punct('.'))?;
+    let mut depth = 0;
+    let first = (0..operand.len()).rfind(|at| {
+        let kind = &operand[*at].kind;
+        depth += i32::from(matches!(kind, TokenKind::Punct(')' | ']')));
+        depth -= i32::from(matches!(kind, TokenKind::Punct('(' | '[')));
+        let follows_dot = operand[..*at].last().is_some_and(|previous| previous.kind == TokenKind::Punct('.'));
+        depth == 0 && !follows_dot && !matches!(kind, TokenKind::Punct('.' | '['))
+    })?;
+    Some((operand[first].start, operand.last()?.end))
 }

@@ -12,7 +12,7 @@ use super::query::{QueryMode, bind_subquery};
 use super::{Binder, Clause, error_at, type_name};
 use crate::settings::{Bound, Flags};
 use crate::time_travel::{History, PointInTime, TimeTravel};
-use crate::tree::{CteId, Query, Statement, Subquery, Utility};
+use crate::tree::{CteId, Expr, FromItem, Query, Statement, Subquery, Target, Utility};
 
 /// The binder's state for past queries.
 #[derive(Default)]
@@ -104,6 +104,7 @@ pub(super) fn bind_past_query(
     past.params = std::mem::replace(&mut binder.params, Params::new(Vec::new()));
     (past.levels, past.source) = (std::mem::take(&mut binder.levels), binder.source.clone());
     (past.next_rel, past.next_cte, past.stack) = (binder.next_rel, binder.next_cte, binder.stack);
+    past.routines.reads_past = true;
     let bound = bind_subquery(&mut past, &plain, QueryMode::default());
     (binder.params, binder.levels) = (past.params, past.levels);
     let Subquery { query, outer } = bound?;
@@ -116,6 +117,13 @@ pub(super) fn bind_past_query(
     }
     if columns.is_empty() {
         return Err(unsupported("with an empty select list", clause));
+    }
+    if let Some(file) = history.large_result(number) {
+        let rel = binder.new_rel();
+        let values = columns.iter().enumerate().map(|(at, column)| Expr::Column(rel, at, column.ty));
+        let targets = values.map(|expr| Target { expr, hidden: false }).collect();
+        let query = Query::select(vec![FromItem::File { rel, file }], None, targets, columns);
+        return Ok(Subquery { query, outer: Vec::new() });
     }
     let (tables, flags, notices) = (past.tables, past.flags, Vec::new());
     let bound = Bound { statement, params: Vec::new(), columns: Some(columns.clone()), tables, flags, notices };

@@ -94,11 +94,33 @@ impl<'b> Compiler<'b> {
         (head, item)
     }
 
+    /// Iterates over the batches of a query. The variable with the current batch also identifies the query as a cursor.
     fn over_rows(&mut self, query: Query, targets: &[Target]) -> Compiled<Head> {
         let rows = self.hidden(TypeId::ANY);
         self.emit(Op::Command(Command::Run(query, Destination::Rows(rows))));
-        let (head, row) = self.iterate_array(rows, 0);
-        self.assign_row(targets, row).map(|()| head)
+        self.clear_targets_if_empty(rows, targets)?;
+        let (first, found) = (self.emit(Op::Jump(0)), self.temporary(TypeId::BOOL, 0));
+        let fetch = Command::Fetch { cursor: rows, direction: Direction::Forward, count: None, row: Some(rows), found };
+        let refill = self.emit(Op::Command(fetch));
+        let end = Some(self.emit(Op::JumpUnless(found, 0)));
+        self.land(first);
+        let (mut head, row) = self.iterate_array(rows, 0);
+        if let Op::Next(_, exhausted) = &mut self.program.instructions[head.next].op {
+            *exhausted = refill;
+        }
+        head.cleanup.push(Op::Command(Command::Close(rows)));
+        self.assign_row(targets, row).map(|()| Head { end, ..head })
+    }
+
+    /// Assigns NULLs to the targets of a loop without rows. A relative fetch finds such a row only for an empty query.
+    fn clear_targets_if_empty(&mut self, cursor: VariableId, targets: &[Target]) -> Compiled {
+        let (nulls, found) = (self.temporary(TypeId::RECORD, 0), self.temporary(TypeId::BOOL, 0));
+        let fetch = Command::Fetch { cursor, direction: Direction::Relative, count: None, row: Some(nulls), found };
+        self.emit(Op::Command(fetch));
+        let skip = self.emit(Op::JumpUnless(found, 0));
+        self.assign_row(targets, nulls)?;
+        self.land(skip);
+        Ok(())
     }
 
     fn over_array(&mut self, text: &str, slice: usize, targets: &[Target]) -> Compiled<Head> {

@@ -26,7 +26,9 @@ pub struct Shape {
 
 impl Shape {
     /// Creates a shape.
-    pub fn new(ty: Type, fields: Vec<Field>) -> Arc<Self> {
+    pub fn new(ty: Type, mut fields: Vec<Field>) -> Arc<Self> {
+        // The modifier of a `record` may have a meaning only for the binder that chose it.
+        fields.iter_mut().filter(|(_, ty)| ty.id == TypeId::RECORD).for_each(|(_, ty)| ty.modifier = -1);
         Arc::new(Self { ty, field_types: fields.iter().map(|(_, ty)| ty.id).collect(), fields })
     }
 
@@ -45,7 +47,8 @@ impl Shape {
 
     /// Returns the shape of a row value that has no declared type.
     pub fn of_record(record: &Record) -> Arc<Self> {
-        Self::of_types(record.types.iter().copied().map(Type::plain))
+        let fields = record.types.iter().enumerate().map(|(at, ty)| (record.field_name(at), Type::plain(*ty)));
+        Self::new(TypeId::RECORD.into(), fields.collect())
     }
 
     /// Returns the shape of an array of this shape.

@@ -1,6 +1,7 @@
 //! Deparsing of parts of bound statements into SQL for a participant.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::index_key_text;
@@ -15,6 +16,9 @@ use super::TableReference;
 use crate::bind::Binder;
 use crate::settings::BindSettings;
 use crate::tree::{ConflictAction, Expr, Insert, RelId};
+
+/// The relation whose columns stand for parameters, which the deparser cannot print.
+const PARAMETERS: RelId = RelId(u32::MAX);
 
 /// Prints expressions for a participant, with parameter values inlined.
 pub struct RemoteDeparser<'a> {
@@ -50,6 +54,43 @@ impl RemoteDeparser<'_> {
         let conditions = reference.conditions.iter().filter(|condition| !condition.any(has_unknown_type));
         let texts: Vec<String> = conditions.filter_map(|condition| self.named(condition, &name).ok()).collect();
         (!texts.is_empty()).then(|| texts.join(" AND "))
+    }
+
+    /// Prints a condition on one table for repeated use. Returns the position and type of each parameter that it has
+    /// renumbered, or `None` if a participant cannot evaluate it.
+    #[doc(hidden)]
+    pub fn with_parameters(&self, table: &Arc<Table>, condition: &Expr) -> Option<(String, Vec<(usize, TypeId)>)> {
+        let known = self.catalog.types_needed([table]);
+        let is_unfit = |part: &Expr| {
+            let ty = part.ty().id.element().unwrap_or(part.ty().id);
+            match part {
+                _ if ty.is_user_defined() => known.iter().all(|own| own.id != ty),
+                // The text of other constants depends on settings.
+                Expr::Const(..) => !matches!(
+                    ty,
+                    TypeId::BOOL
+                        | TypeId::INT2
+                        | TypeId::INT4
+                        | TypeId::INT8
+                        | TypeId::NUMERIC
+                        | TypeId::TEXT
+                        | TypeId::VARCHAR
+                        | TypeId::BPCHAR
+                        | TypeId::UUID
+                ),
+                _ => matches!(ty, TypeId::RECORD | TypeId::UNKNOWN),
+            }
+        };
+        if condition.needs_coordinator() || condition.any(Expr::is_subquery) || condition.any(is_unfit) {
+            return None;
+        }
+        let mut used = Vec::new();
+        let condition = with_parameter_columns(condition.clone(), &mut used).ok()?;
+        let name = |rel: RelId, at: usize| match rel == PARAMETERS {
+            true => Some(format!("${at}")),
+            false => table.columns.get(at).map(|column| quote_ident(&column.name)),
+        };
+        Some((self.named(&condition, &name).ok()?, used))
     }
 
     /// Prints a column's new value as an expression over the old row, in the catalog's stored form.
@@ -92,10 +133,11 @@ impl RemoteDeparser<'_> {
     }
 
     fn stored(&self, expr: &Expr, column: &dyn Fn(RelId, usize) -> Option<String>) -> Result<String, SqlError> {
+        let expr = with_statement_time(expr.clone(), self.eval.settings.statement_start)?;
         if expr.needs_coordinator() || expr.any(Expr::is_subquery) {
             return Err(SqlError::unsupported("evaluating this expression for each row of a remote table"));
         }
-        let expr = with_values(expr.clone(), self.params)?;
+        let expr = with_values(expr, self.params)?;
         Binder::new(self.catalog, self.settings, self.eval, Vec::new()).deparse(&expr, column)
     }
 }
@@ -113,6 +155,25 @@ fn as_assigned(value: &Expr) -> &Expr {
         Expr::ArrayCast { arg, element, .. } if element.any(is_length) => arg,
         Expr::Call { function, args, .. } if function.name == "domain_check" => as_assigned(&args[0]),
         value => value,
+    }
+}
+
+fn with_statement_time(expr: Expr, time: i64) -> Result<Expr, SqlError> {
+    match expr {
+        Expr::Call { function, ty, .. } if function.name == "statement_timestamp" => {
+            Ok(Expr::Const(Datum::Timestamptz(time), ty))
+        }
+        expr => expr.map_children(&mut |child| with_statement_time(child, time)),
+    }
+}
+
+fn with_parameter_columns(expr: Expr, used: &mut Vec<(usize, TypeId)>) -> Result<Expr, SqlError> {
+    match expr {
+        Expr::Param(at, ty) => {
+            used.push((at, ty.id));
+            Ok(Expr::Column(PARAMETERS, used.len(), ty))
+        }
+        expr => expr.map_children(&mut |child| with_parameter_columns(child, used)),
     }
 }
 

@@ -22,11 +22,12 @@ impl Statement {
     pub fn is_shippable(&mut self, text: &str, catalog: &Catalog, tables: &[Arc<Table>]) -> bool {
         let mut features = Features::default();
         features.statement(self);
-        // A record is transmitted with the type OIDs of its fields, which differ for user-defined types.
+        // A record is transmitted with the type OIDs of its fields, which differ for user-defined types, and without
+        // their names.
         let is_record = |ty: TypeId| ty.element().unwrap_or(ty) == TypeId::RECORD;
         let has_records = self.returned_columns().into_iter().flatten().any(|column| is_record(column.ty.id));
         !(features.needs_coordinator
-            || has_records && features.users_types
+            || has_records && (features.users_types || features.field_names)
             || names_local_object(text, catalog, tables, features.subqueries))
     }
 
@@ -61,6 +62,8 @@ fn is_coordinator_only(expr: &Expr) -> bool {
     };
     let needs_session = |function: &'static Function, args: &[Expr]| match function.name {
         "pg_sleep" => false,
+        // Participants receive the start of the transaction, but not that of the statement.
+        "statement_timestamp" => true,
         "current_setting" => !matches!(args.first(), Some(Expr::Const(Datum::Text(name), _)) if is_forwarded(name)),
         _ => matches!(function.body, Kernel::Host),
     };
@@ -120,6 +123,7 @@ struct Features {
     subqueries: bool,
     records: bool,
     users_types: bool,
+    field_names: bool,
     locked: Vec<RelId>,
 }
 
@@ -168,7 +172,12 @@ impl Visit for Features {
     fn expr(&mut self, expr: &mut Expr) {
         let ty = expr.ty().id;
         self.needs_coordinator |= is_coordinator_only(expr);
+        // A participant would infer a type for a parameter that replaces an untyped literal.
+        let is_untyped = |field: &Expr| matches!(field, Expr::Param(_, ty) if ty.id == TypeId::UNKNOWN);
+        self.needs_coordinator |= matches!(&*expr, Expr::Row(fields, _) if fields.iter().any(is_untyped));
         self.records |= ty.element().unwrap_or(ty).is_record();
+        self.field_names |= ty == TypeId::RECORD && expr.ty().modifier >= 0;
+        self.needs_coordinator |= matches!(expr, Expr::Param(..)) && ty.element().unwrap_or(ty) == TypeId::RECORD;
         self.users_types |= ty.is_user_defined();
         self.inside_expr(expr);
     }

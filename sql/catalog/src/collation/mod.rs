@@ -130,15 +130,6 @@ impl Catalog {
         self.annotated_type(column.ty, column.domain, column.notes.collation)
     }
 
-    /// Replaces each [`stored_name`] with the collation's name under this search path.
-    pub(crate) fn with_collation_names(&self, text: &str, path: &[Oid]) -> String {
-        let named = text.split(MARK).filter_map(|marker| marker.strip_prefix('c')?.parse().ok());
-        named.fold(text.to_owned(), |text, oid| match self.collation_text(oid, path) {
-            Some(name) => text.replace(&stored_name(oid), &name),
-            None => text,
-        })
-    }
-
     /// Returns a collation's name for SQL text: quoted if necessary, and schema-qualified if it is not visible on this
     /// search path.
     pub fn collation_text(&self, oid: u32, path: &[Oid]) -> Option<String> {

@@ -24,6 +24,8 @@ pub use counter::{Counters, Histogram, HistogramSnapshot};
 pub use databases::{DatabaseCounter, DatabaseCounters};
 pub use metric::{Metric, MetricKind, Sample, prometheus_text};
 pub use relations::{RelationCounter, RelationCounters, RelationCounts};
+#[doc(hidden)]
+pub use shards::ShardCounts;
 pub use shards::{ShardCounter, ShardCounters};
 pub use statements::{STATEMENTS_MAX, StatementCounters, StatementKey, StatementTotals};
 
@@ -45,6 +47,9 @@ pub struct CumulativeStatistics {
     relations: Mutex<Relations>,
     statements: Mutex<Statements>,
     shards: Mutex<Shards>,
+    id: std::sync::OnceLock<u64>,
+    /// On the catalog leader: what the other instances have last reported.
+    reported_shards: Mutex<Vec<ShardCounts>>,
     server_metrics: Option<MetricSource>,
 }
 

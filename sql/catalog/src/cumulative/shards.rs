@@ -40,6 +40,9 @@ pub struct ShardCounters([AtomicU64; NAMES.len()]);
 
 pub(super) type Shards = BTreeMap<String, Arc<ShardCounters>>;
 
+/// The name of a shard, and the values of one instance's counters for it.
+pub type ShardCounts = (String, Vec<u64>);
+
 impl ShardCounters {
     /// Counts one event.
     #[inline]
@@ -69,7 +72,37 @@ impl CumulativeStatistics {
         lock(&self.shards).entry(name.to_owned()).or_default().clone()
     }
 
-    pub(crate) fn all_shards(&self) -> Shards {
+    /// Returns a number that distinguishes these statistics from those of other instances.
+    #[doc(hidden)]
+    pub fn id(&self, random: impl FnOnce() -> u64) -> u64 {
+        *self.id.get_or_init(random)
+    }
+
+    /// Returns this instance's counts.
+    #[doc(hidden)]
+    pub fn shard_counts(&self) -> Vec<ShardCounts> {
+        let values = |counters: &ShardCounters| counters.columns().map(|(_, value)| value).collect();
+        self.all_shards().into_iter().map(|(shard, counters)| (shard, values(&counters))).collect()
+    }
+
+    /// Replaces the counts of the other instances.
+    #[doc(hidden)]
+    pub fn set_reported_shards(&self, counts: Vec<ShardCounts>) {
+        *lock(&self.reported_shards) = counts;
+    }
+
+    /// Returns the sums over all instances.
+    pub(crate) fn shards_in_cluster(&self) -> Shards {
+        let (mut sums, reported) = (Shards::new(), lock(&self.reported_shards).clone());
+        for (shard, values) in self.shard_counts().into_iter().chain(reported) {
+            for (sum, value) in sums.entry(shard).or_default().0.iter().zip(values) {
+                sum.fetch_add(value, Ordering::Relaxed);
+            }
+        }
+        sums
+    }
+
+    fn all_shards(&self) -> Shards {
         lock(&self.shards).clone()
     }
 

@@ -48,7 +48,7 @@ impl Call<'_> {
             }
             "pg_column_is_updatable" => {
                 let column = match self.args.get(1) {
-                    Some(Datum::Int2(number)) => usize::try_from(number - 1).ok(),
+                    Some(Datum::Int2(number)) => usize::try_from(i32::from(*number) - 1).ok(),
                     _ => None,
                 };
                 let writable = self.writable(self.oid(0)).unwrap_or_default();
@@ -96,7 +96,9 @@ impl Call<'_> {
             "pg_get_function_arguments" | "pg_get_function_identity_arguments" => {
                 text(function_arguments(self.oid(0).0))
             }
-            "pg_relation_is_publishable" => Datum::Bool(self.catalog.table(self.oid(0)).is_some()),
+            "pg_relation_is_publishable" => {
+                Datum::Bool(self.catalog.table(self.oid(0)).is_some_and(|table| table.is_publishable(self.catalog)))
+            }
             "pg_relation_filenode" => Datum::Oid(self.oid(0).0),
             "to_regclass" => {
                 let parts = split_name(self.text(0)).unwrap_or_default();
@@ -124,7 +126,11 @@ impl Call<'_> {
 
     /// Formats stored SQL for the session's search path.
     pub(super) fn shown_text(&self, text: &str) -> String {
-        self.catalog.shown_text(text, &self.facts.search_path)
+        let text = self.catalog.shown_text(text, &self.facts.search_path);
+        match self.facts.settings.get("standard_conforming_strings").is_some_and(|value| value == "off") {
+            true => super::canonical::with_doubled_backslashes(&text),
+            false => text,
+        }
     }
 
     /// Returns whether a type is the first of its name on the search path.

@@ -1,9 +1,9 @@
 //! System information functions ([`cairn_sql_types::kernel::Body::Host`]) and the I/O of OID alias types. They only
 //! read a catalog and a copy of the session's state, so they can run on any thread.
 
+mod canonical;
 mod comment;
 mod cumulative;
-pub(crate) mod default;
 pub(crate) mod definition;
 pub(crate) mod index_definition;
 mod index_property;
@@ -184,9 +184,14 @@ pub fn call(
         }
         // The default collation sorts by bytes, and so has no version.
         "pg_database_collation_actual_version" => Ok(Datum::Null),
+        "pg_get_publication_tables" => crate::system::publications::tables_of(catalog, call.text(0)),
+        "pg_get_replica_identity_index" => {
+            let index = catalog.table(call.oid(0)).and_then(|table| table.replica_identity_index());
+            Ok(index.map_or(Datum::Null, |(oid, _)| Datum::Oid(oid.0)))
+        }
         "row_security_active" => call.row_security_active(),
         // Cairn has none of the objects that these functions describe.
-        "pg_tablespace_location" | "pg_relation_filepath" | "pg_get_replica_identity_index" => Ok(Datum::Null),
+        "pg_tablespace_location" | "pg_relation_filepath" => Ok(Datum::Null),
         name => Err(SqlError::unsupported(format!("function {name}()"))),
     }
 }

@@ -3,7 +3,7 @@
 use cairn_sql_types::extension::UNACCENT;
 use cairn_sql_types::functions::{self, quote_ident};
 use cairn_sql_types::user::UserKind;
-use cairn_sql_types::{SqlError, SqlState, TypeId, aggregates, io, type_name};
+use cairn_sql_types::{SqlError, SqlState, TypeId, aggregates, guard, io, type_name};
 
 use super::{Facts, signatures};
 use crate::schema::{Oid, Relation};
@@ -240,6 +240,7 @@ pub(super) fn split_name(text: &str) -> Result<Vec<String>, SqlError> {
     let mut parts = Vec::new();
     let mut rest = text.trim();
     loop {
+        guard::work(50);
         let (part, after) = match rest.strip_prefix('"') {
             Some(quoted) => quoted_part(quoted).ok_or_else(invalid)?,
             None => {

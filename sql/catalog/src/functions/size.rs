@@ -2,14 +2,15 @@
 //!
 //! The index of a primary key has size 0, because the table itself is ordered by that key.
 
-use cairn_base::SpaceId;
+use cairn_base::{SpaceId, Timestamp};
 use cairn_sql_types::{Datum, SqlError, SqlState};
-use cairn_txn::{EngineStats, Engines};
+use cairn_txn::{Direction, EngineStats, Engines, KeyRange};
 use rustc_hash::FxHashMap;
 
 use super::{Answer, Call, Facts};
-use crate::schema::{Relation, Table};
+use crate::schema::{Oid, Relation, SystemRelation, Table};
 use crate::shared::FIRST_DATABASE;
+use crate::snapshot::Catalog;
 use crate::system::databases::names;
 
 /// Returns the engine's statistics for a space.
@@ -28,6 +29,9 @@ pub struct Size {
     /// The number of bytes.
     pub bytes: i64,
 }
+
+/// PostgreSQL's `block_size`.
+const PAGE_BYTES: i64 = 8192;
 
 /// Returns whether the function or relation of this name reports table sizes.
 pub fn tells_sizes(name: &str) -> bool {
@@ -92,7 +96,8 @@ impl Call<'_> {
             Some(Relation::Index(_, index)) if own => vec![index.space],
             Some(_) => Vec::new(),
         };
-        let size = |space| size_of(self.facts, space).bytes;
+        // Tools divide by the page size, and skip a table that has no page.
+        let size = |space| size_of(self.facts, space).bytes.saturating_add(PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES;
         Datum::Int8(spaces.into_iter().map(size).fold(0, i64::saturating_add))
     }
 
@@ -133,4 +138,58 @@ fn whole_size(facts: &Facts) -> i64 {
 /// Returns the estimated number of rows in a table.
 pub(crate) fn rows(facts: &Facts, table: &Table) -> i64 {
     size_of(facts, table.space).rows
+}
+
+/// The rows up to which `reltuples` is counted in an engine that only estimates. PostgreSQL's sample has this size.
+const COUNTED_ROWS_MAX: i64 = 30_000;
+
+/// Returns the number of rows in a space. It may read from disk.
+fn count_rows(facts: &Facts, space: SpaceId) -> i64 {
+    let estimate = size_of(facts, space).rows;
+    let count = || {
+        let engine = facts.engines.get(space.engine()).filter(|engine| engine.capabilities().slow_apply)?;
+        let (mut cursor, mut rows) = (engine.scan(space, KeyRange::ALL, Timestamp::MAX, Direction::Forward).ok()?, 0);
+        while rows < COUNTED_ROWS_MAX && cursor.next().ok()?.is_some() {
+            rows += 1;
+        }
+        let remote = facts.sizes_there.get(&space).map_or(0, |size| size.rows);
+        Some(if rows < COUNTED_ROWS_MAX { rows + remote } else { estimate.max(rows) })
+    };
+    count().unwrap_or(estimate)
+}
+
+/// Returns the rows of `pg_class` with `reltuples` filled in, if the scan reads that column. Some engines are too slow to
+/// count for every catalog query.
+#[doc(hidden)]
+pub fn with_row_counts(
+    (relation, rows): (&SystemRelation, &[Vec<Datum>]),
+    reads: &dyn Fn(usize) -> bool,
+    catalog: &Catalog,
+    facts: &Facts,
+) -> Option<Vec<Vec<Datum>>> {
+    let column = relation.columns.iter().position(|(name, _)| *name == "reltuples").filter(|at| reads(*at))?;
+    // The size of a remote table is unknown until ANALYZE or a size function has fetched it.
+    let count = |table: &Table| {
+        (table.clusters.is_empty() || facts.sizes_there.contains_key(&table.space))
+            .then(|| count_rows(facts, table.space))
+    };
+    let mut rows = rows.to_vec();
+    for row in &mut rows {
+        let Some(Datum::Oid(oid)) = row.first() else { continue };
+        let estimate: Option<i64> = match catalog.relation_by_oid(Oid(*oid)) {
+            Some(Relation::Table(table)) if table.is_partitioned() => {
+                catalog.descendants(table).into_iter().filter(|own| !own.is_partitioned()).map(|own| count(own)).sum()
+            }
+            Some(Relation::Index(table, index))
+                if !index.is_total() && !index.inverted && table.clusters.is_empty() =>
+            {
+                Some(count_rows(facts, index.space))
+            }
+            Some(Relation::Table(table) | Relation::Index(table, _) | Relation::PrimaryKey(table)) => count(table),
+            Some(Relation::Sequence(_)) => Some(1),
+            _ => None,
+        };
+        row[column] = Datum::Float4(estimate.unwrap_or(-1) as f32);
+    }
+    Some(rows)
 }

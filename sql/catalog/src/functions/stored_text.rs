@@ -1,7 +1,8 @@
 //! Stored SQL as users and `pg_dump` see it.
 //!
 //! Stored expressions and queries refer to objects by number, so that they survive a rename and mean the same under
-//! every search path. Each place that shows such a text calls [`Catalog::shown_text`].
+//! every search path. Each place that shows such a text calls [`Catalog::shown_text`]. It replaces whole tokens in one
+//! pass, so the contents of a name or a literal are never read as SQL, and spells the other tokens canonically.
 //!
 //! | Stored, with `#` for [`MARK`] | Shown |
 //! |---|---|
@@ -9,7 +10,7 @@
 //! | `#1073793014:0#` | an enum label |
 //! | `#f16401#.name` | the name of a user-defined function |
 //! | `#c16402#` | the name of a user-defined collation |
-//! | `'16390'::regclass` | the name of a relation |
+//! | `'16390'::regclass` | the name of a relation; likewise for types, functions, schemas and collations |
 //! | `/*#9220001#*/` before an operator or a function | the schema of its extension, unless the search path has it |
 
 use std::borrow::Cow;
@@ -18,14 +19,36 @@ use std::sync::Arc;
 use cairn_sql_types::extension::provider_of;
 use cairn_sql_types::functions::{self, quote_ident};
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host, NoCatalogHost};
-use cairn_sql_types::user::{MARK, UserType};
-use cairn_sql_types::{Datum, SqlError, Type, TypeId, io, operators};
+use cairn_sql_types::lexer::token::TokenKind;
+use cairn_sql_types::user::{MARK, UserType, with_names};
+use cairn_sql_types::{Datum, SqlError, Type, TypeId, io};
 
-use super::default;
+use super::canonical::{Lexeme, lexemes};
+#[doc(hidden)]
+pub use super::canonical::{append_tokens, plain_literal};
 use super::names::relation_name_on;
 use crate::check_text::with_schemas;
+use crate::collation::parse_stored_name;
+use crate::routine::parse_stored_qualifier;
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
+
+/// The OID alias types whose constants are stored as numbers.
+const NAMED_BY_OID: [TypeId; 6] = [
+    TypeId::REGCLASS,
+    TypeId::REGTYPE,
+    TypeId::REGPROC,
+    TypeId::REGPROCEDURE,
+    TypeId::REGNAMESPACE,
+    TypeId::REGCOLLATION,
+];
+
+/// Returns the relations that the `regclass` constants of stored SQL refer to.
+#[doc(hidden)]
+pub fn relations_in(text: &str) -> Vec<Oid> {
+    let number = |(end, _): (usize, &str)| text[..end].rsplit_once('\'')?.1.parse().ok().map(Oid);
+    text.match_indices("'::regclass").filter_map(number).collect()
+}
 
 /// Returns the SQL comment that precedes the operator or function with this OID in stored text. It is empty unless the
 /// object belongs to an extension and its name alone does not reveal that.
@@ -45,24 +68,40 @@ fn extension_of_name(name: &str) -> Option<&'static str> {
 impl Catalog {
     /// Formats a stored expression, query or definition as SQL that has the same meaning under this search path.
     pub fn shown_text(&self, text: &str, path: &[Oid]) -> String {
-        let text = default::shown(text, |oid| relation_name_on(self, path, oid));
-        self.with_all_names(&text, path).into_owned()
+        self.printed(text, path, &NAMED_BY_OID)
     }
 
     /// Formats like [`Self::shown_text`], except that `regclass` constants keep their OIDs.
     pub fn with_all_names<'t>(&self, text: &'t str, path: &[Oid]) -> Cow<'t, str> {
-        let text = match text.contains(MARK) {
-            true => {
-                let text = self.with_routine_names(&self.with_nested_labels(text), path);
-                let text = self.with_tags_resolved(&self.with_collation_names(&text, path), path);
-                Cow::Owned(self.with_type_names(&text, path).into_owned())
-            }
-            false => Cow::Borrowed(text),
-        };
-        if self.extensions().all(|extension| is_visible(extension.schema, path)) {
-            return text;
+        Cow::Owned(self.printed(text, path, &NAMED_BY_OID[1..]))
+    }
+
+    /// Formats stored SQL. Constants of the types in `aliases` get their objects' names.
+    fn printed(&self, text: &str, path: &[Oid], aliases: &[TypeId]) -> String {
+        let (all, mut out) = (lexemes(text), String::with_capacity(text.len()));
+        let mut rest = all.as_slice();
+        while let [lexeme, after @ ..] = rest {
+            rest = after;
+            let replaced = match &lexeme.kind {
+                TokenKind::Text(value) => {
+                    self.shown_constant(value, after, path, aliases).as_deref().map(plain_literal)
+                }
+                TokenKind::Word(word) if let Some(oid) = parse_stored_qualifier(word) => self.routine(oid).map(|own| {
+                    // Skip the dot and the name that the routine had.
+                    rest = after.get(2..).unwrap_or_default();
+                    self.routine_name_on(own, path)
+                }),
+                TokenKind::Word(word) if let Some(oid) = parse_stored_name(word) => self.collation_text(oid, path),
+                TokenKind::Word(word) if word.starts_with(MARK) => Some(self.with_type_names(word, path).into_owned()),
+                _ => self.with_tagged_schema(lexeme, path),
+            };
+            lexeme.write_gap(&mut out);
+            append_tokens(&mut out, &replaced.unwrap_or_else(|| lexeme.spelling()));
         }
-        Cow::Owned(with_schemas(&text, &|name| self.hidden_schema(extension_of_name(name), path)))
+        if self.extensions().all(|extension| is_visible(extension.schema, path)) {
+            return out;
+        }
+        with_schemas(&out, &|name| self.hidden_schema(extension_of_name(name), path))
     }
 
     /// Returns the name of an extension's schema, if objects in it need qualification under this search path.
@@ -71,78 +110,78 @@ impl Catalog {
         self.schema_by_oid(schema).map(|schema| schema.name.to_string())
     }
 
-    /// Replaces each [`extension_tag`] with the qualification that the search path requires.
-    fn with_tags_resolved(&self, text: &str, path: &[Oid]) -> String {
-        let (open, close) = (format!("/*{MARK}"), format!("{MARK}*/"));
-        let (mut out, mut rest) = (String::with_capacity(text.len()), text);
-        while let Some((before, tagged)) = rest.split_once(&open)
-            && let Some((oid, after)) = tagged.split_once(&close)
-            && let Ok(oid) = oid.parse::<u32>()
-        {
-            out.push_str(before);
-            rest = after;
-            let Some(schema) = self.hidden_schema(provider_of(oid), path) else { continue };
-            let schema = quote_ident(&schema);
-            let operator = operators::all().find(|operator| operator.oid == oid && after.starts_with(operator.name));
-            match operator {
-                Some(operator) => {
-                    let space = if before.ends_with([' ', '(']) { "" } else { " " };
-                    out.push_str(&format!("{space}OPERATOR({schema}.{})", operator.name));
-                    rest = &after[operator.name.len()..];
-                }
-                None => out.push_str(&format!("{schema}.")),
+    /// Qualifies an operator or function that has an [`extension_tag`], if the search path requires that.
+    fn with_tagged_schema(&self, lexeme: &Lexeme<'_>, path: &[Oid]) -> Option<String> {
+        let (_, oid) = lexeme.gap.strip_suffix("*/")?.strip_suffix(MARK)?.rsplit_once(MARK)?;
+        let schema = quote_ident(&self.hidden_schema(provider_of(oid.parse().ok()?), path)?);
+        match &lexeme.kind {
+            TokenKind::Operator(symbol) => Some(format!("OPERATOR({schema}.{symbol})")),
+            TokenKind::Word(name) | TokenKind::Quoted(name) if !matches!(&**name, "case" | "end") => {
+                Some(format!("{schema}.{}", lexeme.spelling()))
             }
+            _ => None,
         }
-        out + rest
     }
 
-    /// Writes out array and row constants that contain enum labels. A label may need quotes and escapes there, so the
-    /// constant is read and printed again.
-    fn with_nested_labels(&self, text: &str) -> String {
-        let cast = format!("'::{MARK}");
-        let (mut out, mut rest) = (String::with_capacity(text.len()), text);
-        while let Some(end) = rest.find(&cast) {
-            let (before, after) = (&rest[..end], &rest[end + cast.len()..]);
-            let (start, written) = opening_quote(before).map_or((end, ""), |at| (at + 1, &before[at + 1..]));
-            out.push_str(&before[..start]);
-            out.push_str(self.constant_with_labels(written, after).as_deref().unwrap_or(written));
-            out.push_str(&cast);
-            rest = after;
+    /// Returns the value of a literal with names in place of numbers, or `None` if it has no such numbers.
+    fn shown_constant(&self, value: &str, after: &[Lexeme<'_>], path: &[Oid], aliases: &[TypeId]) -> Option<String> {
+        let cast = match after {
+            [Lexeme { kind: TokenKind::DoubleColon, .. }, Lexeme { kind: TokenKind::Word(name), .. }, ..] => &**name,
+            _ => "",
+        };
+        if !value.contains(MARK) {
+            let oid = Oid(value.parse().ok()?);
+            return self.object_name(TypeId::by_internal_name(cast).filter(|ty| aliases.contains(ty))?, oid, path);
         }
-        out + rest
+        let is_array = after.get(2).is_some_and(|next| next.kind == TokenKind::Punct('['));
+        let name = |ty: TypeId, rank: Option<i64>| match rank {
+            Some(rank) => Some(self.user_type(ty)?.labels()?.by_rank(rank)?.text.to_string()),
+            None => self.type_name(ty, path),
+        };
+        self.constant_with_labels(value, cast, is_array).or_else(|| Some(with_names(value, &name).into_owned()))
     }
 
-    /// Formats one constant with enum labels. `written` is the content of the literal, and `cast` begins with the OID
-    /// of its type.
-    fn constant_with_labels(&self, written: &str, cast: &str) -> Option<String> {
-        if written.starts_with(MARK) || !written.contains(MARK) {
-            return None;
+    /// Returns the stored form of a constant of an OID alias type, or `None` if its name can never change.
+    #[doc(hidden)]
+    pub fn stored_object_constant(&self, ty: TypeId, oid: u32) -> Option<String> {
+        let is_numbered = ty == TypeId::REGCLASS || self.object_name(ty, Oid(oid), &[]).is_some();
+        is_numbered.then(|| format!("'{oid}'::{}", ty.sql_name()))
+    }
+
+    /// Returns the text of a constant that is stored as a number.
+    fn object_name(&self, ty: TypeId, oid: Oid, path: &[Oid]) -> Option<String> {
+        match ty {
+            TypeId::REGCLASS => relation_name_on(self, path, oid),
+            TypeId::REGTYPE if TypeId(oid.0).is_user_defined() => self.type_name(TypeId(oid.0), path),
+            TypeId::REGNAMESPACE => self.schema_by_oid(oid).map(|schema| quote_ident(&schema.name)),
+            TypeId::REGCOLLATION => self.collation_text(oid.0, path),
+            TypeId::REGPROC => Some(self.routine_name_on(self.routine(oid)?, path)),
+            TypeId::REGPROCEDURE => {
+                let routine = self.routine(oid)?;
+                let shown = |ty: TypeId| self.type_name(ty, path).unwrap_or_else(|| ty.sql_name());
+                let types: Vec<String> = routine.signature().into_iter().map(shown).collect();
+                Some(format!("{}({})", self.routine_name_on(routine, path), types.join(",")))
+            }
+            _ => None,
         }
-        let (number, after) = cast.split_once(MARK)?;
-        let ty = TypeId(number.parse().ok()?);
-        let ty = if after.starts_with("[]") { ty.array()? } else { ty };
-        if ty.is_domain() {
+    }
+
+    /// Formats an array or row constant that contains enum labels. A label may need quotes and escapes there, so the
+    /// constant is read and printed again. `cast` is the stored name of its type, or of its element type.
+    fn constant_with_labels(&self, value: &str, cast: &str, is_array: bool) -> Option<String> {
+        let ty = TypeId(cast.strip_prefix(MARK)?.strip_suffix(MARK)?.parse().ok()?);
+        let ty = if is_array { ty.array()? } else { ty };
+        if ty.is_domain() || value.starts_with(MARK) {
             return None;
         }
         let context = EvalContext { settings: &EvalSettings::default(), host: &TypesOnly(self) };
-        let value = io::input(&context, Type::plain(ty), &written.replace("''", "'")).ok()?;
-        Some(io::output_string(&context, ty, &value).replace('\'', "''"))
+        let value = io::input(&context, Type::plain(ty), value).ok()?;
+        Some(io::output_string(&context, ty, &value))
     }
 }
 
 fn is_visible(schema: Oid, path: &[Oid]) -> bool {
     schema == Oid::PG_CATALOG || path.contains(&schema)
-}
-
-/// Returns the position of the quote that opens the literal in which `text` ends.
-fn opening_quote(mut text: &str) -> Option<usize> {
-    loop {
-        let at = text.rfind('\'')?;
-        match text[..at].strip_suffix('\'') {
-            Some(before_pair) => text = before_pair,
-            None => return Some(at),
-        }
-    }
 }
 
 /// A host that knows the catalog's types, for reading and printing constants that were checked when they were stored.

@@ -8,6 +8,7 @@ use cairn_sql_types::SqlError;
 use cairn_sql_types::functions::quote_ident;
 
 use super::{Part, PartKind, RemoteSchema, assignments, engine_options, needs_coordinator};
+use crate::capture_rules::{CAPTURE_OPTION, shard_option};
 use crate::functions::definition::deferral_words;
 use crate::schema::{Column, Deferral, Oid, Table, TableKind};
 
@@ -78,13 +79,26 @@ impl RemoteSchema<'_> {
         for references in [false, true] {
             changes.rules.extend(changed.iter().flat_map(|table| table.additions(self, references)));
         }
+        changes.rules.extend(kept.iter().filter_map(|table| self.capture_since(before, table)));
         changes.rules.extend(self.unneeded_types(before));
         let is_needed = !(changes.columns.is_empty() && changes.rules.is_empty())
-            || self.catalog.extensions().any(|extension| before.catalog.extension(&extension.name).is_none());
+            || self.catalog.extensions().any(|is| {
+                before.catalog.extension(&is.name).is_none_or(|was| before.schema(was.schema) != self.schema(is.schema))
+            });
         if is_needed && !kept.is_empty() {
             changes.columns.splice(0..0, self.extensions_and_collations());
         }
         Ok(changes)
+    }
+
+    /// Returns the command that updates the rules by which the replica set captures a table's changes.
+    fn capture_since(self, before: Self, table: &Arc<Table>) -> Option<String> {
+        let action = match shard_option(self.catalog, table) {
+            same if same == shard_option(before.catalog, before.catalog.table(table.oid)?) => return None,
+            Some(option) => format!("SET ({})", assignments(&[&option])),
+            None => format!("RESET ({CAPTURE_OPTION})"),
+        };
+        Some(format!("ALTER TABLE {} {action}", self.name(table)))
     }
 }
 

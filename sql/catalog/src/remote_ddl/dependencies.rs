@@ -49,13 +49,16 @@ impl Catalog {
     fn add_needed(&self, ty: TypeId, found: &mut Vec<Arc<UserType>>) {
         let ty = ty.element().unwrap_or(ty);
         let Some(known) = self.user_type(ty).filter(|_| found.iter().all(|other| other.id != ty)) else { return };
+        // The constraints of two domains may name each other, so the type counts as found while it is visited.
+        let at = found.len();
+        found.push(known.clone());
         made_of(&known).into_iter().for_each(|inner| self.add_needed(inner, found));
         if let Some(domain) = known.domain() {
             for text in domain.checks.iter().map(|check| &check.expression).chain(&domain.default) {
                 self.add_named(text, Some(ty), found);
             }
         }
-        found.push(known);
+        found[at..].rotate_left(1);
     }
 
     /// Adds the types that stored SQL mentions, except the type `own` to which the text belongs.
@@ -80,6 +83,28 @@ fn declared(attribute: &Attribute) -> Type {
 }
 
 impl RemoteSchema<'_> {
+    /// Builds the commands that move existing extensions to the schemas that they have on the coordinator. They do
+    /// nothing if the replica set has tables of another database, whose comments differ from the ownership `mark`.
+    #[doc(hidden)]
+    pub fn extension_moves(self, mark: &str) -> Vec<String> {
+        let mut commands = Vec::new();
+        for extension in self.catalog.extensions().filter(|extension| &*extension.name != "plpgsql") {
+            let schema = self.schema(extension.schema);
+            commands.extend((extension.schema != Oid::PG_CATALOG).then(|| self.provide_schema(extension.schema)));
+            let block = format!(
+                "BEGIN IF EXISTS (SELECT FROM pg_extension WHERE extname = {} AND extnamespace <> {}::regnamespace) \
+                 THEN IF NOT EXISTS (SELECT FROM pg_class WHERE relkind = 'r' AND oid >= 16384 \
+                 AND obj_description(oid, 'pg_class') <> {}) THEN EXECUTE {}; END IF; END IF; END",
+                literal(&extension.name),
+                literal(&schema),
+                literal(mark),
+                literal(&format!("ALTER EXTENSION {} SET SCHEMA {schema}", quote_ident(&extension.name)))
+            );
+            commands.push(format!("DO {}", literal(&block)));
+        }
+        commands
+    }
+
     /// Builds the commands that create all missing extensions and user-defined collations.
     pub fn extensions_and_collations(self) -> Vec<String> {
         let mut commands = Vec::new();

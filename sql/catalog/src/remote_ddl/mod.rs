@@ -119,7 +119,8 @@ impl<'a> RemoteSchema<'a> {
         };
         let columns: Vec<String> = table.live_columns().map(column).collect();
         let unlogged = if table.kind == TableKind::Unlogged { "UNLOGGED " } else { "" };
-        let options = match engine_options(table).as_slice() {
+        let capture = crate::capture_rules::shard_option(self.catalog, &Arc::new(table.clone()));
+        let options = match engine_options(table).into_iter().chain(&capture).collect::<Vec<_>>().as_slice() {
             [] => String::new(),
             options => format!(" WITH ({})", assignments(options)),
         };

@@ -50,7 +50,7 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
 
 /// Returns whether a relation shows the current activity of sessions or instances.
 pub fn shows_sessions(relation: &SystemRelation) -> bool {
-    if relation.name == HISTORY {
+    if [HISTORY, super::replication_slots::SLOTS, super::replication_slots::STATISTICS].contains(&relation.name) {
         return true;
     }
     let sessions = [ACTIVITY, TLS, GSS, LOCKS, CURSORS, STATEMENTS, PROGRESS].contains(&relation.name);

@@ -236,7 +236,11 @@ pub struct ReplicaSetContents {
 /// Returns the number of rows that this replica set stores for a database, not counting the entries of global unique
 /// indexes.
 pub fn rows_stored(catalog: &Catalog, engines: &Engines) -> u64 {
-    let hidden = [Some(Oid::PG_CATALOG), catalog.schema(GLOBAL_INDEX_SCHEMA).map(|schema| schema.oid)];
+    let hidden = [
+        Some(Oid::PG_CATALOG),
+        catalog.schema(GLOBAL_INDEX_SCHEMA).map(|schema| schema.oid),
+        crate::subscriptions::schema(catalog),
+    ];
     let is_here = |table: &&Arc<Table>| !hidden.contains(&Some(table.schema)) && table.clusters.is_empty();
     catalog.tables().filter(is_here).map(|table| space_stats(engines, table.space).rows).sum()
 }
@@ -286,6 +290,12 @@ impl ReplicaSetOverview {
             (PREPARED, all().flat_map(Self::prepared).collect()),
             (REPLICATION, followers.map(|instance| self.replication(instance)).collect()),
         ]
+    }
+
+    /// Returns the name of the replica set, and the address at which its leader accepts clients.
+    #[doc(hidden)]
+    pub fn endpoint(&self) -> (String, Option<String>) {
+        (self.name(), self.leader().map(|leader| leader.clients.clone()))
     }
 
     /// Returns the UUID of a member, or NULL if it has not joined the Raft group or no instance has responded.

@@ -243,6 +243,10 @@ definitions! {
     PG_SECLABEL = 3596, PG_CATALOG, "pg_seclabel", false => [
         ("objoid", OID), ("classoid", OID), ("objsubid", INT4), ("provider", TEXT), ("label", TEXT),
     ];
+    PG_SECLABELS = 12099, PG_CATALOG, "pg_seclabels", true => [
+        ("objoid", OID), ("classoid", OID), ("objsubid", INT4), ("objtype", TEXT), ("objnamespace", OID),
+        ("objname", TEXT), ("provider", TEXT), ("label", TEXT),
+    ];
     PG_SEQUENCE = 2224, PG_CATALOG, "pg_sequence", false => [
         ("seqrelid", OID), ("seqtypid", OID), ("seqstart", INT8), ("seqincrement", INT8), ("seqmax", INT8),
         ("seqmin", INT8), ("seqcache", INT8), ("seqcycle", BOOL),

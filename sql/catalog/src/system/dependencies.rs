@@ -25,6 +25,7 @@ use super::primary_constraint;
 use super::row::Row;
 use crate::check_text::{self, uses};
 use crate::comment::class;
+use crate::functions::stored_text::relations_in;
 use crate::routine::called_routines;
 use crate::schema::{Oid, Relation, Sequence, Table, TableKey, View};
 use crate::snapshot::Catalog;
@@ -109,8 +110,8 @@ impl Rows {
                 dependent,
                 routine.required_routines().into_iter().filter(|oid| catalog.routine(*oid).is_some()),
             );
-            for named in routine.standard_body.iter().flat_map(|body| &body.relations) {
-                self.add(dependent, relation(Oid(*named)), "n");
+            for named in routine.required_relations().into_iter().filter(|oid| *oid >= Oid::FIRST_USER) {
+                self.add(dependent, relation(named), "n");
             }
         }
     }
@@ -280,14 +281,7 @@ pub(super) fn views(catalog: &Catalog) -> impl Iterator<Item = &View> {
     })
 }
 
-/// Returns the relations that stored SQL names in `regclass` constants, as in `nextval('16390'::regclass)`.
-fn relations_in(default: &str) -> Vec<Oid> {
-    let before = default.split("'::regclass");
-    let number = |text: &str| text.rsplit_once('\'').and_then(|(_, digits)| digits.parse().ok()).map(Oid);
-    before.filter_map(number).collect()
-}
-
-/// Returns the other user relations that a view names in `regclass` constants. The binder stores each such constant as
+/// Returns the other user relations that a view names in `regclass` constants. Release 0.1.0 stored such a constant as
 /// a schema-qualified name without its type, so only casts and first arguments, as in `nextval('s.n')`, are found.
 fn regclass_constants(catalog: &Catalog, view: &View) -> BTreeSet<Oid> {
     let takes_regclass = |name: &str| {
@@ -299,13 +293,14 @@ fn regclass_constants(catalog: &Catalog, view: &View) -> BTreeSet<Oid> {
         Some(catalog.relation(catalog.schema(&schema)?.oid, &name)?.identity().2)
     };
     let literals = check_text::regclass_literals(&view.query, &takes_regclass);
-    literals.iter().filter_map(resolve).filter(|oid| *oid >= Oid::FIRST_USER && *oid != view.oid).collect()
+    let named = literals.iter().filter_map(resolve).chain(relations_in(&view.query));
+    named.filter(|oid| *oid >= Oid::FIRST_USER && *oid != view.oid).collect()
 }
 
 /// Returns the relations that a view reads. Its stored text qualifies all user relations with their schemas.
 pub(super) fn read_by(catalog: &Catalog, view: &View) -> Vec<Relation> {
     let mut found: Vec<Relation> = Vec::new();
-    for (schema, name) in check_text::qualified_names(&view.query) {
+    for (schema, name) in check_text::qualified_names(&catalog.with_all_names(&view.query, &[])) {
         let relation = catalog.schema(&schema).and_then(|schema| catalog.relation(schema.oid, &name));
         let Some(relation @ (Relation::Table(_) | Relation::View(_) | Relation::Sequence(_))) = relation else {
             continue;

@@ -1,4 +1,5 @@
 //! System relations for features that Cairn does not have. They exist and are empty, because clients join them.
+//! Those of subscriptions are empty until a database has its first one; see [`crate::subscriptions`].
 
 use cairn_sql_types::TypeId;
 
@@ -12,7 +13,7 @@ macro_rules! type_names {
     ($($name:ident)*) => { $(const $name: TypeId = TypeId::$name;)* };
 }
 type_names! {
-    BOOL CHAR NAME INT8 INT2 INT4 REGPROC TEXT OID XID FLOAT4 FLOAT8 VARCHAR TIMESTAMPTZ PG_LSN
+    BOOL CHAR NAME INT8 INT2 INT4 REGPROC TEXT OID FLOAT4 FLOAT8 VARCHAR TIMESTAMPTZ PG_LSN
 }
 const ACLITEM_ARRAY: TypeId = TypeId(1034);
 const TEXT_ARRAY: TypeId = TypeId(1009);
@@ -58,27 +59,14 @@ empty! {
     6243, PG_CATALOG, "pg_parameter_acl", false => [
         ("oid", OID), ("parname", TEXT), ("paracl", ACLITEM_ARRAY),
     ];
-    12068, PG_CATALOG, "pg_publication_tables", true => [
-        ("pubname", NAME), ("schemaname", NAME), ("tablename", NAME), ("attnames", NAME_ARRAY), ("rowfilter", TEXT),
-    ];
     6000, PG_CATALOG, "pg_replication_origin", false => [
         ("roident", OID), ("roname", TEXT),
     ];
     12332, PG_CATALOG, "pg_replication_origin_status", true => [
         ("local_id", OID), ("external_id", TEXT), ("remote_lsn", PG_LSN), ("local_lsn", PG_LSN),
     ];
-    12257, PG_CATALOG, "pg_replication_slots", true => [
-        ("slot_name", NAME), ("plugin", NAME), ("slot_type", TEXT), ("datoid", OID), ("database", NAME),
-        ("temporary", BOOL), ("active", BOOL), ("active_pid", INT4), ("xmin", XID), ("catalog_xmin", XID),
-        ("restart_lsn", PG_LSN), ("confirmed_flush_lsn", PG_LSN), ("wal_status", TEXT), ("safe_wal_size", INT8),
-        ("two_phase", BOOL),
-    ];
     12023, PG_CATALOG, "pg_rules", true => [
         ("schemaname", NAME), ("tablename", NAME), ("rulename", NAME), ("definition", TEXT),
-    ];
-    12099, PG_CATALOG, "pg_seclabels", true => [
-        ("objoid", OID), ("classoid", OID), ("objsubid", INT4), ("objtype", TEXT), ("objnamespace", OID),
-        ("objname", TEXT), ("provider", TEXT), ("label", TEXT),
     ];
     12271, PG_CATALOG, "pg_stat_database_conflicts", true => [
         ("datid", OID), ("datname", NAME), ("confl_tablespace", INT8), ("confl_lock", INT8), ("confl_snapshot", INT8),
@@ -116,11 +104,6 @@ empty! {
     12240, PG_CATALOG, "pg_stat_recovery_prefetch", true => [
         ("stats_reset", TIMESTAMPTZ), ("prefetch", INT8), ("hit", INT8), ("skip_init", INT8), ("skip_new", INT8),
         ("skip_fpw", INT8), ("skip_rep", INT8), ("wal_distance", INT4), ("block_distance", INT4), ("io_depth", INT4),
-    ];
-    12262, PG_CATALOG, "pg_stat_replication_slots", true => [
-        ("slot_name", TEXT), ("spill_txns", INT8), ("spill_count", INT8), ("spill_bytes", INT8), ("stream_txns", INT8),
-        ("stream_count", INT8), ("stream_bytes", INT8), ("total_txns", INT8), ("total_bytes", INT8),
-        ("stats_reset", TIMESTAMPTZ),
     ];
     12244, PG_CATALOG, "pg_stat_subscription", true => [
         ("subid", OID), ("subname", NAME), ("pid", INT4), ("relid", OID), ("received_lsn", PG_LSN),
@@ -179,13 +162,18 @@ empty! {
         ("most_common_elem_freqs", FLOAT4_ARRAY), ("elem_count_histogram", FLOAT4_ARRAY),
     ];
     6100, PG_CATALOG, "pg_subscription", false => [
-        ("oid", OID), ("subdbid", OID), ("subskiplsn", TEXT), ("subname", NAME), ("subowner", OID),
+        ("oid", OID), ("subdbid", OID), ("subskiplsn", PG_LSN), ("subname", NAME), ("subowner", OID),
         ("subenabled", BOOL), ("subbinary", BOOL), ("substream", BOOL), ("subtwophasestate", CHAR),
         ("subdisableonerr", BOOL), ("subconninfo", TEXT), ("subslotname", NAME), ("subsynccommit", TEXT),
         ("subpublications", TEXT_ARRAY),
     ];
     6102, PG_CATALOG, "pg_subscription_rel", false => [
-        ("srsubid", OID), ("srrelid", OID), ("srsubstate", CHAR), ("srsublsn", TEXT),
+        ("srsubid", OID), ("srrelid", OID), ("srsubstate", CHAR), ("srsublsn", PG_LSN),
+    ];
+    16170, PG_CATALOG, "cairn_subscription", true => [
+        ("name", TEXT), ("kind", TEXT), ("state", TEXT), ("position", TEXT), ("lag", INT8), ("applied", INT8),
+        ("rejected", INT8), ("tables", INT8), ("tables_copied", INT8), ("rows_copied", INT8), ("errors", INT8),
+        ("last_error", TEXT), ("last_message_at", TIMESTAMPTZ), ("options", TEXT),
     ];
     3576, PG_CATALOG, "pg_transform", false => [
         ("oid", OID), ("trftype", OID), ("trflang", OID), ("trffromsql", REGPROC), ("trftosql", REGPROC),

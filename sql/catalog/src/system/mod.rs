@@ -1,7 +1,7 @@
 //! pg_catalog and information_schema. Their rows are computed from the catalog when they are read.
 //!
 //! OIDs are stable: user objects store theirs in the catalog, and built-in objects have PostgreSQL's. Relations for
-//! features that Cairn does not have, such as user-defined rules and publications, exist and are empty, because clients
+//! features that Cairn does not have, such as user-defined rules, exist and are empty, because clients
 //! join them.
 
 pub mod activity;
@@ -24,7 +24,10 @@ mod partitions;
 pub mod picodata;
 mod policies;
 mod privileges;
+pub(crate) mod publications;
 mod ranges;
+#[doc(hidden)]
+pub mod replication_slots;
 mod roles;
 mod routines;
 mod row;
@@ -137,13 +140,13 @@ static RELATIONS: &[SystemRelation] = &[
     relation(c::PG_POLICY, policies::rows),
     with_rows(c::PG_PREPARED_XACTS, SystemRows::Session),
     session_dependent(c::PG_PROC, types::functions),
-    relation(c::PG_PUBLICATION, none),
-    relation(c::PG_PUBLICATION_NAMESPACE, none),
-    relation(c::PG_PUBLICATION_REL, none),
+    relation(c::PG_PUBLICATION, publications::rows),
+    relation(c::PG_PUBLICATION_NAMESPACE, publications::schemas),
+    relation(c::PG_PUBLICATION_REL, publications::tables),
     relation(c::PG_RANGE, ranges::rows),
     relation(c::PG_REWRITE, dependencies::rules),
     session_dependent(c::PG_ROLES, roles::roles),
-    relation(c::PG_SECLABEL, none),
+    relation(c::PG_SECLABEL, publications::labels),
     relation(c::PG_SEQUENCE, objects::sequences),
     session_dependent(c::PG_SEQUENCES, objects::sequence_view),
     with_rows(c::PG_SETTINGS, SystemRows::Session),
@@ -177,6 +180,11 @@ static RELATIONS: &[SystemRelation] = &[
 
 /// The remaining non-empty relations.
 static OTHER_RELATIONS: &[SystemRelation] = &[
+    relation(c::CAIRN_PUBLICATION, publications::options),
+    relation(c::PG_PUBLICATION_TABLES, publications::view),
+    relation(c::PG_SECLABELS, publications::label_view),
+    with_rows(c::PG_REPLICATION_SLOTS, SystemRows::Session),
+    with_rows(c::PG_STAT_REPLICATION_SLOTS, SystemRows::Session),
     relation(c::PG_AMOP, fixed::family_operators),
     relation(c::PG_AMPROC, fixed::family_functions),
     relation(c::PG_OPFAMILY, fixed::operator_families),

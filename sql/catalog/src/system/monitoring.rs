@@ -49,7 +49,7 @@ fn metrics(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
 
 fn shards(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
-    for (name, counters) in facts.statistics.all_shards() {
+    for (name, counters) in facts.statistics.shards_in_cluster() {
         let mut row = Row::of(&CAIRN_STAT_SHARDS).set("shard", name);
         for (column, value) in counters.columns() {
             row = row.set(column, Datum::Int8(value.cast_signed()));

@@ -123,7 +123,11 @@ fn tier_rows(primary: &ReplicaSetOverview, others: &[ReplicaSetOverview], tiers:
 }
 
 fn user_tables(catalog: &Catalog) -> impl Iterator<Item = &Arc<Table>> {
-    let hidden = [Some(Oid::PG_CATALOG), catalog.schema(GLOBAL_INDEX_SCHEMA).map(|schema| schema.oid)];
+    let hidden = [
+        Some(Oid::PG_CATALOG),
+        catalog.schema(GLOBAL_INDEX_SCHEMA).map(|schema| schema.oid),
+        crate::subscriptions::schema(catalog),
+    ];
     catalog.tables().filter(move |table| !hidden.contains(&Some(table.schema)) && !table.is_temporary())
 }
 

@@ -36,11 +36,8 @@ pub(crate) async fn insert_batch(
         return Box::pin(nested::insert_batch(backend, target, &batch.rows, deadline)).await;
     }
     backend.begin_statement()?;
-    if backend
-        .remote
-        .insert_copied_rows_remotely(backend, &target.table, target.plan.columns(), &batch.rows, deadline)
-        .await?
-    {
+    let (columns, rows) = super::computed::for_shards(&target.table, target.plan.columns(), &batch.rows);
+    if backend.remote.insert_copied_rows_remotely(backend, &target.table, &columns, &rows, deadline).await? {
         return Ok(());
     }
     loop {

@@ -83,11 +83,10 @@ fn next_row(
     let fields = match reader.next(target.types.len(), last) {
         Ok(Some(fields)) => fields,
         Ok(None) => return Ok(None),
-        // An error in the file header has no line number.
-        Err(bad) if line == 1 && bad.field.is_none() && !bad.error.fields().message.starts_with("row") => {
-            return Err(bad.error);
+        Err(bad) => {
+            // An error in the file header has no line number.
+            return Err(if reader.has_header() { bad.error.context(|| place(bad.field)) } else { bad.error });
         }
-        Err(bad) => return Err(bad.error.context(|| place(bad.field))),
     };
     let value = |(at, (field, ty)): (usize, (&Option<&[u8]>, &Type))| match field {
         None => Ok(Datum::Null),

@@ -2,6 +2,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod binary;
+mod computed;
 pub(crate) mod file;
 pub(crate) mod nested;
 pub(crate) mod out;
@@ -61,6 +62,7 @@ pub async fn run_copy(
     }
     let Some(Statement::Utility(utility)) = prepared.statement() else { unreachable!("called for COPY") };
     let Utility::Copy(copy) = &**utility else { unreachable!("called for COPY") };
+    computed::check(backend, copy)?;
     if let CopySource::Table(table, _) = &copy.source
         && copy.from
         && !table.is_temporary()
@@ -100,6 +102,7 @@ pub async fn run_copy(
             }
         }
     };
+    Box::pin(computed::mark_populated(backend, copy, deadline, client)).await?;
     backend.end_statement(deadline, client).await?;
     Ok(Completed::Tag(tag))
 }
@@ -308,7 +311,7 @@ pub(crate) fn copy_plan(
     filter: Option<&(RelId, Expr)>,
     catalog: &Catalog,
 ) -> Result<CopyPlan, SqlError> {
-    let settings = backend.bind_settings();
+    let (settings, table) = (backend.bind_settings(), &computed::with_plain_columns(table, columns));
     backend.with_eval_context(|context| CopyPlan::new(table, columns, filter, catalog, &settings, context))
 }
 

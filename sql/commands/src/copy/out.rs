@@ -21,7 +21,7 @@ use cairn_sql_protocol::copy::binary::{write_head, write_row, write_tail};
 use cairn_sql_protocol::copy::write_line;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::io::{output, send};
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::{Datum, SqlError, guard};
 
 use crate::copy::parquet;
 
@@ -71,10 +71,10 @@ pub(crate) async fn copy_out(
                             Datum::Null => None,
                             value => {
                                 let mut text = Vec::new();
-                                match format.binary {
-                                    true => send(context, column.ty.id, value, &mut text),
-                                    false => output(context, column.ty.id, value, &mut text),
-                                }
+                                guard::write_value(context.host, value, &mut text, |text| match format.binary {
+                                    true => send(context, column.ty.id, value, text),
+                                    false => output(context, column.ty.id, value, text),
+                                })?;
                                 Some(text)
                             }
                         });

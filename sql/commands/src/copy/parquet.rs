@@ -41,6 +41,7 @@ pub(crate) async fn copy_out_parquet(
     client.copy_out(columns.len(), Format::Binary);
     let mut copied = 0u64;
     while let Some(rows) = backend.interruptible(deadline, rows.next()).await? {
+        backend.check_interrupts(deadline)?;
         let mut rows = rows?;
         copied += rows.len() as u64;
         for rows in rows.chunks_mut(SEND_BATCH_ROWS) {

@@ -131,6 +131,7 @@ impl DdlContext<'_> {
 
     fn add_column(&mut self, table: &Arc<Table>, new: &cairn_sql_binder::ddl::NewColumn) -> Result<(), Stop> {
         self.check_row_type_unused(table)?;
+        self.changed_relations.push(table.oid);
         let position = table.columns.len();
         let mut column = self.new_column(table.oid, position, new, table.schema)?;
         if let (true, Some(rel), Some(value)) = (new.generated, new.rel, &new.default_expr) {
@@ -215,6 +216,7 @@ impl DdlContext<'_> {
             notes: ColumnNotes::default(),
         };
         self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
+        self.changed_relations.push(table.oid);
         let dependents = self.dependents_of_column(table, column);
         if !cascade && !dependents.found.is_empty() {
             return Err(dependents.to_error(&format!("column {} of table {}", name, self.relation_name(table.oid))));
@@ -246,7 +248,8 @@ impl DdlContext<'_> {
         }
         changed.columns[column].name = name.into();
         self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
-        self.update_view_texts(&[table.oid])
+        self.changed_relations.push(table.oid);
+        Ok(())
     }
 
     fn set_not_null(&mut self, table: &Arc<Table>, column: usize, not_null: bool) -> Result<(), Stop> {
@@ -450,6 +453,7 @@ impl DdlContext<'_> {
     }
 
     pub(crate) fn rename_constraint(&mut self, table: &Arc<Table>, from: &str, to: &str) -> Result<(), Stop> {
+        self.changed_relations.push(table.oid);
         let mut changed = (**table).clone();
         let mut found = false;
         let mut rename = |name: &mut Arc<str>| {

@@ -17,16 +17,22 @@ use cairn_sql_catalog::routine::called_routines;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::sequence::Position;
 use cairn_sql_catalog::{Edit, Oid};
+use cairn_sql_exec::auth::role_switch::RoleSwitch;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
+use cairn_sql_exec::client_ref::ClientRef;
+use cairn_sql_exec::core::slots::sources;
 use cairn_sql_exec::execute::{bulk_load, select};
 use cairn_sql_exec::failure::{Failure, txn_error};
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_short::Stop;
 use cairn_sql_short::ddl::{DataContext, ScanPosition, Step, Task};
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::ddl::{DdlContext, DdlResult, row_calls};
+
+type Change<'a> = &'a dyn Fn(&mut DdlContext<'_>) -> DdlResult;
 
 /// The command tag, notices and sequence changes to apply once the whole statement has succeeded.
 #[derive(Default)]
@@ -70,33 +76,48 @@ pub async fn change_catalog(
     temporary: bool,
     changes: &[impl Fn(&mut DdlContext<'_>) -> DdlResult],
 ) -> Result<String, Failure> {
-    let before = backend.state.active_ref().map(|active| (active.catalog.clone(), active.temporary.clone()));
-    let changed = loop {
-        let interruption = match try_catalog_changes(backend, changes, temporary, deadline).await {
-            Ok(changed) => break changed,
-            Err(interruption) => interruption,
+    let changes: Vec<_> = changes.iter().map(|change| change as Change<'_>).collect();
+    change_future(backend, deadline, &mut ClientRef::new(client), temporary, &changes).await
+}
+
+/// Keeps the code in this crate, in one copy for all callers.
+#[inline(never)]
+fn change_future<'a>(
+    backend: &'a mut Backend,
+    deadline: Option<Instant>,
+    client: &'a mut ClientRef<'_>,
+    temporary: bool,
+    changes: &'a [Change<'a>],
+) -> BoxFuture<'a, Result<String, Failure>> {
+    Box::pin(async move {
+        let before = backend.state.active_ref().map(|active| (active.catalog.clone(), active.temporary.clone()));
+        let changed = loop {
+            let interruption = match try_catalog_changes(backend, changes, temporary, deadline).await {
+                Ok(changed) => break changed,
+                Err(interruption) => interruption,
+            };
+            let active = backend.state.active().expect("a transaction is running");
+            (active.catalog, active.temporary) = before.clone().unwrap_or_default();
+            match interruption {
+                Interruption::Retry(stop) => backend.wait_and_restart(stop, deadline).await?,
+                Interruption::Failed(failure) => return Err(failure),
+            }
         };
-        let active = backend.state.active().expect("a transaction is running");
-        (active.catalog, active.temporary) = before.clone().unwrap_or_default();
-        match interruption {
-            Interruption::Retry(stop) => backend.wait_and_restart(stop, deadline).await?,
-            Interruption::Failed(failure) => return Err(failure),
+        for notice in changed.notices {
+            let warning = notice.state().as_str().starts_with("01");
+            client.notice(if warning { Severity::Warning } else { Severity::Notice }, &notice);
         }
-    };
-    for notice in changed.notices {
-        let warning = notice.state().as_str().starts_with("01");
-        client.notice(if warning { Severity::Warning } else { Severity::Notice }, &notice);
-    }
-    backend.state.active().expect("a transaction is running").sequences.extend(changed.sequences);
-    for (table, check) in changed.checks {
-        Box::pin(row_calls::validate_check(backend, table, check, deadline)).await?;
-    }
-    Ok(changed.tag)
+        backend.state.active().expect("a transaction is running").sequences.extend(changed.sequences);
+        for (table, check) in changed.checks {
+            Box::pin(row_calls::validate_check(backend, table, check, deadline)).await?;
+        }
+        Ok(changed.tag)
+    })
 }
 
 async fn try_catalog_changes(
     backend: &mut Backend,
-    changes: &[impl Fn(&mut DdlContext<'_>) -> DdlResult],
+    changes: &[Change<'_>],
     temporary: bool,
     deadline: Option<Instant>,
 ) -> Result<ChangeResult, Interruption> {
@@ -107,10 +128,19 @@ async fn try_catalog_changes(
         all.notices.extend(changed.notices);
         all.sequences.extend(changed.sequences);
         for task in &tasks {
+            super::checks::check_task_calls(backend, task)?;
             task.source().map(|table| require_all_rows_visible(backend, table.oid)).transpose()?;
             match task {
+                Task::Check { .. } | Task::CheckForeignKey { .. } | Task::CheckPartition { .. }
+                    if backend.settings.is_restoring() => {}
                 Task::Check { table, check } if called_routines(&check.expression).next().is_some() => {
                     all.checks.push((table.oid, check.oid));
+                }
+                // An index can call functions of the table's owner.
+                Task::FillIndex { table, .. } if backend.settings.is_restoring() => {
+                    let owner = backend.catalog().action_role(table);
+                    let _switch = owner.map(|owner| RoleSwitch::restricted(backend, owner));
+                    run_ddl_task(backend, task, deadline).await?;
                 }
                 _ => run_ddl_task(backend, task, deadline).await?,
             }
@@ -152,6 +182,7 @@ pub(crate) fn try_catalog_change(
             row_ids,
             scratch,
             before: &base,
+            changed_relations: Vec::new(),
             bind: &bind,
             notices: Vec::new(),
             sequences: Vec::new(),
@@ -160,6 +191,8 @@ pub(crate) fn try_catalog_change(
             tasks: Vec::new(),
         };
         let tag = change(&mut ddl)?;
+        ddl.update_definitions()?;
+        super::publication::follow_table_changes(&mut ddl)?;
         ddl.check_temporary_routines()?;
         let DdlContext { notices, sequences, new_counters, tasks, edit, .. } = ddl;
         Ok::<_, Stop>((
@@ -171,6 +204,9 @@ pub(crate) fn try_catalog_change(
     })?;
     if core.has_remote_tiers() {
         super::policy::check_secured_tables_local(&catalog)?;
+    }
+    if !temporary {
+        sources::follow_ddl(backend, &base, &catalog)?;
     }
     if core.has_remote_tiers() && catalog.routines().next().is_some() {
         let mut remote = catalog.tables().filter(|table| !table.clusters.is_empty() || !table.copies.is_empty());
@@ -198,11 +234,20 @@ pub(crate) async fn run_ddl_task(
     task: &Task,
     deadline: Option<Instant>,
 ) -> Result<(), Interruption> {
+    run_steps(backend, |backend, place| step_ddl_task(backend, task, place), deadline).await
+}
+
+/// Repeats a step of a table scan until it is done.
+pub(crate) async fn run_steps(
+    backend: &mut Backend,
+    step: impl Fn(&mut Backend, &mut ScanPosition) -> Result<Step, Stop>,
+    deadline: Option<Instant>,
+) -> Result<(), Interruption> {
     let mut place = ScanPosition::default();
     loop {
         backend.mark_progress();
         bulk_load::maybe_flush_bulk_load(backend, deadline).await?;
-        match step_ddl_task(backend, task, &mut place) {
+        match step(backend, &mut place) {
             Ok(Step::Done) => return Ok(()),
             Ok(Step::More) => backend.yield_and_check(deadline).await?,
             Err(stop @ (Stop::Fetch(_) | Stop::Busy(_))) => {
@@ -228,6 +273,7 @@ pub(crate) async fn fill_table_from_query(
     let mut running = select::start_query(backend, query, prepared, params, deadline).await?;
     let mut count = 0;
     while let Some(rows) = backend.interruptible(deadline, running.rows.next()).await? {
+        backend.check_interrupts(deadline)?;
         let rows = rows?;
         count += rows.len() as u64;
         if !table.clusters.is_empty() {

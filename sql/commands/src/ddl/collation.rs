@@ -38,7 +38,7 @@ impl DdlContext<'_> {
                 let readers = if changed { self.views_with_collations() } else { Vec::new() };
                 let oid = if changed { collation.oid } else { self.edit.new_oid().map_err(stop_from_catalog_error)?.0 };
                 self.edit.put_collation(Collation { oid, ..collation.clone() }).map_err(stop_from_catalog_error)?;
-                // Views refer to a collation by name, so reject a change that breaks one.
+                // Views from release 0.1.0 refer to a collation by name, so reject a change that breaks one.
                 if let Some(view) = readers.iter().find(|view| !self.binds(view)) {
                     let what = format!("{tag} on a collation that is used by {}", self.describe_relation(view.oid));
                     return Err(Stop::Error(SqlError::unsupported(what)));
@@ -108,6 +108,8 @@ impl DdlContext<'_> {
         let in_text = |text: &str| text.contains(&stored_name(collation.0));
         tables.iter().for_each(|table| self.add_table_expressions(table, &in_text, &object, found));
         self.add_domain_expressions(&in_text, &object, found);
+        self.add_policies(&object, found, |_, condition| in_text(&condition.text));
+        self.add_routines(&object, found, |routine| routine.standard_body.is_some() && in_text(&routine.body));
         for ty in self.catalog().user_types().filter(|ty| !schemas.contains(&Oid(ty.schema))) {
             for attribute in ty.attributes().into_iter().flatten().filter(|own| other(own.ty.said.collation.oid())) {
                 let subject = format!("column {} of composite type {}", attribute.name, self.type_name(ty.id));

@@ -264,6 +264,7 @@ impl DdlContext<'_> {
             _ => (Vec::new(), Vec::new()),
         };
         self.edit.put_view(View { oid, defaults, triggers, ..view.clone() }).map_err(stop_from_catalog_error)?;
+        self.changed_relations.extend(replaces);
         Ok("CREATE VIEW".to_owned())
     }
 
@@ -277,6 +278,10 @@ impl DdlContext<'_> {
             self.check_name_free(schema, name)?;
         }
         let name: Arc<str> = name.into();
+        // A routine that writes the table may name the index's constraint.
+        if let Relation::Index(table, _) | Relation::PrimaryKey(table) = &relation {
+            self.changed_relations.push(table.oid);
+        }
         match relation {
             Relation::Table(table) => {
                 let mut table = (*table).clone();
@@ -308,7 +313,7 @@ impl DdlContext<'_> {
                 return Err(Stop::Error(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)));
             }
         }
-        self.update_view_texts(&[oid])?;
+        self.changed_relations.push(oid);
         Ok(tag.to_owned())
     }
 }
@@ -346,6 +351,7 @@ pub(crate) async fn create_table_as(
     apply::change_catalog(backend, deadline, client, temporary, &[change]).await?;
     let table = created.get().and_then(|oid| backend.catalog().table(oid).cloned());
     let table = table.ok_or_else(|| SqlError::internal("new table is missing from the catalog"))?;
+    crate::capture::capture_new_table(backend, new)?;
     backend.remote.create_new_remote_table(backend, new.schema, &new.name, deadline).await?;
     let query = staged.as_ref().and_then(Prepared::query).unwrap_or(query);
     let count =

@@ -7,7 +7,7 @@
 //! drop sequence s   default value for column a    depends on sequence s   CASCADE drops the default
 //! ```
 //!
-//! A view stores the list of relations that it reads. It depends on a column if it cannot be bound without that column.
+//! A view stores the list of relations that it reads. Binding its text again finds the columns that it depends on.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,12 +20,13 @@ use cairn_sql_short::Stop;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
 use crate::ddl::drop::owned_sequences;
+use crate::ddl::views::{routine_uses, view_uses};
 use crate::ddl::{DdlContext, stop_from_catalog_error};
 
 /// An object that depends on another.
 #[derive(Clone, Debug)]
 pub(crate) enum Dependent {
-    /// A member of a dropped schema. DROP SCHEMA drops it itself.
+    /// A member of a dropped schema or a table of a publication, which a later step of the statement removes.
     Member,
     /// A foreign key: the OIDs of its table and of the key.
     ForeignKey(Oid, Oid),
@@ -201,9 +202,6 @@ impl DdlContext<'_> {
         let partitions = tables.flat_map(|table| self.catalog().descendants(table)).map(|partition| partition.oid);
         let dropped = &dropped.iter().copied().chain(partitions.filter(|oid| all.insert(*oid))).collect::<Vec<_>>();
         for oid in dropped {
-            self.add_routines(&self.describe_relation(*oid), found, |routine| {
-                routine.standard_body.as_ref().is_some_and(|body| body.relations.contains(&oid.0))
-            });
             match self.catalog().relation_by_oid(*oid) {
                 Some(Relation::Table(table)) => {
                     self.foreign_keys_on(table, &all, found);
@@ -212,6 +210,7 @@ impl DdlContext<'_> {
                     for sequence in self.owned_sequences(*oid, None) {
                         if let Some(sequence) = self.catalog().sequence(sequence) {
                             self.defaults_on(sequence, &all, found);
+                            self.views_on(sequence.oid, &all, found);
                         }
                     }
                 }
@@ -226,6 +225,9 @@ impl DdlContext<'_> {
                 Some(Relation::System(_)) => self.views_on(*oid, &all, found),
                 _ => {}
             }
+            self.add_routines(&self.describe_relation(*oid), found, |routine| {
+                routine.required_relations().contains(oid)
+            });
         }
     }
 
@@ -258,12 +260,14 @@ impl DdlContext<'_> {
         }
         self.add_triggers(before, &object, &mut found, |trigger| trigger.uses(before, column));
         self.add_column_policies(before, column, &object, &mut found);
+        super::publication::add_column_dependents(self, before, column, &object, &mut found);
         for view in self.views_reading(before.oid) {
-            if !self.binds(&view) && !found.has_view(view.oid) {
+            if (!self.binds(&view) || view_uses(self, &view, before.oid, column)) && !found.has_view(view.oid) {
                 found.push(Dependent::View(view.oid), self.describe_relation(view.oid), &object);
                 self.views_on(view.oid, &BTreeSet::new(), &mut found);
             }
         }
+        self.add_routines(&object, &mut found, |routine| routine_uses(self, routine, before.oid, column));
         found
     }
 
@@ -275,6 +279,7 @@ impl DdlContext<'_> {
                 Dependent::Member | Dependent::Collation => {}
                 // A column that was dropped earlier in this loop has taken its indexes and views with it.
                 Dependent::View(oid) | Dependent::Index(_, oid) if self.catalog().relation_by_oid(*oid).is_none() => {}
+                Dependent::Routine(oid) if self.catalog().routine(*oid).is_none() => {}
                 Dependent::ForeignKey(table, key) => {
                     let before = self.table(*table)?;
                     let mut changed = (*before).clone();
@@ -324,9 +329,10 @@ impl DdlContext<'_> {
 
     /// Returns the views that read this relation, oldest first.
     pub(crate) fn views_reading(&self, oid: Oid) -> Vec<Arc<View>> {
-        let name = self.previous_name(oid);
+        let (name, constant) = (self.previous_name(oid), reference_to(oid));
         let reads = |view: &Arc<View>| {
             view.reads(oid).unwrap_or_else(|| name.as_ref().is_some_and(|name| view_names_relation(view, name)))
+                || view.query.contains(&constant)
         };
         let mut views: Vec<Arc<View>> = self.catalog().stored_queries().filter(|view| reads(view)).cloned().collect();
         views.sort_by_key(|view| view.oid);
@@ -334,7 +340,7 @@ impl DdlContext<'_> {
     }
 
     /// Returns a relation's schema and name from before this statement, for views that store no list of relations.
-    fn previous_name(&self, oid: Oid) -> Option<(Arc<str>, Arc<str>)> {
+    pub(crate) fn previous_name(&self, oid: Oid) -> Option<(Arc<str>, Arc<str>)> {
         let (schema, name, _) = self.before.relation_by_oid(oid)?.identity();
         Some((self.before.schema_by_oid(schema)?.name.clone(), name))
     }

@@ -209,6 +209,7 @@ impl DdlContext<'_> {
         }
         let all: Vec<Oid> =
             tables.iter().chain(referring.iter().map(|(other, _)| other)).map(|table| table.oid).collect();
+        super::publication::capture_truncate(self, &all, restart_identity, cascade)?;
         for oid in all {
             self.empty_table(oid)?;
             if restart_identity {

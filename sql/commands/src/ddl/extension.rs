@@ -1,4 +1,4 @@
-//! CREATE EXTENSION and DROP EXTENSION. An extension is a catalog row, and users of its types depend on it.
+//! CREATE, ALTER and DROP EXTENSION. An extension is a catalog row, and users of its types depend on it.
 
 use cairn_sql_catalog::extension::Extension;
 use cairn_sql_catalog::schema::Index;
@@ -29,6 +29,22 @@ impl DdlContext<'_> {
             let message = format!("extension \"{name}\" already exists");
             return Err(Stop::Error(SqlError::new(SqlState::DUPLICATE_OBJECT, message)));
         }
+        self.check_extension_type_names(name, schema)?;
+        let oid = self.edit.new_oid().map_err(stop_from_catalog_error)?;
+        self.edit.put_extension(Extension { oid, name: name.into(), schema }).map_err(stop_from_catalog_error)?;
+        Ok("CREATE EXTENSION".to_owned())
+    }
+
+    pub(crate) fn set_extension_schema(&mut self, moved: &Extension) -> DdlResult {
+        if self.catalog().extension(&moved.name).is_some_and(|old| old.schema != moved.schema) {
+            self.check_extension_type_names(&moved.name, moved.schema)?;
+            self.edit.put_extension(moved.clone()).map_err(stop_from_catalog_error)?;
+        }
+        Ok("ALTER EXTENSION".to_owned())
+    }
+
+    /// Fails with 42710 if a schema has a type with the name of one of an extension's types.
+    fn check_extension_type_names(&self, name: &str, schema: Oid) -> Result<(), Stop> {
         for ty in TYPES.into_iter().filter(|ty| ty.extension() == Some(name)) {
             let type_name = ty.internal_name().unwrap_or_default();
             if self.catalog().type_by_name(schema, &type_name).is_some() {
@@ -36,9 +52,7 @@ impl DdlContext<'_> {
                 return Err(Stop::Error(SqlError::new(SqlState::DUPLICATE_OBJECT, message)));
             }
         }
-        let oid = self.edit.new_oid().map_err(stop_from_catalog_error)?;
-        self.edit.put_extension(Extension { oid, name: name.into(), schema }).map_err(stop_from_catalog_error)?;
-        Ok("CREATE EXTENSION".to_owned())
+        Ok(())
     }
 
     pub(crate) fn drop_extensions(&mut self, extensions: &[Oid], cascade: bool) -> DdlResult {

@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use cairn_sql_binder::tree::Query;
 use cairn_sql_catalog::Oid;
-use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::schema::{Index, Materialized, Table, TableKind};
-use cairn_sql_exec::auth::role_switch::RoleSwitch;
+use cairn_sql_exec::auth::parameters::denied;
+use cairn_sql_exec::auth::role_switch::RestrictedScope;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::execute::stages;
@@ -15,7 +15,7 @@ use cairn_sql_exec::execute::statements::Completed;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::functions::side_effects;
 use cairn_sql_exec::plan::prepared::Prepared;
-use cairn_sql_exec::settings::assign;
+use cairn_sql_exec::transaction::deferred_triggers::count_deferred_triggers;
 use cairn_sql_short::Stop;
 use cairn_sql_short::ddl::Task;
 use cairn_sql_types::SqlError;
@@ -32,14 +32,20 @@ pub(crate) async fn refresh_materialized_view(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    let _switch = RoleSwitch::restricted(backend, backend.catalog().owner(class::RELATION, table.oid));
-    let mark = backend.settings.mark();
-    let completed = Box::pin(replace_view_rows(backend, prepared, table, query, deadline, client)).await?;
-    side_effects::apply_side_effects(backend, deadline, client).await?;
-    for (name, value) in backend.settings.rollback_to(mark) {
-        assign::report_parameter(backend, name, &value, client);
-    }
-    Ok(completed)
+    let owner = backend.catalog().action_role(table).unwrap_or_else(|| backend.session_identity().identity.role);
+    let scope = RestrictedScope::enter(backend, owner);
+    let deferred = count_deferred_triggers(backend);
+    let refresh = async {
+        let completed = Box::pin(replace_view_rows(backend, prepared, table, query, deadline, client)).await?;
+        side_effects::apply_side_effects(backend, deadline, client).await?;
+        if count_deferred_triggers(backend) > deferred {
+            return Err(Failure::from(denied("cannot fire deferred trigger within security-restricted operation")));
+        }
+        Ok(completed)
+    };
+    let refreshed = refresh.await;
+    scope.leave(backend);
+    refreshed
 }
 
 async fn replace_view_rows(

@@ -6,6 +6,7 @@
 
 pub(crate) mod alter;
 pub mod apply;
+mod checks;
 pub(crate) mod collation;
 pub(crate) mod create;
 pub(crate) mod depend;
@@ -13,15 +14,19 @@ pub mod drop;
 pub(crate) mod engine;
 mod expression_depend;
 pub(crate) mod extension;
+mod field_changes;
 pub(crate) mod identity;
 mod inherit;
 pub(crate) mod keys;
+#[doc(hidden)]
+pub mod lock_order;
 pub(crate) mod materialized;
 pub(crate) mod move_schema;
 pub mod online;
 mod partition;
 mod policy;
 pub(crate) mod privileges;
+mod publication;
 mod recurse;
 pub(crate) mod reindex;
 pub(crate) mod retype;
@@ -49,6 +54,7 @@ use cairn_sql_exec::command_name::command_name;
 use cairn_sql_exec::core::EngineEntry;
 use cairn_sql_exec::execute::statements::Completed;
 use cairn_sql_exec::failure::{Failure, catalog_error};
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::transaction::{deferred, in_doubt, locks};
@@ -58,6 +64,7 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::Wait;
 
+use crate::capture::CapturedDdl;
 use crate::large_object;
 
 /// The execution context of one DDL change, and the notices and tasks that it produces.
@@ -72,6 +79,8 @@ pub struct DdlContext<'a> {
     pub(crate) scratch: &'a mut cairn_sql_short::Scratch,
     /// The catalog before this change.
     pub(crate) before: &'a Catalog,
+    /// The relations and composite types whose name, schema or columns differ from those in `before`.
+    pub(crate) changed_relations: Vec<Oid>,
     pub(crate) bind: &'a BindSettings,
     pub(crate) notices: Vec<SqlError>,
     /// Altered, restarted or dropped sequences, each with the OID of its previous counter. They are finalized at
@@ -106,27 +115,46 @@ pub async fn run_ddl_statement(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    if let Some(command) = ddl_of(&prepared)?.runs_alone().filter(|_| !alone || backend.in_block()) {
-        let message = format!("{command} cannot run inside a transaction block");
-        return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).into());
-    }
-    if let Ddl::Routine(RoutineDdl::Put { routine, .. }) = ddl_of(&prepared)?
-        && routine.language.is_external()
-    {
-        backend.interruptible(deadline, backend.core.plugins()?.validate(backend, routine)).await??;
-    }
-    let locked = lock_catalog_and_rebind(backend, prepared, deadline).await?;
-    let ddl = ddl_of(&locked.prepared)?;
-    Box::pin(trigger::fire_truncate_triggers(backend, ddl, true, deadline)).await?;
-    let completed = run_local_ddl(backend, &locked, params, alone, deadline, client).await?;
-    backend.remote.propagate_ddl(backend, ddl, deadline).await?;
-    if let Ddl::SetTier(new) = ddl {
-        backend.remote.wait_for_table_move(backend, new, deadline, ClientRef::new(client)).await?;
-    }
-    // Reset row-change capture, because rewritten rows are not changes.
-    backend.remote.begin_change_capture(backend);
-    Box::pin(trigger::fire_truncate_triggers(backend, ddl, false, deadline)).await?;
-    Ok(completed)
+    ddl_future(backend, prepared, params, alone, deadline, &mut ClientRef::new(client)).await
+}
+
+/// Keeps the code in this crate, in one copy for all callers.
+#[inline(never)]
+fn ddl_future<'a>(
+    backend: &'a mut Backend,
+    prepared: Rc<Prepared>,
+    params: &'a [Datum],
+    alone: bool,
+    deadline: Option<Instant>,
+    client: &'a mut ClientRef<'_>,
+) -> BoxFuture<'a, Result<Completed, Failure>> {
+    Box::pin(async move {
+        if let Some(command) = ddl_of(&prepared)?.runs_alone().filter(|_| !alone || backend.in_block()) {
+            let message = format!("{command} cannot run inside a transaction block");
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).into());
+        }
+        if let Ddl::Routine(RoutineDdl::Put { routine, .. }) = ddl_of(&prepared)?
+            && routine.language.is_external()
+        {
+            backend.interruptible(deadline, backend.core.plugins()?.validate(backend, routine)).await??;
+        }
+        let locked = lock_catalog_and_rebind(backend, prepared, deadline).await?;
+        let ddl = ddl_of(&locked.prepared)?;
+        Box::pin(trigger::fire_truncate_triggers(backend, ddl, true, deadline)).await?;
+        let captured = if locked.temporary { None } else { CapturedDdl::begin(backend, ddl, &locked.prepared.text)? };
+        let completed = run_local_ddl(backend, &locked, params, alone, deadline, client).await?;
+        if let Some(captured) = captured {
+            Box::pin(captured.finish(backend, ddl, deadline)).await?;
+        }
+        backend.remote.propagate_ddl(backend, ddl, deadline).await?;
+        if let Ddl::SetTier(new) = ddl {
+            backend.remote.wait_for_table_move(backend, new, deadline, ClientRef::new(client)).await?;
+        }
+        // Reset row-change capture, because rewritten rows are not changes.
+        backend.remote.begin_change_capture(backend);
+        Box::pin(trigger::fire_truncate_triggers(backend, ddl, false, deadline)).await?;
+        Ok(completed)
+    })
 }
 
 /// Takes the catalog lock and rebinds the statement if necessary.
@@ -223,20 +251,20 @@ pub(crate) async fn run_local_ddl(
         // Each action may depend on the rows that the previous one produced.
         Ddl::AlterTable { table, actions, tag } => {
             let actions = Box::pin(row_calls::evaluate_defaults(backend, prepared, table, actions, deadline)).await?;
-            let change = |action| move |context: &mut DdlContext<'_>| context.alter_table(table.oid, action);
+            let change = |action| {
+                move |context: &mut DdlContext<'_>| {
+                    checks::without_recursive_type(context.alter_table(table.oid, action)?, context.catalog(), ddl)
+                }
+            };
             let changes: Vec<_> = actions.iter().map(change).collect();
             apply::change_catalog(backend, deadline, client, temporary, &changes).await?;
             (*tag).to_owned()
         }
         _ => {
-            apply::change_catalog(
-                backend,
-                deadline,
-                client,
-                temporary,
-                &[|context: &mut DdlContext<'_>| context.run(ddl)],
-            )
-            .await?
+            let change = |context: &mut DdlContext<'_>| -> DdlResult {
+                checks::without_recursive_type(context.run(ddl)?, context.catalog(), ddl)
+            };
+            Box::pin(lock_order::change_with_dependent_tables(backend, deadline, client, temporary, change)).await?
         }
     };
     if let Ddl::Grant(change) = ddl {
@@ -318,8 +346,13 @@ fn changed_tables(catalog: &Arc<Catalog>, ddl: &Ddl) -> Vec<Arc<Table>> {
         Ddl::DropSchema { schemas, .. } => {
             catalog.tables().filter(|table| schemas.contains(&table.schema)).cloned().collect()
         }
+        Ddl::Truncate { tables, cascade: true, .. } => {
+            let referencing = drop::referencing_tables(&catalog, tables).into_iter().map(|(table, _)| table);
+            tables.iter().cloned().chain(referencing).collect()
+        }
         Ddl::Truncate { tables, .. } => tables.clone(),
         Ddl::Policy(change) => vec![change.table.clone()],
+        Ddl::Publication { put, dropped, .. } => publication::tables_to_lock(&catalog, put.as_deref(), dropped),
         Ddl::Reindex { tables, .. } => tables.iter().map(|one| one.table.clone()).collect(),
         Ddl::SetTier(new) => {
             let targets = new.table.foreign_keys.iter().map(|key| &key.target);
@@ -356,6 +389,7 @@ impl DdlContext<'_> {
             Ddl::Reindex { .. } => Err(SqlError::internal("unexpected REINDEX in a single catalog change").into()),
             Ddl::CreateSchema { name, if_not_exists, owner } => self.create_schema(name, *if_not_exists, *owner),
             Ddl::CreateExtension { name, schema } => self.create_extension(name, *schema),
+            Ddl::SetExtensionSchema(extension) => self.set_extension_schema(extension),
             Ddl::DropExtensions { extensions, cascade } => self.drop_extensions(extensions, *cascade),
             Ddl::CreateIndex { table, index, exists, .. } => self.create_index(table, index, *exists),
             Ddl::SetIndexOptions { table, index, options } => self.set_index_options(table, *index, options),
@@ -378,6 +412,9 @@ impl DdlContext<'_> {
             Ddl::Grant(change) => self.grant(change, &[]),
             Ddl::GrantOnColumns(change, columns) => self.grant(change, columns),
             Ddl::Policy(change) => self.change_policy(change),
+            Ddl::Publication { put, dropped, tag } => {
+                publication::change(self, put.as_deref(), dropped).map(|()| (*tag).to_owned())
+            }
             Ddl::Routine(ddl) => self.run_routine(ddl),
             // The binder has already issued the IF EXISTS notices.
             Ddl::Drop { kind, relations, cascade, .. } => self.drop_relations(*kind, relations, *cascade),

@@ -24,13 +24,15 @@ impl DdlContext<'_> {
             }
             _ => {}
         }
-        self.update_view_texts(&[relation])
+        self.changed_relations.push(relation);
+        self.changed_relations.extend(self.owned_sequences(relation, None));
+        Ok(())
     }
 
     pub(crate) fn rename_schema(&mut self, schema: Oid, name: &str) -> DdlResult {
         self.edit.put_schema(Schema { oid: schema, name: name.into() }).map_err(stop_from_catalog_error)?;
         let inside: Vec<Oid> = self.catalog().relations_of(schema).map(|relation| relation.identity().2).collect();
-        self.update_view_texts(&inside)?;
+        self.changed_relations.extend(inside);
         Ok("ALTER SCHEMA".to_owned())
     }
 }

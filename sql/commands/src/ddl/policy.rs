@@ -71,7 +71,7 @@ impl DdlContext<'_> {
         Ok(())
     }
 
-    fn all_policies(&self) -> Vec<(Arc<Table>, Policy)> {
+    pub(crate) fn all_policies(&self) -> Vec<(Arc<Table>, Policy)> {
         self.catalog().policies().into_iter().map(|(table, policy)| (table.clone(), Policy::clone(policy))).collect()
     }
 

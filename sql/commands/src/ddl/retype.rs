@@ -12,6 +12,7 @@ use cairn_sql_short::ddl::{NewValues, Task};
 use cairn_sql_types::resolve::operator;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
+use crate::ddl::views::{routine_uses, view_uses};
 use crate::ddl::{DdlContext, stop_from_catalog_error};
 
 impl DdlContext<'_> {
@@ -83,8 +84,14 @@ impl DdlContext<'_> {
         Ok(())
     }
 
-    /// Fails with 0A000 if a view reads the column.
+    /// Fails with 0A000 if a view or a SQL-standard body uses the column.
     fn check_no_view_uses(&self, table: &Arc<Table>, column: usize) -> Result<(), Stop> {
+        if let Some(routine) = self.catalog().routines().find(|routine| routine_uses(self, routine, table.oid, column))
+        {
+            let (routine, name) = (self.describe_routine(routine.oid()), &table.columns[column].name);
+            let error = SqlError::unsupported_message("cannot alter type of a column used by a function or procedure");
+            return Err(error.detail(format!("{routine} depends on column \"{name}\"")).into());
+        }
         let views = self.views_reading(table.oid);
         if views.is_empty() {
             return Ok(());
@@ -93,7 +100,9 @@ impl DdlContext<'_> {
         without.columns[column].dropped = true;
         let without = self.catalog().clone().with_relation(Relation::Table(Arc::new(without)));
         let uses = |view| !prepare::view_binds(&without, self.bind, self.eval, view);
-        let Some(view) = views.iter().find(|view| uses(view)) else { return Ok(()) };
+        let Some(view) = views.iter().find(|view| uses(view) || view_uses(self, view, table.oid, column)) else {
+            return Ok(());
+        };
         let message = "cannot alter type of a column used by a view or rule";
         let detail = format!(
             "rule _RETURN on {} depends on column \"{}\"",

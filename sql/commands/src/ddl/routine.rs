@@ -123,7 +123,7 @@ impl DdlContext<'_> {
     }
 
     /// Describes a routine for messages, such as `function f(integer)`.
-    fn describe_routine(&self, oid: Oid) -> String {
+    pub(crate) fn describe_routine(&self, oid: Oid) -> String {
         let name = self.eval.host.reg_out(TypeId::REGPROCEDURE, oid.0).unwrap_or_else(|| oid.0.to_string());
         format!("function {name}")
     }

@@ -16,6 +16,7 @@ use cairn_sql_types::functions::record;
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
+use crate::capture::computed::use_sent_value;
 use crate::ddl::apply::require_all_rows_visible;
 use crate::internal::run_internal;
 
@@ -29,8 +30,9 @@ pub(super) async fn evaluate_defaults(
     deadline: Option<Instant>,
 ) -> Result<Vec<AlterTable>, Failure> {
     let mut actions = actions.to_vec();
-    for action in &mut actions {
+    for (position, action) in actions.iter_mut().enumerate() {
         let AlterTable::AddColumn { column, exists: false } = action else { continue };
+        use_sent_value(backend, position, column)?;
         let Some(default) = column.default_expr.take_if(|default| default.any(Expr::needs_query)) else { continue };
         let ty = default.ty();
         let is_volatile = default

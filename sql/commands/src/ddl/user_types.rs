@@ -81,6 +81,7 @@ impl DdlContext<'_> {
             }
             TypeDdl::Alter { ty, stricter, .. } => {
                 self.put_type(ty.clone())?;
+                self.changed_relations.extend(ty.attributes().and(ty.id.object()).map(Oid));
                 if *stricter {
                     self.validate_domain_values(ty.id)?;
                 }

@@ -194,8 +194,10 @@ async fn analytics_lines(
     let query = prepared.query().ok_or_else(|| SqlError::internal("no query to explain"))?;
     let core = backend.core.clone();
     let planning = core.analytics.prepare(std::sync::Arc::new(query.clone()), prepared.params().to_vec());
-    let planned = backend.interruptible(deadline, planning).await??;
-    Ok(core.analytics.explain(&planned))
+    match backend.interruptible(deadline, planning).await? {
+        Ok(planned) => Ok(core.analytics.explain(&planned)),
+        Err(refusal) => Ok(select::fallback_plan(backend, prepared, refusal)?.explain()),
+    }
 }
 
 async fn run_explained(

@@ -14,7 +14,9 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::execute::bulk_load;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::moved_rows::{BULK_LOAD, MOVED_ROWS};
 use cairn_sql_short::Stop;
+use cairn_sql_short::foreign_key::is_identical;
 use cairn_sql_types::io::send;
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{SpaceId, WriteMark};
@@ -24,9 +26,6 @@ use crate::state::RemoteStateExt;
 
 /// The name of the setting, and of the ParameterStatus message that carries the reports.
 pub(crate) const CAPTURE_SETTING: &str = "cairn.witness";
-
-/// The value of the setting that disables capture and allows a bulk load into a table that the transaction has created.
-pub(crate) const BULK_LOAD: &str = "fills";
 
 /// Separates the tables in the setting. `FIELD_SEPARATOR` separates the fields of one table: its number, schema,
 /// name and columns.
@@ -84,6 +83,7 @@ pub(crate) async fn report_captured_changes(
         Some(setting) if *setting == *BULK_LOAD && backend.state.active_ref().is_some() => {
             bulk_load::flush_bulk_load(backend, deadline).await?
         }
+        Some(setting) if *setting == *MOVED_ROWS => {}
         Some(setting) => {
             collect_change_reports(backend, setting, deadline)
                 .await?
@@ -237,7 +237,7 @@ impl CapturedTable {
         match (before, after) {
             (None, None) => true,
             (Some(before), Some(after)) => {
-                before.iter().zip(after).enumerate().all(|(at, (one, other))| one.same(ty(at), other))
+                before.iter().zip(after).enumerate().all(|(at, (one, other))| is_identical(ty(at), one, other))
             }
             _ => false,
         }

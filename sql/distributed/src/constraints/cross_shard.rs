@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::TableUse;
-use cairn_sql_binder::tree::Statement;
+use cairn_sql_binder::tree::{ConflictAction, Statement};
 use cairn_sql_catalog::schema::{ForeignKey, Relation, Table};
 use cairn_sql_catalog::sharding::GLOBAL_INDEX_SCHEMA;
 use cairn_sql_catalog::{Catalog, Oid};
@@ -22,7 +22,7 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::locks;
 use cairn_sql_router::sharding::{distribution_columns, set_for_key};
 use cairn_sql_short::distributed::UniqueKey;
-use cairn_sql_types::io::receive;
+use cairn_sql_types::io::receive_from_peer;
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{LockMode, Wait};
 
@@ -118,6 +118,33 @@ impl CrossShardConstraints {
         Self { version, tables, affected_tables: affected }
     }
 
+    /// Returns whether a statement writes only columns that no constraint depends on, or only inserts rows that
+    /// others may reference.
+    fn are_unaffected_by(&self, prepared: &Prepared, catalog: &Catalog) -> bool {
+        let (table, inserts, assignments) = match prepared.statement() {
+            Some(Statement::Update(update)) => (&update.table, false, &update.assignments[..]),
+            Some(Statement::Insert(insert)) => match insert.on_conflict.as_ref().map(|conflict| &conflict.action) {
+                Some(ConflictAction::Update { assignments, .. }) => (&insert.table, true, &assignments[..]),
+                _ => (&insert.table, true, &[][..]),
+            },
+            _ => return false,
+        };
+        let own = self.tables.get(&table.oid);
+        let checks_new_rows = own.is_some_and(|own| !own.global_indexes.is_empty() || !own.parents.is_empty());
+        if prepared.may_have_stages() || !table.triggers.is_empty() || inserts && checks_new_rows {
+            return false;
+        }
+        let children = || table.referenced_by.iter().filter_map(|(child, _)| catalog.table(*child));
+        let is_constrained = |column: usize| {
+            let references = |key: &ForeignKey| key.target == table.oid && key.target_columns.contains(&column);
+            table.primary_key().contains(&column)
+                || own.is_some_and(|own| own.columns.contains(&column))
+                || children().any(|child| child.foreign_keys.iter().any(references))
+        };
+        let generated = table.live_columns().filter(|(_, column)| column.generated).map(|(at, _)| at);
+        !assignments.iter().map(|(column, _)| *column).chain(generated).any(is_constrained)
+    }
+
     /// Builds the `cairn.witness` value that names the tables and columns to capture on a replica set. An empty name
     /// means the coordinator.
     fn capture_setting(&self, replica_set: &str, catalog: &Catalog) -> String {
@@ -179,7 +206,7 @@ impl TableConstraints {
             if let Ok(length) = usize::try_from(i32::from_be_bytes(from.take()?)) {
                 let bytes = from.bytes(length)?;
                 let ty = self.table.columns[*column].ty.id;
-                row[*column] = backend.with_eval_context(|context| receive(context, ty, bytes))?;
+                row[*column] = backend.with_eval_context(|context| receive_from_peer(context, ty, bytes))?;
             }
         }
         Ok(Some(row))
@@ -203,11 +230,6 @@ impl<'a> ReportReader<'a> {
 
 fn malformed_report() -> SqlError {
     SqlError::internal("malformed row-change report from a replica set")
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let half = |digit: &u8| char::from(*digit).to_digit(16).map(|half| half as u8);
-    text.as_bytes().chunks(2).map(|pair| Some(half(pair.first()?)? << 4 | half(pair.get(1)?)?)).collect()
 }
 
 pub(crate) fn cross_shard_constraints(backend: &mut Backend) -> Rc<CrossShardConstraints> {
@@ -236,6 +258,7 @@ pub(crate) fn capture_setting_for(backend: &mut Backend, replica_set: &str) -> S
 pub(crate) fn affects_cross_shard_constraints(backend: &mut Backend, prepared: &Prepared) -> bool {
     let constraints = cross_shard_constraints(backend);
     prepared.tables().iter().any(|used| used.write && constraints.affected_tables.contains(&used.table))
+        && !constraints.are_unaffected_by(prepared, &backend.catalog())
 }
 
 /// Returns whether the database has any cross-shard constraint.
@@ -321,7 +344,7 @@ fn decode_change_reports(
     for ChangeReport { replica_set, payload: report, deletes, action_number } in
         std::mem::take(&mut backend.remote_state.get_mut().change_reports)
     {
-        let bytes = from_hex(&report).ok_or_else(malformed_report)?;
+        let bytes = hex::decode(report.as_bytes()).map_err(|_| malformed_report())?;
         let mut report = ReportReader(&bytes);
         while !report.0.is_empty() {
             let number = Oid(u32::from_be_bytes(report.take()?));

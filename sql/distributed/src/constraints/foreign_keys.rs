@@ -19,6 +19,7 @@ use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Table};
 use cairn_sql_commands::ddl::apply;
 use cairn_sql_commands::internal;
+use cairn_sql_exec::auth::role_switch::RoleSwitch;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::transaction::state::ActiveTransaction;
@@ -27,29 +28,31 @@ use cairn_sql_router::sharding::{
     distribution_columns, expand_row, parameter_rows, quoted_column_list, set_for_values,
 };
 use cairn_sql_short::distributed;
-use cairn_sql_types::comparison::KeyValue;
+use cairn_sql_short::foreign_key::is_identical;
+use cairn_sql_types::casts::coerce_length;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::key::KeyColumn;
-use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+use cairn_sql_types::{Datum, SqlError, TypeId};
 
+use crate::constraints::conflicts;
 use crate::constraints::cross_shard::{self, RowChange, TableConstraints};
-use crate::constraints::{conflicts, unique_keys};
+use crate::constraints::key_comparison::{KeyComparison, convert, convert_exactly};
 use crate::dml::batches;
 use crate::execute::unsupported;
 use crate::participant::pool::DistributedState;
 use crate::query::gather::ROWS_MAX;
-use crate::query::{partial, results, routing};
+use crate::query::{partial, results};
 use crate::state::RemoteStateExt;
 use crate::transaction::coordinator;
-use crate::transaction::pending_commits::RowSet;
 
 /// Maximum number of keys per statement.
 const BATCH_KEYS: usize = 1_000;
 
-/// A set of key values, indexed by their encoding.
+/// A set of key values in the compared types, indexed by their encoding.
 type KeyValues = BTreeMap<Vec<u8>, Vec<Datum>>;
 
 /// A deferred foreign key check.
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct DeferredCheck {
     /// The referencing table and its foreign key.
     key: (Oid, Oid),
@@ -100,8 +103,9 @@ impl RemovedKey {
         let now = |row: &Vec<Datum>| key.target_columns.iter().map(|column| row[*column].clone()).collect();
         let new: Option<Vec<Datum>> = change.after.as_ref().map(now);
         let ty = |at: usize| table.columns[key.target_columns[at]].ty.id;
-        let is_same =
-            |new: &Vec<Datum>| old.iter().zip(new).enumerate().all(|(at, (one, other))| one.same(ty(at), other));
+        let is_same = |new: &Vec<Datum>| {
+            old.iter().zip(new).enumerate().all(|(at, (one, other))| is_identical(ty(at), one, other))
+        };
         let stays = new.as_ref().is_some_and(is_same);
         (!stays).then(|| Self {
             old,
@@ -129,18 +133,20 @@ pub(crate) async fn enforce_foreign_keys(
     }
     let table = &table_constraints.table;
     for key in &table_constraints.parents {
+        let types = KeyComparison::new(backend, table, key)?;
         let mut wanted = KeyValues::new();
         for change in changes {
             let Some(row) = &change.after else { continue };
             let Some(values) = referencing_values(backend, table, key, row)? else { continue };
             let known = change.before.as_ref().and_then(|before| non_null_key(before, &key.columns));
-            let bytes = encode_columns(table, &key.columns, &values)?;
-            if known.map(|known| encode_columns(table, &key.columns, &known)).transpose()?.as_ref() != Some(&bytes) {
+            let (bytes, values) = types.child_entry(backend, &values)?;
+            let known = known.map(|known| types.child_entry(backend, &known)).transpose()?;
+            if known.is_none_or(|(known, _)| known != bytes) {
                 wanted.insert(bytes, values);
             }
         }
         if !wanted.is_empty() && !defer_check(backend, table, key, &mut wanted, false) {
-            let missing = missing_parents(backend, key, &wanted, deadline).await?;
+            let missing = missing_parents(backend, table, key, &wanted, deadline).await?;
             if let Some(values) = missing.into_values().next() {
                 coordinator::validate_reads_of_tables(backend, [table.oid, key.target], deadline).await?;
                 return Err(missing_parent_error(backend, table, key, &values)?.into());
@@ -212,11 +218,11 @@ pub(crate) async fn run_deferred_cross_shard_checks(
             continue;
         }
         let parent = catalog.table(key.target).filter(|_| due.is_parent_removal);
-        let missing = missing_parents(backend, key, &due.values.clone(), deadline).await?;
+        let missing = missing_parents(backend, table, key, &due.values.clone(), deadline).await?;
         if let Some(values) = first_referenced_key(backend, table, key, &missing, deadline).await? {
             coordinator::validate_reads_of_tables(backend, [table.oid, key.target], deadline).await?;
             return Err(match parent {
-                Some(parent) => still_referenced_error(backend, parent, &values, table, key)?,
+                Some(parent) => still_referenced_error(backend, (parent, &[][..]), &values, table, key)?,
                 None => missing_parent_error(backend, table, key, &values)?,
             }
             .into());
@@ -236,17 +242,27 @@ fn missing_parent_error(
     values: &[Datum],
 ) -> Result<SqlError, SqlError> {
     let catalog = backend.catalog();
+    let types = KeyComparison::new(backend, table, key)?;
+    let values = &convert(backend, values, &types.compared, &types.child)?;
     backend.with_eval_context(|context| Ok(distributed::no_parent(table, key, values, &catalog, context)))
 }
 
+/// Builds the error for a removed key, which it prints as stored if `changes` has its row.
 fn still_referenced_error(
     backend: &Backend,
-    parent: &Arc<Table>,
+    (parent, changes): (&Arc<Table>, &[RowChange]),
     values: &[Datum],
     child: &Arc<Table>,
     key: &ForeignKey,
 ) -> Result<SqlError, SqlError> {
     let catalog = backend.catalog();
+    let types = KeyComparison::new(backend, child, key)?;
+    let values = convert(backend, values, &types.compared, &types.parent)?.into_iter().zip(&key.target_columns);
+    let values = values.map(|(value, column)| coerce_length(value, parent.columns[*column].ty, true));
+    let values = &values.collect::<Result<Vec<_>, _>>()?;
+    let mut removed = changes.iter().filter_map(|change| non_null_key(change.before.as_ref()?, &key.target_columns));
+    let stored = removed.find(|old| old.iter().zip(values).zip(&types.parent).all(|((a, b), ty)| a.same(*ty, b)));
+    let values = stored.as_ref().unwrap_or(values);
     backend
         .with_eval_context(|context| Ok(distributed::still_referenced(parent, values, child, key, &catalog, context)))
 }
@@ -254,17 +270,18 @@ fn still_referenced_error(
 /// Returns the foreign key values that have no parent row. Locks the parents of the others.
 async fn missing_parents(
     backend: &mut Backend,
+    child: &Table,
     key: &ForeignKey,
     wanted: &KeyValues,
     deadline: Option<Instant>,
 ) -> Result<KeyValues, Failure> {
     let mut missing = wanted.clone();
     let target = cross_shard::lock_table_placement(backend, key.target, deadline).await?;
-    let types: Vec<TypeId> = key.target_columns.iter().map(|column| target.columns[*column].ty.id).collect();
+    let KeyComparison { parent: types, compared, .. } = KeyComparison::new(backend, child, key)?;
     // Index the values by their encoding in the referenced columns' types.
     let mut there: BTreeMap<Vec<u8>, (&Vec<u8>, Vec<Datum>)> = BTreeMap::new();
     for (own, values) in wanted {
-        if let Some(values) = convert_exactly(values, &types) {
+        if let Some(values) = convert_exactly(backend, values, &compared, &types)? {
             there.insert(encode_columns(&target, &key.target_columns, &values)?, (own, values));
         }
     }
@@ -310,18 +327,8 @@ async fn missing_parents(
                 backend.qualified_table_name(&target),
                 parameter_rows(rows.len(), count, 0)
             );
-            for found in run_foreign_key_query(
-                backend,
-                &target,
-                Some(set),
-                &key.target_columns,
-                &text,
-                &types,
-                rows,
-                &types,
-                deadline,
-            )
-            .await?
+            for found in
+                run_foreign_key_query(backend, &target, Some(set), &text, &types, rows, &types, deadline).await?
             {
                 if let Some((own, _)) = there.get(&encode_columns(&target, &key.target_columns, &found)?) {
                     missing.remove(*own);
@@ -340,19 +347,20 @@ async fn first_referenced_key(
     wanted: &KeyValues,
     deadline: Option<Instant>,
 ) -> Result<Option<Vec<Datum>>, Failure> {
-    let types: Vec<TypeId> = key.columns.iter().map(|column| child.columns[*column].ty.id).collect();
+    let comparison = KeyComparison::new(backend, child, key)?;
+    let types = comparison.compared.clone();
     let rows: Vec<Vec<Datum>> = wanted.values().cloned().collect();
     for rows in rows.chunks(BATCH_KEYS) {
         let text = format!(
-            "SELECT {0} FROM {1} WHERE ({0}) IN ({2}) LIMIT 1",
-            quoted_column_list(child, &key.columns),
+            "SELECT {} FROM {} WHERE {} LIMIT 1",
+            comparison.columns,
             backend.qualified_table_name(child),
-            parameter_rows(rows.len(), types.len(), 0)
+            comparison.condition(rows.len())
         );
-        let found =
-            run_foreign_key_query(backend, child, None, &key.columns, &text, &types, rows, &types, deadline).await?;
+        let found = run_foreign_key_query(backend, child, None, &text, &types, rows, &types, deadline).await?;
         if let Some(found) = found.into_iter().next() {
-            return Ok(Some(found));
+            // Equal values can differ in form, as 42 and 42.0 do.
+            return Ok(Some(wanted.get(&comparison.entry(&found)?.0).cloned().unwrap_or(found)));
         }
     }
     Ok(None)
@@ -371,54 +379,52 @@ async fn run_referential_actions(
         return Ok(());
     }
     let child = &cross_shard::lock_table_placement(backend, child.oid, deadline).await?;
-    let types: Vec<TypeId> = key.columns.iter().map(|column| child.columns[*column].ty.id).collect();
+    let comparison = KeyComparison::new(backend, child, key)?;
+    let types = comparison.compared.clone();
     let (mut kept, mut unknown) = (KeyValues::new(), KeyValues::new());
     let (mut deleted, mut updated) = (Vec::new(), Vec::new());
     let covers_primary_key = table.primary_key().iter().all(|column| key.target_columns.contains(column));
     for gone in changes.iter().filter_map(|change| RemovedKey::of(change, table, key)) {
-        let Some(own) = convert_exactly(&gone.old, &types) else { continue };
+        let Some(own) = convert_exactly(backend, &gone.old, &comparison.parent, &types)? else { continue };
         match gone.action(key) {
-            ForeignAction::NoAction | ForeignAction::Restrict => kept.extend(single_key(child, key, &own)?),
+            ForeignAction::NoAction | ForeignAction::Restrict => kept.extend(single_key(&comparison, &own)?),
             ForeignAction::Cascade if gone.deletes => deleted.push(own),
-            ForeignAction::Cascade if gone.new.is_none() => unknown.extend(single_key(child, key, &own)?),
+            ForeignAction::Cascade if gone.new.is_none() => unknown.extend(single_key(&comparison, &own)?),
             // The row's primary key has changed, but the referenced columns may not have.
             _ if gone.new.is_none() && !gone.deletes && !covers_primary_key => {
-                unknown.extend(single_key(child, key, &own)?)
+                unknown.extend(single_key(&comparison, &own)?)
             }
             _ => updated.push((own, gone)),
         }
     }
     let (updated, cyclic) = order_key_updates(table, key, updated)?;
     for (own, _) in cyclic {
-        unknown.extend(single_key(child, key, &own)?);
+        unknown.extend(single_key(&comparison, &own)?);
     }
     let restricts =
         |change| RemovedKey::of(change, table, key).is_some_and(|gone| gone.action(key) == ForeignAction::Restrict);
-    check_no_children(backend, table, child, key, kept, changes.iter().any(restricts), deadline).await?;
+    check_no_children(backend, (table, changes), child, key, kept, changes.iter().any(restricts), deadline).await?;
     if first_referenced_key(backend, child, key, &unknown, deadline).await?.is_some() {
         let what = "a cross-shard ON UPDATE action for several changed keys in one statement";
         return Err(unsupported(what).hint("Change one key per statement.").into());
     }
     for rows in deleted.chunks(BATCH_KEYS) {
-        let text = format!(
-            "DELETE FROM {} WHERE {}",
-            backend.qualified_table_name(child),
-            child_condition(child, key, rows.len())
-        );
-        run_foreign_key_query(backend, child, None, &key.columns, &text, &types, rows, &[], deadline).await?;
+        let text =
+            format!("DELETE FROM {} WHERE {}", backend.qualified_table_name(child), comparison.condition(rows.len()));
+        run_foreign_key_query(backend, child, None, &text, &types, rows, &[], deadline).await?;
     }
     for (own, gone) in updated {
-        let old = single_key(child, key, &own)?;
-        update_children(backend, child, key, own, &gone, &types, deadline).await?;
+        let old = single_key(&comparison, &own)?;
+        update_children(backend, child, key, own, &gone, deadline).await?;
         if gone.action(key) == ForeignAction::SetDefault {
             // The default may equal the removed key.
-            check_no_children(backend, table, child, key, old, false, deadline).await?;
+            check_no_children(backend, (table, changes), child, key, old, false, deadline).await?;
         }
     }
     Ok(())
 }
 
-/// Removed keys, each with its old value in the types of the referencing columns.
+/// Removed keys, each with its old value in the compared types.
 type KeyUpdates = Vec<(Vec<Datum>, RemovedKey)>;
 
 /// Orders the key changes of each statement so that the children of a key leave it before other children take it.
@@ -459,7 +465,7 @@ fn order_key_updates(
 /// now has the key.
 async fn check_no_children(
     backend: &mut Backend,
-    table: &Arc<Table>,
+    (table, changes): (&Arc<Table>, &[RowChange]),
     child: &Arc<Table>,
     key: &ForeignKey,
     mut gone: KeyValues,
@@ -470,10 +476,10 @@ async fn check_no_children(
         return Ok(());
     }
     // Another row of the statement may now have the key.
-    let missing = if restricts { gone } else { missing_parents(backend, key, &gone, deadline).await? };
+    let missing = if restricts { gone } else { missing_parents(backend, child, key, &gone, deadline).await? };
     let Some(values) = first_referenced_key(backend, child, key, &missing, deadline).await? else { return Ok(()) };
     coordinator::validate_reads_of_tables(backend, [child.oid, table.oid], deadline).await?;
-    Err(still_referenced_error(backend, table, &values, child, key)?.into())
+    Err(still_referenced_error(backend, (table, changes), &values, child, key)?.into())
 }
 
 /// Applies ON UPDATE CASCADE, SET NULL or SET DEFAULT to the children of one removed key.
@@ -483,44 +489,46 @@ async fn update_children(
     key: &ForeignKey,
     own: Vec<Datum>,
     gone: &RemovedKey,
-    types: &[TypeId],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
+    let comparison = KeyComparison::new(backend, child, key)?;
     let set_columns = match key.set_on_delete.as_slice() {
         [_, ..] if gone.deletes => &key.set_on_delete,
         _ => &key.columns,
     };
     if child.clusters.len() > 1 && set_columns.iter().any(|column| distribution_columns(child).contains(column)) {
-        return match first_referenced_key(backend, child, key, &single_key(child, key, &own)?, deadline).await? {
+        return match first_referenced_key(backend, child, key, &single_key(&comparison, &own)?, deadline).await? {
             None => Ok(()),
             Some(_) => Err(unsupported("a referential action that changes a DISTRIBUTED BY column").into()),
         };
     }
     let action = gone.action(key);
+    // A replica set does not store such a default, and would write NULL.
+    let needs_coordinator = set_columns.iter().any(|column| child.columns[*column].has_coordinator_default());
+    if action == ForeignAction::SetDefault && needs_coordinator && !child.clusters.is_empty() {
+        return match first_referenced_key(backend, child, key, &single_key(&comparison, &own)?, deadline).await? {
+            None => Ok(()),
+            Some(_) => Err(unsupported("SET DEFAULT with a sequence or a user-defined function").into()),
+        };
+    }
     let value = |(at, column): (usize, &usize)| {
         let name = quote_ident(&child.columns[*column].name);
         match action {
-            ForeignAction::Cascade => format!("{name} = ${}", types.len() + at + 1),
+            ForeignAction::Cascade => format!("{name} = ${}", key.columns.len() + at + 1),
             ForeignAction::SetDefault => format!("{name} = DEFAULT"),
             _ => format!("{name} = NULL"),
         }
     };
     let set: Vec<String> = set_columns.iter().enumerate().map(value).collect();
-    let (name, refer) = (backend.qualified_table_name(child), child_condition(child, key, 1));
+    let (name, refer) = (backend.qualified_table_name(child), comparison.condition(1));
     let text = format!("UPDATE {name} SET {} WHERE {refer}", set.join(", "));
     let mut values = own;
     if let (ForeignAction::Cascade, Some(new)) = (action, &gone.new) {
-        let convert = |(value, ty): (&Datum, &TypeId)| match value {
-            Datum::Null => Some(Datum::Null),
-            _ => convert_exactly(std::slice::from_ref(value), &[*ty])?.pop(),
-        };
-        values.extend(new.iter().zip(types).map(convert).collect::<Option<Vec<_>>>().ok_or_else(|| {
-            let message = "value out of range for the referencing column";
-            SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
-        })?);
+        values.extend_from_slice(new);
     }
-    // The new values have the same types as the old ones.
-    run_foreign_key_query(backend, child, None, &key.columns, &text, types, &[values], &[], deadline).await.map(drop)
+    // The new values have the referenced types, so the statement applies the assignment casts.
+    let types = &[comparison.compared, comparison.parent].concat();
+    run_foreign_key_query(backend, child, None, &text, types, &[values], &[], deadline).await.map(drop)
 }
 
 /// Validates existing rows against the cross-shard foreign keys that an ALTER TABLE adds, validates or retypes.
@@ -530,6 +538,9 @@ pub(crate) async fn validate_new_foreign_keys(
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     let Ddl::AlterTable { table, actions, .. } = ddl else { return Ok(()) };
+    if backend.settings.is_restoring() {
+        return Ok(());
+    }
     let catalog = backend.catalog();
     let Some(altered) = catalog.table(table.oid) else { return Ok(()) };
     let is_asked = |own: &Table, key: &ForeignKey, action: &AlterTable| match action {
@@ -560,21 +571,24 @@ pub(crate) async fn validate_new_foreign_keys(
         let types: Vec<TypeId> = key.columns.iter().map(|column| table.columns[*column].ty.id).collect();
         let given =
             key.columns.iter().map(|column| format!("{} IS NOT NULL", quote_ident(&table.columns[*column].name)));
+        // Values that are equal in their own type may reference different rows.
+        let distinct = if KeyComparison::new(backend, table, key)?.compared == types { "DISTINCT" } else { "ALL" };
         let query = format!(
-            "SELECT DISTINCT {} FROM {} WHERE {}",
+            "SELECT {distinct} {} FROM {} WHERE {}",
             quoted_column_list(table, &key.columns),
             backend.qualified_table_name(table),
             given.collect::<Vec<_>>().join(" OR ")
         );
         let check = async |backend: &mut Backend, rows: Vec<Vec<Datum>>| {
+            let comparison = KeyComparison::new(backend, table, key)?;
             let mut wanted = KeyValues::new();
             for values in rows {
                 let row = expand_row(table, &key.columns, values);
                 if let Some(values) = referencing_values(backend, table, key, &row)? {
-                    wanted.insert(encode_columns(table, &key.columns, &values)?, values);
+                    wanted.extend([comparison.child_entry(backend, &values)?]);
                 }
             }
-            match missing_parents(backend, key, &wanted, deadline).await?.into_values().next() {
+            match missing_parents(backend, table, key, &wanted, deadline).await?.into_values().next() {
                 Some(values) => Err(missing_parent_error(backend, table, key, &values)?.into()),
                 None => Ok(()),
             }
@@ -601,7 +615,6 @@ async fn run_foreign_key_query(
     backend: &mut Backend,
     table: &Arc<Table>,
     set: Option<usize>,
-    key_columns: &[usize],
     text: &str,
     types: &[TypeId],
     rows: &[Vec<Datum>],
@@ -616,6 +629,7 @@ async fn run_foreign_key_query(
         cross_shard::advance_command(backend)?;
         backend.remote_state.get_mut().captures_locally = true;
         let (types, values): (Vec<TypeId>, Vec<Datum>) = all_types.zip(rows.iter().flatten().cloned()).unzip();
+        let _owner = RoleSwitch::for_action(backend, table);
         backend.binds_as_owner = true;
         let found = Box::pin(internal::run_internal(backend, text, &types, &values, deadline)).await;
         backend.binds_as_owner = false;
@@ -627,16 +641,7 @@ async fn run_foreign_key_query(
     // The parent's lock must last until the child commits, even if its replica set crashes. That replica set must
     // therefore prepare.
     let works = changes || text.ends_with("FOR KEY SHARE");
-    let is_keyed = !changes && set.is_some() && key_columns == table.primary_key();
-    backend.remote_state.get_mut().accessed_rows = match is_keyed {
-        true => Some((unique_keys::row_set_for_keys(table, rows)?, works)),
-        false if routing::has_shard_local_foreign_keys(backend, table) => None,
-        false => {
-            let mut any = RowSet::default();
-            any.add(table.oid, None);
-            Some((any, works))
-        }
-    };
+    backend.remote_state.get_mut().only_reads = !works;
     for (at, replica_set) in location.sets.iter().enumerate() {
         if set.is_none_or(|set| set == at) {
             found.extend(
@@ -653,22 +658,8 @@ fn non_null_key(row: &[Datum], columns: &[usize]) -> Option<Vec<Datum>> {
     columns.iter().map(|column| Some(row[*column].clone()).filter(|value| !value.is_null())).collect()
 }
 
-/// Converts values to other types, if those can represent them exactly.
-fn convert_exactly(values: &[Datum], types: &[TypeId]) -> Option<Vec<Datum>> {
-    let exact = values.iter().zip(types).map(|(value, ty)| match KeyValue::of(value.clone(), *ty) {
-        KeyValue::Exact(value) => Some(value),
-        KeyValue::Null | KeyValue::Below | KeyValue::Above => None,
-    });
-    exact.collect()
-}
-
-/// Builds the condition that matches the child rows of `keys` parameter rows.
-fn child_condition(child: &Table, key: &ForeignKey, keys: usize) -> String {
-    format!("({}) IN ({})", quoted_column_list(child, &key.columns), parameter_rows(keys, key.columns.len(), 0))
-}
-
-fn single_key(table: &Table, key: &ForeignKey, values: &[Datum]) -> Result<KeyValues, SqlError> {
-    Ok([(encode_columns(table, &key.columns, values)?, values.to_vec())].into())
+fn single_key(comparison: &KeyComparison, values: &[Datum]) -> Result<KeyValues, SqlError> {
+    Ok([comparison.entry(values)?].into())
 }
 
 fn encode_columns(table: &Table, columns: &[usize], values: &[Datum]) -> Result<Vec<u8>, SqlError> {

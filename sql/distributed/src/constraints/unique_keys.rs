@@ -26,7 +26,6 @@ use cairn_sql_types::{Datum, SqlError, TypeId};
 use crate::constraints::cross_shard::{self, RowChange, TableConstraints};
 use crate::query::{partial, results};
 use crate::state::RemoteStateExt;
-use crate::transaction::pending_commits::RowSet;
 
 /// Maximum number of keys per statement.
 const BATCH_KEYS: usize = 1_000;
@@ -136,7 +135,7 @@ pub(crate) async fn query_global_index(
     if rows.is_empty() {
         return Ok(found);
     }
-    let about = backend.remote_state.get_mut().accessed_rows.take();
+    let only_reads = std::mem::take(&mut backend.remote_state.get_mut().only_reads);
     let index = cross_shard::lock_table_placement(backend, index, deadline).await?;
     let Some(location) = TableLocation::of_table(&index) else {
         return Err(SqlError::internal("global unique index is not sharded").into());
@@ -149,7 +148,6 @@ pub(crate) async fn query_global_index(
     let name = backend.qualified_table_name(&index);
     for (set, rows) in by_set {
         for rows in rows.chunks(BATCH_KEYS) {
-            backend.remote_state.get_mut().accessed_rows = Some((row_set_for_keys(&index, rows)?, true));
             let text = text(&name, parameter_rows(rows.len(), rows[0].len(), 0));
             let values = results::encode_values(backend, rows.iter().flatten().map(|value| (TypeId::BYTEA, value)))?;
             found.extend(
@@ -165,15 +163,6 @@ pub(crate) async fn query_global_index(
             );
         }
     }
-    backend.remote_state.get_mut().accessed_rows = about;
+    backend.remote_state.get_mut().only_reads = only_reads;
     Ok(found)
-}
-
-/// Returns the row set for exactly these rows, each of which begins with the table's primary key.
-pub(crate) fn row_set_for_keys(table: &Table, rows: &[Vec<Datum>]) -> Result<RowSet, SqlError> {
-    let mut about = RowSet::default();
-    for row in rows {
-        about.add(table.oid, Some(&encode_as_key(table, table.primary_key(), row)?));
-    }
-    Ok(about)
 }

@@ -11,11 +11,14 @@
 //! Under READ COMMITTED, other transactions can change the rows between these steps. The coordinator therefore locks
 //! the rows and repeats the query before it writes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use cairn_sql_binder::KeyQuery;
-use cairn_sql_binder::tree::{BoundCheck, Expr, LockStrength, LockWait, Query, RelId, Statement, Target};
+use cairn_sql_binder::remote::is_preserved;
+use cairn_sql_binder::tree::{
+    Body, BoundCheck, Expr, LockStrength, LockWait, OutputColumn, Query, RelId, Statement, Target,
+};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::modify::WriteResult;
@@ -25,13 +28,13 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_router::route::table_with_key_update;
 use cairn_sql_router::sharding::distribution_columns;
 use cairn_sql_short::{distributed, eval_constant};
-use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::kernel::{EvalContext, Volatility};
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::dml::keyed::{self, RowKey, RowOperation};
 use crate::dml::relocate::check_distribution_key_update;
 use crate::dml::row_by_row::{self, changes_referenced_key};
-use crate::dml::{insert, merge};
+use crate::dml::{insert, merge, single_shard};
 use crate::execute::unsupported;
 use crate::query::evaluate;
 use crate::query::locking::{self, MAX_ATTEMPTS, retries_exhausted};
@@ -49,7 +52,21 @@ pub(crate) struct Returning<'s> {
 /// Column values of the relations that a written row was joined with.
 pub(crate) type JoinedValues<'a> = Vec<((RelId, usize), &'a Datum)>;
 
-impl Returning<'_> {
+impl<'s> Returning<'s> {
+    /// Returns the list of an INSERT, UPDATE or DELETE.
+    pub(crate) fn of(write: &'s Statement) -> Option<Self> {
+        match write {
+            Statement::Insert(it) => {
+                Some(Self { table: &it.table, rel: it.rel, targets: &it.returning, checks: &it.checks })
+            }
+            Statement::Update(it) => {
+                Some(Self { table: &it.table, rel: it.rel, targets: &it.returning, checks: &it.checks })
+            }
+            Statement::Delete(it) => Some(Self { table: &it.table, rel: it.rel, targets: &it.returning, checks: &[] }),
+            _ => None,
+        }
+    }
+
     /// Returns whether the coordinator needs the written rows.
     pub(crate) fn is_wanted(&self) -> bool {
         !self.targets.is_empty() || self.checks.iter().any(|check| check.view)
@@ -72,7 +89,10 @@ pub(crate) fn eval_with_columns(
             other => other.map_children(&mut |child| with_values(child, column)),
         }
     }
-    eval_constant(&with_values(expr.clone(), column)?, expr.ty(), params, context)
+    match expr {
+        Expr::Column(rel, at, _) if let Some(value) = column(*rel, *at) => Ok(value),
+        _ => eval_constant(&with_values(expr.clone(), column)?, expr.ty(), params, context),
+    }
 }
 
 /// Runs a write on a remote table. Its data-modifying CTEs must already have run.
@@ -107,14 +127,15 @@ pub(crate) async fn write_selected_rows(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<WriteResult, Failure> {
-    let (returning, found) = match write.statement() {
-        Some(Statement::Update(it)) => {
-            (Returning { table: &it.table, rel: it.rel, targets: &it.returning, checks: &it.checks }, it.key_query())
-        }
-        Some(Statement::Delete(it)) => {
-            (Returning { table: &it.table, rel: it.rel, targets: &it.returning, checks: &[] }, it.key_query())
-        }
-        Some(Statement::Insert(insert)) => {
+    if let [row] = rows.as_slice()
+        && let Some(written) = single_shard::write_row(backend, write, row, params, deadline).await?
+    {
+        return Ok(written);
+    }
+    let (returning, found) = match write.statement().and_then(|write| Some((write, Returning::of(write)?))) {
+        Some((Statement::Update(update), returning)) => (returning, update.key_query()),
+        Some((Statement::Delete(delete), returning)) => (returning, delete.key_query()),
+        Some((Statement::Insert(insert), _)) => {
             return insert::insert_computed_rows(backend, insert, write, rows, params, deadline).await;
         }
         _ => return Err(SqlError::internal("statement is not an INSERT, UPDATE or DELETE").into()),
@@ -213,9 +234,16 @@ pub(crate) async fn select_and_lock_targets(
     deadline: Option<Instant>,
     changes: impl Fn(&[Datum]) -> bool,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
+    let mut query = locking::repeatable_query(backend, query, write, params, deadline).await?;
+    let width = query.columns.len();
+    let has_old_rows = locking::is_read_committed(backend) && add_old_row_if_volatile(&mut query, table);
     let mut locked = BTreeSet::new();
     for _ in 0..MAX_ATTEMPTS {
-        let rows = stages::run_distributed_query(backend, query.clone(), write, params, deadline).await?;
+        let mut rows = stages::run_distributed_query(backend, query.clone(), write, params, deadline).await?;
+        let mut old = BTreeMap::new();
+        for row in rows.iter_mut().filter(|_| has_old_rows) {
+            old.insert(RowKey(table).bytes(row)?, row.split_off(width));
+        }
         let mut new: Vec<&[Datum]> = Vec::new();
         for row in rows.iter().filter(|row| locking::is_read_committed(backend) && changes(row)) {
             if locked.insert(RowKey(table).bytes(row)?) {
@@ -226,6 +254,53 @@ pub(crate) async fn select_and_lock_targets(
             return Ok(rows);
         }
         keyed::lock_by_key(backend, table, &new, (LockStrength::NoKeyUpdate, LockWait::Wait), deadline).await?;
+        if has_old_rows && Box::pin(are_unchanged(backend, table, &new, &old, deadline)).await? {
+            return Ok(rows);
+        }
     }
     Err(retries_exhausted().into())
+}
+
+/// Appends the target's columns to a key query whose condition is volatile, and returns whether it did. Repeating such
+/// a query would select other rows, so the locked rows are compared with these values instead.
+fn add_old_row_if_volatile(query: &mut Query, table: &Table) -> bool {
+    let Body::Select(select) = &mut query.body else { return false };
+    let Some(&(Expr::Column(rel, ..) | Expr::RowId(rel))) = select.targets.first().map(|key| &key.expr) else {
+        return false;
+    };
+    let is_volatile =
+        |part: &Expr| matches!(part, Expr::Call { function, .. } if function.volatility == Volatility::Volatile);
+    if table.clusters.is_empty()
+        || !select.filter.as_ref().is_some_and(|filter| filter.any(is_volatile))
+        || !select.from.iter().any(|item| is_preserved(item, rel))
+    {
+        return false;
+    }
+    for (at, column) in table.live_columns() {
+        select.targets.push(Target { expr: Expr::Column(rel, at, column.ty), hidden: false });
+        query.columns.push(OutputColumn { name: "old".into(), ty: column.ty, source: None });
+    }
+    true
+}
+
+/// Returns whether the newest versions of these locked rows have the values in `old`, which is indexed by key.
+async fn are_unchanged(
+    backend: &mut Backend,
+    table: &Table,
+    rows: &[&[Datum]],
+    old: &BTreeMap<Vec<u8>, Vec<Datum>>,
+    deadline: Option<Instant>,
+) -> Result<bool, Failure> {
+    backend.remote_state.get_mut().holds_snapshot = false;
+    let (key, name) = (RowKey(table), backend.qualified_table_name(table));
+    let live: Vec<usize> = table.live_columns().map(|(at, _)| at).collect();
+    let (list, types) = key.select_list(&live);
+    let select = |among: &str| format!("SELECT {list} FROM {name} AS own WHERE {among}");
+    let keys = rows.iter().map(|row| row[..key.len()].to_vec()).collect();
+    let mut unchanged = 0;
+    for now in keyed::run_for_keys(backend, table, keys, select, &types, deadline).await? {
+        let is_same = |old: &Vec<Datum>| now[key.len()..].iter().zip(old).all(|(now, old)| now.is_same_as(old));
+        unchanged += usize::from(old.get(&key.bytes(&now)?).is_some_and(is_same));
+    }
+    Ok(unchanged == rows.len())
 }

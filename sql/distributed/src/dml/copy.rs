@@ -44,7 +44,16 @@ pub(crate) async fn push_down_copy(
         return Ok(None);
     };
     let [set] = sets.as_slice() else { return Ok(None) };
+    // A local session has no COPY protocol.
+    if backend.core.is_coordinator() {
+        return Ok(None);
+    }
     session_context::check_role_for_writes(backend, prepared)?;
+    prepared
+        .tables()
+        .iter()
+        .filter(|used| used.write)
+        .for_each(|used| backend.activity.record_remote_write(used.table));
     let catalog = backend.catalog();
     let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table).filter(|_| used.write));
     let has_defaults = |column: &Column| column.default.is_some() || column.identity.is_some();
@@ -63,14 +72,11 @@ pub(crate) async fn push_down_copy(
             while let Some(data) =
                 deadlock::await_remote(backend, &there, deadline, remote.receive_copy_data()).await??
             {
-                // The remote snapshot has been taken. A slow client must not delay commits on that replica set.
-                participant.pending_read = None;
                 client.copy_out_data(&data);
                 backend.flush_if_full(deadline, client).await?;
             }
             client.copy_out_done();
         } else {
-            participant.pending_read = None;
             client.copy_in(columns, format);
             loop {
                 match backend.interruptible(deadline, client.copy_input()).await?? {

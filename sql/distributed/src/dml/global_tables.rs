@@ -15,6 +15,7 @@ use cairn_sql_commands::changes::key_values;
 use cairn_sql_commands::internal;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::moved_rows::MovingRows;
 use cairn_sql_router::sharding::{encode_as_key, parameter_rows, quoted_column_list, rows_per_statement};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
@@ -40,6 +41,7 @@ pub(crate) fn needs_replicas(table: &Table, catalog: &Catalog) -> bool {
         && matches!(table.kind, TableKind::Plain | TableKind::Unlogged)
         && has_key
         && table.live_columns().all(|(_, column)| !catalog.needs_relation(column.declared().id))
+        && (catalog.routines().next().is_none() || catalog.check_storable_remotely(table).is_ok())
 }
 
 /// Sends the current transaction's changes of global tables to all replicas.
@@ -60,7 +62,7 @@ pub(crate) async fn sync_global_replicas(backend: &mut Backend, deadline: Option
     }
     // These writes are outside the row set recorded for the last statement.
     if !changed.is_empty() {
-        backend.remote_state.get_mut().accessed_rows = None;
+        backend.remote_state.get_mut().only_reads = false;
     }
     // Write referenced tables first. They are usually older than the tables that reference them.
     changed.sort_by_key(|(table, _)| table.oid);
@@ -192,6 +194,7 @@ pub(crate) async fn rewrite_replicas(
     );
     let send =
         async |backend: &mut Backend, rows: Vec<Vec<Datum>>| upsert_on_replicas(backend, table, &rows, deadline).await;
+    let _moving = MovingRows::begin(&backend.activity);
     batches::scan_local_in_batches(backend, &query, deadline, send).await
 }
 

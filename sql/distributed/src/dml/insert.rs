@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use cairn_sql_binder::plan_constants;
 use cairn_sql_binder::remote::{InsertClauses, RemoteDeparser, insert_clauses};
 use cairn_sql_binder::tree::{Insert, InsertSource, OutputColumn, Statement};
 use cairn_sql_catalog::schema::{ForeignKey, Table};
@@ -37,6 +38,15 @@ use crate::state::RemoteStateExt;
 
 /// Number of row-change reports that a COPY accumulates before they are processed.
 const PENDING_REPORTS_MAX: usize = 200;
+
+/// Evaluates the constant expressions of a write. As in PostgreSQL, their errors precede the use of sequence values.
+pub(crate) fn check_constants(backend: &Backend, write: &Prepared, params: &[Datum]) -> Result<(), SqlError> {
+    if let Some(statement) = write.statement().filter(|_| write.has_constants.get() != Some(&false)) {
+        let computes = backend.with_fold_context(|context| plan_constants(statement, params, context))?;
+        write.has_constants.get_or_init(|| computes);
+    }
+    Ok(())
+}
 
 /// Returns whether the text of ON CONFLICT and RETURNING can be forwarded unchanged.
 pub(crate) fn can_forward_insert_clauses(backend: &Backend, insert: &Insert, prepared: &Prepared) -> bool {
@@ -128,7 +138,7 @@ pub(crate) async fn insert_computed_rows(
 }
 
 /// Computes the rows of an INSERT, including defaults. Also returns the columns that they have values for.
-async fn compute_insert_rows(
+pub(crate) async fn compute_insert_rows(
     backend: &mut Backend,
     insert: &Insert,
     prepared: &Prepared,
@@ -191,16 +201,19 @@ pub(crate) async fn insert_copied_rows_remotely(
     }
     // Bind an INSERT of these columns to obtain the defaults of the others.
     let nulls = vec!["NULL"; into.len()].join(", ");
-    let text = format!(
-        "INSERT INTO {} ({}) VALUES ({nulls})",
-        backend.qualified_table_name(table),
-        quoted_column_list(table, into)
-    );
+    let name = backend.qualified_table_name(table);
+    let text = match into {
+        [] => format!("INSERT INTO {name} DEFAULT VALUES"),
+        _ => {
+            format!("INSERT INTO {name} ({}) OVERRIDING SYSTEM VALUE VALUES ({nulls})", quoted_column_list(table, into))
+        }
+    };
     let prepared = prepare::prepare_one(backend, &text, &[])?;
     let Some(Statement::Insert(insert)) = prepared.statement() else {
         return Err(SqlError::internal("internal INSERT was bound as another kind of statement").into());
     };
     session_context::check_role_for_writes(backend, &prepared)?;
+    backend.activity.record_remote_write(table.oid);
     let (into, rows) = append_defaults(backend, insert, rows.to_vec(), &[], deadline).await?;
     insert_remote_rows_silently(backend, table, &into, rows, deadline).await?;
     let is_own = |key: &ForeignKey| key.target == table.oid;

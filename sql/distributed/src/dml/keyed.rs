@@ -12,6 +12,7 @@ use cairn_sql_commands::changes::ctid_of;
 use cairn_sql_commands::internal;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::moved_rows::MovingRows;
 use cairn_sql_exec::plan::prepare::bind_column_default;
 use cairn_sql_router::sharding::{
     distribution_columns, encode_as_key, expand_row, parameter_rows, rows_per_statement, set_for_values, types_of,
@@ -84,7 +85,7 @@ impl RowKey<'_> {
     }
 
     /// Builds the condition that matches the keys of `rows` parameter rows, each `width` parameters wide.
-    fn key_condition(&self, rows: usize, width: usize) -> String {
+    pub(crate) fn key_condition(&self, rows: usize, width: usize) -> String {
         let key = |row: usize| parameter_rows(1, self.len(), row * width);
         let keys = (0..rows).map(key).collect::<Vec<_>>().join(", ");
         match self.0.primary_key() {
@@ -214,6 +215,7 @@ pub(crate) async fn fill_remote_column(
                 key.globalize(set, row)?;
                 row.push(evaluate::evaluate_row(backend, &[], deadline, value).await?);
             }
+            let _moving = MovingRows::begin(&backend.activity);
             change_by_key(backend, table, RowOperation::Update(&[column]), &rows, false, deadline).await.map(drop)
         };
         batches::scan_remote_in_batches(backend, replica_set, &query, &key.types(), deadline, fill).await?;

@@ -9,3 +9,4 @@ pub(crate) mod keyed;
 pub(crate) mod merge;
 pub(crate) mod relocate;
 pub(crate) mod row_by_row;
+pub(crate) mod single_shard;

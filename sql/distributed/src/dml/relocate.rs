@@ -11,6 +11,7 @@ use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::moved_rows::MovingRows;
 use cairn_sql_router::sharding::{distribution_columns, parameter_rows, quoted_column_list};
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
@@ -54,6 +55,7 @@ pub(crate) async fn relocate_rows(
     for ((table, replica_set), keys) in misplaced {
         let Some(table) = backend.catalog().table(table).cloned() else { continue };
         check_distribution_key_update(&table, backend)?;
+        let _moving = MovingRows::begin(&backend.activity);
         let by = distribution_columns(&table);
         let all = LoadTarget::columns_of(&table);
         let types =

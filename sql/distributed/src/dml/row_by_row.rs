@@ -123,7 +123,7 @@ pub(crate) async fn update_keys_in_order(
     for numbers in std::iter::once(unchanged).chain(changing.into_iter().map(|(_, at)| vec![at])) {
         let batch: Vec<Vec<Datum>> = numbers.iter().map(|at| rows[*at].clone()).collect();
         // The client's statement has passed the privilege checks. The internal one may name more columns.
-        (backend.remote_state.get_mut().accessed_rows, backend.binds_as_owner) = (None, is_local);
+        (backend.remote_state.get_mut().only_reads, backend.binds_as_owner) = (false, is_local);
         backend.remote_state.get_mut().captures_locally |= is_local;
         let done =
             keyed::change_by_key(backend, table, RowOperation::Update(assigned), &batch, returns, deadline).await;

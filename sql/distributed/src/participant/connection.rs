@@ -1,5 +1,5 @@
 //! Remote session: the client side of the PostgreSQL protocol, with which the coordinator runs statements on another
-//! replica set.
+//! replica set. A session on the coordinator's own shard passes the same requests to a `LocalSession` instead.
 //!
 //! A remote session that is dropped with a request in flight cancels that request.
 
@@ -9,18 +9,23 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_catalog::cumulative::{ShardCounter, ShardCounters};
+use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
 use cairn_sql_exec::failure::serialization_failure;
 use cairn_sql_protocol::backend::{bare, message, text};
+use cairn_sql_types::error_cause::{CAUSE_FIELD, CAUSE_PARAMETER, Cause, Violation, ViolationKind};
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 use futures::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::constraints::capture::CAPTURE_SETTING;
+use crate::participant::local::{LocalSession, Reply, Request, ShardSession};
+use crate::participant::setup::{SETUP_NAME, SentTexts, Step};
+use crate::transaction::clock_steps::CarriedClock;
 
 /// Number of rows requested per Execute message.
-const FETCH_ROWS: i32 = 1_000;
+pub(super) const FETCH_ROWS: i32 = 1_000;
 
 /// Maximum message size, the same as for clients.
 const MESSAGE_BYTES_MAX: usize = (1 << 30) - 1;
@@ -54,7 +59,16 @@ pub(crate) enum ExecutionMode {
 /// The coordinator's connection to a session on another replica set.
 pub(crate) struct RemoteSession {
     connection: BufReader<Box<dyn PeerConnection>>,
+    /// If this is set, the connection is empty.
+    local: Option<LocalSession>,
     output: Vec<u8>,
+    /// The steps that precede the next request.
+    steps: Vec<Step>,
+    /// Steps were sent, and have not been acknowledged.
+    awaits_setup: bool,
+    texts: SentTexts,
+    /// `None` if the shard shares the clock of this process.
+    pub(crate) clock: Option<CarriedClock>,
     /// A transaction block is open, so Sync does not commit.
     in_block: bool,
     /// The execution mode of the running statement.
@@ -74,7 +88,7 @@ pub(crate) struct RemoteSession {
     /// The row-change reports received so far.
     pub(crate) change_reports: Vec<String>,
     cancel_handle: CancelHandle,
-    counters: Option<Arc<ShardCounters>>,
+    pub(super) counters: Option<Arc<ShardCounters>>,
 }
 
 impl Drop for RemoteSession {
@@ -103,7 +117,7 @@ impl RemoteSession {
     ) -> Result<Self, SqlError> {
         let mut packet = vec![0; 4];
         packet.extend_from_slice(&PROTOCOL_VERSION.to_be_bytes());
-        for word in ["user", user, "database", database, "client_encoding", "UTF8"] {
+        for word in ["user", user, "database", database, "client_encoding", "UTF8", CAUSE_PARAMETER, "on"] {
             text(&mut packet, word);
         }
         packet.push(0);
@@ -134,7 +148,12 @@ impl RemoteSession {
     fn new(connection: Box<dyn PeerConnection>) -> Self {
         Self {
             connection: BufReader::new(connection),
+            local: None,
             output: Vec::new(),
+            steps: Vec::new(),
+            awaits_setup: false,
+            texts: SentTexts::default(),
+            clock: None,
             in_block: false,
             mode: ExecutionMode::Incremental,
             has_more: false,
@@ -155,9 +174,17 @@ impl RemoteSession {
         self.cancel_handle = Rc::new(move || out_of_band(request.clone()));
     }
 
-    /// Counts this session's requests from now on, if its replica set is a per-core shard.
+    /// Counts this session's requests from now on, unless its replica set is an external one. Otherwise they carry clocks.
     pub(crate) fn count_for(&mut self, core: &Core, replica_set: &str) {
-        self.counters = core.services.has_shard(replica_set).then(|| core.cumulative.instance().shard(replica_set));
+        self.counters = core.coordinators_reach(replica_set).then(|| core.cumulative.instance().shard(replica_set));
+        if !core.services.has_shard(replica_set) || core.services.shared_clock().is_none() {
+            self.carry_clock(core);
+        }
+    }
+
+    /// Makes requests and replies carry the clock of their sender.
+    pub(crate) fn carry_clock(&mut self, core: &Core) {
+        self.clock = Some(CarriedClock::new(core.shared_clock().clone()));
     }
 
     pub(crate) fn count(&self, counter: ShardCounter) {
@@ -166,11 +193,49 @@ impl RemoteSession {
         }
     }
 
+    /// Adds a step to those that travel with the next request.
+    pub(crate) fn defer(&mut self, step: Step) {
+        self.in_block |= matches!(step, Step::Begin { .. });
+        self.steps.push(step);
+    }
+
+    /// Sends the deferred steps of a block now.
+    pub(crate) async fn send_steps(&mut self) -> Result<(), SqlError> {
+        if self.is_local() {
+            return self.call(Request::Steps).await.map(drop);
+        }
+        bare(&mut self.output, b'S');
+        self.read_until_ready().await.map(drop)
+    }
+
+    /// Returns whether the session has neither a transaction nor a request.
+    pub(crate) fn is_idle(&self) -> bool {
+        !(self.in_block || self.in_flight) && self.output.is_empty()
+    }
+
+    /// Puts the deferred steps before the queued messages.
+    fn queue_steps(&mut self) {
+        let queued = self.output.len();
+        message(&mut self.output, b'P', |out| {
+            text(out, SETUP_NAME);
+            serde_json::to_writer(&mut *out, &self.steps).expect("steps can be serialized");
+            out.extend_from_slice(&[0, 0, 0]);
+        });
+        self.output.rotate_left(queued);
+        self.steps.clear();
+        self.awaits_setup = true;
+    }
+
     /// Runs a command with the simple query protocol, and returns its rows as text.
     pub(crate) async fn command(&mut self, command: &str) -> Result<Vec<Vec<Option<String>>>, SqlError> {
-        message(&mut self.output, b'Q', |out| text(out, command));
         let as_text = |value: Option<Vec<u8>>| value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-        let rows = self.read_until_ready().await?;
+        let rows = match self.is_local() {
+            true => self.call(Request::Command(command.to_owned())).await?.rows,
+            false => {
+                message(&mut self.output, b'Q', |out| text(out, command));
+                self.read_until_ready().await?
+            }
+        };
         Ok(rows.into_iter().map(|row| row.into_iter().map(as_text).collect()).collect())
     }
 
@@ -182,10 +247,15 @@ impl RemoteSession {
         values: impl Iterator<Item = Option<&'v [u8]>>,
         mode: ExecutionMode,
     ) {
+        if let Some(local) = &mut self.local {
+            let values = values.map(|value| value.map(<[u8]>::to_vec)).collect();
+            local.queued = Some(Request::Statement { text: statement.to_owned(), types: types.to_vec(), values, mode });
+            return;
+        }
         (self.mode, self.has_more, self.rows_returned) = (mode, false, 0);
-        let out = &mut self.output;
+        let (out, (name, statement)) = (&mut self.output, self.texts.abbreviate(statement));
         message(out, b'P', |out| {
-            out.push(0);
+            text(out, &name);
             text(out, statement);
             out.extend_from_slice(&(types.len() as u16).to_be_bytes());
             types.iter().for_each(|ty| out.extend_from_slice(&ty.0.to_be_bytes()));
@@ -211,6 +281,7 @@ impl RemoteSession {
     /// Commits the transaction block, or the statement whose rows have all been fetched.
     pub(crate) async fn commit(&mut self) -> Result<(), SqlError> {
         match self.in_block {
+            _ if self.is_local() => return self.call(Request::Commit).await.map(drop),
             true => message(&mut self.output, b'Q', |out| text(out, "COMMIT")),
             false => bare(&mut self.output, b'S'),
         }
@@ -307,6 +378,10 @@ impl RemoteSession {
 
     /// Returns the next batch of rows of the running statement.
     pub(crate) async fn next_batch(&mut self) -> Result<RowBatch, SqlError> {
+        if let Some(local) = &mut self.local {
+            let request = local.queued.take().unwrap_or(Request::MoreRows);
+            return self.call(request).await.map(|Reply { rows, tag, .. }| RowBatch { rows, tag });
+        }
         self.send_pending().await?;
         let mut rows = Vec::new();
         loop {
@@ -380,7 +455,10 @@ impl RemoteSession {
 
     /// Returns whether the connection is still open. An idle session receives data only when it is being terminated.
     pub(crate) fn is_open(&mut self) -> bool {
-        self.connection.read_u8().now_or_never().is_none()
+        match &self.local {
+            Some(local) => local.shard.as_ref().is_some_and(|shard| shard.is_open()),
+            None => self.connection.read_u8().now_or_never().is_none(),
+        }
     }
 
     fn store_cancel_key(&mut self, key: Vec<u8>) {
@@ -390,6 +468,12 @@ impl RemoteSession {
 
     async fn flush(&mut self) -> Result<(), SqlError> {
         if !self.output.is_empty() {
+            if let Some(clock) = self.clock.as_ref().filter(|_| !self.in_flight) {
+                self.steps.insert(0, clock.step());
+            }
+            if !self.steps.is_empty() {
+                self.queue_steps();
+            }
             self.in_flight = true;
             self.count(ShardCounter::Messages);
         }
@@ -411,6 +495,17 @@ impl RemoteSession {
         let mut body = Vec::new();
         let read =
             (&mut self.connection).take(length as u64 - 4).read_to_end(&mut body).await.map_err(connection_lost)?;
+        match kind {
+            b'S' if let Some(clock) = &mut self.clock => clock.receive(&body),
+            b'1' => self.awaits_setup = false,
+            // The request stays in flight, so the session is discarded.
+            b'E' if self.awaits_setup => {
+                let error = parse_error_response(&body);
+                self.connection = BufReader::new(Box::new(tokio::io::empty()));
+                return Err(if error.fields().fatal { connection_lost(&error.fields().message) } else { error });
+            }
+            _ => {}
+        }
         if kind == b'Z' {
             self.in_flight = false;
             self.in_block = body != b"I";
@@ -424,8 +519,78 @@ impl RemoteSession {
     }
 }
 
+/// Local sessions, and the transfer of a session to another coordinator.
+impl RemoteSession {
+    pub(super) fn of_local(shard: ShardSession) -> Self {
+        let (mut remote, cancel) = (Self::new(Box::new(tokio::io::empty())), shard.backend.cancel.clone());
+        remote.process = shard.backend.process;
+        remote.cancel_handle = Rc::new(move || cancel.raise());
+        remote.local = Some(LocalSession::new(shard));
+        remote
+    }
+
+    /// Returns whether the session is on the coordinator's own shard.
+    pub(crate) fn is_local(&self) -> bool {
+        self.local.is_some()
+    }
+
+    /// Lends out a local session with its deferred steps. [`Self::read_local_status`] must follow.
+    pub(crate) fn local_shard(&mut self) -> Option<(&mut ShardSession, &mut Vec<Step>)> {
+        Some((self.local.as_mut()?.shard.as_deref_mut()?, &mut self.steps))
+    }
+
+    /// Takes from a local session what ReadyForQuery would report.
+    pub(crate) fn read_local_status(&mut self) {
+        if let Some(shard) = self.local.as_ref().and_then(|local| local.shard.as_ref()) {
+            (self.in_flight, self.in_block) = (!shard.is_ready(), shard.backend.in_block());
+        }
+    }
+
+    async fn call(&mut self, request: Request) -> Result<Reply, SqlError> {
+        let local = self.local.as_mut().expect("the session is local");
+        self.in_flight = true;
+        let reply = local.call(std::mem::take(&mut self.steps), request).await;
+        self.read_local_status();
+        let mut reply = reply?;
+        self.change_reports.append(&mut reply.change_reports);
+        Ok(reply)
+    }
+
+    /// Aborts the transaction of a local session at once. Returns `false` if the session needs a ROLLBACK instead.
+    pub(super) fn abort_locally(&mut self) -> bool {
+        let Some((shard, _)) = self.local_shard().filter(|(_, steps)| steps.is_empty()) else { return false };
+        shard.abort();
+        self.read_local_status();
+        true
+    }
+
+    pub(super) fn take_steps(&mut self) -> Vec<Step> {
+        std::mem::take(&mut self.steps)
+    }
+
+    /// Gives up an idle session without ending it.
+    pub(crate) fn detach(mut self) -> DetachedSession {
+        if let Some(shard) = self.local.as_mut().and_then(|local| local.shard.take()) {
+            return DetachedSession::Local(Box::new(shard.into_backend()));
+        }
+        let empty: Box<dyn PeerConnection> = Box::new(tokio::io::empty());
+        let connection = std::mem::replace(&mut self.connection, BufReader::with_capacity(1, empty));
+        let secret: [u8; 4] = self.cancel_key.last_chunk().copied().unwrap_or_default();
+        DetachedSession::Stream(Box::new(connection), (self.process, secret))
+    }
+}
+
+/// A session that another coordinator continues with [`RemoteSession::resume_block`].
+#[doc(hidden)]
+pub enum DetachedSession {
+    /// A backend, which must now be served on a connection.
+    Local(Box<Backend>),
+    /// A connection, with the process ID and the secret of its cancel requests.
+    Stream(Box<dyn PeerConnection>, (i32, [u8; 4])),
+}
+
 /// Returns the 40001 error for a lost connection and remote session. A retry may reach a new leader.
-fn connection_lost(reason: impl Display) -> SqlError {
+pub(super) fn connection_lost(reason: impl Display) -> SqlError {
     serialization_failure(format!("the connection to a replica set was lost: {reason}"))
 }
 
@@ -457,7 +622,7 @@ fn parse_cstring(body: &[u8]) -> String {
 
 /// Parses an ErrorResponse.
 fn parse_error_response(body: &[u8]) -> SqlError {
-    let mut error = SqlError::new(SqlState::INTERNAL_ERROR, "");
+    let (mut error, mut cause) = (SqlError::new(SqlState::INTERNAL_ERROR, ""), None);
     for field in body.split(|byte| *byte == 0) {
         let Some((code, value)) = field.split_first() else { continue };
         let value = String::from_utf8_lossy(value).into_owned();
@@ -473,8 +638,16 @@ fn parse_error_response(body: &[u8]) -> SqlError {
             b'c' => fields.column = Some(value),
             b'd' => fields.data_type = Some(value),
             b'n' => fields.constraint = Some(value),
+            &CAUSE_FIELD => cause = Cause::decode(&value),
             _ => {}
         }
     }
-    error
+    // An earlier release sends no cause, but its DETAIL may show values.
+    let fields = error.fields();
+    let may_show_values = fields.detail.is_some() && (fields.table.is_some() || fields.state.as_str() == "44000");
+    let unknown = || Cause::Violation(Violation { kind: ViolationKind::Unknown, values: Vec::new() });
+    match cause.or_else(|| may_show_values.then(unknown)) {
+        Some(cause) => error.with_cause(cause.for_coordinator()),
+        None => error,
+    }
 }

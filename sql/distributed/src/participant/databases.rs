@@ -3,6 +3,7 @@
 //! Each database gets a unique remote name when it is created, which a rename does not change. The coordinator creates
 //! the database on a replica set when a session first needs it, and drops it after DROP DATABASE has committed.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_catalog::Oid;
@@ -14,11 +15,10 @@ use cairn_sql_exec::core::replica_sets::is_generated_name;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState};
 
+use crate::commit::heartbeat;
 use crate::participant::connection::{OutOfBandSender, RemoteSession};
-use crate::participant::fencing;
 use crate::participant::pool::unreachable_error;
 use crate::state::RemoteStateExt;
-use crate::transaction::pending_commits::RowSet;
 use crate::transaction::recovery;
 
 /// A database that the current transaction drops.
@@ -52,7 +52,7 @@ pub(crate) async fn drop_remote_database(
 
 /// Opens a remote session for a user and database. Creates the database on the replica set if it is missing.
 pub(crate) async fn open_remote_session(
-    core: &Core,
+    core: &Rc<Core>,
     replica_set: &str,
     user: &str,
     database: Oid,
@@ -66,7 +66,7 @@ pub(crate) async fn open_remote_session(
             .map_err(|reason| SqlError::new(SqlState::CONNECTION_EXCEPTION, reason))?;
         let mut remote = RemoteSession::open(line, user, &name, Some(out_of_band())).await?;
         remote.count_for(core, replica_set);
-        fencing::take_fencing_lock(core, &mut remote).await?;
+        heartbeat::attach(core, replica_set, &mut remote).await?;
         Ok::<_, SqlError>(remote)
     };
     let opened = match open().await {
@@ -101,8 +101,7 @@ pub(crate) async fn schedule_remote_database_drop(
     let mut replica_sets: Vec<Arc<str>> = Vec::new();
     for (replica_set, _) in tiers.iter().flat_map(|tier| &tier.clusters) {
         let is_ours = async {
-            // A prepared transaction keeps the database in use until the replica set has received its outcome.
-            recovery::wait_for_notifications(&backend.core, replica_set, &RowSet::any()).await?;
+            recovery::verify_replica_set(&backend.core, replica_set).await?;
             recovery::check_database_ownership(&backend.core, replica_set, &name, &mark).await
         };
         match is_ours.await {

@@ -2,9 +2,13 @@
 
 pub(crate) mod connection;
 pub(crate) mod databases;
-pub(crate) mod fencing;
+pub(crate) mod idle;
+pub(crate) mod image;
+pub(crate) mod local;
 pub(crate) mod pool;
 pub mod replica_sets;
 pub mod savepoints;
 pub(crate) mod session_context;
 pub mod settings;
+#[doc(hidden)]
+pub mod setup;

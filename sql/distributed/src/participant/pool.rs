@@ -1,44 +1,46 @@
-//! Participant management: opens a session's remote sessions, enlists them in transactions and reuses them.
+//! Participant management: borrows remote sessions from the core, enlists them in a transaction and returns them.
 //!
 //! A remote session that is interrupted during a request is discarded. If it was a participant, the transaction cannot
 //! commit.
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cairn_sql_binder::utility::IsolationLevel;
+use cairn_sql_catalog::cumulative::ShardCounters;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::replica_sets::RemovalFlag;
-use cairn_sql_exec::failure::{Failure, serialization_failure};
-use cairn_sql_exec::transaction::state::isolation_name;
+use cairn_sql_exec::failure::Failure;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{Access, Timestamp};
+use cairn_txn::{Access, SnapshotPin, Timestamp};
 
-use crate::constraints::capture::{BULK_LOAD, CAPTURE_SETTING, ChangeCapture};
+use crate::constraints::capture::ChangeCapture;
 use crate::constraints::cross_shard::{self, ChangeReport, CrossShardConstraints};
 use crate::constraints::foreign_keys::DeferredCheck;
 use crate::participant::connection::RemoteSession;
 use crate::participant::databases::{self, DroppedDatabase};
+use crate::participant::idle::{IdleSession, Login};
+use crate::participant::local::ShardSession;
 use crate::participant::replica_sets;
 use crate::participant::savepoints::{self, ConstraintModeChange, RemoteSavepoints};
-use crate::participant::settings::{self, ResolvedPath, set_command};
-use crate::query::fast_path::{FastPathOutcome, ShardConnection};
+use crate::participant::settings::{self, SentSettings, StandardSettings};
+use crate::participant::setup::{Step, StoredTexts};
 use crate::state::{CoreStateExt, RemoteStateExt};
-use crate::transaction::deadlock::OwnerRegistration;
-use crate::transaction::pending_commits::{PendingReadGuard, RowSet};
+use crate::transaction::clock_steps::ClockStep;
 use crate::transaction::recovery;
-use crate::transaction::snapshot::{HOLD_SNAPSHOT_SETTING, SnapshotRef, SnapshotRegistration};
+use crate::transaction::snapshot::{SnapshotMode, SnapshotRef, SnapshotRegistration};
+
+/// A participant that does not roll back within this time is closed.
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The distributed state of a session: its remote sessions, and the state of its transaction and statement.
 #[derive(Default)]
 pub(crate) struct DistributedState {
     pub(crate) participants: Vec<Participant>,
-    /// Remote sessions that the background task has returned after delivering their commit notification.
-    pub(crate) returned: Rc<RefCell<Vec<Participant>>>,
     /// A participant was lost, together with its work.
     pub(crate) lost_participant: bool,
     /// The transaction's SET CONSTRAINTS commands, stored for participants that join later.
@@ -51,8 +53,11 @@ pub(crate) struct DistributedState {
     pub(crate) remote_work_done: bool,
     /// The transaction was not READ ONLY at its first statement. It may have written, even if it is READ ONLY now.
     pub(crate) began_writable: bool,
-    /// The transaction has taken its distributed snapshot, so no further participant can join.
+    /// The transaction has taken its distributed snapshot, which limits the shards that it can use.
     pub(crate) has_snapshot: bool,
+    pub(crate) snapshot_mode: SnapshotMode,
+    /// On a shard: the pin for the snapshots of the coordinator that this session serves.
+    pub(crate) pin: Option<SnapshotPin>,
     /// The registration of that snapshot, which lets other transactions import it.
     pub(crate) snapshot_registration: Option<SnapshotRegistration>,
     /// The distributed snapshot that the transaction will import.
@@ -64,14 +69,18 @@ pub(crate) struct DistributedState {
     pub(crate) is_bulk_load: bool,
     /// The running statement is the whole transaction, and accesses only the rows that it names.
     pub(crate) is_autocommit: bool,
-    /// The rows that the running statement accesses, and whether it changes them.
-    pub(crate) accessed_rows: Option<(RowSet, bool)>,
+    /// The running statement neither changes nor locks rows.
+    pub(crate) only_reads: bool,
     /// The unprocessed row-change reports of the running statement.
     pub(crate) change_reports: Vec<ChangeReport>,
     /// The table whose distribution key the running statement may change.
     pub(crate) relocating_table: Option<Oid>,
     /// Row changes are also captured on the coordinator's own tables.
     pub(crate) captures_locally: bool,
+    /// The next request affects no cross-shard constraint.
+    pub(crate) skips_capture: bool,
+    /// How often the session has acquired a participant.
+    pub(crate) requests: u64,
     /// The current command can delete rows.
     pub(crate) may_delete: bool,
     /// Counts the foreign key queries and actions, so that reports show which changes came from one statement.
@@ -79,17 +88,11 @@ pub(crate) struct DistributedState {
     /// Deferred foreign key checks.
     pub(crate) deferred_checks: Vec<DeferredCheck>,
     pub(crate) constraint_cache: Option<Rc<CrossShardConstraints>>,
-    pub(crate) search_path: Option<ResolvedPath>,
+    pub(crate) standard_settings: Option<StandardSettings>,
+    /// In a participant session: the statement texts that its coordinator has numbered.
+    pub(crate) stored_texts: StoredTexts,
     /// Keys that the running statement has reserved in global unique indexes for rows that it is about to write.
     pub(crate) reserved_keys: BTreeMap<Oid, BTreeSet<Vec<u8>>>,
-    /// The rows that the current transaction may have changed.
-    pub(crate) changed_rows: RowSet,
-    /// The last statement was eligible for the single-shard fast path.
-    pub(crate) is_fast_path_eligible: bool,
-    /// On a reader core: the session's fast-path connections to shards.
-    pub(crate) shard_connections: Vec<ShardConnection>,
-    /// On a reader core: the outcome of the last fast-path statement.
-    pub(crate) fast_path_outcome: FastPathOutcome,
     /// Captures the row changes of the running statement.
     pub(crate) capture: ChangeCapture,
 }
@@ -97,7 +100,7 @@ pub(crate) struct DistributedState {
 /// The saved state of a statement while a function that it calls runs nested statements.
 pub(crate) struct SavedStatementState {
     capture_mark: cairn_txn::WriteMark,
-    accessed_rows: Option<(RowSet, bool)>,
+    only_reads: bool,
     change_reports: Vec<ChangeReport>,
     relocating_table: Option<Oid>,
     captures_locally: bool,
@@ -110,8 +113,9 @@ pub(crate) struct Participant {
     pub(crate) replica_set: Arc<str>,
     pub(crate) remote: RemoteSession,
     pub(crate) removal: RemovalFlag,
-    /// The settings last sent to the remote session.
-    pub(crate) settings: Vec<(String, String)>,
+    /// `None` if the session came from another coordinator, and must be closed after the transaction.
+    login: Option<Login>,
+    pub(crate) settings: SentSettings,
     pub(crate) savepoints: RemoteSavepoints,
     /// The remote session is a participant of the current transaction.
     pub(crate) is_enlisted: bool,
@@ -122,27 +126,21 @@ pub(crate) struct Participant {
     pub(crate) has_work: bool,
     /// The participant's statements reuse a held snapshot.
     pub(crate) holds_snapshot: bool,
-    /// Set while the participant has yet to take the running statement's snapshot.
-    pub(crate) pending_read: Option<PendingReadGuard>,
-    _owner: OwnerRegistration,
 }
 
 impl Participant {
-    /// Makes `backend` the owner of a remote session.
-    pub(crate) fn new(backend: &Backend, replica_set: &Arc<str>, remote: RemoteSession, removal: RemovalFlag) -> Self {
-        let owner = backend.core.remote_state.get().register_owner(replica_set, remote.process, backend.process);
+    pub(crate) fn new(replica_set: &Arc<str>, remote: RemoteSession, removal: RemovalFlag) -> Self {
         Self {
             replica_set: replica_set.clone(),
             remote,
             removal,
-            settings: Vec::new(),
+            login: None,
+            settings: SentSettings::default(),
             savepoints: RemoteSavepoints::default(),
             is_enlisted: false,
             newest: Timestamp::ZERO,
             has_work: false,
             holds_snapshot: false,
-            pending_read: None,
-            _owner: owner,
         }
     }
 
@@ -151,11 +149,29 @@ impl Participant {
         (self.is_enlisted, self.has_work, self.holds_snapshot) = (true, false, false);
         self.savepoints = RemoteSavepoints::default();
     }
+}
 
-    /// Forgets the values of the remote session's settings, so that all of them are sent again.
-    pub(crate) fn invalidate_settings(&mut self) {
-        self.settings.iter_mut().for_each(|(_, value)| value.clear());
+/// Returns a remote session to the core's pool. Closes it if it still has a transaction or a request.
+pub(crate) fn return_to_core(core: &Rc<Core>, participant: Participant) {
+    let Participant { replica_set, remote, removal, login, settings, .. } = participant;
+    let is_own = || core.own_shard().is_some_and(|(name, _)| name == replica_set);
+    if let Some(login) = login.filter(|_| remote.is_idle() && (remote.is_local() || !is_own())) {
+        let session = IdleSession { login, remote, removal, settings, sweeps: 0 };
+        core.remote_state.get().idle_sessions.put(core, replica_set, session);
     }
+}
+
+/// Rolls a participant back in the background, and then returns its session.
+fn roll_back_and_return(core: &Rc<Core>, mut participant: Participant) {
+    if participant.remote.abort_locally() {
+        return return_to_core(core, participant);
+    }
+    let core = core.clone();
+    tokio::task::spawn_local(async move {
+        if let Ok(Ok(_)) = core.timeout(ROLLBACK_TIMEOUT, participant.remote.command("ROLLBACK")).await {
+            return_to_core(&core, participant);
+        }
+    });
 }
 
 impl DistributedState {
@@ -169,9 +185,32 @@ impl DistributedState {
         self.participants.iter().any(|participant| participant.replica_set == *replica_set && participant.is_enlisted)
     }
 
-    /// Aborts the participants by closing their connections.
-    pub(crate) fn abort_participants(&mut self) {
-        self.participants.retain(|participant| !participant.is_enlisted);
+    /// Returns the counters of the coordinator's own shard, if the transaction has used it and no other.
+    pub(crate) fn local_transaction_counters(&self) -> Option<Arc<ShardCounters>> {
+        match self.participants.as_slice() {
+            [only] if only.remote.is_local() => only.remote.counters.clone(),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the running statement, if it needs one shard, can be a transaction of its own there.
+    pub(crate) fn can_commit_alone(&self) -> bool {
+        self.is_autocommit && !(self.has_snapshot || self.has_participants())
+    }
+
+    /// Gives up all remote sessions at the end of a transaction. Those that are still enlisted are aborted.
+    pub(crate) fn release_sessions(&mut self, core: &Rc<Core>) {
+        for participant in self.participants.drain(..) {
+            match participant.is_enlisted && !participant.remote.in_flight {
+                true => roll_back_and_return(core, participant),
+                false => return_to_core(core, participant),
+            }
+        }
+    }
+
+    /// Aborts the participants.
+    pub(crate) fn abort_participants(&mut self, core: &Rc<Core>) {
+        self.release_sessions(core);
         self.lost_participant = false;
         self.constraints.clear();
         self.end();
@@ -181,8 +220,7 @@ impl DistributedState {
     pub(crate) fn begin_statement(&mut self) {
         (self.remote_work_done, self.holds_snapshot, self.is_autocommit, self.is_bulk_load) =
             (false, false, false, false);
-        (self.accessed_rows, self.relocating_table, self.catalog_before_ddl) = (None, None, None);
-        self.is_fast_path_eligible = false;
+        (self.only_reads, self.relocating_table, self.catalog_before_ddl) = (false, None, None);
         self.discard_change_reports();
     }
 
@@ -190,7 +228,7 @@ impl DistributedState {
     pub(crate) fn save_statement(&mut self) -> SavedStatementState {
         SavedStatementState {
             capture_mark: self.capture.mark,
-            accessed_rows: self.accessed_rows.take(),
+            only_reads: std::mem::take(&mut self.only_reads),
             change_reports: std::mem::take(&mut self.change_reports),
             relocating_table: self.relocating_table.take(),
             captures_locally: std::mem::take(&mut self.captures_locally),
@@ -204,15 +242,14 @@ impl DistributedState {
         self.begin_statement();
         let SavedStatementState {
             capture_mark,
-            accessed_rows,
+            only_reads,
             change_reports,
             relocating_table,
             captures_locally,
             reserved_keys,
             catalog_before_ddl,
         } = statement;
-        (self.accessed_rows, self.change_reports, self.relocating_table) =
-            (accessed_rows, change_reports, relocating_table);
+        (self.only_reads, self.change_reports, self.relocating_table) = (only_reads, change_reports, relocating_table);
         (self.captures_locally, self.reserved_keys) = (captures_locally, reserved_keys);
         (self.capture.mark, self.catalog_before_ddl) = (capture_mark, catalog_before_ddl);
     }
@@ -244,7 +281,7 @@ impl DistributedState {
     pub(crate) fn end(&mut self) {
         (self.has_snapshot, self.began_writable) = (false, false);
         (self.snapshot_registration, self.imported_snapshot) = (None, None);
-        self.changed_rows = RowSet::default();
+        self.snapshot_mode = SnapshotMode::Ordinary;
         self.deferred_checks.clear();
     }
 
@@ -268,8 +305,7 @@ impl DistributedState {
     }
 
     /// Returns a remote session to the list, or discards it if a request is still in flight.
-    pub(crate) fn put_back(&mut self, mut participant: Participant) {
-        participant.pending_read = None;
+    pub(crate) fn put_back(&mut self, participant: Participant) {
         match participant.remote.in_flight {
             false => self.participants.push(participant),
             true => self.lose(&participant),
@@ -303,28 +339,12 @@ pub(crate) async fn acquire_participant(
     is_detached: bool,
     deadline: Option<Instant>,
 ) -> Result<Participant, SqlError> {
-    // The replica set is notified of all commits up to this one before it runs the statement. It may or may not
-    // know later ones.
+    // The participant's snapshot includes all commits up to this one.
     let newest = backend.core.with_shard(|shard| shard.newest());
-    let mut participant = connect_participant(backend, replica_set, is_detached, deadline).await?;
-    let begun =
-        if is_detached { Ok(()) } else { enlist_participant(backend, &mut participant, newest, deadline).await };
-    // Outside a transaction block, only the client's own statement needs a consistent snapshot.
-    let needs_snapshot = if is_detached {
-        backend.remote_state.get().is_autocommit
-    } else {
-        !participant.holds_snapshot && !uses_transaction_snapshot(backend)
-    };
-    if !needs_snapshot {
-        participant.pending_read = None;
-    }
-    let state = backend.remote_state.get_mut();
-    match &state.accessed_rows {
-        Some((rows, true)) => state.changed_rows.extend(rows),
-        Some((_, false)) => {}
-        None => state.changed_rows = RowSet::any(),
-    }
-    participant.has_work |= !matches!(state.accessed_rows, Some((_, false)));
+    let mut participant = connect_participant(backend, replica_set, deadline).await?;
+    let begun = if is_detached { Ok(()) } else { enlist_participant(backend, &mut participant, newest) };
+    backend.remote_state.get_mut().requests += 1;
+    participant.has_work |= !backend.remote_state.get().only_reads;
     match begun {
         Ok(()) => Ok(participant),
         Err(error) => {
@@ -354,20 +374,10 @@ pub(crate) fn release_participant(backend: &mut Backend, mut participant: Partic
 async fn connect_participant(
     backend: &mut Backend,
     replica_set: &Arc<str>,
-    is_detached: bool,
     deadline: Option<Instant>,
 ) -> Result<Participant, SqlError> {
-    let any = RowSet::any();
-    let about = match &backend.remote_state.get().accessed_rows {
-        Some((rows, _)) if is_detached || !takes_transaction_snapshot(backend, replica_set) => rows,
-        _ => &any,
-    };
-    let pending_read =
-        (!about.is_single_row()).then(|| PendingReadGuard::begin(&backend.core, replica_set, about.clone()));
-    backend.interruptible(deadline, recovery::wait_for_notifications(&backend.core, replica_set, about)).await??;
-    // Collect the returned sessions. Others may still be delivering the last commit notification.
+    backend.interruptible(deadline, recovery::verify_replica_set(&backend.core, replica_set)).await??;
     let state = backend.remote_state.get_mut();
-    state.participants.extend(state.returned.take());
     // A session that was closed while idle is replaced without an error.
     let is_there = |participant: &mut Participant| !participant.removal.is_set() && participant.remote.is_open();
     state.participants.retain_mut(|participant| {
@@ -382,89 +392,63 @@ async fn connect_participant(
             state.participants[at].removal.check(replica_set)?;
             state.participants.swap_remove(at)
         }
-        None => {
-            let removal = backend.core.removal_flag(replica_set);
-            let out_of_band = || replica_sets::out_of_band_sender(&backend.core, replica_set);
-            let opened = Box::pin(databases::open_remote_session(
-                &backend.core,
-                replica_set,
-                &backend.activity.user,
-                backend.database.oid,
-                out_of_band,
-            ));
-            let remote = backend.interruptible(deadline, opened).await??;
-            Participant::new(backend, replica_set, remote, removal)
-        }
+        None => match backend.core.remote_state.get().idle_sessions.take(
+            replica_set,
+            &backend.activity.user,
+            backend.database.oid,
+        ) {
+            Some(IdleSession { login, remote, removal, settings, .. }) => {
+                Participant { login: Some(login), settings, ..Participant::new(replica_set, remote, removal) }
+            }
+            None => Box::pin(backend.interruptible(deadline, open_participant(backend, replica_set))).await??,
+        },
     };
-    if let Err(error) = sync_remote_session(backend, &mut participant, deadline).await {
+    if participant.is_enlisted {
+        savepoints::sync_savepoints(backend, &mut participant);
+    }
+    if let Err(error) = settings::sync_settings(backend, &mut participant) {
         backend.remote_state.get_mut().put_back(participant);
         return Err(error);
     }
-    participant.pending_read = pending_read;
     Ok(participant)
 }
 
-/// Gives a remote session the coordinator's savepoints and settings.
-async fn sync_remote_session(
-    backend: &mut Backend,
-    participant: &mut Participant,
-    deadline: Option<Instant>,
-) -> Result<(), SqlError> {
-    if participant.is_enlisted {
-        savepoints::sync_savepoints(backend, participant, deadline).await?;
-    }
-    let mut settings = settings::remote_settings(backend, &participant.settings)?;
-    let capture = if backend.remote_state.get().is_bulk_load {
-        BULK_LOAD.to_owned()
-    } else {
-        cross_shard::capture_setting_for(backend, &participant.replica_set)
+/// Opens a new remote session.
+async fn open_participant(backend: &Backend, replica_set: &Arc<str>) -> Result<Participant, SqlError> {
+    let (core, login) = (&backend.core, Login { user: backend.activity.user.clone(), database: backend.database.oid });
+    let (removal, out_of_band) =
+        (core.removal_flag(replica_set), || replica_sets::out_of_band_sender(core, replica_set));
+    // Connecting also creates a database that the shard lacks.
+    let own = core.own_shard().filter(|(name, _)| name == replica_set);
+    let open =
+        |(_, shard)| ShardSession::open(core, shard, &login.user, core.remote_database_name(login.database)).ok();
+    let remote = match own.and_then(open).map(RemoteSession::of_local) {
+        Some(mut local) => {
+            local.count_for(core, replica_set);
+            local
+        }
+        None => databases::open_remote_session(core, replica_set, &login.user, login.database, out_of_band).await?,
     };
-    settings.push((CAPTURE_SETTING.to_owned(), capture));
-    settings.extend(backend.remote_views.participant_setting());
-    if participant.settings != settings {
-        backend.interruptible(deadline, participant.remote.command(&set_command(&settings))).await??;
-        participant.settings = settings;
-    }
-    Ok(())
-}
-
-/// Returns whether the running statement takes the snapshot that later statements will use on this replica set.
-fn takes_transaction_snapshot(backend: &Backend, replica_set: &Arc<str>) -> bool {
-    let state = backend.remote_state.get();
-    !state.is_autocommit && uses_transaction_snapshot(backend) && !state.has_participant_on(replica_set)
-}
-
-/// Returns whether participants keep the snapshot that they take when they join.
-fn uses_transaction_snapshot(backend: &Backend) -> bool {
-    let isolation = backend.state.active_ref().map(|active| active.isolation);
-    matches!(isolation, Some(IsolationLevel::RepeatableRead | IsolationLevel::Serializable))
+    Ok(Participant { login: Some(login), ..Participant::new(replica_set, remote, removal) })
 }
 
 /// Enlists a remote session in the current transaction.
-async fn enlist_participant(
-    backend: &mut Backend,
-    participant: &mut Participant,
-    newest: Timestamp,
-    deadline: Option<Instant>,
-) -> Result<(), SqlError> {
+fn enlist_participant(backend: &mut Backend, participant: &mut Participant, newest: Timestamp) -> Result<(), SqlError> {
     if participant.is_enlisted {
         if participant.holds_snapshot && !backend.remote_state.get().holds_snapshot {
-            let newest = format!("SELECT set_config('{}', '', true)", HOLD_SNAPSHOT_SETTING);
-            backend.interruptible(deadline, participant.remote.command(&newest)).await??;
+            participant.remote.defer(Step::Clock(ClockStep::Release));
             participant.holds_snapshot = false;
         }
         return Ok(());
     }
-    if backend.remote_state.get().has_snapshot {
-        let message =
-            format!("the transaction began without a snapshot of replica set \"{}\"", participant.replica_set);
-        return Err(serialization_failure(message));
-    }
+    backend.remote_state.get_mut().use_shard(&participant.replica_set)?;
     participant.newest = newest;
-    let begin = participant_begin_command(backend, None)?;
-    backend.interruptible(deadline, participant.remote.command(&begin)).await??;
+    let start = backend.settings.decoded().eval.transaction_start;
+    participant.remote.defer(Step::Begin { isolation: participant_isolation(backend)?, start });
     participant.begin();
-    savepoints::sync_savepoints(backend, participant, deadline).await
+    backend.remote_state.get().send_snapshot(participant);
+    savepoints::sync_savepoints(backend, participant);
+    Ok(())
 }
 
 /// Returns whether the current transaction has been READ ONLY since its first statement.
@@ -476,6 +460,7 @@ pub(crate) fn is_always_read_only(backend: &Backend) -> bool {
 /// Returns whether the current transaction validates its reads at commit if it writes.
 pub(crate) fn validates_reads(backend: &mut Backend) -> bool {
     match backend.state.active_ref().map(|active| active.isolation) {
+        _ if backend.remote_state.get().is_one_query() => false,
         Some(IsolationLevel::Serializable) => true,
         // Cross-shard constraint checks must not miss newer rows.
         Some(IsolationLevel::RepeatableRead) => cross_shard::has_cross_shard_constraints(backend),
@@ -483,27 +468,18 @@ pub(crate) fn validates_reads(backend: &mut Backend) -> bool {
     }
 }
 
-/// Builds the commands that begin a participant, optionally with an exported snapshot. They always specify READ
-/// WRITE. A READ ONLY participant would read only durable commits, which may be inconsistent with the newest
-/// commits that the transaction reads on other replica sets.
-pub(crate) fn participant_begin_command(backend: &mut Backend, snapshot: Option<&str>) -> Result<String, SqlError> {
+/// Returns the isolation level of the current transaction's participants.
+fn participant_isolation(backend: &mut Backend) -> Result<IsolationLevel, SqlError> {
     let Some(active) = backend.state.active_ref() else {
         return Err(SqlError::internal("no transaction for a participant to join"));
     };
     let (isolation, only_reads) = (active.isolation, is_always_read_only(backend));
-    let isolation = match isolation {
+    Ok(match isolation {
+        _ if backend.remote_state.get().is_one_query() => IsolationLevel::ReadCommitted,
         IsolationLevel::Serializable if only_reads => IsolationLevel::RepeatableRead,
         _ if !only_reads && validates_reads(backend) => IsolationLevel::Serializable,
         _ => isolation,
-    };
-    // `now()` must return the same value on all participants.
-    let start = backend.settings.decoded().eval.transaction_start;
-    let snapshot =
-        snapshot.map_or_else(String::new, |name| format!("SET TRANSACTION SNAPSHOT {}; ", quote_string(name)));
-    Ok(format!(
-        "BEGIN ISOLATION LEVEL {} READ WRITE; {snapshot}SELECT set_config('cairn.transaction_start', '{start}', true)",
-        isolation_name(isolation)
-    ))
+    })
 }
 
 /// Returns the 08000 error for a replica set that has no leader or refuses connections.

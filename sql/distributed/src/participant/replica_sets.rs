@@ -120,8 +120,9 @@ pub(crate) async fn remove_drained_sets(core: &Rc<Core>) -> Result<(), SqlError>
     for set in core.replica_sets().iter().filter(|set| set.leaves) {
         let name = set.name();
         if !core.is_used(&name) && snapshot_readers(core, |snapshot| snapshot.is_open_on(&name)).is_empty() {
-            // It may still have prepared transactions to resolve.
-            recovery::resolve_on_set(core, &name.as_str().into(), true).await?;
+            if !recovery::resolve_before_removal(core, &name).await? {
+                continue;
+            }
             match remove_replica_set(core, &name).await {
                 Err(error) if error.fields().state == SqlState::LOCK_NOT_AVAILABLE => {}
                 forgotten => forgotten?,
@@ -164,8 +165,9 @@ pub fn can_remove_replica_set(core: &Core, replica_set: &str) -> bool {
 
 /// Returns a function that sends packets to a replica set, each on a new connection.
 pub(crate) fn out_of_band_sender(core: &Rc<Core>, replica_set: &Arc<str>) -> OutOfBandSender {
-    let (core, replica_set) = (core.clone(), replica_set.clone());
+    let (core, replica_set) = (Rc::downgrade(core), replica_set.clone());
     Box::new(move |packet| {
+        let Some(core) = core.upgrade() else { return };
         let reached = core.connect_to_set(&replica_set);
         tokio::task::spawn_local(async move {
             if let Ok(mut line) = reached.await {

@@ -16,12 +16,15 @@ use cairn_sql_exec::transaction::state::Savepoint;
 use cairn_sql_router::placement::TableLocation;
 use cairn_sql_types::SqlError;
 use cairn_txn::SavepointId;
+use serde::{Deserialize, Serialize};
 
 use crate::participant::pool::{DistributedState, Participant};
+use crate::participant::setup::Step;
 use crate::state::RemoteStateExt;
 use crate::transaction::deadlock;
 
 /// A SET CONSTRAINTS command, and the replica sets that have the constraint. `None` means all of them.
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ConstraintModeChange {
     command: String,
     sets: Option<Vec<Arc<str>>>,
@@ -36,18 +39,48 @@ impl ConstraintModeChange {
 /// The savepoint and constraint state of one participant in the current transaction.
 #[derive(Default)]
 pub(crate) struct RemoteSavepoints {
-    /// The savepoints that are open on it, outermost first.
-    open: Vec<SavepointId>,
+    /// The savepoints that are open on it, outermost first. `None` is one that an earlier coordinator has released.
+    open: Vec<Option<SavepointId>>,
     /// How many of the transaction's SET CONSTRAINTS commands are in effect on it.
     constraints: usize,
     /// It must still roll back to the last of `open`.
     needs_rollback: bool,
 }
 
+/// [`RemoteSavepoints`] without the IDs, which differ on each coordinator.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SavepointsImage {
+    open: usize,
+    common: usize,
+    constraints: usize,
+    needs_rollback: bool,
+}
+
+impl SavepointsImage {
+    pub(crate) fn restore(self, own: &[Savepoint]) -> RemoteSavepoints {
+        let id = |at: usize| own.get(at).filter(|_| at < self.common).map(|savepoint| savepoint.id);
+        RemoteSavepoints {
+            open: (0..self.open).map(id).collect(),
+            constraints: self.constraints,
+            needs_rollback: self.needs_rollback,
+        }
+    }
+}
+
 impl RemoteSavepoints {
+    /// Returns how many of the coordinator's savepoints the participant has.
+    fn count_common(&self, own: &[Savepoint]) -> usize {
+        self.open.iter().zip(own).take_while(|(open, own)| **open == Some(own.id)).count()
+    }
+
+    pub(crate) fn into_image(self, own: &[Savepoint]) -> SavepointsImage {
+        let Self { constraints, needs_rollback, .. } = self;
+        SavepointsImage { open: self.open.len(), common: self.count_common(own), constraints, needs_rollback }
+    }
+
     /// Returns the pending ROLLBACK TO, and marks it as sent.
-    fn take_rollback(&mut self) -> Option<String> {
-        std::mem::take(&mut self.needs_rollback).then(|| format!("ROLLBACK TO cairn_{}", self.open.len() - 1))
+    fn take_rollback(&mut self) -> Option<Step> {
+        std::mem::take(&mut self.needs_rollback).then(|| Step::RollbackTo(self.open.len() - 1))
     }
 
     /// Returns the commands that bring the participant to the coordinator's state, and marks them as sent.
@@ -56,22 +89,22 @@ impl RemoteSavepoints {
         replica_set: &Arc<str>,
         wanted: &[Savepoint],
         constraints: &[ConstraintModeChange],
-    ) -> Vec<String> {
+    ) -> Vec<Step> {
         let mut commands = Vec::from_iter(self.take_rollback());
-        let common = self.open.iter().zip(wanted).take_while(|(open, wanted)| **open == wanted.id).count();
+        let common = self.count_common(wanted);
         if common < self.open.len() {
-            commands.push(format!("RELEASE cairn_{common}"));
+            commands.push(Step::Release(common));
             self.open.truncate(common);
         }
-        let mut constrain_up_to = |end: usize, commands: &mut Vec<String>| {
+        let mut constrain_up_to = |end: usize, commands: &mut Vec<Step>| {
             let new = constraints.iter().take(end).skip(self.constraints);
-            commands.extend(new.filter(|new| new.is_for(replica_set)).map(|new| new.command.clone()));
+            commands.extend(new.filter(|new| new.is_for(replica_set)).map(|new| Step::Command(new.command.clone())));
             self.constraints = self.constraints.max(end);
         };
         for savepoint in &wanted[common..] {
             constrain_up_to(savepoint.constraints, &mut commands);
-            commands.push(format!("SAVEPOINT cairn_{}", self.open.len()));
-            self.open.push(savepoint.id);
+            commands.push(Step::Savepoint(self.open.len()));
+            self.open.push(Some(savepoint.id));
         }
         constrain_up_to(constraints.len(), &mut commands);
         commands
@@ -93,14 +126,13 @@ impl DistributedState {
         self.discard_change_reports();
         self.relocating_table = None;
         let was_used = |participant: &&mut Participant| {
-            participant.is_enlisted && participant.savepoints.open.get(position) == Some(&savepoint.id)
+            participant.is_enlisted && participant.savepoints.open.get(position) == Some(&Some(savepoint.id))
         };
         for participant in self.participants.iter_mut().filter(was_used) {
             participant.savepoints.open.truncate(position + 1);
             participant.savepoints.constraints = savepoint.constraints;
             participant.savepoints.needs_rollback = true;
-            // The rollback also restores the participant's settings, including the one that holds a snapshot.
-            participant.invalidate_settings();
+            // The rollback may restore the setting that holds a snapshot.
             participant.holds_snapshot = true;
         }
     }
@@ -113,40 +145,20 @@ pub async fn roll_back_participants(backend: &mut Backend) -> Result<(), SqlErro
         backend.remote_state.get().participants.iter().position(|participant| participant.savepoints.needs_rollback)
     {
         let mut participant = backend.remote_state.get_mut().participants.remove(at);
-        let commands = Vec::from_iter(participant.savepoints.take_rollback());
-        done =
-            done.and(send_savepoint_commands(backend, &mut participant, &commands, backend.statement_deadline()).await);
+        participant.savepoints.take_rollback().into_iter().for_each(|step| participant.remote.defer(step));
+        done = done
+            .and(backend.interruptible(backend.statement_deadline(), participant.remote.send_steps()).await.flatten());
         backend.remote_state.get_mut().put_back(participant);
     }
     done
 }
 
-/// Gives a participant the coordinator's savepoints and constraint modes.
-pub(crate) async fn sync_savepoints(
-    backend: &Backend,
-    participant: &mut Participant,
-    deadline: Option<Instant>,
-) -> Result<(), SqlError> {
+/// Gives a participant the coordinator's savepoints and constraint modes, with its next request.
+pub(crate) fn sync_savepoints(backend: &Backend, participant: &mut Participant) {
     let wanted = backend.state.active_ref().map_or(&[][..], |active| &active.savepoints);
-    let commands =
+    let steps =
         participant.savepoints.take_commands(&participant.replica_set, wanted, &backend.remote_state.get().constraints);
-    send_savepoint_commands(backend, participant, &commands, deadline).await
-}
-
-/// Sends savepoint commands. After a failure the participant's savepoints are unknown, so it counts as lost and the
-/// transaction cannot commit.
-async fn send_savepoint_commands(
-    backend: &Backend,
-    participant: &mut Participant,
-    commands: &[String],
-    deadline: Option<Instant>,
-) -> Result<(), SqlError> {
-    if commands.is_empty() {
-        return Ok(());
-    }
-    let sent = deadlock::run_remote_command(backend, participant, &commands.join("; "), deadline).await;
-    participant.remote.in_flight |= sent.is_err();
-    sent
+    steps.into_iter().for_each(|step| participant.remote.defer(step));
 }
 
 /// Runs SET CONSTRAINTS on the participants that have the constraints, and records it for later participants.
@@ -189,7 +201,7 @@ async fn send_set_constraints(
     new: &[ConstraintModeChange],
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
-    sync_savepoints(backend, participant, deadline).await?;
+    sync_savepoints(backend, participant);
     participant.savepoints.constraints += new.len();
     for constrain in new {
         if constrain.is_for(&participant.replica_set) {

@@ -4,80 +4,141 @@
 //! Roles and privileges exist only on the coordinator. A shard therefore receives `search_path` already resolved: with
 //! `"$user"` replaced, and without the schemas that the current role may not use.
 
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
 use cairn_sql_binder::{BindSettings, Binder};
 use cairn_sql_exec::auth::current_role::current_user;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::moved_rows::{BULK_LOAD, MOVED_ROWS, MovingRows};
 use cairn_sql_exec::quota::{MEMORY_BUDGET, participant_memory_budget};
+use cairn_sql_exec::settings::{FORWARDED, FORWARDED_IF_SET};
+use cairn_sql_exec::transaction::table_locks;
 use cairn_sql_types::SqlError;
 
-use crate::participant::pool::quote_string;
+use crate::constraints::capture::CAPTURE_SETTING;
+use crate::constraints::cross_shard;
+use crate::participant::connection::RemoteSession;
+use crate::participant::pool::Participant;
+use crate::participant::setup::Step;
 use crate::state::RemoteStateExt;
 
-/// Settings that change what a statement means, or which resources it may use. Shards receive them unchanged.
-const FORWARDED: [&str; 13] = [
-    "TimeZone",
-    "DateStyle",
-    "IntervalStyle",
-    "bytea_output",
-    "default_text_search_config",
-    "extra_float_digits",
-    "lock_timeout",
-    "statement_timeout",
-    "max_parallel_workers_per_gather",
-    "application_name",
-    "default_transaction_isolation",
-    "default_transaction_read_only",
-    "session_replication_role",
-];
+/// The name and the value of a setting.
+pub(crate) type Setting = (String, String);
 
-/// The resolved `search_path`, with everything that it depends on.
-pub(crate) struct ResolvedPath {
-    /// Covers the schemas, their privileges and the current role's memberships.
-    catalog_version: u64,
+/// The settings that a remote session has received.
+#[derive(Default)]
+pub(crate) struct SentSettings {
+    pub(crate) standard: Rc<[Setting]>,
+    pub(crate) variable: Vec<Setting>,
+    pub(crate) client: Option<i32>,
+}
+
+/// A client's standard settings, with everything that they depend on.
+pub(crate) struct StandardSettings {
+    /// The hash of the forwarded settings, and the catalog version, which covers `search_path` and the privileges.
+    stamps: [u64; 2],
     user: String,
-    written: Vec<String>,
-    resolved: String,
+    values: Rc<[Setting]>,
+}
+
+/// Gives a remote session the client's settings, with its next request.
+pub(crate) fn sync_settings(backend: &mut Backend, participant: &mut Participant) -> Result<(), SqlError> {
+    let Participant { replica_set, remote, settings: sent, .. } = participant;
+    let (standard, internal) = (standard_settings(backend)?, variable_settings(backend, replica_set)?);
+    if sent.client.replace(backend.process) != Some(backend.process) {
+        remote.defer(Step::Client(backend.process));
+    }
+    if !Rc::ptr_eq(&sent.standard, &standard) {
+        defer_changes(remote, &sent.standard, standard.iter().map(borrowed));
+        sent.standard = standard;
+    }
+    let custom = backend.settings.custom();
+    let variable = internal.iter().map(|(name, value)| (*name, value.as_str())).chain(custom.iter().copied());
+    if defer_changes(remote, &sent.variable, variable.clone()) {
+        sent.variable = variable.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    }
+    Ok(())
+}
+
+fn borrowed((name, value): &Setting) -> (&str, &str) {
+    (name, value)
+}
+
+/// Sets the settings that differ, and resets those that are no longer wanted. Returns whether the lists differ.
+fn defer_changes<'s>(
+    remote: &mut RemoteSession,
+    sent: &'s [Setting],
+    wanted: impl Iterator<Item = (&'s str, &'s str)> + Clone,
+) -> bool {
+    if sent.iter().map(borrowed).eq(wanted.clone()) {
+        return false;
+    }
+    let mut old: BTreeMap<&str, &str> = sent.iter().map(borrowed).collect();
+    for (name, value) in wanted {
+        if old.remove(name) != Some(value) {
+            remote.defer(Step::Set(name.to_owned(), Some(value.to_owned())));
+        }
+    }
+    old.into_keys().for_each(|name| remote.defer(Step::Set(name.to_owned(), None)));
+    true
+}
+
+/// Returns the internal settings for the next request to a replica set.
+fn variable_settings(backend: &mut Backend, replica_set: &str) -> Result<Vec<(&'static str, String)>, SqlError> {
+    let capture = if backend.remote_state.get().is_bulk_load {
+        BULK_LOAD.to_owned()
+    } else if MovingRows::is_active(&backend.activity) {
+        MOVED_ROWS.to_owned()
+    } else if backend.remote_state.get().skips_capture {
+        String::new()
+    } else {
+        cross_shard::capture_setting_for(backend, replica_set)
+    };
+    let mut settings = Vec::from_iter((!capture.is_empty()).then_some((CAPTURE_SETTING, capture)));
+    settings.extend(participant_memory_budget(backend).map(|value| (MEMORY_BUDGET, value)));
+    settings.extend(table_locks::fence_setting(backend)?);
+    settings.extend(backend.remote_views.participant_setting().map(|(_, value)| ("cairn.views", value)));
+    Ok(settings)
+}
+
+/// Returns PostgreSQL's settings that remote sessions need. They rarely change.
+fn standard_settings(backend: &mut Backend) -> Result<Rc<[Setting]>, SqlError> {
+    let stamps = [backend.settings.forwarded_stamp(), backend.catalog_version()];
+    let user = current_user(&backend.settings, &backend.activity);
+    if let Some(known) = &backend.remote_state.get().standard_settings
+        && (known.stamps, &*known.user) == (stamps, user)
+    {
+        return Ok(known.values.clone());
+    }
+    let changed = FORWARDED_IF_SET.iter().filter(|name| backend.settings.explicit_value(name).is_some());
+    let forwarded = FORWARDED.iter().chain(changed).map(|name| Ok(((*name).to_owned(), backend.settings.get(name)?)));
+    let mut values = forwarded.collect::<Result<Vec<_>, SqlError>>()?;
+    // Only superusers may set this, even to its current value.
+    values.retain(|(name, value)| name != "session_replication_role" || value != "origin");
+    values.push(("search_path".to_owned(), resolved_search_path(backend)?));
+    // The coordinator has already rewritten string literals that were read with this setting off.
+    values.push(("standard_conforming_strings".to_owned(), "on".to_owned()));
+    let known = StandardSettings { stamps, user: user.to_owned(), values: values.into() };
+    Ok(backend.remote_state.get_mut().standard_settings.insert(known).values.clone())
+}
+
+fn resolved_search_path(backend: &Backend) -> Result<String, SqlError> {
+    // Use the client's own identity, even while the session binds an internal statement as the owner.
+    let settings = BindSettings { identity: backend.session_identity().identity, ..backend.bind_settings() };
+    let catalog = backend.catalog();
+    backend.with_fold_context(|context| Ok(Binder::new(&catalog, &settings, context, Vec::new()).remote_search_path()))
 }
 
 /// Returns the settings for a remote session that has received `sent` so far.
 pub fn remote_settings(backend: &mut Backend, sent: &[(String, String)]) -> Result<Vec<(String, String)>, SqlError> {
-    let forwarded = FORWARDED.iter().map(|name| Ok(((*name).to_owned(), backend.settings.get(name)?)));
-    let mut settings = forwarded.collect::<Result<Vec<_>, SqlError>>()?;
-    // Only superusers may set this, even to its current value.
-    let was_sent = |name: &String| sent.iter().any(|(sent, _)| sent == name);
-    settings.retain(|(name, value)| name != "session_replication_role" || value != "origin" || was_sent(name));
-    let lifted = || sent.iter().any(|(name, _)| name == MEMORY_BUDGET).then(|| "0".to_owned());
-    settings.extend(participant_memory_budget(backend).or_else(lifted).map(|value| (MEMORY_BUDGET.to_owned(), value)));
-    settings.push(("search_path".to_owned(), resolved_search_path(backend)?));
-    // The coordinator has already rewritten string literals that were read with this setting off.
-    settings.push(("standard_conforming_strings".to_owned(), "on".to_owned()));
+    let mut settings = standard_settings(backend)?.to_vec();
+    settings.extend(participant_memory_budget(backend).map(|value| (MEMORY_BUDGET.to_owned(), value)));
     settings.extend(backend.settings.custom().into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
-    Ok(settings)
-}
-
-fn resolved_search_path(backend: &mut Backend) -> Result<String, SqlError> {
-    let (catalog_version, user) = (backend.catalog_version(), current_user(&backend.settings, &backend.activity));
-    let written = &backend.settings.decoded().search_path;
-    if let Some(known) = &backend.remote_state.get().search_path
-        && (known.catalog_version, &*known.user, &known.written) == (catalog_version, user, written)
-    {
-        return Ok(known.resolved.clone());
+    for (name, _) in sent {
+        if settings.iter().all(|(own, _)| own != name) {
+            settings.push((name.clone(), backend.settings.get(name).unwrap_or_default()));
+        }
     }
-    // Use the client's own identity, even while the session binds an internal statement as the owner.
-    let settings = BindSettings { identity: backend.session_identity().identity, ..backend.bind_settings() };
-    let catalog = backend.catalog();
-    let resolved = backend
-        .with_fold_context(|context| Ok(Binder::new(&catalog, &settings, context, Vec::new()).remote_search_path()))?;
-    let (user, written) = (user.to_owned(), written.clone());
-    backend.remote_state.get_mut().search_path =
-        Some(ResolvedPath { catalog_version, user, written, resolved: resolved.clone() });
-    Ok(resolved)
-}
-
-/// Builds the command that applies these settings to a remote session.
-pub(crate) fn set_command(settings: &[(String, String)]) -> String {
-    let set = |(name, value): &(String, String)| {
-        format!("set_config({}, {}, false)", quote_string(name), quote_string(value))
-    };
-    format!("SELECT {}", settings.iter().map(set).collect::<Vec<_>>().join(", "))
+    Ok(settings)
 }

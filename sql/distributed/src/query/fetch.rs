@@ -26,7 +26,7 @@ use cairn_sql_types::{Datum, SqlError, TypeId};
 use crate::dml::keyed::row_id;
 use crate::query::fetched::{FetchedRows, RowBuffer};
 use crate::query::results::{self, BinaryValue};
-use crate::query::routing;
+use crate::query::{replicas, routing};
 use crate::transaction::snapshot;
 
 /// Maximum number of join keys in an IN list.
@@ -74,9 +74,13 @@ pub(crate) async fn fetch_remote_tables(
 ) -> Result<TableRows, Failure> {
     let given = statement.inline_constant_relations();
     let read = statement.columns_read();
-    let is_remote = |mention: &TableReference| !mention.table.clusters.is_empty();
+    let is_remote = |mention: &TableReference| !mention.table.clusters.is_empty() || backend.core.is_coordinator();
     let (mut left, mut local): (Vec<TableReference>, Vec<TableReference>) =
         statement.table_references().into_iter().partition(is_remote);
+    if statement.changes_settings() {
+        // The rows are fetched before the statement runs, and so under the earlier settings.
+        left.iter_mut().chain(&mut local).for_each(|mention| mention.conditions.retain(|own| !own.may_drift()));
+    }
     // The copies of a duplicated subquery share their relation ids.
     let mut seen = BTreeSet::new();
     left.retain(|mention| wanted(mention) && seen.insert(mention.rel));
@@ -86,7 +90,7 @@ pub(crate) async fn fetch_remote_tables(
     let mut replica_sets = BTreeSet::new();
     for mention in &left {
         columns.entry(mention.table.oid).or_default().extend(read.get(&mention.rel).into_iter().flatten());
-        replica_sets.extend(routing::route_mention(backend, mention, params)?.sets);
+        replica_sets.extend(shards_with_rows(backend, mention, params)?);
     }
     if !replica_sets.is_empty() {
         snapshot::hold_statement_snapshot(backend, &Vec::from_iter(replica_sets), deadline).await?;
@@ -101,6 +105,14 @@ pub(crate) async fn fetch_remote_tables(
     Ok(fetch.fetched.into_iter().map(|(rel, rows)| (rel, rows as _)).collect())
 }
 
+/// Returns the shards that may have the rows of a reference. For a global table, that is one with a replica.
+fn shards_with_rows(backend: &Backend, mention: &TableReference, params: &[Datum]) -> Result<Vec<Arc<str>>, Failure> {
+    match mention.table.clusters.is_empty() {
+        true => Ok(vec![replicas::shard_with_replica(backend, &mention.table).ok_or(Failure::Move)?]),
+        false => Ok(routing::route_mention(backend, mention, params)?.sets),
+    }
+}
+
 async fn fetch_remote_table(
     backend: &mut Backend,
     mention: &TableReference,
@@ -111,7 +123,7 @@ async fn fetch_remote_table(
 ) -> Result<Arc<FetchedRows>, Failure> {
     let table = &mention.table;
     let mut filters: Vec<String> = deparse_filter(backend, mention, params)?.into_iter().collect();
-    let (mut sets, mut values) = (routing::route_mention(backend, mention, params)?.sets, Vec::new());
+    let (mut sets, mut values) = (shards_with_rows(backend, mention, params)?, Vec::new());
     if let Some((column, matching)) = known_join_keys(backend, mention, fetch, params, deadline).await? {
         if matching.is_empty() {
             return Ok(Arc::new(FetchedRows::new(table, read, RowBuffer::default())));

@@ -1,70 +1,15 @@
 //! Fetched rows of a remote table, exposed as a relation. Large results spill to a file.
 
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::sync::Arc;
 
-use cairn_sql_analytics::Spool;
 use cairn_sql_binder::ROW_ID_TYPE;
 use cairn_sql_binder::tree::ROW_ID_COLUMN;
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_exec::backend::Backend;
+pub(crate) use cairn_sql_exec::execute::row_buffer::RowBuffer;
 use cairn_sql_parser::Notice;
 use cairn_sql_parser::files::{FileRelation, FileRows};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, Type};
-
-/// Number of rows per read and per write of the spill file.
-const BATCH_ROWS: usize = 4_096;
-
-/// Number of rows at which the buffer spills.
-const ROWS_IN_MEMORY: usize = 50_000;
-
-/// A row buffer that spills to a file.
-#[derive(Debug, Default)]
-pub(crate) struct RowBuffer {
-    /// The earliest rows, if the buffer has spilled.
-    spool: Option<Arc<Mutex<Spool>>>,
-    spooled: usize,
-    rows: Vec<Vec<Datum>>,
-}
-
-impl RowBuffer {
-    /// Appends rows, and spills them if the buffer is full.
-    pub(crate) async fn add(
-        &mut self,
-        rows: Vec<Vec<Datum>>,
-        backend: &Backend,
-        deadline: Option<Instant>,
-    ) -> Result<(), SqlError> {
-        self.rows.extend(rows);
-        if self.rows.len() < ROWS_IN_MEMORY {
-            return Ok(());
-        }
-        let analytics = &backend.core.analytics;
-        let spool = self.spool.get_or_insert_with(|| Arc::new(Mutex::new(analytics.spool()))).clone();
-        self.spooled += self.rows.len();
-        let mut rows = std::mem::take(&mut self.rows).into_iter();
-        let write = move || {
-            let mut spool = spool.lock().unwrap_or_else(PoisonError::into_inner);
-            while rows.len() > 0 {
-                spool.push(rows.by_ref().take(BATCH_ROWS).collect())?;
-            }
-            Ok(())
-        };
-        backend.interruptible(deadline, analytics.compute(write)).await??
-    }
-
-    /// Returns a batch of rows starting at `first`, which is empty at the end. May block on file I/O.
-    pub(crate) fn batch_at(&self, first: usize) -> Result<Vec<Vec<Datum>>, SqlError> {
-        match &self.spool {
-            Some(spool) if first < self.spooled => {
-                let rows = spool.lock().unwrap_or_else(PoisonError::into_inner).get(first, BATCH_ROWS)?;
-                rows.ok_or_else(|| SqlError::internal("spilled rows are missing from the spill file"))
-            }
-            _ => Ok(self.rows[first - self.spooled..].iter().take(BATCH_ROWS).cloned().collect()),
-        }
-    }
-}
 
 /// The fetched rows of a table, with a subset of its columns.
 #[derive(Debug)]
@@ -87,8 +32,8 @@ impl FetchedRows {
 
     /// Returns the values of a column, if it was fetched and no row has spilled.
     pub(crate) fn values(&self, column: usize) -> Option<impl Iterator<Item = &Datum>> {
-        let place = self.read.iter().position(|read| *read == column).filter(|_| self.rows.spool.is_none())?;
-        Some(self.rows.rows.iter().map(move |row| &row[place]))
+        let place = self.read.iter().position(|read| *read == column)?;
+        Some(self.rows.in_memory()?.iter().map(move |row| &row[place]))
     }
 }
 
@@ -102,7 +47,7 @@ impl FileRelation for FetchedRows {
     }
 
     fn rows_about(&self) -> usize {
-        self.rows.spooled + self.rows.rows.len()
+        self.rows.count()
     }
 
     fn notices(&self) -> &[Notice] {

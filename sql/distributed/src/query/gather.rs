@@ -1,11 +1,13 @@
 //! Queries that run on the coordinator: each remote table is replaced by its fetched rows.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::TableUse;
 use cairn_sql_binder::remote::TableReference;
-use cairn_sql_binder::tree::{Cte, Query, Statement};
+use cairn_sql_binder::tree::{Cte, OutputColumn, Query, Statement};
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
@@ -13,7 +15,9 @@ use cairn_sql_exec::execute::stages::{self, statement_fragment};
 use cairn_sql_exec::execute::{remote_routines, remote_views};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_parser::files::FileRelation;
 use cairn_sql_router::placement::TableLocation;
+use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::execute::unsupported;
@@ -21,6 +25,10 @@ use crate::query::{evaluate, fetch};
 
 /// Maximum number of remote rows that one operation holds in memory.
 pub(crate) const ROWS_MAX: usize = 1_000_000;
+
+/// Up to this many fetched rows become constants, so that the query stays on its core. The analytics executor, which all
+/// coordinators share, takes a millisecond to start.
+const INLINE_ROWS_MAX: usize = 200;
 
 /// Returns the statement with its remote tables replaced by their rows.
 pub(crate) async fn gather_remote_rows(
@@ -50,7 +58,26 @@ async fn inline_remote_tables(
         return Err(unsupported("FOR UPDATE/SHARE on a remote table in this subquery").into());
     }
     statement.substitute_rows(&found);
+    if backend.core.is_coordinator() && found.values().map(|rows| rows.rows_about()).sum::<usize>() <= INLINE_ROWS_MAX {
+        let queries = backend.with_eval_context(|context| {
+            found
+                .into_iter()
+                .map(|(rel, rows)| Ok((rel, as_values(rows, context)?)))
+                .collect::<Result<BTreeMap<_, _>, SqlError>>()
+        })?;
+        statement.substitute_queries(&queries);
+    }
     Ok(())
+}
+
+fn as_values(fetched: Arc<dyn FileRelation>, context: &EvalContext<'_>) -> Result<Query, SqlError> {
+    let columns = fetched.columns().iter().map(|(name, ty)| OutputColumn { name: name.clone(), ty: *ty, source: None });
+    let columns: Vec<OutputColumn> = columns.collect();
+    let (mut reader, mut rows) = (fetched.open(&[], context)?, Vec::new());
+    while let Some(batch) = reader.next(context, &|| Ok(()))? {
+        rows.extend(batch);
+    }
+    Ok(Query::of_rows(columns, rows))
 }
 
 /// Fetches, before a data-modifying CTE runs, the rows that the rest of the statement reads from the remote tables
@@ -102,7 +129,7 @@ pub(crate) fn without_remote_tables(backend: &Backend, mut rest: Prepared) -> Rc
     if let Some(bound) = &mut rest.bound {
         let is_local =
             |used: &TableUse| catalog.table(used.table).is_none_or(|table| TableLocation::of_table(table).is_none());
-        bound.tables.retain(is_local);
+        bound.tables.retain(|used| !backend.core.is_coordinator() && is_local(used));
     }
     Rc::new(rest)
 }

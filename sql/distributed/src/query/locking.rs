@@ -60,6 +60,24 @@ pub(crate) fn is_read_committed(backend: &Backend) -> bool {
     matches!(level, Some(IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted))
 }
 
+/// Returns a query that READ COMMITTED can repeat after locking its rows: its volatile init plans have run.
+pub(crate) async fn repeatable_query(
+    backend: &mut Backend,
+    query: &Query,
+    prepared: &Prepared,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Query, Failure> {
+    let mut query = query.clone();
+    while is_read_committed(backend)
+        && let Some(plan) = query.first_volatile_init_plan()
+    {
+        let rows = Box::pin(stages::run_distributed_query(backend, plan, prepared, params, deadline)).await?;
+        query.replace_volatile_init_plan(rows);
+    }
+    Ok(query)
+}
+
 /// Returns a query that needs no further remote access: its remote rows have been fetched and, if required, locked.
 pub(crate) async fn gather_and_lock_remote_rows(
     backend: &mut Backend,
@@ -88,8 +106,9 @@ async fn lock_query_rows(
     let (skip, most) = stages::locked_row_window(backend, query, wanted, params)?;
     let most = most.map_or(usize::MAX, |most| most.saturating_add(skip));
     let mut tried = LockAttempts(vec![BTreeMap::new(); wanted.locks.len()]);
+    let repeated = repeatable_query(backend, &wanted.query, prepared, params, deadline).await?;
     for _ in 0..MAX_ATTEMPTS {
-        let rows = stages::run_distributed_query(backend, wanted.query.clone(), prepared, params, deadline).await?;
+        let rows = stages::run_distributed_query(backend, repeated.clone(), prepared, params, deadline).await?;
         let (mut answer, mut rest, mut is_sure) = (Vec::new(), &rows[..], true);
         // Lock no more rows than the LIMIT still needs. SKIP LOCKED may make further batches necessary.
         while answer.len() < most && !rest.is_empty() {

@@ -1,16 +1,22 @@
 //! Distributed queries: routing, fetching rows and merging results.
 
+#[doc(hidden)]
+pub mod admission;
+pub(crate) mod compiled;
 pub(crate) mod counters;
 pub(crate) mod evaluate;
 pub(crate) mod explain;
-pub mod fast_path;
-pub mod fast_path_gate;
 pub(crate) mod fetch;
 pub(crate) mod fetched;
 pub(crate) mod gather;
 pub mod local_route;
 pub(crate) mod locking;
 pub(crate) mod partial;
+pub(crate) mod replicas;
 pub(crate) mod results;
 pub(crate) mod routing;
-pub(crate) mod sizes;
+pub(crate) mod shard_statement;
+#[doc(hidden)]
+pub mod sizes;
+
+pub use crate::compat::{fast_path, fast_path_gate};

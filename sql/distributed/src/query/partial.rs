@@ -28,7 +28,7 @@ pub(crate) fn choose_merge(
     prepared: &Prepared,
     params: &[Datum],
 ) -> Result<Option<MergePlan>, SqlError> {
-    if prepared.is_staged() || !is_shard_local(statement) {
+    if prepared.is_staged() || !is_shard_local(statement) || statement.has_volatile_init_plan() {
         return Ok(None);
     }
     let Statement::Query(query) = &*statement else { return Ok(None) };

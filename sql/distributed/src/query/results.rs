@@ -14,7 +14,7 @@ use cairn_sql_exec::execute::suspended::{self, PendingRows};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::tag::Tag;
-use cairn_sql_types::io::{receive, send};
+use cairn_sql_types::io::{receive_from_peer, send};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use crate::participant::connection::{ExecutionMode, RawRow, RemoteSession, RowBatch};
@@ -136,7 +136,7 @@ pub(crate) async fn run_and_forward_on_all(
     .await
 }
 
-async fn forward_remote_rows(
+pub(crate) async fn forward_remote_rows(
     backend: &mut Backend,
     participant: &mut Participant,
     answer: &mut RemoteResult<'_>,
@@ -145,8 +145,6 @@ async fn forward_remote_rows(
 ) -> Result<(), Failure> {
     loop {
         let RowBatch { rows, tag } = deadlock::receive_batch(backend, participant, deadline).await?;
-        // The remote snapshot has been taken. A slow client must not delay commits on that replica set.
-        participant.pending_read = None;
         let columns = answer.columns;
         answer.held.rows.extend(decode_rows(backend, &rows, columns.iter().map(|column| column.ty.id))?);
         let most = answer.options.rows_max.unwrap_or(u64::MAX) - answer.sent;
@@ -294,7 +292,7 @@ pub(crate) fn decode_rows(
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
     backend.with_eval_context(|context| {
         let value = |(value, ty): (&Option<Vec<u8>>, _)| match value {
-            Some(bytes) => receive(context, ty, bytes),
+            Some(bytes) => receive_from_peer(context, ty, bytes),
             None => Ok(Datum::Null),
         };
         let width = types.clone().count();

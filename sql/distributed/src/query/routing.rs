@@ -1,11 +1,10 @@
-//! Routing in the context of a session: the replica sets that run a statement, and the rows that it may touch.
+//! Routing in the context of a session: the replica sets that run a statement.
 
 use std::sync::Arc;
 
 use cairn_sql_binder::Bound;
 use cairn_sql_binder::remote::TableReference;
 use cairn_sql_binder::tree::Statement;
-use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{Column, Table};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::modify;
@@ -18,51 +17,6 @@ use cairn_sql_types::{Datum, SqlError};
 use crate::dml::relocate::check_distribution_key_update;
 use crate::dml::row_by_row;
 use crate::participant::session_context;
-use crate::transaction::pending_commits::RowSet;
-
-/// Returns a conservative set of the rows that a statement accesses.
-pub(crate) fn accessed_row_set(backend: &Backend, statement: &mut Statement, params: &[Datum]) -> RowSet {
-    let mut rows = RowSet::default();
-    let changes = match &*statement {
-        Statement::Query(_) => None,
-        Statement::Insert(insert) => {
-            rows.add(insert.table.oid, None);
-            Some((insert.table.clone(), false))
-        }
-        Statement::Update(update) => {
-            let moves = update.assignments.iter().any(|(column, _)| update.table.primary_key().contains(column));
-            Some((update.table.clone(), moves))
-        }
-        Statement::Delete(delete) => Some((delete.table.clone(), false)),
-        _ => return RowSet::any(),
-    };
-    if let Some((table, moves)) = changes {
-        // Foreign keys read or change other tables.
-        if has_shard_local_foreign_keys(backend, &table) {
-            return RowSet::any();
-        }
-        if moves {
-            rows.add(table.oid, None);
-        }
-    }
-    for mention in statement.table_references() {
-        match keys_from_conditions(backend, &mention, mention.table.primary_key(), params) {
-            Some(keys) => keys.iter().for_each(|key| rows.add(mention.table.oid, Some(key))),
-            None => rows.add(mention.table.oid, None),
-        }
-    }
-    rows
-}
-
-/// Returns whether a table's replica sets locally enforce a foreign key from or to it.
-pub(crate) fn has_shard_local_foreign_keys(backend: &Backend, table: &Table) -> bool {
-    let catalog = backend.catalog();
-    let is_there = |(other, key): &(Oid, Oid)| {
-        let other = catalog.table(*other);
-        other.is_none_or(|other| other.foreign_keys.iter().any(|own| own.oid == *key && !own.apart))
-    };
-    table.foreign_keys.iter().any(|key| !key.apart) || table.referenced_by.iter().any(is_there)
-}
 
 /// Returns the replica sets that can each run the unchanged statement independently, or `None` if it needs the
 /// coordinator.
@@ -94,7 +48,7 @@ pub(crate) fn pushdown_targets(
     let (route, mentions) = route_in_location(backend, location, statement, params)?;
     // A write that involves only one table can run independently on each replica set.
     let is_apart = mentions == 1 && !matches!(statement, Statement::Query(_));
-    Ok((route.sets.len() == 1 || is_apart).then_some(route.sets))
+    Ok((route.sets.len() == 1 || is_apart && !statement.has_volatile_init_plan()).then_some(route.sets))
 }
 
 /// Calls `possible_keys` with the session's settings.

@@ -17,7 +17,7 @@ const SIZES: &str = "SELECT nspname, relname, pg_stat_get_live_tuples(c.oid), pg
                      WHERE relkind IN ('r', 'i') AND c.oid >= 16384";
 
 /// Refreshes the cached sizes from all replica sets that store rows of the database.
-pub(crate) async fn refresh_remote_sizes(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
+pub async fn refresh_remote_sizes(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
     let catalog = backend.database.catalog();
     let mut spaces: BTreeMap<(&str, &str, &str), SpaceId> = BTreeMap::new();
     for table in catalog.tables() {

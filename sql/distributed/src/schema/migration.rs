@@ -22,6 +22,7 @@ use cairn_sql_commands::ddl::online;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::bulk_load;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::moved_rows::MovingRows;
 use cairn_sql_router::sharding::{insert_values_clause, route_rows, rows_per_statement, types_of};
 use cairn_sql_types::{Datum, SqlError, TypeId};
 use rustc_hash::FxHashMap;
@@ -159,6 +160,7 @@ async fn copy_changed_rows(
                 keys.iter().filter_map(|key| migration.ids.remove(&row_id_of_key(key)?)).map(key_of_row_id).collect()
             }
         };
+        let _moving = MovingRows::begin(&backend.activity);
         let delete = |among: &str| format!("DELETE FROM {name} AS own WHERE {among}");
         keyed::run_for_keys(backend, migration.new, there, delete, &[], deadline).await?;
     }
@@ -211,6 +213,7 @@ async fn insert_migrated_rows(
     mut rows: Vec<Vec<Datum>>,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
+    let _moving = MovingRows::begin(&backend.activity);
     let (new, width) = (migration.new, RowKey(migration.old).len());
     let values = rows.iter_mut().map(|row| row.split_off(width)).collect();
     let mut by_set: BTreeMap<usize, Vec<_>> = BTreeMap::new();

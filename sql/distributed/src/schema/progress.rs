@@ -39,6 +39,8 @@ pub(crate) struct Rebalancer {
 #[derive(Clone, Default)]
 struct Record {
     scan: Option<Scan>,
+    /// No row before the position of the move has been skipped.
+    is_verified: bool,
     /// The running step copies the whole table.
     is_copying: bool,
     /// Sessions that the last step waited for, with their transactions at that time.
@@ -68,12 +70,22 @@ impl Rebalancer {
         self.records.borrow_mut().entry((database, table)).or_default().scan = scan;
     }
 
+    pub(crate) fn is_verified(&self, database: Oid, table: Oid) -> bool {
+        self.records.borrow().get(&(database, table)).is_some_and(|record| record.is_verified)
+    }
+
+    pub(crate) fn record_verified(&self, database: Oid, table: Oid) {
+        self.records.borrow_mut().entry((database, table)).or_default().is_verified = true;
+    }
+
     pub(crate) fn record_copying(&self, database: Oid, tables: &[Arc<Table>]) {
         self.update(database, tables, |record| record.is_copying = true);
     }
 
     pub(crate) fn record_success(&self, database: Oid, tables: &[Arc<Table>]) {
-        self.update(database, tables, |record| *record = Record { scan: record.scan.take(), ..Record::default() });
+        self.update(database, tables, |record| {
+            *record = Record { scan: record.scan.take(), is_verified: record.is_verified, ..Record::default() }
+        });
     }
 
     /// Records a failed step. `error` is `None` if the step only conflicted with other transactions.
@@ -151,7 +163,17 @@ pub(crate) fn table_moves(core: &Core, database: Oid, catalog: &Catalog) -> BTre
 
 /// Returns the tiers whose rows are moving or due to move.
 pub fn rebalancing(core: &Core) -> Vec<Rebalancing> {
-    moves_by_tier(core).into_iter().map(|(tier, moves)| summarize(tier, &moves)).collect()
+    let mut by_tier = moves_by_tier(core);
+    // A global table that cannot be replicated counts as a failed move of the primary replica set's tier.
+    let databases = core.databases.borrow();
+    for ((database, table), record) in core.remote_state.get().rebalancer.records.borrow().iter() {
+        let table = databases.get(database).and_then(|database| database.catalog().table(*table).cloned());
+        if record.error.is_some() && table.is_some_and(|table| table.clusters.is_empty()) {
+            let failed = TableMove { error: record.error.clone(), ..TableMove::default() };
+            by_tier.entry(core.config.tier.clone()).or_default().push(failed);
+        }
+    }
+    by_tier.into_iter().map(|(tier, moves)| summarize(tier, &moves)).collect()
 }
 
 /// Returns the lines of `cairn status` about rebalancing.

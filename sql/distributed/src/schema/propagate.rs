@@ -17,6 +17,7 @@ use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_catalog::remote_ddl::{InitialValue, RemoteSchema};
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_commands::capture::sent_value;
 use cairn_sql_commands::ddl;
 use cairn_sql_commands::ddl::drop::referencing_tables;
 use cairn_sql_exec::backend::Backend;
@@ -24,6 +25,7 @@ use cairn_sql_exec::execute::stages::statement_fragment;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_router::placement::TableLocation;
+use cairn_sql_types::functions::quote_literal;
 use cairn_sql_types::user::UserType;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
@@ -34,7 +36,7 @@ use crate::participant::pool::{self, Participant, quote_string};
 use crate::query::gather;
 use crate::schema::redistribute;
 use crate::state::RemoteStateExt;
-use crate::transaction::recovery;
+use crate::transaction::{coordinator, recovery};
 
 /// The initial values of added or retyped columns, by table and column.
 pub(crate) type InitialValues = BTreeMap<(Oid, usize), InitialValue>;
@@ -105,7 +107,19 @@ pub(crate) async fn propagate_ddl(backend: &mut Backend, ddl: &Ddl, deadline: Op
         redistribute::redistribute_table(backend, table, deadline).await?;
     }
     global_indexes::sync_global_indexes(backend, true, deadline).await?;
+    fence_locked_tables(backend, ddl, deadline).await?;
     foreign_keys::validate_new_foreign_keys(backend, ddl, deadline).await
+}
+
+/// Locks the statement's tables on their shards, even if it changes nothing there, as for a trigger. This waits for the
+/// transactions of coordinators whose leases have expired, and raises the fences against their later requests.
+async fn fence_locked_tables(backend: &mut Backend, ddl: &Ddl, deadline: Option<Instant>) -> Result<(), Failure> {
+    if !backend.core.grants_leases() {
+        return Ok(());
+    }
+    let (catalog, locked) = (backend.catalog(), ddl::tables_to_lock(backend, ddl));
+    let remaining: Vec<_> = locked.iter().filter_map(|table| catalog.table(table.oid).cloned()).collect();
+    coordinator::wait_for_one_phase_commits(backend, &remaining, deadline).await
 }
 
 /// Creates the named table on its replica sets, if it is a remote table.
@@ -143,6 +157,10 @@ pub(crate) async fn propagate_catalog_changes(
             RemoteSchema { catalog: &catalog, cluster: &replica_set },
         );
         let mut changes = is.changes_since(was, values, remade)?;
+        if !changes.columns.is_empty() {
+            let mark = recovery::cluster_id(&backend.core).await?;
+            changes.columns.splice(0..0, is.extension_moves(&mark));
+        }
         changes.columns.splice(0..0, free_renamed_table_names(backend, was, is, remade, deadline).await?);
         changes.columns.extend(mark_remote_types(backend, is, &is.types_new_since(was, remade), deadline).await?);
         if fills.is_empty() {
@@ -207,12 +225,16 @@ fn initial_column_values(backend: &Backend, ddl: &Ddl) -> Result<InitialValues, 
     let Some(now) = catalog.table(table.oid).filter(|now| TableLocation::of_definition(now).is_some()) else {
         return Ok(values);
     };
-    for action in actions {
+    for (position, action) in actions.iter().enumerate() {
         match action {
             AlterTable::AddColumn { column: new, exists: false } => {
                 let Some((at, column)) = now.column(&new.name) else { continue };
                 if catalog.needs_relation(column.declared().id) {
                     return Err(execute::unsupported("adding a column of a table's row type to a remote table"));
+                }
+                if let Some(text) = sent_value(backend, position) {
+                    values.insert((now.oid, at), InitialValue::Text(quote_literal(&text)));
+                    continue;
                 }
                 let needs_coordinator = new.sequence.is_some()
                     || column.default_calls_routine()
@@ -314,7 +336,7 @@ pub(crate) async fn create_remote_tables(
     let (catalog, mark) = (backend.catalog(), recovery::cluster_id(&backend.core).await?);
     for replica_set in &location.sets {
         let outline = RemoteSchema { catalog: &catalog, cluster: replica_set };
-        let mut commands = outline.extensions_and_collations();
+        let mut commands = [outline.extension_moves(&mark), outline.extensions_and_collations()].concat();
         for table in tables {
             let way = free_remote_table_name(backend, replica_set, &outline.name(table), deadline).await?;
             commands.extend([outline.provide_schema(table.schema), way]);

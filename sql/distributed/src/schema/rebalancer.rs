@@ -10,6 +10,8 @@
 //! Tables of one tier whose distribution keys have the same types move together, so that joins and foreign keys stay
 //! local to one replica set. The position of a move is stored in the catalog and commits with the moved rows, so the
 //! move resumes after any crash.
+//!
+//! A replica set drops a sharded table only after it has confirmed that the table is empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -17,7 +19,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cairn_base::fault;
-use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
 use cairn_sql_binder::RemoteTier;
 use cairn_sql_binder::ddl::{Ddl, SetTier};
 use cairn_sql_catalog::schema::Table;
@@ -31,26 +32,19 @@ use cairn_sql_exec::core::Core;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::transaction::{control, locks};
 use cairn_sql_router::placement::TableLocation;
-use cairn_sql_router::sharding::{distribution_columns, parameter_rows, quoted_column_list, set_for_values};
-use cairn_sql_types::functions::quote_ident;
-use cairn_sql_types::key::{decode_key, encode_key};
+use cairn_sql_router::sharding::distribution_columns;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use crate::dml::global_tables::needs_replicas;
-use crate::participant::pool::{self, Participant, quote_string};
+use crate::participant::pool::{self, Participant};
 use crate::participant::replica_sets;
-use crate::query::gather::ROWS_MAX;
 use crate::query::partial;
-use crate::query::results::{self, BinaryValue};
-use crate::schema::progress::{self, Scan};
-use crate::schema::set_tier::{self, LoadTarget};
-use crate::schema::{migration, propagate};
+use crate::query::results::BinaryValue;
+use crate::schema::range_move::{estimate_rows_to_move, has_collatable_key, move_next_range};
+use crate::schema::{global_references, migration, misplaced, progress, propagate, set_tier};
 use crate::state::CoreStateExt;
 use crate::transaction::snapshot_placement::{ClosedGate, wait_for_snapshot_readers};
 use crate::transaction::{coordinator, deadlock};
-
-/// Maximum number of rows per statement.
-const BATCH_ROWS: usize = 500;
 
 /// Minimum pause between two steps. The pause lasts at least as long as the step did, so that clients have the tables
 /// to themselves for half of the time.
@@ -60,8 +54,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(5);
 /// copy is discarded and repeated later.
 const CUTOVER_LOCK_TIMEOUT: &str = "5s";
 
-/// Time limit for dropping tables from a departing replica set. After it the tables stay behind, unreachable for
-/// clients.
+/// Time limit for verifying or dropping the tables of a departing replica set. After it the tables stay behind,
+/// unreachable for clients.
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a step waits for READ ONLY transactions that need a table on the replica set that it is about to leave.
@@ -85,6 +79,8 @@ enum Step {
     AddReplica(Arc<Table>, Arc<str>),
     /// Drop the replicas of a global table that these replica sets no longer need.
     DropReplicas(Arc<Table>, Vec<Arc<str>>),
+    /// Let the replica sets of the first table enforce its foreign keys to the second, which is a global table.
+    DelegateKeys([Arc<Table>; 2]),
 }
 
 /// Tables, by qualified name, that remain to be dropped from departing replica sets. No step depends on such a replica
@@ -98,6 +94,7 @@ impl Step {
     fn tables(&self) -> &[Arc<Table>] {
         match self {
             Self::Move(tables) | Self::Begin(tables, ..) | Self::Leave(tables, _) => tables,
+            Self::DelegateKeys(tables) => tables,
             Self::MoveUnsharded(table, _) | Self::AddReplica(table, _) | Self::DropReplicas(table, _) => {
                 std::slice::from_ref(table)
             }
@@ -145,7 +142,8 @@ impl Step {
             }
             None
         };
-        groups.iter().find_map(step).or(whole)
+        let delegation = || global_references::next_to_delegate(catalog, except).map(Self::DelegateKeys);
+        groups.iter().find_map(step).or(whole).or_else(delegation)
     }
 
     /// Returns the next step for tables that move together. If `there` is set, they adopt that table's placement on
@@ -278,7 +276,7 @@ async fn rebalance_round(core: &Rc<Core>, database: &str, held: &mut BTreeSet<Oi
         let began = core.instant();
         let outcome = tokio::select! {
             biased;
-            outcome = run_rebalance_step(backend, &except) => outcome,
+            outcome = run_step_with_repairs(backend, &step, &except) => outcome,
             never = progress::watch_blockers(core, oid, step.tables()) => match never {},
         };
         rebalancer.txn.set(None);
@@ -337,6 +335,33 @@ pub(crate) fn open_internal_session(core: &Rc<Core>, name: &str, database: &str)
     Backend::open(core.clone(), info)
 }
 
+/// Runs the next step, which is expected to be `step`, and moves the misplaced rows that it would leave behind.
+async fn run_step_with_repairs(backend: &mut Backend, step: &Step, except: &BTreeSet<Oid>) -> Result<(), Failure> {
+    let (core, database) = (backend.core.clone(), backend.database.oid);
+    let rebalancer = &core.remote_state.get().rebalancer;
+    if let Step::Move(tables) = step {
+        // Release 0.1.0 skipped rows of text keys, so a position that this process did not reach itself is verified.
+        for table in tables.iter().filter(|table| !rebalancer.is_verified(database, table.oid)) {
+            let moving = table.spread.as_ref().and_then(|spread| spread.moving.as_ref());
+            if has_collatable_key(table) && moving.is_some_and(|moving| !moving.upto.is_empty()) {
+                for set in &table.clusters {
+                    Box::pin(misplaced::repair(backend, table.oid, set, None)).await?;
+                }
+            }
+            rebalancer.record_verified(database, table.oid);
+        }
+    }
+    match (run_rebalance_step(backend, except).await, step) {
+        (Err(Failure::Sql(error)), Step::Leave(tables, left)) if error.state() == SqlState::DATA_CORRUPTED => {
+            for table in tables {
+                Box::pin(misplaced::repair(backend, table.oid, &table.clusters[*left], None)).await?;
+            }
+            Box::pin(run_rebalance_step(backend, except)).await
+        }
+        (done, _) => done,
+    }
+}
+
 async fn run_rebalance_step(backend: &mut Backend, except: &BTreeSet<Oid>) -> Result<(), Failure> {
     let mut gate = None;
     let left =
@@ -357,12 +382,23 @@ async fn with_catalog_lock<T>(
     backend: &mut Backend,
     work: impl AsyncFnOnce(&mut Backend) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
+    let locked = async move |backend: &mut Backend| {
+        backend.core.remote_state.get().rebalancer.txn.set(Some(backend.activity.txn.get()));
+        locks::lock_catalog(backend, None).await?;
+        work(backend).await
+    };
+    in_own_transaction(backend, locked).await
+}
+
+/// Runs `work` in a new transaction of an idle session.
+pub(crate) async fn in_own_transaction<T>(
+    backend: &mut Backend,
+    work: impl AsyncFnOnce(&mut Backend) -> Result<T, Failure>,
+) -> Result<T, Failure> {
     backend.record_statement_time();
     backend.ensure_transaction(None)?;
-    backend.core.remote_state.get().rebalancer.txn.set(Some(backend.activity.txn.get()));
     let done = async {
         backend.begin_statement()?;
-        locks::lock_catalog(backend, None).await?;
         work(backend).await
     };
     match done.await {
@@ -421,9 +457,11 @@ async fn apply_rebalance_step(
             let mut replica_sets = tables[0].clusters.clone();
             let leaves = vec![replica_sets.remove(left)];
             wait_for_snapshot_readers(&core, database, &tables, &leaves[0], SNAPSHOT_WAIT).await?;
+            let is_confirmed = confirm_empty(backend, &tables, &leaves[0]).await?;
             let without = |spread: &BucketPlacement| BucketPlacement::at_rest(spread.shares.without(left));
             let change = async |backend: &mut Backend| update_placement(backend, &tables, without, &replica_sets).await;
-            return remove_tables_from_sets(backend, leaves, &tables, change).await.map(Some);
+            let drops = remove_tables_from_sets(backend, leaves, &tables, change).await?;
+            return Ok(is_confirmed.then_some(drops));
         }
         Step::MoveUnsharded(table, replica_set) => {
             // The commit drops the table from its old replica set, so no snapshot may need it by then.
@@ -456,12 +494,44 @@ async fn apply_rebalance_step(
         Step::DropReplicas(table, extra) => {
             let copies = table.copies.iter().filter(|copy| !extra.contains(copy)).cloned().collect();
             let change = async |backend: &mut Backend| {
-                store_rebalanced_tables(backend, &[Table { copies, ..(*table).clone() }]).await
+                let remaining = Table { copies, ..(*table).clone() };
+                global_references::enforce_on_coordinator(backend, &remaining).await?;
+                store_rebalanced_tables(backend, &[remaining]).await
             };
             return remove_tables_from_sets(backend, extra, std::slice::from_ref(&table), change).await.map(Some);
         }
+        Step::DelegateKeys(tables) => global_references::delegate(backend, &tables).await?,
     }
     Ok(None)
+}
+
+/// Fails with XX001 if a replica set without buckets still has rows of these tables. Returns `false` if it is
+/// unreachable and no move can have left rows on it; it then keeps its tables.
+async fn confirm_empty(backend: &mut Backend, tables: &[Arc<Table>], set: &Arc<str>) -> Result<bool, Failure> {
+    let may_leave_rows = tables.iter().any(|table| {
+        has_collatable_key(table) || distribution_columns(table).iter().any(|at| !table.columns[*at].not_null)
+    });
+    for table in tables {
+        let deadline = (!may_leave_rows).then(|| backend.core.instant() + DROP_TIMEOUT);
+        let query = format!("SELECT 1 FROM {} LIMIT 1", backend.qualified_table_name(table));
+        let ask = async |backend: &mut Backend, participant: &mut Participant| {
+            Ok(backend.interruptible(deadline, participant.remote.command(&query)).await??)
+        };
+        match pool::with_participant(backend, set, true, deadline, ask).await {
+            Ok(rows) if rows.is_empty() => {}
+            Ok(_) => {
+                let message = format!(
+                    "replica set \"{set}\" still has rows of table \"{}\"; run `cairn check --repair`",
+                    table.name
+                );
+                return Err(SqlError::new(SqlState::DATA_CORRUPTED, message).into());
+            }
+            Err(Failure::Sql(error)) if error.state() == SqlState::UNDEFINED_TABLE => {}
+            Err(failure) if may_leave_rows => return Err(failure),
+            Err(_) => return Ok(false),
+        }
+    }
+    Ok(true)
 }
 
 /// Applies a catalog `change` that removes these tables from `replica_sets`. Replica sets that stay in their tier drop
@@ -485,7 +555,7 @@ async fn remove_tables_from_sets(
     Ok(PendingDrops { replica_sets: go, names })
 }
 
-async fn ping_replica_sets(backend: &mut Backend, replica_sets: &[Arc<str>]) -> Result<(), Failure> {
+pub(super) async fn ping_replica_sets(backend: &mut Backend, replica_sets: &[Arc<str>]) -> Result<(), Failure> {
     let answer = async |backend: &mut Backend, participant: &mut Participant| {
         Ok(deadlock::run_remote_command(backend, participant, "SELECT", None).await?)
     };
@@ -497,13 +567,13 @@ async fn ping_replica_sets(backend: &mut Backend, replica_sets: &[Arc<str>]) -> 
 
 /// Locks the tables exclusively until the step ends. Call this only after every replica set that the step needs has
 /// responded: one that is starting or electing a leader must not block the clients of the others.
-async fn lock_tables_for_rebalance(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
+pub(super) async fn lock_tables_for_rebalance(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
     let tables = if fault!(MoveUnderWriters) { &[] } else { tables };
     online::lock_tables_with_backoff(backend, tables, None, async |_| Ok(())).await
 }
 
 /// Stores the new placement of these tables in the catalog.
-async fn update_placement(
+pub(super) async fn update_placement(
     backend: &mut Backend,
     tables: &[Arc<Table>],
     spread: impl Fn(&BucketPlacement) -> BucketPlacement,
@@ -517,7 +587,7 @@ async fn update_placement(
     store_rebalanced_tables(backend, &tables.iter().map(changed).collect::<Vec<_>>()).await
 }
 
-async fn store_rebalanced_tables(backend: &mut Backend, tables: &[Table]) -> Result<(), Failure> {
+pub(super) async fn store_rebalanced_tables(backend: &mut Backend, tables: &[Table]) -> Result<(), Failure> {
     let change = |ddl: &mut DdlContext<'_>| {
         for mut table in tables.iter().cloned() {
             ddl.edit.mark_rebalanced(&mut table);
@@ -528,31 +598,12 @@ async fn store_rebalanced_tables(backend: &mut Backend, tables: &[Table]) -> Res
     apply::change_catalog(backend, None, &mut NullClient, false, &[change]).await.map(drop)
 }
 
-/// Records row counts for the tables that have none: at the start of a move, and after a restart.
-async fn estimate_rows_to_move(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
-    let (core, database) = (backend.core.clone(), backend.database.oid);
-    for table in tables {
-        let Some(BucketPlacement { moving: Some(moving), .. }) = &table.spread else { continue };
-        if core.remote_state.get().rebalancer.scan(database, table.oid, moving).is_some() {
-            continue;
-        }
-        let (name, (column, ty)) = (backend.qualified_table_name(table), first_distribution_column(table));
-        let all = format!("SELECT pg_stat_get_live_tuples({}::regclass::oid)", quote_string(&name));
-        let rows_expected = sum_over_sets(backend, table, (&all, &[])).await?;
-        let mut rows_scanned = 0;
-        if let Some(last) = last_moved(ty, moving)? {
-            let (filter, values) = key_range_filter(backend, &column, ty, (None, Some(&last)))?;
-            rows_scanned =
-                sum_over_sets(backend, table, (&format!("SELECT count(*) FROM {name}{filter}"), &values)).await?;
-        }
-        let scan = Scan { position: moving.clone(), rows_scanned, rows_expected };
-        core.remote_state.get().rebalancer.record_scan(database, table.oid, Some(scan));
-    }
-    Ok(())
-}
-
 /// Adds up the `bigint` that a query returns on each replica set of a table.
-async fn sum_over_sets(backend: &mut Backend, table: &Table, query: (&str, &[BinaryValue])) -> Result<u64, Failure> {
+pub(crate) async fn sum_over_sets(
+    backend: &mut Backend,
+    table: &Table,
+    query: (&str, &[BinaryValue]),
+) -> Result<u64, Failure> {
     let mut sum = 0;
     for set in &table.clusters {
         for value in
@@ -564,148 +615,4 @@ async fn sum_over_sets(backend: &mut Backend, table: &Table, query: (&str, &[Bin
         }
     }
     Ok(sum)
-}
-
-/// Moves the rows of the next key range.
-async fn move_next_range(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
-    let Some(BucketPlacement { moving: Some(moving), .. }) = &tables[0].spread else { return Ok(()) };
-    let ty = tables[0].columns[distribution_columns(&tables[0])[0]].ty.id;
-    let after = last_moved(ty, moving)?;
-    let mut upto: Option<(Vec<u8>, Datum)> = None;
-    for table in tables {
-        for set in &table.clusters {
-            if let Some(value) = find_range_end(backend, table, set, after.as_ref()).await? {
-                let key = encode_key_value(ty, &value)?;
-                if upto.as_ref().is_none_or(|(least, _)| key < *least) {
-                    upto = Some((key, value));
-                }
-            }
-        }
-    }
-    let spread = match &upto {
-        Some((key, _)) => {
-            let shares =
-                tables[0].spread.as_ref().map_or_else(|| moving.shares.clone(), |spread| spread.shares.clone());
-            BucketPlacement { shares, moving: Some(BucketMove { shares: moving.shares.clone(), upto: key.clone() }) }
-        }
-        None => BucketPlacement::at_rest(moving.shares.clone()),
-    };
-    for table in tables {
-        let moved = Arc::new(Table { spread: Some(spread.clone()), ..(**table).clone() });
-        let range = (after.as_ref(), upto.as_ref().map(|(_, value)| value));
-        // Delete from all replica sets before inserting, so that a row that has just arrived is not scanned again.
-        let (mut rows, mut scanned) = (Vec::new(), 0);
-        for (at, set) in table.clusters.iter().enumerate() {
-            rows.extend(extract_moving_rows(backend, &moved, at, set, range, &mut scanned).await?);
-        }
-        let load = LoadTarget::of(moved);
-        for rows in rows.chunks(BATCH_ROWS) {
-            set_tier::load_moved_rows(backend, &load, rows.to_vec(), None).await?;
-        }
-        let (rebalancer, database) = (&backend.core.remote_state.get().rebalancer, backend.database.oid);
-        let scan = rebalancer.scan(database, table.oid, moving).zip(spread.moving.clone());
-        let scan = scan.map(|(scan, position)| Scan { position, rows_scanned: scan.rows_scanned + scanned, ..scan });
-        rebalancer.record_scan(database, table.oid, scan);
-    }
-    update_placement(backend, tables, |_| spread.clone(), &tables[0].clusters).await
-}
-
-/// Returns the value of the first distribution column that ends one step's worth of rows on a replica set, or
-/// `None` if fewer rows remain.
-async fn find_range_end(
-    backend: &mut Backend,
-    table: &Table,
-    set: &Arc<str>,
-    after: Option<&Datum>,
-) -> Result<Option<Datum>, Failure> {
-    let (column, ty) = first_distribution_column(table);
-    let (filter, values) = key_range_filter(backend, &column, ty, (after, None))?;
-    let skipped = backend.core.config.rows_moved - 1;
-    let text = format!(
-        "SELECT {column} FROM {}{filter} ORDER BY {column} LIMIT 1 OFFSET {skipped}",
-        backend.qualified_table_name(table)
-    );
-    let found = partial::collect_remote_rows(backend, set, (&text, &values), &[ty], 1, None).await?;
-    Ok(found.into_iter().flatten().next())
-}
-
-/// Deletes and returns the rows in a key range that now belong to another replica set. Adds the number of rows in
-/// the range to `scanned`.
-async fn extract_moving_rows(
-    backend: &mut Backend,
-    table: &Table,
-    at: usize,
-    set: &Arc<str>,
-    range: (Option<&Datum>, Option<&Datum>),
-    scanned: &mut u64,
-) -> Result<Vec<Vec<Datum>>, Failure> {
-    let (column, ty) = first_distribution_column(table);
-    let (filter, values) = key_range_filter(backend, &column, ty, range)?;
-    let (name, key) = (backend.qualified_table_name(table), distribution_columns(table));
-    let types = |columns: &[usize]| columns.iter().map(|column| table.columns[*column].ty.id).collect::<Vec<TypeId>>();
-    let text = format!("SELECT {} FROM {name}{filter}", quoted_column_list(table, key));
-    let mut leave: BTreeMap<Vec<u8>, Vec<Datum>> = BTreeMap::new();
-    for row in partial::collect_remote_rows(backend, set, (&text, &values), &types(key), ROWS_MAX, None).await? {
-        *scanned += 1;
-        if set_for_values(table, &row)? != at {
-            let bytes = row.iter().zip(types(key)).map(|(value, ty)| encode_key_value(ty, value));
-            leave.insert(bytes.collect::<Result<Vec<_>, _>>()?.concat(), row);
-        }
-    }
-    let all = LoadTarget::columns_of(table);
-    let and = if filter.is_empty() { " WHERE" } else { " AND" };
-    let mut rows = Vec::new();
-    let keys: Vec<Vec<Datum>> = leave.into_values().collect();
-    for keys in keys.chunks(BATCH_ROWS) {
-        let text = format!(
-            "DELETE FROM {name}{filter}{and} ({}) IN ({}) RETURNING {}",
-            quoted_column_list(table, key),
-            parameter_rows(keys.len(), key.len(), values.len()),
-            quoted_column_list(table, &all)
-        );
-        let mut values = values.clone();
-        for key_values in keys {
-            values.extend(results::encode_values(backend, types(key).into_iter().zip(key_values))?);
-        }
-        rows.extend(
-            partial::collect_remote_rows(backend, set, (&text, &values), &types(&all), ROWS_MAX - rows.len(), None)
-                .await?,
-        );
-    }
-    Ok(rows)
-}
-
-/// Builds a WHERE clause for the range `(after, upto]` of a column, with its parameters.
-fn key_range_filter(
-    backend: &Backend,
-    column: &str,
-    ty: TypeId,
-    (after, upto): (Option<&Datum>, Option<&Datum>),
-) -> Result<(String, Vec<BinaryValue>), SqlError> {
-    let bounds = [(">", after), ("<=", upto)];
-    let given: Vec<(&str, &Datum)> = bounds.into_iter().filter_map(|(sign, value)| Some((sign, value?))).collect();
-    let text = given.iter().zip(1..).map(|((sign, _), at)| format!("{column} {sign} ${at}"));
-    let text = text.collect::<Vec<_>>().join(" AND ");
-    let values = results::encode_values(backend, given.iter().map(|(_, value)| (ty, *value)))?;
-    Ok((if text.is_empty() { text } else { format!(" WHERE {text}") }, values))
-}
-
-/// Returns the quoted name and the type of the first column of a table's distribution key.
-fn first_distribution_column(table: &Table) -> (String, TypeId) {
-    let column = &table.columns[distribution_columns(table)[0]];
-    (quote_ident(&column.name), column.ty.id)
-}
-
-/// Returns the greatest value of the first distribution column whose rows have moved.
-fn last_moved(ty: TypeId, moving: &BucketMove) -> Result<Option<Datum>, SqlError> {
-    match moving.upto.as_slice() {
-        [] => Ok(None),
-        key => Ok(Some(decode_key(ty, KeyOrder::ASC, &mut KeyReader::new(key))?)),
-    }
-}
-
-fn encode_key_value(ty: TypeId, value: &Datum) -> Result<Vec<u8>, SqlError> {
-    let mut key = Vec::new();
-    encode_key(value, ty, KeyOrder::ASC, &mut KeyWriter::new(&mut key))?;
-    Ok(key)
 }

@@ -15,6 +15,7 @@ use cairn_sql_commands::ddl::{DdlContext, apply};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::NullClient;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::moved_rows::MovingRows;
 use cairn_sql_router::placement::TableLocation;
 use cairn_sql_router::sharding::{distribution_columns, quoted_column_list, types_of};
 use cairn_sql_types::TypeId;
@@ -78,7 +79,7 @@ fn first_placement(backend: &Backend, table: &Table) -> Option<Table> {
         }
     };
     let state = backend.remote_state.get();
-    let can_write = !state.has_snapshot || replica_sets.iter().all(|set| state.has_participant_on(set));
+    let can_write = replica_sets.iter().all(|set| state.can_use_shard(set));
     let moves = !replica_sets.is_empty() && replica_sets != table.clusters;
     (moves && can_write).then(|| Table { clusters: replica_sets, spread, ..table.clone() })
 }
@@ -140,7 +141,9 @@ pub(crate) async fn redistribute_table(
     };
     let (mut buffer, from) = (RowBuffer::default(), table.clusters.clone());
     let keep = async |backend: &mut Backend, _, rows| buffer.add(rows, backend, deadline).await;
+    let moving = MovingRows::begin(&backend.activity);
     results::for_each_remote_batch(backend, &from, (&text, &[]), &types, deadline, keep).await?;
+    drop(moving);
     if let Some(placed) = placed {
         store_placement(backend, &placed, deadline).await?;
         table = backend.catalog().table(placed.oid).cloned().unwrap_or(table);

@@ -18,6 +18,7 @@ use cairn_sql_commands::ddl::{DdlContext, apply, online, stop_from_catalog_error
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::moved_rows::MovingRows;
 use cairn_sql_exec::transaction::control;
 use cairn_sql_router::placement::{TableLocation, is_cross_shard_after_move};
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -133,7 +134,7 @@ async fn create_migration_target(
         let made = backend.catalog().table(moved.oid).cloned();
         return Ok(made.ok_or_else(|| SqlError::internal("table disappeared during its migration"))?);
     };
-    if moved.foreign_keys.iter().any(|key| key.target == moved.oid) {
+    if moved.foreign_keys.iter().any(|key| key.target == moved.oid || key.not_valid && !key.apart) {
         backend.settings.set("session_replication_role", Some("replica"), true)?;
     }
     let new = Arc::new(moved.clone());
@@ -193,6 +194,17 @@ pub(crate) async fn wait_for_table_move(
 
 /// Inserts existing rows of a table on the replica sets that own them.
 pub(crate) async fn load_moved_rows(
+    backend: &mut Backend,
+    load: &LoadTarget,
+    rows: Vec<Vec<Datum>>,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let _moving = MovingRows::begin(&backend.activity);
+    load_rows(backend, load, rows, deadline).await
+}
+
+/// Inserts rows that need no cross-shard checks on the replica sets that own them.
+pub(crate) async fn load_rows(
     backend: &mut Backend,
     load: &LoadTarget,
     rows: Vec<Vec<Datum>>,

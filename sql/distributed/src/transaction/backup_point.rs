@@ -1,7 +1,7 @@
 //! Consistent backup points: one log position per replica set, which together form a consistent snapshot. A cluster
 //! backup copies each replica set up to its position.
 //!
-//! The point is taken like a distributed read snapshot. DDL is blocked meanwhile, because replica sets apply DDL before
+//! The positions end at one snapshot timestamp. DDL is blocked meanwhile, because replica sets apply DDL before
 //! the coordinator's catalog commits it. Transactions in flight at that point are resolved in the restored cluster;
 //! [`cairn_sql_catalog::restore`] explains how.
 
@@ -17,20 +17,22 @@ use cairn_sql_exec::core::backup::LocalSnapshots;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::transaction::{control, locks};
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{ExportedSnapshot, Persisted};
+use cairn_txn::{ExportedSnapshot, LogIndex, Parts, Persisted, Timestamp};
+use futures::future::try_join_all;
 
+use crate::commit::messages::CATALOG_SHARD;
 use crate::participant::pool::{self, unreachable_error};
 use crate::schema::rebalancer;
+use crate::transaction::clock_round;
+use crate::transaction::clock_steps::ClockStep;
 use crate::transaction::snapshot;
-
-/// Makes a replica set export a snapshot, whose name identifies its newest commit.
-const EXPORT_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT pg_export_snapshot(); COMMIT";
-
-/// Like [`EXPORT_SNAPSHOT`], but the transaction stays open, so that the snapshot can be imported.
-const HOLD_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT pg_export_snapshot()";
+use crate::transaction::snapshot_time::{Scope, SnapshotTime};
 
 /// A replica set that does not respond within this time counts as unreachable.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long an attempt may block DDL.
+const LOCKED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A consistent backup point: the newest commit of each replica set at one instant. A position on a remote replica set
 /// may not be durable yet. If its leader fails, a different commit can take that position.
@@ -81,7 +83,7 @@ impl BackupPointSession {
         }
     }
 
-    /// Takes a backup point. Returns `None` if concurrent DDL prevented it, in which case the caller should retry.
+    /// Takes a backup point. Returns `None` if DDL or an undecided commit prevented it. The caller should retry.
     pub async fn mark(&mut self) -> Result<Option<BackupPoint>, SqlError> {
         let backend = &mut self.0;
         if !backend.core.has_remote_tiers() {
@@ -124,63 +126,51 @@ async fn take_local_snapshots(backend: &mut Backend) -> Result<Option<LocalSnaps
     let tiers = core.remote_tiers();
     let sets = tiers.iter().flat_map(|tier| &tier.clusters).map(|(name, _)| name);
     let shards: Vec<Arc<str>> = sets.filter(|set| core.services.has_shard(set)).cloned().collect();
-    for shard in &shards {
-        pool::with_participant(backend, shard, true, None, async |_, _| Ok(())).await?;
+    if !shards.is_empty() {
+        snapshot::hold_statement_snapshot(backend, &shards, None).await?;
     }
-    let names = match shards.is_empty() {
-        true => Vec::new(),
-        false => {
-            snapshot::snapshot_with_commits_paused(backend, &shards, HOLD_SNAPSHOT, None, |part| part.begin()).await?
-        }
-    };
-    let (primary, shards) = exported_snapshots(backend, &shards, &names)?;
+    let mut exported = Vec::new();
+    for shard in shards {
+        let export = async |_: &mut Backend, part: &mut pool::Participant| {
+            Ok::<_, Failure>(part.remote.command("SELECT pg_export_snapshot()").await?)
+        };
+        let rows = pool::with_participant(backend, &shard, false, None, export).await?;
+        let snapshot = rows.into_iter().flatten().flatten().find_map(|name| name.parse::<ExportedSnapshot>().ok());
+        exported
+            .push((shard, snapshot.ok_or_else(|| SqlError::internal("a shard has sent an invalid snapshot name"))?));
+    }
+    let primary =
+        backend.with_txn(|_, txn| txn.exported()).ok_or_else(|| SqlError::internal("statement has no snapshot"))?;
     core.wait_until_durable(primary.newest().index).await?;
-    Ok(Some(LocalSnapshots { primary, shards }))
+    Ok(Some(LocalSnapshots { primary, shards: exported }))
 }
 
 async fn collect_backup_point(backend: &mut Backend) -> Result<Option<BackupPoint>, Failure> {
     let (core, replica_sets) = (backend.core.clone(), backend.core.sets_with_rows());
+    let mut sessions = Vec::new();
     for replica_set in &replica_sets {
-        let there =
-            core.timeout(TIMEOUT, pool::with_participant(backend, replica_set, true, None, async |_, _| Ok(()))).await;
-        there.map_err(|_| unreachable_error(replica_set, "the request timed out"))??;
+        let session = core.timeout(TIMEOUT, clock_round::connect(&core, replica_set)).await;
+        sessions.push(session.map_err(|_| unreachable_error(replica_set, "the request timed out"))??);
     }
     // Lock the catalog only now, so that waiting for a replica set does not block DDL.
     locks::lock_catalog(backend, None).await?;
     if replica_sets != backend.core.sets_with_rows() {
         return Ok(None);
     }
-    let deadline = Some(core.instant() + TIMEOUT);
-    let names =
-        snapshot::snapshot_with_commits_paused(backend, &replica_sets, EXPORT_SNAPSHOT, deadline, |_| ()).await?;
-    let (own, others) = exported_snapshots(backend, &replica_sets, &names)?;
-    let others = others.into_iter().map(|(replica_set, snapshot)| (replica_set, snapshot.newest())).collect();
-    Ok(Some(BackupPoint { home: own.newest(), others }))
-}
-
-/// The snapshots of other replica sets, by name.
-type RemoteSnapshots = Vec<(Arc<str>, ExportedSnapshot)>;
-
-/// Returns the coordinator's snapshot, and parses the `names` of those that `replica_sets` have exported.
-fn exported_snapshots(
-    backend: &Backend,
-    replica_sets: &[Arc<str>],
-    names: &[(Arc<str>, String)],
-) -> Result<(ExportedSnapshot, RemoteSnapshots), SqlError> {
-    if names.len() < replica_sets.len() {
-        return Err(SqlError::new(
-            SqlState::CONNECTION_EXCEPTION,
-            "could not take a backup point: a replica set has disconnected",
-        ));
-    }
-    let own = backend.state.active_ref().and_then(|active| active.txn.exported());
-    let own = own.ok_or_else(|| SqlError::internal("statement has no snapshot"))?;
-    let place = |(replica_set, name): &(Arc<str>, String)| {
-        // A replica set that has tiers of its own appends further parts to the name.
-        let own = name.match_indices('-').nth(2).map_or(&**name, |(end, _)| &name[..end]);
-        let snapshot: Result<ExportedSnapshot, ()> = own.parse();
-        let snapshot = snapshot.map_err(|()| SqlError::internal("a replica set has sent an invalid snapshot name"))?;
-        Ok((replica_set.clone(), snapshot))
+    let point = async {
+        let time = SnapshotTime::choose(&core, &replica_sets, Scope::Backup).await?;
+        // A restore could abort a transaction that is undecided everywhere, although it has been acknowledged.
+        let mut shards = replica_sets.iter().map(|set| &**set).chain([CATALOG_SHARD]);
+        let is_decided = shards.all(|shard| time.began_on(shard) == Some(Timestamp::ZERO));
+        let home = core.with_shard(|shard| Parts::position_at(shard, time.at));
+        let Some(home) = home.filter(|_| is_decided) else { return Ok(None) };
+        // All leaders observe the time before any reports its position. Unlike a ceiling, this logs nothing.
+        try_join_all(sessions.iter_mut().map(|session| ClockStep::Observe(time.at.0).ask::<0>(session))).await?;
+        let positions =
+            try_join_all(sessions.iter_mut().map(|session| ClockStep::Position(time.at.0).ask::<2>(session))).await?;
+        let positions =
+            positions.into_iter().map(|[at, index]| Persisted { at: Timestamp(at), index: LogIndex(index) });
+        Ok::<_, SqlError>(Some(BackupPoint { home, others: replica_sets.iter().cloned().zip(positions).collect() }))
     };
-    Ok((own, names.iter().map(place).collect::<Result<_, SqlError>>()?))
+    Ok(core.timeout(LOCKED_TIMEOUT, point).await.unwrap_or(Ok(None))?)
 }

@@ -1,53 +1,31 @@
-//! Distributed deadlock detection. Each replica set sees only its own part of the wait-for graph.
+//! Distributed deadlock detection. Each shard sees only its own part of the wait-for graph.
 //!
-//! While a session waits for its remote session, it asks the replica set once per second for that session's blockers.
-//! It maps blockers that are remote sessions of this coordinator to their owners, whose waits are known locally. For
-//! any other blocker it follows the graph on the replica set. Such a blocker is a direct client of the replica set, or
-//! an abandoned remote session that has not ended yet.
+//! While a session waits for a participant, it asks that shard once per second whether a lock blocks it. If so, it
+//! collects the graph from all shards. Of the sessions in a cycle that wait on data shards, only the one whose wait began
+//! last fails, so there is one victim although several coordinators search.
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_sql_exec::backend::Backend;
-use cairn_sql_types::SqlError;
-use futures::future::join_all;
+use cairn_sql_exec::core::Core;
+use cairn_sql_exec::core::wait_graph::{self, LockWait};
+use cairn_sql_exec::lease::requests::{CatalogReply, CatalogRequest};
+use cairn_sql_types::{SqlError, SqlState};
+use futures::future::{join, join_all};
 
+use crate::commit::resolver;
 use crate::participant::connection::RowBatch;
 use crate::participant::pool::Participant;
-use crate::state::CoreStateExt;
-use crate::transaction::recovery::{self, Coordinator};
+use crate::transaction::lock_waits::{TIMEOUT, waits_on};
 
 /// The interval between checks, equal to PostgreSQL's default `deadlock_timeout`.
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Identifies a remote session by its replica set and its process id.
 pub(crate) type RemoteSessionId = (Arc<str>, i32);
-
-/// Maps each remote session to the process id of the coordinator session that owns it.
-pub(crate) type SessionOwners = Rc<RefCell<BTreeMap<RemoteSessionId, i32>>>;
-
-/// An entry of [`SessionOwners`], which is removed on drop.
-pub(crate) struct OwnerRegistration {
-    owners: SessionOwners,
-    remote: RemoteSessionId,
-}
-
-impl Drop for OwnerRegistration {
-    fn drop(&mut self) {
-        self.owners.borrow_mut().remove(&self.remote);
-    }
-}
-
-impl Coordinator {
-    pub(crate) fn register_owner(&self, replica_set: &Arc<str>, remote: i32, process: i32) -> OwnerRegistration {
-        let remote = (replica_set.clone(), remote);
-        self.session_owners.borrow_mut().insert(remote.clone(), process);
-        OwnerRegistration { owners: self.session_owners.clone(), remote }
-    }
-}
 
 impl Participant {
     pub(crate) fn remote_id(&self) -> RemoteSessionId {
@@ -71,19 +49,18 @@ pub(crate) async fn run_remote_command(
     command: &str,
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
-    run_remote_command_on_all(backend, std::slice::from_mut(participant), command, deadline).await
+    await_remote(backend, &[participant.remote_id()], deadline, participant.remote.command(command)).await?.map(drop)
 }
 
-/// Runs a command on several remote sessions in parallel. Returns the first error after all have responded.
-pub(crate) async fn run_remote_command_on_all(
+/// Commits participants that have changed nothing, concurrently. A failure leaves no outcome in doubt.
+pub(crate) async fn commit_readers(
     backend: &Backend,
     parts: &mut [Participant],
-    command: &str,
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
     let remotes: Vec<RemoteSessionId> = parts.iter().map(Participant::remote_id).collect();
-    let answers = join_all(parts.iter_mut().map(|part| part.remote.command(command)));
-    await_remote(backend, &remotes, deadline, answers).await?.into_iter().try_for_each(|answer| answer.map(drop))
+    let answers = join_all(parts.iter_mut().map(|part| part.remote.commit()));
+    await_remote(backend, &remotes, deadline, answers).await?.into_iter().collect()
 }
 
 /// Awaits a response that may be blocked by a lock wait in these remote sessions. Fails on cancellation, on
@@ -105,34 +82,61 @@ pub(crate) async fn await_remote<T>(
 
 /// Polls the wait-for graph, and returns only when it finds a deadlock.
 pub(crate) async fn detect_distributed_deadlock(backend: &Backend, remotes: &[RemoteSessionId]) -> SqlError {
+    let (core, process) = (&backend.core, backend.process);
     loop {
-        backend.core.sleep(DEADLOCK_TIMEOUT).await;
-        let mut blockers = Vec::new();
-        for (replica_set, process) in remotes {
-            // An unreachable replica set is asked again in the next round.
-            blockers.extend(remote_blockers(backend, replica_set, *process).await.unwrap_or_default());
-        }
-        *backend.activity.remote_blockers.borrow_mut() = blockers;
-        if let Some(deadlock) = backend.core.detect_deadlock(backend.process) {
-            return deadlock;
+        core.sleep(DEADLOCK_TIMEOUT).await;
+        let shards: Vec<String> = remotes.iter().map(|(shard, _)| shard.to_string()).collect();
+        let own = waits_on(core, &shards).await.into_iter().filter(|wait| wait.process == process);
+        let blockers: Vec<i32> = own.flat_map(|wait| wait.blockers).collect();
+        backend.activity.remote_blockers.borrow_mut().clone_from(&blockers);
+        // The shards answer at different times, so a cycle counts only if it is still there.
+        if !blockers.is_empty()
+            && let Some(cycle) = search(core, process).await
+            && search(core, process).await.is_some()
+        {
+            return deadlock_error(&cycle);
         }
     }
 }
 
-/// Returns the coordinator sessions whose remote sessions block this one, directly or through other sessions of the
-/// replica set.
-async fn remote_blockers(backend: &Backend, replica_set: &Arc<str>, process: i32) -> Result<Vec<i32>, SqlError> {
-    let mut asked = recovery::open_admin_session(&backend.core, replica_set, &backend.core.config.database).await?;
-    let (mut waiting, mut seen, mut sessions) = (vec![process], BTreeSet::from([process]), Vec::new());
-    while let Some(process) = waiting.pop() {
-        let rows = asked.command(&format!("SELECT unnest(pg_blocking_pids({process}))")).await?;
-        let owners = backend.core.remote_state.get().session_owners.borrow();
-        for blocker in rows.iter().flatten().flatten().filter_map(|blocker| blocker.parse().ok()) {
-            match owners.get(&(replica_set.clone(), blocker)) {
-                Some(session) => sessions.push(*session),
-                None => waiting.extend(seen.insert(blocker).then_some(blocker)),
-            }
+async fn search(core: &Rc<Core>, process: i32) -> Option<Vec<i32>> {
+    let (on_data_shards, on_catalog) = join(waits_on(core, &resolver::all_shards(core)), catalog_waits(core)).await;
+    cycle_with_victim(process, &on_data_shards, &on_catalog)
+}
+
+async fn catalog_waits(core: &Rc<Core>) -> Vec<LockWait> {
+    if !core.is_coordinator() {
+        return wait_graph::catalog_waits(core);
+    }
+    match core.timeout(TIMEOUT, core.ask_catalog_shard(CatalogRequest::LockWaits)).await {
+        Ok(Ok(CatalogReply::LockWaits(waits))) => waits,
+        _ => Vec::new(),
+    }
+}
+
+/// Returns a cycle that starts at `victim` and contains no later wait on a data shard.
+fn cycle_with_victim(victim: i32, on_data_shards: &[LockWait], on_catalog: &[LockWait]) -> Option<Vec<i32>> {
+    let rank = |wait: &LockWait| (wait.since, wait.process);
+    let own = on_data_shards.iter().filter(|wait| wait.process == victim).map(rank).max()?;
+    let later: BTreeSet<i32> = on_data_shards.iter().filter(|wait| rank(wait) > own).map(|wait| wait.process).collect();
+    let mut edges: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+    for wait in on_data_shards.iter().chain(on_catalog).filter(|wait| !later.contains(&wait.process)) {
+        edges.entry(wait.process).or_default().extend(&wait.blockers);
+    }
+    let mut path = Vec::from_iter(edges.remove_entry(&victim));
+    loop {
+        match path.last_mut()?.1.pop() {
+            Some(next) if next == victim => return Some(path.iter().map(|(process, _)| *process).collect()),
+            Some(next) => path.extend(edges.remove_entry(&next)),
+            None => drop(path.pop()),
         }
     }
-    Ok(sessions)
+}
+
+fn deadlock_error(cycle: &[i32]) -> SqlError {
+    let line = |(process, blocker)| format!("Process {process} waits for a lock; blocked by process {blocker}.");
+    let lines: Vec<String> = cycle.iter().zip(cycle.iter().cycle().skip(1)).map(line).collect();
+    SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
+        .detail(lines.join("\n"))
+        .hint("See server log for query details.")
 }

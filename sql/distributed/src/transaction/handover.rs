@@ -1,71 +1,91 @@
-//! The catalog shard's side of a hand-over: it enlists the participant of a local transaction as a remote session.
+//! The hand-over of a distributed transaction. Its participants stay open: the old coordinator passes their connections
+//! on, so a shard does not notice the change.
 
-use std::convert::Infallible;
+mod compat;
+
+use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_base::fault;
 use cairn_sql_exec::backend::Backend;
-use cairn_sql_exec::transaction::handover::has_run_statement;
-use cairn_txn::{Access, Timestamp};
-use tokio::io::DuplexStream;
+use cairn_sql_exec::core::Core;
+use cairn_sql_exec::core::replica_sets::PeerConnection;
+use cairn_sql_exec::failure::serialization_failure;
+use cairn_sql_exec::transaction::moving::MovingTransaction;
+use cairn_sql_types::SqlError;
+use serde::{Deserialize, Serialize};
 
-use crate::constraints::capture::CAPTURE_SETTING;
+pub use self::compat::*;
+#[doc(hidden)]
+pub use crate::participant::connection::DetachedSession;
 use crate::participant::connection::RemoteSession;
-use crate::participant::pool::Participant;
+use crate::participant::image::{DistributedImage, ParticipantImage, restore_image, take_image};
 use crate::participant::replica_sets;
 use crate::state::RemoteStateExt;
-use crate::transaction::deadlock;
-use crate::transaction::pending_commits::RowSet;
+use crate::transaction::snapshot::{SnapshotImage, export_snapshot, restore_snapshot};
 
-/// The open participant of a local transaction, on its way to the catalog shard. Dropping it aborts the transaction.
-#[derive(Debug)]
-pub struct HandedOverParticipant {
-    /// The name of its shard.
-    pub shard: Arc<str>,
-    /// The pipe on which it now speaks PostgreSQL's protocol.
-    pub pipe: DuplexStream,
-    /// Its process ID and the secret of its cancel requests.
-    pub cancel_key: (i32, [u8; 4]),
-    /// The settings that it has received.
-    pub settings: Vec<(String, String)>,
-    /// A timestamp of the catalog shard between the last DDL that it has seen and the next.
-    pub joined_at: Timestamp,
-    /// Whether it has changed or locked rows.
-    pub has_work: bool,
+/// The process ID and the secret that a cancel request must contain.
+#[doc(hidden)]
+pub type CancelKey = (i32, [u8; 4]);
+
+/// The connections to the participants of an arriving transaction, in the order in which they were taken.
+#[doc(hidden)]
+pub type ParticipantConnections = Vec<(Box<dyn PeerConnection>, CancelKey)>;
+
+/// A transaction on its way to another coordinator, without its connections and table locks.
+#[doc(hidden)]
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DetachedTransaction {
+    local: MovingTransaction,
+    snapshot: SnapshotImage,
+    distributed: DistributedImage,
+    participants: Vec<ParticipantImage>,
 }
 
-/// Continues a local transaction as a distributed one. The backend must have restored its transaction.
-pub fn adopt_transaction(backend: &mut Backend, handed: Option<HandedOverParticipant>) {
-    backend.remote_state.get_mut().began_writable =
-        has_run_statement(backend) && backend.transaction_modes().access == Access::ReadWrite;
-    let Some(handed) = handed.filter(|_| !fault!(DropParticipant)) else { return };
-    let HandedOverParticipant { shard, pipe, cancel_key, mut settings, joined_at, has_work } = handed;
-    let out_of_band = replica_sets::out_of_band_sender(&backend.core, &shard);
-    let mut remote = RemoteSession::resume_block(Box::new(pipe), cancel_key, out_of_band);
-    remote.count_for(&backend.core, &shard);
-    let mut participant = Participant::new(backend, &shard, remote, backend.core.removal_flag(&shard));
-    participant.begin();
-    settings.push((CAPTURE_SETTING.to_owned(), String::new()));
-    (participant.settings, participant.newest, participant.has_work) = (settings, joined_at, has_work);
-    let state = backend.remote_state.get_mut();
-    if has_work {
-        state.changed_rows = RowSet::any();
-    }
-    // Each hand-over brings a new remote session, so the idle ones would accumulate.
-    state.participants.extend(state.returned.take());
-    state.participants.retain(|idle| idle.replica_set != shard);
-    state.participants.push(participant);
+/// Returns the number of connections that [`DetachedTransaction::take`] would return.
+#[doc(hidden)]
+pub fn count_participants(backend: &Backend) -> usize {
+    backend.remote_state.get().participants.iter().filter(|participant| participant.is_enlisted).count()
 }
 
-/// Detects the deadlocks of a session that runs on a coordinator, once it holds table locks on the catalog shard. Until
-/// then, a cycle through it lies within its shard or contains a remote session, whose owner detects it.
-pub async fn detect_local_deadlocks(backend: &Backend) -> Infallible {
-    if let Some(offloaded) = backend.activity.offloaded() {
-        offloaded.locks.wait_for_transfer().await;
-        let participant = Vec::from_iter(offloaded.locks.participant());
-        offloaded.locks.report_deadlock(Box::pin(deadlock::detect_distributed_deadlock(backend, &participant)).await);
-        backend.activity.remote_blockers.take();
-        backend.cancel.raise();
+impl DetachedTransaction {
+    /// Takes the transaction and its participants out of a backend, which becomes idle.
+    pub fn take(backend: &mut Backend) -> (Self, Vec<DetachedSession>) {
+        let snapshot = export_snapshot(backend);
+        let (distributed, participants) = take_image(backend);
+        let (participants, sessions) = participants.into_iter().map(|(image, remote)| (image, remote.detach())).unzip();
+        (Self { local: MovingTransaction::take(backend), snapshot, distributed, participants }, sessions)
     }
-    std::future::pending().await
+
+    /// Continues the transaction in an idle backend. After an error the caller must fail it.
+    pub fn restore(
+        self,
+        backend: &mut Backend,
+        connections: ParticipantConnections,
+        restore_locks: impl FnOnce(&mut Backend) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        let Self { local, snapshot, distributed, participants } = self;
+        local.restore(backend, |backend| {
+            restore_locks(backend)?;
+            restore_snapshot(backend, snapshot);
+            match connections.len() == participants.len() {
+                true => Ok(()),
+                false => Err(serialization_failure("a participant was lost while the transaction was handed over")),
+            }
+        })?;
+        let mut resumed = Vec::new();
+        for (image, (connection, key)) in participants.into_iter().zip(connections).filter(|_| !fault!(DropParticipant))
+        {
+            let remote = resume(&backend.core, &image.shard, connection, key);
+            resumed.push((image, remote));
+        }
+        restore_image(backend, distributed, resumed);
+        Ok(())
+    }
+}
+
+fn resume(core: &Rc<Core>, shard: &Arc<str>, connection: Box<dyn PeerConnection>, key: CancelKey) -> RemoteSession {
+    let mut remote = RemoteSession::resume_block(connection, key, replica_sets::out_of_band_sender(core, shard));
+    remote.count_for(core, shard);
+    remote
 }

@@ -1,11 +1,15 @@
 //! Distributed transactions: consistent snapshots, parallel commit, recovery and deadlock detection.
 
 pub mod backup_point;
+#[doc(hidden)]
+pub mod clock_offsets;
+pub(crate) mod clock_round;
+pub(crate) mod clock_steps;
 pub mod coordinator;
 pub(crate) mod deadlock;
 pub mod handover;
 pub(crate) mod lock_waits;
-pub(crate) mod pending_commits;
 pub mod recovery;
 pub mod snapshot;
 pub(crate) mod snapshot_placement;
+pub(crate) mod snapshot_time;

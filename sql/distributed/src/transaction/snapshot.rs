@@ -1,65 +1,80 @@
-//! Distributed snapshots. A read of several replica sets sees one consistent state of all of them.
+//! Distributed snapshots. A read of several shards uses one timestamp on all of them, and delays no commit.
 //!
-//! ```text
-//!   reader                                            other sessions
-//!   ---- takes a snapshot on the coordinator          delay commit decisions and one-phase commits
-//!   ---- takes one on each replica set, in parallel   until the reader has its responses
-//! ```
+//! | transaction | snapshot |
+//! |---|---|
+//! | REPEATABLE READ, or SERIALIZABLE READ ONLY | one for all shards, at its first statement |
+//! | READ COMMITTED, or a single plain query | one for each statement that reads several shards |
+//! | SERIALIZABLE READ WRITE | none: each shard takes its own, and the commit validates the reads |
 //!
-//! The snapshot therefore includes, on every replica set, each commit that was acknowledged before it, and no later
-//! one. The fast-path gate is closed meanwhile. Read-write SERIALIZABLE transactions do not need this, because
-//! validation at commit detects inconsistent reads.
-//!
-//! REPEATABLE READ transactions and read-only SERIALIZABLE ones take all snapshots at their first statement. Under READ
-//! COMMITTED each statement takes its own, and the participants hold it for the remote queries of that statement.
+//! `snapshot_time` chooses the timestamp, and a participant receives it when it joins. `cairn_txn` describes in
+//! `shard/parts.rs` how a shard reads at it.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use cairn_base::fault;
 use cairn_sql_binder::utility::IsolationLevel;
-use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::schema::{Distribution, Table};
 use cairn_sql_exec::backend::Backend;
-use cairn_sql_exec::core::Core;
 use cairn_sql_exec::execute::locality::rows_moved_error;
 use cairn_sql_exec::execute::modify;
-use cairn_sql_exec::failure::{Failure, serialization_failure, txn_error};
+use cairn_sql_exec::execute::statements::is_plain_read;
+use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::transaction::timestamps;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Timestamp};
 use futures::future::join_all;
-use tokio::sync::RwLockReadGuard;
+use serde::{Deserialize, Serialize};
 
+use crate::commit::messages::CATALOG_SHARD;
 use crate::dml::batches;
-use crate::participant::pool::{self, Participant};
+use crate::participant::pool::{self, DistributedState, Participant};
+use crate::participant::setup::Step;
+use crate::query::compiled::{Compiled, compiled};
 use crate::query::locking;
 use crate::schema::set_engine;
 use crate::state::{CoreStateExt, RemoteStateExt};
+use crate::transaction::clock_steps::{ClockStep, fix_snapshot};
 use crate::transaction::lock_waits::remote_waits;
-use crate::transaction::pending_commits::RowSet;
-use crate::transaction::recovery;
 use crate::transaction::snapshot_placement::DistributedSnapshot;
+use crate::transaction::snapshot_time::{Scope, SnapshotTime, TimeImage, is_one_process, leads_catalog_shard};
 
-/// The setting that makes a participant reuse its last snapshot for later statements.
-pub(crate) const HOLD_SNAPSHOT_SETTING: &str = "cairn.moment";
+/// The setting with which a block guarantees to use one replica set, and so needs no clock round.
+const SINGLE_SHARD_SETTING: &str = "cairn.single_shard";
 
-/// How long a reader may delay commits while it waits for pending commit notifications. After this time it lets them
-/// proceed and tries again.
-const NOTIFICATION_WAIT: Duration = Duration::from_millis(100);
+/// The exceptions to what a transaction's isolation level implies.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum SnapshotMode {
+    #[default]
+    Ordinary,
+    /// The transaction is one plain query, so a statement's snapshot suffices.
+    OneQuery,
+    /// `cairn.single_shard` is on. This is the shard, once the block has used one.
+    SingleShard(Option<String>),
+    /// The transaction has arrived with a snapshot, at which it does not read the catalog shard yet.
+    HandedOver,
+}
 
-/// A replica set that does not respond within this time counts as unreachable.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The snapshot of a transaction that moves to another coordinator.
+#[doc(hidden)]
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub struct SnapshotImage {
+    has_snapshot: bool,
+    has_reader: bool,
+    mode: SnapshotMode,
+    time: Option<TimeImage>,
+}
 
-/// Waits, before a commit takes effect on other replica sets, until no distributed snapshot is being taken.
-pub(crate) async fn wait_for_snapshot_takers(core: &Rc<Core>) {
-    if !fault!(TwoMoments) {
-        drop(core.remote_state.get().snapshot_lock.write().await);
-    }
-    // Later reads must see at least the local commits that those snapshots saw.
-    core.suspend_readers_until(core.remote_state.get().last_seen_by_snapshot.get());
+/// The last result of [`sets_in_use`], with its catalog.
+#[derive(Default)]
+pub(crate) struct SetsInUse {
+    catalog: Weak<Catalog>,
+    sets: Rc<[Arc<str>]>,
 }
 
 /// A shared reference to a transaction's distributed snapshot.
@@ -81,9 +96,62 @@ impl Drop for SnapshotRegistration {
     }
 }
 
+impl DistributedState {
+    /// Returns the transaction's snapshot, once it has taken one.
+    pub(crate) fn snapshot(&self) -> Option<&SnapshotRef> {
+        self.snapshot_registration.as_ref().filter(|_| self.has_snapshot).map(|registration| &registration.snapshot)
+    }
+
+    /// Returns whether the transaction's snapshot lets it use this shard.
+    pub(crate) fn can_use_shard(&self, shard: &str) -> bool {
+        match &self.snapshot_mode {
+            SnapshotMode::SingleShard(only) => only.as_ref().is_none_or(|only| only == shard),
+            _ => !self.has_snapshot || self.snapshot().is_some_and(|snapshot| snapshot.time.began_on(shard).is_some()),
+        }
+    }
+
+    /// Records that the transaction uses this shard, or fails if it cannot.
+    pub(crate) fn use_shard(&mut self, shard: &str) -> Result<(), SqlError> {
+        let name = || match shard {
+            CATALOG_SHARD => "the primary replica set".to_owned(),
+            _ => format!("replica set \"{shard}\""),
+        };
+        match (self.can_use_shard(shard), &mut self.snapshot_mode) {
+            (true, SnapshotMode::SingleShard(only)) => *only = Some(shard.to_owned()),
+            (true, _) => {}
+            (false, SnapshotMode::SingleShard(_)) => {
+                return Err(SqlError::new(
+                    SqlState::of(b"25000"),
+                    format!("cannot use {} in this transaction", name()),
+                )
+                .detail(format!("The transaction has used another replica set, and {SINGLE_SHARD_SETTING} is on.")));
+            }
+            (false, _) => {
+                return Err(serialization_failure(format!("the transaction began without a snapshot of {}", name())));
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a new participant the transaction's snapshot, if there is one.
+    pub(crate) fn send_snapshot(&self, participant: &mut Participant) {
+        if let Some(snapshot) = self.snapshot() {
+            snapshot.time.send(&participant.replica_set, &mut participant.remote);
+        } else if matches!(self.snapshot_mode, SnapshotMode::SingleShard(_)) {
+            participant.remote.defer(Step::Clock(ClockStep::ReadNewest));
+        }
+    }
+
+    /// Returns whether the transaction is one plain query, which needs no validation.
+    pub(crate) fn is_one_query(&self) -> bool {
+        matches!(self.snapshot_mode, SnapshotMode::OneQuery)
+    }
+}
+
 /// Returns whether the current transaction relies on one distributed snapshot instead of validation at commit.
 fn needs_distributed_snapshot(backend: &Backend) -> bool {
     match backend.state.active_ref().map(|active| active.isolation) {
+        _ if backend.remote_state.get().is_one_query() => false,
         Some(IsolationLevel::Serializable) => pool::is_always_read_only(backend),
         Some(IsolationLevel::RepeatableRead) => true,
         Some(IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted) | None => false,
@@ -101,12 +169,25 @@ pub async fn begin_distributed_read(
     if !backend.core.has_remote_tiers() {
         return Ok(());
     }
-    let others_follow =
-        !alone || backend.in_block() || prepared.calls_procedures() || modify::fires_triggers(backend, prepared);
-    if others_follow || backend.accesses_remote_tables(prepared) {
-        Box::pin(open_distributed_snapshot(backend, deadline)).await?;
+    let runs_others = prepared.calls_procedures() || modify::fires_triggers(backend, prepared);
+    let others_follow = !alone || backend.in_block() || runs_others;
+    if others_follow || backend.remote_state.get().has_snapshot || backend.accesses_remote_tables(prepared) {
+        if !others_follow && is_plain_read(prepared) {
+            begin_one_query(backend);
+        }
+        if others_follow || !may_commit_on_one_shard(backend, prepared) {
+            open_distributed_snapshot(backend, deadline).await?;
+        }
+    }
+    if matches!(backend.remote_state.get().snapshot_mode, SnapshotMode::SingleShard(_))
+        && uses_catalog_shard(backend, prepared)
+    {
+        backend.remote_state.get_mut().use_shard(CATALOG_SHARD)?;
     }
     ensure_current_placement(backend, prepared)?;
+    if (runs_others || prepared.is_staged()) && !backend.core.is_reader() && backend.call_depth() == 0 {
+        Box::pin(timestamps::await_parts_on_tables(backend, prepared, None, deadline)).await?;
+    }
     if prepared.bound.as_ref().is_some_and(|bound| bound.flags.waits) {
         let waits = Box::pin(remote_waits(&backend.core, backend.process));
         backend.side_effects.remote_waits = backend.interruptible(deadline, waits).await?;
@@ -114,28 +195,60 @@ pub async fn begin_distributed_read(
     Ok(())
 }
 
+/// Returns whether the only statement of a transaction that needs a snapshot may leave that to its shard. If it needs
+/// several shards after all, the general path takes the snapshot.
+fn may_commit_on_one_shard(backend: &mut Backend, prepared: &Prepared) -> bool {
+    needs_distributed_snapshot(backend)
+        && !backend.remote_state.get().has_snapshot
+        && backend.call_depth() == 0
+        && matches!(*compiled(backend, prepared), Compiled::Unchanged(_))
+}
+
+/// Treats the transaction as one query, unless earlier statements of a pipeline belong to it.
+fn begin_one_query(backend: &mut Backend) {
+    let state = backend.remote_state.get();
+    let is_first = !(state.has_snapshot || state.began_writable || state.has_participants() || backend.is_in_past());
+    if is_first && backend.call_depth() == 0 && backend.with_txn(|shard, txn| shard.read_committed(txn)) {
+        backend.remote_state.get_mut().snapshot_mode = SnapshotMode::OneQuery;
+    }
+}
+
+/// Returns whether a statement uses a permanent table that only the catalog shard stores.
+fn uses_catalog_shard(backend: &Backend, prepared: &Prepared) -> bool {
+    let catalog = backend.catalog();
+    let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
+    tables
+        .any(|table| table.clusters.is_empty() && table.distribution != Distribution::Globally && !table.is_temporary())
+}
+
 /// Advances a snapshot that predates the last move of the statement's rows, because the catalog has only their
 /// current placement. Fails with 40001 if the snapshot cannot advance.
-fn ensure_current_placement(backend: &mut Backend, prepared: &Prepared) -> Result<(), SqlError> {
+fn ensure_current_placement(backend: &mut Backend, prepared: &Prepared) -> Result<(), Failure> {
     let begins = !backend.in_block() && !backend.remote_state.get().has_snapshot;
     if !snapshot_predates_move(backend, prepared) {
         return Ok(());
     }
     let (core, lasts) = (backend.core.clone(), needs_distributed_snapshot(backend));
+    if core.is_reader() && backend.remote_state.get().snapshot().is_some() {
+        // Only the catalog shard knows the earlier placements.
+        return Err(Failure::Move);
+    }
     if let Some(active) = backend.state.active().filter(|_| begins || !lasts) {
         core.with_shard(|shard| shard.see_newest(&mut active.txn));
     }
-    if snapshot_predates_move(backend, prepared) { Err(rows_moved_error(prepared)) } else { Ok(()) }
+    if snapshot_predates_move(backend, prepared) { Err(rows_moved_error(prepared).into()) } else { Ok(()) }
 }
 
-/// Returns whether rows of a statement's tables have moved since the transaction's snapshot. For a transaction that
-/// validates its reads, only existing participants count, because new ones take newer snapshots.
+/// Returns whether rows of a statement's tables have moved since the transaction's snapshot. If each participant takes
+/// its own snapshot, only the existing ones count.
 fn snapshot_predates_move(backend: &Backend, prepared: &Prepared) -> bool {
-    let Some(active) = backend.state.active_ref() else { return false };
-    let validates_reads = active.isolation == IsolationLevel::Serializable && !needs_distributed_snapshot(backend);
-    let is_old = |table: &Table| match validates_reads && !table.clusters.is_empty() {
-        true => backend.remote_state.get().began_before(table.rewritten_at, &table.clusters),
-        false => active.txn.snapshot() < table.rewritten_at,
+    let (Some(active), state) = (backend.state.active_ref(), backend.remote_state.get()) else { return false };
+    let is_per_shard = active.isolation == IsolationLevel::Serializable && !needs_distributed_snapshot(backend)
+        || matches!(state.snapshot_mode, SnapshotMode::SingleShard(_));
+    let is_old = |table: &Table| match state.snapshot().filter(|_| !backend.core.is_read_only) {
+        Some(snapshot) => snapshot.predates_rewrite_of(table),
+        None if is_per_shard && !table.clusters.is_empty() => state.began_before(table.rewritten_at, &table.clusters),
+        None => active.txn.snapshot() < table.rewritten_at,
     };
     let catalog = backend.catalog();
     let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
@@ -146,153 +259,107 @@ fn snapshot_predates_move(backend: &Backend, prepared: &Prepared) -> bool {
 /// begun. A later call gets no snapshot, unless the coordinator has committed nothing in between.
 pub async fn open_distributed_snapshot(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), Failure> {
     let Some(active) = backend.state.active_ref().filter(|_| backend.core.has_remote_tiers()) else { return Ok(()) };
-    backend.remote_state.get_mut().began_writable |= active.access == Access::ReadWrite;
-    if backend.remote_state.get().has_snapshot || !needs_distributed_snapshot(backend) {
-        return Ok(());
-    }
     let state = backend.remote_state.get_mut();
+    state.began_writable |= active.access == Access::ReadWrite;
+    if matches!(state.snapshot_mode, SnapshotMode::HandedOver) {
+        state.use_shard(CATALOG_SHARD)?;
+        keep_local_snapshot(backend)?;
+        backend.remote_state.get_mut().snapshot_mode = SnapshotMode::Ordinary;
+    } else if !state.has_snapshot && needs_distributed_snapshot(backend) {
+        Box::pin(take_block_snapshot(backend, deadline)).await?;
+    }
+    Ok(())
+}
+
+async fn take_block_snapshot(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
+    let (core, state) = (backend.core.clone(), backend.remote_state.get_mut());
     (state.has_snapshot, state.snapshot_registration) = (true, None);
-    let mut tried = BTreeSet::new();
-    let mut reached = connect_to_sets(backend, &mut tried, deadline).await?;
-    if reached.is_empty() {
-        // Register the snapshot anyway: the rebalancer may still create replicas of global tables.
-        if backend.in_block() && pool::is_always_read_only(backend) {
-            register_distributed_snapshot(backend);
+    let snapshot = match state.imported_snapshot.take() {
+        Some(imported) => imported,
+        None if backend.is_in_past() => return Ok(()),
+        None if !is_one_process(&core) && backend.settings.get(SINGLE_SHARD_SETTING)? == "on" => {
+            backend.remote_state.get_mut().snapshot_mode = SnapshotMode::SingleShard(None);
+            return Ok(());
         }
-        return Ok(());
+        None => {
+            let time = backend.interruptible(deadline, choose_block_time(backend)).await??;
+            let is_bound_earlier = backend.with_txn(|shard, txn| {
+                shard.see_newest(txn);
+                txn.snapshot() < shard.newest()
+            });
+            if is_bound_earlier && !core.is_reader() {
+                return Ok(());
+            }
+            Rc::new(DistributedSnapshot::new(&core, &backend.database, time))
+        }
+    };
+    snapshot.has_reader.set(snapshot.has_reader.get() || pool::is_always_read_only(backend));
+    register_snapshot(backend, snapshot);
+    // Without remote tables the local snapshot may advance as on a single server.
+    if sets_in_use(backend).is_empty() { Ok(()) } else { keep_local_snapshot(backend) }
+}
+
+/// Chooses a time for all replica sets that store tables at that time.
+async fn choose_block_time(backend: &Backend) -> Result<SnapshotTime, SqlError> {
+    let (core, database) = (&backend.core, backend.database.oid);
+    let gate = pool::is_always_read_only(backend).then_some(&core.remote_state.get().rebalancer.gate);
+    loop {
+        if let Some(gate) = gate {
+            gate.until_open(database).await;
+        }
+        let sets = sets_in_use(backend);
+        let time = SnapshotTime::choose(core, &sets, Scope::Block).await?;
+        // The rebalancer may have added a replica set during the round.
+        if sets == sets_in_use(backend) && gate.is_none_or(|gate| gate.is_open(database)) {
+            return Ok(time);
+        }
     }
-    let done = take_or_import_snapshot(backend, &mut tried, &mut reached, deadline).await;
-    if let Some(active) = backend.state.active() {
-        // Pin the local snapshot, so that a lock wait cannot advance it past the remote ones.
-        backend.core.with_shard(|shard| shard.begin_part(&mut active.txn)).map_err(txn_error)?;
-        active.txn.keep_snapshot();
-    }
-    done
 }
 
 /// Returns the replica sets that store tables of this database.
-fn sets_in_use(backend: &Backend) -> BTreeSet<Arc<str>> {
-    backend.catalog().tables().flat_map(|table| table.clusters.clone()).collect()
-}
-
-/// Connects to the replica sets in use that were not `tried` yet. Returns those that responded.
-async fn connect_to_sets(
-    backend: &mut Backend,
-    tried: &mut BTreeSet<Arc<str>>,
-    deadline: Option<Instant>,
-) -> Result<Vec<Arc<str>>, Failure> {
-    let replica_sets = &sets_in_use(backend) - &*tried;
-    tried.extend(replica_sets.iter().cloned());
-    let about = backend.remote_state.get_mut().accessed_rows.replace((RowSet::default(), false));
-    let (core, mut reached) = (backend.core.clone(), Vec::new());
-    for replica_set in replica_sets {
-        match core
-            .timeout(
-                RESPONSE_TIMEOUT,
-                pool::with_participant(backend, &replica_set, true, deadline, async |_, _| Ok(())),
-            )
-            .await
-        {
-            Ok(Ok(())) => reached.push(replica_set),
-            // An unreachable replica set causes an error only when a statement needs it.
-            Err(_) => {}
-            Ok(Err(Failure::Sql(error)))
-                if matches!(error.state(), SqlState::CONNECTION_EXCEPTION | SqlState::SERIALIZATION_FAILURE) => {}
-            Ok(Err(failure)) => return Err(failure),
-        }
+fn sets_in_use(backend: &Backend) -> Rc<[Arc<str>]> {
+    let (catalog, mut known) = (backend.catalog(), backend.core.remote_state.get().sets_in_use.borrow_mut());
+    if !std::ptr::eq(known.catalog.as_ptr(), Arc::as_ptr(&catalog)) {
+        let sets: BTreeSet<&Arc<str>> = catalog.tables().flat_map(|table| &table.clusters).collect();
+        *known = SetsInUse { catalog: Arc::downgrade(&catalog), sets: sets.into_iter().cloned().collect() };
     }
-    backend.remote_state.get_mut().accessed_rows = about;
-    Ok(reached)
+    known.sets.clone()
 }
 
-/// Registers the transaction's snapshot: the imported one, or a new one with the current placement of rows.
-fn register_distributed_snapshot(backend: &mut Backend) -> SnapshotRef {
-    let imported = backend.remote_state.get_mut().imported_snapshot.take();
-    let snapshot =
-        imported.unwrap_or_else(|| Rc::new(DistributedSnapshot::new(backend.database.oid, backend.database.catalog())));
-    snapshot.has_reader.set(snapshot.has_reader.get() || pool::is_always_read_only(backend));
-    let (shared, process) = (backend.core.remote_state.get().snapshots.clone(), backend.process);
-    shared.borrow_mut().insert(process, snapshot.clone());
-    backend.remote_state.get_mut().snapshot_registration =
-        Some(SnapshotRegistration { registry: shared, process, snapshot: snapshot.clone() });
-    snapshot
+fn register_snapshot(backend: &mut Backend, snapshot: SnapshotRef) {
+    let (registry, process) = (backend.core.remote_state.get().snapshots.clone(), backend.process);
+    registry.borrow_mut().insert(process, snapshot.clone());
+    backend.remote_state.get_mut().snapshot_registration = Some(SnapshotRegistration { registry, process, snapshot });
 }
 
-/// Takes a new snapshot on all reachable replica sets that store tables at that instant.
-async fn take_distributed_snapshot(
-    backend: &mut Backend,
-    tried: &mut BTreeSet<Arc<str>>,
-    reached: &mut Vec<Arc<str>>,
-    deadline: Option<Instant>,
-) -> Result<(), Failure> {
-    let (core, database) = (backend.core.clone(), backend.database.oid);
-    let gate = pool::is_always_read_only(backend).then_some(&core.remote_state.get().rebalancer.gate);
-    let paused = loop {
-        let paused = pause_commits(backend, &core, reached, deadline).await?;
-        // The rebalancer may have added or removed a replica set while this session waited.
-        let in_use = sets_in_use(backend);
-        reached.retain(|set| in_use.contains(set));
-        tried.retain(|set| in_use.contains(set));
-        if *tried == in_use && gate.is_none_or(|gate| gate.is_open(database)) {
-            break paused;
-        }
-        drop(paused);
-        if let Some(gate) = gate {
-            backend.interruptible(deadline, gate.until_open(database)).await?;
-        }
-        reached.extend(connect_to_sets(backend, tried, deadline).await?);
-    };
-    let begin = pool::participant_begin_command(backend, None)? + "; SELECT pg_export_snapshot()";
-    let snapshot = register_distributed_snapshot(backend);
-    let names = take_snapshots_and_resume(backend, paused, reached, &begin, deadline, |part| part.begin()).await?;
-    snapshot.names.replace(names);
-    Ok(())
-}
-
-async fn take_or_import_snapshot(
-    backend: &mut Backend,
-    tried: &mut BTreeSet<Arc<str>>,
-    reached: &mut Vec<Arc<str>>,
-    deadline: Option<Instant>,
-) -> Result<(), Failure> {
-    match backend.remote_state.get().imported_snapshot {
-        None => take_distributed_snapshot(backend, tried, reached, deadline).await?,
-        Some(_) => {
-            let names = register_distributed_snapshot(backend).names.borrow().clone();
-            import_remote_snapshots(backend, &names, reached, deadline).await?;
-        }
+/// Makes a block read the coordinator's own tables at its snapshot, even after a lock wait.
+fn keep_local_snapshot(backend: &mut Backend) -> Result<(), SqlError> {
+    if let Some(snapshot) = backend.remote_state.get().snapshot().cloned() {
+        read_locally_at(backend, &snapshot.time)?;
+        backend.with_txn(|_, txn| txn.keep_snapshot());
     }
     Ok(())
 }
 
-/// Imports the snapshots that another transaction has exported on these replica sets.
-async fn import_remote_snapshots(
-    backend: &mut Backend,
-    names: &[(Arc<str>, String)],
-    replica_sets: &[Arc<str>],
-    deadline: Option<Instant>,
-) -> Result<(), SqlError> {
-    let mut parts = backend.remote_state.get_mut().take_participants(replica_sets);
-    let mut done = Ok(());
-    for part in &mut parts {
-        if let Some((_, name)) = names.iter().find(|(replica_set, _)| *replica_set == part.replica_set) {
-            let begin = pool::participant_begin_command(backend, Some(name))?;
-            let response = backend.interruptible(deadline, part.remote.command(&begin)).await;
-            done = done.and(response.and_then(|response| response.map(drop)));
-            part.begin();
-        }
+/// Makes the running statement read the coordinator's own tables at `time`. A follower reads the newest that it has.
+fn read_locally_at(backend: &mut Backend, time: &SnapshotTime) -> Result<(), SqlError> {
+    if !leads_catalog_shard(&backend.core) {
+        backend.with_txn(|shard, txn| shard.see_newest(txn));
+        return Ok(());
     }
-    parts.into_iter().for_each(|part| backend.remote_state.get_mut().put_back(part));
-    done
+    // Later reads must see at least the local commits that this snapshot sees.
+    backend.core.suspend_readers_until(backend.core.with_shard(|shard| shard.newest_index()));
+    fix_snapshot(backend, time.at, time.began_on(CATALOG_SHARD).unwrap_or(time.at))
 }
 
-/// Gives the running READ COMMITTED statement a consistent snapshot of these replica sets and of the coordinator.
+/// Gives the running statement a consistent snapshot of these replica sets and of the coordinator, unless the
+/// transaction has one or validates its reads.
 pub(crate) async fn hold_statement_snapshot(
     backend: &mut Backend,
     replica_sets: &[Arc<str>],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    if !locking::is_read_committed(backend) {
+    if !locking::is_read_committed(backend) && !backend.remote_state.get().is_one_query() {
         return Ok(());
     }
     for replica_set in replica_sets {
@@ -301,94 +368,49 @@ pub(crate) async fn hold_statement_snapshot(
             None => pool::with_participant(backend, replica_set, false, deadline, async |_, _| Ok(())).await?,
         }
     }
+    let time = SnapshotTime::choose(&backend.core, replica_sets, Scope::Statement);
+    let time = backend.interruptible(deadline, time).await??;
+    read_locally_at(backend, &time)?;
     backend.remote_state.get_mut().holds_snapshot = true;
-    // The first command releases the previous snapshot. The second takes a new one and holds it.
-    let hold = format!(
-        "SELECT set_config('{HOLD_SNAPSHOT_SETTING}', '', true); \
-         SELECT set_config('{HOLD_SNAPSHOT_SETTING}', 'held', true)"
-    );
-    snapshot_with_commits_paused(backend, replica_sets, &hold, deadline, |part| part.holds_snapshot = true)
-        .await
-        .map(drop)
-}
-
-/// Runs a command that takes a snapshot on each of these replica sets, while commits are paused. Returns the first
-/// value of each one's last result row.
-pub(crate) async fn snapshot_with_commits_paused(
-    backend: &mut Backend,
-    replica_sets: &[Arc<str>],
-    command: &str,
-    deadline: Option<Instant>,
-    opened: impl Fn(&mut Participant),
-) -> Result<Vec<(Arc<str>, String)>, Failure> {
-    let core = backend.core.clone();
-    let paused = pause_commits(backend, &core, replica_sets, deadline).await?;
-    take_snapshots_and_resume(backend, paused, replica_sets, command, deadline, opened).await
-}
-
-/// Waits until these replica sets have received all commit decisions. The guard delays new decisions.
-async fn pause_commits<'c>(
-    backend: &Backend,
-    core: &'c Rc<Core>,
-    replica_sets: &[Arc<str>],
-    deadline: Option<Instant>,
-) -> Result<RwLockReadGuard<'c, ()>, SqlError> {
-    let rows = backend.remote_state.get().accessed_rows.as_ref().map_or_else(RowSet::any, |(rows, _)| rows.clone());
-    let await_notifications = async || {
-        for replica_set in replica_sets {
-            recovery::wait_for_notifications(core, replica_set, &rows).await?;
-        }
-        Ok::<_, SqlError>(())
-    };
-    loop {
-        backend.interruptible(deadline, await_notifications()).await??;
-        let commit_pause = backend.interruptible(deadline, core.remote_state.get().snapshot_lock.read()).await?;
-        // Also wait for the decisions that were made before the lock was acquired.
-        if let Ok(response) =
-            backend.interruptible(deadline, core.timeout(NOTIFICATION_WAIT, await_notifications())).await?
-        {
-            response?;
-            return Ok(commit_pause);
-        }
-    }
-}
-
-/// Takes the snapshots for `snapshot_with_commits_paused`, and then releases the guard that pauses commits.
-async fn take_snapshots_and_resume(
-    backend: &mut Backend,
-    commit_pause: RwLockReadGuard<'_, ()>,
-    replica_sets: &[Arc<str>],
-    command: &str,
-    deadline: Option<Instant>,
-    opened: impl Fn(&mut Participant),
-) -> Result<Vec<(Arc<str>, String)>, Failure> {
-    let core = backend.core.clone();
-    core.fast_path_gate.close();
-    let lasts = needs_distributed_snapshot(backend);
-    if let Some(active) = backend.state.active() {
-        let (at, index) = core.with_shard(|shard| {
-            shard.see_newest(&mut active.txn);
-            (shard.newest(), shard.newest_index())
-        });
-        if lasts && active.txn.snapshot() < at {
-            // The transaction is already bound to an older local snapshot.
-            return Ok(Vec::new());
-        }
-        core.remote_state.get().last_seen_by_snapshot.set(index);
-    }
     let mut parts = backend.remote_state.get_mut().take_participants(replica_sets);
-    let request = join_all(parts.iter_mut().map(async |part| {
-        let rows = part.remote.command(command).await?;
-        let word = rows.into_iter().next_back().and_then(|row| row.into_iter().next().flatten());
-        Ok::<_, SqlError>((part.replica_set.clone(), word.unwrap_or_default()))
+    let requests = join_all(parts.iter_mut().map(|part| {
+        part.holds_snapshot = true;
+        time.send(&part.replica_set, &mut part.remote);
+        part.remote.send_steps()
     }));
-    let response = backend.interruptible(deadline, core.timeout(RESPONSE_TIMEOUT, request)).await;
-    drop(commit_pause);
-    for mut part in parts {
-        opened(&mut part);
-        backend.remote_state.get_mut().put_back(part);
+    let responses = backend.interruptible(deadline, requests).await;
+    parts.into_iter().for_each(|part| backend.remote_state.get_mut().put_back(part));
+    Ok(responses?.into_iter().collect::<Result<(), SqlError>>()?)
+}
+
+/// Takes the snapshot out of a transaction that moves to another coordinator.
+#[doc(hidden)]
+pub fn export_snapshot(backend: &mut Backend) -> SnapshotImage {
+    let state = backend.remote_state.get_mut();
+    let snapshot = state.snapshot().cloned();
+    state.snapshot_registration = None;
+    SnapshotImage {
+        has_snapshot: state.has_snapshot,
+        has_reader: snapshot.as_ref().is_some_and(|snapshot| snapshot.has_reader.get()),
+        mode: std::mem::take(&mut state.snapshot_mode),
+        time: snapshot.map(|snapshot| snapshot.time.export(&backend.core)),
     }
-    let silent =
-        |_| serialization_failure(format!("timed out taking a snapshot on replica sets {}", replica_sets.join(", ")));
-    Ok(response?.map_err(silent)?.into_iter().collect::<Result<_, _>>()?)
+}
+
+/// Gives a transaction that has arrived its snapshot.
+#[doc(hidden)]
+pub fn restore_snapshot(backend: &mut Backend, image: SnapshotImage) {
+    let state = backend.remote_state.get_mut();
+    (state.has_snapshot, state.snapshot_registration) = (image.has_snapshot, None);
+    state.snapshot_mode = match image.mode {
+        _ if image.time.is_some() && leads_catalog_shard(&backend.core) => SnapshotMode::HandedOver,
+        mode @ SnapshotMode::SingleShard(_) => mode,
+        _ => SnapshotMode::Ordinary,
+    };
+    if let Some(time) = image.time {
+        let snapshot =
+            DistributedSnapshot::new(&backend.core, &backend.database, SnapshotTime::import(&backend.core, time));
+        snapshot.has_reader.set(image.has_reader);
+        register_snapshot(backend, Rc::new(snapshot));
+    }
 }

@@ -18,6 +18,9 @@ const INLINE_BYTES_MAX: usize = 256 << 10;
 /// Longer arrays are extended by the kernels, which enforce the limit on an array's size.
 const IN_PLACE_ELEMENTS_MAX: usize = 100_000_000;
 
+/// The number of elements that can be appended in place to an array of any length.
+const IN_PLACE_EXTENSION_MAX: usize = 4096;
+
 /// An assignment, compiled for the current shapes of the variables.
 #[derive(Debug)]
 pub struct Assignment {
@@ -177,6 +180,10 @@ fn append(array: &mut Arc<Array>, elements: &[Datum]) -> Result<bool, SqlError> 
     let [(_, lower)] = array.dimensions[..] else { return Ok(false) };
     let length = array.elements.len() + elements.len();
     if length > IN_PLACE_ELEMENTS_MAX || lower.checked_add(length as i32).is_none() {
+        return Ok(false);
+    }
+    // A large extension copies as much as the kernel does, whose memory is limited.
+    if elements.len() > IN_PLACE_EXTENSION_MAX.max(length / 16) {
         return Ok(false);
     }
     let array = Arc::make_mut(array);

@@ -2,7 +2,7 @@
 
 use cairn_sql_binder::plpgsql::{Op, Raise, condition};
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, user};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, guard, user};
 
 use super::Machine;
 
@@ -72,10 +72,20 @@ impl Machine<'_> {
     }
 
     /// Builds the error or notice of RAISE.
-    pub(super) fn build_error(&self, raise: &Raise) -> Result<SqlError, SqlError> {
+    pub(super) fn build_error(&self, raise: &Raise, context: &EvalContext<'_>) -> Result<SqlError, SqlError> {
         let text =
             |variable: &usize| if let Datum::Text(text) = &self.values[*variable] { Some(&**text) } else { None };
         let args = raise.args.iter().map(|arg| text(arg).unwrap_or("<NULL>")).chain([""]);
+        let bytes: usize = raise.args.iter().filter_map(text).map(str::len).sum();
+        if bytes > cairn_sql_types::large::LARGE_BYTES {
+            guard::run(
+                || context.host.limits(),
+                || {
+                    guard::reserve(bytes);
+                    Ok(())
+                },
+            )?;
+        }
         let formatted: String = raise.format.iter().zip(args).flat_map(|(piece, arg)| [piece.as_str(), arg]).collect();
         let mut message = Some(formatted).filter(|_| !raise.format.is_empty());
         let mut condition_name = raise.state.map(|state| SqlState(state).as_str().to_owned());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::plpgsql::{BodyKind, Command, Input, Op, Program, Shape, Shapes, VariableId};
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId, large};
+use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId, footprint, large};
 
 use super::Assignment;
 
@@ -130,7 +130,7 @@ impl<'a> Machine<'a> {
                     self.values[*into] = self.error_item(*handlers, item, context)?
                 }
                 Op::Raise(raise) => {
-                    let error = self.build_error(raise)?;
+                    let error = self.build_error(raise, context)?;
                     let Some(level) = raise.level else { return Err(error) };
                     self.at = next;
                     return Ok(Request::Notice(level, error));
@@ -155,6 +155,12 @@ impl<'a> Machine<'a> {
     /// Returns the number of blocks with an EXCEPTION clause that are in progress.
     pub fn handler_depth(&self) -> usize {
         self.active.len()
+    }
+
+    /// Deactivates all EXCEPTION clauses, so that the next error ends the call.
+    #[doc(hidden)]
+    pub fn discard_handlers(&mut self) {
+        self.active.clear();
     }
 
     /// Moves to the next instruction.
@@ -187,6 +193,9 @@ impl<'a> Machine<'a> {
     #[inline]
     fn store_assigned(&mut self, assignment: &Assignment, value: Datum) -> Result<(), SqlError> {
         let Input { variable, field } = assignment.target;
+        if let Datum::Record(fields) = &value {
+            footprint::check_nesting(fields)?;
+        }
         if let Some(field) = field {
             return self.store_field(variable, field, value);
         }

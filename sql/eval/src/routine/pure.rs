@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use cairn_sql_binder::plpgsql::{PureBody, PureRoutine};
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError, SqlState, large};
+use cairn_sql_types::{Datum, SqlError, SqlState, guard, large};
 
 use super::{Assignment, Machine, Request};
 
@@ -48,7 +48,7 @@ pub(crate) fn call_pure(context: &EvalContext<'_>, args: &[Datum]) -> Result<Dat
     if SLICE.get().is_some() {
         return call(context, args);
     }
-    match call_outermost(context, args, true) {
+    match guard::attempt(|| call_outermost(context, args, true)) {
         Err(error) if large::is_offloaded(&error) => context
             .host
             .compute(context, large::Call { callee: large::Callee::Scalar(call_offloaded), args: args.to_vec() }),
@@ -91,7 +91,11 @@ fn run(
     loop {
         let step = match machine.run(assignments, context, should_check) {
             Ok(Request::Done) => return Ok(machine.into_result()),
-            Ok(Request::Pause) => check_interrupts(context),
+            Ok(Request::Pause) => {
+                // This checkpoint bypasses the handlers, so they cannot continue a call that is above its limit.
+                guard::work(CHECK_INTERVAL as usize);
+                check_interrupts(context)
+            }
             Ok(Request::Offload(number)) => assign_large(&mut machine, assignments[number].as_deref(), context),
             Ok(request) => {
                 return Err(SqlError::internal(format!("unexpected request of a pure routine: {request:?}")));

@@ -17,7 +17,7 @@ mod sliding;
 use cairn_sql_binder::tree::{WindowCall, WindowFunction};
 use cairn_sql_types::compare::compare;
 use cairn_sql_types::kernel::{Aggregate, AggregateState, EvalContext};
-use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, guard};
 use smallvec::SmallVec;
 
 pub use self::frame::{Peers, Position, WindowFrame};
@@ -256,6 +256,8 @@ impl Pass<'_> {
                 members.try_for_each(|member| take(&mut *state, member))?;
                 state.finish(context)?
             };
+            // The results of an aggregate such as `string_agg` can grow quadratically.
+            guard::poll(20)?;
             results.push(value);
             last = Some((start, end));
         }

@@ -112,6 +112,10 @@ pub(crate) fn privileges_stamp(backend: &Backend) -> u64 {
     if backend.expiring_table.is_none() && is_bootstrap_superuser(&backend.settings, &backend.activity) {
         return 0;
     }
+    // The plan of an internal statement has passed no checks, so the user must not find it in the cache.
+    if backend.binds_as_owner {
+        return 0;
+    }
     let (shared, switched) =
         (backend.shared_catalog(), backend.activity.switched.borrow().as_ref().map(|own| own.role));
     let inputs =

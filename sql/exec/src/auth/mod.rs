@@ -3,4 +3,6 @@
 pub mod current_role;
 pub mod parameters;
 pub mod redact;
+#[doc(hidden)]
+pub mod reserved;
 pub mod role_switch;

@@ -4,12 +4,7 @@ use cairn_sql_types::{SqlError, SqlState};
 
 use crate::audit::AUDIT_SETTING;
 use crate::backend::Backend;
-use crate::quota::MEMORY_BUDGET;
-use crate::settings::table::definition;
-
-/// Parameters that a coordinator sets in its participant sessions. They choose `now()`, hold a snapshot, report changed
-/// rows and limit memory, so clients may not set them.
-const PARTICIPANT_PARAMETERS: [&str; 4] = ["cairn.transaction_start", "cairn.moment", "cairn.witness", MEMORY_BUDGET];
+use crate::settings::table::{PARTICIPANT_CONTEXT, definition};
 
 /// The result of a privilege check.
 pub type Checked = Result<(), SqlError>;
@@ -26,7 +21,7 @@ pub(crate) fn check_parameter(name: &str, participant: bool, is_superuser: impl 
         return Err(parameter_denied(name).hint("A superuser can change it with ALTER ROLE or ALTER SYSTEM."));
     }
     let is_guarded = definition(name).is_some_and(|definition| {
-        definition.context == "superuser" || !participant && PARTICIPANT_PARAMETERS.contains(&definition.name)
+        definition.context == "superuser" || !participant && definition.context == PARTICIPANT_CONTEXT
     });
     match is_guarded && !is_superuser() {
         true => Err(parameter_denied(name)),
@@ -50,6 +45,7 @@ pub fn parameter_denied(name: &str) -> SqlError {
 
 /// Fails with 42501 if the session may not access server files.
 pub fn check_file_access(backend: &Backend) -> Result<(), SqlError> {
+    backend.require_catalog_shard()?;
     match backend.core.config.files && !backend.files_denied {
         true => Ok(()),
         false => Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to access server files")

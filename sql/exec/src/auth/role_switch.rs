@@ -1,13 +1,26 @@
-//! Temporary changes of the current user, for code that runs with its owner's privileges.
+//! The role and settings of indirect code: code that runs because of an object, and not because a statement names it.
+//!
+//! Such code runs as the object's owner, and so does everything that it calls.
+//!
+//! | Code | Runs as | Entered by |
+//! |---|---|---|
+//! | SECURITY DEFINER routine | its owner | [`RoleSwitch::definer`] |
+//! | referential action | the referencing table's owner | `for_action` |
+//! | REFRESH MATERIALIZED VIEW | the view's owner | [`RestrictedScope`] |
+//! | a plugin's handler | its caller, or the plugin's role instead of a superuser | [`RestrictedScope`] |
+//! | a trigger that any of these has queued | the same role, unless that gains privileges | `for_queued` |
 //!
 //! While a switch is in effect, it overrides SET ROLE and SET SESSION AUTHORIZATION, and neither can be changed.
 
 use std::rc::Rc;
 
 use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_short::TriggerEvent;
 
 use crate::backend::Backend;
 use crate::core::activity::SessionActivity;
+use crate::settings::{SettingsMark, assign};
 
 /// The role that replaces the session's current user.
 #[derive(Clone, Debug)]
@@ -37,6 +50,31 @@ impl RoleSwitch {
         Self::enter(backend, role, true)
     }
 
+    /// For a referential action that changes `table`. Returns `None` if the current user stays.
+    #[doc(hidden)]
+    pub fn for_action(backend: &Backend, table: &Table) -> Option<Self> {
+        let owner = backend.catalog().action_role(table)?;
+        (owner != backend.session_identity().identity.role).then(|| Self::definer(backend, owner))
+    }
+
+    /// For the triggers of an event.
+    #[doc(hidden)]
+    pub fn for_triggers(backend: &Backend, event: &TriggerEvent) -> Option<Self> {
+        match (event.is_action, event.before) {
+            (false, _) => None,
+            (true, true) => Self::for_action(backend, &event.table),
+            (true, false) => Self::for_queued(backend, backend.catalog().action_role(&event.table)?),
+        }
+    }
+
+    /// For a trigger that was queued as `role`. PostgreSQL 15 fires it as the current user. That stays so unless the
+    /// user has all privileges of `role`, because the trigger's function may rely on the user's search path.
+    pub(crate) fn for_queued(backend: &Backend, role: Oid) -> Option<Self> {
+        let user = backend.session_identity().identity;
+        let gives_up_privileges = user.role != role && user.has(role) && !backend.shared_catalog().is_superuser(role);
+        gives_up_privileges.then(|| Self::definer(backend, role))
+    }
+
     fn enter(backend: &Backend, role: Oid, restricted: bool) -> Self {
         let (activity, catalog) = (backend.activity.clone(), backend.catalog());
         let name = match backend.shared_catalog().role_by_oid(role) {
@@ -51,6 +89,29 @@ impl RoleSwitch {
 impl Drop for RoleSwitch {
     fn drop(&mut self) {
         *self.activity.switched.borrow_mut() = self.outer.take();
+    }
+}
+
+/// A security-restricted operation. It runs as another role, and its changes of settings end with it.
+#[doc(hidden)]
+#[must_use = "leave the scope with it"]
+pub struct RestrictedScope {
+    _switch: RoleSwitch,
+    settings: SettingsMark,
+}
+
+impl RestrictedScope {
+    /// Makes `role` the current user.
+    pub fn enter(backend: &Backend, role: Oid) -> Self {
+        Self { _switch: RoleSwitch::restricted(backend, role), settings: backend.settings.mark() }
+    }
+
+    /// Restores the current user and all settings.
+    pub fn leave(self, backend: &mut Backend) {
+        for (name, _) in backend.settings.rollback_to(self.settings) {
+            assign::defer_parameter_status(backend, name);
+        }
+        assign::apply_lock_timeout(backend);
     }
 }
 

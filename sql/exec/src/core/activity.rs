@@ -16,28 +16,28 @@ use cairn_sql_catalog::schema::Relation;
 use cairn_sql_catalog::spaces::locked_table;
 use cairn_sql_catalog::system::activity::{self, Activity, HeldLock, Locked};
 use cairn_sql_catalog::system::cluster::{ReplicaSetContents, ReplicaSetOverview, SHARES, rows_stored, shares};
-use cairn_sql_catalog::system::picodata;
+use cairn_sql_catalog::system::{picodata, replication_slots};
 use cairn_sql_types::memory_quota::SessionMemory;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{LockMode, SeenLock, SpaceId, TxnId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::auth::role_switch::SwitchedRole;
-use crate::backend::Backend;
+use crate::backend::{Backend, ConnectInfo};
 use crate::cancel::CancelFlag;
 use crate::core::Core;
+use crate::core::cluster_sessions::{ClusterSessions, Signal, SignalKind, SignalSender, add_listed_locks};
 use crate::core::database::Database;
 use crate::core::reader::OffloadedActivity;
 use crate::functions::transition_tables::TransitionTables;
 use crate::plan::prepared::Prepared;
-use crate::transaction::local_locks::LockHolder;
 use crate::transaction::state::TransactionState;
 
 /// The maximum length of the recorded query text, like PostgreSQL's `track_activity_query_size`.
 const QUERY_BYTES_MAX: usize = 1023;
 
 /// The addresses and TLS details of a connection.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Origin {
     /// The client's address, or `None` for a Unix socket.
     pub client: Option<SocketAddr>,
@@ -48,7 +48,7 @@ pub struct Origin {
 }
 
 /// The `state` of a session in `pg_stat_activity`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub enum ActivityState {
     /// Running a statement.
     Active,
@@ -88,6 +88,14 @@ pub struct SessionActivity {
     pub(crate) switched: RefCell<Option<SwitchedRole>>,
     /// Whether the session is a participant in a coordinator's transactions, and not a client's session.
     pub(crate) participant: Cell<bool>,
+    /// For a participant, the process ID of the client that it works for.
+    pub(crate) client_process: Cell<Option<i32>>,
+    /// The timestamp of the session's last commit that wrote anything.
+    pub(crate) committed_at: Cell<cairn_txn::Timestamp>,
+    /// Whether the session, as a coordinator, is writing rows that it moves.
+    pub(crate) moves_rows: Cell<bool>,
+    /// A transaction, and the tables that it has written on other replica sets.
+    pub(crate) remote_writes: RefCell<(TxnId, Vec<cairn_sql_catalog::Oid>)>,
     /// The database that the session is connected to.
     pub database: Rc<Database>,
     /// The database name that the client used.
@@ -119,10 +127,57 @@ pub struct SessionActivity {
     pub transition_tables: RefCell<Option<Box<TransitionTables>>>,
     /// The session's activity on a reader core, while it is offloaded.
     pub(crate) offloaded: RefCell<Option<Arc<OffloadedActivity>>>,
-    pub(crate) lock_holder: LockHolder,
 }
 
 impl SessionActivity {
+    pub(crate) fn new(
+        info: &ConnectInfo,
+        role: Oid,
+        database: Rc<Database>,
+        database_name: String,
+        began: i64,
+    ) -> Self {
+        Self {
+            process: info.process,
+            user: info.user.clone(),
+            role: Cell::new(role),
+            switched: RefCell::default(),
+            participant: Cell::default(),
+            client_process: Cell::default(),
+            committed_at: Cell::default(),
+            moves_rows: Cell::default(),
+            remote_writes: RefCell::default(),
+            database,
+            database_name,
+            origin: info.origin.clone(),
+            began,
+            application: RefCell::default(),
+            state: Cell::default(),
+            changed: Cell::new(began),
+            statement_began: Cell::default(),
+            transaction_began: Cell::default(),
+            txn: Cell::default(),
+            query: RefCell::default(),
+            remote_blockers: RefCell::default(),
+            wait_event: Cell::default(),
+            trigger_depth: Cell::default(),
+            transition_tables: RefCell::default(),
+            offloaded: RefCell::default(),
+        }
+    }
+
+    /// Records for `pg_locks` that the current transaction writes a table on another replica set.
+    #[doc(hidden)]
+    pub fn record_remote_write(&self, table: cairn_sql_catalog::Oid) {
+        let (txn, tables) = &mut *self.remote_writes.borrow_mut();
+        if std::mem::replace(txn, self.txn.get()) != self.txn.get() {
+            tables.clear();
+        }
+        if !tables.contains(&table) {
+            tables.push(table);
+        }
+    }
+
     /// Records the start of a statement.
     pub(crate) fn start_statement(&self, text: &str, now: i64) {
         let mut query = self.query.borrow_mut();
@@ -206,18 +261,23 @@ fn truncate_query(text: &str) -> &str {
 
 /// All sessions of a core, by process ID.
 #[derive(Debug, Default)]
-pub struct Sessions(RefCell<BTreeMap<i32, Rc<SessionActivity>>>);
+pub struct Sessions {
+    pub(super) local: RefCell<BTreeMap<i32, Rc<SessionActivity>>>,
+    pub(super) cluster: ClusterSessions,
+}
 
 impl Sessions {
     pub(crate) fn register(&self, activity: Rc<SessionActivity>) {
         let database = &activity.database;
         database.session_count.set(database.session_count.get() + 1);
-        self.0.borrow_mut().insert(activity.process, activity);
+        self.cluster.remove(activity.process);
+        self.local.borrow_mut().insert(activity.process, activity);
     }
 
     /// Removes a session that has closed.
     pub(crate) fn unregister(&self, process: i32) {
-        if let Some(activity) = self.0.borrow_mut().remove(&process) {
+        self.cluster.remove(process);
+        if let Some(activity) = self.local.borrow_mut().remove(&process) {
             let database = &activity.database;
             database.session_count.set(database.session_count.get() - 1);
         }
@@ -225,19 +285,19 @@ impl Sessions {
 
     /// Returns the process IDs of the sessions in a database, except the process `except`.
     pub fn in_database(&self, database: &Rc<Database>, except: i32) -> Vec<i32> {
-        let sessions = self.0.borrow();
-        let others = sessions.values().filter(|other| Rc::ptr_eq(&other.database, database) && other.process != except);
+        let sessions = self.all_in_cluster();
+        let others = sessions.iter().filter(|other| Rc::ptr_eq(&other.database, database) && other.process != except);
         others.map(|other| other.process).collect()
     }
 
     /// Returns the number of sessions logged in as this role.
     pub(crate) fn count_by_role(&self, role: Oid) -> usize {
-        self.0.borrow().values().filter(|other| other.role.get() == role).count()
+        self.local.borrow().values().filter(|other| other.role.get() == role).count()
     }
 
     /// Returns the activity records of all sessions, ordered by process ID.
     pub fn all(&self) -> Vec<Rc<SessionActivity>> {
-        self.0.borrow().values().cloned().collect()
+        self.local.borrow().values().cloned().collect()
     }
 }
 
@@ -250,7 +310,10 @@ struct SignalTarget {
     cancel: CancelFlag,
     /// The login role.
     user: Identity,
-    memory: Arc<SessionMemory>,
+    /// `None` for a session on another instance.
+    memory: Option<Arc<SessionMemory>>,
+    /// The channel to the instance that runs the session, if that is another one.
+    forward: Option<SignalSender>,
 }
 
 impl SignalTargets {
@@ -259,13 +322,19 @@ impl SignalTargets {
     }
 
     pub(crate) fn register(&self, process: i32, cancel: CancelFlag, user: Identity, memory: Arc<SessionMemory>) {
-        self.all().insert(process, SignalTarget { cancel, user, memory });
+        self.all().insert(process, SignalTarget { cancel, user, memory: Some(memory), forward: None });
+    }
+
+    /// Registers a session that runs on another instance.
+    pub(super) fn register_remote(&self, process: i32, user: Identity, forward: SignalSender) {
+        let cancel = CancelFlag::default();
+        self.all().insert(process, SignalTarget { cancel, user, memory: None, forward: Some(forward) });
     }
 
     /// Replaces a session's memory counter.
     pub(crate) fn set_memory(&self, process: i32, memory: Arc<SessionMemory>) {
         if let Some(target) = self.all().get_mut(&process) {
-            target.memory = memory;
+            target.memory = Some(memory);
         }
     }
 
@@ -273,7 +342,8 @@ impl SignalTargets {
     pub(crate) fn memory_usage(&self, process: i32, reader: Option<&Identity>) -> Option<usize> {
         let all = self.all();
         let target = all.get(&process)?;
-        reader.is_none_or(|reader| may_see_activity(reader, target.user.role)).then(|| target.memory.bytes())
+        let memory = target.memory.as_ref()?;
+        reader.is_none_or(|reader| may_see_activity(reader, target.user.role)).then(|| memory.bytes())
     }
 
     /// Removes a session that has closed.
@@ -305,7 +375,11 @@ impl SignalTargets {
     /// exist.
     pub fn signal(&self, process: i32, terminate: bool) -> bool {
         let all = self.all();
-        let Some(SignalTarget { cancel, .. }) = all.get(&process) else { return false };
+        let Some(SignalTarget { cancel, forward, .. }) = all.get(&process) else { return false };
+        if let Some(forward) = forward {
+            let kind = if terminate { SignalKind::Terminate } else { SignalKind::Cancel };
+            return forward.send(Signal { process, kind }).is_ok();
+        }
         if terminate {
             cancel.end_session()
         } else {
@@ -320,6 +394,8 @@ impl SignalTargets {
 pub struct ActivitySnapshot {
     rows: FxHashMap<&'static str, Vec<Vec<Datum>>>,
     blockers: FxHashMap<i32, Vec<i32>>,
+    /// The name of each replica set and the client address of its leader, starting with the primary one.
+    pub(crate) endpoints: Vec<(String, Option<String>)>,
 }
 
 impl ActivitySnapshot {
@@ -338,6 +414,21 @@ impl ActivitySnapshot {
         self.blockers.get(&process).map_or(&[], Vec::as_slice)
     }
 
+    /// Adds the statistics of slots, and lists their senders after the followers in `pg_stat_replication`.
+    fn add_replication_slots(&mut self, core: &Core, sessions: &[Rc<SessionActivity>], reader: &Identity) {
+        let slots = super::slots::overview(core);
+
+        self.rows.insert(replication_slots::STATISTICS, slots.iter().map(|slot| slot.statistics_row()).collect());
+        let senders = self.rows.entry(cairn_sql_catalog::system::cluster::REPLICATION).or_default();
+        for row in senders.iter_mut() {
+            replication_slots::convert_indexes(row, |index| super::slots::follower_lsn(core, index));
+        }
+        senders.extend(slots.iter().filter_map(|slot| {
+            let session = sessions.iter().find(|session| Some(session.process) == slot.active)?;
+            Some(slot.sender?.row(&session.to_row_data(false), session.is_visible_to(reader)))
+        }));
+    }
+
     /// Shows a lock wait on another replica set like a local one.
     fn add_remote_wait(&mut self, wait: &RemoteWait, sessions: &Sessions) {
         self.blockers.insert(wait.process, wait.blockers.clone());
@@ -345,7 +436,7 @@ impl ActivitySnapshot {
             activity::show_lock_wait(row, wait.process, wait.event);
         }
         if let Some(rows) = self.rows.get_mut(activity::LOCKS) {
-            for lock in wait.locks(&sessions.all()) {
+            for lock in wait.locks(&sessions.all_in_cluster()) {
                 let is_shown = |row: &Vec<Datum>| activity::is_own_transaction_lock(row, lock.process);
                 if lock.waits_since.is_some() || !rows.iter().any(is_shown) {
                     rows.push(lock.row());
@@ -370,7 +461,7 @@ impl Core {
         locks: bool,
         others: Option<&[ReplicaSetOverview]>,
     ) -> ActivitySnapshot {
-        let sessions = self.sessions.all();
+        let sessions = self.sessions.all_in_cluster();
         let by_txn = by_txn(&sessions);
         let blockers = sessions.iter().map(|session| (session.process, self.blockers(session, &by_txn)));
         let blockers = blockers.filter(|(_, blockers)| !blockers.is_empty()).collect();
@@ -401,7 +492,9 @@ impl Core {
         snapshot.rows.insert(activity::GSS, visible().map(|session| activity::gss(session.process)).collect());
         let local = ReplicaSetOverview { holdings: others.map(|_| self.holdings()), ..self.services.cluster() };
         snapshot.rows.extend(local.rows(others.unwrap_or_default()));
+        snapshot.add_replication_slots(self, &sessions, reader);
         if let Some(others) = others {
+            snapshot.endpoints = std::iter::once(&local).chain(others).map(ReplicaSetOverview::endpoint).collect();
             snapshot.rows.extend(picodata::topology_rows(&local, others, &self.tier_overviews()));
         }
         if locks {
@@ -442,7 +535,9 @@ impl Core {
         for session in sessions.iter().filter(|session| session.state.get() != ActivityState::Idle) {
             locks.push(lock(session, Locked::Virtual, "ExclusiveLock", false));
         }
-        let writers: FxHashSet<TxnId> = seen.owners.iter().map(|(txn, _)| *txn).collect();
+        let mut writers: FxHashSet<TxnId> = seen.owners.iter().map(|(txn, _)| *txn).collect();
+        let writes_remotely = |txn: &TxnId| owners.get(txn).is_some_and(|own| own.remote_writes.borrow().0 == *txn);
+        writers.extend(seen.each.iter().map(|held| held.txn).filter(writes_remotely));
         for (txn, session) in writers.iter().filter_map(|txn| Some((*txn, *owners.get(txn)?))) {
             locks.push(lock(session, id(txn), "ExclusiveLock", false));
         }
@@ -464,6 +559,7 @@ impl Core {
                 locks.extend(blockers.into_iter().map(|blocker| lock(session, id(blocker), "ShareLock", true)));
             }
         }
+        add_listed_locks(self, &mut locks);
         locks
     }
 
@@ -474,6 +570,10 @@ impl Core {
         txn: TxnId,
         owners: &FxHashSet<(TxnId, SpaceId)>,
     ) -> bool {
+        let remote = session.remote_writes.borrow();
+        if remote.0 == txn && remote.1.contains(&table) {
+            return true;
+        }
         match session.database.catalog().relation_by_oid(table) {
             Some(Relation::Table(table)) => table.spaces().any(|space| owners.contains(&(txn, space))),
             _ => false,
@@ -530,7 +630,8 @@ impl Core {
 }
 
 /// Fetches the status of the other replica sets, for a statement that reads it.
-pub(crate) async fn fetch_replica_set_status(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
+#[doc(hidden)]
+pub async fn fetch_replica_set_status(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
     let mut set_names = backend.interruptible(deadline, backend.core.services.other_clusters(&backend.core)).await?;
     let tiers = backend.core.remote_tiers();
     for (name, weight) in tiers.iter().flat_map(|tier| &tier.clusters) {
@@ -553,6 +654,12 @@ pub fn take_activity_snapshot(backend: &mut Backend, prepared: &Prepared) {
         flags.clusters.then_some(&backend.side_effects.replica_sets[..]),
     );
     backend.dispatcher.add_session_rows(backend, &mut snapshot);
+    let mut slots = super::slots::overview(&backend.core);
+    // The first database answers to several names, and a consumer looks for its slot under the one that it uses.
+    for slot in slots.iter_mut().filter(|slot| slot.data.database == backend.database.oid.0) {
+        slot.database.clone_from(&backend.activity.database_name);
+    }
+    snapshot.rows.insert(replication_slots::SLOTS, slots.iter().map(|slot| slot.row()).collect());
     snapshot.rows.insert(activity::HISTORY, vec![crate::time_travel::history_row(&backend.core)]);
     if flags.waits {
         backend

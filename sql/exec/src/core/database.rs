@@ -2,9 +2,11 @@
 //! the engines.
 
 use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cairn_base::Timestamp;
 use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::cumulative::DatabaseCounter;
 use cairn_sql_catalog::functions::size::SizesThere;
@@ -26,6 +28,8 @@ pub struct Database {
     /// The spaces that store its catalog and hold its table locks.
     pub catalog_spaces: CatalogLocation,
     catalog: RefCell<Arc<Catalog>>,
+    /// The earlier catalogs that pinned snapshots may need, each with the commit that replaced it.
+    replaced: RefCell<VecDeque<(Timestamp, Arc<Catalog>)>>,
     /// The number of connected sessions.
     pub(crate) session_count: Cell<i32>,
     /// The sizes of its tables on other replica sets, as last fetched.
@@ -38,6 +42,7 @@ impl Database {
             oid: catalog.home.database,
             catalog_spaces: catalog.home,
             catalog: RefCell::new(Arc::new(catalog)),
+            replaced: RefCell::default(),
             session_count: Cell::default(),
             remote_sizes: RefCell::default(),
         })
@@ -53,6 +58,29 @@ impl Database {
     #[inline]
     pub(crate) fn version(&self) -> u64 {
         self.catalog.borrow().version
+    }
+
+    /// Returns the catalog of a pinned distributed snapshot.
+    #[doc(hidden)]
+    pub fn catalog_at(&self, at: Timestamp) -> Arc<Catalog> {
+        let replaced = self.replaced.borrow();
+        let found = replaced.get(replaced.partition_point(|(until, _)| *until <= at));
+        found.map_or_else(|| self.catalog(), |(_, catalog)| catalog.clone())
+    }
+
+    /// Retains the latest catalog for [`Self::catalog_at`], before the commit at `until` replaces it.
+    pub(crate) fn retain_catalog(&self, core: &Core, until: Timestamp) {
+        if core.has_remote_tiers() {
+            self.replaced.borrow_mut().push_back((until, self.catalog()));
+            self.release_catalogs(core);
+        }
+    }
+
+    /// Discards the earlier catalogs that no snapshot needs.
+    #[doc(hidden)]
+    pub fn release_catalogs(&self, core: &Core) {
+        let mut replaced = self.replaced.borrow_mut();
+        while replaced.pop_front_if(|(until, _)| core.shared_clock().pins_below(*until) == 0).is_some() {}
     }
 
     /// Publishes the catalog of a committed transaction.
@@ -93,10 +121,7 @@ impl Core {
             let message = format!("database \"{name}\" is not currently accepting connections");
             return Err(fatal(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
-        let limit = entry.and_then(|entry| entry.sessions_max).map(|limit| limit as usize);
-        if limit.is_some_and(|limit| found.session_count.get() as usize >= limit) {
-            return Err(fatal(SqlState::TOO_MANY_CONNECTIONS, format!("too many connections for database \"{name}\"")));
-        }
+        check_database_connections(&shared, found.oid, name, found.session_count.get() as usize)?;
         Ok(found.clone())
     }
 
@@ -189,6 +214,24 @@ impl Core {
         self.backends.update_superusers(|role| shared.is_superuser(role));
         *self.shared.borrow_mut() = shared;
     }
+}
+
+/// Fails with 53300 if a database that has `count` sessions admits no more.
+pub(super) fn check_database_connections(
+    shared: &Shared,
+    database: Oid,
+    name: &str,
+    count: usize,
+) -> Result<(), SqlError> {
+    let entry = shared.databases.iter().find(|entry| entry.oid() == database);
+    let entry = entry.or(shared.first.as_ref().filter(|_| database == FIRST_DATABASE));
+    if entry.and_then(|entry| entry.sessions_max).is_none_or(|limit| count < limit as usize) {
+        return Ok(());
+    }
+    let mut error =
+        SqlError::new(SqlState::TOO_MANY_CONNECTIONS, format!("too many connections for database \"{name}\""));
+    error.fields_mut().fatal = true;
+    Err(error)
 }
 
 /// Applies the stored defaults to a new session's settings. The most specific one wins.

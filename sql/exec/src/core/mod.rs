@@ -5,12 +5,19 @@ pub mod access;
 pub mod activity;
 pub mod backup;
 pub mod clock;
+#[doc(hidden)]
+pub mod cluster_sessions;
+#[doc(hidden)]
+pub mod coordinator;
 pub mod database;
 pub mod dirty_bytes;
-pub mod gate;
 pub mod reader;
 pub mod replica_sets;
+#[doc(hidden)]
+pub mod slots;
 pub mod standby;
+#[doc(hidden)]
+pub mod wait_graph;
 pub mod waits;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -36,8 +43,10 @@ use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Encoded, EngineError, Engines, Event, Isolation, ReadTask, Shard, Txn, TxnId};
 use rustc_hash::FxHashMap;
 
+pub use crate::compat::gate;
 use crate::core::activity::{Sessions, SignalTargets};
 use crate::core::backup::BackupRequest;
+use crate::core::coordinator::CoordinatorState;
 use crate::core::database::Database;
 use crate::core::dirty_bytes::DirtyBytes;
 use crate::core::gate::FastPathGate;
@@ -48,17 +57,21 @@ use crate::core::waits::Waits;
 use crate::failure::{catalog_error, txn_error};
 use crate::functions::domains::Domains;
 use crate::layers::{CoreSlot, Layers, Slot};
+use crate::lease::fence::Fences;
+use crate::lease::grantor::Grantor;
 use crate::plan::cache::PlanCache;
 use crate::plan::statistics::StatisticsCache;
 use crate::plugins::PluginHost;
 use crate::quota::RoleCounters;
 use crate::settings::Settings;
 use crate::settings::value::show_duration_ms;
+use crate::subscriptions::SubscriptionHost;
 use crate::time_travel::CoreHistory;
 use crate::transaction::advisory::AdvisoryLocks;
 use crate::transaction::in_doubt::InDoubtTransactions;
 use crate::transaction::locks::LockOrder;
 use crate::transaction::notify::NotificationQueue;
+use crate::transaction::timestamps::{self, CoreTimestamps};
 use crate::transaction::two_phase::{PreparedSchema, PreparedTransactions};
 
 /// PostgreSQL's epoch, 2000-01-01, in microseconds since 1970.
@@ -99,6 +112,11 @@ pub trait Runtime {
     fn plugins(&self) -> Option<Rc<dyn PluginHost>> {
         None
     }
+    /// Returns the subscriptions of this core, if it can run any.
+    #[doc(hidden)]
+    fn subscriptions(&self) -> Option<Rc<dyn SubscriptionHost>> {
+        None
+    }
     /// Returns the count of unsaved changes, or `None` if commits are durable.
     fn dirty_bytes(&self) -> Option<&DirtyBytes> {
         None
@@ -106,6 +124,16 @@ pub trait Runtime {
     /// Returns the statistics that the cores of this instance share. By default each core has its own.
     fn statistics(&self) -> Arc<CumulativeStatistics> {
         Arc::default()
+    }
+    /// Returns the logical clock that all shards and coordinators of this process share. By default each has its own.
+    #[doc(hidden)]
+    fn shared_clock(&self) -> Option<Arc<cairn_txn::SharedClock>> {
+        None
+    }
+    /// Returns how long a distributed commit waits for its participants to apply it, if that is not the default.
+    #[doc(hidden)]
+    fn commit_delivery_wait(&self) -> Option<Duration> {
+        None
     }
     /// Sleeps for `time`.
     fn pause(&self, time: Duration) -> LocalFuture<()> {
@@ -191,7 +219,9 @@ pub struct Core {
     /// The plan cache.
     pub plans: RefCell<PlanCache>,
     pub(crate) domains: Arc<Domains>,
+    pub(crate) slots: slots::Slots,
     pub(crate) history: CoreHistory,
+    pub(crate) timestamps: CoreTimestamps,
     /// The analytics executor and its worker pool.
     pub analytics: Arc<Analytics>,
     pub(crate) clock: Rc<dyn Clock>,
@@ -212,6 +242,12 @@ pub struct Core {
     pub is_read_only: bool,
     /// The state of a reader core. `None` on the primary core.
     pub reader: Option<FastPathState>,
+    /// The state of a coordinator other than the catalog shard.
+    pub(crate) coordinator: Option<CoordinatorState>,
+    /// On the catalog shard, what it has published to the other coordinators.
+    pub(crate) grantor: Grantor,
+    /// The fences that this shard's participants check.
+    pub(crate) fences: Fences,
     /// The catalog snapshot published to reader cores. Unset if there are none.
     pub shared_snapshot: OnceCell<Arc<CatalogSnapshot>>,
 
@@ -226,7 +262,7 @@ pub struct Core {
     pub last_definition: Cell<LogIndex>,
     /// The removal flag of each replica set, which its remote sessions share.
     pub(crate) removal_flags: RefCell<BTreeMap<String, RemovalFlag>>,
-    /// Decides whether reader cores may use the single-shard fast path.
+    /// Unused, and kept for compatibility.
     pub fast_path_gate: Arc<FastPathGate>,
     /// The layers that this core's backends call.
     pub(crate) layers: Layers,
@@ -263,6 +299,7 @@ impl Core {
         let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite).map_err(txn_error)?;
         shard.begin_statement(&mut txn).map_err(txn_error)?;
         load::bootstrap(&mut shard, &mut txn).map_err(catalog_error)?;
+        timestamps::observe_ceiling(&shard, &txn).map_err(txn_error)?;
         temporary::sweep_sequences(&mut shard, &mut txn).map_err(catalog_error)?;
         let mut loaded = LoadedMetadata::read(&config, &shard, &txn)?;
         for database in loaded.databases.values_mut() {
@@ -276,6 +313,7 @@ impl Core {
         shard.commit(txn).map_err(txn_error)?;
         let core = Self::assemble(config, settings, loaded, shard, analytics, clock, services, layers, seed);
         let core = Self { prepared: PreparedTransactions::new(prepared), ..core };
+        core.with_shard(|shard| core.slots.load(shard))?;
         core.restore_prepared();
         core.services.kick();
         Ok(Rc::new(core))
@@ -286,7 +324,7 @@ impl Core {
         config: CoreConfig,
         settings: Settings,
         loaded: LoadedMetadata,
-        shard: Shard,
+        mut shard: Shard,
         analytics: Arc<Analytics>,
         clock: Rc<dyn Clock>,
         services: Rc<dyn Runtime>,
@@ -307,6 +345,8 @@ impl Core {
             config,
             settings,
             engines: shard.engines().clone(),
+            slots: slots::Slots::new(&shard),
+            timestamps: CoreTimestamps::new(&mut shard, &*services),
             history: CoreHistory::new(&shard),
             shard: RefCell::new(shard),
             waits,
@@ -339,6 +379,9 @@ impl Core {
             layers,
             is_read_only: false,
             reader: None,
+            coordinator: None,
+            grantor: Grantor::default(),
+            fences: Fences::default(),
             shared_snapshot: OnceCell::new(),
             random: Cell::new(seed | 1),
             temporary_version: Cell::new(0),

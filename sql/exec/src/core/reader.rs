@@ -9,8 +9,6 @@
 //! A reader core needs no messages from the primary core. It reads at the published watermark, up to which all commits
 //! are applied, using a shared catalog snapshot ([`CatalogSnapshot`]). Reads are suspended during schema changes.
 //! Offloaded reads have no side effects, so any that cannot complete is retried on the primary core.
-//!
-//! Statements on the shards of the server's own cores use the single-shard fast path.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -22,7 +20,7 @@ use cairn_base::{CommitOutcome, EngineCode, LogIndex};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_catalog::shared::Shared;
 use cairn_sql_catalog::{Catalog, Oid};
-use cairn_sql_types::{SqlError, SqlState};
+use cairn_sql_types::SqlError;
 use cairn_txn::{ReadWatermark, Shard, SnapshotGuard};
 use rustc_hash::FxHashMap;
 
@@ -32,7 +30,10 @@ use crate::core::database::Database;
 use crate::core::gate::FastPathGate;
 use crate::core::standby::LoadedMetadata;
 use crate::core::{Core, CoreConfig, Runtime, initial_settings};
+use crate::failure::Failure;
 use crate::layers::Layers;
+use crate::lease::cache::{CatalogCache, NEVER};
+use crate::lease::grantor;
 use crate::plan::prepared::Prepared;
 use crate::transaction::local_locks::LocalLocks;
 
@@ -41,20 +42,28 @@ use crate::transaction::local_locks::LocalLocks;
 pub struct CatalogSnapshot {
     /// The watermark up to which the engines can be read.
     pub tide: Arc<ReadWatermark>,
-    /// The gate of the single-shard fast path.
+    /// Unused, and kept for compatibility.
     pub gate: Arc<FastPathGate>,
+    /// The catalog of the coordinators.
+    pub(crate) cache: Arc<CatalogCache>,
     published: Mutex<Catalogs>,
     schema_changes: AtomicU64,
 }
 
 /// The catalogs of all databases, and the shared catalog.
-#[derive(Clone, Debug)]
-struct Catalogs {
-    catalogs: Vec<Arc<Catalog>>,
-    shared: Arc<Shared>,
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Catalogs {
+    pub(crate) catalogs: Vec<Arc<Catalog>>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl CatalogSnapshot {
+    /// Creates the snapshot of an instance that leases its catalog. It serves only a coordinator.
+    pub(crate) fn leased() -> Self {
+        let (gate, cache, published, schema_changes) = Default::default();
+        Self { tide: Arc::new(ReadWatermark::new(0)), gate, cache, published, schema_changes }
+    }
+
     /// Returns the number of schema changes that have begun. Unlike the watermark's epoch, it does not change when a
     /// distributed commit suspends the reader cores. A change is counted after it has suspended them.
     #[inline]
@@ -70,7 +79,7 @@ impl CatalogSnapshot {
 /// A schema change in progress, during which reader cores are suspended. Dropping it without calling
 /// `end_schema_change` suspends them permanently.
 #[must_use = "reader cores are suspended until the schema change ends"]
-pub(crate) struct SchemaChangeGuard(Arc<CatalogSnapshot>);
+pub(crate) struct SchemaChangeGuard(Option<Arc<CatalogSnapshot>>);
 
 /// The activity record through which an offloaded session appears in `pg_stat_activity`.
 #[derive(Debug, Default)]
@@ -80,7 +89,7 @@ pub struct OffloadedActivity {
     /// The start times of its last statement and transaction.
     pub(crate) statement_began: AtomicI64,
     pub(crate) transaction_began: AtomicI64,
-    /// The locks of its local transaction.
+    /// Unused, and kept for compatibility.
     pub locks: LocalLocks,
     /// The time of the last state change.
     pub(crate) changed: AtomicI64,
@@ -88,13 +97,13 @@ pub struct OffloadedActivity {
     pub(crate) query: Mutex<String>,
 }
 
-/// The fast-path state of a reader core.
+/// The catalog and the snapshot of a reader core or a coordinator.
 pub struct FastPathState {
     /// The data that the primary core publishes to this reader core.
     pub catalog_snapshot: Arc<CatalogSnapshot>,
     /// The reader core's current snapshot guard.
     pub snapshot_guard: Cell<Option<SnapshotGuard>>,
-    /// A fast-path statement has started since this flag was last read.
+    /// Never set.
     pub started: Cell<bool>,
 }
 
@@ -133,7 +142,7 @@ impl Backend {
 }
 
 impl Core {
-    fn current_catalogs(&self) -> Catalogs {
+    pub(crate) fn current_catalogs(&self) -> Catalogs {
         let catalogs = self.databases.borrow().values().map(|database| database.catalog()).collect();
         Catalogs { catalogs, shared: self.shared.borrow().clone() }
     }
@@ -144,29 +153,36 @@ impl Core {
         let catalog_snapshot = Arc::new(CatalogSnapshot {
             tide: watermark.clone(),
             gate: self.fast_path_gate.clone(),
+            cache: Arc::default(),
             published: Mutex::new(self.current_catalogs()),
             schema_changes: AtomicU64::new(0),
         });
         // The server calls this once, at startup.
         let _ = self.shared_snapshot.set(catalog_snapshot.clone());
         self.with_shard(|shard| shard.share(watermark));
+        catalog_snapshot.cache.expires.store(NEVER, Ordering::SeqCst);
+        grantor::start(self);
         catalog_snapshot
     }
 
-    /// Suspends reader cores before a schema change commits.
+    /// Suspends reader cores and coordinators before a schema change commits.
     pub(crate) fn begin_schema_change(&self) -> Option<SchemaChangeGuard> {
-        let catalog_snapshot = self.shared_snapshot.get()?;
-        catalog_snapshot.tide.begin_schema_change();
-        catalog_snapshot.schema_changes.fetch_add(1, Ordering::SeqCst);
-        Some(SchemaChangeGuard(catalog_snapshot.clone()))
+        grantor::begin_revocation(self);
+        if let Some(catalog_snapshot) = self.shared_snapshot.get() {
+            catalog_snapshot.tide.begin_schema_change();
+            catalog_snapshot.schema_changes.fetch_add(1, Ordering::SeqCst);
+        }
+        Some(SchemaChangeGuard(self.shared_snapshot.get().cloned()))
     }
 
-    /// Publishes the catalogs and resumes reader cores, after the schema change was applied or aborted.
+    /// Publishes the catalogs and resumes the other cores, after the schema change was applied or aborted.
     pub(crate) fn end_schema_change(&self, schema_change: Option<SchemaChangeGuard>) {
-        if let Some(SchemaChangeGuard(catalog_snapshot)) = schema_change {
+        let Some(SchemaChangeGuard(readers)) = schema_change else { return };
+        if let Some(catalog_snapshot) = readers {
             *catalog_snapshot.lock_catalogs() = self.current_catalogs();
             catalog_snapshot.tide.end_schema_change();
         }
+        grantor::end_revocation(self);
     }
 
     /// Suspends reader cores until `index` is durable. They read only durable data, but clients may already know of
@@ -231,7 +247,7 @@ impl Core {
     }
 
     /// Copies the published catalogs, so that cores do not contend on the same reference counts.
-    fn load_catalogs(&self, newest: &Catalogs) {
+    pub(crate) fn load_catalogs(&self, newest: &Catalogs) {
         let mut databases = self.databases.borrow_mut();
         let mut before: FxHashMap<Oid, Rc<Database>> = std::mem::take(&mut databases);
         for catalog in &newest.catalogs {
@@ -254,9 +270,7 @@ impl Core {
         self.engines.get(code).is_some_and(|engine| !engine.capabilities().slow_apply)
     }
 
-    /// Returns whether an offloaded session on this reader core has started a fast-path statement since the last call.
-    /// Such a statement does not need the core's snapshot. The caller must await it, and can then read its
-    /// `FastPathOutcome` from the session.
+    /// Returns `false`, because reader cores run no statements on shards.
     #[inline]
     pub fn take_fast_path_started(&self) -> bool {
         self.reader.as_ref().is_some_and(|reader| reader.started.take())
@@ -282,7 +296,7 @@ fn can_run_on_reader(backend: &Backend, prepared: &Prepared) -> bool {
     prepared.bound.as_ref().is_some_and(|bound| fits(bound.flags)) && prepared.tables().iter().all(is_local)
 }
 
-/// Returns the error that makes the primary core retry the statement. Clients never see it.
+/// Returns [`Failure::RetryOnPrimary`], for a function that can only return an error. Clients never see it.
 pub fn retry_on_primary_error() -> SqlError {
-    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "statement cannot run on a reader core")
+    Failure::RetryOnPrimary.into()
 }

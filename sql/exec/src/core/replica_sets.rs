@@ -32,7 +32,7 @@ pub struct Topology {
     /// The replica sets formed by instances that joined.
     pub(crate) formed: Arc<[ReplicaSet]>,
     /// The tiers defined with `cairn tier`.
-    named: Arc<[NamedTier]>,
+    pub(crate) named: Arc<[NamedTier]>,
     /// All remote tiers with their replica sets, including those from the configuration.
     pub(crate) tiers: Arc<[RemoteTier]>,
 }
@@ -144,6 +144,9 @@ impl Core {
             .map(ReplicaSet::name)
             .filter(|name| !now.contains(name))
             .for_each(|name| self.mark_set_removed(&name));
+        if !self.is_read_only {
+            crate::lease::grantor::publish(self);
+        }
     }
 
     /// Returns the replication factor that `cairn tier` has set for a tier.
@@ -202,9 +205,10 @@ impl Core {
         set_names.iter().any(|set_name| !self.replica_sets.borrow().contains(set_name))
     }
 
-    /// Returns whether a replica set stores rows of any table.
+    /// Returns whether a replica set stores rows of any table, or changes that remain to be collected.
     pub fn is_used(&self, set_name: &str) -> bool {
         self.databases.borrow().values().any(|database| database.catalog().has_rows_on(set_name))
+            || self.slots.sources.all.borrow().contains_key(set_name)
     }
 
     /// Returns the remote replica sets that store rows of any table.

@@ -20,6 +20,7 @@ pub fn allows_bulk_load(backend: &Backend) -> bool {
     !backend.core.has_remote_tiers()
         && backend.settings.decoded().captured_tables.is_none()
         && backend.suspended_executions == 0
+        && !backend.state.active_ref().is_some_and(|active| active.on_demand.has_open())
 }
 
 /// Flushes bulk-load rows if that is allowed. Call it only where the statement's work so far will not be retried.

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_short::{Answer, Done, ExecContext, Limits, Request, ShortPlan, Stop};
+use cairn_sql_types::error_cause::Cause;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::memory_quota::MemoryCharge;
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -20,6 +21,7 @@ use crate::execute::sinks::{ClientOutput, CollectSink};
 use crate::execute::suspended::PendingRows;
 use crate::execute::{nested_calls, offload, routing, select};
 use crate::failure::Failure;
+use crate::functions::set_config;
 use crate::plan::prepared::Prepared;
 use crate::plan::revalidate;
 use crate::quota;
@@ -68,6 +70,8 @@ struct Progress {
     conflicts: u32,
     /// The session's state before the first nested statement.
     before_nested: Option<SessionMark>,
+    /// The settings before the first `set_config` call.
+    settings_before: Option<SettingsMark>,
 }
 
 /// The session state that nested statements can change, apart from the transaction's writes.
@@ -93,7 +97,7 @@ impl Run<'_> {
         if self.plan.is_single_row() {
             return Limits::default();
         }
-        let (decoded, is_reader) = (backend.settings.decoded(), backend.core.is_reader());
+        let (decoded, is_reader) = (backend.settings.decoded(), backend.repeats_failures());
         let can_escalate = self.can_escalate && decoded.executor != Executor::Short;
         let bytes_max = if can_escalate { Limits::default().memory_bytes_max } else { CORE_ONLY_BYTES_MAX };
         Limits {
@@ -118,8 +122,16 @@ impl Run<'_> {
     ) -> Result<Option<T>, Failure> {
         let replays = backend.offloaded.calls.set_enabled(false);
         let mut progress = None;
+        // A participant's calls only prepare its next statement.
+        let applies_settings = !self.plan.is_single_row()
+            && self.prepared.has_side_effects()
+            && !backend.repeats_failures()
+            && !backend.activity.participant.get();
         let done = loop {
-            match attempt(backend, &input.rows) {
+            backend.set_config.get_mut().can_suspend = applies_settings;
+            let slice = attempt(backend, &input.rows);
+            backend.set_config.get_mut().can_suspend = false;
+            match slice {
                 Ok(done) => break Ok(Some(done)),
                 Err(stop) => match Box::pin(self.handle(backend, stop, &mut progress, &mut input)).await {
                     Ok(true) => {}
@@ -205,9 +217,10 @@ impl Run<'_> {
             fetches: 0,
             conflicts: 0,
             before_nested: None,
+            settings_before: None,
         });
         let next = match stop {
-            Stop::Error(error) => return Err(backend.memory_quota().explain(error, CORE_ONLY_BYTES_MAX).into()),
+            Stop::Error(error) => return Err(error.into()),
             Stop::Escalate => {
                 self.prepared.escalation_backoff.fail();
                 Next::Escalate
@@ -221,6 +234,9 @@ impl Run<'_> {
         }
         if let Some(mark) = progress.before_nested.take() {
             mark.restore(backend)?;
+        }
+        if let Some(mark) = progress.settings_before.take() {
+            restore_settings(backend, mark);
         }
         backend.offloaded.calls.clear();
         backend.restart_statement()?;
@@ -244,7 +260,7 @@ impl Run<'_> {
     }
 
     async fn resolve(&self, backend: &mut Backend, stop: Stop, progress: &mut Progress) -> Result<Next, Failure> {
-        progress.fetches += u32::from(matches!(stop, Stop::Fetch(_)));
+        progress.fetches += u32::from(matches!(&stop, Stop::Fetch(task) if task.awaited_part().is_none()));
         let may_leave = self.can_escalate && self.plan.is_read_only();
         let can_resume = backend.scratch.can_resume();
         let request = backend.scratch.execution.as_mut().and_then(|execution| execution.take_request());
@@ -280,6 +296,10 @@ impl Run<'_> {
         progress: &mut Progress,
     ) -> Result<(), Failure> {
         let Self { plan, prepared, params, deadline, .. } = *self;
+        if let Some(change) = backend.set_config.get_mut().requested.take() {
+            progress.settings_before.get_or_insert(backend.settings.mark());
+            return Ok(set_config::apply_requested(backend, &change)?);
+        }
         let answer = match request {
             Some(Request::Rows(query)) => {
                 Answer::Rows(select::collect_external(backend, &query, prepared, params, deadline).await?)
@@ -338,6 +358,9 @@ fn charge_buffers(
 
 impl Progress {
     fn can_restart(&self, backend: &Backend) -> bool {
+        if self.before_nested.is_none() {
+            return backend.state.active_ref().is_some_and(|active| active.txn.has_missed_commit());
+        }
         self.conflicts < CONFLICT_RESTARTS_MAX
             && backend.state.active_ref().is_some()
             && self.before_nested.as_ref().is_some_and(|mark| mark.can_restore(backend))
@@ -346,7 +369,7 @@ impl Progress {
 
 /// Returns whether the transaction layer raised this error for a conflict, as opposed to RAISE.
 fn is_conflict(error: &SqlError) -> bool {
-    error.state() == SqlState::SERIALIZATION_FAILURE && error.fields().hint.is_some()
+    matches!(error.cause_data(), Some(Cause::Conflict))
 }
 
 impl SessionMark {
@@ -380,15 +403,23 @@ impl SessionMark {
         }
         backend.deferred_notices.truncate(self.notices);
         backend.pending_notifications.rollback_to(self.notifications);
-        for (name, _) in backend.settings.rollback_to(self.settings) {
-            assign::defer_parameter_status(backend, name);
-        }
+        restore_settings(backend, self.settings);
         Ok(())
     }
 }
 
+fn restore_settings(backend: &mut Backend, mark: SettingsMark) {
+    for (name, _) in backend.settings.rollback_to(mark) {
+        assign::defer_parameter_status(backend, name);
+    }
+}
+
 /// Raises 55006 if a nested statement has changed the storage of a table that the plan uses.
-fn check_tables_unchanged(plan: &ShortPlan, before: &Arc<Catalog>, now: &Arc<Catalog>) -> Result<(), SqlError> {
+pub(crate) fn check_tables_unchanged(
+    plan: &ShortPlan,
+    before: &Arc<Catalog>,
+    now: &Arc<Catalog>,
+) -> Result<(), SqlError> {
     if Arc::ptr_eq(before, now) {
         return Ok(());
     }

@@ -1,6 +1,7 @@
 //! Interruptible waits. Every wait of a statement ends on a cancel request, at `statement_timeout` or at the
 //! transaction timeout.
 
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use cairn_sql_short::Stop;
@@ -12,7 +13,7 @@ use crate::client::Client;
 use crate::execute::{nested_calls, offload};
 use crate::failure::{Failure, txn_error};
 use crate::quota;
-use crate::transaction::locks;
+use crate::transaction::{locks, timestamps};
 
 /// The interval at which a wait for an engine checks whether its disk has failed.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,8 +22,20 @@ impl Backend {
     /// Returns the deadline that `statement_timeout` gives a statement that starts now.
     #[inline]
     pub fn statement_deadline(&self) -> Option<Instant> {
+        if let Some(outer) = self.outer_deadline.upgrade() {
+            return Some(*outer);
+        }
         let timeout = self.settings.decoded().statement_timeout_ms;
         (timeout > 0).then(|| self.core.instant() + Duration::from_millis(timeout))
+    }
+
+    /// Gives nested statements this deadline instead of their own, until the result is dropped.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn share_deadline(&mut self, deadline: Option<Instant>) -> Option<Rc<Instant>> {
+        let shared = Rc::new(deadline.filter(|_| self.outer_deadline.strong_count() == 0)?);
+        self.outer_deadline = Rc::downgrade(&shared);
+        Some(shared)
     }
 
     /// Awaits `work`, unless a cancel request, the deadline or the transaction timeout comes first.
@@ -55,7 +68,7 @@ impl Backend {
 
     /// Flushes the client's output buffer if it is large. The deadline still applies if the client does not read.
     pub async fn flush_if_full(&self, deadline: Option<Instant>, client: &mut impl Client) -> Result<(), Failure> {
-        match client.is_laden() {
+        match client.is_laden() && self.output.may_flush(&self.core, client.mark()).await? {
             true => Ok(self.interruptible(deadline, client.relieve()).await??),
             false => Ok(()),
         }
@@ -64,6 +77,13 @@ impl Backend {
     /// Yields the core to other sessions, then checks for memory shortage, cancellation, quotas and the deadline.
     pub async fn yield_and_check(&self, deadline: Option<Instant>) -> Result<(), SqlError> {
         tokio::task::yield_now().await;
+        self.check_interrupts(deadline)
+    }
+
+    /// Like [`Self::yield_and_check`], without yielding. [`Self::interruptible`] checks nothing if its work is ready,
+    /// so a loop over a fast producer needs this.
+    #[doc(hidden)]
+    pub fn check_interrupts(&self, deadline: Option<Instant>) -> Result<(), SqlError> {
         large::check_low_memory()?;
         if self.cancel.is_raised() {
             return Err(self.cancel.error());
@@ -79,6 +99,9 @@ impl Backend {
     pub async fn resolve_stop(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
         match stop {
             Stop::Wait(ticket) => locks::wait_for_lock(self, ticket, deadline).await?,
+            Stop::Fetch(task) if let Some(part) = task.awaited_part() => {
+                Box::pin(timestamps::await_part(self, part, deadline)).await?
+            }
             Stop::Fetch(task) => {
                 let fetch = self.core.services.fetch(*task);
                 self.interruptible(deadline, fetch).await?.map_err(|error| txn_error(error.into()))?;

@@ -10,8 +10,16 @@ use crate::backend::Backend;
 use crate::execute::{modify, remote_routines};
 use crate::failure::serialization_failure;
 use crate::plan::prepared::Prepared;
+use crate::transaction::handover::move_request;
 
 impl Backend {
+    /// Fails with a move request on a coordinator.
+    #[doc(hidden)]
+    #[inline]
+    pub fn require_catalog_shard(&self) -> Result<(), SqlError> {
+        if self.core.is_coordinator() { Err(move_request()) } else { Ok(()) }
+    }
+
     /// Returns whether a statement accesses any remote table.
     #[inline]
     pub fn accesses_remote_tables(&self, prepared: &Prepared) -> bool {
@@ -28,7 +36,12 @@ impl Backend {
 /// Returns whether a statement accesses any remote table, judging only by the catalog. Reader cores use this,
 /// because they have no list of tiers.
 pub fn has_remote_tables(backend: &Backend, prepared: &Prepared) -> bool {
-    !matches!(locate_statement(backend, prepared), StatementLocation::Local)
+    // A coordinator stores no rows, so global tables are remote for it too.
+    if backend.core.is_coordinator() {
+        return !prepared.tables().is_empty();
+    }
+    let catalog = backend.catalog();
+    prepared.tables().iter().filter_map(|used| catalog.table(used.table)).any(|table| !table.clusters.is_empty())
 }
 
 /// Returns whether the target of a statement, ignoring its data-modifying CTEs, is a remote table.
@@ -41,6 +54,7 @@ pub(crate) fn reject_remote_tables(backend: &Backend, prepared: &Prepared) -> Re
     if !backend.accesses_remote_tables(prepared) || backend.remote.is_applied_remotely(backend) {
         return Ok(());
     }
+    backend.require_catalog_shard()?;
     let catalog = backend.catalog();
     let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
     match tables.find_map(|table| Some((TableLocation::of_table(table)?.tier, table.name.clone()))) {

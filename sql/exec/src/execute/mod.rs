@@ -7,10 +7,14 @@ pub mod locality;
 pub mod modify;
 pub mod nested_calls;
 pub mod offload;
+#[doc(hidden)]
+pub mod on_demand;
 pub mod point_read;
 pub mod remote_routines;
 pub mod remote_views;
 pub mod routing;
+#[doc(hidden)]
+pub mod row_buffer;
 pub mod select;
 pub mod sinks;
 pub mod stages;
@@ -19,3 +23,5 @@ mod step;
 pub mod suspended;
 
 pub use crate::compat::row_calls;
+#[doc(hidden)]
+pub mod output;

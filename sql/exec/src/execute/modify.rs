@@ -202,7 +202,9 @@ pub(crate) async fn find_input_rows(
     deadline: Option<Instant>,
 ) -> Result<InputRows, Failure> {
     let running = select::start_query(backend, query, prepared, params, deadline).await?;
-    let reads = Some((running.reads.clone(), statement_snapshot(backend)));
+    // The log lacks the reads of the short executor, so a restart must find those rows again.
+    let snapshot = prepared.analytics.borrow().is_some().then(|| statement_snapshot(backend));
+    let reads = Some((running.reads.clone(), snapshot));
     let PendingRows { rows, memory, .. } = select::collect_rows(backend, running, deadline).await?;
     // Retain the reads, even if a step of the write is rolled back.
     backend.mark_progress();
@@ -217,7 +219,7 @@ fn statement_snapshot(backend: &Backend) -> Timestamp {
 #[derive(Default)]
 pub struct InputRows {
     pub(crate) rows: Vec<Vec<Datum>>,
-    reads: Option<(Arc<ReadLog>, Timestamp)>,
+    reads: Option<(Arc<ReadLog>, Option<Timestamp>)>,
     _memory: MemoryCharge,
 }
 
@@ -231,7 +233,7 @@ impl InputRows {
     /// discarded.
     pub(crate) fn is_current(&self, backend: &mut Backend) -> bool {
         let Some((reads, snapshot)) = &self.reads else { return true };
-        let is_current = *snapshot == statement_snapshot(backend);
+        let is_current = *snapshot == Some(statement_snapshot(backend));
         if is_current {
             backend.absorb_reads(reads);
             backend.mark_progress();
@@ -299,7 +301,7 @@ pub fn check_constant_errors(
             written
         }
         Err(error) => {
-            backend.sequences.borrow_mut().undo_allocations(&mut backend.core.sequences.borrow_mut());
+            backend.sequences.borrow_mut().undo_allocations(&backend.core);
             if written.is_ok() { Err(error.into()) } else { written }
         }
     }

@@ -11,12 +11,14 @@ use std::cell::{Cell, RefCell};
 use std::time::Instant;
 
 use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::acl::{Kind, Privileges};
 use cairn_sql_short::Execution;
-use cairn_sql_types::functions::procedure;
+use cairn_sql_types::functions::{procedure, replication};
 use cairn_sql_types::large::offloaded;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{ReadView, SuspendedStatement};
 
+use crate::auth::parameters::denied;
 use crate::auth::role_switch::RoleSwitch;
 use crate::backend::Backend;
 use crate::failure::{Failure, txn_error};
@@ -182,6 +184,14 @@ async fn call_as_role(backend: &mut Backend, args: &[Datum], deadline: Option<In
         return Err(SqlError::internal("function call has no role argument").into());
     };
     let _switch = RoleSwitch::definer(backend, Oid(*role));
+    // The planner of a referential action does not know the role's memberships.
+    let catalog = backend.catalog();
+    if let Some(Datum::Oid(oid)) = args.first()
+        && let Some(routine) = catalog.routine(Oid(*oid))
+        && !catalog.may(&backend.session_identity().identity, Kind::Function, routine.oid(), Privileges::EXECUTE)
+    {
+        return Err(denied(format!("permission denied for function {}", routine.name)).into());
+    }
     backend.dispatcher.call_procedure(backend, args, deadline).await
 }
 
@@ -195,6 +205,8 @@ pub(crate) struct OuterStatement {
     remote_views: [u64; 2],
     calls: NestedCallLog,
     remote: Box<dyn Any>,
+    /// The routines that an internal statement calls do not share its privileges.
+    binds_as_owner: bool,
 }
 
 /// Sets the running statement aside. If `shares_view` is set, nested statements see what it sees. Otherwise they also see
@@ -215,7 +227,8 @@ pub(crate) fn suspend_execution(backend: &mut Backend, shares_view: bool) -> Res
     backend.call_depth += 1;
     backend.suspended_executions += 1;
     let (calls, remote) = (std::mem::take(&mut backend.offloaded.calls), backend.remote.suspend_statement(backend));
-    Ok(OuterStatement { execution, statement, views, remote_views, calls, remote })
+    let binds_as_owner = std::mem::take(&mut backend.binds_as_owner);
+    Ok(OuterStatement { execution, statement, views, remote_views, calls, remote, binds_as_owner })
 }
 
 impl OuterStatement {
@@ -223,6 +236,7 @@ impl OuterStatement {
     pub(crate) fn resume(self, backend: &mut Backend) {
         backend.call_depth -= 1;
         backend.suspended_executions -= 1;
+        backend.binds_as_owner = self.binds_as_owner;
         [backend.scratch.view, backend.inherited_view] = self.views;
         backend.remote_views.resume(self.remote_views);
         (backend.scratch.execution, backend.offloaded.calls) = (self.execution, self.calls);
@@ -242,6 +256,9 @@ async fn execute(backend: &mut Backend, call: &Call, deadline: Option<Instant>) 
     let result = match is_routine {
         _ if call.name == CALL_AS_ROLE => Box::pin(call_as_role(backend, &call.args, deadline)).await,
         true => backend.dispatcher.call_procedure(backend, &call.args, deadline).await,
+        false if replication::is_call(call.name) => {
+            backend.dispatcher.call_replication_function(backend, call.name, &call.args, deadline).await
+        }
         false => backend.dispatcher.call_large_object_function(backend, call.name, &call.args, deadline).await,
     };
     outer.resume(backend);

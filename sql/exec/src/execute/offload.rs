@@ -9,21 +9,23 @@
 use std::cell::RefCell;
 use std::time::Instant;
 
-use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::kernel::{EvalContext, Host};
 use cairn_sql_types::large::{Call, offloaded};
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::memory_quota::MemoryCharge;
+use cairn_sql_types::{Datum, SqlError, footprint, guard};
 
 use crate::backend::Backend;
 use crate::execute::nested_calls::NestedCallLog;
 use crate::functions::host::PoolHost;
+use crate::lease::sequence_ranges;
 use crate::transaction::notify;
 
 /// The maximum number of cached results per statement step. A statement that exceeds it passes different arguments on
 /// each retry, so further calls run inline.
 const RESULTS_MAX: usize = 64;
 
-/// A call, its result, and whether that has been used since the last suspension.
-type CallResult = (Call, Result<Datum, SqlError>, bool);
+/// A call, its result and the charge for it, and whether that has been used since the last suspension.
+type CallResult = (Call, Result<Datum, SqlError>, MemoryCharge, bool);
 
 /// The offloaded calls of the running statement, and their results.
 #[derive(Debug, Default)]
@@ -39,7 +41,7 @@ impl OffloadedCalls {
     /// statement.
     pub(crate) fn compute(&self, context: &EvalContext<'_>, call: Call) -> Result<Datum, SqlError> {
         let mut done = self.results.borrow_mut();
-        if let Some((_, result, is_used)) = done.iter_mut().find(|(known, ..)| known.is_same_as(&call)) {
+        if let Some((_, result, _, is_used)) = done.iter_mut().find(|(known, ..)| known.is_same_as(&call)) {
             *is_used = true;
             return result.clone();
         }
@@ -84,8 +86,16 @@ pub(crate) enum OffloadPolicy<'a> {
     Offload(&'a OffloadedCalls),
 }
 
-/// Runs the call that suspended the statement on the worker pool, and caches its result.
+/// Runs the call that suspended the statement on the worker pool, and caches its result. A `nextval` only needs
+/// a new range.
 pub(crate) async fn run_offloaded_call(backend: &Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
+    let awaited = backend.sequences.borrow_mut().awaited.take();
+    if let Some(sequence) = awaited {
+        let refill = Box::pin(sequence_ranges::refill(backend, &sequence));
+        backend.interruptible(deadline, refill).await??;
+        backend.sequences.borrow_mut().refilled.push(sequence.oid);
+        return Ok(());
+    }
     let call = backend
         .offloaded
         .pending
@@ -93,12 +103,14 @@ pub(crate) async fn run_offloaded_call(backend: &Backend, deadline: Option<Insta
         .ok_or_else(|| SqlError::internal("statement was suspended without an offloaded call"))?;
     let offloaded = call.clone();
     let result = run_on_pool(backend, deadline, move |context| offloaded.run(context)).await?;
-    backend.offloaded.results.borrow_mut().push((call, result, false));
+    let mut charge = MemoryCharge::default();
+    backend.charge_memory(&mut charge, result.as_ref().map_or(0, footprint::of))?;
+    backend.offloaded.results.borrow_mut().push((call, result, charge, false));
     Ok(())
 }
 
 /// Runs `work` on a pool thread, with read-only copies of the current catalog and settings. A cancel request or the
-/// deadline ends the wait, but `work` still runs to completion unless it calls a pure routine.
+/// deadline ends the wait, and `work` then stops at its next checkpoint. Its memory counts towards the role's quota.
 pub async fn run_on_pool<T: Send + 'static>(
     backend: &Backend,
     deadline: Option<Instant>,
@@ -122,6 +134,6 @@ pub async fn run_on_pool<T: Send + 'static>(
         memory: backend.memory_quota(),
     };
     let settings = backend.settings.decoded().eval.clone();
-    let work = move || work(&EvalContext { settings: &settings, host: &host });
-    backend.interruptible(deadline, backend.core.analytics.compute(work)).await?
+    let work = move || guard::run(|| host.limits(), || Ok(work(&EvalContext { settings: &settings, host: &host })));
+    backend.interruptible(deadline, backend.core.analytics.compute(work)).await??
 }

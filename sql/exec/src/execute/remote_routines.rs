@@ -126,7 +126,8 @@ pub struct PostponedTriggers {
 
 impl PostponedTriggers {
     /// Returns the event if it fires now.
-    pub fn admit(&mut self, event: TriggerEvent) -> Option<TriggerEvent> {
+    pub fn admit(&mut self, mut event: TriggerEvent) -> Option<TriggerEvent> {
+        event.is_action = true;
         let is_same = |other: &TriggerEvent| (other.table.oid, other.event) == (event.table.oid, event.event);
         match (event.before, event.row) {
             (true, true) => return Some(event),

@@ -12,7 +12,7 @@ use crate::plan::prepared::Prepared;
 /// The view numbers of a coordinator's session. Zero means no view, so that reads see all writes.
 #[derive(Debug, Default)]
 pub struct RemoteViews {
-    newest: u64,
+    pub(crate) newest: u64,
     /// The view of the running statement.
     pub(crate) own: u64,
     /// The view of the statement that called the running STABLE or IMMUTABLE routine.

@@ -7,7 +7,7 @@
 use std::rc::Rc;
 
 use cairn_sql_short::ShortPlan;
-use cairn_sql_types::SqlError;
+use cairn_sql_types::{SqlError, SqlState};
 
 use crate::backend::Backend;
 use crate::plan::prepare;
@@ -54,6 +54,15 @@ pub fn choose_executor(backend: &mut Backend, prepared: &Prepared) -> Result<Rou
         }
         _ => Ok(Route::Analytics),
     }
+}
+
+/// Returns the short plan of a query that the analytics executor has failed to plan, or else that error.
+#[doc(hidden)]
+pub fn fallback_plan(backend: &Backend, prepared: &Prepared, error: SqlError) -> Result<Rc<ShortPlan>, SqlError> {
+    if error.state() != SqlState::FEATURE_NOT_SUPPORTED || backend.settings.decoded().executor == Executor::Analytics {
+        return Err(error);
+    }
+    prepare::short_plan(backend, prepared, true).ok().filter(|plan| plan.is_read_only()).ok_or(error)
 }
 
 /// Returns whether the query locks rows or has side effects, so that it cannot move to the analytics executor.

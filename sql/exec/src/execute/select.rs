@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use cairn_base::{LogIndex, SpaceId};
+use cairn_base::LogIndex;
 use cairn_sql_analytics::{Input, PreparedQuery, Rows};
-use cairn_sql_binder::tree::{OutputColumn, Query};
+use cairn_sql_binder::tree::{OutputColumn, Query, Statement};
 use cairn_sql_short::{RowSink, RowView};
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{ReadLog, ReadView};
@@ -16,11 +16,12 @@ use crate::backend::Backend;
 use crate::client::Client;
 use crate::command_name::command_name;
 use crate::core::activity;
-use crate::core::reader::retry_on_primary_error;
 use crate::execute::driver::Run;
 use crate::execute::modify::InputRows;
-pub use crate::execute::routing::{Route, choose_executor, needs_core};
+use crate::execute::on_demand::{self, Demand};
+pub use crate::execute::routing::{Route, choose_executor, fallback_plan, needs_core};
 use crate::execute::sinks::{ClientOutput, CollectSink};
+use crate::execute::stages::statement_fragment;
 use crate::execute::statements::{Completed, ResultOptions};
 use crate::execute::suspended::{self, PendingRows};
 use crate::execute::{interrupts, remote_views};
@@ -28,7 +29,7 @@ use crate::failure::{Failure, txn_error};
 use crate::functions::host::PoolHost;
 use crate::functions::set_config::SharedSettingChanges;
 use crate::plan::prepared::Prepared;
-use crate::transaction::{locks, notify};
+use crate::transaction::{locks, notify, timestamps};
 
 /// The number of rows encoded for the client before the session yields the core.
 pub const SEND_BATCH_ROWS: usize = 128;
@@ -52,10 +53,49 @@ pub async fn run_query(
     } else if backend.settings.decoded().views.1 != 0 && !prepared.locks() {
         remote_views::use_numbered_view(backend);
     }
-    if let Route::Short(plan) = choose_executor(backend, &prepared)? {
+    let demand = on_demand::replace_demand(backend, None);
+    let route = match demand {
+        None => choose_executor(backend, &prepared)?,
+        Some(_) => on_demand::choose_route(backend, &prepared)?,
+    };
+    if let (Route::Short(plan), Some(Demand::Batch(rows))) = (&route, demand)
+        && !plan.is_single_row()
+        && on_demand::can_continue(backend, &prepared, plan)
+    {
+        if let Some(pending) =
+            on_demand::start(backend, (prepared.clone(), plan.clone()), params, rows, deadline).await?
+        {
+            return Ok(Completed::Suspended(pending));
+        }
+    } else if let (Route::Short(plan), Some(limit)) = (&route, options.rows_max)
+        && !(plan.is_read_only() || plan.is_single_row() || backend.activity.participant.get())
+        && on_demand::can_continue(backend, &prepared, plan)
+    {
+        // A portal locks only the rows that Execute messages ask for.
+        let rows = usize::try_from(limit).unwrap_or(usize::MAX);
+        if let Some(mut pending) =
+            on_demand::start(backend, (prepared.clone(), plan.clone()), params, rows, deadline).await?
+        {
+            let (columns, formats) = (prepared.columns().unwrap_or(&[]), options.formats);
+            let sent = Box::pin(suspended::send_pending_rows(
+                backend,
+                &mut pending,
+                columns,
+                formats,
+                limit,
+                deadline,
+                client,
+            ))
+            .await?;
+            return Ok(if sent < limit { Completed::rows("SELECT", sent) } else { Completed::Suspended(pending) });
+        }
+    } else if let Route::Short(plan) = route {
         let run =
             Run { plan: &plan, prepared: &prepared, params, deadline, can_escalate: !needs_core(&prepared, &plan) };
         let mut output = ClientOutput::new(prepared.columns().unwrap_or(&[]), options, run.can_escalate, client);
+        if let Some(Demand::AtMost(rows)) = demand {
+            output.rows_wanted = rows as u64;
+        }
         if run.send(backend, InputRows::default(), &mut output, client).await?.is_some() {
             if !output.pending.rows.is_empty() {
                 return Ok(Completed::Suspended(output.pending));
@@ -64,8 +104,8 @@ pub async fn run_query(
             return Ok(Completed::rows("SELECT", output.sent));
         }
     }
-    if backend.core.is_reader() {
-        return Err(retry_on_primary_error().into());
+    if backend.repeats_failures() {
+        return Err(Failure::RetryOnPrimary);
     }
     backend.consecutive_reads = 0;
     prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
@@ -91,14 +131,23 @@ pub async fn collect_query(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<PendingRows, Failure> {
-    if let Route::Short(plan) = choose_executor(backend, prepared)? {
-        let run = Run { plan: &plan, prepared, params, deadline, can_escalate: !needs_core(prepared, &plan) };
-        if let Some((_, pending)) = run.collect(backend, InputRows::default()).await? {
-            return Ok(pending);
-        }
+    if let Some(pending) = collect_on_core(backend, prepared, params, deadline).await? {
+        return Ok(pending);
     }
     let rows = start_analytics(backend, prepared, params, deadline).await?;
     collect_rows(backend, rows, deadline).await
+}
+
+/// Returns the rows of a query, or `None` if it needs the analytics executor.
+pub(crate) async fn collect_on_core(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Option<PendingRows>, Failure> {
+    let Route::Short(plan) = choose_executor(backend, prepared)? else { return Ok(None) };
+    let run = Run { plan: &plan, prepared, params, deadline, can_escalate: !needs_core(prepared, &plan) };
+    Ok(run.collect(backend, InputRows::default()).await?.map(|(_, pending)| pending))
 }
 
 /// Runs a query on the analytics pool for the suspended execution, in that execution's view.
@@ -135,7 +184,8 @@ pub async fn start_analytics(
     start_query(backend, query, prepared, params, deadline).await
 }
 
-/// Starts `query`, which may be nested in the statement `prepared`, on the analytics pool.
+/// Starts `query`, which may be nested in the statement `prepared`, on the analytics pool. If only the short executor
+/// can plan it, that computes all rows first, and [`Prepared::analytics`] stays empty.
 pub async fn start_query(
     backend: &mut Backend,
     query: &Query,
@@ -148,13 +198,38 @@ pub async fn start_query(
     let planned = match cached {
         Some(planned) => planned,
         None => {
-            let planning = core.analytics.prepare(Arc::new(query.clone()), prepared.params().to_vec());
-            let planned = backend.interruptible(deadline, planning).await??;
-            *prepared.analytics.borrow_mut() = Some(planned.clone());
-            planned
+            let quota = backend.memory_quota().if_limited();
+            let planning =
+                core.analytics.prepare_with_quota(Arc::new(query.clone()), prepared.params().to_vec(), quota);
+            match backend.interruptible(deadline, planning).await? {
+                Ok(planned) => prepared.analytics.borrow_mut().insert(planned).clone(),
+                Err(refusal) => {
+                    Box::pin(plan_over_short_rows(backend, query, prepared, params, deadline, refusal)).await?
+                }
+            }
         }
     };
     start_planned(backend, &planned, backend.scratch.view, prepared, params, deadline).await
+}
+
+/// Runs a query that the analytics executor has refused on the short executor, and plans a query over its rows.
+async fn plan_over_short_rows(
+    backend: &mut Backend,
+    query: &Query,
+    whole: &Prepared,
+    params: &[Datum],
+    deadline: Option<Instant>,
+    refusal: SqlError,
+) -> Result<Arc<PreparedQuery>, Failure> {
+    let prepared = statement_fragment(whole, Statement::Query(Box::new(query.clone())))?;
+    let plan = fallback_plan(backend, &prepared, refusal)?;
+    let run = Run { plan: &plan, prepared: &prepared, params, deadline, can_escalate: false };
+    let done = run.collect(backend, InputRows::default()).await?;
+    let (_, pending) = done.ok_or_else(|| SqlError::internal("unexpected escalation of a query"))?;
+    let (core, rows) = (backend.core.clone(), Query::of_rows(query.columns.clone(), pending.rows.into()));
+    let quota = backend.memory_quota().if_limited();
+    let planning = core.analytics.prepare_with_quota(Arc::new(rows), whole.params().to_vec(), quota);
+    Ok(backend.interruptible(deadline, planning).await??)
 }
 
 async fn start_planned(
@@ -168,22 +243,20 @@ async fn start_planned(
     if prepared.bound.as_ref().is_some_and(|bound| bound.flags.clusters) {
         Box::pin(activity::fetch_replica_set_status(backend, deadline)).await?;
     }
+    Box::pin(timestamps::await_parts_on_tables(backend, prepared, view, deadline)).await?;
     activity::take_activity_snapshot(backend, prepared);
     let (core, catalog) = (backend.core.clone(), backend.catalog());
     let mut facts = backend.session_facts(&catalog).get().clone();
     if prepared.bound.as_ref().is_some_and(|bound| bound.flags.sequences) {
+        crate::lease::sequence_ranges::settle(&core);
         Arc::make_mut(&mut facts).positions = core.sequences.borrow().counts();
     }
-    let spaces: Vec<SpaceId> = prepared
-        .tables()
-        .iter()
-        .filter_map(|used| catalog.table(used.table))
-        .flat_map(|table| std::iter::once(table).chain(catalog.descendants(table)))
-        .flat_map(|table| table.spaces())
-        .collect();
+    let spaces = timestamps::spaces_of(&catalog, prepared);
     let active = backend.state.active().expect("a transaction is running");
     active.txn.set_view(view);
+    active.txn.see_parts(true);
     let frozen = core.with_shard(|shard| shard.frozen(&active.txn, &spaces));
+    active.txn.see_parts(false);
     active.txn.set_view(None);
     let frozen = frozen.map_err(txn_error)?;
     if frozen.ready != LogIndex::ZERO && !core.with_shard(|shard| shard.is_applied(frozen.ready)) {
@@ -266,6 +339,7 @@ pub(crate) async fn collect_rows(
 ) -> Result<PendingRows, Failure> {
     let mut sink = CollectSink::default();
     while let Some(batch) = backend.interruptible(deadline, running.rows.next()).await? {
+        backend.check_interrupts(deadline)?;
         for row in batch? {
             sink.row(&RowView::values(&row))?;
         }

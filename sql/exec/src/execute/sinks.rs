@@ -3,7 +3,7 @@
 use cairn_sql_binder::tree::OutputColumn;
 use cairn_sql_short::{Done, ExecContext, Flow, RowSink, RowView, ShortPlan, Stop};
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError, SqlState, large};
+use cairn_sql_types::{Datum, SqlError, SqlState, footprint, large};
 
 use crate::backend::Backend;
 use crate::client::{Client, Formats};
@@ -22,6 +22,8 @@ pub(crate) struct ClientOutput<'a> {
     columns: &'a [OutputColumn],
     formats: &'a Formats,
     rows_max: u64,
+    /// The number of rows after which the query stops.
+    pub(crate) rows_wanted: u64,
     /// Whether the statement can move to the analytics executor.
     can_escalate: bool,
     /// The position of the first row in the client's buffer.
@@ -52,6 +54,7 @@ impl<'a> ClientOutput<'a> {
             columns,
             formats: options.formats,
             rows_max,
+            rows_wanted: u64::MAX,
             can_escalate,
             mark: client.mark(),
             sent: 0,
@@ -96,7 +99,7 @@ impl<C: Client> RowSink for ClientSink<'_, '_, C> {
             }
             buffer_row(&mut output.pending, row)?;
         }
-        Ok(Flow::More)
+        Ok(if output.sent < output.rows_wanted { Flow::More } else { Flow::Enough })
     }
 }
 
@@ -120,19 +123,7 @@ impl RowSink for CollectSink {
 
 /// Estimates the memory used by a buffered row.
 pub fn row_bytes(row: &[Datum]) -> usize {
-    size_of::<Vec<Datum>>() + row.iter().map(bytes_of).sum::<usize>()
-}
-
-/// Estimates the memory used by a value.
-fn bytes_of(value: &Datum) -> usize {
-    let heap_bytes = match value {
-        Datum::Text(text) => text.len(),
-        Datum::Bytea(bytes) => bytes.len(),
-        Datum::Array(array) => array.elements.iter().map(bytes_of).sum(),
-        Datum::Record(fields) => fields.iter().map(bytes_of).sum(),
-        _ => 0,
-    };
-    size_of::<Datum>() + heap_bytes
+    size_of::<Vec<Datum>>() + footprint::of_all(row)
 }
 
 fn buffer_row(pending: &mut PendingRows, row: Vec<Datum>) -> Result<(), SqlError> {

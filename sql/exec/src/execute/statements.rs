@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use cairn_sql_types::SqlError;
+use cairn_sql_types::footprint;
 
 use crate::backend::Backend;
 use crate::client::{Client, Formats, Severity};
@@ -71,11 +72,13 @@ impl Completed {
 
 /// Moves a function's notices to the backend, until [`send_deferred_notices`] sends them.
 pub fn defer_notices(backend: &mut Backend, notices: &mut Vec<(Severity, SqlError)>) {
+    backend.deferred_notice_bytes += notices.iter().map(|(_, notice)| footprint::of_notice(notice)).sum::<usize>();
     backend.deferred_notices.append(notices);
 }
 
 /// Sends the notices that functions raised during the statement.
 pub fn send_deferred_notices(backend: &mut Backend, client: &mut impl Client) {
+    backend.deferred_notice_bytes = 0;
     for (severity, notice) in backend.deferred_notices.drain(..) {
         client.notice(severity, &notice);
     }
@@ -125,7 +128,7 @@ impl Backend {
         active.has_run_statement = true;
         // A failed statement does not return its sequence values, as in PostgreSQL.
         self.sequences.borrow_mut().keep_allocations();
-        let holds = self.settings.decoded().holds_snapshot;
+        let holds = self.settings.decoded().holds_snapshot || active.txn.holds_snapshot();
         let begun = core.with_shard(|shard| {
             if !holds && self.call_depth == 0 {
                 return shard.begin_statement(&mut active.txn);
@@ -154,7 +157,9 @@ impl Backend {
         self.offloaded.calls.rewind();
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");
-        core.with_shard(|shard| shard.restart_statement(&mut active.txn)).map_err(txn_error)
+        core.with_shard(|shard| shard.restart_statement(&mut active.txn)).map_err(txn_error)?;
+        self.scratch.roll_back_key_changes(&active.txn);
+        Ok(())
     }
 
     /// Makes the sequence allocations and side effects so far survive a restart, because those calls will not be
@@ -169,7 +174,7 @@ impl Backend {
     pub fn undo_side_effects(&self) {
         self.set_config.borrow_mut().undo();
         self.side_effects.undo();
-        self.sequences.borrow_mut().undo_allocations(&mut self.core.sequences.borrow_mut());
+        self.sequences.borrow_mut().undo_allocations(&self.core);
     }
 
     /// Ends a statement: stores sequence positions, reports captured row changes, and applies settings and other
@@ -177,6 +182,9 @@ impl Backend {
     pub async fn end_statement(&mut self, deadline: Option<Instant>, client: &mut impl Client) -> Result<(), Failure> {
         self.sequences.borrow_mut().keep_allocations();
         control::flush_sequences(self)?;
+        if std::mem::take(&mut self.sequences.get_mut().must_revoke) {
+            drop(Box::pin(crate::lease::revoke_caches(self)).await?);
+        }
         if self.settings.decoded().captured_tables.is_some() {
             self.remote.report_captured_changes(self, deadline, ClientRef::new(client)).await?;
         }
@@ -207,6 +215,7 @@ impl Backend {
 #[inline]
 pub fn needs_end_statement(backend: &Backend) -> bool {
     backend.sequences.borrow().has_allocations()
+        || backend.sequences.borrow().must_revoke
         || backend.core.sequences.borrow().has_unsaved()
         || backend.settings.decoded().captured_tables.is_some()
         || backend.core.has_remote_tiers() && backend.remote.has_unchecked_changes(backend)

@@ -43,6 +43,7 @@ impl Backend {
                     (&mut active.txn, &mut active.deferrals)
                 }
             };
+            txn.see_parts(true);
             core.with_shard(|shard| {
                 let row_ids = &mut core.row_ids.borrow_mut();
                 let mut exec = ExecContext {
@@ -57,7 +58,9 @@ impl Backend {
                     replica,
                     limits,
                 };
-                work(&mut exec, eval)
+                let done = work(&mut exec, eval);
+                exec.txn.see_parts(false);
+                done
             })
         })
     }
@@ -84,11 +87,21 @@ impl Backend {
     ) -> T {
         let (modes, shared) = (self.transaction_modes(), self.uncommitted_shared());
         let Backend {
-            core, state, settings, activity, sequences, set_config, side_effects, scratch, offloaded, ..
+            core,
+            state,
+            settings,
+            activity,
+            sequences,
+            set_config,
+            side_effects,
+            scratch,
+            offloaded,
+            memory,
+            ..
         } = self;
         let facts = LazyFacts::new(core, catalog, settings, activity, modes, shared);
         let offload_policy = if can_suspend { OffloadPolicy::Offload(offloaded) } else { OffloadPolicy::Inline };
-        let host = SessionHost { core, catalog, facts, sequences, set_config, side_effects, offload_policy };
+        let host = SessionHost { core, catalog, facts, sequences, set_config, side_effects, memory, offload_policy };
         work(core, state, scratch, &EvalContext { settings: &settings.decoded().eval, host: &host })
     }
 }

@@ -1,5 +1,5 @@
-//! Suspended queries, for cursors and for portals with a row limit. A suspended query computes at most a batch or two
-//! ahead of the client.
+//! Suspended queries, for cursors and for portals with a row limit. A query on the analytics pool computes at most a
+//! batch or two ahead of the client, and one on the core computes its rows on demand.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -7,13 +7,17 @@ use std::time::Instant;
 
 use cairn_base::Timestamp;
 use cairn_sql_binder::tree::OutputColumn;
+use cairn_sql_catalog::Oid;
 use cairn_sql_short::RowView;
+use cairn_sql_short::cursor::KeyChanges;
 use cairn_sql_types::memory_quota::MemoryCharge;
 use cairn_sql_types::{Datum, SqlError};
+use cairn_txn::ReadView;
 
 use crate::backend::Backend;
 use crate::client::{Client, Formats};
 use crate::core::Core;
+use crate::execute::on_demand::{self, OnDemandQuery};
 use crate::execute::select::{RunningQuery, SEND_BATCH_ROWS};
 use crate::execute::sinks::row_bytes;
 use crate::failure::Failure;
@@ -41,14 +45,31 @@ impl PendingRows {
 /// A query that outlives its statement.
 #[derive(Debug)]
 pub struct SuspendedQuery {
-    running: RunningQuery,
-    _pin: SnapshotPin,
+    pub(crate) source: RowSource,
+    pub(crate) _pin: Option<SnapshotPin>,
+}
+
+/// The executor of a suspended query.
+#[derive(Debug)]
+pub(crate) enum RowSource {
+    Analytics(Box<RunningQuery>),
+    OnDemand(Box<OnDemandQuery>),
 }
 
 /// Pins the query's snapshot against garbage collection, because its transaction may take newer ones.
-struct SnapshotPin {
+pub(crate) struct SnapshotPin {
     core: Rc<Core>,
     at: Timestamp,
+}
+
+impl SnapshotPin {
+    pub(crate) fn of_transaction(backend: &mut Backend) -> Self {
+        Self { at: backend.with_txn(|shard, txn| shard.pin(txn)), core: backend.core.clone() }
+    }
+
+    pub(crate) fn of_view(backend: &mut Backend, view: &mut ReadView) -> Self {
+        Self { at: backend.with_txn(|shard, txn| shard.pin_view(txn, view)), core: backend.core.clone() }
+    }
 }
 
 impl std::fmt::Debug for SnapshotPin {
@@ -65,11 +86,15 @@ impl Drop for SnapshotPin {
 
 /// Lets a query outlive the running statement. Its reads join the read set at commit.
 pub fn suspend_query(backend: &mut Backend, running: RunningQuery) -> SuspendedQuery {
-    let core = backend.core.clone();
     let active = backend.state.active().expect("a transaction is running");
     active.suspended_reads.push(running.reads.clone());
-    let at = core.with_shard(|shard| shard.pin(&mut active.txn));
-    SuspendedQuery { running, _pin: SnapshotPin { core, at } }
+    SuspendedQuery { source: RowSource::Analytics(Box::new(running)), _pin: Some(SnapshotPin::of_transaction(backend)) }
+}
+
+/// Records the changes of a table's primary keys for a cursor.
+#[doc(hidden)]
+pub fn watch_keys(backend: &mut Backend, table: Oid) -> Rc<KeyChanges> {
+    backend.scratch.watch_keys(table)
 }
 
 /// Returns the next row, or `None` at the end.
@@ -78,10 +103,28 @@ pub async fn next_pending_row(
     pending: &mut PendingRows,
     deadline: Option<Instant>,
 ) -> Result<Option<Vec<Datum>>, Failure> {
+    next_row_of(backend, pending, 1, deadline).await
+}
+
+/// Like [`next_pending_row`], for a caller that will take `wanted` rows.
+#[doc(hidden)]
+pub async fn next_row_of(
+    backend: &mut Backend,
+    pending: &mut PendingRows,
+    wanted: usize,
+    deadline: Option<Instant>,
+) -> Result<Option<Vec<Datum>>, Failure> {
     while pending.rows.is_empty()
         && let Some(rest) = &mut pending.more
     {
-        match backend.interruptible(deadline, rest.running.rows.next()).await? {
+        let RowSource::Analytics(running) = &mut rest.source else {
+            if wanted >= on_demand::BATCH_ROWS {
+                backend.yield_and_check(deadline).await?;
+            }
+            on_demand::fetch(backend, pending, wanted, deadline).await?;
+            continue;
+        };
+        match backend.interruptible(deadline, running.rows.next()).await? {
             Some(rows) => pending.refill(backend, rows?)?,
             None => pending.more = None,
         }
@@ -101,7 +144,8 @@ pub async fn send_pending_rows(
 ) -> Result<u64, Failure> {
     let mut sent = 0;
     while sent < limit {
-        let Some(first) = next_pending_row(backend, pending, deadline).await? else { break };
+        let wanted = usize::try_from(limit - sent).unwrap_or(usize::MAX);
+        let Some(first) = next_row_of(backend, pending, wanted, deadline).await? else { break };
         let more = usize::try_from(limit - sent - 1).unwrap_or(usize::MAX).min(SEND_BATCH_ROWS).min(pending.rows.len());
         backend.with_eval_context(|context| {
             let rows = std::iter::once(first).chain(pending.rows.drain(..more));

@@ -10,7 +10,7 @@ use cairn_sql_parser::Parameter;
 use cairn_sql_short::Condition;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::user::{DomainCheck, UserType};
-use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId};
+use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId, guard};
 use rustc_hash::FxHashMap;
 
 /// Compiled rules by domain.
@@ -39,6 +39,9 @@ impl Domains {
         value: Datum,
         context: &EvalContext<'_>,
     ) -> Result<Datum, SqlError> {
+        // A constraint can cast to a domain, even to its own.
+        guard::check_stack()?;
+        guard::work(200);
         if let Some(element) = domain.element() {
             let Datum::Array(array) = &value else { return Ok(value) };
             let elements = array.elements.iter().map(|item| self.check(catalog, element, item.clone(), context));

@@ -72,7 +72,8 @@ impl<'a> LazyFacts<'a> {
     }
 
     /// Returns the identifier with which other sessions can import the transaction's snapshot.
-    pub(crate) fn snapshot(&self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn snapshot(&self) -> Option<String> {
         // Append the process ID if the snapshot spans other replica sets.
         let process = self.activity.process;
         let is_shared = self.core.layers.remote.has_exported_snapshot(self.core, process);
@@ -108,7 +109,7 @@ impl<'a> LazyFacts<'a> {
             databases: self.core.database_stats(),
             statistics: self.core.cumulative.instance().clone(),
             addresses: [origin.client, origin.server],
-            log: self.core.waits.durable_index().0,
+            log: crate::core::slots::current_lsn(self.core),
             query: self.activity.whole_query(),
             trigger_depth: self.activity.trigger_depth.get(),
             built_in: Some(|name| definition(name).map(|definition| definition.default)),
@@ -121,7 +122,7 @@ impl<'a> LazyFacts<'a> {
         if self.core.is_read_only && !self.core.is_reader() {
             return true;
         }
-        match self.modes.has_forced_access || self.core.is_reader() {
+        match self.modes.has_forced_access || self.core.is_read_only {
             true => self.settings.decoded().read_only,
             false => self.is_read_only(),
         }

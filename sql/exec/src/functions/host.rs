@@ -1,5 +1,4 @@
-//! [`Host`] implementations, which evaluate functions that need the session or the catalog: sequences, settings and
-//! identity.
+//! [`Host`] implementations, which evaluate functions that need the session or the catalog.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -7,35 +6,39 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_sql_binder::run_as;
-use cairn_sql_catalog::acl::{Kind, Privileges};
 use cairn_sql_catalog::functions::{self as catalog_functions, FOR_SUPERUSERS, Facts, OWNER};
 use cairn_sql_catalog::role::Identity;
-use cairn_sql_catalog::schema::{Relation, Sequence};
-use cairn_sql_catalog::sequence::{Exhausted, Position, Sequences};
+use cairn_sql_catalog::schema::Relation;
+use cairn_sql_catalog::sequence::Position;
 use cairn_sql_catalog::system::monitoring::pg_stat_statements;
 use cairn_sql_catalog::system::session::{SETTINGS, Setting, TIME_ZONES, time_zones};
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::functions::row_address::CURSOR_PLACES;
-use cairn_sql_types::functions::{PG_STAT_STATEMENTS, is_of_large_objects, procedure};
+use cairn_sql_types::functions::{PG_STAT_STATEMENTS, is_of_large_objects, procedure, replication};
 use cairn_sql_types::kernel::{EvalContext, Function, Host, ScalarFn, Volatility};
 use cairn_sql_types::large::{self, LARGE_BYTES};
-use cairn_sql_types::memory_quota::MemoryQuota;
+use cairn_sql_types::memory_quota::{MemoryQuota, SessionMemory};
 use cairn_sql_types::user::UserType;
-use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, guard};
 use rustc_hash::FxHashMap;
 
 use crate::auth::current_role::role_switch_error;
 use crate::auth::parameters::check_parameter;
+use crate::auth::reserved;
 use crate::backend::Backend;
 use crate::core::Core;
 use crate::core::dirty_bytes::DirtyBytes;
+use crate::core::slots;
 use crate::execute::nested_calls::CALL_AS_ROLE;
 use crate::execute::offload::OffloadPolicy;
 use crate::functions::domains::Domains;
 use crate::functions::facts::LazyFacts;
+use crate::functions::locate::locate;
+use crate::functions::sequences::SessionSequences;
 use crate::functions::set_config::{PendingSettings, SettingChange, SharedSettingChanges};
 use crate::functions::side_effects::SideEffects;
 use crate::settings::table::{Definition, definition, definitions};
+use crate::transaction::handover::move_request;
 use crate::transaction::two_phase::PreparedTransactions;
 
 const PREPARED: &str = "pg_prepared_xacts";
@@ -43,52 +46,8 @@ const PREPARED: &str = "pg_prepared_xacts";
 /// The time after which a pure routine's call leaves the core.
 const PURE_CALL_TIME_MAX: Duration = Duration::from_millis(1);
 
-/// A session's sequence state, for `currval` and `lastval`.
-#[derive(Debug, Default)]
-pub(crate) struct SessionSequences {
-    last_of: FxHashMap<Oid, i64>,
-    last_used: Option<Oid>,
-    /// The values that the current attempt of the statement has allocated.
-    allocations: Vec<Allocation>,
-}
-
-/// The undo record of one `nextval` call.
-#[derive(Debug)]
-struct Allocation {
-    sequence: Oid,
-    counter: Oid,
-    before: Position,
-    after: Position,
-    /// The session's previous `currval` of this sequence.
-    last: Option<i64>,
-    last_used: Option<Oid>,
-}
-
-impl SessionSequences {
-    /// Returns whether the statement has allocated any value.
-    #[inline]
-    pub(crate) fn has_allocations(&self) -> bool {
-        !self.allocations.is_empty()
-    }
-
-    /// Makes the allocations so far permanent.
-    pub(crate) fn keep_allocations(&mut self) {
-        self.allocations.clear();
-    }
-
-    /// Undoes the statement's allocations for a restart, so that it gets the same values unless another session has
-    /// allocated since.
-    pub(crate) fn undo_allocations(&mut self, sequences: &mut Sequences) {
-        for allocation in self.allocations.drain(..).rev() {
-            sequences.take_back(allocation.counter, allocation.before, allocation.after);
-            match allocation.last {
-                Some(last) => self.last_of.insert(allocation.sequence, last),
-                None => self.last_of.remove(&allocation.sequence),
-            };
-            self.last_used = allocation.last_used;
-        }
-    }
-}
+/// The time limit of a built-in function where it cannot leave the core.
+const BLOCKING_CALL_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// The host on the core's thread.
 pub(crate) struct SessionHost<'a> {
@@ -100,21 +59,23 @@ pub(crate) struct SessionHost<'a> {
     pub(crate) facts: LazyFacts<'a>,
     /// The session's sequence state.
     pub(crate) sequences: &'a RefCell<SessionSequences>,
-    /// The statement's `set_config` calls, applied when it ends.
+    /// The statement's pending `set_config` calls.
     pub(crate) set_config: &'a RefCell<PendingSettings>,
     /// The statement's deferred side effects.
     pub(crate) side_effects: &'a SideEffects,
+    /// The session's memory counter.
+    pub(crate) memory: &'a Arc<SessionMemory>,
     /// How expensive calls are handled.
     pub(crate) offload_policy: OffloadPolicy<'a>,
 }
 
 /// The role that a call runs as.
 #[derive(Clone, Copy)]
-struct Caller<'a> {
+pub(super) struct Caller<'a> {
     /// The role that replaces the session's current user: see [`run_as`].
     definer: Option<Oid>,
     /// `None` for a superuser.
-    non_superuser: Option<&'a Identity>,
+    pub(super) non_superuser: Option<&'a Identity>,
 }
 
 impl Caller<'_> {
@@ -150,6 +111,12 @@ impl SessionHost<'_> {
             "lastval" => self.last_value(caller),
             "setval" => self.set_value(caller, args),
             "set_config" => self.set_config(caller, args),
+            "current_setting"
+                if let Some(Datum::Text(name)) = args.first()
+                    && let Some((name, value, _)) = self.set_config.borrow().queued(name) =>
+            {
+                self.facts.settings().canonical_value(&name, value.as_deref()).map(Datum::text)
+            }
             "transition_rows" => self.facts.activity.transition_rows(args),
             "pg_stat_get_dirty_bytes" => Ok(self.count_bytes(DirtyBytes::get)),
             "cairn_committed_bytes" => Ok(self.count_bytes(DirtyBytes::committed)),
@@ -158,13 +125,10 @@ impl SessionHost<'_> {
             "pg_export_snapshot" => self.facts.snapshot().map(Datum::text).ok_or_else(|| {
                 SqlError::unsupported("pg_export_snapshot() outside a query or in a transaction in the past")
             }),
-            "pg_sequence_last_value" => {
-                let sequence = self.sequence(args.first())?;
-                self.check_sequence(caller, &sequence, Privileges::USAGE.and(Privileges::SELECT))?;
-                let position = self.core.sequences.borrow().position(&sequence);
-                Ok(if position.called { Datum::Int8(position.last) } else { Datum::Null })
-            }
+            "pg_sequence_last_value" => self.stored_value(caller, args),
+            "cairn_locate" => locate(self.catalog, self.side_effects.activity.as_deref(), context, args),
             "pg_session_memory_usage" => Ok(self.side_effects.memory_usage(caller.non_superuser, args)),
+            "pg_notify" => self.side_effects.notify(self.facts.settings().decoded().quotas.memory(self.memory), args),
             "pg_notification_queue_usage" => Ok(Datum::Float8(self.core.notifications.borrow().usage())),
             name => match self.side_effects.call(name, args, self.core.now()) {
                 Some(result) => result,
@@ -193,115 +157,17 @@ impl SessionHost<'_> {
         Ok(Datum::text(""))
     }
 
-    fn sequence(&self, arg: Option<&Datum>) -> Result<Arc<Sequence>, SqlError> {
-        let oid = match arg {
-            Some(Datum::Oid(oid)) => Oid(*oid),
-            _ => return Err(SqlError::internal("a sequence function was called without a regclass")),
-        };
-        match self.catalog.relation_by_oid(oid) {
-            Some(Relation::Sequence(sequence)) => Ok(sequence.clone()),
-            Some(other) => {
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a sequence", other.identity().1)))
-            }
-            None => {
-                Err(SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {} does not exist", oid.0)))
-            }
-        }
-    }
-
-    /// Fails with 42501 unless the caller has one of these privileges.
-    fn check_sequence(&self, caller: Caller<'_>, sequence: &Sequence, wanted: Privileges) -> Result<(), SqlError> {
-        if caller
-            .non_superuser
-            .is_none_or(|who| !self.catalog.held(who, Kind::Sequence, sequence.oid, wanted).0.is_empty())
-        {
-            return Ok(());
-        }
-        let message = format!("permission denied for sequence {}", sequence.name);
-        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
-    }
-
-    /// Fails with 25006 for a non-temporary sequence in a READ ONLY transaction.
-    fn check_sequence_writable(&self, sequence: &Sequence, function: &str) -> Result<(), SqlError> {
-        if !self.facts.is_read_only() || sequence.schema.is_temporary_schema() {
-            return Ok(());
-        }
-        let message = format!("cannot execute {function}() in a read-only transaction");
-        Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message))
-    }
-
-    fn next_value(&self, caller: Caller<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
-        let sequence = self.sequence(args.first())?;
-        self.check_sequence(caller, &sequence, Privileges::USAGE.and(Privileges::UPDATE))?;
-        self.check_sequence_writable(&sequence, "nextval")?;
-        let mut sequences = self.core.sequences.borrow_mut();
-        let before = sequences.position(&sequence);
-        let value = sequences.next(&sequence).map_err(|end| sequence_exhausted_error(&sequence, end))?;
-        let mut session = self.sequences.borrow_mut();
-        let last = session.last_of.insert(sequence.oid, value);
-        let last_used = session.last_used.replace(sequence.oid);
-        let after = sequences.position(&sequence);
-        session.allocations.push(Allocation {
-            sequence: sequence.oid,
-            counter: sequence.place,
-            before,
-            after,
-            last,
-            last_used,
-        });
-        Ok(Datum::Int8(value))
-    }
-
-    fn current_value(&self, caller: Caller<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
-        let sequence = self.sequence(args.first())?;
-        self.check_sequence(caller, &sequence, Privileges::USAGE.and(Privileges::SELECT))?;
-        let session = self.sequences.borrow();
-        session.last_of.get(&sequence.oid).map(|value| Datum::Int8(*value)).ok_or_else(|| {
-            let message = format!("currval of sequence \"{}\" is not yet defined in this session", sequence.name);
-            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-        })
-    }
-
-    fn last_value(&self, caller: Caller<'_>) -> Result<Datum, SqlError> {
-        let session = self.sequences.borrow();
-        let last = session.last_used.and_then(|oid| self.catalog.sequence(oid));
-        if let Some(sequence) = last {
-            self.check_sequence(caller, sequence, Privileges::USAGE.and(Privileges::SELECT))?;
-        }
-        last.and_then(|sequence| session.last_of.get(&sequence.oid)).map(|value| Datum::Int8(*value)).ok_or_else(|| {
-            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "lastval is not yet defined in this session")
-        })
-    }
-
-    fn set_value(&self, caller: Caller<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
-        let sequence = self.sequence(args.first())?;
-        self.check_sequence(caller, &sequence, Privileges::UPDATE)?;
-        self.check_sequence_writable(&sequence, "setval")?;
-        let (value, called) = match args {
-            [_, Datum::Int8(value)] => (*value, true),
-            [_, Datum::Int8(value), Datum::Bool(called)] => (*value, *called),
-            _ => return Err(SqlError::internal("unexpected argument types for setval")),
-        };
-        if !(sequence.min..=sequence.max).contains(&value) {
-            let message = format!(
-                "setval: value {value} is out of bounds for sequence \"{}\" ({}..{})",
-                sequence.name, sequence.min, sequence.max
-            );
-            return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
-        }
-        self.core.sequences.borrow_mut().set(sequence.place, Position { last: value, called });
-        if called {
-            self.sequences.borrow_mut().last_of.insert(sequence.oid, value);
-        }
-        Ok(Datum::Int8(value))
-    }
-
     fn set_config(&self, caller: Caller<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
+        if let Some(result) = self.set_config.borrow_mut().result.take() {
+            return Ok(result);
+        }
         let change = parse_set_config(args)?;
         caller.check_set_config(&change.0, self.facts.is_participant())?;
         let canonical = self.facts.settings().canonical_value(&change.0, change.1.as_deref())?;
-        self.set_config.borrow_mut().add([change]);
-        Ok(Datum::text(canonical))
+        if !self.set_config.borrow().can_suspend {
+            self.side_effects.charge(self.facts.settings().decoded().quotas.memory(self.memory), args)?;
+        }
+        self.set_config.borrow_mut().call(change, Datum::text(canonical))
     }
 }
 
@@ -325,14 +191,6 @@ fn parse_set_config(args: &[Datum]) -> Result<SettingChange, SqlError> {
     Ok((name.to_string(), value, matches!(local, Datum::Bool(true))))
 }
 
-fn sequence_exhausted_error(sequence: &Sequence, end: Exhausted) -> SqlError {
-    let which = if end.maximum { "maximum" } else { "minimum" };
-    SqlError::new(
-        SqlState::of(b"2200H"),
-        format!("nextval: reached {which} value of sequence \"{}\" ({})", sequence.name, end.bound),
-    )
-}
-
 /// Checks the privilege to call functions that affect the server or other sessions. `who` is `None` for a superuser.
 fn check_call(who: Option<&Identity>, side_effects: &SideEffects, name: &str, args: &[Datum]) -> Result<(), SqlError> {
     let Some(who) = who else { return Ok(()) };
@@ -348,6 +206,17 @@ fn check_call(who: Option<&Identity>, side_effects: &SideEffects, name: &str, ar
 impl Host for SessionHost<'_> {
     fn call(&self, function: &'static Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
         let (definer, call_args) = run_as::split(function, args);
+        // Triggers and policies read custom parameters for each row, and building the facts copies all settings.
+        if let ("current_setting", [Datum::Text(name)] | [Datum::Text(name), Datum::Bool(_)]) =
+            (function.name, call_args)
+            && self.set_config.borrow().is_empty()
+            && let Some(value) = self.facts.settings().custom_value(name)
+        {
+            return Ok(Datum::text(value));
+        }
+        if self.core.is_coordinator() && super::placement::needs_catalog_shard(function.name) {
+            return Err(move_request());
+        }
         // Identity columns allocate each value as the bootstrap superuser, so that case avoids the lookup.
         let identity = definer.filter(|role| *role != OWNER);
         let identity = identity.map(|role| self.facts.get().shared.identity(role, self.catalog.home.database));
@@ -357,8 +226,14 @@ impl Host for SessionHost<'_> {
         };
         let caller = Caller { definer, non_superuser };
         check_call(non_superuser, self.side_effects, function.name, call_args)?;
+        if let Some(who) = non_superuser {
+            reserved::check_call(who, &self.facts.get().shared, function.name, call_args)?;
+            if replication::is_call(function.name) && function.name != replication::EMIT_MESSAGE {
+                slots::check_privilege(&self.facts.get().shared, who, "use replication slots")?;
+            }
+        }
         let name = function.name;
-        let suspends = is_of_large_objects(name) || procedure::is_call(name);
+        let suspends = is_of_large_objects(name) || procedure::is_call(name) || replication::is_call(name);
         match self.offload_policy {
             OffloadPolicy::Offload(offloaded) if definer.is_some() && procedure::is_call(name) => {
                 offloaded.calls.replay_or_suspend(CALL_AS_ROLE, args)
@@ -390,8 +265,20 @@ impl Host for SessionHost<'_> {
     fn grow(&self, bytes: usize) -> Result<(), SqlError> {
         match self.offload_policy {
             OffloadPolicy::Reject | OffloadPolicy::Offload(_) if bytes > LARGE_BYTES => Err(large::offloaded()),
-            _ => large::check_memory(bytes),
+            _ => {
+                guard::reserve(bytes);
+                large::check_memory(bytes)
+            }
         }
+    }
+
+    fn limits(&self) -> guard::Limits {
+        let settings = self.facts.settings().decoded();
+        let time_max = match settings.statement_timeout_ms {
+            0 => BLOCKING_CALL_TIME_MAX,
+            timeout => BLOCKING_CALL_TIME_MAX.min(Duration::from_millis(timeout)),
+        };
+        guard::Limits { memory: settings.quotas.memory(self.memory), time_max: Some(time_max), awaited: None }
     }
 
     fn compute(&self, context: &EvalContext<'_>, call: large::Call) -> Result<Datum, SqlError> {
@@ -424,7 +311,22 @@ impl Host for SessionHost<'_> {
     }
 
     fn check_domain(&self, domain: TypeId, value: Datum, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
-        self.core.domains.check(self.catalog, domain, value, context)
+        if self.is_moving_rows() || self.facts.settings().is_restoring() {
+            return Ok(value);
+        }
+        // The checks have no call log, so they cannot be resumed.
+        let can_suspend = std::mem::take(&mut self.set_config.borrow_mut().can_suspend);
+        let checked = self.core.domains.check(self.catalog, domain, value, context);
+        self.set_config.borrow_mut().can_suspend = can_suspend;
+        checked
+    }
+
+    fn replication_origin(&self) -> &str {
+        self.facts.settings().explicit_value(slots::ORIGIN_SETTING).unwrap_or_default()
+    }
+
+    fn is_moving_rows(&self) -> bool {
+        crate::moved_rows::is_moving_rows(self.facts.settings(), self.facts.activity)
     }
 
     fn session_rows(&self, relation: &str) -> Vec<Vec<Datum>> {
@@ -440,6 +342,10 @@ impl Host for SessionHost<'_> {
             }
             _ => Vec::new(),
         }
+    }
+
+    fn has_setting(&self, name: &str, value: &str) -> bool {
+        self.facts.settings().explicit_value(name) == Some(value)
     }
 
     fn clock(&self) -> i64 {
@@ -496,12 +402,15 @@ impl Host for PoolHost {
         let non_superuser = Some(identity.as_ref().unwrap_or(&self.facts.identity)).filter(|who| !who.superuser);
         let caller = Caller { definer, non_superuser };
         check_call(non_superuser, &self.side_effects, function.name, args)?;
+        if let Some(who) = non_superuser {
+            reserved::check_call(who, &self.facts.shared, function.name, args)?;
+        }
         match function.name {
             "nextval" | "currval" | "lastval" | "setval" => {
                 let what = format!("{}() in a query that needs the analytics executor", function.name);
                 Err(SqlError::unsupported(what).hint("Call it in a separate statement, or in a column default."))
             }
-            name if is_of_large_objects(name) || procedure::is_call(name) => {
+            name if is_of_large_objects(name) || procedure::is_call(name) || replication::is_call(name) => {
                 let name =
                     if procedure::is_call(name) { "a PL/pgSQL function".to_owned() } else { format!("{name}()") };
                 let error = SqlError::unsupported(format!("{name} in a query that needs the analytics executor"));
@@ -512,12 +421,15 @@ impl Host for PoolHost {
                 // The session checks the parameters of participants when it applies the change.
                 caller.check_set_config(&change.0, true)?;
                 let canonical = canonical_setting(&change.0, change.1.as_deref())?;
+                self.side_effects.charge(self.memory.clone().if_limited(), args)?;
                 if let Ok(mut side_effects) = self.set_config.lock() {
                     side_effects.push(change);
                 }
                 Ok(Datum::text(canonical))
             }
+            "cairn_locate" => locate(&self.catalog, self.side_effects.activity.as_deref(), context, args),
             "pg_session_memory_usage" => Ok(self.side_effects.memory_usage(caller.non_superuser, args)),
+            "pg_notify" => self.side_effects.notify(self.memory.clone().if_limited(), args),
             name => match self.side_effects.call(name, args, self.clock) {
                 Some(result) => {
                     // Apply unlocks now, because a cursor's query may outlive its statement.
@@ -534,7 +446,12 @@ impl Host for PoolHost {
 
     fn grow(&self, bytes: usize) -> Result<(), SqlError> {
         self.memory.check(bytes)?;
+        guard::reserve(bytes);
         large::check_memory(bytes)
+    }
+
+    fn limits(&self) -> guard::Limits {
+        guard::Limits { memory: self.memory.clone().if_limited(), time_max: None, awaited: Some(self.awaited.clone()) }
     }
 
     fn check_long_call(&self, _: &mut Option<Instant>, _: bool) -> Result<(), SqlError> {
@@ -571,6 +488,10 @@ impl Host for PoolHost {
 
     fn check_domain(&self, domain: TypeId, value: Datum, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
         self.domains.check(&self.catalog, domain, value, context)
+    }
+
+    fn has_setting(&self, name: &str, value: &str) -> bool {
+        self.facts.settings.get(name).is_some_and(|own| own == value)
     }
 
     fn clock(&self) -> i64 {
@@ -650,6 +571,7 @@ impl Backend {
             sequences: &self.sequences,
             set_config: &self.set_config,
             side_effects: &self.side_effects,
+            memory: &self.memory,
             offload_policy: policy,
         };
         work(&EvalContext { settings: &self.settings.decoded().eval, host: &host })

@@ -3,6 +3,10 @@
 pub(crate) mod domains;
 pub mod facts;
 pub(crate) mod host;
+mod locate;
+#[doc(hidden)]
+pub mod placement;
+pub(crate) mod sequences;
 pub(crate) mod set_config;
 pub mod side_effects;
 pub mod transition_tables;

@@ -9,13 +9,16 @@ use std::time::{Duration, Instant};
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::role::{Identity, SIGNAL_BACKEND};
+use cairn_sql_types::memory_quota::{MemoryCharge, MemoryQuota};
 use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId};
 use rustc_hash::FxHashMap;
 
 use crate::backend::Backend;
 use crate::client::{Client, Severity};
 use crate::core::activity::{ActivitySnapshot, RemoteWait, SignalTargets};
-use crate::settings::assign;
+use crate::core::cluster_sessions;
+use crate::core::slots::{self, Confirmation};
+use crate::functions::set_config;
 use crate::transaction::advisory::{AdvisoryKey, AdvisoryLocks, AdvisoryMode};
 use crate::transaction::notify::{self, Notification};
 
@@ -28,6 +31,7 @@ struct RequestLog {
     /// Requests that survive a restart of the statement.
     retained: Option<Requests>,
     recent: Requests,
+    memory: MemoryCharge,
 }
 
 /// The side effects that a sequence of calls has requested.
@@ -35,6 +39,7 @@ struct RequestLog {
 struct Requests {
     notifications: Vec<Notification>,
     warnings: Vec<SqlError>,
+    confirmations: Vec<Confirmation>,
     /// Advisory locks that must be waited for.
     lock_waits: Vec<(AdvisoryKey, AdvisoryMode)>,
     /// Advisory locks that were granted immediately. A restart of the statement releases them.
@@ -45,13 +50,18 @@ struct Requests {
     terminations: Vec<(i32, Duration)>,
     /// The total `pg_sleep` time, spent when the statement ends.
     sleep: Duration,
+    /// The size of the queued values, if the role has a memory limit.
+    bytes: usize,
 }
 
 impl Requests {
     fn add(&mut self, later: Self) {
-        let Self { notifications, warnings, lock_waits, taken, released, terminations, sleep } = later;
+        let Self { notifications, warnings, confirmations, lock_waits, taken, released, terminations, sleep, bytes } =
+            later;
+        self.bytes += bytes;
         self.notifications.extend(notifications);
         self.warnings.extend(warnings);
+        self.confirmations.extend(confirmations);
         self.lock_waits.extend(lock_waits);
         self.taken.extend(taken);
         released.into_iter().for_each(|(lock, count)| *self.released.entry(lock).or_default() += count);
@@ -107,6 +117,23 @@ impl SideEffects {
         request(&mut log.recent)
     }
 
+    /// Charges the arguments of a call whose effect is queued until the statement ends.
+    pub(crate) fn charge(&self, quota: Option<MemoryQuota>, args: &[Datum]) -> Result<(), SqlError> {
+        let Some(quota) = quota else { return Ok(()) };
+        let size = |arg: &Datum| size_of::<String>() + if let Datum::Text(text) = arg { text.len() } else { 0 };
+        let mut log = self.lock_log();
+        self.has_requests.store(true, Ordering::Release);
+        log.recent.bytes += args.iter().map(size).sum::<usize>();
+        let bytes = log.parts().map(|requests| requests.bytes).sum();
+        log.memory.resize(&quota, bytes)
+    }
+
+    /// Advances a replication slot once the statement has succeeded, so that a restart or an error loses no changes.
+    #[doc(hidden)]
+    pub fn confirm_slot(&self, confirmation: Confirmation) {
+        self.record(|requests| requests.confirmations.push(confirmation));
+    }
+
     /// Returns whether no side effect is pending.
     #[inline]
     pub fn is_empty(&self) -> bool {
@@ -122,6 +149,7 @@ impl SideEffects {
         let mut log = self.lock_log();
         self.has_requests.store(false, Ordering::Release);
         log.retain();
+        log.memory = MemoryCharge::default();
         log.retained.take()
     }
 
@@ -153,6 +181,7 @@ impl SideEffects {
         let mut log = self.lock_log();
         self.has_requests.store(log.retained.is_some(), Ordering::Release);
         let undone = std::mem::take(&mut log.recent);
+        log.memory = MemoryCharge::default();
         drop(log);
         for (key, mode) in undone.taken {
             self.advisory.unlock(self.process, key, mode);
@@ -173,7 +202,6 @@ impl SideEffects {
     /// wall-clock time.
     pub(crate) fn call(&self, name: &str, args: &[Datum], now: i64) -> Option<CallResult> {
         match name {
-            "pg_notify" => Some(self.notify(args)),
             "pg_sleep" | "pg_sleep_for" | "pg_sleep_until" => Some(Ok(self.sleep(args, now))),
             "pg_advisory_unlock_all" => {
                 self.advisory.unlock_all(self.process, false);
@@ -262,13 +290,15 @@ impl SideEffects {
         Ok(Datum::Bool(found))
     }
 
-    fn notify(&self, args: &[Datum]) -> CallResult {
+    /// Evaluates `pg_notify`.
+    pub(crate) fn notify(&self, quota: Option<MemoryQuota>, args: &[Datum]) -> CallResult {
         let text = |at: usize| match args.get(at) {
             Some(Datum::Text(text)) => text.to_string(),
             _ => String::new(),
         };
         let (channel, payload) = (text(0), text(1));
         notify::check_notification(&channel, &payload)?;
+        self.charge(quota, args)?;
         self.record(|requests| requests.notifications.push(Notification { process: self.process, channel, payload }));
         Ok(Datum::text(""))
     }
@@ -322,13 +352,8 @@ pub async fn apply_side_effects(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<(), SqlError> {
-    for (name, value, local) in backend.set_config.take().into_all() {
-        match name.to_ascii_lowercase().as_str() {
-            who @ ("role" | "session_authorization") => {
-                assign::set_role(backend, who, value.as_deref(), local, client)?
-            }
-            _ => assign::set_parameter(backend, &name, value.as_deref(), local, client)?,
-        }
+    for change in backend.set_config.take().into_all() {
+        set_config::apply(backend, &change, client)?;
     }
     let Some(requests) = backend.side_effects.take() else { return Ok(()) };
     let transaction_level = |locks: &[(AdvisoryKey, AdvisoryMode)]| {
@@ -352,6 +377,10 @@ pub async fn apply_side_effects(
         backend.activity.wait_event.set(None);
         slept?;
     }
+    for Confirmation { slot, restart, lsn } in requests.confirmations {
+        backend.core.slots.confirm(&slot, restart, lsn)?;
+        backend.core.wait_until_durable(slots::save(&backend.core)?).await?;
+    }
     // The statement may have signalled its own session.
     if backend.cancel.is_raised() { Err(backend.cancel.error()) } else { Ok(()) }
 }
@@ -373,6 +402,7 @@ async fn wait_for_backend_exit(
             break;
         }
         backend.interruptible(deadline, backend.core.sleep(EXIT_POLL_INTERVAL)).await?;
+        backend.interruptible(deadline, cluster_sessions::refresh(&backend.core)).await?;
     }
     Ok(())
 }

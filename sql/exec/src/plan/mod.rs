@@ -7,4 +7,6 @@ pub mod portable;
 pub mod prepare;
 pub mod prepared;
 pub mod revalidate;
+#[doc(hidden)]
+pub mod source;
 pub mod statistics;

@@ -91,8 +91,15 @@ fn lookup_exact_text(backend: &Backend, text: &str) -> Option<ParameterizedState
 }
 
 /// Returns whether the literals should stay in the text, because expression and partial indexes are matched by
-/// their constants.
+/// their constants, and so are volatile sort keys.
 fn needs_literals(backend: &Backend, prepared: &Prepared) -> bool {
+    if prepared
+        .bound
+        .as_ref()
+        .is_some_and(|bound| bound.flags.volatile && bound.statement.has_literal_in_volatile_key())
+    {
+        return true;
+    }
     let catalog = backend.catalog();
     let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
     let finds_by_key = || match (backend.mobility, prepared.statement()) {
@@ -161,8 +168,13 @@ fn bind_with_params(
     let bound = backend.with_fold_context(|context| {
         Binder::new(&catalog, &settings, context, params).with_history(&history, statement).bind(statement)
     });
-    let bound = bound.map_err(|error| in_doubt::retry_if_ddl_in_doubt(backend, error))?;
+    let bound = bound.map_err(|error| bind_error(backend, in_doubt::retry_if_ddl_in_doubt(backend, error)))?;
     Ok(Prepared::new(text.into(), Some(bound), binding_version(backend, &catalog)).bound_under(&backend.settings))
+}
+
+/// Returns the error to report for a statement that does not bind. PostgreSQL resolves no names in a failed block.
+pub(super) fn bind_error(backend: &Backend, error: SqlError) -> SqlError {
+    if backend.is_failed() { crate::transaction::state::in_failed_transaction_error() } else { error }
 }
 
 /// Binds one statement of a simple query, which has no parameters.
@@ -173,7 +185,7 @@ pub fn bind_simple(backend: &mut Backend, statement: &ParsedStatement) -> Result
     let bound = backend.with_fold_context(|context| {
         Binder::new(&catalog, &settings, context, Vec::new()).closed().with_history(&history, statement).bind(statement)
     });
-    let bound = bound.map_err(|error| in_doubt::retry_if_ddl_in_doubt(backend, error))?;
+    let bound = bound.map_err(|error| bind_error(backend, in_doubt::retry_if_ddl_in_doubt(backend, error)))?;
     Ok(Rc::new(Prepared::new(statement.text().into(), Some(bound), binding_version(backend, &catalog))))
 }
 

@@ -1,5 +1,6 @@
 //! Prepared statements: a bound statement with its lazily built plans.
 
+use std::any::Any;
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use cairn_sql_types::Type;
 use crate::cumulative::CachedEntry;
 use crate::plan::backoff::Backoff;
 use crate::plan::portable::PortableStatement;
+use crate::plan::source::LiteralContext;
 use crate::settings::Settings;
 
 /// The result columns of a statement, or `None` if it returns no rows.
@@ -37,6 +39,8 @@ pub struct Prepared {
     pub catalog_version: u64,
     /// The formats under which its literals were read, if their values depend on them.
     pub(super) literal_formats: Option<u64>,
+    /// The values of those formats, and the time, for another instance.
+    pub(super) literal_context: Option<Arc<LiteralContext>>,
     /// The literals that were replaced by parameters.
     pub(crate) parameterized: Option<Rc<Parameterized>>,
     /// Whether its literals must stay in the text: see `needs_literals`.
@@ -71,17 +75,19 @@ pub struct Prepared {
     pub has_constants: OnceCell<bool>,
     /// Whether a reader core can run it.
     pub(crate) runs_on_reader: OnceCell<bool>,
-    /// Its plan for the single-shard fast path, if it qualifies.
+    /// Unused.
     pub fast_path: OnceCell<Option<FastPathStatement>>,
-    /// Its route, if it can be part of a local transaction.
+    /// Its route, if parameter values can confine it to one shard.
     pub local_route: OnceCell<Option<CompiledRoute>>,
-    /// On a shard's coordinator: the same statement, bound to the shard's catalog.
+    /// Unused.
     pub shard_plan: RefCell<Option<Rc<Prepared>>>,
     pub(super) portable: OnceCell<Arc<PortableStatement>>,
     /// Whether its text has the same meaning on other replica sets that store its tables.
     pub is_shippable: OnceCell<bool>,
     /// Whether that holds for its ON CONFLICT and RETURNING clauses.
     pub has_shippable_clauses: OnceCell<bool>,
+    /// See [`Self::attachment`].
+    attachments: RefCell<Vec<Rc<dyn Any>>>,
 }
 
 /// The result of planning a statement for the short executor.
@@ -103,6 +109,7 @@ impl Prepared {
             bound,
             catalog_version,
             literal_formats: None,
+            literal_context: None,
             parameterized: None,
             needs_literals: false,
             is_fragment: false,
@@ -126,6 +133,7 @@ impl Prepared {
             portable: OnceCell::new(),
             is_shippable: OnceCell::new(),
             has_shippable_clauses: OnceCell::new(),
+            attachments: RefCell::default(),
         }
     }
 
@@ -143,7 +151,12 @@ impl Prepared {
 
     /// Records the settings under which the statement's literals were read.
     pub(crate) fn bound_under(self, settings: &Settings) -> Self {
-        Self { literal_formats: self.depends_on_session().then(|| settings.decoded().stamps.formats()), ..self }
+        let literal_context = self.depends_on_session().then(|| Arc::new(LiteralContext::of(settings)));
+        Self {
+            literal_context,
+            literal_formats: self.depends_on_session().then(|| settings.decoded().stamps.formats()),
+            ..self
+        }
     }
 
     /// Returns whether rebinding could give its literals other values. See `Flags::session`.
@@ -172,6 +185,7 @@ impl Prepared {
                 Utility::AlterSystem(_) => Some("ALTER SYSTEM"),
                 Utility::Plugin(command) => Some(command.tag()),
                 Utility::Backup(_) => Some("BACKUP"),
+                Utility::CheckTable { .. } => Some("CHECK TABLE"),
                 Utility::Vacuum { vacuum: true, .. } => Some("VACUUM"),
                 _ => None,
             },
@@ -183,6 +197,17 @@ impl Prepared {
     pub fn into_large_parts(self) -> (Option<Bound>, Option<ShortPlan>) {
         let short = self.short.into_inner().and_then(|cached| cached.plan.ok());
         (self.bound, short.and_then(|plan| Rc::try_unwrap(plan).ok()))
+    }
+
+    /// Returns the plan of type `T` that a higher crate has for this statement, and builds it on first use.
+    #[doc(hidden)]
+    pub fn attachment<T: Any>(&self, build: impl FnOnce() -> T) -> Rc<T> {
+        let known = self.attachments.borrow().iter().find_map(|known| known.clone().downcast::<T>().ok());
+        known.unwrap_or_else(|| {
+            let new = Rc::new(build());
+            self.attachments.borrow_mut().push(new.clone());
+            new
+        })
     }
 
     /// Returns the bound statement.

@@ -8,9 +8,11 @@ use std::time::{Duration, Instant};
 use cairn_base::SpaceId;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_short::{Statistics, TableStatistics};
+use cairn_sql_types::SqlError;
 use rustc_hash::FxHashMap;
 
 use crate::backend::Backend;
+use crate::execute::interrupts::wait_applied;
 
 /// The number of tables above which the cache is emptied, because it does not learn of dropped ones.
 const TABLES_MAX: usize = 8_192;
@@ -35,6 +37,17 @@ impl StatisticsCache {
     pub fn clear(&self) {
         self.0.borrow_mut().clear();
     }
+}
+
+/// Waits until the row counts of the engines include all commits, and discards the samples.
+#[doc(hidden)]
+pub async fn analyze(backend: &Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
+    if let Some(newest) = backend.core.with_shard(|shard| shard.request_all_applied()) {
+        let spaces: Vec<SpaceId> = backend.catalog().tables().map(|table| table.space).collect();
+        wait_applied(backend, newest, &spaces, deadline).await?;
+    }
+    backend.core.statistics.clear();
+    Ok(())
 }
 
 impl Statistics for Backend {

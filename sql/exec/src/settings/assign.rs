@@ -8,7 +8,7 @@ use cairn_sql_types::{SqlError, SqlState};
 use crate::auth::current_role::{find_role, is_bootstrap_superuser, role_switch_error};
 use crate::auth::parameters::{check_parameter, denied};
 use crate::backend::Backend;
-use crate::client::{Client, Severity};
+use crate::client::{Client, NullClient, Severity};
 use crate::settings::{SettingsMark, definition};
 
 /// SET ROLE and SET SESSION AUTHORIZATION.
@@ -65,13 +65,21 @@ pub fn set_parameter(
     };
     check_parameter(name, backend.activity.participant.get(), is_superuser)?;
     let change = backend.settings.set(name, value, local)?;
-    if let Some(notice) = backend.settings.no_effect_notice(name) {
+    if let Some(notice) = backend.settings.no_effect_notice(name).filter(|_| !backend.activity.participant.get()) {
         client.notice(Severity::Notice, &notice);
     }
     apply_lock_timeout(backend);
     if let Some((name, value)) = change {
         report_parameter(backend, name, &value, client);
     }
+    Ok(())
+}
+
+/// Gives a participant its coordinator's value of a setting, which no rollback undoes. `None` removes the value.
+#[doc(hidden)]
+pub fn install_parameter(backend: &mut Backend, name: &str, value: Option<&str>) -> Result<(), SqlError> {
+    set_parameter(backend, name, value, false, &mut NullClient)?;
+    backend.settings.keep_last_change(value.is_none());
     Ok(())
 }
 

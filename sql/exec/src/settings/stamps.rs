@@ -1,5 +1,5 @@
-//! Hashes of the settings that the binder depends on. They are updated by SET, so that checking a plan costs one
-//! comparison.
+//! Hashes of the settings that the binder and remote sessions depend on. They are updated by SET, so that checking a
+//! plan costs one comparison.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -16,19 +16,50 @@ const BINDING: [&str; 6] = [
 ];
 
 /// Settings that affect how literals are parsed and how constants are converted to text.
-const FORMATS: [&str; 5] = ["TimeZone", "DateStyle", "IntervalStyle", "extra_float_digits", "bytea_output"];
+pub(crate) const FORMATS: [&str; 8] = [
+    "TimeZone",
+    "DateStyle",
+    "IntervalStyle",
+    "extra_float_digits",
+    "bytea_output",
+    "quote_all_identifiers",
+    "xmlbinary",
+    "xmloption",
+];
 
-/// One hash for each of the two groups of settings.
+/// Settings that change what a statement means, or which resources it may use. Shards receive them unchanged.
+pub const FORWARDED: [&str; 13] = [
+    "TimeZone",
+    "DateStyle",
+    "IntervalStyle",
+    "bytea_output",
+    "default_text_search_config",
+    "extra_float_digits",
+    "lock_timeout",
+    "statement_timeout",
+    "max_parallel_workers_per_gather",
+    "application_name",
+    "default_transaction_isolation",
+    "default_transaction_read_only",
+    "session_replication_role",
+];
+
+/// Rarely used settings, which shards receive only once the session has changed them.
+pub const FORWARDED_IF_SET: [&str; 5] =
+    ["cairn.replication_origin", "cairn.restoring", "quote_all_identifiers", "xmlbinary", "xmloption"];
+
+/// One hash for each group of settings.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Stamps {
     binding: Group,
     formats: Group,
+    forwarded: [Group; 2],
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Group {
     /// The hash of each setting; 0 while it has its built-in default.
-    parts: [u64; BINDING.len()],
+    parts: [u64; FORWARDED.len()],
     combined: u64,
 }
 
@@ -44,9 +75,15 @@ impl Stamps {
         self.formats.combined
     }
 
+    pub(crate) fn forwarded(&self) -> u64 {
+        self.forwarded[0].combined ^ self.forwarded[1].combined
+    }
+
     /// Records the new value of a setting.
     pub(crate) fn update(&mut self, name: &str, value: &str) {
-        for (names, group) in [(&BINDING[..], &mut self.binding), (&FORMATS[..], &mut self.formats)] {
+        let Self { binding, formats, forwarded: [always, if_set] } = self;
+        let names: [&[&str]; 4] = [&BINDING, &FORMATS, &FORWARDED, &FORWARDED_IF_SET];
+        for (names, group) in names.into_iter().zip([binding, formats, always, if_set]) {
             let Some(at) = names.iter().position(|known| *known == name) else { continue };
             let is_default = definition(name).is_some_and(|definition| definition.default == value);
             let mut hasher = DefaultHasher::new();

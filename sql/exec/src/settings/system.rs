@@ -31,7 +31,7 @@ const PICODATA_PREFIXES: [&str; 12] = [
 ];
 
 /// The origin of a default, in ascending order of precedence.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Source {
     Configuration,
     System,
@@ -62,6 +62,11 @@ impl Settings {
     pub(crate) fn set_default_from(&mut self, name: &str, value: &str, source: Source) -> Result<(), SqlError> {
         match history::find(name).filter(|_| source <= Source::System) {
             Some(setting) => self.set_internal(setting.name, value),
+            None if source <= Source::System
+                && let Some(own) = slot_setting(name) =>
+            {
+                self.set_internal(own.name, &own.check(value)?)
+            }
             None => self.set_default(name, value)?,
         }
         self.sources.extend(definition(name).map(|definition| (definition.name, source)));
@@ -119,7 +124,7 @@ impl Backend {
         if !self.cancel.needs_reload() {
             return Ok(());
         }
-        if self.core.is_reader() {
+        if self.offloaded_activity.is_some() {
             return Err(if self.repeats_failures() { retry_on_primary_error() } else { move_request() });
         }
         self.cancel.clear_reload();
@@ -131,6 +136,10 @@ impl Backend {
         apply_lock_timeout(self);
         Ok(())
     }
+}
+
+fn slot_setting(name: &str) -> Option<&'static Definition> {
+    definition(name).filter(|definition| crate::core::slots::SETTINGS.contains(&definition.name))
 }
 
 /// Finds a parameter that ALTER SYSTEM may change.
@@ -146,7 +155,7 @@ pub fn find_system_parameter(name: &str) -> Result<&'static Definition, SqlError
         let message = format!("parameter \"{}\" cannot be changed", definition.name);
         return Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message));
     }
-    if history::find(name).is_some() {
+    if history::find(name).is_some() || slot_setting(name).is_some() {
         return Ok(definition);
     }
     let hint = "ALTER SYSTEM changes the parameters that SET can change. For the others, see `cairn config default`.";
@@ -157,6 +166,8 @@ pub fn find_system_parameter(name: &str) -> Result<&'static Definition, SqlError
 pub fn check_system_value(backend: &Backend, name: &str, value: &str) -> Result<(String, Option<SqlError>), SqlError> {
     if let Some(setting) = history::find(name) {
         return Ok((setting.show(setting.parse(backend, value)?), None));
+    } else if let Some(definition) = slot_setting(name) {
+        return Ok((definition.check(value)?, None));
     }
     let core = &backend.core;
     let mut settings = core.settings.clone();

@@ -60,10 +60,13 @@ pub enum Kind {
     Fixed,
 }
 
+/// The context of settings that only a coordinator or a superuser may set. They are hidden from `pg_settings`.
+pub(crate) const PARTICIPANT_CONTEXT: &str = "participant";
+
 /// Defines a hidden setting that a coordinator sets in its participant sessions.
 const fn participant_setting(name: &'static str, description: &'static str) -> Definition {
     let (reported, hidden, only_default) = (false, true, false);
-    let (default, kind, context, category) = ("", Kind::Text, "user", "");
+    let (default, kind, context, category) = ("", Kind::Text, PARTICIPANT_CONTEXT, "");
     Definition { name, default, kind, reported, hidden, only_default, context, category, description }
 }
 
@@ -136,6 +139,19 @@ static DEFINITIONS: &[Definition] = &[
         Kind::Enum(&["auto", "short", "analytics", "stepwise"]),
         "Selects the executor that runs queries, for testing.",
     ),
+    hidden(startup_setting(
+        "cairn.commit_wait",
+        "-1",
+        Kind::Counted(None, -1, 10_000),
+        "",
+        "Shows cluster.commit_wait in milliseconds, or -1 for auto.",
+    )),
+    setting(
+        "cairn.single_shard",
+        "off",
+        Kind::Bool,
+        "Confines REPEATABLE READ and READ ONLY transactions to one replica set.",
+    ),
     hidden(setting(
         "cairn.handover_position",
         "0",
@@ -145,6 +161,18 @@ static DEFINITIONS: &[Definition] = &[
     system_setting("cairn.history_memory", "Sets the maximum memory of the history of memtx tables."),
     system_setting("cairn.history_retention", "Sets how far back time travel can read."),
     hidden(startup_setting("cairn.instance_name", "", Kind::Text, "", "Shows the name of the instance.")),
+    hidden(superuser_only(setting(
+        "cairn.read_only",
+        "off",
+        Kind::Bool,
+        "Makes all transactions read-only, including those that ask for READ WRITE.",
+    ))),
+    hidden(superuser_only(setting(
+        "cairn.restoring",
+        "off",
+        Kind::Bool,
+        "Loads saved rows as they are, without validating or computing them again.",
+    ))),
     superuser_only(setting(
         "cairn.role_connection_limit",
         "0",
@@ -275,7 +303,7 @@ static DEFINITIONS: &[Definition] = &[
     reported("server_encoding", "UTF8", Kind::Fixed, "Shows the server (database) character set encoding."),
     reported(
         "server_version",
-        "15.18 (Cairn 0.1.0)",
+        concat!("15.18 (Cairn ", env!("CARGO_PKG_VERSION"), ")"),
         Kind::Fixed,
         "Shows the PostgreSQL version that Cairn is compatible with.",
     ),
@@ -284,9 +312,16 @@ static DEFINITIONS: &[Definition] = &[
         "cairn.transaction_start",
         "Sets the start time of the coordinator's transaction, in microseconds since 2000.",
     ),
+    participant_setting("cairn.catalog_version", "Sets the version of the coordinator's catalog."),
     participant_setting("cairn.memory_budget", "Sets the memory that the coordinator's role has left, in kilobytes."),
     participant_setting("cairn.moment", "Makes statements reuse the snapshot of the previous statement."),
     participant_setting("cairn.views", "Makes queries ignore the transaction's writes after a numbered statement."),
+    hidden(superuser_only(setting(
+        crate::core::slots::ORIGIN_SETTING,
+        "",
+        Kind::Text,
+        "Names the replication origin of the session's writes.",
+    ))),
     participant_setting("cairn.witness", "Lists the tables whose row changes are reported to the coordinator."),
     Definition {
         name: "role",
@@ -348,13 +383,13 @@ static DEFINITIONS: &[Definition] = &[
     setting("geqo", "on", Kind::Bool, "Has no effect on Cairn's planner."),
     setting("jit", "on", Kind::Bool, "Has no effect: Cairn has no JIT compiler."),
     setting("parallel_leader_participation", "on", Kind::Bool, "Has no effect."),
-    setting("quote_all_identifiers", "off", Kind::Bool, "Has no effect: identifiers are quoted only where necessary."),
+    setting("quote_all_identifiers", "off", Kind::Bool, "Makes quote_ident() and format() quote all identifiers."),
     setting("synchronize_seqscans", "on", Kind::Bool, "Has no effect: scans are not synchronized."),
     setting(
         "xmloption",
         "content",
-        Kind::Only("content"),
-        "Sets whether XML data is parsed as a document or as content. Only content is supported.",
+        Kind::Enum(&["content", "document"]),
+        "Sets whether XML data is parsed as a document or as content.",
     ),
 ];
 

@@ -10,6 +10,7 @@
 
 mod queries;
 mod retention;
+mod rows;
 pub mod settings;
 mod snapshot;
 

@@ -11,9 +11,11 @@ use cairn_sql_binder::Bound;
 use cairn_sql_binder::time_travel::{History, PointInTime};
 use cairn_sql_binder::tree::{Expr, OutputColumn};
 use cairn_sql_catalog::Catalog;
+use cairn_sql_parser::files::FileRelation;
 use cairn_sql_parser::{ParsedStatement, ast};
-use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+use cairn_sql_types::{Datum, SqlError, TypeId};
 
+use super::rows::PastRows;
 use super::snapshot;
 use crate::backend::Backend;
 use crate::client::Client;
@@ -27,9 +29,6 @@ use crate::plan::{prepare, revalidate};
 use crate::quota;
 use crate::transaction::state::TransactionState;
 
-/// The maximum number of values that a past query may pass to the rest of its statement.
-const VALUES_MAX: usize = 2_000_000;
-
 /// The past queries of the running statement. They stay fixed if concurrent DDL causes it to be bound again.
 pub(crate) struct PastQueries {
     text: Rc<str>,
@@ -41,7 +40,7 @@ struct PastQuery {
     at: Timestamp,
     catalog: Arc<Catalog>,
     bound: Option<Bound>,
-    rows: Option<Vec<Vec<Datum>>>,
+    rows: Option<Arc<PastRows>>,
 }
 
 /// The binder's access to the past for one statement.
@@ -81,7 +80,12 @@ impl History for StatementHistory<'_> {
         let mut all = self.running?.by_clause.borrow_mut();
         let known = all.get_mut(&clause)?;
         known.bound = Some(query);
-        known.rows.clone()
+        known.rows.as_ref()?.constants().map(<[_]>::to_vec)
+    }
+
+    fn large_result(&self, clause: u32) -> Option<Arc<dyn FileRelation>> {
+        let rows: Arc<PastRows> = self.running?.by_clause.borrow().get(&clause)?.rows.clone()?;
+        if rows.constants().is_some() { None } else { Some(rows) }
     }
 }
 
@@ -150,16 +154,11 @@ async fn run_queries(
             return done;
         }
         let rows = match begin_query(backend, &query) {
-            Ok(()) => select::collect_query(backend, &query, params, deadline).await,
+            Ok(()) => PastRows::read(backend, &query, params, deadline).await,
             Err(error) => Err(error.into()),
         };
         return_to_present(backend, outer);
-        let rows: Vec<Vec<Datum>> = rows?.rows.into();
-        if rows.len() * rows.first().map_or(0, Vec::len) > VALUES_MAX {
-            let message = format!("a past query inside another statement returned more than {VALUES_MAX} values");
-            let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message);
-            return Err(error.hint("Run it in ranges of its key, or use BEGIN AS OF SYSTEM TIME.").into());
-        }
+        let rows = Arc::new(rows?);
         queries.by_clause.borrow_mut().entry(clause).and_modify(|query| query.rows = Some(rows));
     }
     let rest = bind(backend)?;

@@ -41,6 +41,7 @@ fn invalid(message: &str) -> SqlError {
 
 /// Returns the timestamp of the snapshot at a point in time. An interval counts from the start of the statement.
 pub(super) fn resolve(backend: &Backend, time: &PointInTime, params: &[Datum]) -> Result<Timestamp, SqlError> {
+    backend.require_catalog_shard()?;
     if backend.core.is_reader() {
         return Err(retry_on_primary_error());
     }

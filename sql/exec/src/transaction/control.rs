@@ -18,12 +18,14 @@ use crate::core::Core;
 use crate::execute::statements::ResultOptions;
 use crate::failure::{Failure, catalog_error, serialization_failure, txn_error};
 use crate::functions::side_effects;
+use crate::lease::grantor;
+use crate::schema_messages;
 use crate::settings::assign;
 use crate::time_travel;
 use crate::transaction::deferred_triggers::{fire_before_commit, has_deferred_triggers};
 use crate::transaction::notify::{self, PendingNotifications};
 use crate::transaction::state::{ActiveTransaction, Characteristics, TransactionState, isolation_of};
-use crate::transaction::{deferred, two_phase};
+use crate::transaction::{deferred, table_locks, timestamps, two_phase};
 
 impl Backend {
     /// Begins an implicit transaction with the session's modes, unless one is running.
@@ -112,8 +114,7 @@ pub fn begin_block(backend: &mut Backend, modes: &TransactionModes, client: &mut
             let decoded = backend.settings.decoded();
             let isolation = modes.isolation.unwrap_or(decoded.isolation);
             let access = match modes.read_only {
-                Some(true) => Access::ReadOnly,
-                Some(false) => Access::ReadWrite,
+                Some(read_only) => decoded.granted_access(read_only),
                 None => decoded.access(),
             };
             let mut active = begin_transaction(backend, isolation, access, storage_access(backend, access))?;
@@ -145,8 +146,7 @@ pub fn set_transaction_modes(backend: &mut Backend, modes: &TransactionModes) ->
     let Some(active) = backend.state.active() else { return Ok(()) };
     let isolation = modes.isolation.unwrap_or(active.isolation);
     let access = match modes.read_only {
-        Some(true) => Access::ReadOnly,
-        Some(false) => Access::ReadWrite,
+        Some(read_only) => backend.settings.decoded().granted_access(read_only),
         None => active.access,
     };
     if active.has_run_statement {
@@ -279,6 +279,16 @@ pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client)
         abort_transaction(backend, client);
         return Err(error);
     }
+    if backend.state.active_ref().is_some_and(|active| active.catalog.is_some())
+        && let Err(error) = schema_messages::send_changed_sequences(backend)
+    {
+        abort_transaction(backend, client);
+        return Err(error);
+    }
+    let changes_schema = |active: &ActiveTransaction| active.catalog.is_some() || active.shared.is_some();
+    if backend.core.grants_leases() && backend.state.active_ref().is_some_and(changes_schema) {
+        return Box::pin(grantor::commit_schema_change(backend, client)).await;
+    }
     match backend.core.has_remote_tiers() {
         true => backend.remote.commit_with_participants(backend, ClientRef::new(client)).await,
         false => commit_local(backend, client).await,
@@ -353,9 +363,19 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
     }
     backend.core.end_schema_change(schema_change);
     if commit.wrote {
+        backend.activity.committed_at.set(commit.at);
+        if timestamps::has_commit_wait(&backend.core) {
+            Box::pin(timestamps::commit_wait(&backend.core, commit.at)).await;
+        }
         backend.proof = LeadershipProof { commits: backend.proof.commits + 1, fresh: true };
     }
     Ok(())
+}
+
+/// Returns the timestamp of the last [`commit_local`] of a session that wrote anything.
+#[doc(hidden)]
+pub fn last_commit_timestamp(session: &crate::core::activity::SessionActivity) -> cairn_txn::Timestamp {
+    session.committed_at.get()
 }
 
 /// Commits the transaction of a plain read, which has nothing to publish, report or release.
@@ -367,6 +387,7 @@ pub async fn commit_plain_read(backend: &mut Backend) -> Result<(), SqlError> {
         Err(error) => two_phase::retry_blocked_commit(backend, error, backend.statement_deadline()).await,
     };
     backend.statistics.count_transaction(result.is_ok());
+    table_locks::release(backend);
     backend.consecutive_reads += 1;
     match result?.wait {
         None => Ok(()),
@@ -396,8 +417,9 @@ pub fn clean_up_transaction(backend: &mut Backend, committed: bool, client: &mut
     }
 }
 
-/// Discards pending notifications and releases transaction-level advisory locks.
+/// Discards pending notifications and releases transaction-level advisory locks and a coordinator's table locks.
 fn release_transaction_resources(backend: &mut Backend) {
+    table_locks::release(backend);
     if !backend.pending_notifications.is_empty() {
         backend.pending_notifications = PendingNotifications::default();
     }
@@ -412,6 +434,7 @@ fn publish_catalog(backend: &mut Backend, catalog: std::sync::Arc<cairn_sql_cata
     catalog.stamp_rewrites(commit.at);
     catalog.commit_labels();
     backend.core.cumulative.instance().remove_dropped_relations(&catalog);
+    backend.database.retain_catalog(&backend.core, commit.at);
     backend.database.publish(catalog);
     backend.core.record_catalog_commit(commit);
 }
@@ -463,6 +486,7 @@ impl Backend {
         audit::statement_failed(self, !is_recoverable);
         if !is_recoverable {
             self.remote.on_abort(self);
+            table_locks::release(self);
         }
         match std::mem::take(&mut self.state) {
             TransactionState::Block(active) if active.savepoints.is_empty() => {
@@ -491,10 +515,7 @@ impl Backend {
 /// Stores the sequence positions that this statement advanced. They must be durable before the commit is
 /// acknowledged.
 pub fn flush_sequences(backend: &mut Backend) -> Result<(), SqlError> {
-    let core = backend.core.clone();
-    let flushed = core.with_shard(|shard| core.sequences.borrow_mut().flush(shard)).map_err(catalog_error)?;
-    let Some(commit) = flushed else { return Ok(()) };
-    core.record_catalog_commit(&commit);
+    let Some(commit) = backend.core.store_sequences()? else { return Ok(()) };
     if let (Some(index), Some(active)) = (commit.wait, backend.state.active()) {
         active.durable_index = active.durable_index.max(index);
     }
@@ -502,6 +523,16 @@ pub fn flush_sequences(backend: &mut Backend) -> Result<(), SqlError> {
 }
 
 impl Core {
+    /// Commits the sequence positions that have changed.
+    pub(crate) fn store_sequences(&self) -> Result<Option<Commit>, SqlError> {
+        if !self.sequences.borrow().has_unsaved() {
+            return Ok(None);
+        }
+        schema_messages::send_reservations(self).map_err(txn_error)?;
+        let flushed = self.with_shard(|shard| self.sequences.borrow_mut().flush(shard)).map_err(catalog_error)?;
+        Ok(flushed.inspect(|commit| self.record_catalog_commit(commit)))
+    }
+
     /// Records the log index of a commit that changed the catalog or reserved sequence values.
     fn record_catalog_commit(&self, commit: &Commit) {
         let defined = &self.last_definition;
@@ -514,8 +545,9 @@ impl Core {
         if changed.is_empty() {
             return;
         }
-        let mut sequences = self.sequences.borrow_mut();
         for (sequence, place) in changed {
+            crate::lease::sequence_ranges::revoke(self, *place);
+            let mut sequences = self.sequences.borrow_mut();
             match catalog.sequence(*sequence).is_some_and(|now| now.place == *place) {
                 true => sequences.reserve_anew(*place),
                 false => sequences.forget(*place),

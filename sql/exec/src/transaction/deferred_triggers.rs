@@ -13,6 +13,7 @@ use cairn_sql_short::{Deferrals, TriggerEvent};
 use cairn_sql_types::SqlError;
 
 use crate::auth::redact::redact;
+use crate::auth::role_switch::{RestrictedScope, RoleSwitch, SwitchedRole};
 use crate::backend::Backend;
 use crate::client::Client;
 use crate::execute::statements;
@@ -35,6 +36,8 @@ struct Queue {
 #[derive(Debug)]
 struct Entry {
     event: TriggerEvent,
+    /// The role switch under which it was queued.
+    switched: Option<SwitchedRole>,
     constraint: Oid,
     declared: Deferral,
     is_pending: bool,
@@ -71,7 +74,11 @@ impl DeferredTriggers {
 
     /// Marks the first due event at or after `position` as fired, and moves `position` past it. Without `modes`, all
     /// pending events are due.
-    fn take_due(&mut self, position: &mut usize, modes: Option<&Deferrals>) -> Option<TriggerEvent> {
+    fn take_due(
+        &mut self,
+        position: &mut usize,
+        modes: Option<&Deferrals>,
+    ) -> Option<(TriggerEvent, Option<SwitchedRole>)> {
         let queue = self.0.as_deref_mut()?;
         while queue.entries.get(queue.first_pending).is_some_and(|entry| !entry.is_pending) {
             queue.first_pending += 1;
@@ -82,7 +89,7 @@ impl DeferredTriggers {
         let at = (queue.first_pending.max(*position)..queue.entries.len()).find(|at| is_due(&queue.entries[*at]))?;
         (queue.entries[at].is_pending, *position) = (false, at + 1);
         queue.fired.push(at);
-        Some(queue.entries[at].event.clone())
+        Some((queue.entries[at].event.clone(), queue.entries[at].switched.clone()))
     }
 }
 
@@ -96,8 +103,15 @@ pub fn defer_trigger(backend: &mut Backend, event: &TriggerEvent, trigger: &Trig
     let mut event = event.clone();
     (event.selected, event.is_due, event.transition_rows) = (Some(vec![trigger.oid]), true, None);
     let queue = active.deferred_triggers.0.get_or_insert_default();
-    queue.entries.push(Entry { event, constraint, declared, is_pending: true });
+    let switched = backend.activity.switched.borrow().clone();
+    queue.entries.push(Entry { event, switched, constraint, declared, is_pending: true });
     true
+}
+
+/// Returns the number of events that the transaction has deferred.
+#[doc(hidden)]
+pub fn count_deferred_triggers(backend: &Backend) -> usize {
+    backend.state.active_ref().map_or(0, |active| active.deferred_triggers.mark().entries)
 }
 
 /// Returns whether the transaction has deferred any trigger.
@@ -114,13 +128,22 @@ pub(crate) async fn fire_due_triggers(
 ) -> Result<(), Failure> {
     let mut position = 0;
     while let Some(active) = backend.state.active()
-        && let Some(event) = active.deferred_triggers.take_due(&mut position, (!at_end).then_some(&active.deferrals))
+        && let Some((event, switched)) =
+            active.deferred_triggers.take_due(&mut position, (!at_end).then_some(&active.deferrals))
     {
         // The trigger may have been dropped since.
         let is_selected = |oid: u32| event.selected.as_ref().is_some_and(|selected| selected.contains(&oid));
         let catalog = backend.catalog();
         if catalog.table(event.table.oid).is_some_and(|table| table.triggers.iter().any(|own| is_selected(own.oid))) {
-            backend.dispatcher.fire_triggers(backend, event, deadline).await?;
+            let _switch = switched.as_ref().and_then(|own| RoleSwitch::for_queued(backend, own.role));
+            let scope = switched
+                .filter(|own| own.restricted)
+                .map(|_| RestrictedScope::enter(backend, backend.session_identity().identity.role));
+            let fired = backend.dispatcher.fire_triggers(backend, event, deadline).await;
+            if let Some(scope) = scope {
+                scope.leave(backend);
+            }
+            fired?;
         }
     }
     Ok(())

@@ -1,17 +1,17 @@
-//! The part of a backend that moves between the catalog shard and the coordinators of per-core shards.
+//! Copies of a backend on other cores, and the conditions under which a session may leave the catalog shard.
 //!
-//! On a coordinator a backend has no rows and no locks of its own. Its `Txn` is a placeholder, and its transaction
-//! consists of a [`TransactionImage`]. Any statement that would add other state is handed over first.
+//! On a coordinator a backend has no rows and no row locks of its own, and its `Txn` is a placeholder. A statement that
+//! would create state which cannot [move](super::moving) is handed over first.
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::Duration;
 
 use cairn_sql_binder::utility::TransactionModes;
 use cairn_sql_catalog::Oid;
+use cairn_sql_types::SqlError;
+use cairn_sql_types::error_cause::Cause;
 use cairn_sql_types::memory_quota::SessionMemory;
-use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::Access;
 
 use crate::audit::AuditLevel;
 use crate::backend::{Backend, ConnectInfo};
@@ -19,13 +19,10 @@ use crate::cancel::CancelFlag;
 use crate::core::Core;
 use crate::core::activity::Origin;
 use crate::core::reader::{OffloadedActivity, retry_on_primary_error};
-use crate::failure::serialization_failure;
-use crate::settings::{Settings, assign};
+use crate::failure::Failure;
+use crate::settings::Settings;
+use crate::transaction::control;
 use crate::transaction::state::{ActiveTransaction, Characteristics, TransactionState};
-use crate::transaction::{control, local_locks};
-
-/// The `routine` field of [`move_request`], which no statement can set.
-const MOVE_SESSION: &str = "MoveSession";
 
 /// Whether a session can move between cores, and where it is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -39,17 +36,15 @@ pub enum Mobility {
     OnCoordinator,
 }
 
-/// Returns the error by which a message asks to be processed again on another core. Clients never see it.
+/// Returns [`Failure::Move`], for a function that can only return an error. Clients never see it.
 #[cold]
 pub fn move_request() -> SqlError {
-    let mut error = SqlError::new(SqlState::INTERNAL_ERROR, "the statement must run on another core");
-    error.fields_mut().routine = Some(MOVE_SESSION);
-    error
+    Failure::Move.into()
 }
 
 /// Returns whether an error means that the session must move to another core and process the message again.
 pub fn is_move_request(error: &SqlError) -> bool {
-    error.fields().routine == Some(MOVE_SESSION)
+    matches!(error.cause_data(), Some(Cause::Move))
 }
 
 /// The state of a session that cannot change while it is away from the catalog shard.
@@ -116,18 +111,18 @@ pub fn can_leave_catalog_shard(backend: &Backend) -> bool {
         core, process, settings, state, audit, side_effects, set_config, unreported_settings, role_changed,
         notification_signal, temporary,
         // These move with the session.
-        database: _, activity: _, cancel: _, memory: _, pipeline_start: _, session_state: _,
+        database: _, activity: _, cancel: _, memory: _, pipeline_start: _, session_state: _, sequences: _,
         // Only statements that are handed over use these.
-        sequences: _, last_commit: _, files_denied: _, plugin_state: _, routine_cache: _, remote_state: _,
+        last_commit: _, files_denied: _, plugin_state: _, routine_cache: _, remote_state: _,
         // These are empty before a transaction's first statement.
         transaction_locks: _, pending_notifications: _, large_objects: _, failed_block: _, inherited_view: _,
         remote_views: _, remote_routines: _, past_queries: _, suspended_executions: _, offloaded: _, call_depth: _,
-        deferred_notices: _, binds_as_owner: _, expiring_table: _,
+        deferred_notices: _, deferred_notice_bytes: _, outer_deadline: _, binds_as_owner: _, expiring_table: _,
         // Each core has its own.
-        statistics: _, time_recorded: _, scratch: _, proof: _, consecutive_reads: _, privileges_stamp: _,
-        dispatcher: _, remote: _, offloaded_activity: _, mobility: _,
+        statistics: _, time_recorded: _, scratch: _, output: _, proof: _, consecutive_reads: _, privileges_stamp: _,
+        dispatcher: _, remote: _, offloaded_activity: _, mobility: _, table_locks: _, clock_answer: _,
     } = backend;
-    let is_audited = settings.decoded().audit_level != AuditLevel::Off || audit.needs_outcome;
+    let is_audited = (settings.decoded().audit_level != AuditLevel::Off || audit.needs_outcome) && !audit.is_delegate;
     let has_messages = !unreported_settings.is_empty() || *role_changed || notification_signal.is_some();
     !(is_audited || has_messages || temporary.committed.is_some() || core.advisory.is_holder(*process))
         && side_effects.is_empty()
@@ -136,17 +131,17 @@ pub fn can_leave_catalog_shard(backend: &Backend) -> bool {
 }
 
 /// The state of a transaction whose rows and row locks are all in its participant.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
 pub struct TransactionImage {
     pipeline_start: Option<i64>,
     state: ImageState,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
 enum ImageState {
     Idle,
     Failed,
-    Open { is_block: bool, modes: Characteristics, has_run_statement: bool, began: i64, timer: Option<Instant> },
+    Open { is_block: bool, modes: Characteristics, has_run_statement: bool, began: i64, elapsed: Option<Duration> },
 }
 
 impl TransactionImage {
@@ -159,15 +154,18 @@ impl TransactionImage {
         #[rustfmt::skip]
         let ActiveTransaction {
             txn, isolation, access, deferrable, has_run_statement, timer,
+            // `MovingTransaction` carries these.
+            chained: _, savepoints: _, deferrals: _,
             // Only statements on the catalog shard set these.
-            has_forced_access: _, chained: _, is_plain_read: _, catalog: _, past: _, shared: _, temporary: _,
-            sequences: _, savepoints: _, suspended_reads: _, numbered_views: _, deferrals: _, deferred_triggers: _,
-            durable_index: _, memory: _,
+            has_forced_access: _, is_plain_read: _, catalog: _, past: _, shared: _, temporary: _,
+            sequences: _, suspended_reads: _, numbered_views: _, deferred_triggers: _,
+            durable_index: _, memory: _, on_demand: _,
         } = active;
         backend.core.with_shard(|shard| shard.abort(txn));
         let modes = Characteristics { isolation, access, deferrable };
-        let (began, timer) = (backend.settings.decoded().eval.transaction_start, timer.into_inner());
-        Self { pipeline_start, state: ImageState::Open { is_block, modes, has_run_statement, began, timer } }
+        let began = backend.settings.decoded().eval.transaction_start;
+        let elapsed = timer.get().map(|start| backend.core.instant().saturating_duration_since(*start));
+        Self { pipeline_start, state: ImageState::Open { is_block, modes, has_run_statement, began, elapsed } }
     }
 
     /// Continues the transaction in an idle backend.
@@ -177,8 +175,9 @@ impl TransactionImage {
         backend.state = match self.state {
             ImageState::Idle => TransactionState::Idle,
             ImageState::Failed => TransactionState::Failed(None),
-            ImageState::Open { is_block, modes, has_run_statement, began, timer } => {
+            ImageState::Open { is_block, modes, has_run_statement, began, elapsed } => {
                 let mut active = begin(backend, modes)?;
+                let timer = elapsed.and_then(|elapsed| backend.core.instant().checked_sub(elapsed));
                 (active.has_run_statement, active.timer) =
                     (has_run_statement, timer.map(Into::into).unwrap_or_default());
                 backend.settings.eval_mut().transaction_start = began;
@@ -189,23 +188,10 @@ impl TransactionImage {
         Ok(())
     }
 
-    /// Continues the transaction in the original session on the catalog shard, with its table locks.
+    /// Continues the transaction in the original session on the catalog shard.
     pub fn restore_on_catalog_shard(self, backend: &mut Backend) -> Result<(), SqlError> {
-        let holder = local_locks::take_lock_holder(&backend.core, &backend.activity);
         backend.end_offload();
-        self.restore(backend)?;
-        let lost = |_| serialization_failure("could not serialize access due to a concurrent schema change");
-        let Some(mut txn) = holder.transpose().map_err(lost)? else { return Ok(()) };
-        if let Some(active) = backend.state.active().filter(|active| active.has_run_statement) {
-            if active.access == Access::ReadOnly {
-                txn.forbid_writes();
-            }
-            backend.activity.txn.set(txn.id());
-            std::mem::swap(&mut active.txn, &mut txn);
-            assign::apply_lock_timeout(backend);
-        }
-        backend.core.with_shard(|shard| shard.abort(txn));
-        Ok(())
+        self.restore(backend)
     }
 }
 
@@ -231,7 +217,7 @@ pub fn set_modes_on_coordinator(backend: &mut Backend, modes: &TransactionModes)
     else {
         return false;
     };
-    let access = modes.read_only.map(|read_only| if read_only { Access::ReadOnly } else { Access::ReadWrite });
+    let access = modes.read_only.map(|read_only| backend.settings.decoded().granted_access(read_only));
     active.isolation = modes.isolation.unwrap_or(active.isolation);
     active.access = access.unwrap_or(active.access);
     active.deferrable = modes.deferrable.unwrap_or(active.deferrable);
@@ -251,6 +237,7 @@ pub fn begin_statement_on_coordinator(backend: &mut Backend, participant: &mut B
 
 /// Ends the transaction on a coordinator, after its participant has committed or aborted.
 pub fn end_on_coordinator(backend: &mut Backend, committed: bool) {
+    super::table_locks::release(backend);
     // A failed block was counted when it failed.
     if !backend.is_failed() {
         backend.statistics.count_transaction(committed);

@@ -16,14 +16,14 @@ use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Lock, LockMode, Ticket, TxnError, Wait};
 
 use crate::backend::Backend;
-use crate::core::gate;
 use crate::core::waits::LockOutcome;
 use crate::execute::locality::{self, rows_moved_error};
 use crate::failure::{Failure, catalog_error, txn_error};
+use crate::lease::{fence, grantor};
 use crate::plan::prepared::Prepared;
 use crate::plan::revalidate;
 use crate::time_travel;
-use crate::transaction::{in_doubt, local_locks};
+use crate::transaction::{in_doubt, table_locks};
 
 /// The order in which online table moves lock tables. An order opposite to the application's would deadlock on every
 /// attempt, so a table whose lock failed is locked first from then on.
@@ -78,6 +78,9 @@ pub async fn lock_statement_tables(
     }
     in_doubt::check_snapshot_covers_resolved_commits(backend, &prepared)?;
     loop {
+        if !backend.core.refresh_catalog() {
+            Box::pin(backend.interruptible(deadline, backend.core.wait_for_catalog())).await?;
+        }
         if !revalidate::is_plan_current(backend, &prepared) {
             prepared = revalidate::rebind_if_stale(backend, prepared).await?;
         }
@@ -100,6 +103,10 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
     if backend.is_in_past() {
         return time_travel::check_past_statement(backend, prepared).map(|()| None);
     }
+    if backend.core.is_coordinator() {
+        return table_locks::lock_statement(backend, prepared).map(|()| None);
+    }
+    fence::check(backend, prepared)?;
     let (core, objects) = (backend.core.clone(), backend.database.catalog_spaces.objects);
     let key_tables = prepared.foreign_key_tables(|| backend.catalog()).iter().copied();
     let placement = backend.snapshot_placement();
@@ -177,13 +184,16 @@ pub async fn lock_table_in_mode(
         }
         return Ok(time_travel::check_past_table(backend, table)?);
     }
+    if backend.core.is_coordinator() {
+        return Ok(table_locks::lock_table(backend, table, mode)?);
+    }
     loop {
-        if mode == LockMode::Update {
-            local_locks::transfer_locks_on(backend, table);
-        }
+        let closed = grantor::close_table(backend, table, mode, deadline).await?;
         match request_table_lock(backend, table, mode, wait).map_err(txn_error)? {
             Lock::Granted if mode == LockMode::Update => {
-                return Ok(gate::drain_fast_path(backend, table, deadline).await?);
+                closed.iter().for_each(grantor::ClosedTable::record_grant);
+                fence::raise(backend, table);
+                return Ok(());
             }
             Lock::Granted | Lock::Skipped => return Ok(()),
             Lock::Queued(ticket) => {

@@ -7,11 +7,18 @@ pub mod deferred_triggers;
 pub mod descriptors;
 pub mod handover;
 pub mod in_doubt;
-pub mod local_locks;
 pub mod locks;
+#[doc(hidden)]
+pub mod moving;
 pub mod notify;
 pub mod savepoint;
 pub mod snapshot;
 pub mod state;
+#[doc(hidden)]
+pub mod table_locks;
 pub mod temp_objects;
+#[doc(hidden)]
+pub mod timestamps;
 pub mod two_phase;
+
+pub use crate::compat::local_locks;

@@ -59,6 +59,8 @@ pub(crate) struct PendingNotifications {
     pub(crate) changes: Vec<ListenAction>,
     notifications: Vec<Notification>,
     seen: FxHashSet<Notification>,
+    /// The size of `notifications`.
+    bytes: usize,
 }
 
 /// A position in the pending actions, for savepoints.
@@ -74,8 +76,15 @@ impl PendingNotifications {
     /// Queues a notification, unless an identical one is already pending.
     pub(crate) fn push(&mut self, notification: Notification) {
         if self.seen.insert(notification.clone()) {
+            self.bytes += notification.bytes();
             self.notifications.push(notification);
         }
+    }
+
+    /// Returns the size of the notifications and of their copies in `seen`.
+    #[inline]
+    pub(crate) fn memory_bytes(&self) -> usize {
+        2 * self.bytes
     }
 
     pub(crate) fn mark(&self) -> NotificationMark {
@@ -85,6 +94,7 @@ impl PendingNotifications {
     pub(crate) fn rollback_to(&mut self, mark: NotificationMark) {
         self.changes.truncate(mark.0);
         for notification in self.notifications.drain(mark.1.min(self.notifications.len())..) {
+            self.bytes -= notification.bytes();
             self.seen.remove(&notification);
         }
     }
@@ -125,8 +135,10 @@ pub(crate) struct NotificationQueue {
 impl NotificationQueue {
     /// Checks, before a commit, that the queue has room for the transaction's notifications.
     pub(crate) fn check_capacity(&self, pending: &PendingNotifications) -> Result<(), SqlError> {
-        let wanted: usize = pending.notifications.iter().map(Notification::bytes).sum();
-        if !pending.notifications.is_empty() && !self.listeners.is_empty() && self.bytes + wanted > QUEUE_BYTES_MAX {
+        if !pending.notifications.is_empty()
+            && !self.listeners.is_empty()
+            && self.bytes + pending.bytes > QUEUE_BYTES_MAX
+        {
             let message = "too many notifications in the NOTIFY queue";
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }

@@ -81,6 +81,7 @@ pub fn rollback_to_savepoint(backend: &mut Backend, name: &str, client: &mut imp
     let (pending, locks) = (savepoint.notifications, savepoint.locks);
     backend.remote.on_rollback_to(backend, at, savepoint);
     let result = backend.core.with_shard(|shard| shard.rollback_to(&mut active.txn, id)).map_err(txn_error);
+    backend.scratch.roll_back_key_changes(&active.txn);
     active.numbered_views.retain(|(_, view)| active.txn.has_writes_of(view));
     (active.catalog, active.temporary) = (catalog, temporary);
     active.deferrals = active.savepoints[at].deferrals.clone();

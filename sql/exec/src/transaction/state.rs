@@ -21,6 +21,7 @@ use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, ExportedSnapshot, Isolation, ReadLog, SavepointId, Txn};
 
 use crate::core::database::SharedChange;
+use crate::execute::on_demand::OnDemandQueries;
 use crate::settings::{Decoded, SettingsMark};
 use crate::transaction::deferred_triggers::{DeferredTriggerMark, DeferredTriggers};
 use crate::transaction::notify::NotificationMark;
@@ -75,6 +76,7 @@ pub struct ActiveTransaction {
     pub savepoints: Vec<Savepoint>,
     /// The read logs of suspended queries. They are added to the read set at commit.
     pub suspended_reads: Vec<Arc<ReadLog>>,
+    pub(crate) on_demand: OnDemandQueries,
     /// On a participant: the views that its coordinator has numbered, in ascending order.
     pub(crate) numbered_views: Vec<(u64, cairn_txn::ReadView)>,
     /// The constraint modes and the pending checks of deferrable constraints.
@@ -89,11 +91,29 @@ pub struct ActiveTransaction {
 }
 
 /// The characteristics that AND CHAIN passes to the next transaction.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Characteristics {
+    #[serde(with = "IsolationLevelImage")]
     pub(crate) isolation: IsolationLevel,
+    #[serde(with = "AccessImage")]
     pub(crate) access: Access,
     pub(crate) deferrable: bool,
+}
+
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(remote = "IsolationLevel")]
+enum IsolationLevelImage {
+    ReadUncommitted,
+    ReadCommitted,
+    RepeatableRead,
+    Serializable,
+}
+
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(remote = "Access")]
+pub(super) enum AccessImage {
+    ReadWrite,
+    ReadOnly,
 }
 
 /// The modes of a transaction.
@@ -216,6 +236,7 @@ impl ActiveTransaction {
             sequences: Vec::new(),
             savepoints: Vec::new(),
             suspended_reads: Vec::new(),
+            on_demand: OnDemandQueries::default(),
             numbered_views: Vec::new(),
             deferrals: Deferrals::default(),
             deferred_triggers: DeferredTriggers::default(),

@@ -12,22 +12,22 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use cairn_base::{LogIndex, SpaceId};
+use cairn_base::{LogIndex, SpaceId, Timestamp, fault};
 use cairn_sql_audit::EventKind;
 use cairn_sql_catalog::functions::Facts;
 use cairn_sql_catalog::prepared::{self, AdvisoryLock, PreparedTransaction};
 use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_catalog::system::database_names;
-use cairn_sql_catalog::{Catalog, Oid, load};
+use cairn_sql_catalog::{Catalog, Oid, decision_log, load};
 use cairn_sql_types::{Datum, SqlError, SqlState};
-use cairn_txn::{Access, Commit, Decision, Isolation, Shard, Ticket, TxnError};
+use cairn_txn::{Access, Commit, Decision, Isolation, Parts, Shard, Ticket, TxnError};
 
 use crate::audit;
 use crate::auth::redact::redact;
 use crate::backend::Backend;
 use crate::client::Client;
 use crate::core::Core;
-use crate::failure::{catalog_error, txn_error};
+use crate::failure::{catalog_error, serialization_failure, txn_error};
 use crate::transaction::advisory::{AdvisoryKey, AdvisoryMode};
 use crate::transaction::in_doubt::is_distributed_gid;
 use crate::transaction::state::{ActiveTransaction, TransactionState};
@@ -38,6 +38,10 @@ const GID_BYTES_MAX: usize = 199;
 
 /// How long a distributed transaction waits for another one's outcome before it assumes a deadlock.
 const DISTRIBUTED_DEADLOCK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a part waits for an older transaction before it fails with 40001. The older one may be waiting for it on
+/// another shard, and otherwise is usually decided within this time.
+const YOUNGER_PART_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// How long a distributed commit decision waits for other records before the log is flushed for it.
 const DECISION_FLUSH_DELAY: Duration = Duration::from_millis(1);
@@ -83,6 +87,16 @@ pub struct PreparedHandle {
     pub wait: LogIndex,
 }
 
+/// How a part of a distributed transaction is stored.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PartFormat {
+    /// With its prepare timestamp, outside the catalog's objects.
+    Timed,
+    /// As earlier releases expect it.
+    Compatible,
+}
+
 /// The catalog changes of a prepared transaction, which are published when it commits.
 pub(crate) struct PreparedSchema {
     catalog: Arc<Catalog>,
@@ -125,7 +139,10 @@ impl Core {
             for (key, mode) in advisory_keys(transaction) {
                 self.advisory.try_lock(lock_owner_pid(*number), key, mode);
             }
-            if is_distributed_gid(&transaction.gid) {
+            // Readers on a data shard wait for the rows of a timed part by themselves.
+            let blocks_tables =
+                *number < prepared::FIRST_PART_NUMBER || transaction.reshapes || self.has_remote_tiers();
+            if is_distributed_gid(&transaction.gid) && blocks_tables {
                 self.in_doubt.add(*number);
             }
         }
@@ -134,11 +151,22 @@ impl Core {
     /// Commits or aborts a prepared transaction. The decision is visible at once, and durable at the returned log
     /// index.
     pub fn resolve_prepared(self: &Rc<Self>, number: u32, decision: Decision) -> Result<LogIndex, TxnError> {
+        self.resolve_with(number, decision, None, |shard| shard.decide(&prepared::place(number), decision))
+    }
+
+    fn resolve_with(
+        self: &Rc<Self>,
+        number: u32,
+        decision: Decision,
+        committed_at: Option<Timestamp>,
+        decide: impl FnOnce(&mut Shard) -> Result<Commit, TxnError>,
+    ) -> Result<LogIndex, TxnError> {
         let reshapes = self.prepared.table().get(&number).is_some_and(|one| one.reshapes);
         let schema_change = if reshapes && decision == Decision::Commit { self.begin_schema_change() } else { None };
-        let was_in_doubt = self.in_doubt.contains(number) && decision == Decision::Commit;
+        let was_in_doubt =
+            number < prepared::FIRST_PART_NUMBER && self.in_doubt.contains(number) && decision == Decision::Commit;
         let changed = if was_in_doubt { self.spaces_changed_by(number) } else { Vec::new() };
-        let commit = match self.with_shard(|shard| shard.decide(&prepared::place(number), decision)) {
+        let commit = match self.with_shard(decide) {
             Ok(commit) => {
                 self.in_doubt.record_resolved_commit(changed, commit.at);
                 commit
@@ -154,7 +182,7 @@ impl Core {
             && decision == Decision::Commit
             && let Some(transaction) = &transaction
         {
-            self.publish_prepared_schema(Oid(transaction.database), schema, &commit);
+            self.publish_prepared_schema(Oid(transaction.database), schema, &commit, committed_at.unwrap_or(commit.at));
             let (core, index) = (self.clone(), commit.wait.unwrap_or(LogIndex::ZERO));
             tokio::task::spawn_local(async move {
                 core.waits.durable(index).await;
@@ -184,8 +212,15 @@ impl Core {
 
     /// Publishes the catalog of a committed prepared transaction. Without `schema`, it was prepared before startup,
     /// and the catalog is reloaded from storage.
-    fn publish_prepared_schema(&self, database: Oid, schema: Option<PreparedSchema>, commit: &Commit) {
+    fn publish_prepared_schema(
+        &self,
+        database: Oid,
+        schema: Option<PreparedSchema>,
+        commit: &Commit,
+        committed_at: Timestamp,
+    ) {
         let Some(database) = self.databases.borrow().get(&database).cloned() else { return };
+        database.retain_catalog(self, committed_at);
         let Some(PreparedSchema { catalog, sequences }) = schema else {
             let read = self.with_shard(|shard| {
                 let mut txn = shard.begin(Isolation::RepeatableRead, Access::ReadWrite)?;
@@ -260,8 +295,41 @@ pub async fn prepare_local(
     gid: &str,
     set_names: Vec<String>,
 ) -> Result<PreparedHandle, SqlError> {
+    Ok(prepare_with(backend, gid, set_names, None).await?.0)
+}
+
+/// Prepares the running transaction as a part of a distributed one, and returns its prepare timestamp. Its commit leaves
+/// a decision row with `participants`, where the catalog shard has the empty name. The caller must wait for durability.
+#[doc(hidden)]
+pub async fn prepare_part(
+    backend: &mut Backend,
+    gid: &str,
+    participants: &[String],
+    format: PartFormat,
+) -> Result<(PreparedHandle, Timestamp), SqlError> {
+    let data_shards = participants.iter().filter(|name| !name.is_empty()).cloned().collect();
+    prepare_with(backend, gid, data_shards, Some((format, decision_log::new_row(participants)))).await
+}
+
+/// Commits a prepared part at the transaction's commit timestamp, like [`Core::resolve_prepared`].
+#[doc(hidden)]
+pub fn commit_part(core: &Rc<Core>, number: u32, at: Timestamp) -> Result<LogIndex, TxnError> {
+    let key = core.prepared.table().get(&number).map(|part| decision_log::row_key(&part.gid));
+    let row = key.as_deref().map(|key| (prepared::PARTS, key));
+    core.resolve_with(number, Decision::Commit, Some(at), |shard| {
+        Parts::commit(shard, &prepared::place(number), at, row)
+    })
+}
+
+async fn prepare_with(
+    backend: &mut Backend,
+    gid: &str,
+    set_names: Vec<String>,
+    part: Option<(PartFormat, Vec<u8>)>,
+) -> Result<(PreparedHandle, Timestamp), SqlError> {
     let is_participant = is_distributed_gid(gid) && set_names.is_empty();
-    let mut reserved = reserve_gid(backend, gid, set_names)?;
+    let is_timed = matches!(part, Some((PartFormat::Timed, _)));
+    let mut reserved = reserve_gid(backend, gid, set_names, is_timed)?;
     let note = backend.core.prepared.table()[&reserved.number].to_bytes().map_err(catalog_error)?;
     let Some(ActiveTransaction { mut txn, suspended_reads, durable_index: wait, catalog, sequences, .. }) =
         backend.state.take()
@@ -274,7 +342,11 @@ pub async fn prepare_local(
         core.with_shard(|shard| shard.absorb(&mut txn, reads));
     }
     let draft = core.with_shard(|shard| shard.draft_prepare(&mut txn, prepared::place(reserved.number), note));
-    let draft = if is_participant { draft.into_part() } else { draft };
+    let draft = match &part {
+        Some((_, row)) => draft.with_row(prepared::PARTS, &decision_log::row_key(gid), row).into_timed_part(is_timed),
+        None if is_participant => draft.into_part(),
+        None => draft,
+    };
     let proposal = match draft.is_large() {
         false => draft.encode(),
         true => tokio::task::spawn_blocking(move || draft.encode())
@@ -283,22 +355,7 @@ pub async fn prepare_local(
     };
     let commit = match core.with_shard(|shard| shard.prepare(txn, proposal)) {
         Ok(commit) => commit,
-        // Use a timeout, because two transactions could wait for each other on two replica sets.
-        Err(error) if is_distributed_gid(gid) => {
-            let limit = core.instant() + DISTRIBUTED_DEADLOCK_TIMEOUT;
-            let ended = retry_blocked_commit(
-                backend,
-                error,
-                Some(backend.statement_deadline().map_or(limit, |deadline| deadline.min(limit))),
-            )
-            .await;
-            ended.map_err(|error| match error.fields().state {
-                SqlState::QUERY_CANCELED if core.instant() >= limit => {
-                    SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected between distributed transactions")
-                }
-                _ => error,
-            })?
-        }
+        Err(error) if is_distributed_gid(gid) => retry_blocked_part(backend, gid, part.is_some(), error).await?,
         Err(error) => retry_blocked_commit(backend, error, backend.statement_deadline()).await?,
     };
     reserved.kept = true;
@@ -310,7 +367,40 @@ pub async fn prepare_local(
         transaction.promised = true;
     }
     transfer_advisory_locks(backend, number);
-    Ok(PreparedHandle { number, wait: commit.wait.unwrap_or(LogIndex::ZERO).max(wait) })
+    Ok((PreparedHandle { number, wait: commit.wait.unwrap_or(LogIndex::ZERO).max(wait) }, commit.at))
+}
+
+/// Retries the prepare of a part that conflicts with prepared transactions. Two transactions may wait for each other on
+/// two shards, so the younger one soon gives way. `has_age` says whether `gid` sorts by the start of its commit.
+async fn retry_blocked_part(
+    backend: &mut Backend,
+    gid: &str,
+    has_age: bool,
+    mut error: TxnError,
+) -> Result<Commit, SqlError> {
+    let core = backend.core.clone();
+    let last = core.instant() + DISTRIBUTED_DEADLOCK_TIMEOUT;
+    while let TxnError::Undecided(ticket) = error {
+        let blocker = core.with_shard(|shard| Parts::blocker(shard)).and_then(|at| prepared::number_at(&at));
+        let blocker = blocker.and_then(|number| Some(core.prepared.table().get(&number)?.gid.clone()));
+        let is_younger = has_age && blocker.is_some_and(|other| is_distributed_gid(&other) && *other < *gid);
+        let gives_way = is_younger && !fault!(YoungerPartWaits);
+        let limit = if gives_way { last.min(core.instant() + YOUNGER_PART_TIMEOUT) } else { last };
+        let deadline = backend.statement_deadline().map_or(limit, |deadline| deadline.min(limit));
+        error = match wait_for_prepared_outcome(backend, ticket, Some(deadline)).await {
+            Ok(Ok(commit)) => return Ok(commit),
+            Ok(Err(next)) => next,
+            Err(error) if error.state() != SqlState::QUERY_CANCELED || core.instant() < limit => return Err(error),
+            Err(_) if gives_way => {
+                return Err(serialization_failure("could not serialize access due to a concurrent distributed commit"));
+            }
+            Err(_) => {
+                let message = "deadlock detected between distributed transactions";
+                return Err(SqlError::new(SqlState::DEADLOCK_DETECTED, message));
+            }
+        };
+    }
+    Err(txn_error(error))
 }
 
 /// Fails with 0A000 if the transaction has state that cannot be prepared. `is_distributed` marks a distributed
@@ -340,7 +430,12 @@ pub fn check_preparable(backend: &mut Backend, is_distributed: bool) -> Result<(
 }
 
 /// Reserves a transaction identifier.
-fn reserve_gid(backend: &Backend, gid: &str, set_names: Vec<String>) -> Result<GidReservation, SqlError> {
+fn reserve_gid(
+    backend: &Backend,
+    gid: &str,
+    set_names: Vec<String>,
+    is_timed: bool,
+) -> Result<GidReservation, SqlError> {
     if gid.len() > GID_BYTES_MAX {
         let message = format!("transaction identifier \"{gid}\" is too long");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
@@ -363,7 +458,14 @@ fn reserve_gid(backend: &Backend, gid: &str, set_names: Vec<String>) -> Result<G
         return Err(error.hint(format!("Increase {LIMIT_SETTING} (currently {limit}).")));
     }
     let advisory = advisory?;
-    let number = prepared.last_key_value().map_or(1, |(last, _)| last + 1);
+    let number = match is_timed {
+        // A busy shard always has parts, so their numbers must be reused.
+        true => {
+            let first = prepared::FIRST_PART_NUMBER;
+            first + prepared.range(first..).zip(first..).take_while(|((used, _), next)| **used == *next).count() as u32
+        }
+        false => prepared.range(..prepared::FIRST_PART_NUMBER).next_back().map_or(1, |(last, _)| last + 1),
+    };
     let (owner, at) = (backend.session_identity().login_name, backend.core.now());
     let database = backend.database.oid.0;
     let gid = gid.to_owned();

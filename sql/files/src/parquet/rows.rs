@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cairn_sql_parser::files::FileRows;
+use cairn_sql_types::error_cause::Cause;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use parquet::basic::Compression;
@@ -192,5 +193,7 @@ fn heap_bytes(value: &Datum) -> usize {
 /// Returns error 0A000 for a column with an unsupported nested type.
 pub(super) fn nested(what: &str, name: &str, file: &ParquetFile) -> SqlError {
     let message = format!("column \"{name}\" of file \"{}\" is {what}, which is not supported", file.path.display());
-    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).hint("Select the other columns by name instead of using *.")
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_cause(Cause::MissingFeature)
+        .hint("Select the other columns by name instead of using *.")
 }

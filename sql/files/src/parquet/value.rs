@@ -101,7 +101,7 @@ fn bytes(bytes: &[u8], leaf: Leaf) -> Result<Datum, SqlError> {
         }
         (Leaf::Decimal(scale), _) => Datum::Numeric(decimal(bytes, scale)?),
         (Leaf::Uuid, _) => Datum::Uuid(bytes.try_into().map_err(|_| out_of_range("uuid"))?),
-        (Leaf::Float2, &[low, high]) => Datum::Float4(half(u16::from_le_bytes([low, high]))),
+        (Leaf::Float2, &[low, high]) => Datum::Float4(half::f16::from_le_bytes([low, high]).to_f32()),
         (Leaf::Interval, &[a, b, c, d, e, f, g, h, i, j, k, l]) => {
             let part = |bytes| i32::try_from(u32::from_le_bytes(bytes)).map_err(|_| out_of_range("interval"));
             let micros = i64::from(u32::from_le_bytes([i, j, k, l])) * 1000;
@@ -121,18 +121,6 @@ fn decimal(bytes: &[u8], scale: u16) -> Result<Numeric, SqlError> {
     let mut all = [sign; 16];
     all[16 - bytes.len()..].copy_from_slice(bytes);
     Numeric::new(i128::from_be_bytes(all), scale)
-}
-
-/// Decodes an IEEE 754 half-precision number.
-fn half(bits: u16) -> f32 {
-    let (exponent, fraction) = (i32::from(bits >> 10 & 31), f32::from(bits & 1023));
-    let size = match exponent {
-        0 => fraction * 2f32.powi(-24),
-        31 if fraction == 0.0 => f32::INFINITY,
-        31 => f32::NAN,
-        _ => (1024.0 + fraction) * 2f32.powi(exponent - 25),
-    };
-    if bits >> 15 == 1 { -size } else { size }
 }
 
 /// Converts days since 1970. DuckDB and Cairn write infinity as the ends of the integer range.
@@ -196,13 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn halves_and_decimals() {
-        for (bits, expected) in
-            [(0x3c00, 1.0), (0xc000, -2.0), (0x7bff, 65504.0), (0x0001, 5.960_464_5e-8), (0x7c00, f32::INFINITY)]
-        {
-            assert_eq!(half(bits), expected, "{bits:x}");
-        }
-        assert!(half(0x7e00).is_nan());
+    fn decimals_are_decoded() {
         for (bytes, expected) in
             [(&[0xff][..], "-0.01"), (&[0x01, 0x00], "2.56"), (&[], "0.00"), (&[0; 20], "0.00"), (&[0xff; 20], "-0.01")]
         {

@@ -33,6 +33,10 @@ pub enum Ddl {
         if_not_exists: bool,
         schema: Option<Name>,
     },
+    SetExtensionSchema {
+        name: Name,
+        schema: Name,
+    },
     DropExtensions {
         names: Vec<Name>,
         if_exists: bool,
@@ -43,6 +47,8 @@ pub enum Ddl {
     CreateTrigger(Box<CreateTrigger>),
     /// CREATE POLICY, ALTER POLICY
     Policy(Box<super::policy::PolicyStatement>),
+    /// CREATE PUBLICATION, ALTER PUBLICATION
+    Publication(Box<super::publication::PublicationStatement>),
     RenameTrigger {
         name: Name,
         table: ObjectName,
@@ -576,6 +582,10 @@ pub enum Utility {
         hold: bool,
         scroll: Option<bool>,
         binary: bool,
+    },
+    CheckTable {
+        table: ObjectName,
+        repair: bool,
     },
     DeclareChanges {
         name: Name,

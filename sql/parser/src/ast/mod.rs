@@ -11,6 +11,8 @@ pub mod ddl;
 pub mod object;
 pub mod partition;
 pub mod policy;
+#[doc(hidden)]
+pub mod publication;
 pub mod routine;
 pub mod tables;
 pub mod trigger;
@@ -343,6 +345,18 @@ pub struct SortBy {
     pub expr: Expr,
     pub descending: bool,
     pub nulls_first: bool,
+}
+
+impl SortBy {
+    /// Returns the key as written if the item has `USING ~<~` or `USING ~>~`. The parser wraps such a key in `COLLATE "C"`,
+    /// and gives that name the position of the key itself.
+    #[doc(hidden)]
+    pub fn bytewise_key(&self) -> Option<&Expr> {
+        match &self.expr.kind {
+            ExprKind::Collate(key, name) if name.pos() == key.pos && name.last() == "C" => Some(key),
+            _ => None,
+        }
+    }
 }
 
 /// A query body with its WITH, ORDER BY, LIMIT, OFFSET and locking clauses.

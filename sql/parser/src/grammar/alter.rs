@@ -65,6 +65,13 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Ddl> {
         "function" | "procedure" | "aggregate" | "routine" => return alter_function(p),
         "trigger" => return alter_trigger(p),
         "policy" => return super::policy::policy(p, false),
+        "publication" => return super::publication::alter_publication(p),
+        "extension" if p.word_ahead(2) == Some("set") => {
+            p.skip(1);
+            let name = p.name()?;
+            p.expect_words(&["set", "schema"])?;
+            return Ok(Ddl::SetExtensionSchema { name, schema: p.name()? });
+        }
         "database" | "default" | "extension" | "operator" | "text" => {
             return unsupported_object(p, "ALTER", &word, pos);
         }

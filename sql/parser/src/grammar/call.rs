@@ -130,10 +130,15 @@ pub(super) fn order_by_clause(p: &mut Parser<'_>) -> Parsed<Vec<SortBy>> {
 
 /// One item of ORDER BY.
 pub(super) fn sort_by(p: &mut Parser<'_>) -> Parsed<SortBy> {
-    let expr = expr(p)?;
+    let mut expr = expr(p)?;
     let mut descending = false;
     if p.eat_word("using") {
         let op = operator_name(p)?;
+        if op.symbol.starts_with('~') {
+            let pos = expr.pos;
+            let name = ObjectName::of(["pg_catalog", "C"].map(|part| Name { text: part.into(), pos }).into());
+            expr = Expr { kind: ExprKind::Collate(Box::new(expr), name), pos };
+        }
         descending = match &*op.symbol {
             "<" | "~<~" => false,
             ">" | "~>~" => true,

@@ -83,10 +83,9 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Ddl> {
         "aggregate" => create_aggregate(p, or_replace),
         "trigger" | "constraint" => create_trigger(p, or_replace),
         "policy" => super::policy::policy(p, true),
+        "publication" => super::publication::create_publication(p),
         "user" | "database" | "rule" | "operator" | "cast" | "conversion" | "event" | "foreign" | "server"
-        | "language" | "publication" | "subscription" | "tablespace" | "text" | "transform" | "access" => {
-            unsupported_object(p, "CREATE", &word, start)
-        }
+        | "language" | "tablespace" | "text" | "transform" | "access" => unsupported_object(p, "CREATE", &word, start),
         _ => Err(p.unexpected()),
     }
 }

@@ -86,7 +86,9 @@ fn table_primary(p: &mut Parser<'_>) -> Parsed<TableRef> {
     if p.are_words(&["rows", "from"]) {
         return rows_from(p, lateral);
     }
-    if let Some(call) = table_function(p)? {
+    if !p.is_word("only")
+        && let Some(call) = table_function(p)?
+    {
         return function_ref(p, call, lateral);
     }
     if lateral {

@@ -20,13 +20,23 @@ pub(super) struct Parser<'a> {
     /// The height of the tallest subtree of the construct being parsed. See [`Parser::grow`].
     pub(super) height: usize,
     stack: StackGuard,
+    /// The tokens of the last run that [`Parser::count_open_parentheses`] has measured.
+    open_parentheses: std::ops::Range<usize>,
     pub(super) notices: Vec<Notice>,
 }
 
 impl<'a> Parser<'a> {
     pub(super) fn new(text: &'a str) -> Parsed<Self> {
         let tokens = tokenize(text)?;
-        Ok(Self { text, tokens, at: 0, height: 0, stack: StackGuard::new(), notices: Vec::new() })
+        Ok(Self {
+            text,
+            tokens,
+            at: 0,
+            height: 0,
+            stack: StackGuard::new(),
+            open_parentheses: 0..0,
+            notices: Vec::new(),
+        })
     }
 
     // Lookahead.
@@ -62,6 +72,15 @@ impl<'a> Parser<'a> {
 
     pub(super) fn is_ahead(&self, count: usize, punct: char) -> bool {
         self.ahead(count).kind == TokenKind::Punct(punct)
+    }
+
+    /// Counts the consecutive `(` from the current token on. Each nesting level asks, so a run is scanned only once.
+    pub(super) fn count_open_parentheses(&mut self) -> usize {
+        if !self.open_parentheses.contains(&self.at) {
+            let count = self.tokens[self.at..].iter().take_while(|token| token.kind == TokenKind::Punct('(')).count();
+            self.open_parentheses = self.at..self.at + count;
+        }
+        self.open_parentheses.end - self.at
     }
 
     /// Returns the unquoted word `count` tokens ahead, if that token is one.

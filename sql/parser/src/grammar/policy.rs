@@ -63,7 +63,7 @@ fn command(p: &mut Parser<'_>) -> Parsed<PolicyCommand> {
 }
 
 /// Parses `(expression)`, and also returns its byte range with the parentheses.
-fn condition(p: &mut Parser<'_>) -> Parsed<(Expr, Span)> {
+pub(super) fn condition(p: &mut Parser<'_>) -> Parsed<(Expr, Span)> {
     let start = p.pos();
     p.expect('(')?;
     let condition = expr(p)?;

@@ -215,9 +215,12 @@ fn row_items(p: &mut Parser<'_>) -> Parsed<Vec<Expr>> {
     Ok(items)
 }
 
-/// A column, a whole row `t.*`, or a function call.
+/// A column, a whole row `t.*`, a function call, or a typed literal such as `pg_catalog.date '2020-01-01'`.
 fn column_or_call(p: &mut Parser<'_>) -> Parsed<Expr> {
     let pos = p.pos();
+    if name_precedes_string(p) {
+        return typed_literal(p);
+    }
     if let Some(call) = function_call(p)? {
         return Ok(call);
     }
@@ -230,6 +233,22 @@ fn column_or_call(p: &mut Parser<'_>) -> Parsed<Expr> {
         parts.push(p.label()?);
     }
     Ok(Expr { kind: ExprKind::Column(parts), pos })
+}
+
+/// Returns whether a string literal follows the possibly qualified name at the current token, and its modifiers.
+fn name_precedes_string(p: &Parser<'_>) -> bool {
+    let mut count = 1;
+    while p.is_ahead(count, '.') && matches!(p.ahead(count + 1).kind, TokenKind::Word(_) | TokenKind::Quoted(_)) {
+        count += 2;
+    }
+    if p.is_ahead(count, '(') && matches!(p.ahead(count + 1).kind, TokenKind::Integer(_)) {
+        count += 2;
+        while matches!(p.ahead(count).kind, TokenKind::Integer(_) | TokenKind::Punct(',')) {
+            count += 1;
+        }
+        return p.is_ahead(count, ')') && matches!(p.ahead(count + 1).kind, TokenKind::Text(_));
+    }
+    matches!(p.ahead(count).kind, TokenKind::Text(_)) && (count > 1 || matches!(p.kind(), TokenKind::Quoted(_)))
 }
 
 /// Returns whether `type 'text'` starts at the current token.

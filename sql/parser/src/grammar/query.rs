@@ -22,10 +22,7 @@ pub(super) fn starts_query(p: &Parser<'_>, count: usize) -> bool {
 
 /// Parses a query in any number of parentheses. Returns `None` if the parentheses contain an expression instead.
 pub(super) fn parenthesized_query(p: &mut Parser<'_>) -> Parsed<Option<Query>> {
-    let mut depth = 0;
-    while p.is_ahead(depth, '(') {
-        depth += 1;
-    }
+    let depth = p.count_open_parentheses();
     if depth == 0 || !starts_query(p, depth) {
         return Ok(None);
     }
@@ -206,9 +203,7 @@ pub(super) fn values_clause(p: &mut Parser<'_>) -> Parsed<Vec<Vec<Expr>>> {
 fn table_query(p: &mut Parser<'_>) -> Parsed<Select> {
     let pos = p.pos();
     p.expect_word("table")?;
-    p.eat_word("only");
-    let name = p.object_name()?;
-    p.eat_operator("*");
+    let name = super::partition::relation_name(p)?;
     let table = TableRef { pos: name.pos(), kind: TableRefKind::Table(name), alias: None, lateral: false };
     let star = Target { expr: Expr { kind: ExprKind::Star(Vec::new()), pos }, alias: None, label: (0, 0) };
     let mut select = Select { targets: vec![star], from: vec![table], ..Select::empty() };
@@ -285,6 +280,7 @@ fn ends_target_list(p: &Parser<'_>) -> bool {
                 | "offset"
                 | "fetch"
                 | "for"
+                | "with"
         )
     };
     match p.kind() {

@@ -214,7 +214,7 @@ fn role_options(p: &mut Parser<'_>, options: &mut RoleOptions, new: bool) -> Par
     Ok(())
 }
 
-fn string_constant(p: &mut Parser<'_>) -> Parsed<String> {
+pub(super) fn string_constant(p: &mut Parser<'_>) -> Parsed<String> {
     let TokenKind::Text(text) = p.kind().clone() else { return Err(p.unexpected()) };
     p.skip(1);
     Ok(text.to_string())

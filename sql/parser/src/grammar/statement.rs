@@ -26,7 +26,7 @@ use crate::ast::ddl::{Ddl, Utility};
 use crate::utility::{PlainUtility, TableLock};
 
 /// The first keywords of PostgreSQL statements that Cairn does not support.
-const UNSUPPORTED: &[&str] = &["analyse", "import", "load", "security"];
+const UNSUPPORTED: &[&str] = &["analyse", "import", "load"];
 
 const VACUUM_OPTIONS: &[&str] = &[
     "full",
@@ -69,6 +69,9 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
     if matches!(&*word, "create" | "drop" | "alter") && p.word_ahead(1) == Some("plugin") {
         return Ok(Statement::Utility(Box::new(super::plugin::plugin_statement(p, &word)?)));
     }
+    if matches!(&*word, "create" | "drop" | "alter") && p.word_ahead(1) == Some("subscription") {
+        return Ok(Statement::Utility(Box::new(super::subscription::subscription_statement(p, &word)?)));
+    }
     if matches!(&*word, "create" | "drop" | "alter" | "reassign") {
         let utility = database_statement(p)?;
         if let Some(utility) = utility.map_or_else(|| role_statement(p), |found| Ok(Some(found)))? {
@@ -90,6 +93,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
         "reindex" => ddl(reindex(p)?),
         "cluster" => ddl(cluster(p)?),
         "comment" => ddl(comment(p)?),
+        "security" => ddl(super::publication::security_label(p)?),
         "grant" | "revoke" => grant(p)?,
         word if UNSUPPORTED.contains(&word) => return p.unsupported(&word.to_uppercase(), pos),
         word => Statement::Utility(Box::new(utility_statement(p, word)?)),
@@ -138,6 +142,10 @@ fn utility_statement(p: &mut Parser<'_>, word: &str) -> Parsed<Utility> {
         "copy" => copy(p),
         "explain" => explain(p),
         "vacuum" | "analyze" => vacuum(p),
+        "check" if p.word_ahead(1) == Some("table") => {
+            p.skip(2);
+            Ok(Utility::CheckTable { table: p.object_name()?, repair: p.eat_word("repair") })
+        }
         "checkpoint" => {
             p.skip(1);
             Ok(Utility::Plain(PlainUtility::Checkpoint))

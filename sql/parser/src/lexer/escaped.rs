@@ -11,7 +11,6 @@ use std::borrow::Cow;
 use cairn_sql_types::SqlError;
 
 use super::Lexer;
-use super::literal;
 
 /// Inserts `E` before each ordinary string literal that contains a backslash. Rejects `U&'...'` with 0A000, because its
 /// escapes would be ambiguous.
@@ -28,7 +27,7 @@ pub(crate) fn with_escapes(text: &str) -> Result<Cow<'_, str>, SqlError> {
             break;
         }
         if lexer.byte(0) == b'\'' {
-            literal::escaped(&mut lexer, start)?;
+            lexer.escaped_string()?;
             if text[start..lexer.at].contains('\\') {
                 out.push_str(&text[copied..start]);
                 // The space separates the prefix from a directly preceding word.
@@ -40,7 +39,7 @@ pub(crate) fn with_escapes(text: &str) -> Result<Cow<'_, str>, SqlError> {
                 .detail("String constants with Unicode escapes cannot be used when standard_conforming_strings is off.")
                 .at(start as u32 + 1));
         } else {
-            lexer.next()?;
+            lexer.next_token()?;
         }
     }
     out.push_str(&text[copied..]);

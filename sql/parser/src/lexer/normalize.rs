@@ -85,7 +85,7 @@ impl<'a> NormalizedQuery<'a> {
         let mut query = Self { text, id: 0, constants: Vec::new(), parameters: 0, end: 0 };
         let (mut lexer, mut hasher, mut context) = (Lexer { text, at: 0 }, DefaultHasher::new(), Context::default());
         let (mut previous, mut sign) = (TokenKind::End, None);
-        while let Ok(Token { kind, start, end }) = lexer.next() {
+        while let Ok(Token { kind, start, end }) = lexer.next_token() {
             if matches!(kind, TokenKind::End | TokenKind::Punct(';')) {
                 break;
             }

@@ -9,6 +9,8 @@ use super::Lexer;
 use super::token::TokenKind;
 
 const KEYWORD: &str = "password";
+/// A connection string follows this keyword in the statements that define a subscription.
+const CONNECTION: &str = "connection";
 const REDACTED: &str = "'<redacted>'";
 
 /// The depth to which string constants are searched for statements. A deeper constant is replaced as a whole.
@@ -27,29 +29,37 @@ pub fn redact_passwords(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Returns whether the text contains `password`, in any case.
+/// Returns whether the text contains `password`, in any case, or the connection string of a subscription.
 pub fn mentions_password(text: &str) -> bool {
     find_keyword(text).is_some()
 }
 
-/// Returns the offset just past the first `password`.
+/// Returns the offset just past the first `password`, or past the CONNECTION of a subscription.
 fn find_keyword(text: &str) -> Option<usize> {
-    let is_keyword = |window: &[u8]| window.eq_ignore_ascii_case(KEYWORD.as_bytes());
-    text.as_bytes().windows(KEYWORD.len()).position(is_keyword).map(|start| start + KEYWORD.len())
+    let connection = end_of(text, "subscription").and_then(|at| Some(at + end_of(&text[at..], CONNECTION)?));
+    end_of(text, KEYWORD).into_iter().chain(connection).min()
+}
+
+fn end_of(text: &str, word: &str) -> Option<usize> {
+    let is_word = |window: &[u8]| window.eq_ignore_ascii_case(word.as_bytes());
+    text.as_bytes().windows(word.len()).position(is_word).map(|start| start + word.len())
 }
 
 /// Returns whether the text starts with CREATE or ALTER, followed by ROLE or USER.
 fn defines_role(text: &str) -> bool {
     let mut lexer = Lexer { text, at: 0 };
     [["create", "alter"], ["role", "user"]].iter().all(
-        |words| matches!(lexer.next().map(|token| token.kind), Ok(TokenKind::Word(word)) if words.contains(&&*word)),
+        |words| matches!(lexer.next_token().map(|token| token.kind), Ok(TokenKind::Word(word)) if words.contains(&&*word)),
     )
 }
 
 /// Returns whether a constant is part of a statement whose password follows separately, as in
 /// `format('ALTER ROLE a PASSWORD %L', 'secret')` or `'ALTER ROLE a PASSWORD ' || quote_literal('secret')`.
 fn is_template(value: &str) -> bool {
-    let Some(end) = find_keyword(value).filter(|_| defines_role(value)) else { return false };
+    let Some(end) = find_keyword(value).filter(|_| defines_role(value) || end_of(value, " subscription ").is_some())
+    else {
+        return false;
+    };
     let rest = value[end..].trim_start_matches([' ', '\t', '\n', '\r', '\'']);
     rest.is_empty() || rest.starts_with('%')
 }
@@ -60,7 +70,7 @@ fn redact_constants(text: &str, depth: usize) -> Cow<'_, str> {
     let (mut follows_keyword, mut follows_template) = (false, false);
     loop {
         let before = lexer.at;
-        let Ok(token) = lexer.next() else {
+        let Ok(token) = lexer.next_token() else {
             // The value of a constant need not be SQL. As in a text that does not parse, a password has no known end.
             let cut = if follows_keyword { Some(0) } else { find_keyword(&text[before..]) };
             let Some(cut) = cut else { break };
@@ -83,7 +93,7 @@ fn redact_constants(text: &str, depth: usize) -> Cow<'_, str> {
         }
         follows_template &= token.kind != TokenKind::Punct(';');
         follows_keyword = match &token.kind {
-            TokenKind::Word(word) | TokenKind::Quoted(word) => word.ends_with(KEYWORD),
+            TokenKind::Word(word) | TokenKind::Quoted(word) => word.ends_with(KEYWORD) || &**word == CONNECTION,
             TokenKind::Operator(operator) => follows_keyword && &**operator == "=",
             TokenKind::ColonEquals | TokenKind::Arrow => follows_keyword,
             _ => false,

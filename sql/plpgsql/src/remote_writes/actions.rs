@@ -7,9 +7,11 @@ use std::time::Instant;
 use cairn_sql_binder::Triggered;
 use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Table};
 use cairn_sql_catalog::trigger::Event;
+use cairn_sql_exec::auth::role_switch::RoleSwitch;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::remote_routines::{PostponedTriggers, TableWatch};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_short::foreign_key::compared_columns;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
@@ -52,7 +54,8 @@ async fn run_statements(
         return Err(SqlError::unsupported("ON UPDATE of a foreign key of a table with triggers").into());
     }
     for (child, key) in keys {
-        let columns: Vec<String> = key.columns.iter().map(|at| quote_ident(&child.columns[*at].name)).collect();
+        let columns = compared_columns(&catalog, &child, &key, &parts.table);
+        let _owner = RoleSwitch::for_action(backend, &child);
         let set = |word: &str| {
             let only = if key.set_on_delete.is_empty() { &key.columns } else { &key.set_on_delete };
             let one = |at: &usize| format!("{} = {word}", quote_ident(&child.columns[*at].name));
@@ -64,8 +67,8 @@ async fn run_statements(
             ForeignAction::SetDefault => format!("UPDATE {name} SET {}", set("DEFAULT")),
             _ => format!("DELETE FROM {name}"),
         };
-        let places: Vec<String> = (1..=columns.len()).map(|place| format!("${place}")).collect();
-        let text = format!("{verb} WHERE ({}) = ({})", columns.join(", "), places.join(", "));
+        let places: Vec<String> = (1..=key.columns.len()).map(|place| format!("${place}")).collect();
+        let text = format!("{verb} WHERE ({columns}) = ({})", places.join(", "));
         let types: Vec<TypeId> = key.target_columns.iter().map(|at| parts.table.columns[*at].ty.id).collect();
         for row in old {
             let value = |column: &usize| parts.old.iter().position(|other| other == column).map(|at| row[at].clone());

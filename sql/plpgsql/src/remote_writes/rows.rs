@@ -1,6 +1,7 @@
 //! The loop over the rows of a write.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Expr, Statement};
@@ -10,10 +11,12 @@ use cairn_sql_catalog::trigger::Event;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::remote_routines::{self, PostponedTriggers, TableWatch};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_short::{TriggerEvent, distributed};
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::{Datum, SqlError};
 
+use super::steps::Fragments;
 use super::{FiringStatement, Rows, actions, batching, steps};
 use crate::frame::Frame;
 use crate::triggers::{fire_in_frame, select_triggers};
@@ -58,7 +61,8 @@ impl TriggerSet {
 /// A statement split into its steps.
 struct Write<'w> {
     statement: &'w Statement,
-    parts: Triggered,
+    parts: Rc<Triggered>,
+    fragments: Rc<Fragments>,
     triggers: TriggerSet,
     /// Present for ON CONFLICT DO UPDATE.
     upsert: Option<Upsert>,
@@ -66,10 +70,24 @@ struct Write<'w> {
 
 impl<'w> Write<'w> {
     fn new(backend: &Backend, statement: &'w Statement) -> Result<Self, SqlError> {
-        let parts =
-            statement.triggered().ok_or_else(|| SqlError::unsupported("MERGE with triggers and remote tables"))?;
+        Self::with_parts(backend, statement, statement.triggered().map(Rc::new), Rc::default())
+    }
+
+    /// Splits the statement of `prepared`, which retains the parts for its next execution.
+    fn cached(backend: &Backend, statement: &'w Statement, prepared: &Prepared) -> Result<Self, SqlError> {
+        let parts = Option::clone(&*prepared.attachment(|| statement.triggered().map(Rc::new)));
+        Self::with_parts(backend, statement, parts, prepared.attachment(Fragments::default))
+    }
+
+    fn with_parts(
+        backend: &Backend,
+        statement: &'w Statement,
+        parts: Option<Rc<Triggered>>,
+        fragments: Rc<Fragments>,
+    ) -> Result<Self, SqlError> {
+        let parts = parts.ok_or_else(|| SqlError::unsupported("MERGE with triggers and remote tables"))?;
         let upsert = if let Statement::Insert(insert) = statement { insert.upsert() } else { None };
-        Ok(Self { statement, triggers: TriggerSet::new(backend, &parts)?, parts, upsert })
+        Ok(Self { statement, triggers: TriggerSet::new(backend, &parts)?, parts, fragments, upsert })
     }
 
     /// Returns the ON CONFLICT DO UPDATE whose updates fire triggers, so that the coordinator must run them itself.
@@ -108,7 +126,7 @@ pub(super) async fn write_statement(
     statement: &Statement,
     frame: &mut Frame,
 ) -> Result<Rows, Failure> {
-    let write = Write::new(backend, statement)?;
+    let write = Write::cached(backend, statement, firing.statement)?;
     let mut events = vec![write.triggers.of_statement(true)];
     if let Some(upsert) = write.triggered_upsert() {
         let update = Statement::Update(Box::new(upsert.update(Vec::new())));
@@ -117,7 +135,8 @@ pub(super) async fn write_statement(
     let (after, postponed, affected) = Default::default();
     let mut writer = Writer { firing, frame, after, postponed, affected };
     for event in &mut events {
-        if let Some(event) = writer.postponed.admit(event.clone()) {
+        if writer.postponed.admit(event.clone()).is_some() {
+            let event = event.clone();
             fire_in_frame(backend, event, firing.deadline, writer.frame).await?;
         }
         event.before = false;
@@ -142,8 +161,19 @@ impl Writer<'_> {
         let watch = TableWatch::begin(backend, &parts.table);
         let rows = match &calls {
             Some(RowCalls::Values(queries)) => vec![Vec::new(); queries.len()],
-            Some(RowCalls::Query(split)) => steps::find_rows(backend, self.firing, parts, split.rows.clone()).await?,
-            None => steps::find_rows(backend, self.firing, parts, parts.rows.clone()).await?,
+            Some(RowCalls::Query(split)) => {
+                steps::find_rows(
+                    backend,
+                    self.firing,
+                    parts,
+                    steps::row_source(self.firing.statement, parts, split.rows.clone())?,
+                )
+                .await?
+            }
+            None => {
+                steps::find_rows(backend, self.firing, parts, write.fragments.rows(self.firing.statement, parts)?)
+                    .await?
+            }
         };
         let are_several = rows.len() > 1;
         if are_several && (calls.is_none() || write.filter_calls_routines()) {
@@ -228,8 +258,9 @@ impl Writer<'_> {
             return Ok(returned);
         }
         actions::run_foreign_key_actions(backend, parts, &old, &mut self.postponed, deadline, self.frame).await?;
-        let statement = parts.write_of_changes(&mut given, &old);
-        let written = steps::write_prepared_rows(backend, self.firing, statement, given).await?;
+        let statement =
+            write.fragments.write(self.firing.statement, parts, parts.remove_unchanged_keys(&mut given, &old))?;
+        let written = steps::write_prepared_rows(backend, self.firing, &statement, given).await?;
         self.queue_after_row(backend, write, written, &old).await
     }
 
@@ -279,7 +310,8 @@ impl Writer<'_> {
         let returned = match write.triggered_upsert() {
             Some(_) => self.insert_or_update(backend, write, upsert, row, proposed).await?,
             None => {
-                let written = steps::write_prepared_rows(backend, self.firing, parts.write.clone(), vec![row]).await?;
+                let insert = write.fragments.write(self.firing.statement, parts, Vec::new())?;
+                let written = steps::write_prepared_rows(backend, self.firing, &insert, vec![row]).await?;
                 self.queue_after_row(backend, write, written, &[]).await?
             }
         };
@@ -295,11 +327,12 @@ impl Writer<'_> {
         row: Vec<Datum>,
         proposed: Vec<Datum>,
     ) -> Result<Rows, Failure> {
-        let insert = Write::new(backend, &Statement::Insert(Box::new(upsert.insert.clone())))?.parts.write;
+        let parts = Write::new(backend, &Statement::Insert(Box::new(upsert.insert.clone())))?.parts;
+        let insert = Fragments::default().write(self.firing.statement, &parts, Vec::new())?;
         let update = Statement::Update(Box::new(upsert.update(proposed)));
         let update = Write::new(backend, &update)?;
         for _ in 0..UPSERT_ATTEMPTS {
-            let written = steps::write_prepared_rows(backend, self.firing, insert.clone(), vec![row.clone()]).await?;
+            let written = steps::write_prepared_rows(backend, self.firing, &insert, vec![row.clone()]).await?;
             if !written.is_empty() {
                 return self.queue_after_row(backend, write, written, &[]).await;
             }

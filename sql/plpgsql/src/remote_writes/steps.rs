@@ -1,6 +1,7 @@
 //! The steps of a write. Each is one statement of the transaction.
 
-use std::collections::BTreeSet;
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
@@ -22,6 +23,49 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use super::{FiringStatement, Rows};
 
+/// The statements of a write's steps. They are built on first use, and keep their plans.
+#[derive(Default)]
+pub(super) struct Fragments {
+    rows: OnceCell<Rc<Prepared>>,
+    /// Indexed by the assignments that they omit.
+    writes: RefCell<BTreeMap<Vec<usize>, Rc<Prepared>>>,
+}
+
+impl Fragments {
+    /// Returns the statement for [`Triggered::rows`].
+    pub(super) fn rows(&self, whole: &Prepared, parts: &Triggered) -> Result<Rc<Prepared>, SqlError> {
+        let rows = self.rows.get().cloned().map_or_else(|| row_source(whole, parts, parts.rows.clone()), Ok)?;
+        Ok(self.rows.get_or_init(|| rows).clone())
+    }
+
+    /// Returns the statement for [`Triggered::write_without`].
+    pub(super) fn write(
+        &self,
+        whole: &Prepared,
+        parts: &Triggered,
+        omitted: Vec<usize>,
+    ) -> Result<Rc<Prepared>, SqlError> {
+        if let Some(known) = self.writes.borrow().get(&omitted) {
+            return Ok(known.clone());
+        }
+        let write = Rc::new(statement_fragment(whole, parts.write_without(&omitted))?);
+        self.writes.borrow_mut().insert(omitted, write.clone());
+        Ok(write)
+    }
+}
+
+/// Wraps a query for the rows of a write as a statement.
+pub(super) fn row_source(whole: &Prepared, parts: &Triggered, query: Query) -> Result<Rc<Prepared>, SqlError> {
+    let mut source = statement_fragment(whole, Statement::Query(Box::new(query)))?;
+    if let Some(bound) = &mut source.bound {
+        if bound.statement.table_references().is_empty() {
+            bound.tables.clear();
+        }
+        bound.tables.iter_mut().filter(|used| used.table == parts.table.oid).for_each(|used| used.write = false);
+    }
+    Ok(Rc::new(source))
+}
+
 /// Encodes values that are not NULL, so that equal ones have equal bytes.
 pub(super) fn key_of<'a>(values: impl Iterator<Item = (TypeId, &'a Datum)>) -> Result<Vec<u8>, SqlError> {
     let mut key = Vec::new();
@@ -31,32 +75,39 @@ pub(super) fn key_of<'a>(values: impl Iterator<Item = (TypeId, &'a Datum)>) -> R
     Ok(key)
 }
 
-/// Finds and locks the rows of a write with `query`: see [`Triggered`]. If several match one target row, the first is
-/// used.
+/// Finds and locks the rows of a write with `source`: see [`Triggered`]. If several match one target row, the first is
+/// used. Existing rows are returned in key order, so that triggers fire in the same order wherever the rows are.
 pub(super) async fn find_rows(
     backend: &mut Backend,
     firing: &FiringStatement<'_>,
     parts: &Triggered,
-    query: Query,
+    source: Rc<Prepared>,
 ) -> Result<Rows, Failure> {
-    let FiringStatement { statement: whole, params, deadline, .. } = *firing;
+    let FiringStatement { params, deadline, .. } = *firing;
     backend.begin_statement()?;
-    let mut source = statement_fragment(whole, Statement::Query(Box::new(query)))?;
-    if let Some(bound) = &mut source.bound {
-        bound.tables.iter_mut().filter(|used| used.table == parts.table.oid).for_each(|used| used.write = false);
-    }
     remote_views::number_statement(backend, &source);
-    let source = stages::fetch_and_lock_rows(backend, Rc::new(source), params, deadline).await?;
-    let rows = select::collect_query(backend, &source, params, deadline).await?.rows;
+    let locked = match parts.key {
+        0 => None,
+        _ => backend.remote.lock_target_rows(backend, &source, params, deadline).await?,
+    };
+    let rows: Rows = match locked {
+        Some(rows) => rows,
+        None => {
+            let source = stages::fetch_and_lock_rows(backend, source, params, deadline).await?;
+            select::collect_query(backend, &source, params, deadline).await?.rows.into()
+        }
+    };
     end_step(backend, deadline).await?;
-    let (mut seen, mut found) = (BTreeSet::new(), Vec::with_capacity(rows.len()));
+    if parts.key == 0 || rows.len() == 1 {
+        return Ok(rows);
+    }
+    let mut found = BTreeMap::new();
     for row in rows {
         let types = parts.rows.columns.iter().take(parts.key).map(|column| column.ty.id);
-        if parts.key == 0 || seen.insert(key_of(types.zip(&row))?) {
-            found.push(row);
-        }
+        let key = key_of(types.zip(&row))?;
+        found.entry(key).or_insert(row);
     }
-    Ok(found)
+    Ok(found.into_values().collect())
 }
 
 /// Fails with 27000 if a routine has changed or deleted the row with this key since it was found as `old`.
@@ -68,7 +119,7 @@ pub(super) async fn check_unchanged(
     old: &[Datum],
 ) -> Result<(), Failure> {
     let Some(query) = parts.current_row(key) else { return Ok(()) };
-    let rows = find_rows(backend, firing, parts, query).await?;
+    let rows = find_rows(backend, firing, parts, row_source(firing.statement, parts, query)?).await?;
     match rows.first().is_some_and(|row| row[key.len()..].iter().zip(old).all(|(now, old)| now.is_same_as(old))) {
         true => Ok(()),
         false => Err(distributed::already_modified("updated").into()),
@@ -99,10 +150,10 @@ async fn end_step(backend: &mut Backend, deadline: Option<Instant>) -> Result<()
 pub(super) async fn write_prepared_rows(
     backend: &mut Backend,
     firing: &FiringStatement<'_>,
-    write: Statement,
+    write: &Prepared,
     rows: Vec<Vec<Datum>>,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
-    let FiringStatement { statement: whole, params, deadline, view } = *firing;
+    let FiringStatement { params, deadline, view, .. } = *firing;
     if rows.is_empty() {
         return Ok(rows);
     }
@@ -110,23 +161,22 @@ pub(super) async fn write_prepared_rows(
     let catalog = backend.catalog();
     let is_same =
         |now: &Arc<Table>, table: &Table| now.space == table.space && now.columns.len() == table.columns.len();
-    if let Some((table, _)) = write.writes()
+    if let Some((table, _)) = write.statement().and_then(Statement::writes)
         && !catalog.table(table.oid).is_some_and(|now| is_same(now, table))
     {
         let what = format!("cannot ALTER TABLE \"{}\"", table.name);
         let message = format!("{what} because it is being used by active queries in this session");
         return Err(SqlError::new(SqlState::OBJECT_IN_USE, message).into());
     }
-    let write = statement_fragment(whole, write)?;
     if backend.core.has_remote_tiers() {
-        backend.remote.prepare_write_capture(backend, &write);
+        backend.remote.prepare_write_capture(backend, write);
     }
-    let done = match locality::writes_remote_table(&write) {
+    let done = match locality::writes_remote_table(write) {
         true => {
             stages::restore_stage_view(backend, view);
-            backend.remote.write_selected_rows(backend, &write, rows, params, deadline).await?.rows
+            backend.remote.write_selected_rows(backend, write, rows, params, deadline).await?.rows
         }
-        false => write_prepared_rows_locally(backend, &write, rows, params, deadline).await?,
+        false => write_prepared_rows_locally(backend, write, rows, params, deadline).await?,
     };
     end_step(backend, deadline).await?;
     Ok(done)

@@ -63,6 +63,12 @@ impl RowReader {
         self.buffer.extend_from_slice(bytes);
     }
 
+    /// Returns whether the file header has been read.
+    #[doc(hidden)]
+    pub fn has_header(&self) -> bool {
+        self.began
+    }
+
     /// Returns the 1-based number of the last row read.
     pub fn row(&self) -> u64 {
         self.row

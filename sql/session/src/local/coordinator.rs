@@ -1,81 +1,81 @@
-//! The coordinator of one per-core shard.
+//! The coordinator of a per-core shard or of a cluster instance.
 
-use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_catalog::cumulative::ShardCounters;
-use cairn_sql_distributed::query::fast_path_gate::GATE_WAIT;
 use cairn_sql_exec::core::Core as ExecCore;
-use cairn_sql_exec::core::reader::FastPathState;
-use cairn_txn::SnapshotGuard;
+use cairn_sql_exec::core::coordinator::OwnShard;
 
 use crate::core::Core;
 
-/// Runs clients' sessions on a shard's thread. It has a copy of the catalog, but no rows and no locks.
+/// Runs clients' sessions on a shard's thread. It has a cached catalog and no rows.
 pub struct ShardCoordinator {
-    pub(super) name: Arc<str>,
-    /// The reader core that binds the clients' statements.
+    /// The core on which the clients' backends run.
     pub(super) core: Rc<ExecCore>,
-    pub(super) shard: Rc<ExecCore>,
     pub(super) counters: Arc<ShardCounters>,
-    reader_number: usize,
-    /// The number of schema changes before the loaded catalog, and the snapshot at which it was loaded.
-    loaded: Cell<Option<(u64, SnapshotGuard)>>,
 }
 
 impl ShardCoordinator {
     /// Creates the coordinator of the shard `name`. `reader` must come from [`Core::open_reader`] and serve nothing
-    /// else, and `reader_number` must be its own among those of [`Core::publish_to_readers`].
-    pub fn new(name: Arc<str>, shard: &Core, reader: &Core, reader_number: usize) -> Rc<Self> {
-        let (core, counters) = (reader.inner.clone(), reader.inner.cumulative.instance().shard(&name));
-        Rc::new(Self { name, core, shard: shard.inner.clone(), counters, reader_number, loaded: Cell::new(None) })
+    /// else. Its number is not used, because a coordinator does not read the catalog shard's engines.
+    pub fn new(name: Arc<str>, shard: &Core, reader: &Core, _reader_number: usize) -> Rc<Self> {
+        let shard = shard.inner.clone();
+        let own = OwnShard { name, core: Box::new(move || Some(shard.clone())), has_lease: Box::new(|| true) };
+        Self::open(reader, Some(own))
     }
 
-    pub(super) fn reader(&self) -> &FastPathState {
-        self.core.reader.as_ref().expect("a coordinator has a reader core")
+    /// Creates the coordinator of a member of `replica_set`, or of the primary replica set. `leading` returns the
+    /// member's core while it leads, and `has_lease` whether it has its Raft lease.
+    #[doc(hidden)]
+    pub fn of_instance(
+        reader: &Core,
+        replica_set: Option<&str>,
+        leading: impl Fn() -> Option<Rc<Core>> + 'static,
+        has_lease: impl Fn() -> bool + 'static,
+    ) -> Rc<Self> {
+        let (core, has_lease) = (Box::new(move || leading().map(|core| core.inner.clone())), Box::new(has_lease));
+        Self::open(reader, replica_set.map(|name| OwnShard { name: name.into(), core, has_lease }))
     }
 
-    /// Returns the version of the loaded catalog, unless a schema change has begun since it was loaded.
+    fn open(reader: &Core, own: Option<OwnShard>) -> Rc<Self> {
+        let name: Arc<str> =
+            own.as_ref().map_or_else(|| reader.inner.config.tier.as_str().into(), |own| own.name.clone());
+        let core = reader.inner.open_coordinator(own);
+        Rc::new(Self { counters: core.cumulative.instance().shard(&name), core })
+    }
+
+    /// Returns the core on which the clients' sessions run.
+    #[doc(hidden)]
+    pub fn core(&self) -> Rc<Core> {
+        Rc::new(Core { inner: self.core.clone() })
+    }
+
+    /// Returns the task that resolves overdue prepared transactions on the coordinator's shard. It ends with the
+    /// coordinator.
+    #[doc(hidden)]
+    pub fn watch_own_shard(&self) -> crate::LocalFuture<()> {
+        cairn_sql_distributed::commit::resolver::watch_own_shard(&self.core)
+    }
+
+    /// Loads the catalog if it has changed. Returns `false` during a schema change, and without a lease.
+    #[doc(hidden)]
     #[inline]
-    pub(super) fn current_catalog(&self) -> Option<SnapshotGuard> {
-        let (changes, guard) = self.loaded.get()?;
-        (changes == self.reader().catalog_snapshot.schema_changes()).then_some(guard)
+    pub fn refresh_catalog(&self) -> bool {
+        self.core.refresh_catalog()
     }
 
-    /// Loads the catalog if it has changed. Returns `false` during a schema change.
-    #[inline]
-    pub(super) fn refresh_catalog(&self) -> bool {
-        self.current_catalog().is_some() || self.load_catalog()
+    /// Waits briefly for [`Self::refresh_catalog`] to succeed, and returns whether it has.
+    #[doc(hidden)]
+    pub async fn wait_for_catalog(&self) -> bool {
+        self.core.wait_for_catalog().await
     }
 
-    #[cold]
-    fn load_catalog(&self) -> bool {
-        let published = &self.reader().catalog_snapshot;
-        // Read first: if the snapshot succeeds, all of these changes have been published.
-        let changes = published.schema_changes();
-        let Some(guard) = self.take_snapshot() else { return false };
-        self.core.set_read_snapshot(guard, true, published);
-        self.loaded.set(Some((changes, guard)));
-        true
-    }
-
-    /// Renews the guard that a forwarded statement checks, which every distributed commit invalidates.
-    pub(super) fn renew_guard(&self) {
-        if let Some(guard) = self.take_snapshot().filter(|_| self.current_catalog().is_some()) {
-            self.reader().snapshot_guard.set(Some(guard));
-        }
-    }
-
-    /// Returns `None` while reader cores are suspended. The snapshot is not held, because the coordinator never reads
-    /// the catalog shard's engines.
-    fn take_snapshot(&self) -> Option<SnapshotGuard> {
-        let watermark = &self.reader().catalog_snapshot.tide;
-        watermark.acquire(self.reader_number).inspect(|_| watermark.release(self.reader_number))
-    }
-
-    /// Waits briefly for the gate. Returns whether it is open.
-    pub(super) async fn wait_for_gate(&self) -> bool {
-        self.core.timeout(GATE_WAIT, self.reader().catalog_snapshot.gate.wait_until_open()).await.unwrap_or(false)
+    /// Returns whether the cached catalog has distributed tables, all on shards that a coordinator can reach.
+    #[doc(hidden)]
+    pub fn is_enabled(&self) -> bool {
+        self.core.refresh_catalog();
+        let shards = self.core.sets_with_rows();
+        !shards.is_empty() && shards.iter().all(|shard| self.core.coordinators_reach(shard))
     }
 }

@@ -1,20 +1,20 @@
-//! Decides when a session leaves the catalog shard: at the first statement of a transaction, if one shard can run it.
+//! Decides when a session leaves the catalog shard: at the first statement of a transaction, if a coordinator can run it.
 
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::Utility;
-use cairn_sql_distributed::query::fast_path_gate::will_open_soon;
-use cairn_sql_distributed::query::local_route::{Target, local_route, local_target};
+use cairn_sql_distributed::query::admission::{count_requests, shard_of};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::statements::ResultOptions;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::handover::{Mobility, can_leave_catalog_shard};
 use cairn_sql_exec::transaction::state::TransactionState;
+use cairn_sql_exec::transaction::table_locks;
 use cairn_sql_types::Datum;
 
 use crate::local::objects;
-use crate::local::statements::{AUTOCOMMITS_BEFORE_MOVE, is_autocommit, modes_allow};
+use crate::local::statements::{AUTOCOMMITS_BEFORE_MOVE, is_autocommit, may_run, utility_of};
 use crate::long_messages::LONG_BYTES;
 use crate::state::SessionStateExt;
 
@@ -60,13 +60,21 @@ pub(crate) fn should_leave(
     options: ResultOptions<'_>,
 ) -> bool {
     let (is_first, is_autocommit) = (record_statement(backend, prepared), is_autocommit(backend, options));
-    let is_routed = route(backend, prepared, params);
-    let is_eligible = is_first && is_routed && modes_allow(backend, prepared, is_autocommit);
+    let is_delegate = backend.session_state.get().movement.is_delegate;
+    let is_control = matches!(
+        utility_of(prepared),
+        Some(Utility::Begin { .. } | Utility::SetTransaction(_) | Utility::Commit { .. } | Utility::Rollback { .. })
+    );
+    let is_eligible = is_first
+        && !is_control
+        && prepared.text.len() <= LONG_BYTES
+        && may_run(backend, prepared)
+        && (is_delegate || is_for_shards(backend, prepared, params, is_autocommit));
     let is_forced = is_first && backend.settings.decoded().handover_position > 0;
     let policy = policy(backend);
     policy.autocommits = if is_eligible && is_autocommit { policy.autocommits.saturating_add(1) } else { 0 };
     if !is_forced {
-        if !is_eligible || is_autocommit && policy.autocommits < AUTOCOMMITS_BEFORE_MOVE {
+        if !is_eligible || is_autocommit && !is_delegate && policy.autocommits < AUTOCOMMITS_BEFORE_MOVE {
             return false;
         }
         if policy.skips > 0 {
@@ -75,9 +83,21 @@ pub(crate) fn should_leave(
         }
     }
     let destination = policy.last_shard.clone();
-    let leaves = can_leave_catalog_shard(backend) && objects::can_move(backend) && will_open_soon(&backend.core);
+    let leaves =
+        can_leave_catalog_shard(backend) && objects::can_move(backend) && table_locks::are_open(backend, prepared);
     backend.session_state.get_mut().movement.destination = destination;
     leaves
+}
+
+/// Returns whether an idle delegate gives its session back without waiting for a statement that a coordinator can run.
+pub(super) fn should_return(backend: &Backend) -> bool {
+    let policy = &backend.session_state.get().movement.policy;
+    matches!(backend.state, TransactionState::Idle)
+        && backend.mobility == Mobility::OnCatalogShard
+        && policy.skips == 0
+        && !policy.is_handed_over
+        && can_leave_catalog_shard(backend)
+        && objects::can_move(backend)
 }
 
 /// Returns whether the statement is the first that does any work in its transaction.
@@ -97,18 +117,19 @@ fn record_statement(backend: &mut Backend, prepared: &Prepared) -> bool {
     !std::mem::take(&mut policy.is_handed_over) && (is_idle || is_empty_block)
 }
 
-/// Returns whether the statement uses tables and one shard can run it. That shard becomes the policy's `last_shard`.
-fn route(backend: &mut Backend, prepared: &Prepared, params: &[Datum]) -> bool {
-    if prepared.tables().is_empty() || prepared.text.len() > LONG_BYTES {
-        return false;
+/// Returns whether a transaction that starts with this statement is likely to use shards. If the statement's rows are on
+/// one per-core shard, that becomes the policy's `last_shard`.
+fn is_for_shards(backend: &mut Backend, prepared: &Prepared, params: &[Datum], is_autocommit: bool) -> bool {
+    if let Some(shard) = shard_of(backend, prepared, params).filter(|shard| backend.core.services.has_shard(shard)) {
+        policy(backend).last_shard = Some(shard.clone());
+        return true;
     }
-    let Some(route) = local_route(backend, prepared) else { return false };
-    let Some(target) = local_target(backend, route, params) else { return false };
-    let last_shard = &mut policy(backend).last_shard;
-    if let Target::Shard(shard) = target {
-        *last_shard = Some(shard.clone());
+    let runs_others =
+        prepared.calls_procedures() || matches!(utility_of(prepared), Some(Utility::Call(_) | Utility::Execute { .. }));
+    match prepared.tables().is_empty() {
+        true => (runs_others || backend.in_block()) && count_requests(backend) > 0,
+        false => !is_autocommit || matches!(prepared.statement(), Some(Statement::Insert(_))),
     }
-    last_shard.as_ref().is_some_and(|shard| route.has_replicas_on(shard))
 }
 
 /// Keeps the session on the catalog shard until the caller restores its mobility.

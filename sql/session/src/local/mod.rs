@@ -10,20 +10,28 @@
 //! A message that cannot be processed on its core fails with a *move request* before it has any effect. The wire layer
 //! then moves the socket and a [`MovingSession`], and the next core processes the message again.
 //!
-//! `departure` decides when a session leaves the catalog shard. `statements` runs it on a [`ShardCoordinator`], through
-//! a `participant`. `moving` and `objects` pack and unpack it.
+//! `departure` decides when a session leaves the catalog shard. `statements` runs it on a [`ShardCoordinator`].
+//! `moving` and `objects` pack and unpack it. `instances` and `object_sources` add what a move between the instance
+//! that has accepted the session and the catalog leader needs.
 
+mod compat;
 mod coordinator;
 pub(crate) mod departure;
-mod moving;
+mod instances;
+pub(crate) mod moving;
+mod object_sources;
 pub(crate) mod objects;
-mod participant;
 pub(crate) mod statements;
 
 use std::sync::Arc;
 
+use cairn_sql_distributed::transaction::handover::DetachedSession;
+use cairn_sql_exec::transaction::handover::BackendImage;
+use cairn_sql_types::SqlError;
+
 pub use self::coordinator::ShardCoordinator;
-pub use self::moving::MovingSession;
+pub use self::instances::SessionImage;
+pub use self::moving::{MovingSession, OpenParticipant, PIPE_BYTES};
 
 /// What a session needs to move between cores.
 #[derive(Default)]
@@ -32,10 +40,24 @@ pub(crate) struct Movement {
     destination: Option<Arc<str>>,
     /// The number of statements of the interrupted Query message that have run on other cores.
     pub(crate) statements_done: usize,
+    /// Whether backslashes were escapes when that message began.
+    pub(crate) query_has_escapes: bool,
+    /// The error of a move that has failed the open block, until the client is told.
+    error: Option<SqlError>,
     /// Used on the catalog shard.
     policy: departure::DeparturePolicy,
-    /// Present on a coordinator, except while a statement borrows it.
-    copy: Option<Box<statements::SessionCopy>>,
+    progress: statements::Progress,
+    history: statements::History,
     /// The named statements as last exported or imported.
     exported: objects::ExportedStatements,
+    /// The version of the named statements that the session's other instance has too.
+    shared_statements: Option<u64>,
+    /// Present in a copy on the coordinator of a per-core shard.
+    original: Option<Arc<BackendImage>>,
+    /// The participants of a session that has just departed, until the wire layer passes them on.
+    departed: Vec<DetachedSession>,
+    /// The session belongs to this instance, which is not the catalog leader.
+    is_accepted: bool,
+    /// The backend is the catalog leader's delegate of such a session.
+    is_delegate: bool,
 }

@@ -1,38 +1,109 @@
-//! Packing and unpacking a session that moves between cores.
+//! Packing and unpacking a session. A move to another core and one to another instance carry the same [`MovingState`].
+//! They differ in the form of the session's statements and table locks.
 
-use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_catalog::cumulative::ShardCounter;
-use cairn_sql_distributed::query::fast_path;
-use cairn_sql_distributed::transaction::handover::{HandedOverParticipant, adopt_transaction, detect_local_deadlocks};
+use cairn_sql_distributed::transaction::handover::{
+    CancelKey, DetachedSession, DetachedTransaction, ParticipantConnections,
+};
+use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::cancel::CancelFlag;
-use cairn_sql_exec::transaction::handover::{BackendImage, Mobility, TransactionImage};
+use cairn_sql_exec::client::Client;
+use cairn_sql_exec::core::replica_sets::PeerConnection;
+use cairn_sql_exec::transaction::control;
+use cairn_sql_exec::transaction::handover::{BackendImage, Mobility};
+use cairn_sql_exec::transaction::moving::SessionVariables;
+use cairn_sql_exec::transaction::table_locks::{self, MovingLocks};
 use cairn_sql_types::SqlError;
+use futures::future::LocalBoxFuture;
+use serde::{Deserialize, Serialize};
 use tokio::io::DuplexStream;
 
+use crate::core::Core;
 use crate::local::Movement;
 use crate::local::coordinator::ShardCoordinator;
-use crate::local::objects::ObjectImages;
-use crate::local::participant::LocalParticipant;
-use crate::local::statements::{Progress, SessionCopy};
+use crate::local::objects::{self, ObjectImages};
+use crate::local::statements::Progress;
 use crate::session::Session;
 use crate::state::SessionStateExt;
 
 /// The buffer size of the pipe to a participant that was handed over, in each direction.
-const PIPE_BYTES: usize = 256 << 10;
+pub const PIPE_BYTES: usize = 256 << 10;
+
+/// The variables and the transaction of a moving session, and its position in the interrupted message.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct MovingState {
+    variables: SessionVariables,
+    transaction: DetachedTransaction,
+    statements_done: usize,
+    query_has_escapes: bool,
+    progress: Progress,
+}
+
+impl MovingState {
+    /// Takes the state and the table locks out of a backend, and leaves its participants in [`Movement::departed`].
+    pub(super) fn take(backend: &mut Backend) -> (Self, MovingLocks) {
+        let (locks, variables) = (table_locks::take(backend), SessionVariables::take(backend));
+        let (transaction, departed) = DetachedTransaction::take(backend);
+        let movement = &mut backend.session_state.get_mut().movement;
+        (movement.departed, movement.destination, movement.error) = (departed, None, None);
+        let (statements_done, progress) =
+            (std::mem::take(&mut movement.statements_done), std::mem::take(&mut movement.progress));
+        let query_has_escapes = movement.query_has_escapes;
+        (Self { variables, transaction, statements_done, query_has_escapes, progress }, locks)
+    }
+
+    /// Continues the session in an idle backend. An error that is not FATAL must fail its transaction.
+    pub(super) fn restore(
+        self,
+        backend: &mut Backend,
+        participants: ParticipantConnections,
+        restore_objects: impl FnOnce(&mut Backend) -> Result<(), SqlError>,
+        restore_locks: impl FnOnce(&mut Backend) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        let movement = &mut backend.session_state.get_mut().movement;
+        (movement.statements_done, movement.query_has_escapes) = (self.statements_done, self.query_has_escapes);
+        match backend.mobility {
+            Mobility::OnCoordinator => movement.progress = self.progress,
+            Mobility::OnCatalogShard | Mobility::Fixed => movement.policy.record_handover(self.progress.has_committed),
+        }
+        self.variables.restore(backend);
+        restore_objects(backend).map_err(|mut error| {
+            error.fields_mut().fatal = true;
+            error
+        })?;
+        self.transaction.restore(backend, participants, restore_locks)
+    }
+}
+
+/// A participant of a session that has departed.
+pub enum OpenParticipant {
+    /// A backend on this thread's shard, which the wire layer must now serve.
+    Local(Box<Session>),
+    /// A connection to another shard.
+    Remote(Box<dyn PeerConnection>, CancelKey),
+}
+
+impl OpenParticipant {
+    /// Returns whether this is a backend on `shard`.
+    pub fn runs_on(&self, shard: &Core) -> bool {
+        matches!(self, Self::Local(session) if Rc::ptr_eq(&session.backend.core, &shard.inner))
+    }
+}
 
 /// A session on its way to another core.
 #[derive(Debug)]
 pub struct MovingSession {
     original: Arc<BackendImage>,
+    /// The shard whose coordinator the session has left.
+    origin: Option<Arc<str>>,
     destination: Option<Arc<str>>,
-    transaction: TransactionImage,
+    state: MovingState,
     objects: ObjectImages,
-    statements_done: usize,
-    progress: Progress,
-    participant: Option<HandedOverParticipant>,
+    locks: MovingLocks,
+    participants: Vec<(DuplexStream, CancelKey)>,
 }
 
 impl MovingSession {
@@ -45,64 +116,35 @@ impl MovingSession {
     pub fn process(&self) -> i32 {
         self.original.process
     }
+
+    /// Adds the pipe to the next of [`Session::take_departed_participants`].
+    #[doc(hidden)]
+    pub fn add_participant(&mut self, pipe: DuplexStream, key: CancelKey) {
+        self.participants.push((pipe, key));
+    }
 }
 
 impl ShardCoordinator {
-    /// Returns the copy in which a session can continue on this core, reusing an `idle` one. Its participant has the
-    /// process ID `participant`. Returns `None` if the session must go on to the catalog shard.
-    pub fn open_copy(
-        self: &Rc<Self>,
-        moving: &MovingSession,
-        idle: Option<Session>,
-        participant: i32,
-    ) -> Option<Session> {
-        let mut session = idle.or_else(|| self.new_copy(&moving.original))?;
-        self.reuse_copy(moving, &mut session, participant).then_some(session)
-    }
-
-    /// Like [`Self::open_copy`], but updates the idle copy in place. Returns whether the session can continue in it.
-    pub fn reuse_copy(self: &Rc<Self>, moving: &MovingSession, session: &mut Session, participant: i32) -> bool {
-        self.counters.increment(ShardCounter::ConnectionMoves);
-        let original = &moving.original;
-        if !self.refresh_catalog() {
-            return false;
-        }
-        if !original.has_copy(&session.backend) {
-            let Some(copy) = self.new_copy(original) else { return false };
-            *session = copy;
-        }
-        let mut copy = session.movement().copy.take().unwrap_or_else(|| {
-            let (coordinator, original) = (self.clone(), original.clone());
-            Box::new(SessionCopy {
-                coordinator,
-                original,
-                participant: None,
-                progress: moving.progress,
-                forwarded: None,
-                parse_needs_gate: false,
-            })
-        });
-        let backend = &mut session.backend;
-        if !Arc::ptr_eq(&copy.original, original) {
-            copy.original = original.clone();
-            original.update_copy(backend);
-            copy.participant.iter_mut().for_each(|participant| participant.settings_version = None);
-        }
-        if copy.participant.is_none() {
-            let Ok(opened) = LocalParticipant::open(self, backend, participant) else { return false };
-            copy.participant = Some(opened);
-        }
-        copy.locks().set_participant(&self.name, participant);
-        (copy.progress, copy.forwarded) = (moving.progress, None);
-        // Other cores have reported statements since this copy's last one.
-        backend.activity.query.borrow_mut().clear();
-        session.movement().copy = Some(copy);
-        true
-    }
-
-    fn new_copy(&self, original: &BackendImage) -> Option<Session> {
-        let backend = self.refresh_catalog().then(|| original.open_copy(&self.core))?.ok()?;
+    /// Opens a copy of a session on this core. Returns `None` if the session must go on to the catalog shard.
+    #[doc(hidden)]
+    pub fn new_copy(&self, moving: &MovingSession) -> Option<Session> {
+        let backend = self.refresh_catalog().then(|| moving.original.open_copy(&self.core))?.ok()?;
         Some(Session { backend })
+    }
+
+    /// Prepares an idle copy for the arrival of a session. Returns whether the session can continue in it.
+    #[doc(hidden)]
+    pub fn update_copy(&self, moving: &MovingSession, copy: &mut Session) -> bool {
+        self.counters.increment(ShardCounter::ConnectionMoves);
+        if !moving.original.has_copy(&copy.backend) {
+            let Some(new) = self.new_copy(moving) else { return false };
+            *copy = new;
+        }
+        copy.backend.report_activity_to(moving.original.activity.clone());
+        copy.movement().original = Some(moving.original.clone());
+        // Other cores have reported statements since this copy's last one.
+        copy.backend.activity.query.borrow_mut().clear();
+        self.refresh_catalog()
     }
 
     /// Counts a session that this coordinator has handed over to the catalog shard.
@@ -112,90 +154,126 @@ impl ShardCoordinator {
 }
 
 impl Session {
-    fn movement(&mut self) -> &mut Movement {
+    pub(crate) fn movement(&mut self) -> &mut Movement {
         &mut self.backend.session_state.get_mut().movement
     }
 
-    /// Lets the session's messages fail with [move requests](crate::is_move_request). Until it has used a shard,
+    /// Lets the session's messages fail with `Failure::Move`. Until it has used a shard,
     /// statements that any shard can run go to `default_shard`.
     pub fn enable_moves(&mut self, default_shard: Arc<str>) {
         self.backend.mobility = Mobility::OnCatalogShard;
         self.movement().policy.last_shard = Some(default_shard);
     }
 
-    /// Returns whether this is a session's copy on a shard's coordinator.
+    /// Returns whether the session runs on a coordinator other than the catalog shard.
     pub fn is_on_coordinator(&self) -> bool {
         self.backend.mobility == Mobility::OnCoordinator
     }
 
-    /// Prepares a copy for its next message. Returns `false` if it must be handed over first.
+    /// Prepares a session on a coordinator for its next message. Returns `false` while the cached catalog is revoked.
     #[inline]
     pub fn can_stay_on_coordinator(&self) -> bool {
-        let copy = self.backend.session_state.get().movement.copy.as_ref();
-        copy.is_some_and(|copy| !copy.locks().is_transferred() && copy.coordinator.refresh_catalog())
+        self.is_on_coordinator() && (self.backend.core.refresh_catalog() || has_move_error(&self.backend))
     }
 
-    /// Waits for the gate if it has made a copy's Parse fail. Returns whether to repeat that message on this core.
-    pub async fn wait_to_parse(&mut self) -> bool {
-        let Some(copy) = &mut self.movement().copy else { return false };
-        std::mem::take(&mut copy.parse_needs_gate) && copy.coordinator.wait_for_gate().await
-    }
-
-    /// Packs the session for the destination of its move request, or else for the catalog shard. A copy must call
-    /// [`Self::release_participant`] next.
+    /// Packs the session for the destination of its move request, or else for the catalog shard. The caller must then
+    /// pass its participants on.
     pub fn depart(&mut self) -> MovingSession {
-        let movement = self.movement();
-        let (destination, statements_done) =
-            (movement.destination.take(), std::mem::take(&mut movement.statements_done));
-        let (original, progress) = match &movement.copy {
-            Some(copy) => (copy.original.clone(), copy.progress),
-            None => (Arc::new(BackendImage::of(&self.backend)), Progress::default()),
-        };
-        fast_path::close_shard_connections(&mut self.backend);
-        let (transaction, objects) = (TransactionImage::take(&mut self.backend), ObjectImages::take(&mut self.backend));
-        MovingSession { original, destination, transaction, objects, statements_done, progress, participant: None }
+        let (destination, original) = (self.movement().destination.take(), self.movement().original.clone());
+        let backend = &mut self.backend;
+        let original = original.unwrap_or_else(|| Arc::new(BackendImage::of(backend)));
+        let (origin, objects) = (backend.core.own_shard().map(|(name, _)| name), ObjectImages::take(backend));
+        let (state, locks) = MovingState::take(backend);
+        MovingSession { original, origin, destination, state, objects, locks, participants: Vec::new() }
     }
 
-    /// If the departing transaction needs its participant, returns that as a session which the caller must serve on the
-    /// returned pipe. A cancel request with `secret` must raise `cancel`.
-    pub fn release_participant(
-        &mut self,
-        moving: &mut MovingSession,
-        secret: [u8; 4],
-        cancel: &CancelFlag,
-    ) -> Option<(Self, DuplexStream)> {
-        let copy = self.movement().copy.as_mut()?;
-        let Some(participant) = copy.participant.take_if(|participant| participant.is_needed()) else {
-            copy.participant.as_mut()?.abort();
-            return None;
-        };
-        assert!(moving.destination.is_none(), "only the catalog shard continues a transaction of another core");
-        let (own, other) = tokio::io::duplex(PIPE_BYTES);
-        let (mut backend, handle) = participant.split(copy.coordinator.name.clone(), other, secret);
-        backend.replace_cancel_flag(cancel.clone());
-        moving.participant = Some(handle);
-        Some((Self { backend }, own))
-    }
-
-    /// Continues a session in its copy or its original. An error must end the session.
+    /// Continues a session in its copy or its original. An error must fail the transaction, or end the session if it is
+    /// FATAL.
     pub fn arrive(&mut self, moving: MovingSession) -> Result<(), SqlError> {
-        let MovingSession { original, transaction, objects, statements_done, progress, participant, destination: _ } =
-            moving;
-        self.movement().statements_done = statements_done;
-        objects.restore(&mut self.backend);
-        if self.is_on_coordinator() {
-            return transaction.restore(&mut self.backend);
+        let MovingSession { origin, state, objects, locks, participants, original: _, destination: _ } = moving;
+        if origin.is_some() {
+            self.movement().policy.last_shard = origin;
         }
-        let policy = &mut self.movement().policy;
-        policy.record_handover(progress.has_committed);
-        policy.last_shard = original.activity.locks.participant().map(|(shard, _)| shard).or(policy.last_shard.take());
-        transaction.restore_on_catalog_shard(&mut self.backend)?;
-        adopt_transaction(&mut self.backend, participant);
-        Ok(())
+        let participants = participants.into_iter().map(|(pipe, key)| (Box::new(pipe) as Box<dyn PeerConnection>, key));
+        let restore_objects = |backend: &mut Backend| {
+            objects.restore(backend);
+            Ok(())
+        };
+        state.restore(&mut self.backend, participants.collect(), restore_objects, |backend| locks.restore(backend))
+    }
+}
+
+#[doc(hidden)]
+impl Session {
+    /// Waits briefly for [`Self::can_stay_on_coordinator`], and returns it.
+    pub async fn wait_for_catalog(&self) -> bool {
+        self.backend.core.wait_for_catalog().await
     }
 
-    /// Watches for deadlocks of the original session while its copy runs.
-    pub async fn detect_local_deadlocks(&self) -> Infallible {
-        detect_local_deadlocks(&self.backend).await
+    /// Must precede the departure from a coordinator.
+    #[inline(never)]
+    pub fn finish_portals(&mut self) -> LocalBoxFuture<'_, Result<(), SqlError>> {
+        Box::pin(async move { objects::finish_portals(&mut self.backend).await.map_err(SqlError::from) })
     }
+
+    /// Returns the participants of the transaction that has just departed.
+    pub fn take_departed_participants(&mut self) -> Vec<OpenParticipant> {
+        let open = |detached| match detached {
+            DetachedSession::Local(backend) => OpenParticipant::Local(Box::new(Self { backend: *backend })),
+            DetachedSession::Stream(connection, key) => OpenParticipant::Remote(connection, key),
+        };
+        self.movement().departed.drain(..).map(open).collect()
+    }
+
+    /// Returns the session's process ID.
+    pub fn process(&self) -> i32 {
+        self.backend.process
+    }
+
+    /// Makes cancel and termination requests for the session use another flag.
+    pub fn replace_cancel_flag(&mut self, cancel: CancelFlag) {
+        self.backend.replace_cancel_flag(cancel);
+    }
+
+    /// Takes a pending cancel request, and returns its error. A termination stays pending.
+    pub fn take_cancel_request(&self) -> Option<SqlError> {
+        let cancel = &self.backend.cancel;
+        (cancel.is_raised() && !cancel.is_terminated()).then(|| {
+            cancel.clear();
+            cancel.error()
+        })
+    }
+
+    /// Fails the block whose move has failed. The client's message is then processed as in any failed block, so that a
+    /// ROLLBACK succeeds. A COMMIT ends the block with `error`, and any other statement reports that instead of 25P02.
+    pub fn defer_move_error(&mut self, error: SqlError) {
+        self.statement_failed();
+        (self.movement().error, self.movement().destination) = (Some(error), None);
+    }
+
+    /// Returns the error of [`Self::defer_move_error`], unless it has been reported or the block has recovered.
+    pub fn take_move_error(&mut self) -> Option<SqlError> {
+        take_move_error(&mut self.backend)
+    }
+
+    /// Forgets the interrupted message, which has failed.
+    pub fn cancel_move(&mut self) {
+        let movement = self.movement();
+        (movement.statements_done, movement.destination) = (0, None);
+    }
+}
+
+pub(super) fn has_move_error(backend: &Backend) -> bool {
+    backend.is_failed() && backend.session_state.get().movement.error.is_some()
+}
+
+fn take_move_error(backend: &mut Backend) -> Option<SqlError> {
+    backend.session_state.get_mut().movement.error.take().filter(|_| backend.is_failed())
+}
+
+/// Ends a block that the client wants to commit, if it has not been told that the block has failed.
+pub(crate) fn check_commit(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
+    let Some(error) = take_move_error(backend) else { return Ok(()) };
+    control::abort_transaction(backend, client);
+    Err(error)
 }

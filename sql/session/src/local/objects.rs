@@ -3,17 +3,20 @@
 //! Each core keeps its copies of the named statements. A move compares their images by address, so it costs nothing per
 //! statement unless the client has prepared or closed one.
 
+use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Format, Formats};
-use cairn_sql_exec::execute::suspended::PendingRows;
+use cairn_sql_exec::execute::sinks::row_bytes;
+use cairn_sql_exec::execute::suspended::{PendingRows, next_pending_row};
+use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::portable::PortableStatement;
 use cairn_sql_exec::plan::prepared::Columns;
 use cairn_sql_types::memory_quota::MemoryCharge;
-use cairn_sql_types::{Datum, Type};
+use cairn_sql_types::{Datum, SqlError, SqlState, Type};
 
 use crate::long_messages::LONG_BYTES;
 use crate::portal::{self, NamedStatement, Portal, PortalState};
@@ -21,6 +24,8 @@ use crate::state::{NamedObjects, SessionStateExt};
 
 /// A session with more named statements and portals stays on the catalog shard, because copying them would hold a core.
 const OBJECTS_MAX: usize = 1_024;
+/// The most rows that a hand-over computes for one portal, in bytes.
+const PORTAL_BYTES_MAX: usize = 256 << 20;
 
 /// A prepared statement in a form that any core can use.
 #[derive(Debug)]
@@ -38,10 +43,9 @@ type NamedImages = Arc<[(String, Arc<StatementImage>)]>;
 #[derive(Default)]
 pub(super) struct ExportedStatements(Option<(u64, NamedImages)>);
 
-#[derive(Debug)]
-struct PortalImage {
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+pub(super) struct PortalImage {
     name: String,
-    statement: Arc<StatementImage>,
     params: Vec<Datum>,
     formats: Vec<Format>,
     is_new: bool,
@@ -52,14 +56,14 @@ struct PortalImage {
 
 /// The statements and portals of a moving session.
 #[derive(Debug)]
-pub(super) struct ObjectImages {
+pub(crate) struct ObjectImages {
     named: NamedImages,
     unnamed: Option<Arc<StatementImage>>,
-    portals: Vec<PortalImage>,
+    portals: Vec<(Arc<StatementImage>, PortalImage)>,
 }
 
 /// Returns whether the session's objects can leave the catalog shard.
-pub(super) fn can_move(backend: &Backend) -> bool {
+pub(crate) fn can_move(backend: &Backend) -> bool {
     let NamedObjects { statements, portals, cursors, movement: _ } = backend.session_state.get();
     cursors.is_empty()
         && has_room(backend)
@@ -73,6 +77,42 @@ pub(crate) fn has_room(backend: &Backend) -> bool {
     objects.statements.count_named() + objects.portals.count_named() < OBJECTS_MAX
 }
 
+/// Computes the remaining rows of suspended portals, because a running query cannot move. A portal whose query cannot
+/// finish is closed.
+pub(super) async fn finish_portals(backend: &mut Backend) -> Result<(), Failure> {
+    let mut finished = Ok(());
+    for (name, mut portal) in std::mem::take(&mut backend.session_state.get_mut().portals).into_entries() {
+        if let PortalState::Rows(pending) = &mut portal.progress
+            && pending.more.is_some()
+        {
+            if finished.is_ok() && !backend.is_failed() {
+                finished = fetch_all(backend, pending).await;
+            }
+            if finished.is_err() || backend.is_failed() {
+                continue;
+            }
+        }
+        backend.session_state.get_mut().portals.insert(&name, portal);
+    }
+    finished
+}
+
+async fn fetch_all(backend: &mut Backend, pending: &mut PendingRows) -> Result<(), Failure> {
+    let (mut all, mut bytes, deadline) = (PendingRows::default(), 0, backend.statement_deadline());
+    while let Some(row) = next_pending_row(backend, pending, deadline).await? {
+        bytes += row_bytes(&row);
+        if bytes > PORTAL_BYTES_MAX {
+            let message = "a suspended portal has too many rows left to hand its transaction over";
+            let hint = "Read or close the portal first, or use a cursor.";
+            return Err(SqlError::new(SqlState::of(b"54000"), message).hint(hint).into());
+        }
+        backend.charge_memory(&mut all.memory, bytes)?;
+        all.rows.push_back(row);
+    }
+    *pending = all;
+    Ok(())
+}
+
 impl ExportedStatements {
     fn at(&self, version: u64) -> Option<&NamedImages> {
         self.0.as_ref().filter(|(own, _)| *own == version).map(|(_, images)| images)
@@ -82,16 +122,22 @@ impl ExportedStatements {
 impl ObjectImages {
     /// Copies the session's statements, and takes its portals.
     pub(super) fn take(backend: &mut Backend) -> Self {
-        let NamedObjects { statements, portals, movement, cursors: _ } = backend.session_state.get_mut();
+        let portals = std::mem::take(&mut backend.session_state.get_mut().portals).into_entries().map(PortalImage::of);
+        let portals = portals.map(|(statement, portal)| (image_of(&statement), portal)).collect();
+        Self { portals, ..Self::of_statements(backend) }
+    }
+
+    /// Copies only the statements.
+    pub(crate) fn of_statements(backend: &mut Backend) -> Self {
+        let NamedObjects { statements, movement, .. } = backend.session_state.get_mut();
         let copy = || statements.with_names().map(|(name, statement)| (name.clone(), image_of(statement))).collect();
         let named = movement.exported.at(statements.version()).cloned().unwrap_or_else(copy);
         movement.exported.0 = Some((statements.version(), named.clone()));
-        let portals = std::mem::take(portals).into_entries().map(PortalImage::of).collect();
-        Self { named, unnamed: statements.get("").map(|statement| image_of(statement)), portals }
+        Self { named, unnamed: statements.get("").map(|statement| image_of(statement)), portals: Vec::new() }
     }
 
     /// Replaces the session's statements and portals.
-    pub(super) fn restore(self, backend: &mut Backend) {
+    pub(crate) fn restore(self, backend: &mut Backend) {
         let objects = backend.session_state.get_mut();
         let mut statements = std::mem::take(&mut objects.statements);
         if !objects.movement.exported.at(statements.version()).is_some_and(|known| Arc::ptr_eq(known, &self.named)) {
@@ -104,8 +150,8 @@ impl ObjectImages {
             Some(image) => statements.insert("", image.instantiate(backend, "", statements.get(""))),
             None => statements.remove(""),
         }
-        for image in self.portals {
-            let statement = image.statement.instantiate(backend, "", statements.values());
+        for (statement, image) in self.portals {
+            let statement = statement.instantiate(backend, "", statements.values());
             let (name, portal) = image.into_portal(statement);
             backend.session_state.get_mut().portals.insert(&name, portal);
         }
@@ -116,7 +162,7 @@ impl ObjectImages {
 }
 
 fn image_of(statement: &NamedStatement) -> Arc<StatementImage> {
-    let NamedStatement { prepared, columns, params, prepared_at, from_sql, image, _memory: _ } = statement;
+    let NamedStatement { prepared, columns, params, prepared_at, from_sql, image, id: _, _memory: _ } = statement;
     let copy = || StatementImage {
         statement: prepared.borrow().portable(),
         columns: columns.clone(),
@@ -147,22 +193,23 @@ impl StatementImage {
                 prepared_at: self.prepared_at,
                 from_sql: self.from_sql.as_deref().map(Rc::from),
                 image: self.clone().into(),
+                id: OnceCell::new(),
             })
         })
     }
 }
 
 impl PortalImage {
-    fn of((name, portal): (String, Portal)) -> Self {
+    pub(super) fn of((name, portal): (String, Portal)) -> (Rc<NamedStatement>, Self) {
         let Portal { statement, params, formats, progress, micros, hold: _, _memory: _ } = portal;
         let formats = (0..formats.count().unwrap_or(1)).map(|at| formats.of(at)).collect();
         let is_new = matches!(progress, PortalState::New);
         let rows = if let PortalState::Rows(pending) = progress { Some(pending.rows) } else { None };
-        Self { name, statement: image_of(&statement), params, formats, is_new, rows, micros }
+        (statement, Self { name, params, formats, is_new, rows, micros })
     }
 
-    fn into_portal(self, statement: Rc<NamedStatement>) -> (String, Portal) {
-        let Self { name, params, formats, is_new, rows, micros, statement: _ } = self;
+    pub(super) fn into_portal(self, statement: Rc<NamedStatement>) -> (String, Portal) {
+        let Self { name, params, formats, is_new, rows, micros } = self;
         let formats = if let [all] = formats[..] { Formats::All(all) } else { Formats::Each(formats.into()) };
         let progress = match rows {
             Some(rows) => PortalState::Rows(PendingRows { rows, ..PendingRows::default() }),

@@ -1,57 +1,69 @@
-//! Statement execution on a shard's coordinator.
+//! Statement execution on a coordinator. An admitted statement takes the same path as on the catalog shard.
 //!
-//! A statement or commit starts only while the gate is open, and without yielding after it has checked that. The shard
-//! has then received every earlier commit decision, and no distributed snapshot is being taken.
+//! A statement fails with a move request only if it has had no effect and its output has been discarded. One that may
+//! discover the need halfway, in a trigger or routine, therefore runs under a savepoint and holds its output back.
 
-use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_base::fault;
 use cairn_sql_binder::tree::Statement;
-use cairn_sql_binder::utility::{IsolationLevel, Utility};
-use cairn_sql_catalog::cumulative::ShardCounter;
-use cairn_sql_distributed::query::fast_path::{self, FastPathOutcome};
-use cairn_sql_distributed::query::local_route::{Target, local_route, local_target};
-use cairn_sql_exec::auth::redact::redact;
+use cairn_sql_binder::utility::Utility;
+use cairn_sql_distributed::participant::savepoints::roll_back_participants;
+use cairn_sql_distributed::query::admission::{Admission, admission, count_requests, shard_of};
 use cairn_sql_exec::backend::Backend;
-use cairn_sql_exec::client::Client;
-use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
-use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::client::{Client, NullClient};
+use cairn_sql_exec::execute::output;
+use cairn_sql_exec::execute::statements::{Completed, ResultOptions, send_deferred_notices};
+use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::plan::prepared::Prepared;
-use cairn_sql_exec::quota;
-use cairn_sql_exec::transaction::handover::{self, BackendImage, move_request};
-use cairn_sql_exec::transaction::local_locks::LocalLocks;
+use cairn_sql_exec::plan::revalidate::{self, is_plan_current};
+use cairn_sql_exec::transaction::handover::{is_move_request, move_request};
 use cairn_sql_exec::transaction::state::TransactionState;
-use cairn_sql_types::{Datum, SqlError, SqlState};
-use cairn_txn::{Access, SnapshotGuard};
+use cairn_sql_exec::transaction::{control, savepoint, table_locks};
+use cairn_sql_types::{Datum, SqlError};
+use serde::{Deserialize, Serialize};
 
-use crate::local::coordinator::ShardCoordinator;
-use crate::local::participant::{LocalParticipant, can_return_rows, changes_rows};
+use crate::local::Movement;
+use crate::local::moving::has_move_error;
 use crate::state::SessionStateExt;
+use crate::{dispatch, portal};
 
 /// A connection follows its autocommit statements to another core after this many in a row.
 pub(super) const AUTOCOMMITS_BEFORE_MOVE: u32 = 8;
 
-/// The state that a session's copy has in addition to its backend.
-pub(super) struct SessionCopy {
-    pub(super) coordinator: Rc<ShardCoordinator>,
-    pub(super) original: Arc<BackendImage>,
-    /// `None` after it was handed over, until the session arrives again.
-    pub(super) participant: Option<LocalParticipant>,
-    pub(super) progress: Progress,
-    /// The shard to which the last autocommit statements were forwarded, and their number.
-    pub(super) forwarded: Option<(Arc<str>, u32)>,
-    /// A Parse has just failed only because the gate was closed.
-    pub(super) parse_needs_gate: bool,
-}
+/// The savepoint of an attempt. No client can name it.
+const ATTEMPT: &str = "\0attempt";
 
-/// What a session has done since it left the catalog shard.
-#[derive(Clone, Copy, Debug, Default)]
+/// What a session has done since it left the catalog shard. It moves with the session.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) has_committed: bool,
     /// The number of data statements in the open transaction.
     statements: u32,
+    /// The last statement commits before it completes, so the commit cannot be handed over without it.
+    ends_transaction: bool,
+    /// The session has moved for the running statement, and does not follow it any further.
+    has_followed: bool,
+}
+
+/// What a session has learned on one coordinator.
+#[derive(Default)]
+pub(super) struct History {
+    /// The shard to which the last autocommit statements were sent, and their number.
+    forwarded: Option<(Arc<str>, u32)>,
+    /// A statement that needed the catalog shard when it was too late. Its retry is handed over.
+    failed_text: Option<Rc<str>>,
+}
+
+fn movement(backend: &mut Backend) -> &mut Movement {
+    &mut backend.session_state.get_mut().movement
+}
+
+pub(super) fn utility_of(prepared: &Prepared) -> Option<&Utility> {
+    match prepared.statement()? {
+        Statement::Utility(utility) => Some(utility),
+        _ => None,
+    }
 }
 
 /// Returns whether the statement is a transaction of its own.
@@ -59,39 +71,23 @@ pub(super) fn is_autocommit(backend: &Backend, options: ResultOptions<'_>) -> bo
     options.alone && matches!(backend.state, TransactionState::Idle)
 }
 
-/// Returns whether the transaction's modes let one shard run the statement. Other transactions need a snapshot of all
-/// shards, or an error from the catalog shard.
-pub(super) fn modes_allow(backend: &Backend, prepared: &Prepared, is_autocommit: bool) -> bool {
-    let modes = backend.transaction_modes();
-    let is_writable = modes.access == Access::ReadWrite;
-    let needs_all_shards = match modes.isolation {
-        IsolationLevel::Serializable => !is_writable,
-        IsolationLevel::RepeatableRead => true,
-        IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted => false,
+/// Returns whether a coordinator would start a client's statement.
+pub(crate) fn may_run(backend: &mut Backend, prepared: &Prepared) -> bool {
+    let is_current = match utility_of(prepared) {
+        Some(Utility::Prepare { name, .. }) if !portal::coordinator_may_store(backend, name) => return false,
+        // Only the original session can show the name in `pg_stat_activity`.
+        Some(Utility::Set { name, .. }) if name == "application_name" && !movement(backend).is_accepted => {
+            return false;
+        }
+        Some(_) if prepared.tables().is_empty() => true,
+        _ => is_plan_current(backend, prepared),
     };
-    (is_autocommit || !needs_all_shards) && (is_writable || !changes_rows(prepared))
+    is_current && admission(backend, prepared) != Admission::HandOver
 }
 
-/// Returns whether a coordinator may be able to run the statement. The catalog shard binds all others.
-fn may_run(backend: &mut Backend, prepared: &Prepared) -> bool {
-    match prepared.statement() {
-        None => true,
-        Some(Statement::Utility(utility)) => matches!(
-            **utility,
-            Utility::Begin { .. } | Utility::SetTransaction(_) | Utility::Commit { .. } | Utility::Rollback { .. }
-        ),
-        Some(_) => local_route(backend, prepared).is_some(),
-    }
-}
-
-/// Returns whether a coordinator may answer the statement's Parse now. Behind a closed gate, DDL may be changing its types.
+/// Returns whether a coordinator may answer the statement's Parse. DDL may be changing the types of a closed table.
 pub(crate) fn may_parse(backend: &mut Backend, prepared: &Prepared) -> bool {
-    if !may_run(backend, prepared) {
-        return false;
-    }
-    let Some(copy) = &mut backend.session_state.get_mut().movement.copy else { return false };
-    copy.parse_needs_gate = !prepared.tables().is_empty() && !copy.coordinator.reader().catalog_snapshot.gate.is_open();
-    !copy.parse_needs_gate
+    may_run(backend, prepared) && table_locks::are_open(backend, prepared)
 }
 
 /// Runs a client's statement, or fails with a move request.
@@ -102,220 +98,173 @@ pub(crate) async fn run(
     options: ResultOptions<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    let mut copy = take_copy(backend)?;
-    let done = match prepared.statement() {
-        None => Ok(Completed::Empty),
-        Some(Statement::Utility(utility)) => copy.run_control(backend, utility).await.map(Completed::tag),
-        Some(_) => copy.run_data_statement(backend, prepared, params, options, client).await,
+    admit(backend, prepared, params, options)?;
+    let (mark, requests, utility) = (client.mark(), count_requests(backend), utility_of(prepared));
+    let is_attempt = !backend.is_failed() && admission(backend, prepared) == Admission::Attempt;
+    if is_attempt {
+        begin_attempt(backend)?;
+    }
+    backend.output_control().was_flushed.set(false);
+    let done = dispatch::run_statement(backend, prepared.clone(), params, options, client).await;
+    if matches!(done, Err(Failure::Move)) {
+        if is_attempt {
+            Box::pin(roll_back_attempt(backend)).await?;
+        } else if utility.is_some() || count_requests(backend) != requests || backend.output_control().was_flushed.get()
+        {
+            movement(backend).history.failed_text = Some(prepared.text.clone());
+            return Err(too_late_error().into());
+        } else {
+            backend.undo_side_effects();
+        }
+        client.rewind(mark);
+        return done;
+    }
+    let ended = if is_attempt { end_attempt(backend) } else { Ok(()) };
+    let progress = &mut movement(backend).progress;
+    progress.statements = progress.statements.saturating_add(u32::from(utility.is_none()));
+    (progress.ends_transaction, progress.has_followed) = (options.alone, false);
+    progress.has_committed |= done.is_ok() && matches!(utility, Some(Utility::Commit { .. }));
+    done.and_then(|completed| Ok(ended.map(|()| completed)?))
+}
+
+/// Fails with a move request if a client's statement must start on another core.
+fn admit(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+) -> Result<(), Failure> {
+    if has_move_error(backend)
+        && matches!(utility_of(prepared), Some(Utility::Commit { .. } | Utility::Rollback { .. }))
+    {
+        return Ok(());
+    }
+    if !backend.core.is_coordinator() || !backend.core.refresh_catalog() || !may_run(backend, prepared) {
+        return Err(Failure::Move);
+    }
+    if matches!(backend.state, TransactionState::Idle) {
+        movement(backend).progress.statements = 0;
+    }
+    let is_refused = match utility_of(prepared) {
+        None | Some(Utility::Commit { .. } | Utility::Rollback { .. }) => is_handover_forced(backend),
+        Some(_) => prepared.non_transactional_command().is_some() && !options.alone,
     };
-    backend.session_state.get_mut().movement.copy = Some(copy);
+    if is_refused || movement(backend).history.failed_text.take_if(|text| *text == prepared.text).is_some() {
+        return Err(Failure::Move);
+    }
+    if matches!(utility_of(prepared), Some(Utility::Copy(_))) && !backend.is_failed() {
+        table_locks::lock_statement(backend, prepared)?;
+    }
+    let forwarded = movement(backend).history.forwarded.take();
+    let Some(shard) = sibling_with_rows(backend, prepared, params) else { return Ok(()) };
+    let count = 1 + forwarded.filter(|(last, _)| last == shard).map_or(0, |(_, count)| count);
+    if is_autocommit(backend, options)
+        && count < AUTOCOMMITS_BEFORE_MOVE
+        && admission(backend, prepared) == Admission::Run
+    {
+        movement(backend).history.forwarded = Some((shard.clone(), count));
+        return Ok(());
+    }
+    Err(follow(backend, shard))
+}
+
+/// Admits a statement that runs within an attempt, and returns it as bound to the current catalog.
+pub(crate) async fn admit_nested(
+    backend: &mut Backend,
+    mut prepared: Rc<Prepared>,
+    params: &[Datum],
+) -> Result<Rc<Prepared>, Failure> {
+    if !is_plan_current(backend, &prepared) {
+        prepared = Box::pin(revalidate::rebind(backend, &prepared)).await?;
+    }
+    if !matches!(admission(backend, &prepared), Admission::Run | Admission::Attempt) {
+        return Err(Failure::Move);
+    }
+    match sibling_with_rows(backend, &prepared, params) {
+        Some(shard) => Err(follow(backend, shard)),
+        None => Ok(prepared),
+    }
+}
+
+/// Fails with a move request unless a coordinator can run the statement.
+pub(crate) fn check_admitted(backend: &mut Backend, prepared: &Prepared) -> Result<(), Failure> {
+    if admission(backend, prepared) == Admission::HandOver { Err(Failure::Move) } else { Ok(()) }
+}
+
+/// Returns the other core of this server that has the rows of a transaction's first statement on a shard.
+fn sibling_with_rows<'p>(backend: &Backend, prepared: &'p Prepared, params: &[Datum]) -> Option<&'p Arc<str>> {
+    let movement = &backend.session_state.get().movement;
+    if movement.is_accepted
+        || movement.progress.has_followed
+        || backend.is_failed()
+        || backend.remote.has_participants(backend)
+    {
+        return None;
+    }
+    let shard = shard_of(backend, prepared, params)?;
+    (backend.core.own_shard()?.0 != *shard && backend.core.services.has_shard(shard)).then_some(shard)
+}
+
+fn follow(backend: &mut Backend, shard: &Arc<str>) -> Failure {
+    let movement = movement(backend);
+    (movement.destination, movement.progress.has_followed) = (Some(shard.clone()), true);
+    Failure::Move
+}
+
+/// Returns whether a test has asked for a hand-over before the next statement.
+fn is_handover_forced(backend: &Backend) -> bool {
+    backend.settings.decoded().handover_position.checked_sub(1)
+        == Some(backend.session_state.get().movement.progress.statements)
+}
+
+/// Runs a savepoint command, which needs a transaction block.
+fn in_block(backend: &mut Backend, command: impl FnOnce(&mut Backend) -> Result<(), SqlError>) -> Result<(), SqlError> {
+    let implicit = control::enter_implicit_block(backend);
+    let done = command(backend);
+    control::leave_implicit_block(backend, implicit);
     done
 }
 
+fn begin_attempt(backend: &mut Backend) -> Result<(), SqlError> {
+    backend.ensure_transaction(None)?;
+    in_block(backend, |backend| savepoint::define_savepoint(backend, ATTEMPT.to_owned()))?;
+    output::set_attempt(backend, true);
+    Ok(())
+}
+
+fn end_attempt(backend: &mut Backend) -> Result<(), SqlError> {
+    output::set_attempt(backend, false);
+    let access = backend.transaction_modes().access;
+    in_block(backend, |backend| savepoint::release_savepoint(backend, ATTEMPT))?;
+    // RELEASE would undo a routine's switch to READ ONLY.
+    if let Some(active) = backend.state.active() {
+        active.access = access;
+    }
+    Ok(())
+}
+
+async fn roll_back_attempt(backend: &mut Backend) -> Result<(), SqlError> {
+    send_deferred_notices(backend, &mut NullClient);
+    output::return_sequence_values(backend);
+    let undone = in_block(backend, |backend| {
+        backend.statement_failed();
+        savepoint::rollback_to_savepoint(backend, ATTEMPT, &mut NullClient)
+    });
+    undone.and(roll_back_participants(backend).await).and(end_attempt(backend))
+}
+
 /// Commits the implicit transaction, or fails with a move request.
-pub(crate) async fn commit_implicit(backend: &mut Backend) -> Result<(), SqlError> {
-    let mut copy = take_copy(backend)?;
-    let done = copy.commit(backend).await;
-    backend.session_state.get_mut().movement.copy = Some(copy);
-    Ok(done?)
+pub(crate) async fn commit_implicit(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
+    if is_handover_forced(backend) && !movement(backend).progress.ends_transaction {
+        return Err(move_request());
+    }
+    let done = control::commit_transaction(backend, client).await;
+    movement(backend).progress.has_committed |= done.is_ok();
+    done.map_err(|error| if is_move_request(&error) { too_late_error() } else { error })
 }
 
-/// Aborts the participant of a failed transaction, if the session is on a coordinator.
-pub(crate) fn abort(backend: &mut Backend) {
-    if let Some(copy) = &mut backend.session_state.get_mut().movement.copy {
-        copy.release();
-    }
-}
-
-/// Takes the state of the copy out of its backend. The original session has none, and must move first.
-fn take_copy(backend: &mut Backend) -> Result<Box<SessionCopy>, SqlError> {
-    backend.session_state.get_mut().movement.copy.take().ok_or_else(move_request)
-}
-
-fn hand_over<T>() -> Result<T, Failure> {
-    Err(move_request().into())
-}
-
-impl SessionCopy {
-    pub(super) fn locks(&self) -> &LocalLocks {
-        &self.original.activity.locks
-    }
-
-    fn participant(&mut self) -> &mut LocalParticipant {
-        self.participant.as_mut().expect("a session gets a participant when it arrives")
-    }
-
-    /// Returns whether a test has asked for a hand-over before the next statement.
-    fn is_handover_forced(&self, backend: &Backend) -> bool {
-        backend.settings.decoded().handover_position == self.progress.statements + 1
-    }
-
-    /// Runs a transaction control statement and returns its tag. The forms that raise a warning are handed over.
-    async fn run_control(&mut self, backend: &mut Backend, utility: &Utility) -> Result<&'static str, Failure> {
-        match (utility, &backend.state) {
-            (Utility::Begin { modes, start }, TransactionState::Idle) => {
-                handover::begin_on_coordinator(backend, true)?;
-                handover::set_modes_on_coordinator(backend, modes);
-                Ok(if *start { "START TRANSACTION" } else { "BEGIN" })
-            }
-            (Utility::SetTransaction(modes), _) => match handover::set_modes_on_coordinator(backend, modes) {
-                true => Ok("SET"),
-                false => hand_over(),
-            },
-            (Utility::Commit { chain: false }, TransactionState::Block(_)) => {
-                self.commit(backend).await.map(|()| "COMMIT")
-            }
-            (Utility::Commit { chain: false } | Utility::Rollback { chain: false }, state)
-                if state.in_block() && !self.is_handover_forced(backend) =>
-            {
-                self.end_transaction(backend, false);
-                Ok("ROLLBACK")
-            }
-            _ => hand_over(),
-        }
-    }
-
-    async fn run_data_statement(
-        &mut self,
-        backend: &mut Backend,
-        prepared: &Rc<Prepared>,
-        params: &[Datum],
-        options: ResultOptions<'_>,
-        client: &mut impl Client,
-    ) -> Result<Completed, Failure> {
-        let is_autocommit = is_autocommit(backend, options);
-        let catalog = self.coordinator.current_catalog().ok_or_else(move_request)?;
-        if let Some(shard) = self.other_shard(backend, prepared, params, options)? {
-            if is_autocommit && self.count_forward(shard) < AUTOCOMMITS_BEFORE_MOVE {
-                self.coordinator.renew_guard();
-                let done = Box::pin(fast_path::run_fast_path(backend, prepared.clone(), params, options, client)).await;
-                if fast_path::fast_path_outcome(backend) == FastPathOutcome::Answered {
-                    self.progress.has_committed = true;
-                    backend.dispatcher.close_transaction_portals(backend);
-                    return done.map_err(|failure| redact(backend, Some(prepared), failure));
-                }
-            }
-            let can_move = !self.participant().is_needed();
-            backend.session_state.get_mut().movement.destination = can_move.then(|| shard.clone());
-            return Err(move_request().into());
-        }
-        self.forwarded = None;
-        self.lock_tables(backend, prepared, catalog).await?;
-        let participant = self.participant();
-        let (plan, params) = participant.bind(backend, prepared, params).ok_or_else(move_request)?;
-        if !is_autocommit {
-            if matches!(backend.state, TransactionState::Idle) {
-                handover::begin_on_coordinator(backend, false)?;
-            }
-            participant.enlist(backend, prepared, catalog)?;
-        }
-        handover::begin_statement_on_coordinator(backend, &mut participant.backend);
-        options.describe_to(prepared, client);
-        let options = ResultOptions { describe: false, alone: is_autocommit, ..options };
-        let done = within_timeout(backend, pin!(participant.execute(plan, &params, options, client))).await;
-        let done = done.map_err(|failure| self.for_client(backend, Some(prepared), failure));
-        self.progress.statements += 1;
-        match is_autocommit {
-            true => self.end_transaction(backend, done.is_ok()),
-            false => backend.check_quotas()?,
-        }
-        done
-    }
-
-    /// Returns the statement's shard, unless it is this one. Fails with a move request if no shard can run it.
-    fn other_shard<'p>(
-        &self,
-        backend: &mut Backend,
-        prepared: &'p Prepared,
-        params: &[Datum],
-        options: ResultOptions<'_>,
-    ) -> Result<Option<&'p Arc<str>>, Failure> {
-        // Such a Query message commits within its only statement, which could then not be repeated after a move.
-        let ends_pipeline = options.describe && options.alone && matches!(backend.state, TransactionState::Implicit(_));
-        let is_allowed = !(backend.is_failed() || ends_pipeline || self.is_handover_forced(backend))
-            && modes_allow(backend, prepared, is_autocommit(backend, options))
-            && can_return_rows(prepared, options);
-        let Some(route) = local_route(backend, prepared).filter(|_| is_allowed) else { return hand_over() };
-        let other = match local_target(backend, route, params) {
-            None => return hand_over(),
-            Some(Target::Shard(shard)) if *shard != self.coordinator.name => Some(shard),
-            Some(_) => None,
-        };
-        if route.has_replicas_on(other.unwrap_or(&self.coordinator.name)) { Ok(other) } else { hand_over() }
-    }
-
-    /// Counts an autocommit statement for another shard, and returns how many in a row there have been.
-    fn count_forward(&mut self, shard: &Arc<str>) -> u32 {
-        let before = self.forwarded.take().filter(|(last, _)| last == shard).map_or(0, |(_, count)| count);
-        self.forwarded.insert((shard.clone(), before + 1)).1
-    }
-
-    /// Locks the tables of a statement that was routed with `catalog`. The gate is open when this returns.
-    async fn lock_tables(
-        &mut self,
-        backend: &Backend,
-        prepared: &Prepared,
-        catalog: SnapshotGuard,
-    ) -> Result<(), Failure> {
-        let (coordinator, locks) = (&self.coordinator, self.locks());
-        while !locks.try_lock(&coordinator.reader().catalog_snapshot.gate, backend, prepared) {
-            if locks.is_transferred() || !Box::pin(backend.interruptible(None, coordinator.wait_for_gate())).await? {
-                return hand_over();
-            }
-        }
-        // DDL may have committed before the locks were listed. If it did since the participant's first statement, only
-        // the catalog shard knows whether rows have moved past the participant's snapshot.
-        let is_current = coordinator.current_catalog() == Some(catalog);
-        if is_current && self.participant().has_seen(catalog) { Ok(()) } else { hand_over() }
-    }
-
-    async fn commit(&mut self, backend: &mut Backend) -> Result<(), Failure> {
-        let is_open = self.coordinator.reader().catalog_snapshot.gate.is_open() || fault!(IgnoreClosedGate);
-        let must_wait = !is_open && self.participant().has_work();
-        if self.is_handover_forced(backend) || must_wait && !Box::pin(self.coordinator.wait_for_gate()).await {
-            return hand_over();
-        }
-        let done = within_timeout(backend, pin!(self.participant().commit())).await;
-        let done = done.map_err(|error| self.for_client(backend, None, error.into()));
-        self.end_transaction(backend, done.is_ok());
-        done
-    }
-
-    fn end_transaction(&mut self, backend: &mut Backend, committed: bool) {
-        if committed {
-            self.progress.has_committed = true;
-            self.coordinator.counters.increment(ShardCounter::LocalTransactions);
-        }
-        self.release();
-        handover::end_on_coordinator(backend, committed);
-    }
-
-    /// Aborts what the participant has not committed, and releases the table locks.
-    fn release(&mut self) {
-        self.participant().abort();
-        self.locks().release();
-        self.progress.statements = 0;
-    }
-
-    /// Turns a participant's error into the one that the client may see.
-    #[cold]
-    fn for_client(&mut self, backend: &Backend, prepared: Option<&Prepared>, failure: Failure) -> Failure {
-        let Failure::Sql(error) = failure else { return failure };
-        let deadlock = self.locks().take_deadlock().filter(|_| error.state() == SqlState::QUERY_CANCELED);
-        let error = deadlock.unwrap_or_else(|| self.participant().export_error(&error));
-        redact(backend, prepared, error.into())
-    }
-}
-
-/// Awaits the participant's work. At the transaction timeout it terminates the session, which interrupts that work.
-async fn within_timeout<T>(backend: &Backend, mut work: Pin<&mut impl Future<Output = T>>) -> T {
-    if let Some(timeout) = quota::transaction_timeout(backend) {
-        let deadline = quota::transaction_deadline(backend);
-        let left = deadline.map_or(timeout, |deadline| deadline.saturating_duration_since(backend.core.instant()));
-        match backend.core.timeout(left, &mut work).await {
-            Ok(done) => return done,
-            Err(_) => drop(quota::terminate_for_timeout(backend)),
-        }
-    }
-    work.await
+fn too_late_error() -> SqlError {
+    serialization_failure("could not hand the transaction over to the catalog shard").detail(
+        "The statement needed the catalog shard, or had to wait for a schema change, after it had begun to run.",
+    )
 }

@@ -1,10 +1,11 @@
 //! Compilation of expressions over registers, and of their subqueries as subplans.
 
+use cairn_sql_binder::SubqueryId;
 use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Subquery};
 use cairn_sql_eval::{Code, Scope, SubqueryKind, Unsupported};
 use cairn_sql_types::functions::procedure::TRANSITION_ROWS;
 use cairn_sql_types::kernel::Body;
-use cairn_sql_types::{Type, TypeId};
+use cairn_sql_types::{Type, TypeId, functions};
 
 use super::Builder;
 use crate::eval::column_code;
@@ -20,9 +21,21 @@ pub(super) fn register_column(register: RegisterId, column: usize, ty: Type) -> 
     Expr::Column(RelId(FIRST_REGISTER + register as u32), column, ty)
 }
 
+/// The subplans whose results further copies of their subqueries read.
+#[derive(Default)]
+pub(super) struct SharedSubplans {
+    /// The uncorrelated ones, which run once for the statement.
+    statement: Vec<(SubqueryId, SubqueryKind, usize)>,
+    /// The correlated ones of the current expression list. The first expression with a copy expires the result.
+    row: Vec<(SubqueryId, SubqueryKind, usize)>,
+}
+
 impl Builder<'_> {
     pub(super) fn expressions<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>) -> Planned<Expressions> {
-        exprs.into_iter().map(|expr| self.expression(expr)).collect()
+        let outer = std::mem::take(&mut self.shared_subplans.row);
+        let compiled = exprs.into_iter().map(|expr| self.expression(expr)).collect();
+        self.shared_subplans.row = outer;
+        compiled
     }
 
     fn expression(&mut self, expr: &Expr) -> Planned<Expression> {
@@ -37,7 +50,47 @@ impl Builder<'_> {
         let has_calls = expr.any(|part| is_volatile_call(part) || is_host_call(part));
         self.effects += usize::from(has_calls);
         self.may_nest |= has_calls && expr.any(|part| part.needs_query() && !part.is_subquery());
-        Ok(Expression { code, subplans, has_calls })
+        Ok(Expression { code, subplans, has_calls, has_requests: has_calls || expr.any(Expr::is_subquery) })
+    }
+
+    fn shared_subplan(&mut self, subquery: &Subquery, kind: SubqueryKind) -> Planned<usize> {
+        let Some(id) = subquery.shared_identity() else { return self.subplan(subquery, kind) };
+        let SharedSubplans { statement, row } = &self.shared_subplans;
+        if let Some((.., known)) = statement.iter().chain(row).find(|known| known.0 == id && known.1 == kind) {
+            return Ok(*known);
+        }
+        let has_array = statement.iter().any(|known| known.0 == id && matches!(known.1, SubqueryKind::Array(_)));
+        if kind == SubqueryKind::Rows && has_array {
+            return self.rows_of_array(subquery);
+        }
+        let new = self.subplan(subquery, kind)?;
+        match subquery.outer.is_empty() && self.subplans[new].depends.is_empty() {
+            true => self.shared_subplans.statement.push((id, kind, new)),
+            false => self.shared_subplans.row.push((id, kind, new)),
+        }
+        Ok(new)
+    }
+
+    /// Plans the rows of an IN subquery as the elements of the array that an index condition has made of it.
+    fn rows_of_array(&mut self, subquery: &Subquery) -> Planned<usize> {
+        let ty = subquery.query.columns[0].ty;
+        let unnest = functions::by_name("unnest").iter().copied().find(|own| own.args == [TypeId::ANYARRAY]);
+        let (function, array) = unnest.zip(ty.id.array()).ok_or(NotShort("a subquery without an array type"))?;
+        let args = vec![Expr::ArraySubquery(Box::new(subquery.clone()), Type::plain(array))];
+        let nodes = std::mem::take(&mut self.subplan_nodes);
+        let stream = self.function_scan(&[Expr::SetCall { function, args, ty }], |_| 1, false)?;
+        self.subplan_nodes = nodes;
+        let (kind, output, epoch) = (SubqueryKind::Rows, stream.output(), self.new_register());
+        self.subplans.push(Subplan {
+            node: stream.node,
+            kind,
+            output,
+            width: 1,
+            depends: Box::default(),
+            always_runs: false,
+            epoch,
+        });
+        Ok(self.subplans.len() - 1)
     }
 
     fn subplan(&mut self, subquery: &Subquery, kind: SubqueryKind) -> Planned<usize> {
@@ -71,6 +124,6 @@ impl Scope for Builder<'_> {
     }
 
     fn subquery(&mut self, subquery: &Subquery, kind: SubqueryKind) -> Result<usize, Unsupported> {
-        self.subplan(subquery, kind).map_err(|reason| Unsupported(reason.0))
+        self.shared_subplan(subquery, kind).map_err(|reason| Unsupported(reason.0))
     }
 }

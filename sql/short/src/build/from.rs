@@ -159,6 +159,11 @@ impl Builder<'_> {
                 let explain = Explain::new(format!("CTE Scan on {name}"));
                 return Ok(Stream { node: CteScan::plan(slot, output), explain, registers: vec![output] });
             }
+            // The first operator of a plan runs only once.
+            FromItem::Function { calls, ordinality, .. } if !self.registers.is_empty() => {
+                let calls: Vec<Expr> = calls.iter().map(Expr::for_rescans).collect();
+                return self.function_scan(&calls, Expr::function_width, *ordinality);
+            }
             FromItem::Function { calls, ordinality, .. } => {
                 return self.function_scan(calls, Expr::function_width, *ordinality);
             }

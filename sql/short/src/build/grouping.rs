@@ -92,7 +92,9 @@ impl Builder<'_> {
             }
             computed.group = (stream.output(), grouping.keys.len(), grouping.keys.len() + grouping.aggregates.len());
             self.alias_group(grouping, stream.output());
-            let having = select.having.iter().map(|having| computed.resolve(having)).collect::<Planned<Vec<_>>>()?;
+            let having = select.having.iter().flat_map(Expr::conjuncts).map(|having| computed.resolve(having));
+            let mut having = having.collect::<Planned<Vec<_>>>()?;
+            having.sort_by_cached_key(Expr::condition_cost);
             stream = self.filter(stream, "Filter", &having)?;
         }
         let mut presorted = if select.grouping.is_none() { path.join.sorted } else { 0 };
@@ -133,6 +135,7 @@ impl Builder<'_> {
         let input = self.expand_sets(input, &mut inputs)?;
         let calls: Vec<CallPlan> = grouping.aggregates.iter().map(|call| call_plan(call, &mut inputs)).collect();
         let input = self.apply_filters(input, &mut inputs, calls.iter().map(|call| (call.filter, &call.columns)))?;
+        let input = self.share_sorted_arguments(input, &mut inputs, &grouping.aggregates, &calls)?;
         let compared = calls.iter().flat_map(|call| {
             let distinct = call.distinct.iter().flat_map(|columns| columns.iter()).map(|(at, _)| *at);
             distinct.chain(call.order.iter().map(|key| key.column)).map(|at| call.columns.start + at)
@@ -161,6 +164,37 @@ impl Builder<'_> {
         };
         let Stream { node, explain, .. } = input.wrap(Some(title), |input| Aggregate::plan(input, plan));
         Ok(Stream { node, explain: explain.with_list("Group Key", &grouping.keys), registers: vec![output] })
+    }
+
+    /// Makes the sort keys that repeat a volatile argument read its value. The other inputs are then computed first.
+    fn share_sorted_arguments(
+        &mut self,
+        stream: Stream,
+        inputs: &mut [Expr],
+        calls: &[AggregateCall],
+        plans: &[CallPlan],
+    ) -> Planned<Stream> {
+        let keys_over = |register: RegisterId| {
+            let mut keys = Vec::new();
+            for (call, plan) in calls.iter().zip(plans) {
+                let value = |at: usize| register_column(register, plan.columns.start + at, call.args[at].ty());
+                for (at, key) in (plan.columns.start + call.args.len()..).zip(&call.order_by) {
+                    keys.extend(call.key_over_arguments(&key.expr, &value).map(|key| (at, key)));
+                }
+            }
+            keys
+        };
+        let repeated = keys_over(0);
+        if repeated.is_empty() {
+            return Ok(stream);
+        }
+        repeated.into_iter().for_each(|(at, key)| inputs[at] = Expr::Const(Datum::Null, key.ty()));
+        let stream = self.project(stream, &*inputs)?;
+        for (at, input) in inputs.iter_mut().enumerate() {
+            *input = register_column(stream.output(), at, input.ty());
+        }
+        keys_over(stream.output()).into_iter().for_each(|(at, key)| inputs[at] = key);
+        Ok(stream)
     }
 
     /// Makes the arguments of calls with FILTER NULL for the rows that the filter rejects, without evaluating them.

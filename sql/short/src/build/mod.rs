@@ -88,6 +88,7 @@ struct Builder<'p> {
     subplans: Vec<Subplan>,
     /// The subplans of the expression that is being compiled.
     own_subplans: Vec<usize>,
+    shared_subplans: expression::SharedSubplans,
     /// The descriptions of subplans that no node has taken yet.
     subplan_nodes: Vec<Explain>,
     /// The register that changes whenever the innermost subplan starts.
@@ -155,6 +156,7 @@ impl<'p> Builder<'p> {
             reads: RefCell::default(),
             subplans: Vec::new(),
             own_subplans: Vec::new(),
+            shared_subplans: Default::default(),
             subplan_nodes: Vec::new(),
             epoch: None,
             ctes: Vec::new(),

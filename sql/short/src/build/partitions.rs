@@ -60,7 +60,9 @@ impl BranchTemplate {
         let target = Arc::new(ScanTarget { shape, output: self.register, usage });
         let scan = builder.access(&target, "", &path.method, self.may_stop && path.is_sorted).map_err(refused)?;
         let tested = (0..conditions.len()).filter(|at| self.conditions[*at].1 && !path.enforced.contains(at));
-        let mut stream = builder.filter(scan, "Filter", tested.map(|at| &conditions[at])).map_err(refused)?;
+        let mut tested: Vec<&Expr> = tested.map(|at| &conditions[at]).collect();
+        tested.sort_by_cached_key(|condition| condition.condition_cost());
+        let mut stream = builder.filter(scan, "Filter", tested).map_err(refused)?;
         if !path.is_sorted {
             let keys = order.iter().enumerate().map(|(at, key)| sort_column(at, key)).collect();
             stream = builder.project(stream, order.iter().map(|key| &key.expr)).map_err(refused)?.sort(keys, 0);

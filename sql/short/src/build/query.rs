@@ -73,6 +73,8 @@ impl Builder<'_> {
         };
         let (rel, conditions) = &path.filter;
         self.relations.insert(*rel, stream.output());
+        let mut conditions: Vec<&Expr> = conditions.iter().collect();
+        conditions.sort_by_cached_key(|condition| condition.condition_cost());
         self.filter(stream, "Filter", conditions)
     }
 
@@ -99,7 +101,9 @@ impl Builder<'_> {
         let absent = Expr::Const(Datum::Null, Type::plain(TypeId::INT8));
         let counts = self.expressions([&query.limit, &query.offset].map(|count| count.as_ref().unwrap_or(&absent)))?;
         let ties = query.with_ties.then(|| (stream.output(), order));
-        Ok(self.with_subplans(stream.wrap(Some("Limit"), |input| Limit::plan(input, counts, ties))))
+        Ok(self.with_subplans(
+            stream.wrap(Some("Limit"), |input| Limit::plan(input, counts, ties, !query.locking.is_empty())),
+        ))
     }
 
     fn set_operation(&mut self, query: &Query, kind: SetKind, all: bool, paths: &[QueryPath]) -> Planned<Stream> {

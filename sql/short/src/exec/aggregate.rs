@@ -8,7 +8,7 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use cairn_sql_types::kernel::{Aggregate as Kernel, AggregateState};
-use cairn_sql_types::{Datum, TypeId};
+use cairn_sql_types::{Datum, TypeId, guard};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::register::{RegisterId, bytes_of};
@@ -215,7 +215,7 @@ impl Group {
         let (context, output) = (cx.exec.eval, cx.state.registers[plan.output].values_mut());
         output.append(&mut self.keys);
         for call in self.calls.drain(..) {
-            output.push(call.state.finish(context).map_err(Stop::Error)?);
+            output.push(guard::run_repeatable(context.host, || call.state.finish(context)).map_err(Stop::Error)?);
         }
         output.extend_from_slice(&plan.sets[set].ids);
         Ok(())
@@ -235,14 +235,14 @@ impl Call {
         }
         let Some(buffer) = &mut self.buffer else {
             let before = self.state.bytes();
-            self.state.update(cx.exec.eval, args).map_err(Stop::Error)?;
+            guard::catch(|| self.state.update(cx.exec.eval, args)).map_err(Stop::Error)?;
             return Ok(self.state.bytes().saturating_sub(before));
         };
         if plan.distinct.as_ref().is_some_and(|columns| !buffer.seen.insert(row_key(columns, args))) {
             return Ok(0);
         }
         match plan.order.is_empty() {
-            true => self.state.update(cx.exec.eval, args).map_err(Stop::Error)?,
+            true => guard::catch(|| self.state.update(cx.exec.eval, args)).map_err(Stop::Error)?,
             false => buffer.rows.push(inputs.to_vec(), &|a, b| compare_rows(&plan.order, a, b)),
         }
         Ok(2 * bytes_of(inputs))
@@ -252,7 +252,9 @@ impl Call {
         while let Some(buffer) = &mut self.buffer {
             cx.work.count(1)?;
             match buffer.rows.pop(&|a, b| compare_rows(&plan.order, a, b)) {
-                Some(row) => self.state.update(cx.exec.eval, &row[..plan.types.len()]).map_err(Stop::Error)?,
+                Some(row) => {
+                    guard::catch(|| self.state.update(cx.exec.eval, &row[..plan.types.len()])).map_err(Stop::Error)?
+                }
                 None => self.buffer = None,
             }
         }

@@ -162,13 +162,20 @@ pub(crate) struct Limit {
     remaining: Option<(u64, u64)>,
     /// For WITH TIES, the last row within the limit.
     last: Option<Vec<Datum>>,
+    /// Whether its query has a locking clause.
+    locks: bool,
 }
 
 impl Limit {
-    pub(crate) fn plan(input: Node, counts: Expressions, ties: Option<(RegisterId, Arc<[SortColumn]>)>) -> Node {
+    pub(crate) fn plan(
+        input: Node,
+        counts: Expressions,
+        ties: Option<(RegisterId, Arc<[SortColumn]>)>,
+        locks: bool,
+    ) -> Node {
         Node::new(move || {
             let counts = Evaluator::new(&counts);
-            Self { input: input.start(), counts, ties: ties.clone(), remaining: None, last: None }
+            Self { input: input.start(), counts, ties: ties.clone(), remaining: None, last: None, locks }
         })
     }
 
@@ -177,6 +184,14 @@ impl Limit {
         let skip = row_count(&counts[1], "OFFSET", SqlState::INVALID_ROW_COUNT_IN_OFFSET)?.unwrap_or(0);
         let limit = limit_of(&counts[0])?;
         counts.clear();
+        // A restarted cursor skips the rows that it has locked. It may skip others too, so its input has no bound.
+        if let Some(returned) = cx.exec.scratch.cursor.as_ref().filter(|_| self.locks) {
+            let passed = returned.keys.len() as u64;
+            return Ok((
+                skip.saturating_sub(passed),
+                limit.unwrap_or(u64::MAX).saturating_sub(passed.saturating_sub(skip)),
+            ));
+        }
         if let (Some(limit), None) = (limit, &self.ties) {
             self.input.set_bound(limit.saturating_add(skip));
         }

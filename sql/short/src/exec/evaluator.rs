@@ -16,10 +16,12 @@ use crate::api::Stop;
 /// A compiled expression over registers.
 pub(crate) struct Expression {
     pub(crate) code: Code,
-    /// The subplans that it may request.
+    /// The subplans whose results it expires.
     pub(crate) subplans: Box<[usize]>,
     /// Whether it has volatile or host calls, which must not be repeated.
     pub(crate) has_calls: bool,
+    /// Whether it has such calls or subqueries.
+    pub(crate) has_requests: bool,
 }
 
 /// A list of expressions that one operator evaluates.
@@ -115,7 +117,7 @@ impl Evaluator {
     #[inline]
     fn value(&mut self, at: usize, cx: &mut Context<'_, '_>) -> Result<Datum, Stop> {
         let expression = &self.expressions[at];
-        match expression.has_calls || !expression.subplans.is_empty() {
+        match expression.has_requests {
             true => self.value_with_requests(at, cx),
             false => Ok(expression.code.eval(&cx.frame())?),
         }

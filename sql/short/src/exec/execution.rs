@@ -133,7 +133,8 @@ pub(super) fn run(
     exec.txn.set_view(Some(execution.state.view));
     let result = execution.resume(plan, exec, given, sink);
     exec.txn.set_view(None);
-    if result.as_ref().is_err_and(Stop::is_suspension) && exec.limits.rows_per_turn.is_some() {
+    let has_more_rows = result.is_ok() && execution.phase == Phase::Rows;
+    if has_more_rows || result.as_ref().is_err_and(Stop::is_suspension) && exec.limits.rows_per_turn.is_some() {
         exec.shard.keep_progress(exec.txn);
         exec.scratch.execution = Some(execution);
     }
@@ -217,6 +218,10 @@ fn send_rows(
                 match sink.row(&RowView::values(&cx.state.registers[output].values()[..width]))? {
                     Flow::More => Phase::Rows,
                     Flow::Enough if cx.plan.writes => Phase::Discarding,
+                    Flow::Enough if cx.exec.scratch.cursor.is_some() => {
+                        *phase = Phase::Rows;
+                        return Ok(());
+                    }
                     Flow::Enough => Phase::Finishing,
                 }
             }
@@ -350,7 +355,11 @@ impl Memory {
             return Err(Stop::Escalate);
         }
         let detail = format!("The statement needs more than {} bytes to buffer its rows.", limits.memory_bytes_max);
-        Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").detail(detail).into())
+        let error = SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").detail(detail);
+        Err(Stop::Error(match cx.exec.eval.host.limits().memory {
+            Some(quota) => quota.explain(error, total.get()),
+            None => error,
+        }))
     }
 
     /// Releases everything that was charged.

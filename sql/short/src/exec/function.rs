@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cairn_sql_eval::Series;
 use cairn_sql_types::kernel::{Body, EvalContext, Function};
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_types::{Datum, SqlError, guard, large};
 
 use super::evaluator::{Evaluator, Expressions};
 use super::register::{RegisterId, bytes_of};
@@ -56,13 +56,19 @@ impl FunctionScan {
 
     fn call(&mut self, cx: &mut Context<'_, '_>) -> Result<Vec<Set>, Stop> {
         let args = std::mem::take(self.args.values(cx)?);
-        // A call on a large value cannot be interrupted.
+        // A call on a large value would block the core.
         if cx.exec.limits.parts_escalate && args.iter().any(Datum::is_large) {
             return Err(Stop::Slow);
         }
         let mut sets = Vec::with_capacity(self.plan.calls.len());
         for call in &self.plan.calls {
-            let set = call.start(&args[call.args.clone()], cx.exec.eval).map_err(Stop::Error)?;
+            let context = cx.exec.eval;
+            let start = || call.start(&args[call.args.clone()], context);
+            let set = match cx.exec.limits.parts_escalate {
+                true => guard::attempt(start)
+                    .map_err(|error| if large::is_offloaded(&error) { Stop::Slow } else { Stop::Error(error) })?,
+                false => guard::run_repeatable(context.host, start).map_err(Stop::Error)?,
+            };
             if let Set::Rows(rows) = &set {
                 self.memory.charge(cx, rows.as_slice().iter().map(|row| bytes_of(row)).sum())?;
             }
@@ -86,8 +92,7 @@ impl SetCall {
         }
         let mut rows = kernel(context, args)?;
         if columns.len() > self.width {
-            let types: Arc<[TypeId]> = columns.iter().map(|(_, ty)| *ty).collect();
-            rows.iter_mut().for_each(|row| *row = vec![Datum::record(types.clone(), std::mem::take(row))]);
+            cairn_sql_types::functions::record::pack_rows(&mut rows, columns);
         }
         Ok(Set::Rows(rows.into_iter()))
     }

@@ -140,11 +140,13 @@ pub(crate) struct LockRows {
     locks: Arc<[(RegisterId, RowLock)]>,
     /// The next lock to take for the current row, if there is one.
     next: Option<usize>,
+    /// In a cursor, the keys that are locked for the current row.
+    keys: Vec<(SpaceId, Vec<u8>)>,
 }
 
 impl LockRows {
     pub(crate) fn plan(input: Node, locks: Arc<[(RegisterId, RowLock)]>) -> Node {
-        Node::new(move || Self { input: input.start(), locks: locks.clone(), next: None })
+        Node::new(move || Self { input: input.start(), locks: locks.clone(), next: None, keys: Vec::new() })
     }
 }
 
@@ -157,12 +159,20 @@ impl Operator for LockRows {
             let at = *self.next.get_or_insert(0);
             let Some((register, lock)) = self.locks.get(at) else {
                 self.next = None;
-                return Ok(true);
+                let returned = cx.exec.scratch.cursor.as_mut();
+                if returned.is_none_or(|returned| returned.keys.insert(std::mem::take(&mut self.keys))) {
+                    return Ok(true);
+                }
+                continue;
             };
+            self.keys.truncate(at);
             if let Source::Row { key, row, .. } = cx.state.registers[*register].source() {
                 let (table, key) =
                     if lock.table.is_partitioned() { locate(cx.exec.catalog, key)? } else { (&lock.table, key) };
-                if !lock.acquire_in(table, cx.exec.shard, cx.exec.txn, key)? {
+                // As in PostgreSQL, a cursor also skips a row that its transaction has changed since it was opened.
+                let is_cursor = cx.exec.scratch.cursor.is_some();
+                let is_passed = is_cursor && cx.exec.txn.has_written_since(&cx.state.view, table.space, key);
+                if is_passed || !lock.acquire_in(table, cx.exec.shard, cx.exec.txn, key)? {
                     self.next = None;
                     continue;
                 }
@@ -173,6 +183,7 @@ impl Operator for LockRows {
                         false => check_unchanged(reader, cx.state.view, (table.space, key), Some(row))?,
                     }
                 }
+                self.keys.extend(is_cursor.then(|| (table.space, key.to_vec())));
                 // Locking takes the core for each row anyway.
                 cx.work.allow(8);
             }

@@ -27,7 +27,7 @@ pub(crate) mod spans;
 pub(crate) mod window;
 
 use cairn_base::SpaceId;
-use cairn_sql_types::Datum;
+use cairn_sql_types::{Datum, guard};
 
 use crate::api::{Done, ExecContext, RowSink, Stop};
 use crate::plan::{Kind, ShortPlan};
@@ -85,7 +85,8 @@ impl ShortPlan {
         let done = match &self.kind {
             Kind::SingleRead(plan) => single_row::read(plan, context, sink),
             Kind::SingleWrite(plan) => crate::write::single_row(plan, context, sink),
-            Kind::Operators(plan) => execution::run(plan, context, rows, sink),
+            Kind::Operators(plan) => guard::catch(|| Ok(execution::run(plan, context, rows, sink)))
+                .unwrap_or_else(|error| Err(Stop::Error(error))),
         };
         context.scratch.reset();
         done

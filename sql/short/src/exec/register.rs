@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cairn_sql_eval::RowSource;
 use cairn_sql_types::row::RowLayout;
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::{Datum, SqlError, footprint};
 use smallvec::SmallVec;
 
 use crate::eval::Source;
@@ -174,11 +174,5 @@ impl SavedRow {
 
 /// Estimates the memory used by a row of values.
 pub(crate) fn bytes_of(values: &[Datum]) -> usize {
-    let own = |value: &Datum| match value {
-        Datum::Text(text) => text.len(),
-        Datum::Bytea(bytes) => bytes.len(),
-        Datum::Array(array) => 64 + array.elements.len() * size_of::<Datum>(),
-        _ => 0,
-    };
-    size_of::<Vec<Datum>>() + values.iter().map(|value| size_of::<Datum>() + own(value)).sum::<usize>()
+    size_of::<Vec<Datum>>() + footprint::of_all(values)
 }

@@ -240,7 +240,8 @@ impl Scan {
 
     /// Reads entries from the start of the current span.
     fn read_batch(&mut self, exec: &ExecContext<'_>) -> Result<(), Stop> {
-        let wanted = self.batch_entries(exec.txn);
+        let reads_singly = exec.scratch.cursor.as_ref().is_some_and(|cursor| cursor.reads_singly);
+        let wanted = if reads_singly { 1 } else { self.batch_entries(exec.txn) };
         let (Some(span), batch) = (self.spans.last(), &mut self.batch) else { return Ok(()) };
         batch.snapshot = exec.txn.snapshot();
         let mut cursor = self.plan.open(span, exec)?;
@@ -395,7 +396,9 @@ fn read_row(
 
 /// Builds one fetch for all keys. Falls back to `first`, which fetches only the first key.
 pub(super) fn fetch_together(first: Box<ReadTask>, keys: Vec<Vec<u8>>, exec: &ExecContext<'_>) -> Stop {
-    match (keys.len() > 1).then(|| exec.shard.prefetch_keys(exec.txn, first.space(), keys)) {
+    match (keys.len() > 1 && first.awaited_part().is_none())
+        .then(|| exec.shard.prefetch_keys(exec.txn, first.space(), keys))
+    {
         Some(Ok(Some(together))) => Stop::Fetch(Box::new(together)),
         _ => Stop::Fetch(first),
     }
@@ -513,10 +516,9 @@ impl InvertedScan {
             Self { plan: plan.clone(), operands, source: None, has_key: false, key, row }
         })
     }
-}
 
-impl Operator for InvertedScan {
-    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+    /// Reads the next candidate and returns whether there is one. Returns `None` for the entry of a deleted row.
+    fn next_candidate(&mut self, cx: &mut Context<'_, '_>) -> Result<Option<bool>, Stop> {
         let source = match &mut self.source {
             Some(source) => source,
             none => {
@@ -529,12 +531,12 @@ impl Operator for InvertedScan {
             }
         };
         let postings = match source {
-            Candidates::All(scan) => return scan.next(cx),
+            Candidates::All(scan) => return scan.next(cx).map(Some),
             Candidates::Postings(postings) => postings,
         };
         let count = &mut || cx.work.count(1);
         if !self.has_key && !postings.advance(cx.exec.shard, cx.exec.txn, count, &mut self.key)? {
-            return Ok(false);
+            return Ok(Some(false));
         }
         self.has_key = true;
         cx.work.count(SEEK_UNITS)?;
@@ -551,12 +553,29 @@ impl Operator for InvertedScan {
                 keys.push(self.key.clone());
                 return Err(fetch_together(task, keys, cx.exec));
             }
+            Err(Stop::Error(_))
+                if shape.inverted.iter().any(|index| index.may_drift())
+                    && !cx.exec.shard.get(cx.exec.txn, shape.table.space, &self.key, &mut self.row)? =>
+            {
+                self.has_key = false;
+                return Ok(None);
+            }
             read => read?,
         }
         cx.register(*output).set_stored(&self.key, &self.row);
         shape.counters(cx.exec).add_to_index(self.plan.search.indexes()[0].oid, RelationCounter::IndexRows);
         self.has_key = false;
-        Ok(true)
+        Ok(Some(true))
+    }
+}
+
+impl Operator for InvertedScan {
+    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        loop {
+            if let Some(found) = self.next_candidate(cx)? {
+                return Ok(found);
+            }
+        }
     }
 
     fn rewind(&mut self) {

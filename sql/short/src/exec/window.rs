@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::WindowCall;
 use cairn_sql_eval::window::{Partition, evaluate};
-use cairn_sql_types::Datum;
+use cairn_sql_types::{Datum, guard};
 
 use super::register::{RegisterId, SavedRow};
 use super::sort::{SortColumn, compare_rows};
@@ -100,7 +100,10 @@ fn evaluate_call(
     let [start_offset, end_offset] = inputs.offsets.map(|at| at.map(|at| &rows[0].first_values()[at]));
     let partition =
         Partition { len: rows.len(), args: &args, filter: filter.as_deref(), order: &order, start_offset, end_offset };
-    evaluate(&inputs.call, &partition, cx.exec.eval).map_err(Stop::Error)
+    let context = cx.exec.eval;
+    // A whole partition may take longer than one function call.
+    let limits = || guard::Limits { time_max: None, ..context.host.limits() };
+    guard::run(limits, || evaluate(&inputs.call, &partition, context)).map_err(Stop::Error)
 }
 
 impl Operator for Window {

@@ -49,6 +49,11 @@ impl InvertedIndex {
         self.shape.depends_on(column)
     }
 
+    /// Returns whether a row may have had other tokens when it was written. Their entries then outlive the row.
+    pub(crate) fn may_drift(&self) -> bool {
+        self.shape.may_drift()
+    }
+
     /// Replaces the entries of `old` by those of `new`, writing only the difference. The transaction must have locked
     /// both keys, or have created the index's space.
     pub(crate) fn replace(
@@ -70,7 +75,7 @@ impl InvertedIndex {
         }
         entry.truncate(PREFIX_BYTES);
         entry.extend_from_slice(new_key);
-        for prefix in after.iter().filter(|prefix| !remains(prefix, &before)) {
+        for prefix in after.iter().filter(|prefix| self.may_drift() || !remains(prefix, &before)) {
             check_length(entry.len(), &index.name)?;
             entry[..PREFIX_BYTES].copy_from_slice(prefix);
             shard.put_covered(txn, index.space, &entry, &[])?;
@@ -78,8 +83,13 @@ impl InvertedIndex {
         Ok(())
     }
 
+    /// Returns the definition.
+    pub(crate) fn index(&self) -> &Arc<Index> {
+        &self.shape.index
+    }
+
     /// Returns the prefixes of a row's entries in ascending order.
-    fn prefixes(&self, row: &Source<'_>, context: &EvalContext<'_>) -> Result<Vec<Prefix>, SqlError> {
+    pub(crate) fn prefixes(&self, row: &Source<'_>, context: &EvalContext<'_>) -> Result<Vec<Prefix>, SqlError> {
         let mut prefixes = Vec::new();
         if let Some(predicate) = self.shape.predicate()
             && !matches!(predicate.value(row, context)?, Datum::Bool(true))

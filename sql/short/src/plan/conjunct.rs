@@ -25,6 +25,8 @@ pub(crate) struct Conjunct {
     pub(super) is_volatile: bool,
     /// Whether other conjuncts imply it. It then serves only to find rows, and need not be tested.
     pub(super) is_implied: bool,
+    /// Its place in the order of tests.
+    pub(super) rank: usize,
     /// The cost of one evaluation. `rows` is the size of its subquery's result.
     pub(super) cost: Cost,
 }
@@ -37,7 +39,14 @@ impl Planner<'_> {
 
     fn conjunct(&self, expr: Expr, is_implied: bool) -> Planned<Rc<Conjunct>> {
         let (relations, cost) = (relations(&expr), self.expression_cost(&expr)?);
-        Ok(Rc::new(Conjunct { is_volatile: is_volatile(&expr), expr, relations, is_implied, cost }))
+        Ok(Rc::new(Conjunct {
+            is_volatile: is_volatile(&expr),
+            rank: expr.condition_cost(),
+            expr,
+            relations,
+            is_implied,
+            cost,
+        }))
     }
 
     /// Estimates one evaluation of an expression, including its subqueries.
@@ -63,6 +72,19 @@ impl Planner<'_> {
         implied.extend(steady.clone().flat_map(restrictions_of_or));
         implied.extend(steady.filter_map(semi_join_keys));
         for expr in implied {
+            conjuncts.push(self.conjunct(expr, true)?);
+        }
+        self.add_datetime_bounds(conjuncts)
+    }
+
+    /// Adds the implied conjuncts with which an index serves comparisons across `date`, `timestamp` and `timestamptz`.
+    pub(super) fn add_datetime_bounds(&self, conjuncts: &mut Conjuncts) -> Planned<()> {
+        let mut implied = Vec::new();
+        for conjunct in conjuncts.iter().filter(|conjunct| !conjunct.is_volatile) {
+            implied.extend(conjunct.relations.iter().filter_map(|rel| conjunct.expr.datetime_bounds(*rel)));
+        }
+        let runs_once = |part: &Expr| part.subquery().is_some_and(|own| own.query.any_expr(&mut is_volatile_call));
+        for expr in implied.into_iter().filter(|expr| !expr.any(runs_once)) {
             conjuncts.push(self.conjunct(expr, true)?);
         }
         Ok(())

@@ -77,7 +77,9 @@ impl Planner<'_> {
             _ => {
                 let (preserved, nullable) = if right_nullable { (left, right) } else { (right, left) };
                 self.add_item(preserved, flat)?;
-                flat.items.push(Item::new(nullable, Some(self.conjuncts(on)?)));
+                let mut on = self.conjuncts(on)?;
+                self.add_datetime_bounds(&mut on)?;
+                flat.items.push(Item::new(nullable, Some(on)));
             }
         }
         Ok(())

@@ -95,10 +95,10 @@ impl Input {
     }
 }
 
-/// Returns the conjuncts that must be tested. Those with subqueries or routine calls come last.
+/// Returns the conjuncts that must be tested, the cheapest first.
 pub(super) fn in_test_order(conjuncts: &[Rc<Conjunct>]) -> Conjuncts {
     let mut tested: Conjuncts = conjuncts.iter().filter(|conjunct| !conjunct.is_implied).cloned().collect();
-    tested.sort_by_cached_key(|conjunct| conjunct.expr.any(Expr::needs_query));
+    tested.sort_by_key(|conjunct| conjunct.rank);
     tested
 }
 
@@ -252,7 +252,7 @@ impl Planner<'_> {
         }
         let matches = Cost::of_rows(if keys.is_empty() { right.cost.rows } else { 1.0 });
         let cost = left.cost.joined(matches).followed_by(right.cost.then(BUFFER, 1.0)).blocking();
-        Ok(Input::new(Source::Full(Box::new([left, right]), keys, rest), above, cost, 0))
+        Ok(Input::new(Source::Full(Box::new([left, right]), keys, in_test_order(&rest)), above, cost, 0))
     }
 }
 

@@ -89,7 +89,7 @@ impl Planner<'_> {
         }
         let mut path = search.best()?;
         path.cost = gate.iter().fold(filtered(path.cost, &last, 1.0), |cost, test| cost.after(test.cost, true));
-        Ok(JoinPath { gate: in_test_order(&gate), last, ..path })
+        Ok(JoinPath { gate: in_test_order(&gate), last: in_test_order(&last), ..path })
     }
 }
 

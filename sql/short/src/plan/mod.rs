@@ -16,6 +16,7 @@ pub(crate) mod references;
 pub(crate) mod select;
 mod single_row;
 mod terms;
+mod trigger_switches;
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -35,7 +36,7 @@ use crate::shape::TableShape;
 use crate::statistics::{Statistics, TableStatistics};
 
 pub(crate) use conjunct::{is_volatile, is_volatile_call};
-pub(crate) use references::{Check, ChildKey, ParentKey, WriteSchema, WriteTable, lock_for};
+pub(crate) use references::{Check, ChildKey, WriteSchema, WriteTable, lock_for};
 pub(crate) use single_row::{Lookup, SingleChange, SingleRead, SingleWrite};
 
 /// The maximum nesting of queries and joins, which bounds the stack of the planner and of the operators.

@@ -3,15 +3,19 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::tree::{BoundCheck, RelId};
+use cairn_base::key::KeyWriter;
+use cairn_sql_binder::tree::{BoundCheck, Expr, RelId};
 use cairn_sql_binder::{BindSettings, Binder};
 use cairn_sql_catalog::partition::ColumnMap;
 use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Oid, Table};
+use cairn_sql_types::SqlError;
+use cairn_sql_types::kernel::EvalContext;
 use cairn_txn::LockMode;
 
 use super::{NotShort, Planner};
 use crate::catalog_context;
-use crate::eval::{Code, compile};
+use crate::eval::{Code, Source, compile};
+use crate::foreign_key::KeyTypes;
 use crate::partition::PartitionConstraint;
 use crate::shape::{IndexRef, TableShape};
 
@@ -37,6 +41,8 @@ pub(crate) struct WriteTable {
     pub(crate) partition: Option<Box<PartitionConstraint>>,
     /// Whether the table has triggers that the write must ask the session to fire.
     pub(crate) fires_triggers: bool,
+    /// The WHEN conditions that only compare settings, by the OID of their trigger.
+    pub(crate) trigger_switches: Vec<(u32, Code)>,
 }
 
 /// One CHECK constraint. Source 0 is the new row.
@@ -57,9 +63,29 @@ pub(crate) struct ParentKey {
     pub(crate) columns: Vec<usize>,
 }
 
+impl ParentKey {
+    /// Appends the key that a row of `child` references. Its referencing columns must not be NULL. Returns `false` if no
+    /// such key can exist.
+    pub(crate) fn encode(
+        &self,
+        child: &Table,
+        row: &Source<'_>,
+        context: &EvalContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, SqlError> {
+        for (part, column) in self.parent.parts(self.which).iter().zip(&self.columns) {
+            let types = KeyTypes { child: child.columns[*column].ty.id, parent: part.encoding.ty };
+            let Some(value) = types.referenced(row.column(*column)?, context)? else { return Ok(false) };
+            part.encoding.encode(&value, &mut KeyWriter::new(out))?;
+        }
+        Ok(true)
+    }
+}
+
 /// A foreign key, seen from the referenced table.
 pub(crate) struct ChildKey {
     pub(crate) key: ForeignKey,
+    pub(crate) types: Vec<KeyTypes>,
     /// Position of the referencing table in [`WriteSchema::tables`].
     pub(crate) child: usize,
     /// The index for finding referencing rows. Without one, the table is scanned.
@@ -77,7 +103,7 @@ pub(crate) struct ChildKey {
 /// An index that begins with a foreign key's columns.
 pub(crate) struct ChildIndex {
     pub(crate) which: IndexRef,
-    /// For each leading column of the index, the referenced column that supplies its value.
+    /// For each leading column of the index, its position in the foreign key.
     pub(crate) columns: Vec<usize>,
 }
 
@@ -107,7 +133,8 @@ impl Planner<'_> {
             // The statement carries the checks of its own table. Referential actions need them for other tables, and
             // for a self-referencing one.
             let follows = at > 1 || children.iter().any(|child| child.child == 0);
-            let checks = if removes && follows { self.table_checks(table)? } else { Vec::new() };
+            let checks =
+                if removes && follows { self.checks_as(table, self.catalog.action_role(table))? } else { Vec::new() };
             let generated = self.generated(table)?;
             let (shape, fires_triggers) =
                 (self.shape(table), !self.options.triggers_called && !table.triggers.is_empty());
@@ -122,6 +149,7 @@ impl Planner<'_> {
                 generated,
                 partition,
                 fires_triggers,
+                trigger_switches: super::trigger_switches::of(table, self.catalog),
             });
         }
         Ok(schema)
@@ -151,10 +179,14 @@ impl Planner<'_> {
     }
 
     pub(crate) fn table_checks(&self, table: &Arc<Table>) -> Result<Vec<Check>, NotShort> {
+        self.checks_as(table, None)
+    }
+
+    fn checks_as(&self, table: &Arc<Table>, role: Option<Oid>) -> Result<Vec<Check>, NotShort> {
         let settings = BindSettings::default();
         let bind = |check| {
             let bound = catalog_context::with(self.catalog, |context| {
-                Binder::new(self.catalog, &settings, context, Vec::new()).table_check(table, check)
+                Binder::new(self.catalog, &settings, context, Vec::new()).for_action(role).table_check(table, check)
             });
             let (rel, bound) = bound.map_err(|_| NotShort("a CHECK constraint that cannot be bound"))?;
             Ok(Check { code: compile(&bound.expr, Some(rel))?, name: bound.name, view: false })
@@ -166,13 +198,19 @@ impl Planner<'_> {
 
     /// Compiles the expressions of the table's generated columns.
     pub(crate) fn generated(&self, table: &Arc<Table>) -> Result<Vec<(usize, Code)>, NotShort> {
+        let bound = self.bind_generated(table)?.into_iter();
+        bound.map(|(column, rel, value)| Ok((column, compile(&value, Some(rel))?))).collect()
+    }
+
+    /// Binds the expression of each generated column, with the relation that represents the row.
+    pub(super) fn bind_generated(&self, table: &Arc<Table>) -> Result<Vec<(usize, RelId, Expr)>, NotShort> {
         let settings = BindSettings::default();
         let one = |(column, _)| {
             let bound = catalog_context::with(self.catalog, |context| {
                 Binder::new(self.catalog, &settings, context, Vec::new()).table_generated(table, column)
             });
             let (rel, value) = bound.map_err(|_| NotShort("a generated column that cannot be bound"))?;
-            Ok((column, compile(&value, Some(rel))?))
+            Ok((column, rel, value))
         };
         table.live_columns().filter(|(_, column)| column.generated).map(one).collect()
     }
@@ -186,7 +224,9 @@ impl Planner<'_> {
         let mut defaults = Vec::new();
         for column in &key.columns {
             let bound = catalog_context::with(self.catalog, |context| {
-                Binder::new(self.catalog, &settings, context, Vec::new()).table_default(child, *column)
+                Binder::new(self.catalog, &settings, context, Vec::new())
+                    .for_action(self.catalog.action_role(child))
+                    .table_default(child, *column)
             });
             if let Some(default) = bound.map_err(|_| NotShort("a default that cannot be bound"))? {
                 defaults.push((*column, compile(&default, None)?));
@@ -221,9 +261,11 @@ impl Planner<'_> {
             while let Some((of, parent)) = owner.parent_object(oid).zip(self.catalog.ancestors(owner).next()) {
                 (owner, oid) = (parent, of);
             }
+            let types = KeyTypes::of(child_table, key, target);
             children.push(ChildKey {
                 child: position,
-                index: child_index(&shape, &own),
+                index: child_index(&shape, &own).filter(|_| !types.iter().any(|types| types.needs_cast())),
+                types,
                 declared,
                 inherited: (owner.oid != *child).then(|| ColumnMap::new(owner, child_table)),
                 defaults: self.set_defaults(child_table, key)?,
@@ -236,11 +278,11 @@ impl Planner<'_> {
 
 fn child_index(shape: &TableShape, key: &ForeignKey) -> Option<ChildIndex> {
     shape.all_indexes().filter(|which| shape.is_total(*which)).find_map(|which| {
-        let referenced = |at: usize| {
+        let position = |at: usize| {
             let column = shape.source_column(which, at)?;
-            Some(key.target_columns[key.columns.iter().position(|own| *own == column)?])
+            key.columns.iter().position(|own| *own == column)
         };
-        Some(ChildIndex { which, columns: (0..key.columns.len()).map(referenced).collect::<Option<_>>()? })
+        Some(ChildIndex { which, columns: (0..key.columns.len()).map(position).collect::<Option<_>>()? })
     })
 }
 

@@ -54,7 +54,12 @@ pub(crate) enum SingleChange {
 
 /// Compiles expressions that need no suspension.
 fn simple<'e>(exprs: impl IntoIterator<Item = &'e Expr>, rel: RelId) -> Option<Box<[Code]>> {
-    exprs.into_iter().map(|expr| compile(expr, Some(rel)).ok().filter(|_| !expr.any(Expr::needs_query))).collect()
+    exprs.into_iter().map(|expr| compile(expr, Some(rel)).ok().filter(|_| !expr.any(suspends))).collect()
+}
+
+fn suspends(node: &Expr) -> bool {
+    node.needs_query()
+        || matches!(node, Expr::Call { function, .. } if matches!(function.name, "set_config" | "set_limit"))
 }
 
 /// The parts that INSERT, UPDATE and DELETE have in common.
@@ -113,8 +118,12 @@ impl Planner<'_> {
             event == Event::Delete || table.columns[*column].generated || values.iter().any(|(own, _)| own == column)
         };
         let target = &schema.tables[0];
-        if target.fires_triggers && table.calls_triggers(event)
+        let assigned: Vec<usize> = values.iter().map(|(column, _)| *column).collect();
+        let is_watched = event != Event::Update
+            || table.triggers.iter().any(|own| own.events.has(event) && own.watches(table, &assigned));
+        if target.fires_triggers && table.calls_triggers(event) && is_watched
             || target.children.iter().any(|child| child.key.target_columns.iter().any(is_changed))
+            || self.bind_generated(table).ok()?.iter().any(|(.., value)| value.any(suspends))
             || checks.iter().any(|check| check.expr.any(Expr::needs_query) || check.policy_event().is_some())
         {
             return None;
@@ -166,8 +175,9 @@ impl Planner<'_> {
         if table.is_partitioned() {
             return None;
         }
-        let (shape, conjuncts) =
+        let (shape, mut conjuncts) =
             (self.shape(table), filter.filter(|filter| !filter.any(Expr::needs_query))?.conjuncts());
+        conjuncts.sort_by_cached_key(|conjunct| conjunct.condition_cost());
         let given = Restrictions { conjuncts: &conjuncts, set_sizes: &[] };
         let access = AccessPlanner::new(&shape, rel, &TableStatistics::default()).paths(given, &[]).swap_remove(0);
         let Access { method: Method::Index(scan), used, .. } = &access else { return None };

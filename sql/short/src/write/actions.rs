@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::schema::ForeignAction;
 use cairn_sql_catalog::trigger::Event;
-use cairn_sql_types::comparison::KeyValue;
-use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_sql_types::casts::coerce_length;
+use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::LockMode;
 
 use super::change::{Change, Origin};
@@ -16,6 +16,7 @@ use super::rows::Writer;
 use crate::api::Stop;
 use crate::eval::Frame;
 use crate::exec::Context;
+use crate::foreign_key::cast;
 use crate::plan::{ChildKey, lock_for};
 use crate::scratch::WriteBuffers;
 
@@ -140,20 +141,18 @@ impl Cascade {
         let (child, frame) =
             (&writer.shape(reference.child).table, Frame::new(writer.context, writer.params, writer.subs));
         let value = |at: usize, column: usize| match (action, &self.removed.new) {
-            (ForeignAction::Cascade, Some(new)) => match KeyValue::of(new[at].clone(), child.columns[column].ty.id) {
-                KeyValue::Exact(value) => Ok(value),
-                KeyValue::Null => Ok(Datum::Null),
-                KeyValue::Below | KeyValue::Above => Err(SqlError::new(
-                    SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-                    "value out of range for the referencing column",
-                )),
-            },
+            (ForeignAction::Cascade, Some(new)) => {
+                let types = reference.types[at];
+                let value = cast(new[at].clone(), types.parent, types.child, writer.context)?;
+                coerce_length(value, child.columns[column].ty, false)
+            }
             (ForeignAction::SetDefault, _) => {
                 let default = reference.defaults.iter().find(|(of, _)| *of == column);
                 default.map_or(Ok(Datum::Null), |(_, code)| code.eval(&frame))
             }
             _ => Ok(Datum::Null),
         };
-        columns.iter().enumerate().map(|(at, column)| Ok((*column, value(at, *column)?))).collect()
+        let checked = |at: usize, column: usize| writer.check_domain(&child.columns[column], value(at, column)?);
+        columns.iter().enumerate().map(|(at, column)| Ok((*column, checked(at, *column)?))).collect()
     }
 }

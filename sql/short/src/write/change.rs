@@ -175,7 +175,7 @@ impl RowWriter {
             };
             columns().zip(old).map(value).collect()
         };
-        let request = || timing.request(&shape.table, Some(old.clone()), change.values.as_ref().map(proposed));
+        let request = || self.request(timing, &shape.table, Some(old.clone()), change.values.as_ref().map(proposed));
         let Answer::Row(Some(new)) = cx.ask(request)? else { return Ok(false) };
         if let Some(values) = &mut change.values {
             let differs = |((column, new), old): &((usize, Datum), &Datum)| {

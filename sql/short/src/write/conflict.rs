@@ -84,11 +84,14 @@ fn encode(writer: &Writer<'_>, which: IndexRef, values: &[Datum], out: &mut Vec<
 }
 
 /// Returns whether the key in `buffers.entry` exists. If not, the key is locked so that no other transaction inserts
-/// it.
+/// it. Waits for a transaction that has deleted the key.
 fn look(writer: &mut Writer<'_>, which: IndexRef, buffers: &mut WriteBuffers) -> Result<bool, Stop> {
     let space = writer.shape(0).space(which);
     buffers.found.clear();
-    if writer.shard.get(writer.txn, space, &buffers.entry, &mut buffers.found)? {
+    if !writer.shard.is_being_deleted(space, &buffers.entry)
+        && writer.shard.get_locked(writer.txn, space, &buffers.entry, &mut buffers.found)?
+        && writer.shard.get(writer.txn, space, &buffers.entry, &mut buffers.found)?
+    {
         return Ok(true);
     }
     writer.lock_row(space, &buffers.entry, LockMode::Update)?;

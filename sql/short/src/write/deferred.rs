@@ -20,7 +20,7 @@ use crate::api::{ExecContext, Stop};
 use crate::ddl::Step;
 use crate::deferral::{Due, DueReason};
 use crate::eval::Source;
-use crate::plan::{PlanOptions, Planner, WriteSchema};
+use crate::plan::{ChildKey, PlanOptions, Planner, WriteSchema};
 use crate::scratch::WriteBuffers;
 
 /// Writes checked per step, which takes about a millisecond.
@@ -160,7 +160,7 @@ fn check_parent(
         }
     }
     let mut wanted = Vec::new();
-    let possible = reference.parent.key_from(reference.which, &reference.columns, &source, &mut wanted)?;
+    let possible = reference.encode(&shape.table, &source, writer.context, &mut wanted)?;
     if possible && writer.parent_exists(&reference.parent, reference.which, &wanted, buffers)? {
         return Ok(());
     }
@@ -209,23 +209,21 @@ fn check_own_child(
     let shape = writer.shape(reference.child);
     let source = Source::Row { layout: &shape.layout, key, row };
     let Some(values) = values_of(&source, &reference.key.columns)? else { return Ok(()) };
-    let Some(old) = as_target(writer, reference, values) else { return Ok(()) };
-    if reference.key.not_valid || writer.key_exists_again(0, reference, &old, buffers)? {
+    let referenced = reference.types.iter().zip(values).map(|(types, value)| types.referenced(value, writer.context));
+    let Some(old) = referenced.collect::<Result<Option<Vec<Datum>>, SqlError>>()? else { return Ok(()) };
+    // A row that predates a NOT VALID constraint may lack its parent, unless this transaction has removed that parent.
+    let is_exempt = reference.key.not_valid && !has_written_key(writer, reference, &old)?;
+    if is_exempt || writer.key_exists_again(0, reference, &old, buffers)? {
         return Ok(());
     }
     Err(writer.still_referenced(0, reference, &old).into())
 }
 
-/// Converts referencing values to the types of the referenced columns. Returns `None` if one does not fit.
-fn as_target(writer: &Writer<'_>, reference: &crate::plan::ChildKey, values: Vec<Datum>) -> Option<Vec<Datum>> {
-    use cairn_sql_types::comparison::KeyValue;
-    let table = &writer.shape(0).table;
-    let pairs = reference.key.target_columns.iter().zip(values);
-    let fit = |(column, value): (&usize, Datum)| match KeyValue::of(value, table.columns[*column].ty.id) {
-        KeyValue::Exact(value) => Some(value),
-        KeyValue::Null | KeyValue::Below | KeyValue::Above => None,
-    };
-    pairs.map(fit).collect()
+/// Returns whether the transaction has inserted or removed a referenced key.
+fn has_written_key(writer: &Writer<'_>, reference: &ChildKey, values: &[Datum]) -> Result<bool, Stop> {
+    let Some((space, key)) = writer.referenced_key(0, reference, values)? else { return Ok(false) };
+    let range = KeyRange { start: Bound::Included(key.as_slice()), end: Bound::Included(key.as_slice()) };
+    Ok(writer.txn.written(space, range).next().is_some())
 }
 
 /// Checks that no other row conflicts with a written index entry.

@@ -1,5 +1,6 @@
 //! Replacement of expired rows that the background task has not deleted yet.
 
+use cairn_sql_types::error_cause::Cause;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::LockMode;
 
@@ -35,7 +36,7 @@ impl Writer<'_> {
             let message = format!("an expired row of \"{}\" with this key is about to be deleted", shape.table.name);
             let error = SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
                 .detail("Its DELETE triggers and referential actions must run first.");
-            return Err(error.hint("The transaction might succeed if retried.").into());
+            return Err(error.hint("The transaction might succeed if retried.").with_cause(Cause::Conflict).into());
         }
         self.remove_row(table, &mut buffers).map(|()| true)
     }

@@ -2,7 +2,8 @@
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::index_key_text;
-use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::schema::{IndexColumn, IndexKey, Table};
+use cairn_sql_types::error_cause::{ShownValue, ViolationKind};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
@@ -59,7 +60,7 @@ pub(crate) fn duplicate(errors: ErrorContext<'_>, shape: &TableShape, which: Ind
     let message = format!("duplicate key value violates unique constraint \"{constraint}\"");
     let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message);
     let error = match key(errors, &shape.table, shape.parts(which), shape.index(which), row) {
-        Ok(key) => error.detail(format!("Key {key} already exists.")),
+        Ok(key) => error.with_violation(ViolationKind::Duplicate, key),
         Err(_) => error,
     };
     with_table(errors, error, &shape.table, Some(constraint))
@@ -69,8 +70,8 @@ pub(crate) fn duplicate(errors: ErrorContext<'_>, shape: &TableShape, which: Ind
 pub(crate) fn mixed_nulls(errors: ErrorContext<'_>, table: &Table, constraint: &str) -> SqlError {
     let message =
         format!("insert or update on table \"{}\" violates foreign key constraint \"{constraint}\"", table.name);
-    let error = SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
-        .detail("MATCH FULL does not allow mixing of null and nonnull key values.");
+    let error =
+        SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message).with_violation(ViolationKind::MixedNulls, Vec::new());
     with_table(errors, error, table, Some(constraint))
 }
 
@@ -87,7 +88,7 @@ pub(crate) fn no_parent(
         format!("insert or update on table \"{}\" violates foreign key constraint \"{constraint}\"", table.name);
     let key = key_of(errors, table, columns, values);
     let error = SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
-        .detail(format!("Key {key} is not present in table \"{parent}\"."));
+        .with_violation(ViolationKind::NotPresent(parent.to_owned()), key);
     with_table(errors, error, table, Some(constraint))
 }
 
@@ -106,17 +107,17 @@ pub(crate) fn still_referenced(
     );
     let key = key_of(errors, parent, columns, values);
     let error = SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
-        .detail(format!("Key {key} is still referenced from table \"{}\".", child.name));
+        .with_violation(ViolationKind::StillReferenced(child.name.to_string()), key);
     with_table(errors, error, child, Some(constraint))
 }
 
 /// Adds `Failing row contains (...)`.
 pub(crate) fn failing_row(errors: ErrorContext<'_>, error: SqlError, table: &Table, row: &Source<'_>) -> SqlError {
     let shown = |(at, column): (usize, &cairn_sql_catalog::schema::Column)| {
-        row.column(at).map(|value| shortened(&value, column.ty.id, errors.context))
+        row.column(at).map(|value| column_value(&column.name, shortened(&value, column.ty.id, errors.context)))
     };
     match table.live_columns().map(shown).collect::<Result<Vec<_>, _>>() {
-        Ok(values) => error.detail(format!("Failing row contains ({}).", values.join(", "))),
+        Ok(values) => error.with_violation(ViolationKind::Row, values),
         Err(_) => error,
     }
 }
@@ -135,31 +136,42 @@ pub(crate) fn with_table(
     error
 }
 
-/// Formats a key, such as `(a, b)=(1, 2)` or `(lower(a))=(x)`.
+/// Returns the values of a row's key.
 pub(crate) fn key(
     errors: ErrorContext<'_>,
     table: &Table,
     parts: &[KeyPart],
     index: Option<&IndexShape>,
     row: &Source<'_>,
-) -> Result<String, SqlError> {
+) -> Result<Vec<ShownValue>, SqlError> {
     let computed = index.and_then(|index| Some((index, index.computed.as_ref()?)));
     let Some((index, computed)) = computed else {
         let columns: Vec<usize> = parts.iter().map(|part| part.column).collect();
         let values = columns.iter().map(|column| row.column(*column)).collect::<Result<Vec<_>, _>>()?;
         return Ok(key_of(errors, table, &columns, &values));
     };
-    let (mut names, mut values) = (Vec::new(), Vec::new());
+    let mut values = Vec::new();
     for (part, column) in parts.iter().zip(&index.index.columns) {
-        names.push(index_key_text(table, column));
-        values.push(shown(&computed.part(part.column, row, errors.context)?, part.encoding.ty, errors.context));
+        let text = shown(&computed.part(part.column, row, errors.context)?, part.encoding.ty, errors.context);
+        values.push(key_value(table, column, text));
     }
-    Ok(format!("({})=({})", names.join(", "), values.join(", ")))
+    Ok(values)
 }
 
-fn key_of(errors: ErrorContext<'_>, table: &Table, columns: &[usize], values: &[Datum]) -> String {
-    let names: Vec<&str> = columns.iter().map(|column| &*table.columns[*column].name).collect();
-    let value = |(column, value): (&usize, &Datum)| shown(value, table.columns[*column].ty.id, errors.context);
-    let values: Vec<String> = columns.iter().zip(values).map(value).collect();
-    format!("({})=({})", names.join(", "), values.join(", "))
+fn key_of(errors: ErrorContext<'_>, table: &Table, columns: &[usize], values: &[Datum]) -> Vec<ShownValue> {
+    let columns = columns.iter().map(|column| &table.columns[*column]);
+    columns.zip(values).map(|(own, value)| column_value(&own.name, shown(value, own.ty.id, errors.context))).collect()
+}
+
+fn column_value(name: &str, text: String) -> ShownValue {
+    ShownValue { column: Some(name.to_owned()), label: name.to_owned(), text }
+}
+
+/// Labels the value of a column or expression of an index or a partition key.
+pub(crate) fn key_value(table: &Table, part: &IndexColumn, text: String) -> ShownValue {
+    let column = match &part.key {
+        IndexKey::Column(at) => Some(table.columns[*at].name.to_string()),
+        IndexKey::Expression(_) => None,
+    };
+    ShownValue { column, label: index_key_text(table, part), text }
 }

@@ -33,6 +33,7 @@ mod row_writer;
 mod rows;
 mod single_row;
 pub(crate) mod statement_events;
+mod stored_entry;
 pub(crate) mod triggers;
 
 use cairn_base::key::KeyWriter;

@@ -15,7 +15,7 @@ use std::ops::Bound;
 use cairn_base::SpaceId;
 use cairn_base::key::{KeyWriter, prefix_end};
 use cairn_sql_catalog::schema::{Deferral, ForeignAction, ForeignKey, Oid};
-use cairn_sql_types::comparison::KeyValue;
+use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{Direction, KeyRange, LockMode};
 
@@ -25,6 +25,7 @@ use super::triggers::QueuedTriggers;
 use crate::api::Stop;
 use crate::deferral::{Due, DueReason};
 use crate::eval::Source;
+use crate::foreign_key::{cast_exactly, is_identical};
 use crate::partition::key_space;
 use crate::plan::ChildKey;
 use crate::scratch::WriteBuffers;
@@ -79,7 +80,7 @@ impl Writer<'_> {
             {
                 let mut key = Vec::new();
                 if has_moved
-                    && reference.parent.key_from(reference.which, &reference.columns, row, &mut key)?
+                    && reference.encode(&self.shape(table).table, row, self.context, &mut key)?
                     && let Some(space) = key_space(self.catalog, (&reference.parent, reference.which), &key)?
                 {
                     self.events.push(Event::MovedChild { space, key });
@@ -91,7 +92,7 @@ impl Writer<'_> {
                 continue;
             }
             let mut key = Vec::new();
-            if !reference.parent.key_from(reference.which, &reference.columns, row, &mut key)? {
+            if !reference.encode(&self.shape(table).table, row, self.context, &mut key)? {
                 return Err(self.no_parent(table, parent, &values));
             }
             // Consecutive rows often share a parent, which needs only one check.
@@ -230,6 +231,19 @@ impl Writer<'_> {
         old: &[Datum],
         buffers: &mut WriteBuffers,
     ) -> Result<bool, Stop> {
+        let Some((space, key)) = self.referenced_key(table, reference, old)? else { return Ok(false) };
+        self.lock_check(space, &key, LockMode::KeyShare)?;
+        buffers.found.clear();
+        Ok(self.shard.get_locked(self.txn, space, &key, &mut buffers.found)?)
+    }
+
+    /// Returns the space and the encoding of a referenced key.
+    pub(super) fn referenced_key(
+        &self,
+        table: usize,
+        reference: &ChildKey,
+        old: &[Datum],
+    ) -> Result<Option<(SpaceId, Vec<u8>)>, Stop> {
         let (shape, columns) = match &reference.declared {
             Some(declared) => (&*declared.parent, &declared.key.target_columns),
             None => (self.shape(table), &reference.key.target_columns),
@@ -240,14 +254,14 @@ impl Writer<'_> {
             let same = parts.len() == columns.len() && parts.iter().all(|part| columns.contains(&part.column));
             shape.is_unique(*which) && shape.is_total(*which) && same
         };
-        let Some(which) = { unique }.find(fits) else { return Ok(false) };
+        let Some(which) = { unique }.find(fits) else { return Ok(None) };
         let mut key = Vec::new();
         for part in shape.parts(which) {
             let at = columns.iter().position(|column| *column == part.column);
             let value = at.map_or(&Datum::Null, |at| &old[at]);
             part.encoding.encode(value, &mut KeyWriter::new(&mut key))?;
         }
-        self.parent_exists(shape, which, &key, buffers)
+        Ok(key_space(self.catalog, (shape, which), &key)?.map(|space| (space, key)))
     }
 
     /// Returns whether any row references these values.
@@ -288,10 +302,6 @@ impl Writer<'_> {
         after: Option<&[u8]>,
     ) -> Result<Referring, Stop> {
         let child = self.shape(reference.child);
-        let value_of = |column: usize| {
-            let at = reference.key.target_columns.iter().position(|target| *target == column);
-            at.map_or(Datum::Null, |at| old[at].clone())
-        };
         let most = if one { 1 } else { CHILDREN_AT_ONCE };
         let mut keys = Vec::new();
         let Some(index) = &reference.index else {
@@ -302,7 +312,7 @@ impl Writer<'_> {
             let mut visited = 0;
             while let Some(entry) = cursor.next()? {
                 let row = Source::Row { layout: &child.layout, key: entry.key, row: entry.value };
-                if refers(&row, reference, child, old)? {
+                if refers(&row, reference, old, self.context)? {
                     self.shard.constraint_get(self.txn, child.table.space, entry.key, &mut Vec::new())?;
                     keys.push(entry.key.to_vec());
                 }
@@ -314,11 +324,12 @@ impl Writer<'_> {
             return Ok(Referring { keys, last: None });
         };
         let mut prefix = Vec::new();
-        for (at, (part, column)) in child.parts(index.which).iter().zip(&index.columns).enumerate() {
-            match KeyValue::of(child.stored_value(index.which, at, value_of(*column))?, part.encoding.ty) {
-                KeyValue::Exact(value) => part.encoding.encode(&value, &mut KeyWriter::new(&mut prefix))?,
-                _ => return Ok(Referring { keys, last: None }),
-            }
+        for (at, (part, position)) in child.parts(index.which).iter().zip(&index.columns).enumerate() {
+            let types = reference.types[*position];
+            let Some(value) = cast_exactly(old[*position].clone(), types.parent, types.child, self.context)? else {
+                return Ok(Referring { keys, last: None });
+            };
+            part.encoding.encode(&child.stored_value(index.which, at, value)?, &mut KeyWriter::new(&mut prefix))?;
         }
         let end = prefix_end(&prefix);
         let range = KeyRange {
@@ -362,15 +373,13 @@ pub(super) fn values_of(row: &Source<'_>, columns: &[usize]) -> Result<Option<Ve
 
 pub(super) fn same(shape: &TableShape, columns: &[usize], a: &[Datum], b: &[Datum]) -> bool {
     let ty = |column: &usize| shape.table.columns[*column].ty.id;
-    columns.iter().zip(a.iter().zip(b)).all(|(column, (a, b))| a.same(ty(column), b))
+    columns.iter().zip(a.iter().zip(b)).all(|(column, (a, b))| is_identical(ty(column), a, b))
 }
 
-fn refers(row: &Source<'_>, reference: &ChildKey, child: &TableShape, old: &[Datum]) -> Result<bool, SqlError> {
-    for (column, value) in reference.key.columns.iter().zip(old) {
-        let ty = child.table.columns[*column].ty.id;
-        let KeyValue::Exact(value) = KeyValue::of(value.clone(), ty) else { return Ok(false) };
+fn refers(row: &Source<'_>, reference: &ChildKey, old: &[Datum], context: &EvalContext<'_>) -> Result<bool, SqlError> {
+    for ((column, types), value) in reference.key.columns.iter().zip(&reference.types).zip(old) {
         let own = row.column(*column)?;
-        if own.is_null() || !own.same(ty, &value) {
+        if own.is_null() || !types.referenced(own, context)?.is_some_and(|own| own.same(types.parent, value)) {
             return Ok(false);
         }
     }

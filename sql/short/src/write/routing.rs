@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::{BoundCheck, RelId};
 use cairn_sql_catalog::Catalog;
-use cairn_sql_catalog::functions::index_key_text;
 use cairn_sql_catalog::partition::ColumnMap;
 use cairn_sql_catalog::schema::{Oid, Table};
 use cairn_sql_catalog::trigger::Event;
+use cairn_sql_types::error_cause::ViolationKind;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::LockMode;
@@ -78,16 +78,11 @@ impl RoutingPlan {
             let reader = self.keys.get(level.oid, || KeyReader::new(level, root, &self.catalog))?;
             let values = reader.values(&Source::Values(row), context)?;
             let Some(partition) = self.catalog.partition_for(level, &values)? else {
-                let names: Vec<_> = key.columns.iter().map(|column| index_key_text(level, column)).collect();
-                let values: Vec<_> =
-                    key.types(level).zip(&values).map(|(ty, own)| shortened(own, ty, context)).collect();
+                let texts = key.types(level).zip(&values).map(|(ty, own)| shortened(own, ty, context));
+                let shown = key.columns.iter().zip(texts).map(|(part, text)| messages::key_value(level, part, text));
                 let message = format!("no partition of relation \"{}\" found for row", level.name);
-                let detail = format!(
-                    "Partition key of the failing row contains ({}) = ({}).",
-                    names.join(", "),
-                    values.join(", ")
-                );
-                let error = SqlError::new(SqlState::CHECK_VIOLATION, message).detail(detail);
+                let error = SqlError::new(SqlState::CHECK_VIOLATION, message)
+                    .with_violation(ViolationKind::PartitionKey, shown.collect());
                 return Err(messages::with_table(ErrorContext { catalog: &self.catalog, context }, error, level, None));
             };
             level = partition;

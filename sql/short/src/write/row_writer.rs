@@ -38,6 +38,8 @@ pub(crate) struct RowWriter {
     /// The calls that the current step has made, for example in a CHECK constraint.
     log: CallLog,
     pub(super) policies: Option<Box<PolicyChecks>>,
+    /// Whether a referential action is writing.
+    pub(super) is_in_action: bool,
 }
 
 /// An event in progress.
@@ -50,7 +52,16 @@ enum Pending {
 impl RowWriter {
     pub(super) fn new(plan: Arc<WritePlan>) -> Self {
         let (policies, log) = (plan.policies.as_ref().map(PolicyChecks::new), CallLog::default());
-        Self { plan, events: Blocks::default(), taken: 0, current: None, untested: None, log, policies }
+        Self {
+            plan,
+            events: Blocks::default(),
+            taken: 0,
+            current: None,
+            untested: None,
+            log,
+            policies,
+            is_in_action: false,
+        }
     }
 
     /// Runs a step that sees all of the transaction's writes. If it stops, its writes and events are undone, so that it
@@ -115,6 +126,7 @@ impl RowWriter {
     /// another writer has triggers that must fire first.
     pub(crate) fn finish(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         while let Some(mut pending) = self.current.take().or_else(|| self.take_event(cx)) {
+            self.is_in_action = matches!(pending, Pending::Action(_));
             let done = match &mut pending {
                 Pending::Check(event) => self.step(cx, |_, writer, buffers| writer.check(event, buffers)),
                 Pending::Action(cascade) => cascade.run(self, cx),

@@ -3,6 +3,7 @@
 use cairn_base::SpaceId;
 use cairn_base::limits::ROW_BYTES_MAX;
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::schema::Column;
 use cairn_sql_eval::SubqueryResults;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -11,6 +12,7 @@ use cairn_txn::{Blocks, Lock, LockMode, Shard, Txn, Wait};
 use super::messages::{self, ErrorContext};
 use super::references::{Event, same, values_of};
 use crate::api::{ExecContext, Stop};
+use crate::capture::Capture;
 use crate::deferral::Deferrals;
 use crate::eval::{Frame, Source};
 use crate::plan::{Check, WriteSchema, WriteTable};
@@ -60,6 +62,11 @@ impl<'a> Writer<'a> {
         ErrorContext { catalog: self.catalog, context: self.context }
     }
 
+    #[inline]
+    fn capture(&mut self) -> Capture<'_> {
+        Capture { shard: self.shard, txn: self.txn, catalog: self.catalog, context: self.context }
+    }
+
     /// Returns the shape of a table of the schema.
     pub(crate) fn shape(&self, table: usize) -> &'a TableShape {
         &self.schema.tables[table].shape
@@ -73,6 +80,14 @@ impl<'a> Writer<'a> {
     /// Locks a key for an existence check, which must then read with `get_locked`.
     pub(crate) fn lock_check(&mut self, space: SpaceId, key: &[u8], mode: LockMode) -> Result<(), Stop> {
         granted(self.shard.lock_constraint(self.txn, space, key, mode, Wait::Wait)?)
+    }
+
+    /// Checks a value against the column's domain, if it has one, and returns the value.
+    pub(super) fn check_domain(&self, column: &Column, value: Datum) -> Result<Datum, SqlError> {
+        match column.domain {
+            Some(domain) => self.context.host.check_domain(domain, value, self.context),
+            None => Ok(value),
+        }
     }
 
     /// Checks NOT NULL on `columns`, and the CHECK constraints.
@@ -94,7 +109,7 @@ impl<'a> Writer<'a> {
         {
             return Err(messages::partition(self.error_context(), &target.shape.table, table > 0, &row));
         }
-        if checks.is_empty() {
+        if checks.is_empty() || self.context.host.is_moving_rows() {
             return Ok(());
         }
         let sources = [row];
@@ -143,7 +158,7 @@ impl<'a> Writer<'a> {
         let sources = [Source::Row { layout: &shape.layout, key: &[], row: &row }];
         let frame = Frame::new(self.context, self.params, self.subs).with_sources(&sources);
         for (column, code) in generated {
-            all.push((*column, code.eval(&frame)?));
+            all.push((*column, self.check_domain(&shape.table.columns[*column], code.eval(&frame)?)?));
         }
         Ok(all)
     }
@@ -198,7 +213,7 @@ impl<'a> Writer<'a> {
             index.replace((self.shard, self.txn), self.context, None, Some((&buffers.key[..], &row)))?;
         }
         self.queue_parent_checks(table, &row, None)?;
-        Ok(())
+        self.capture().row(&mut buffers.capture, &shape.table, None, Some(&buffers.new))
     }
 
     /// Applies `changes` to the locked row in `buffers.old`, whose key is `buffers.key`. Leaves the new bytes in
@@ -212,7 +227,7 @@ impl<'a> Writer<'a> {
     ) -> Result<(), Stop> {
         let shape = self.shape(table);
         let layout = &shape.layout;
-        let WriteBuffers { key, old, new, entry, new_entry, found, .. } = buffers;
+        let WriteBuffers { key, old, new, entry, new_entry, found, key_watches, capture, .. } = buffers;
         let with_generated;
         let changes = match self.schema.tables[table].generated.is_empty() {
             true => changes,
@@ -247,7 +262,7 @@ impl<'a> Writer<'a> {
             }
             entry.clear();
             new_entry.clear();
-            let was = index.entry(&before, key, self.context, entry)?;
+            let was = self.stored_entry(index, &before, key, entry)?;
             let is = index.entry(&after, new_key, self.context, new_entry)?;
             let same = was == is && entry == new_entry && index.exclusion.is_none();
             if same && (!moved || is == Entry::None) {
@@ -285,6 +300,7 @@ impl<'a> Writer<'a> {
                 )?;
             }
         }
+        self.capture().row(capture, &shape.table, Some(old), Some(new))?;
         self.queue_parent_checks(table, &after, Some((&before, moved)))?;
         let is_referenced =
             |column| self.schema.tables[table].children.iter().any(|child| child.key.target_columns.contains(column));
@@ -292,6 +308,7 @@ impl<'a> Writer<'a> {
             self.queue_child_actions(table, &before, Some(&after))?;
         }
         if moved {
+            key_watches.record(&shape.table, &before, &after, self.txn)?;
             *key = moved_key;
         }
         Ok(())
@@ -322,11 +339,12 @@ impl<'a> Writer<'a> {
     #[inline]
     pub(super) fn remove_row(&mut self, table: usize, buffers: &mut WriteBuffers) -> Result<(), Stop> {
         let shape = self.shape(table);
-        let WriteBuffers { key, old, entry, .. } = buffers;
+        let WriteBuffers { key, old, entry, capture, .. } = buffers;
+        self.capture().row(capture, &shape.table, Some(old), None)?;
         let row = Source::Row { layout: &shape.layout, key, row: old };
         for (at, index) in shape.indexes.iter().enumerate() {
             entry.clear();
-            let was = index.entry(&row, key, self.context, entry)?;
+            let was = self.stored_entry(index, &row, key, entry)?;
             self.lock_group(table, at, &row)?;
             self.remove_entry(index.index.space, entry, was)?;
         }

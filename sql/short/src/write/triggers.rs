@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::trigger::{Event, Trigger};
+use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError};
 
 use super::references::Event as Queued;
 use super::row_writer::RowWriter;
 use crate::api::Stop;
+use crate::eval::Frame;
 use crate::exec::Context;
 use crate::plan::WriteTable;
 use crate::request::{Answer, Request, TriggerEvent};
@@ -64,20 +66,20 @@ impl<'a> Timing<'a> {
         target.fires_triggers && table.triggers.iter().any(|trigger| self.matches(table, trigger, replica))
     }
 
+    /// Returns whether settings falsify the WHEN condition of every matching trigger. The session reports any error.
+    fn is_switched_off(self, target: &WriteTable, replica: bool, context: &EvalContext<'_>) -> bool {
+        let table = &*target.shape.table;
+        table.triggers.iter().filter(|trigger| self.matches(table, trigger, replica)).all(|trigger| {
+            let switch = target.trigger_switches.iter().find(|(oid, _)| *oid == trigger.oid);
+            switch.is_some_and(|(_, code)| matches!(code.test(&Frame::new(context, &[], None)), Ok(false)))
+        })
+    }
+
     /// Returns whether AFTER ROW triggers or transition tables need the written row.
     #[inline]
     pub(super) fn needs_row(self, target: &WriteTable, replica: bool) -> bool {
         let captures = |trigger: &Arc<Trigger>| trigger.has_transition_tables() && trigger.fires(self.event, replica);
         self.has_triggers(target, replica) || target.fires_triggers && target.shape.table.triggers.iter().any(captures)
-    }
-
-    fn event(self, table: &Arc<Table>, old: Option<Vec<Datum>>, new: Option<Vec<Datum>>) -> TriggerEvent {
-        let event = TriggerEvent::of_statement(table.clone(), self.event, self.before, self.assigned.into());
-        if self.row { event.for_row(old, new) } else { event }
-    }
-
-    pub(super) fn request(self, table: &Arc<Table>, old: Option<Vec<Datum>>, new: Option<Vec<Datum>>) -> Request {
-        Request::Triggers(self.event(table, old, new))
     }
 }
 
@@ -129,6 +131,28 @@ pub(super) fn capture_rows(
 }
 
 impl RowWriter {
+    fn event(
+        &self,
+        timing: Timing<'_>,
+        table: &Arc<Table>,
+        old: Option<Vec<Datum>>,
+        new: Option<Vec<Datum>>,
+    ) -> TriggerEvent {
+        let mut event = TriggerEvent::of_statement(table.clone(), timing.event, timing.before, timing.assigned.into());
+        event.is_action = self.is_in_action;
+        if timing.row { event.for_row(old, new) } else { event }
+    }
+
+    pub(super) fn request(
+        &self,
+        timing: Timing<'_>,
+        table: &Arc<Table>,
+        old: Option<Vec<Datum>>,
+        new: Option<Vec<Datum>>,
+    ) -> Request {
+        Request::Triggers(self.event(timing, table, old, new))
+    }
+
     /// Returns the events of the statement with their assigned columns, in the order of its BEFORE STATEMENT triggers.
     pub(super) fn statement_events(&self) -> Vec<(Event, Vec<usize>)> {
         if !self.plan.schema.tables[0].fires_triggers {
@@ -156,7 +180,7 @@ impl RowWriter {
         }
         let group = cx.state.statement_events.open(target.shape.table.oid, event);
         if !cx.state.statement_events.group(group).has_fired_before {
-            cx.ask(|| timing.request(&target.shape.table, None, None))?;
+            cx.ask(|| self.request(timing, &target.shape.table, None, None))?;
             cx.state.statement_events.group(group).has_fired_before = true;
         }
         Ok(())
@@ -174,7 +198,7 @@ impl RowWriter {
         if timing.has_triggers(target, cx.exec.replica) {
             let group = cx.state.statement_events.open(target.shape.table.oid, event);
             cx.state.statement_events.group(group).queued_after += 1;
-            let event = timing.event(&target.shape.table, None, None);
+            let event = self.event(timing, &target.shape.table, None, None);
             self.queue_triggers(Box::new(QueuedTriggers { event, group, sequence: 0 }), cx);
         }
     }
@@ -185,7 +209,7 @@ impl RowWriter {
         if !timing.has_triggers(&self.plan.schema.tables[0], cx.exec.replica) {
             return Ok(true);
         }
-        let Answer::Row(Some(new)) = cx.ask(|| timing.request(table, None, Some(live_part(table, row))))? else {
+        let Answer::Row(Some(new)) = cx.ask(|| self.request(timing, table, None, Some(live_part(table, row))))? else {
             return Ok(false);
         };
         table.live_columns().zip(new).for_each(|((column, _), value)| row[column] = value);
@@ -197,7 +221,8 @@ impl RowWriter {
     pub(super) fn fire_instead(&mut self, row: &mut ViewRow, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         if !row.has_fired {
             let (timing, view) = (Timing::before_row(row.event, &[]), &self.plan.schema.tables[0].shape.table);
-            let Answer::Row(Some(returned)) = cx.ask(|| timing.request(view, row.old.clone(), row.new.take()))? else {
+            let Answer::Row(Some(returned)) = cx.ask(|| self.request(timing, view, row.old.clone(), row.new.take()))?
+            else {
                 return Ok(false);
             };
             (row.new, row.has_fired) = ((row.event != Event::Delete).then_some(returned), true);
@@ -229,10 +254,10 @@ impl RowWriter {
         let table = &target.shape.table;
         let group = capture_rows(table, timing.event, &rows, cx);
         let [old, new] = rows;
-        if !timing.has_triggers(target, replica) {
+        if !timing.has_triggers(target, replica) || timing.is_switched_off(target, replica, cx.exec.eval) {
             return;
         }
-        let queued = Box::new(QueuedTriggers { event: timing.event(table, old, new), group, sequence: 0 });
+        let queued = Box::new(QueuedTriggers { event: self.event(timing, table, old, new), group, sequence: 0 });
         if queued.event.triggers(replica).any(|trigger| trigger.condition.is_some()) {
             self.untested = Some(queued);
         } else {

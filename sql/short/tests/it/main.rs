@@ -4,6 +4,7 @@
 
 mod cold;
 mod ddl;
+mod panics;
 mod property;
 mod queries;
 mod read_set;

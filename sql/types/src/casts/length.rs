@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::datum::{Datum, Interval};
 use crate::error::{SqlError, SqlState};
 use crate::functions::bits::{at_most, exactly};
+use crate::guard;
 use crate::packed::timetz::TimeTz;
 use crate::packed::vector;
 use crate::ty::{Type, TypeId};
@@ -100,6 +101,9 @@ pub(crate) fn padded(text: &str, modifier: i32, explicit: bool) -> Result<Cow<'_
     }
     let text = fitting(text, modifier, explicit, "character")?;
     let missing = limit(modifier).saturating_sub(text.chars().count());
+    if missing > 0 {
+        guard::reserve(missing);
+    }
     Ok(if missing == 0 { Cow::Borrowed(text) } else { Cow::Owned(text.to_owned() + &" ".repeat(missing)) })
 }
 

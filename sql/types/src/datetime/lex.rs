@@ -1,5 +1,7 @@
 //! The lexer for date, time and interval input.
 
+use crate::guard;
+
 /// The kind of a field, determined by its leading characters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
@@ -56,6 +58,7 @@ pub(super) fn fields(text: &str) -> Option<Vec<Field>> {
         if fields.len() == FIELDS_MAX || length > LENGTH_MAX {
             return None;
         }
+        guard::work(50);
         fields.push(Field { kind, text: std::mem::take(&mut scanner.text) });
     }
 }

@@ -81,6 +81,7 @@ pub(super) enum DateKey {
     Zone(Case),
 }
 
+use crate::guard;
 use Case::{Capital, Lower, Upper};
 use DateKey as K;
 
@@ -162,6 +163,7 @@ const DATE_KEYS: &[(&str, DateKey)] = &[
 
 /// Returns the longest field name at the start of `text`. Names may also be written in lower case.
 fn date_key(text: &str) -> Option<(&'static str, DateKey)> {
+    guard::work(100);
     let longest = |found: &[(&'static str, DateKey)]| found.iter().copied().max_by_key(|(name, _)| name.len());
     let exact: Vec<_> = DATE_KEYS.iter().copied().filter(|(name, _)| text.starts_with(name)).collect();
     let lower: Vec<_> = DATE_KEYS
@@ -218,6 +220,7 @@ pub(super) fn date_nodes(pattern: &str) -> Vec<Node<DateField>> {
 
 /// Consumes one literal character or a quoted string, and returns the remaining pattern.
 fn plain<'a, K>(first: char, rest: &'a str, nodes: &mut Vec<Node<K>>) -> &'a str {
+    guard::work(20);
     match first {
         '"' => {
             let mut chars = rest[1..].char_indices();
@@ -314,6 +317,7 @@ pub(super) fn number_nodes(pattern: &str) -> Vec<Node<NumberKey>> {
         rest = match found {
             Some((name, key)) => {
                 let lower = !rest.starts_with(name);
+                guard::work(50);
                 nodes.push(Node::Field(match key {
                     NumberKey::Roman(_) => NumberKey::Roman(!lower),
                     NumberKey::Ordinal(_) => NumberKey::Ordinal(!lower),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::datum::{Array, Datum, Interval};
 use crate::error::SqlError;
+use crate::guard;
 use crate::numeric::Numeric;
 
 /// A Rust type that a kernel can take as an argument. `datum` is `None` for an omitted optional argument.
@@ -138,6 +139,8 @@ impl Answer for &str {
 
 impl Answer for String {
     fn answer(self) -> Result<Datum, SqlError> {
+        // The copy exists only briefly beside the original.
+        guard::reserve(self.len() / 2);
         Ok(Datum::text(self))
     }
 }

@@ -13,6 +13,7 @@
 use crate::datum::Datum;
 use crate::error::SqlError;
 use crate::functions::args::Answer;
+use crate::guard;
 use crate::kernel::{Body, Function, ScalarFn, TypedFn, Volatility};
 use crate::ty::TypeId;
 
@@ -112,7 +113,7 @@ macro_rules! set {
 pub(crate) fn single_column<T: Answer>(
     values: Result<impl IntoIterator<Item = T>, SqlError>,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
-    values?.into_iter().map(|value| Ok(vec![value.answer()?])).collect()
+    values?.into_iter().inspect(|_| guard::work(40)).map(|value| Ok(vec![value.answer()?])).collect()
 }
 
 /// Declares a table of functions named `FUNCTIONS`.

@@ -57,6 +57,8 @@ mod xml_build;
 pub use call::call;
 pub use hash::{has_partition_hash, partition_hash};
 pub use host::is_of_large_objects;
+#[doc(hidden)]
+pub use host::replication;
 pub use host::{PG_STAT_STATEMENTS, STATEMENT_COLUMNS};
 pub use json::record as json_record;
 pub(crate) use packed::bits;

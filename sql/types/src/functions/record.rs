@@ -4,7 +4,9 @@
 //! OID, and the fields are that function's output columns. A modifier of -1 denotes an anonymous record, such as
 //! `ROW(1, 2)`.
 
-use crate::datum::Datum;
+use std::sync::Arc;
+
+use crate::datum::{Array, Datum, Record};
 use crate::error::SqlError;
 use crate::functions::by_oid;
 use crate::kernel::{Body, EvalContext, Function, Volatility};
@@ -50,5 +52,32 @@ fn field(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
             field.cloned().ok_or_else(|| SqlError::internal("record field number is out of range"))
         }
         _ => Err(SqlError::internal("invalid arguments to record_field")),
+    }
+}
+
+/// Returns field names in the form that a record carries them.
+#[doc(hidden)]
+pub fn field_names(names: impl IntoIterator<Item = Arc<str>>) -> Arc<Array> {
+    Arc::new(Array::from_elements(TypeId::TEXT, names.into_iter().map(Datum::Text).collect()))
+}
+
+/// Replaces each row of a function that has these output columns with one record.
+#[doc(hidden)]
+pub fn pack_rows(rows: &mut [Vec<Datum>], columns: &[(&str, TypeId)]) {
+    let types: Arc<[TypeId]> = columns.iter().map(|(_, ty)| *ty).collect();
+    let names = field_names(columns.iter().map(|(name, _)| Arc::from(*name)));
+    for row in rows {
+        let record = Record::new(types.clone(), std::mem::take(row)).with_names(names.clone());
+        *row = vec![Datum::Record(Arc::new(record))];
+    }
+}
+
+/// Implements `cairn_named_row(record, text[])`, which gives a row its field names.
+pub(crate) fn named_row(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
+    match args {
+        [Datum::Record(row), Datum::Array(names)] => {
+            Ok(Datum::Record(Arc::new(Record::clone(row).with_names(names.clone()))))
+        }
+        _ => Err(SqlError::internal("invalid arguments to cairn_named_row")),
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{functions, set};
+use crate::guard;
 use crate::numeric::Numeric;
 
 /// Returns error 22023 with the given message.
@@ -20,6 +21,7 @@ pub(crate) fn collect<T>(members: impl IntoIterator<Item = Result<T, SqlError>>)
             let message = format!("series size exceeds the maximum allowed ({ROWS_MAX})");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
+        guard::work(20);
         rows.push(member?);
     }
     Ok(rows)

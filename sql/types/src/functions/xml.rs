@@ -20,11 +20,11 @@ fn concatenated(a: Option<&str>, b: Option<&str>) -> Option<String> {
 }
 
 functions! {
-    2896 xml(TEXT) -> XML [stable] = f!(|text: &str| xml::checked(text));
+    2896 xml(TEXT) -> XML [stable] = f!(context, |text: &str| xml::input(context, text));
     2922 text(XML) -> TEXT = f!(|text: &str| text);
     2895 xmlcomment(TEXT) -> XML = f!(|text: &str| comment(text));
     2900 xmlconcat2(XML, XML) -> XML [lax] = f!(|a: Option<&str>, b: Option<&str>| concatenated(a, b));
-    3051 xml_is_well_formed(TEXT) -> BOOL [stable] = f!(|text: &str| xml::checked(text).is_ok());
+    3051 xml_is_well_formed(TEXT) -> BOOL [stable] = f!(context, |text: &str| xml::input(context, text).is_ok());
     3052 xml_is_well_formed_document(TEXT) -> BOOL = f!(|text: &str| xml::checked(text).is_ok() && xml::is_document(text));
     3053 xml_is_well_formed_content(TEXT) -> BOOL = f!(|text: &str| xml::checked(text).is_ok());
 }

@@ -11,6 +11,7 @@ use crate::datum::{Array, Datum};
 use crate::error::{SqlError, SqlState};
 use crate::functions::args::Arg;
 use crate::functions::declare::{f, functions, typed};
+use crate::guard;
 use crate::io::{self, xml};
 use crate::kernel::{EvalContext, EvalSettings};
 use crate::ty::TypeId;
@@ -18,6 +19,7 @@ use crate::zone::DateStyle;
 
 fn escaped(text: &str, out: &mut String) {
     for c in text.chars() {
+        guard::work(4);
         match c {
             '&' => out.push_str("&amp;"),
             '<' => out.push_str("&lt;"),
@@ -30,6 +32,7 @@ fn escaped(text: &str, out: &mut String) {
 
 fn escaped_attribute(text: &str, out: &mut String) {
     for c in text.chars() {
+        guard::work(4);
         match c {
             '&' => out.push_str("&amp;"),
             '<' => out.push_str("&lt;"),
@@ -61,6 +64,9 @@ fn value(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, escape: bool) -> 
     Ok(Some(match datum {
         Datum::Null => return Ok(None),
         Datum::Bool(value) => value.to_string(),
+        Datum::Bytea(bytes) if context.host.has_setting("xmlbinary", "hex") => {
+            bytes.iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().concat()
+        }
         Datum::Bytea(bytes) => to_base64(bytes),
         Datum::Date(i32::MIN | i32::MAX) => return Err(out_of_range("date")),
         Datum::Timestamp(i64::MIN | i64::MAX) | Datum::Timestamptz(i64::MIN | i64::MAX) => {
@@ -203,22 +209,6 @@ fn instruction(name: &str, content: Option<&str>) -> Result<String, SqlError> {
     Ok(format!("<?{name} {}?>", content.trim_start_matches(' ')))
 }
 
-fn parsed(text: &str, document: bool) -> Result<String, SqlError> {
-    let refuse = |error: SqlError| {
-        let refused = SqlError::new(SqlState::of(b"2200M"), "invalid XML document");
-        match &error.fields().detail {
-            _ if !document => error,
-            Some(detail) => refused.detail(detail.clone()),
-            None => refused,
-        }
-    };
-    let kept = xml::checked(text).map_err(refuse)?;
-    match document && !xml::is_document(text) {
-        true => Err(SqlError::new(SqlState::of(b"2200M"), "invalid XML document")),
-        false => Ok(kept.into_owned()),
-    }
-}
-
 fn serialized(text: &str, document: bool) -> Result<&str, SqlError> {
     match !document || xml::is_document(text) {
         true => Ok(text),
@@ -239,7 +229,7 @@ functions! {
     9000033 xmlroot(XML, TEXT, INT4) -> XML [lax] = f!(|text: Option<&str>, version: Option<&str>, standalone: Option<i32>| text.zip(standalone).map(|(text, standalone)| root(text, version, standalone)));
     9000034 xmlpi(TEXT) -> XML = f!(|name: &str| instruction(name, None));
     9000035 xmlpi(TEXT, TEXT) -> XML = f!(|name: &str, content: &str| instruction(name, Some(content)));
-    9000036 xmlparse(TEXT, BOOL) -> XML = f!(|text: &str, document: bool| parsed(text, document));
+    9000036 xmlparse(TEXT, BOOL) -> XML = f!(|text: &str, document: bool| xml::parsed(text, document));
     9000037 xmlserialize(XML, BOOL) -> TEXT = f!(|text: &str, document: bool| serialized(text, document));
     9000039 xmlserialize(XML, BOOL, TEXT, INT4) -> TEXT = f!(|text: &str, document: bool, ty: &str, length: i32| limited(text, document, ty, length));
     9000038 cairn_xml_is_document(XML) -> BOOL = f!(|text: &str| xml::is_document(text));

@@ -3,6 +3,7 @@
 use super::is_space;
 use crate::datum::{Array, Datum};
 use crate::error::{SqlError, SqlState};
+use crate::guard;
 use crate::ty::TypeId;
 
 /// Maximum number of array dimensions.
@@ -185,6 +186,7 @@ impl Parser<'_> {
     }
 
     fn element(&mut self) -> Result<(), Failure> {
+        guard::work(50);
         if self.elements.len() == ELEMENTS_MAX {
             return Err(Failure::Other(too_large()));
         }
@@ -301,6 +303,7 @@ fn print_level<'a>(
             Some(element) => {
                 scratch.clear();
                 write(element, scratch);
+                guard::reserve_in(out.len(), out.capacity(), scratch.len());
                 quoted_element(scratch, delimiter, out);
             }
         }

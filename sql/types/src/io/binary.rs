@@ -21,7 +21,7 @@ use crate::kernel::{EvalContext, EvalSettings, NoCatalogHost};
 use crate::numeric::Numeric;
 use crate::ty::TypeId;
 use crate::user::{self, UserKind};
-use crate::{packed, range};
+use crate::{guard, packed, range};
 
 /// Appends a value's binary form. Appends nothing for NULL, which the protocol represents as length -1.
 pub fn send(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, out: &mut Vec<u8>) {
@@ -107,6 +107,7 @@ fn send_array(context: &EvalContext<'_>, array: &Array, out: &mut Vec<u8>) {
 }
 
 fn send_sized(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, out: &mut Vec<u8>) {
+    guard::work(20);
     if datum.is_null() {
         return out.extend_from_slice(&(-1i32).to_be_bytes());
     }
@@ -120,7 +121,17 @@ fn send_sized(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, out: &mut Ve
 /// Decodes a value's binary form. Fails with 08P01 if it is truncated, and with 22P03 if it is invalid or has extra
 /// bytes.
 pub fn receive(context: &EvalContext<'_>, ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
-    let mut message = Message { rest: bytes, depth: 0, context };
+    receive_whole(Message { rest: bytes, depth: 0, checks_domains: true, context }, ty)
+}
+
+/// Like [`receive`], for a value from a coordinator or a participant. The fields of such a value need not satisfy their
+/// domains: a constraint may be NOT VALID, and assigning one field leaves the others NULL.
+#[doc(hidden)]
+pub fn receive_from_peer(context: &EvalContext<'_>, ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
+    receive_whole(Message { rest: bytes, depth: 0, checks_domains: false, context }, ty)
+}
+
+fn receive_whole(mut message: Message<'_>, ty: TypeId) -> Result<Datum, SqlError> {
     let datum = message.value(ty)?;
     match message.rest {
         [] => Ok(datum),
@@ -143,6 +154,7 @@ const NESTING_MAX: u32 = 64;
 struct Message<'a> {
     rest: &'a [u8],
     depth: u32,
+    checks_domains: bool,
     context: &'a EvalContext<'a>,
 }
 
@@ -322,7 +334,7 @@ impl<'a> Message<'a> {
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
             }
             let value = coerce_length(self.sized(wanted)?, attribute.ty, false)?;
-            fields.push(match attribute.domain {
+            fields.push(match attribute.domain.filter(|_| self.checks_domains) {
                 Some(domain) => self.context.host.check_domain(domain, value, self.context)?,
                 None => value,
             });
@@ -332,11 +344,17 @@ impl<'a> Message<'a> {
 
     /// Decodes a length-prefixed value. Length -1 is NULL.
     fn sized(&mut self, ty: TypeId) -> Result<Datum, SqlError> {
+        guard::work(20);
         match self.i32()? {
             -1 => Ok(Datum::Null),
             size => {
                 let size = usize::try_from(size).map_err(|_| insufficient())?;
-                let mut inner = Message { rest: self.slice(size)?, depth: self.depth + 1, context: self.context };
+                let mut inner = Message {
+                    rest: self.slice(size)?,
+                    depth: self.depth + 1,
+                    checks_domains: self.checks_domains,
+                    context: self.context,
+                };
                 if inner.depth == NESTING_MAX {
                     return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "records are nested too deeply"));
                 }

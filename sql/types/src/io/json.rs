@@ -3,74 +3,96 @@
 //!
 //! In canonical text, keys are sorted by length and then bytewise, the last duplicate key wins, the separators are `":
 //! "` and `", "`, and numbers are printed like `numeric` (`1e2` becomes `100`, and `1.50` is unchanged).
+//!
+//! `serde_json` only checks the syntax. Its own tree has at most 127 levels, and gives some keys a special meaning.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
-use serde_json::Value;
-
 use crate::error::{SqlError, SqlState};
+use crate::functions::json::{Reader, Value};
+use crate::guard;
 use crate::numeric::Numeric;
 use cairn_base::key::{KeyOrder, KeyWriter};
 
 pub(crate) use super::json_error::check_escapes;
 
-/// Validates JSON text. Fails with 22P02 for invalid syntax, and with 54001 for nesting deeper than 127 levels.
+/// The maximum nesting depth of `jsonb`. PostgreSQL's default stack allows a little more.
+pub(crate) const DEPTH_MAX: usize = 10_000;
+
+/// Validates JSON text of any depth. Fails with 22P02 for invalid syntax.
 pub fn check(text: &str) -> Result<(), SqlError> {
-    serde_json::from_str::<serde::de::IgnoredAny>(text).map(|_| ()).map_err(|error| invalid(&error, text))
+    serde_json::from_str::<serde::de::IgnoredAny>(text).map(|_| ()).map_err(|_| {
+        let (detail, context) = super::json_error::describe(text);
+        SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type json")
+            .detail(detail)
+            .context(|| context)
+    })
 }
 
-fn invalid(error: &serde_json::Error, text: &str) -> SqlError {
-    if error.to_string().starts_with("recursion limit") {
-        return SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "JSON value is nested too deeply");
-    }
-    let (detail, context) = super::json_error::describe(text);
-    SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type json")
-        .detail(detail)
-        .context(|| context)
-}
-
-/// Returns the canonical `jsonb` text. Fails with 22P02 for invalid syntax and 22P05 for `\u0000`.
+/// Returns the canonical `jsonb` text. Fails with 22P02 for invalid syntax, 22P05 for `\u0000`, and 54001 for more than
+/// 10,000 levels.
 pub fn canonical(text: &str) -> Result<String, SqlError> {
-    let value: Value = serde_json::from_str(text).map_err(|error| {
-        let said = check(text).and_then(|()| check_escapes(text));
-        said.err().unwrap_or_else(|| invalid(&error, text))
-    })?;
+    check(text)?;
     check_escapes(text)?;
     let mut out = Vec::with_capacity(text.len());
-    print(&value, &mut out)?;
+    print_value(&parse(text)?, &mut out)?;
     Ok(String::from_utf8(out).expect("made of UTF-8 parts"))
 }
 
 /// Appends a value in canonical form.
-pub fn print(value: &Value, out: &mut Vec<u8>) -> Result<(), SqlError> {
+pub fn print(value: &serde_json::Value, out: &mut Vec<u8>) -> Result<(), SqlError> {
+    canonical(&value.to_string()).map(|text| out.extend_from_slice(text.as_bytes()))
+}
+
+/// Parses valid JSON into a tree whose keys are unique and in canonical order.
+fn parse(text: &str) -> Result<Value<'_>, SqlError> {
+    let mut value = Reader::new(text).value(0)?;
+    sort_members(&mut value);
+    Ok(value)
+}
+
+fn sort_members(value: &mut Value<'_>) {
+    match value {
+        Value::Array(elements) => elements.iter_mut().for_each(sort_members),
+        Value::Object(members) => {
+            // The sort is stable, so the last of equal keys remains.
+            members.reverse();
+            members.sort_by(|(a, _), (b, _)| compare_keys(a, b));
+            members.dedup_by(|a, b| a.0 == b.0);
+            members.iter_mut().for_each(|(_, member)| sort_members(member));
+        }
+        _ => {}
+    }
+}
+
+fn print_value(value: &Value<'_>, out: &mut Vec<u8>) -> Result<(), SqlError> {
     match value {
         Value::Null => out.extend_from_slice(b"null"),
         Value::Bool(true) => out.extend_from_slice(b"true"),
         Value::Bool(false) => out.extend_from_slice(b"false"),
-        Value::Number(number) => print_number(number.as_str(), out)?,
-        Value::String(text) => print_string(checked_string(text)?, out),
+        Value::Number(number) => print_number(number, out)?,
+        Value::String(text) => print_string(text, out),
+        Value::DateTime(datetime) => print_string(&datetime.to_string(), out),
         Value::Array(elements) => {
             out.push(b'[');
             for (at, element) in elements.iter().enumerate() {
                 if at > 0 {
                     out.extend_from_slice(b", ");
                 }
-                print(element, out)?;
+                print_value(element, out)?;
             }
             out.push(b']');
         }
         Value::Object(members) => {
-            let mut members: Vec<(&String, &Value)> = members.iter().collect();
-            members.sort_by(|(a, _), (b, _)| compare_keys(a, b));
             out.push(b'{');
-            for (at, (key, value)) in members.into_iter().enumerate() {
+            for (at, (key, value)) in members.iter().enumerate() {
                 if at > 0 {
                     out.extend_from_slice(b", ");
                 }
-                print_string(checked_string(key)?, out);
+                print_string(key, out);
                 out.extend_from_slice(b": ");
-                print(value, out)?;
+                print_value(value, out)?;
             }
             out.push(b'}');
         }
@@ -81,14 +103,6 @@ pub fn print(value: &Value, out: &mut Vec<u8>) -> Result<(), SqlError> {
 /// Compares object keys by length and then bytewise.
 pub fn compare_keys(a: &str, b: &str) -> Ordering {
     a.len().cmp(&b.len()).then_with(|| a.as_bytes().cmp(b.as_bytes()))
-}
-
-fn checked_string(text: &str) -> Result<&str, SqlError> {
-    match text.contains('\0') {
-        true => Err(SqlError::new(SqlState::UNTRANSLATABLE_CHARACTER, "unsupported Unicode escape sequence")
-            .detail("\\u0000 cannot be converted to text.")),
-        false => Ok(text),
-    }
 }
 
 /// Appends a string in quotes, escaped as PostgreSQL escapes it.
@@ -106,6 +120,7 @@ pub fn print_string(text: &str, out: &mut Vec<u8>) {
             0..0x20 => {
                 out.extend_from_slice(b"\\u00");
                 super::bytes::print_hex(&[byte], out);
+                guard::work(10);
             }
             _ => out.push(byte),
         }
@@ -115,6 +130,7 @@ pub fn print_string(text: &str, out: &mut Vec<u8>) {
 
 /// Appends a JSON number without an exponent. This bypasses [`Numeric`], so that long numbers keep all their digits.
 fn print_number(text: &str, out: &mut Vec<u8>) -> Result<(), SqlError> {
+    guard::work(50);
     const ZEROS_MAX: i64 = 131_072;
     let (negative, text) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
@@ -154,19 +170,19 @@ fn print_number(text: &str, out: &mut Vec<u8>) -> Result<(), SqlError> {
 /// Compares two canonical `jsonb` texts in btree order: null < strings < numbers < booleans < arrays < objects.
 /// Containers compare by size first. Invalid JSON, which a `jsonb` never contains, compares bytewise.
 pub fn compare(a: &str, b: &str) -> Ordering {
-    match (serde_json::from_str(a), serde_json::from_str(b)) {
+    match (parse(a), parse(b)) {
         (Ok(a), Ok(b)) => compare_values(&a, &b, true),
         _ => a.cmp(b),
     }
 }
 
-fn rank(value: &Value, top: bool) -> u8 {
+fn rank(value: &Value<'_>, top: bool) -> u8 {
     match value {
         // PostgreSQL sorts a top-level empty array below everything else, and retains this quirk for index
         // compatibility.
         Value::Array(elements) if top && elements.is_empty() => 0,
         Value::Null => 1,
-        Value::String(_) => 2,
+        Value::String(_) | Value::DateTime(_) => 2,
         Value::Number(_) => 3,
         Value::Bool(_) => 4,
         Value::Array(_) => 5,
@@ -174,19 +190,18 @@ fn rank(value: &Value, top: bool) -> u8 {
     }
 }
 
-fn compare_values(a: &Value, b: &Value, top: bool) -> Ordering {
+fn compare_values(a: &Value<'_>, b: &Value<'_>, top: bool) -> Ordering {
     match (a, b) {
         (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
         (Value::String(a), Value::String(b)) => a.as_bytes().cmp(b.as_bytes()),
-        (Value::Number(a), Value::Number(b)) => compare_numbers(a.as_str(), b.as_str()),
+        (Value::Number(a), Value::Number(b)) => compare_numbers(a, b),
         (Value::Array(a), Value::Array(b)) if !(top && (a.is_empty() || b.is_empty())) => {
             let elements = || a.iter().zip(b).map(|(a, b)| compare_values(a, b, false)).find(|order| order.is_ne());
             a.len().cmp(&b.len()).then_with(|| elements().unwrap_or(Ordering::Equal))
         }
         (Value::Object(a), Value::Object(b)) => {
-            let (a, b) = (sorted(a), sorted(b));
             let members = || {
-                a.iter().zip(&b).map(|((ka, va), (kb, vb))| {
+                a.iter().zip(b).map(|((ka, va), (kb, vb))| {
                     ka.as_bytes().cmp(kb.as_bytes()).then_with(|| compare_values(va, vb, false))
                 })
             };
@@ -194,12 +209,6 @@ fn compare_values(a: &Value, b: &Value, top: bool) -> Ordering {
         }
         _ => rank(a, top).cmp(&rank(b, top)),
     }
-}
-
-fn sorted(members: &serde_json::Map<String, Value>) -> Vec<(&String, &Value)> {
-    let mut members: Vec<_> = members.iter().collect();
-    members.sort_by(|(a, _), (b, _)| compare_keys(a, b));
-    members
 }
 
 fn compare_numbers(a: &str, b: &str) -> Ordering {
@@ -215,19 +224,17 @@ fn compare_numbers(a: &str, b: &str) -> Ordering {
 
 /// Appends a key whose byte order matches [`compare`]. Stored index keys use this format.
 pub fn sort_key(text: &str, out: &mut Vec<u8>) -> Result<(), SqlError> {
-    let value: Value = serde_json::from_str(text).map_err(|error| invalid(&error, text))?;
-    append_key(&value, true, out)
+    append_key(&parse(text)?, true, out)
 }
 
-fn append_key(value: &Value, top: bool, out: &mut Vec<u8>) -> Result<(), SqlError> {
+fn append_key(value: &Value<'_>, top: bool, out: &mut Vec<u8>) -> Result<(), SqlError> {
     out.push(rank(value, top));
     let text = |text: &str, out: &mut Vec<u8>| KeyWriter::new(out).put_bytes(text.as_bytes(), KeyOrder::ASC);
     match value {
-        Value::Null => {}
+        Value::Null | Value::DateTime(_) => {}
         Value::Bool(value) => out.push(u8::from(*value)),
         Value::String(value) => text(value, out),
         Value::Number(number) => {
-            let number = number.as_str();
             let parsed = Numeric::parse(number);
             let key = match &parsed {
                 Ok(number) => number.clone(),
@@ -250,7 +257,7 @@ fn append_key(value: &Value, top: bool, out: &mut Vec<u8>) -> Result<(), SqlErro
         }
         Value::Object(members) => {
             out.extend_from_slice(&(members.len() as u32).to_be_bytes());
-            for (key, value) in sorted(members) {
+            for (key, value) in members {
                 text(key, out);
                 append_key(value, false, out)?;
             }
@@ -261,24 +268,24 @@ fn append_key(value: &Value, top: bool, out: &mut Vec<u8>) -> Result<(), SqlErro
 
 /// Hashes canonical `jsonb` text. Values that are equal under [`compare`] have equal hashes.
 pub fn hash<H: Hasher>(text: &str, state: &mut H) {
-    match serde_json::from_str(text) {
+    match parse(text) {
         Ok(value) => hash_value(&value, state),
         Err(_) => text.hash(state),
     }
 }
 
-fn hash_value<H: Hasher>(value: &Value, state: &mut H) {
+fn hash_value<H: Hasher>(value: &Value<'_>, state: &mut H) {
     rank(value, false).hash(state);
     match value {
-        Value::Null => {}
+        Value::Null | Value::DateTime(_) => {}
         Value::Bool(value) => value.hash(state),
         Value::String(text) => text.hash(state),
-        Value::Number(number) => match Numeric::parse(number.as_str()) {
+        Value::Number(number) => match Numeric::parse(number) {
             Ok(number) => number.hash(state),
-            Err(_) => number.as_str().hash(state),
+            Err(_) => number.hash(state),
         },
         Value::Array(elements) => elements.iter().for_each(|element| hash_value(element, state)),
-        Value::Object(members) => sorted(members).into_iter().for_each(|(key, value)| {
+        Value::Object(members) => members.iter().for_each(|(key, value)| {
             key.hash(state);
             hash_value(value, state);
         }),

@@ -5,6 +5,7 @@ use super::text;
 use crate::casts::coerce_length;
 use crate::datum::{Datum, Record};
 use crate::error::{SqlError, SqlState};
+use crate::guard;
 use crate::kernel::EvalContext;
 use crate::ty::TypeId;
 use crate::user::{Attribute, lookup, types_of};
@@ -26,6 +27,7 @@ pub(super) fn output(context: &EvalContext<'_>, ty: TypeId, record: &Record, out
         scratch.clear();
         let ty = attributes.get(at).map_or(own, |attribute| attribute.ty.id);
         text::output(context, ty, field, &mut scratch);
+        guard::reserve_in(out.len(), out.capacity(), scratch.len());
         quoted(&scratch, out);
     }
     out.push(b')');

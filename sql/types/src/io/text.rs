@@ -12,7 +12,7 @@ use crate::numeric::Numeric;
 use crate::text_search::dictionary::Language;
 use crate::ty::{Type, TypeId};
 use crate::user::{self, UserKind};
-use crate::{packed, range};
+use crate::{guard, packed, range};
 
 /// Parses a value from text, with the same errors as PostgreSQL's input functions. The modifier is used only for an
 /// interval's fields (`INTERVAL '1' HOUR`); `casts::coerce_length` enforces lengths.
@@ -39,7 +39,7 @@ pub fn input(context: &EvalContext<'_>, ty: impl Into<Type>, text: &str) -> Resu
         | TypeId::PG_NODE_TREE
         | TypeId::REFCURSOR
         | TypeId::ACLITEM => Datum::text(checked(text)?),
-        TypeId::XML => Datum::text(xml::checked(checked(text)?)?),
+        TypeId::XML => Datum::text(xml::input(context, checked(text)?)?),
         TypeId::JSONPATH => Datum::text(crate::functions::json::path::canonical(text)?),
         TypeId::TXID_SNAPSHOT | TypeId::PG_SNAPSHOT => Datum::text(snapshot::parse(text)?),
         TypeId::NAME => Datum::text(truncate_name(checked(text)?)),
@@ -83,7 +83,10 @@ fn container(context: &EvalContext<'_>, ty: Type, text: &str) -> Result<Datum, S
     let Some(element) = ty.id.element() else {
         return Err(pseudo(format!("cannot accept a value of type {}", ty.id.sql_name())));
     };
-    let read = |text: &str| input(context, Type::new(element, ty.modifier), text);
+    let read = |text: &str| {
+        guard::work(50 + text.len());
+        input(context, Type::new(element, ty.modifier), text)
+    };
     let array = match ty.id {
         TypeId::INT2VECTOR | TypeId::OIDVECTOR => array::parse_vector(text, element, &read)?,
         _ => array::parse(text, element, &read)?,

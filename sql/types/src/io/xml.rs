@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 
 use crate::error::{SqlError, SqlState};
+use crate::guard;
+use crate::kernel::EvalContext;
 
 /// Maximum nesting depth of elements.
 const DEPTH_MAX: usize = 256;
@@ -24,6 +26,28 @@ pub(crate) fn checked(text: &str) -> Result<Cow<'_, str>, SqlError> {
         Some(declaration) => Cow::Owned(declaration + body),
         None => Cow::Borrowed(body),
     })
+}
+
+/// Validates a document or content.
+pub(crate) fn parsed(text: &str, document: bool) -> Result<String, SqlError> {
+    let refuse = |error: SqlError| {
+        let refused = SqlError::new(SqlState::of(b"2200M"), "invalid XML document");
+        match &error.fields().detail {
+            _ if !document => error,
+            Some(detail) => refused.detail(detail.clone()),
+            None => refused,
+        }
+    };
+    let kept = checked(text).map_err(refuse)?;
+    match document && !is_document(text) {
+        true => Err(SqlError::new(SqlState::of(b"2200M"), "invalid XML document")),
+        false => Ok(kept.into_owned()),
+    }
+}
+
+/// Validates a value as `xmloption` demands.
+pub(crate) fn input(context: &EvalContext<'_>, text: &str) -> Result<String, SqlError> {
+    parsed(text, context.host.has_setting("xmloption", "document"))
 }
 
 /// Returns whether the text is a document: one root element, with no character data outside it.
@@ -218,6 +242,7 @@ impl<'a> Reader<'a> {
     }
 
     fn name(&mut self) -> Checked<&'a str> {
+        guard::work(50);
         let end = self.rest.find(|c: char| !(is_name_start(c) || c.is_numeric() || matches!(c, '-' | '.')));
         let (name, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
         if !name.starts_with(is_name_start) {

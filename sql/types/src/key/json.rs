@@ -6,12 +6,9 @@ use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
 use super::{corrupted, damaged, decode_key};
 use crate::datum::Datum;
 use crate::error::SqlError;
-use crate::io::json::{print_string, sort_key};
+use crate::io::json::{DEPTH_MAX, print_string, sort_key};
 use crate::numeric::Numeric;
 use crate::ty::TypeId;
-
-/// Maximum nesting depth, which no `jsonb` value exceeds.
-const DEPTH_MAX: usize = 200;
 
 pub(super) fn encode(text: &str, order: KeyOrder, out: &mut KeyWriter<'_>) -> Result<(), SqlError> {
     let mut key = Vec::new();
@@ -24,7 +21,7 @@ pub(super) fn decode(order: KeyOrder, from: &mut KeyReader<'_>) -> Result<Datum,
     let key = from.take_bytes(order).map_err(corrupted)?;
     let mut text = Vec::new();
     let mut reader = KeyReader::new(&key);
-    value(&mut reader, DEPTH_MAX, &mut text)?;
+    value(&mut reader, DEPTH_MAX + 1, &mut text)?;
     if !reader.is_empty() {
         return Err(invalid_key());
     }

@@ -9,6 +9,7 @@ use num_bigint::{BigInt, BigUint, Sign};
 use super::arith::Rounding;
 use super::{Numeric, overflow};
 use crate::error::SqlError;
+use crate::guard;
 
 /// Maximum number of digits before the point, as in PostgreSQL.
 const WHOLE_DIGITS_MAX: u64 = 131_072;
@@ -22,6 +23,7 @@ pub struct BigDecimal {
 
 /// 10^n
 pub(super) fn big_pow10(n: u32) -> BigInt {
+    guard::work(100 + (n as usize).pow(2) / 256);
     BigInt::from(10).pow(n)
 }
 
@@ -57,6 +59,7 @@ impl Numeric {
     /// Creates `coefficient / 10^scale`, rounding to at most 16383 fractional digits. Fails with 22003 for more than
     /// 131072 digits before the point.
     pub(super) fn from_big(coefficient: BigInt, scale: u32) -> Result<Self, SqlError> {
+        guard::work(100 + coefficient.bits() as usize);
         let excess = scale.saturating_sub(u32::from(Self::SCALE_MAX));
         let (coefficient, scale) = match excess {
             0 => (coefficient, scale as u16),

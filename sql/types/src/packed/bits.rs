@@ -2,6 +2,7 @@
 //! as in PostgreSQL, but output, ordering and most functions become plain string operations.
 
 use crate::error::{SqlError, SqlState};
+use crate::guard;
 
 /// Parses `1011`, `b1011` or `x1F`.
 pub(crate) fn parse(text: &str) -> Result<Vec<u8>, SqlError> {
@@ -27,6 +28,7 @@ pub(crate) fn parse(text: &str) -> Result<Vec<u8>, SqlError> {
 
 /// Returns a number's bits, most significant first, truncated or sign-extended to `length`.
 pub(crate) fn of_number(value: i64, length: usize) -> Vec<u8> {
+    guard::reserve(length);
     (0..length).rev().map(|bit| b'0' + (value >> bit.min(63) & 1) as u8).collect()
 }
 

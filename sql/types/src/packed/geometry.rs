@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::error::{SqlError, SqlState};
+use crate::guard;
 use crate::io::float;
 use crate::io::invalid_syntax;
 use crate::ty::TypeId;
@@ -170,6 +171,7 @@ impl Reader<'_> {
             if !count.map_or(comma, |count| points.len() < count) {
                 break;
             }
+            guard::work(50);
             points.push(self.point()?);
         }
         let closed = !enclosed || self.eat(if open { ']' } else { ')' });

@@ -10,6 +10,7 @@
 use std::cmp::Ordering;
 
 use crate::error::{SqlError, SqlState};
+use crate::guard;
 use crate::io::{insufficient, is_space, utf8};
 
 /// A key and its value.
@@ -120,6 +121,7 @@ impl Words<'_> {
     /// Parses a key or value, and also returns whether it was quoted. `=` ends a key and a comma ends a value. Returns
     /// `None` at the end of the input.
     fn word(&mut self, is_value: bool) -> Result<Option<(String, bool)>, SqlError> {
+        guard::work(50);
         self.blanks();
         let mut word = String::new();
         match self.text.as_bytes().get(self.at) {

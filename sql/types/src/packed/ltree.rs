@@ -3,6 +3,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::functions::lower;
+use crate::guard;
 use crate::text_search::CheckInterrupt;
 use crate::text_search::parser::Ctype;
 use crate::text_search::scanner::Scanner;
@@ -72,6 +73,7 @@ fn is_label_char(ctype: Ctype, c: char) -> bool {
 }
 
 fn label<'a>(scanner: &mut Scanner<'a>) -> Result<&'a str, SqlError> {
+    guard::work(30);
     let ctype = scanner.ctype;
     let label = scanner.take_while(|c| is_label_char(ctype, c));
     match label.chars().count() {

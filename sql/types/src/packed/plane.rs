@@ -4,6 +4,7 @@
 use super::geometry::{EPSILON, Point, greater, near, same};
 use crate::error::SqlError;
 use crate::functions::float::{add, divide, multiply, overflow, subtract, underflow};
+use crate::guard;
 
 pub(crate) type Segment = [Point; 2];
 pub(crate) type Line = [f64; 3];
@@ -57,6 +58,7 @@ pub(crate) fn hypotenuse(x: f64, y: f64) -> Checked<f64> {
 }
 
 pub(crate) fn distance(a: Point, b: Point) -> Checked<f64> {
+    guard::work(10);
     hypotenuse(subtract(a.x, b.x)?, subtract(a.y, b.y)?)
 }
 

@@ -1,6 +1,7 @@
 //! Polygon containment, and helpers for the vertices, edges and bounding boxes of shapes.
 
 use crate::functions::float::{add, divide, multiply, subtract};
+use crate::guard;
 
 use super::geometry::{Bounds, Point, greatest, least, same};
 use super::plane::{Checked, Segment, above, at_least, at_most, below, is_on_segment, is_zero, segments_meet};
@@ -29,6 +30,7 @@ pub(super) fn around(points: &[Point]) -> Bounds {
 
 /// Returns the segments between consecutive points. For a closed shape, the closing segment comes first.
 pub(super) fn edges(points: &[Point], closed: bool) -> impl Iterator<Item = Segment> + '_ {
+    guard::work(points.len() * 50);
     let joint = points.first().zip(points.last()).filter(|_| closed).map(|(first, last)| [*last, *first]);
     joint.into_iter().chain(points.windows(2).map(|pair| [pair[0], pair[1]]))
 }
@@ -91,6 +93,7 @@ fn way(to: Point, from: Point) -> Checked<Way> {
 
 /// Returns whether a point is inside a polygon or on its boundary.
 pub(super) fn encloses(points: &[Point], point: Point) -> Checked<bool> {
+    guard::work(points.len() * 10);
     let Some(first) = points.first() else { return Ok(false) };
     let seen = |other: Point| -> Checked<Point> {
         Ok(Point { x: subtract(other.x, point.x)?, y: subtract(other.y, point.y)? })
@@ -110,6 +113,7 @@ pub(super) fn encloses(points: &[Point], point: Point) -> Checked<bool> {
 
 /// Returns whether a segment is inside a polygon, considering only the edges from index `from` on.
 fn holds_segment(points: &[Point], segment: Segment, from: usize) -> Checked<bool> {
+    guard::check_stack()?;
     let [a, b] = segment;
     let mut crossed = false;
     for at in from..points.len() {

@@ -21,7 +21,7 @@ pub(crate) use binary::{receive, send};
 pub(crate) use text::{input, output};
 
 /// A value of a range or multirange type.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Ranges {
     /// The range or multirange type.
     pub ty: TypeId,
@@ -30,7 +30,7 @@ pub struct Ranges {
 }
 
 /// The values between two bounds.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Span {
     /// Whether the span is empty. If so, the bounds are meaningless.
     pub empty: bool,
@@ -41,7 +41,7 @@ pub struct Span {
 }
 
 /// A bound of a range.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Bound {
     /// The bound's value, or `None` if it is infinite.
     pub value: Option<Datum>,

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use crate::compare::compare;
 use crate::datum::Datum;
+use crate::guard;
 use crate::ty::TypeId;
 
 use super::{Bound, End, Ranges, Span};
@@ -42,7 +43,7 @@ fn touches(early: &Span, late: &Span, subtype: TypeId) -> bool {
 impl Ranges {
     /// Returns the non-empty spans.
     fn filled(&self) -> impl DoubleEndedIterator<Item = &Span> {
-        self.spans.iter().filter(|span| !span.empty)
+        self.spans.iter().inspect(|_| guard::work(20)).filter(|span| !span.empty)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

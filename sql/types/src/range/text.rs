@@ -2,6 +2,7 @@
 
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
+use crate::guard;
 use crate::io;
 use crate::kernel::EvalContext;
 use crate::ty::{Type, TypeId};
@@ -144,6 +145,7 @@ impl Reader<'_, '_> {
                 false if !self.rest.starts_with(['[', '(']) => return Err(Malformed("Expected range start.")),
                 false => self.range()?,
             };
+            guard::work(50);
             spans.push(span);
             self.skip_blanks();
             if self.eat('}') {

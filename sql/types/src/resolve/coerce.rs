@@ -86,7 +86,7 @@ pub fn can_coerce(from: &[TypeId], to: &[TypeId], context: CastContext) -> bool 
 
 /// Returns whether converting from `from` to `to` needs [`casts::coerce_length`].
 pub fn length_needed(from: Type, to: Type) -> bool {
-    to.modifier >= 0 && from != to
+    to.modifier >= 0 && from != to && to.id != TypeId::RECORD
 }
 
 /// Returns error 42846, such as `cannot cast type boolean to date`.

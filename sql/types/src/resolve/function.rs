@@ -136,7 +136,7 @@ fn expand(function: &'static Function, count: usize, variadic: bool) -> Option<C
     if function.variadic && !variadic {
         let (last, fixed) = declared.split_last()?;
         if count < declared.len() {
-            return None;
+            return if count + function.optional >= declared.len() { plain(&declared[..count], None) } else { None };
         }
         let gather = (*last != TypeId::ANY).then_some(fixed.len());
         let element = match *last {
@@ -158,7 +158,8 @@ fn expand(function: &'static Function, count: usize, variadic: bool) -> Option<C
 fn function_style_cast(name: &str, actual: &[TypeId]) -> Option<TypeId> {
     let [from] = actual else { return None };
     let target = crate::ty::NAMED.iter().find(|(_, _, type_name)| *type_name == name).map(|(id, _, _)| *id)?;
-    if super::category(target) == 'P' {
+    // `name(row)` selects a field.
+    if super::category(target) == 'P' || from.is_record() {
         return None;
     }
     let binary = casts::find(*from, target).is_some_and(|cast| cast.method == CastMethod::Binary);

@@ -214,6 +214,21 @@ pub fn put_numeric(number: &Numeric, out: &mut Vec<u8>) {
     }
 }
 
+impl serde::Serialize for Numeric {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut bytes = Vec::new();
+        put_numeric(self, &mut bytes);
+        serializer.collect_seq(bytes)
+    }
+}
+
+impl<'de> serde::Deserialize<'de> for Numeric {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let bytes: Vec<u8> = serde::Deserialize::deserialize(deserializer)?;
+        get_numeric(&bytes).ok_or_else(|| serde::de::Error::custom("malformed numeric value"))
+    }
+}
+
 fn put_scale(scale: u16, out: &mut Vec<u8>) {
     match scale {
         0..0x80 => out.push(scale as u8),

@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 
 use super::query::{Node, Operand, Operator};
 use super::vector::Vector;
+use crate::guard;
 
 /// The lexemes that a query is evaluated against.
 pub(crate) trait Document {
@@ -119,6 +120,7 @@ fn sorted(mut positions: Vec<u32>) -> Vec<u32> {
 
 /// Returns where a subtree matches, or `None` if that depends on lexemes without positions.
 fn locate(node: &Node<'_>, document: &impl Document) -> Option<Ends> {
+    guard::work(200);
     match node {
         Node::Operand(operand) => Some(Ends { positions: sorted(document.positions(operand)?), ..Ends::default() }),
         Node::Not(operand, _) => {

@@ -4,6 +4,7 @@
 //! URL and a hyphenated word are returned whole and then again in parts. Failed searches for a host name, a path or the
 //! end of a comment are remembered, so that the time is linear in the length of the text.
 
+use crate::guard;
 use unicode_normalization::char::is_combining_mark;
 
 /// The OID of the parser in `pg_ts_parser`.
@@ -110,6 +111,7 @@ impl<'a> Iterator for Parser<'a> {
     type Item = (TokenType, &'a str);
 
     fn next(&mut self) -> Option<Self::Item> {
+        guard::work(200);
         let start = self.at;
         let first = self.char_at(start)?;
         let (ty, end) = match std::mem::replace(&mut self.pending, Pending::Nothing) {

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 
 use super::query::{NOT_CODE, Node, Operand, Operator, Query};
 use crate::error::SqlError;
+use crate::guard;
 
 /// A query whose operators have any number of operands, listed from right to left.
 #[derive(Clone)]
@@ -42,6 +43,7 @@ impl<'a> Term<'a> {
     }
 
     fn compare(&self, other: &Self) -> Ordering {
+        guard::work(10);
         match (self, other) {
             (Term::Operand(a), Term::Operand(b)) => a.compare(b),
             (Term::Operand(_), Term::Operation(..)) => Ordering::Greater,

@@ -2,6 +2,7 @@
 
 use super::parser::Ctype;
 use crate::error::{SqlError, SqlState};
+use crate::guard;
 
 /// A position in the text of a value.
 pub(crate) struct Scanner<'a> {
@@ -55,6 +56,7 @@ impl<'a> Scanner<'a> {
 
     /// Reads a lexeme. Without quotes, it ends at white space, at a colon or at one of `delimiters`.
     pub(crate) fn lexeme(&mut self, delimiters: &str) -> Result<String, SqlError> {
+        guard::work(50);
         let (mut lexeme, is_quoted) = (String::new(), self.eat('\''));
         loop {
             let ends = |c| self.ctype.is_space(c) || delimiters.contains(c) || c == ':' && !lexeme.is_empty();

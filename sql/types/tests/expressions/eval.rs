@@ -13,8 +13,8 @@ use cairn_sql_types::resolve::{
 };
 use cairn_sql_types::ty::{Type, TypeId};
 
+use super::parse::Expression;
 use crate::host::{NoHost, settings};
-use crate::parse::Expression;
 
 /// A value with its type; a literal without a type is UNKNOWN.
 struct Value {

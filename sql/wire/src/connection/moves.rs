@@ -1,14 +1,18 @@
-//! The part of the message loop that moves a connection between the catalog shard and the shards' coordinators.
+//! The part of the message loop that moves a connection between the catalog shard and coordinators.
 
 use std::io;
 use std::rc::Rc;
 
 use cairn_sql_protocol::frontend::{self, Bind, Frontend};
-use cairn_sql_session::{MovingSession, Session};
+use cairn_sql_session::{
+    CancelKey, LocalFuture, MovingLocks, MovingSession, OpenParticipant, PeerConnection, Session, SessionImage,
+};
+use cairn_sql_types::SqlError;
+use serde::{Deserialize, Serialize};
 
-use super::{Action, Connection, ConnectionError};
-use crate::buffer::{Buffered, DetachedBuffers};
-use crate::cancel::Registration;
+use super::{Action, Connection, ConnectionError, ListenerContext};
+use crate::buffer::{Buffered, DetachedBuffers, LeaderLease};
+use crate::cancel::CancelRegistry;
 use crate::response_signal::ResponseSignal;
 use crate::stream::Stream;
 
@@ -24,6 +28,87 @@ pub(crate) struct MovingConnection {
     pub(crate) ended: Option<Result<(), ConnectionError>>,
 }
 
+/// A connection on its way to another instance. The socket stays behind.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ConnectionImage {
+    session: SessionImage,
+    skipping: bool,
+    interrupted: Option<Action>,
+    /// Those of the transaction's participants.
+    pub(super) cancel_keys: Vec<CancelKey>,
+}
+
+impl ConnectionImage {
+    /// Returns whether the image contains the message that has asked for the move.
+    pub(super) fn has_message(&self) -> bool {
+        !matches!(self.interrupted, None | Some(Action::HandOver))
+    }
+}
+
+/// What a shard needs to serve a participant that a coordinator has been calling directly.
+pub(crate) struct ParticipantHost {
+    pub(crate) cancels: CancelRegistry,
+    pub(crate) attention: Rc<ResponseSignal>,
+    pub(crate) lease: Option<Rc<dyn LeaderLease>>,
+}
+
+impl ParticipantHost {
+    pub(super) fn of(shard: &ListenerContext) -> Self {
+        Self { cancels: shard.cancels.clone(), attention: shard.attention.clone(), lease: shard.standing.clone() }
+    }
+}
+
+/// Lets the catalog shard use a participant through `stream`, until it closes that or `lost` completes. `host` is `None`
+/// if this thread's shard no longer leads. Any failure closes the stream, which the catalog shard reports.
+pub(crate) fn serve_open_participant(
+    participant: OpenParticipant,
+    mut stream: Stream,
+    host: Option<ParticipantHost>,
+    lost: LocalFuture<()>,
+) -> CancelKey {
+    let (key, served): (CancelKey, LocalFuture<()>) = match participant {
+        OpenParticipant::Remote(mut shard, key) => {
+            (key, Box::pin(async move { drop(tokio::io::copy_bidirectional(&mut stream, &mut shard).await) }))
+        }
+        OpenParticipant::Local(mut session) => {
+            let registration = host.as_ref().and_then(|host| host.cancels.register_as(session.process(), usize::MAX));
+            let Some((host, registration)) = host.zip(registration) else { return CancelKey::default() };
+            session.replace_cancel_flag(registration.flag.clone());
+            let key = (registration.process, registration.secret);
+            let mut connection = Connection::new(Buffered::new(stream), *session, host.attention);
+            connection.buffered.standing = host.lease;
+            let served = async move {
+                let ended = connection.run().await;
+                connection.session.close();
+                drop((connection.finish(ended).await, registration));
+            };
+            (key, Box::pin(served))
+        }
+    };
+    tokio::task::spawn_local(async move {
+        tokio::select! {
+            biased;
+            () = served => {}
+            () = lost => {}
+        }
+    });
+    key
+}
+
+impl Action {
+    /// Returns the type of the message that the action completes.
+    pub(super) fn message_type(&self) -> u8 {
+        match self {
+            Self::Simple(_) => b'Q',
+            Self::Execute { .. } => b'E',
+            Self::Long(message) | Self::Call(message) => message[0],
+            Self::Sync => b'S',
+            Self::Flush | Self::HandOver => b'H',
+            Self::End => b'X',
+        }
+    }
+}
+
 impl Connection {
     /// Follows a move request from the catalog shard, and returns when the session is back and no message is
     /// interrupted. Returns `false` if the client has closed the connection.
@@ -32,27 +117,28 @@ impl Connection {
             self.buffered.make_detachable().await?;
             let moving = self.depart(None)?;
             let link = self.coordinators.as_mut().expect("only a session with coordinators moves");
-            let mut returned = tokio::select! {
-                biased;
-                returned = link.send_and_wait(moving) => returned?,
-                never = self.session.detect_local_deadlocks() => match never {},
-            };
+            let mut returned = link.send_and_wait(moving).await?;
             let ended = returned.ended.take();
             self.arrive(*returned)?;
             if let Some(ended) = ended {
                 return ended.map(|()| false);
             }
-            match self.interrupted.take() {
-                // The client cannot expect that such a statement is outdated, but DDL may have locked its tables during
-                // the move. Its Parse waits for that DDL when it is repeated here.
-                Some(Action::Execute { .. }) if self.step_was_unnamed_statement() => {
-                    self.buffered.roll_back_to(self.step_start);
-                }
-                Some(action) => self.perform(action).await?,
-                None => {}
+            self.repeat_unnamed_statement();
+            if let Some(action) = self.interrupted.take() {
+                self.perform(action).await?;
             }
         }
         Ok(true)
+    }
+
+    /// Makes the catalog shard repeat the Parse of an interrupted unnamed statement. The client cannot expect that such
+    /// a statement is outdated, but DDL may lock its tables during the move. The Parse then waits for that DDL.
+    pub(super) fn repeat_unnamed_statement(&mut self) {
+        let is_execute = matches!(self.interrupted, Some(Action::Execute { .. }));
+        if is_execute && self.buffered.can_roll_back && self.step_was_unnamed_statement() {
+            self.buffered.roll_back_to(self.step_start);
+            self.interrupted = Some(Action::HandOver);
+        }
     }
 
     /// Returns whether the last step did nothing but prepare, bind and describe the unnamed statement for an Execute.
@@ -81,7 +167,7 @@ impl Connection {
     ) -> Result<Box<MovingConnection>, ConnectionError> {
         self.keepalive = self.session.keepalive();
         self.arrive(*moving)?;
-        let ended = match self.run_copy().await {
+        let ended = match self.run_on_coordinator().await {
             Ok(true) => None,
             ended => Some(ended.map(drop)),
         };
@@ -93,12 +179,27 @@ impl Connection {
 
     /// Processes messages on a coordinator. Returns `true` if the session must move, and `false` if the client has closed
     /// the connection.
-    async fn run_copy(&mut self) -> Result<bool, ConnectionError> {
-        while self.session.can_stay_on_coordinator() {
-            let action = match self.interrupted.take() {
-                None => self.step()?,
-                interrupted => interrupted,
-            };
+    pub(super) async fn run_on_coordinator(&mut self) -> Result<bool, ConnectionError> {
+        while self.process_until_move().await? {
+            if let Some(error) = self.session.take_move_error() {
+                self.fail_message(error)?;
+                continue;
+            }
+            let finished = self.session.finish_portals().await;
+            match finished {
+                Ok(()) => return Ok(true),
+                Err(error) => self.fail_move(error)?,
+            }
+        }
+        Ok(false)
+    }
+
+    async fn process_until_move(&mut self) -> Result<bool, ConnectionError> {
+        while self.session.can_stay_on_coordinator()
+            || !self.needs_catalog()
+            || Box::pin(self.session.wait_for_catalog()).await
+        {
+            let action = self.next_action()?;
             match action {
                 None => {
                     self.flush_before_waiting().await?;
@@ -108,8 +209,7 @@ impl Connection {
                 }
                 Some(Action::Sync) if self.try_sync() => {}
                 Some(Action::End) => return Ok(false),
-                Some(Action::HandOver) if Box::pin(self.session.wait_to_parse()).await => {}
-                Some(Action::HandOver | Action::Long(_) | Action::Call(_)) => self.interrupted = action,
+                Some(Action::HandOver | Action::Call(_)) => self.interrupted = action,
                 Some(action) => self.perform(action).await?,
             }
             if self.interrupted.is_some() {
@@ -119,21 +219,67 @@ impl Connection {
         Ok(true)
     }
 
-    /// Serves the participant of a transaction that was handed over, until the catalog shard closes its pipe.
-    pub(crate) async fn serve_participant(
-        participant: Session,
-        pipe: Stream,
-        _registration: Registration,
-        attention: Rc<ResponseSignal>,
-    ) {
-        let mut connection = Self::new(Buffered::new(pipe), participant, attention);
-        let ended = connection.run().await;
-        connection.session.close();
-        // The catalog shard reports the loss of a participant.
-        let _ = connection.finish(ended).await;
+    /// Returns whether the next message may use the catalog.
+    fn needs_catalog(&self) -> bool {
+        let has_request = matches!(self.buffered.next(), Ok(Some(frame)) if !matches!(frame.kind, b'S' | b'H' | b'X'));
+        self.interrupted.is_some() || has_request && !self.skipping
     }
 
-    async fn perform(&mut self, action: Action) -> Result<(), ConnectionError> {
+    #[inline]
+    pub(super) fn next_action(&mut self) -> Result<Option<Action>, ConnectionError> {
+        match self.interrupted.take() {
+            None => self.step(),
+            interrupted => Ok(interrupted),
+        }
+    }
+
+    /// Handles the error of a move. A block fails, and the message that has asked for the move is processed again.
+    pub(super) fn fail_move(&mut self, error: SqlError) -> Result<(), ConnectionError> {
+        if !self.session.in_block() || error.fields().fatal {
+            return self.fail_message(error);
+        }
+        self.interrupted.take_if(|action| matches!(action, Action::HandOver));
+        self.session.defer_move_error(error);
+        Ok(())
+    }
+
+    /// Answers the message that has asked for a move with an error.
+    fn fail_message(&mut self, error: SqlError) -> Result<(), ConnectionError> {
+        let kind = match self.interrupted.take() {
+            None | Some(Action::HandOver) => {
+                let next = self.buffered.next()?.map(|frame| (frame.kind, frame.length));
+                let Some((kind, length)) = next else { return Err(ConnectionError::Fatal(error)) };
+                self.buffered.consume(length);
+                kind
+            }
+            Some(action) => action.message_type(),
+        };
+        self.report_outcome(Err(error.into()))?;
+        self.session.cancel_move();
+        self.skipping = !matches!(kind, b'Q' | b'S' | b'F');
+        if !self.skipping {
+            self.ready();
+        }
+        Ok(())
+    }
+
+    /// Packs the connection for another instance. The locks must be kept until that has received it.
+    pub(super) fn depart_to_instance(&mut self) -> (Box<ConnectionImage>, MovingLocks) {
+        let ((session, locks), interrupted) = (self.session.depart_to_instance(), self.interrupted.take());
+        (Box::new(ConnectionImage { session, skipping: self.skipping, interrupted, cancel_keys: Vec::new() }), locks)
+    }
+
+    pub(super) fn arrive_from_instance(
+        &mut self,
+        image: ConnectionImage,
+        participants: Vec<Box<dyn PeerConnection>>,
+    ) -> Result<(), ConnectionError> {
+        (self.skipping, self.interrupted) = (image.skipping, image.interrupted);
+        let participants = participants.into_iter().zip(image.cancel_keys).collect();
+        self.session.arrive_from_instance(image.session, participants).or_else(|error| self.fail_move(error))
+    }
+
+    pub(super) async fn perform(&mut self, action: Action) -> Result<(), ConnectionError> {
         match action {
             Action::Simple(text) => self.simple(&text).await,
             Action::Execute { portal, rows_max, last } => self.execute(&portal, rows_max, last).await,
@@ -155,6 +301,24 @@ impl Connection {
         let MovingConnection { session, buffers, skipping, interrupted, step_start, ended: _ } = moving;
         (self.skipping, self.interrupted, self.step_start) = (skipping, interrupted, step_start);
         self.buffered.restore_all(buffers)?;
-        self.session.arrive(session).map_err(ConnectionError::Fatal)
+        match self.session.arrive(session) {
+            Ok(()) => self.fail_if_cancelled(),
+            Err(error) => self.fail_move(error),
+        }
+    }
+
+    /// Returns whether the move has interrupted a statement. Its start has discarded all earlier cancel requests.
+    pub(super) fn is_in_statement(&self) -> bool {
+        matches!(self.interrupted, Some(Action::Simple(_) | Action::Execute { .. }))
+    }
+
+    /// Fails a statement that was cancelled during its move. Starting it again would discard the request.
+    pub(super) fn fail_if_cancelled(&mut self) -> Result<(), ConnectionError> {
+        if self.is_in_statement()
+            && let Some(error) = self.session.take_cancel_request()
+        {
+            return self.fail_move(error);
+        }
+        Ok(())
     }
 }

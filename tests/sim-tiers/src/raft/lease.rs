@@ -19,6 +19,13 @@ pub struct Lease {
     pub(super) time: Time,
 }
 
+impl Lease {
+    /// Returns the Raft term.
+    pub fn term(&self) -> u64 {
+        self.term
+    }
+}
+
 impl LeaderLease for Lease {
     fn holds(&self) -> bool {
         self.replica.upgrade().is_some_and(|replica| replica.serves_in(self.term) && replica.has_lease())

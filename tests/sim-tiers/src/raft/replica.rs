@@ -233,7 +233,8 @@ impl Replica {
         let lease = Lease { replica: Rc::downgrade(self), term, time: self.world().time.clone() };
         let core = self.server.open_core(*shard, Some(lease.clone()))?;
         core.defer_commit_outcomes();
-        let listener = self.server.listener(&core, Some(lease));
+        let listener = self.server.listener(&core, Some(lease.clone()));
+        crate::cluster::lead(&self.server, &listener, Some(lease))?;
         self.stage.replace(Stage::Leader { core, cancels: listener.cancels.clone(), term });
         self.server.listen(listener);
         Ok(())
@@ -242,7 +243,7 @@ impl Replica {
     /// Stops accepting sessions, and terminates the open ones. Returns their registry if this member is the leader.
     fn terminate_sessions(&self) -> Option<CancelRegistry> {
         let Stage::Leader { cancels, .. } = &*self.stage.borrow() else { return None };
-        self.world().net.stop_listening(&self.server.environment.host);
+        self.world().net.stop_leading(&self.server.environment.host);
         cancels.terminate_all(Termination::LeaderChange);
         Some(cancels.clone())
     }
@@ -256,6 +257,7 @@ impl Replica {
         let start = core.with_shard(|shard| shard.durable_point());
         core.with_shard(|shard| shard.poison("this instance is no longer the leader"));
         self.terminate_sessions();
+        self.server.leading.take();
         self.deposed.add(core, term);
         self.follow(start);
     }

@@ -1,10 +1,13 @@
 //! Fault injection. Each fault runs the simulation for as long as it lasts, except stalls, delayed requests and network
 //! outages, which end by themselves and therefore overlap with later faults.
 
+use std::rc::Rc;
+
 use cairn_sim::chance::Chance;
 use cairn_sql_session::JoiningInstance;
 
 use super::Run;
+use crate::net::Host;
 use crate::pipe::HoldUp;
 use crate::replica_set::ReplicaSet;
 use crate::swarm::FaultKind;
@@ -22,13 +25,15 @@ const REQUEST_DELAY_MAX: u64 = 2 * SECOND;
 const STALL_MAX: u64 = 3 * SECOND;
 /// Texts that select the request to delay. The empty one matches any request. The others select requests with durable
 /// effects, which are too rare to be hit by chance.
-const DELAYED_REQUESTS: [&str; 6] = ["", "TABLE", "PREPARE", "COMMIT", "COMMIT\0", SYNC];
+const DELAYED_REQUESTS: [&str; 8] = ["", "TABLE", "PREPARE", "PREPARE", "\"DECIDE\"", "COMMIT", "COMMIT\0", SYNC];
 /// The Sync message, which commits an autocommit statement.
 const SYNC: &str = "S\0\0\0\x04";
 /// Time that is enough for most elections.
 const ELECTION_MAX: u64 = 3 * SECOND;
 /// Maximum duration of a machine's network outage.
 const OUTAGE_MAX: u64 = 5 * SECOND;
+/// Maximum duration for which an instance is frozen.
+const FREEZE_MAX: u64 = 16 * SECOND;
 /// Maximum number of replica sets or per-core shards in the sharded tier.
 const SHARDS_MAX: usize = 4;
 
@@ -101,6 +106,10 @@ impl Run {
         let (calm, commits) =
             (self.world.swarm.calm.draw(&mut self.rng), self.rng.between(1, self.world.swarm.commits / 4));
         self.run_for_commits(calm, commits);
+        let swarm = &self.world.swarm;
+        if has(&self.world, Workload::Marks) && !swarm.replicates_primary && !swarm.replicates_participants {
+            self.back_up();
+        }
     }
 
     /// Runs the simulation until `commits` more transactions have committed, for at most `nanos`.
@@ -120,6 +129,7 @@ impl Run {
             FaultKind::Leader => self.interrupt_commit(),
             FaultKind::PreparedParticipant => self.fail_prepared_participant(),
             FaultKind::CorePause => self.pause_core(),
+            FaultKind::Freeze => self.freeze_one(),
             FaultKind::Stall => self.stall_one(),
             FaultKind::Cut => self.world.net.cut_one(),
             FaultKind::HoldUp => {
@@ -131,7 +141,7 @@ impl Run {
                 self.world.net.hold_up(Some(next));
             }
             FaultKind::Join if self.world.swarm.cores > 0 => self.add_core(),
-            FaultKind::Join => self.join(),
+            FaultKind::Join => self.join("hot"),
             FaultKind::Leave => self.leave(),
         }
     }
@@ -274,6 +284,32 @@ impl Run {
         pause(self, false);
     }
 
+    fn freeze_one(&mut self) {
+        let members = &self.sets[self.rng.place(self.sets.len())].members;
+        let (host, time) = (members[self.rng.place(members.len())].host.clone(), self.rng.between(1, FREEZE_MAX));
+        self.world.trace(format_args!("{} freezes", host.name));
+        host.is_paused.set(true);
+        self.run_for_commits(time, self.world.swarm.commits);
+        self.world.trace(format_args!("{} resumes", host.name));
+        host.is_paused.set(false);
+    }
+
+    /// Returns the machine of a replica set's leader.
+    pub fn leader_host(&self, cluster: &str) -> Option<Rc<Host>> {
+        Some(self.sets[self.place_of(cluster)].leader()?.host.clone())
+    }
+
+    /// Suspends or resumes all members of a replica set.
+    pub fn set_paused(&self, cluster: &str, is_paused: bool) {
+        self.sets[self.place_of(cluster)].members.iter().for_each(|node| node.host.is_paused.set(is_paused));
+    }
+
+    /// Crashes all members of a replica set, and leaves them down.
+    pub fn kill(&mut self, cluster: &str) {
+        let place = self.place_of(cluster);
+        self.sets[place].members.iter_mut().for_each(|node| node.crash(&self.world, &mut self.rng));
+    }
+
     /// Restarts the coordinator with one more per-core shard.
     fn add_core(&mut self) {
         if self.sets[0].members[0].cores() < SHARDS_MAX {
@@ -309,17 +345,17 @@ impl Run {
         self.sets.iter().position(|set| set.shard_names().any(|name| name == cluster)).expect("the replica set exists")
     }
 
-    /// Registers a new instance in the tier `hot`.
-    pub(super) fn join(&mut self) {
+    /// Registers a new instance in a tier.
+    pub(super) fn join(&mut self, tier: &'static str) {
         let Some(core) = self.sets[0].core() else { return };
-        if core.replica_sets().len() >= SHARDS_MAX {
+        if core.replica_sets().iter().filter(|set| set.tier == tier).count() >= SHARDS_MAX {
             return;
         }
         self.instances += 1;
         let (world, address) = (self.world.clone(), format!("instance {}", self.instances));
         self.sets[0].spawn(async move {
             if let Ok(place) =
-                core.place_instance("hot", 1, JoiningInstance { address: &address, failure_domain: &[] }).await
+                core.place_instance(tier, 1, JoiningInstance { address: &address, failure_domain: &[] }).await
             {
                 world.trace(format_args!("{address} is {}", place.set));
             }
@@ -330,7 +366,8 @@ impl Run {
     fn leave(&mut self) {
         let Some(core) = self.sets[0].core() else { return };
         let sets = core.replica_sets();
-        let names: Vec<&str> = sets.iter().flat_map(|set| &set.instances).map(|one| one.name.as_str()).collect();
+        let sharded = sets.iter().filter(|set| set.tier == "hot");
+        let names: Vec<&str> = sharded.flat_map(|set| &set.instances).map(|one| one.name.as_str()).collect();
         if names.len() < 2 {
             return;
         }

@@ -1,4 +1,5 @@
-//! List-append workload. The observed history must be strictly serializable.
+//! List-append workload. The observed history must be serializable, and no read may be stale. If the clocks
+//! agree, the serial order must also respect real time.
 
 use std::collections::BTreeMap;
 
@@ -186,8 +187,33 @@ pub(super) async fn check(mut txn: TxnContext<'_>) -> Option<()> {
             (false, _) => {}
         }
     }
+    if let Some(stale) = stale_read(&observed) {
+        txn.world.violate("fresh", stale);
+    }
+    if txn.world.swarm.skew > 0 {
+        observed = observed.into_iter().map(|one| Observed::untimed(one.number, one.operations)).collect();
+    }
     if let Err(anomaly) = cairn_serial::check(&History { observed, last }) {
         txn.world.violate("serial", anomaly.to_string());
     }
     are_found(&mut txn, "list").await
+}
+
+/// Describes a read that lacks a number whose append or read was acknowledged before the reader began.
+fn stale_read(observed: &[Observed]) -> Option<String> {
+    let newest = |operation: &Operation| match operation {
+        Operation::Append(list, number) => Some((*list, *number)),
+        Operation::Read(list, numbers) => Some((*list, *numbers.last()?)),
+        _ => None,
+    };
+    observed.iter().find_map(|reader| {
+        let earlier = observed.iter().filter(|other| other.answered < reader.began);
+        let (list, number) =
+            earlier.flat_map(|other| &other.operations).filter_map(newest).find(|(list, number)| {
+                let misses =
+                    |own: &Operation| matches!(own, Operation::Read(at, seen) if at == list && !seen.contains(number));
+                reader.operations.iter().any(misses)
+            })?;
+        Some(format!("{reader:?} misses {number} in list {list}"))
+    })
 }

@@ -2,9 +2,11 @@
 
 mod append;
 mod bank;
+mod consume;
 mod family;
 mod hearsay;
 mod local;
+pub mod marks;
 mod migrate;
 mod order;
 mod people;
@@ -46,12 +48,16 @@ pub enum Workload {
     Tickets,
     /// Writes that depend on reads from another replica set.
     Hearsay,
+    /// Snapshots that are compared with the commit timestamps.
+    Marks,
     /// Transactions on the lists of `Append` that start on one per-core shard.
     Local,
     /// Migration of tables between tiers and engines.
     Travel,
     /// Schema changes.
     Migrate,
+    /// Reads the changes of `Bank` from a replication slot.
+    Consume,
 }
 
 /// The history that clients have observed.
@@ -69,6 +75,10 @@ pub struct Ledger {
     pub in_doubt: RefCell<Vec<Observed>>,
     /// Numbers of tickets whose transactions have committed.
     pub sold: RefCell<Vec<i64>>,
+    /// The history of `Marks`.
+    pub marks: marks::Marks,
+    /// The state of `Consume`.
+    consumer: RefCell<consume::Consumer>,
 }
 
 /// The name suffix and initial placement of a workload's tables.
@@ -87,7 +97,7 @@ const SHARDED: usize = 2;
 const GLOBAL: usize = 3;
 
 impl Workload {
-    /// The workloads that have their own tables.
+    /// The workloads whose tables `Travel` and `Migrate` change.
     pub const ALL: [Self; 7] =
         [Self::Bank, Self::Append, Self::People, Self::Family, Self::Order, Self::Tickets, Self::Hearsay];
 
@@ -101,6 +111,8 @@ impl Workload {
             Self::Order => order::prepare(txn).await,
             Self::Tickets => tickets::prepare(txn).await,
             Self::Hearsay => hearsay::prepare(txn).await,
+            Self::Marks => marks::prepare(txn).await,
+            Self::Consume => consume::prepare(txn).await,
             Self::Local | Self::Travel | Self::Migrate => Some(()),
         }
     }
@@ -115,6 +127,8 @@ impl Workload {
             Self::Order => order::step(txn, rng).await,
             Self::Tickets => tickets::step(txn, rng).await,
             Self::Hearsay => hearsay::step(txn, rng).await,
+            Self::Marks => marks::step(txn, rng).await,
+            Self::Consume => consume::step(txn, rng).await,
             Self::Local => local::step(txn, rng).await,
             Self::Travel => travel::step(txn, rng).await,
             Self::Migrate => migrate::step(txn, rng).await,
@@ -131,6 +145,8 @@ impl Workload {
             Self::Order => order::check(txn).await,
             Self::Tickets => tickets::check(txn).await,
             Self::Hearsay => hearsay::check(txn).await,
+            Self::Marks => marks::check(txn).await,
+            Self::Consume => consume::check(txn).await,
             Self::Local | Self::Travel => Some(()),
             Self::Migrate => migrate::check(txn).await,
         }
@@ -149,7 +165,7 @@ impl Workload {
             Self::Order => named(&[("step", "n"), ("step_home", "n")]),
             Self::Tickets => named(&[("ticket", "holder"), ("token", "holder"), ("stub", "holder")]),
             Self::Hearsay => everywhere("word", "heard"),
-            Self::Local | Self::Travel | Self::Migrate => Vec::new(),
+            Self::Marks | Self::Local | Self::Travel | Self::Migrate | Self::Consume => Vec::new(),
         }
     }
 }

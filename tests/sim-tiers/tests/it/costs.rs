@@ -13,6 +13,8 @@ use cairn_sim_tiers::world::{COORDINATOR, World};
 const WRITE: u64 = 10 * MILLI;
 /// The server's interval for resolving in-doubt transactions.
 const SETTLES: u64 = 2 * SECOND;
+/// The server's delay before it removes decision rows.
+const SWEEP_DELAY: u64 = 500 * MILLI;
 const TRANSFERS: usize = 100;
 
 /// Creates accounts. Returns a session and one account id on each of the two replica sets.
@@ -88,11 +90,12 @@ fn transfer_waits_for_one_write_and_logs_two_records_per_replica_set() {
             "{TRANSFERS} transfers: {one} and {other} records, {home} on the coordinator; {median} ns, {longest} at most"
         );
         assert_eq!(median, WRITE);
-        // Each resolution round removes the finished transactions with up to two records. A transfer may have to wait
-        // for one of those writes.
-        let looks = (run.world.time.now() - began).div_ceil(SETTLES) as usize;
-        let allowed = 2 * TRANSFERS..=2 * TRANSFERS + 2 * looks;
-        assert!([home, one, other].iter().all(|records| allowed.contains(records)), "{allowed:?}");
+        // Each sweep removes the finished transactions with one record. A transfer may have to wait for that write.
+        let elapsed = run.world.time.now() - began;
+        let sweeps = (elapsed.div_ceil(SWEEP_DELAY) + elapsed.div_ceil(SETTLES)) as usize;
+        let allowed = 2 * TRANSFERS..=2 * TRANSFERS + sweeps;
+        assert!([one, other].iter().all(|records| allowed.contains(records)), "{allowed:?}");
+        assert_eq!(home, 0);
         assert!(longest <= 2 * WRITE, "{longest}");
     });
 }

@@ -34,7 +34,7 @@ async fn race(world: Rc<World>, wait: u64) -> String {
     let mut first =
         session(&world, &["begin", "insert into near values (1)", "update far set n = 1 where id = 1"]).await;
     let mut reader = session(&world, &[]).await;
-    world.net.hold_up(Some(HoldUp { words: "COMMIT PREPARED", time: SECOND }));
+    world.net.hold_up(Some(HoldUp { words: "\"DECIDE\"", time: SECOND }));
     let write = async {
         world.time.sleep(AROUND).await;
         first.ask("commit").await.expect("it commits");
@@ -48,7 +48,7 @@ async fn race(world: Rc<World>, wait: u64) -> String {
 }
 
 #[test]
-pub(crate) fn reader_never_sees_only_the_later_commit() {
+fn reader_never_sees_only_the_later_commit() {
     let sees = |wait| {
         let swarm = Swarm { settles: 100 * MILLI, ..Swarm::fixed(1, MESSAGE, MESSAGE / 10) };
         scripted(swarm, move |run| run.wait_for(race(run.world.clone(), wait)).expect("the script finishes"))

@@ -1,13 +1,18 @@
 //! Tests on the simulator of sharded clusters. They share one binary because each binary links DataFusion.
 
+mod backups;
 mod bugs;
+mod commit_rules;
+mod coordinators;
 mod costs;
 mod delayed_requests;
 mod failover;
 mod late_commit_notification;
+mod leases;
 mod leaving;
 mod migration;
 mod moving_statement;
 mod replaced;
 mod seeds;
+mod snapshot_rules;
 mod stalled;

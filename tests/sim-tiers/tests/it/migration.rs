@@ -59,3 +59,30 @@ fn older_snapshot_does_not_miss_moved_rows() {
         assert!(result == "10" || result == "40001", "{mode} counted {result} after {wait} ms");
     }
 }
+
+/// The reader has a snapshot on the destination from before the rows arrive there. It does not lock their table, so the
+/// move does not wait for it.
+#[test]
+pub(crate) fn older_participant_does_not_miss_moved_rows() {
+    const TABLES: &str = "create table other (id int primary key) in tier hot; \
+        create table t (id int primary key) distributed by (id) in tier hot; insert into t select generate_series(1, 10)";
+    for source in ["hot_1_1", "hot_2_1"] {
+        for level in ["serializable", "repeatable read"] {
+            let count = scripted(Swarm { moves: 50 * MILLI, ..Swarm::fixed(2, 0, MILLI) }, move |run| {
+                let world = run.world.clone();
+                let begin = async move {
+                    let mut reader = world.session().await?;
+                    reader.ask(TABLES).await?;
+                    reader.ask(&format!("begin isolation level {level}; table other")).await.map(|_| reader)
+                };
+                let mut reader = run.wait_for(begin).expect("the script finishes").expect("the transaction begins");
+                run.release(source.to_owned());
+                run.run_for(5_000 * MILLI);
+                let read = async move { reader.ask("table t").await.map(|rows| rows.len()) };
+                run.wait_for(read).expect("the script finishes")
+            });
+            let result = count.map_or_else(|error| error.state().to_owned(), |count| count.to_string());
+            assert!(result == "10" || result == "40001", "{level} counted {result} after expelling {source}");
+        }
+    }
+}

@@ -1,7 +1,7 @@
 //! A short campaign and a determinism check. `CAIRN_SEED` sets the first seed and `CAIRN_SEEDS` their number.
 
 use cairn_sim_tiers::campaign::{alone, campaign};
-use cairn_sim_tiers::run::Plan;
+use cairn_sim_tiers::run::{FIRST_PUBLISHING_SEED, Plan};
 
 fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
@@ -20,6 +20,15 @@ fn seeds_pass() {
         assert!(report.seeds_with_election >= count / 4 && report.seeds_with_handover >= count / 4, "{report:?}");
         assert!(report.local_transactions > 0);
     }
+}
+
+#[test]
+fn the_copy_of_a_slots_consumer_balances() {
+    let report = campaign(FIRST_PUBLISHING_SEED..FIRST_PUBLISHING_SEED + 6, 2, false, &|_| {});
+    if let Some(failure) = report.failures.values().next() {
+        panic!("{failure}\nto reproduce: make sim-tiers SEED={}", failure.seed);
+    }
+    assert!(report.commits > 0);
 }
 
 #[test]

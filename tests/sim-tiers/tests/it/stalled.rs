@@ -83,7 +83,7 @@ fn later_reader_sees_what_an_earlier_one_saw() {
         say(run, make).expect("a table");
         run.stall("cold", SECOND);
         say(run, &["update t set n = 1 where id = 1"]);
-        let seen = say(run, &["begin isolation level repeatable read", "select n from t where id = 1"]);
+        let seen = say(run, &["begin isolation level read committed", "select n from t where id = 1"]);
         assert_eq!(seen, Some(vec![String::new(), "1".to_owned()]));
         // Returning the old value would order this reader before the earlier one, and thus before everything that the
         // earlier one missed on other replica sets.

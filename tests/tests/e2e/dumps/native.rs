@@ -120,7 +120,7 @@ fn sharded_tables_round_trip_as_schema_and_data() {
 #[test]
 fn every_catalog_kind_has_a_dump_rule() {
     let spaces = fs::read_to_string("../sql/catalog/src/spaces.rs").expect("the catalog's source");
-    let rules = fs::read_to_string("../tools/dump/src/rules.sql").expect("the dump rules");
+    let rules = fs::read_to_string("../client/dump/src/rules.sql").expect("the dump rules");
     let named =
         rules.lines().filter_map(|line| line.strip_prefix("-- covers:").or(line.strip_prefix("-- not dumped:")));
     let named: Vec<&str> = named.flat_map(|line| line.split(' ')).collect();
@@ -128,7 +128,7 @@ fn every_catalog_kind_has_a_dump_rule() {
     let kinds: Vec<&str> = body.lines().filter_map(|line| Some(line.trim().split_once(" = ")?.0)).collect();
     assert!(kinds.len() >= 17, "{kinds:?}");
     for kind in kinds {
-        assert!(named.contains(&kind), "tools/dump/src/rules.sql has no rule for the catalog kind {kind}");
+        assert!(named.contains(&kind), "client/dump/src/rules.sql has no rule for the catalog kind {kind}");
     }
 }
 

@@ -1,9 +1,9 @@
-//! Random protocol conversations. A session that moves between cores must answer like one that stays on the catalog
-//! shard. `CAIRN_BATCHES` sets their length, and `CAIRN_SEED` repeats a run.
+//! Random protocol conversations. A session that moves between cores or instances must answer like one that stays on
+//! the catalog shard. `CAIRN_BATCHES` sets their length, and `CAIRN_SEED` repeats a run.
 
 use cairn_tests::client::{Message, failure};
 use cairn_tests::frames::{bind_binary, close, describe, execute_portal, parse_as, query, sync};
-use cairn_tests::{Client, Server, number, seed};
+use cairn_tests::{Client, Cluster, Server, number, seed};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -28,7 +28,7 @@ const LOCAL: &[&str] = &[
     "rollback",
 ];
 
-/// Statements that fail, or that need the catalog shard.
+/// Statements that fail, change the session, or need the catalog shard.
 const OTHER: &[&str] = &[
     "insert into t values ($1, 1, 0)",
     "select missing from t",
@@ -100,30 +100,46 @@ fn responses(client: &mut Client, batch: &[u8]) -> Vec<String> {
 
 fn start(session_setup: &str) -> (Server, Client) {
     let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
-    let mut client = server.connect();
+    let client = set_up(server.connect(), "cores", session_setup);
+    (server, client)
+}
+
+fn set_up(mut client: Client, tier: &str, session_setup: &str) -> Client {
     client.ok("create table plain as select 0 as n; create type mood as enum ('low', 'high')");
-    client.ok("create table t (k int, id int, n int, mood mood, at timestamptz, primary key (k, id)) \
-               distributed by (k) in tier cores");
+    client.ok(&format!(
+        "create table t (k int, id int, n int, mood mood, at timestamptz, primary key (k, id)) \
+               distributed by (k) in tier {tier}"
+    ));
     client.ok(
         "insert into t select k, id, 0, 'low', '2020-01-01' from generate_series(1, 6) k, generate_series(1, 2) id",
     );
     client.ok(session_setup);
-    (server, client)
+    client
 }
 
 #[test]
 fn a_moving_session_answers_like_one_that_stays() {
     let ((server, mut moving), (_reference, mut staying)) = (start(""), start("listen stay"));
-    let mut generator = Generator { rng: StdRng::seed_from_u64(seed()), key: 1 };
-    let mut history = Vec::new();
-    for _ in 0..number("CAIRN_BATCHES", 5_000) {
-        let ends_failure = staying.status == b'E' && generator.rng.random();
-        let batch = if ends_failure { query("rollback") } else { generator.batch() };
-        history.push(batch.escape_ascii().to_string());
-        let (found, expected) = (responses(&mut moving, &batch), responses(&mut staying, &batch));
-        assert_eq!(found, expected, "the last batches:\n{}", history[history.len().saturating_sub(8)..].join("\n"));
-    }
+    converse(&mut moving, &mut staying, 5_000);
     let counts = "select least(sum(local_transactions), sum(handovers)) from cairn_stat_shards";
     let least: u64 = server.connect().ok(counts).value().parse().expect("a number");
     assert!(least >= 20, "only {least} local transactions or hand-overs");
+}
+
+#[test]
+fn an_accepted_session_answers_like_one_on_the_catalog_leader() {
+    let [cluster, reference] = [(); 2].map(|()| Cluster::with_coordinators(1, 2));
+    converse(&mut set_up(cluster.connect_accepted(1), "hot", ""), &mut set_up(reference.connect(0), "hot", ""), 500);
+}
+
+fn converse(moving: &mut Client, staying: &mut Client, batches: u64) {
+    let mut generator = Generator { rng: StdRng::seed_from_u64(seed()), key: 1 };
+    let mut history = Vec::new();
+    for _ in 0..number("CAIRN_BATCHES", batches) {
+        let ends_failure = staying.status == b'E' && generator.rng.random();
+        let batch = if ends_failure { query("rollback") } else { generator.batch() };
+        history.push(batch.escape_ascii().to_string());
+        let (found, expected) = (responses(moving, &batch), responses(staying, &batch));
+        assert_eq!(found, expected, "the last batches:\n{}", history[history.len().saturating_sub(8)..].join("\n"));
+    }
 }

@@ -10,16 +10,16 @@ fn a_handed_over_block_commits_or_aborts_as_a_whole() {
     let mut shop = Shop::start(2);
     let (own, other) = (shop.customers[1], shop.customers[0]);
     let steps = [
-        &*deposit(other),
+        &*format!("{}; select from note", deposit(other)),
         "insert into note (body) values ('x')",
         "update rate set percent = percent + 1",
-        "savepoint s; update account set n = -1; rollback to s",
+        "savepoint s; update account set n = -1; select from note; rollback to s",
         "declare c cursor for select * from account; fetch 2 from c",
         "lock table account",
         "notify orders",
         "create temp table scratch (n int)",
         "create index on account (n)",
-        "set transaction read only",
+        "set transaction read only; select from note",
     ];
     for (commits, step) in steps.into_iter().enumerate() {
         for (end, expected) in [("rollback", commits), ("commit", commits + 1)] {

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
+use std::time::Duration;
 
-use cairn_tests::{Client, number, seed};
+use cairn_tests::{Client, eventually, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -11,14 +12,20 @@ use super::{Shop, balance, deposit};
 
 fn assert_blocked_by(shop: &mut Shop, waiter: &Client, holder: &Client) {
     shop.admin.until_one_waits(60);
-    let blockers = shop.admin.ok(&format!("select unnest(pg_blocking_pids({}))", waiter.key.0));
-    assert_eq!(blockers.text(), holder.key.0.to_string());
+    // The function omits a shard that answers late.
+    let blockers = format!("select unnest(pg_blocking_pids({}))", waiter.key.0);
+    eventually(60, "only the holder blocks it", || shop.admin.ok(&blockers).text() == holder.key.0.to_string());
 }
 
 #[test]
 fn ddl_waits_for_a_local_block() {
     let mut shop = Shop::start(2);
+    shop.admin.ok("create function keep() returns trigger language plpgsql as 'begin return old; end';
+        create trigger keep before delete on account for each row execute function keep();
+        create sequence numbers; alter table account alter n set default nextval('numbers')");
     for (ddl, end) in [
+        ("drop function keep cascade", "commit"),
+        ("drop sequence numbers cascade", "rollback"),
         ("alter table account add a int", "commit"),
         ("alter table rate add a int", "rollback"),
         ("truncate account", "commit"),
@@ -73,7 +80,7 @@ fn a_deadlock_between_a_row_and_a_table_lock_is_detected() {
 }
 
 #[test]
-fn a_deadlock_of_handed_over_blocks_has_a_victim() {
+fn a_deadlock_across_two_coordinators_has_a_victim() {
     let mut shop = Shop::start(2);
     let (one, two) = (deposit(shop.customers[0]), deposit(shop.customers[1]));
     let (mut first, mut second) = (shop.local_block(&one), shop.local_block(&two));
@@ -104,11 +111,12 @@ fn transfers_balance_under_snapshots_and_ddl() {
             let spawn = |(number, client)| scope.spawn(move || transfer(client, seed ^ number, commits, done));
             let workers: Vec<_> = (0..).zip(clients).map(spawn).collect();
             for change in CHANGES.iter().cycle().take(number("CAIRN_CHANGES", 6) as usize) {
-                let wanted = commits.load(SeqCst) + 500;
+                let wanted = commits.load(SeqCst) + 100;
                 while commits.load(SeqCst) < wanted && workers.iter().all(|worker| !worker.is_finished()) {
                     let (answers, _) = owner.run("begin read only; select sum(n) from account where id < 3");
                     wrong.extend(answers.get(1).map(|sum| sum.text()).filter(|sum| sum != "0"));
                     owner.ok("rollback");
+                    thread::sleep(Duration::from_millis(10));
                 }
                 let outcome = std::iter::repeat_with(|| owner.query(change).err())
                     .find(|failure| failure.as_ref().is_none_or(|failure| !failure.is_retryable()));
@@ -118,7 +126,7 @@ fn transfers_balance_under_snapshots_and_ddl() {
         });
     });
     assert!(wrong.is_empty(), "{wrong:?}");
-    assert!(counts.local > 0 && counts.handovers > 0, "{counts:?}");
+    assert!(counts.local > 0 && counts.prepares > 0, "{counts:?}");
     let totals = "select sum(n) filter (where id < 3) || ' ' || sum(n) filter (where id = 3) from account";
     assert_eq!(shop.admin.ok(totals).value(), format!("0 {}", commits.load(SeqCst)));
 }

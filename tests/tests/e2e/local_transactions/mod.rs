@@ -1,9 +1,12 @@
 //! Local transactions on per-core shards. A hand-over gives correct answers too, so the tests assert the counters.
 
+mod applications;
 mod conversations;
 mod handovers;
 mod locks;
+mod remote_sessions;
 mod routing;
+mod snapshots;
 
 use cairn_tests::{Client, Server, eventually};
 
@@ -43,15 +46,11 @@ impl Shop {
         );
         admin.ok("create table note (id serial primary key, body text)");
         let mut customer_of = |shard: usize| {
-            let is_there = |customer: &u32| {
-                let messages = format!("select messages from cairn_stat_shards where shard = 'cores/{shard}'");
-                let before = admin.ok(&messages).text();
-                admin.ok(&balance(*customer));
-                admin.ok(&messages).text() != before
-            };
-            (1..=100).rev().find(is_there).expect("every shard has customers")
+            let all = "generate_series(1, 100) id, cairn_locate('account', id)";
+            let last = admin.ok(&format!("select max(id) from {all} where shard = 'cores/{shard}'"));
+            last.value().parse::<u32>().expect("a number")
         };
-        wait_for_replicas(&server);
+        wait_for_replicas(&server, "rate");
         let customers = (1..=cores).map(&mut customer_of).collect();
         Self { server, admin, customers }
     }
@@ -62,7 +61,7 @@ impl Shop {
         self.admin.ok(sums).rows[0].iter().flatten().map(|sum| sum.parse().expect("a number")).collect()
     }
 
-    /// Returns what `work` adds to the counters, after the shards have received all earlier commit decisions.
+    /// Returns what `work` adds to the counters.
     fn count(&mut self, work: impl FnOnce()) -> Counts {
         self.settle();
         let before = self.totals();
@@ -71,9 +70,9 @@ impl Shop {
         Counts { local: added[0], messages: added[1], prepares: added[2], moves: added[3], handovers: added[4] }
     }
 
-    /// Waits until a local transaction succeeds, which leaves the gate open.
+    /// Waits until a local transaction succeeds, which it cannot during a schema change.
     fn settle(&mut self) {
-        eventually(60, "the gate opens", || {
+        eventually(60, "a transaction is local", || {
             let before = self.totals()[0];
             self.server.connect().ok(&format!("begin; {}; commit", balance(1)));
             self.totals()[0] > before
@@ -89,8 +88,8 @@ impl Shop {
     }
 }
 
-/// Waits until the rebalancer has copied `rate` to the shards, so that each can run a join with it.
-fn wait_for_replicas(server: &Server) {
+/// Waits until the rebalancer has copied a global table to the shards, so that each can run a join with it.
+fn wait_for_replicas(server: &Server, table: &str) {
     let local = || server.connect().ok("select sum(local_transactions) from cairn_stat_shards").text();
     for customer in 1..=16 {
         eventually(60, "the shard has the global table", || {
@@ -98,7 +97,7 @@ fn wait_for_replicas(server: &Server) {
             // The creation of a replica can fail the transaction.
             let _ = server
                 .connect()
-                .query(&format!("begin; select from account, rate where customer = {customer}; commit"));
+                .query(&format!("begin; select from account, {table} where customer = {customer}; commit"));
             local() != before
         });
     }

@@ -25,7 +25,9 @@ fn a_block_on_one_shard_sends_nothing_and_logs_one_record() {
                 let (mut client, before) = (shop.server.connect(), records(&mut shop));
                 let counts = shop.count(|| {
                     for round in 0..20 {
-                        let begin = ["begin", "begin isolation level read committed"][round / 10];
+                        let begin =
+                            ["begin", "begin isolation level read committed", "begin isolation level repeatable read"]
+                                [round % 3];
                         run_block(&mut client, begin, customer, round % 2 == 0);
                     }
                 });
@@ -48,13 +50,10 @@ fn the_connection_moves_once_for_a_block_on_another_shard() {
     let counts = shop.count(|| (0..30).for_each(|at| run_block(&mut client, "begin", customers[at % 3], at % 2 == 0)));
     assert_eq!(counts, Counts { local: 30, moves: 30, ..NONE });
 
-    // READ COMMITTED retains nothing of a read, so its block can still move.
-    let block = format!("{}; {}; commit", balance(customers[0]), deposit(customers[1]));
-    let counts =
-        shop.count(|| drop(client.ok(&format!("begin; set transaction isolation level read committed; {block}"))));
-    assert_eq!(counts, Counts { local: 1, moves: 2, ..NONE });
-    let counts = shop.count(|| drop(client.ok(&format!("begin; {block}"))));
-    assert_eq!((counts.local, counts.handovers, counts.prepares), (0, 1, 2));
+    // A block that has used one shard stays there, and sends its other statements.
+    let block = format!("begin; {}; {}; commit", balance(customers[0]), deposit(customers[1]));
+    let counts = shop.count(|| drop(client.ok(&block)));
+    assert_eq!((counts.local, counts.moves, counts.handovers, counts.prepares), (0, 1, 0, 2));
 }
 
 #[test]
@@ -145,22 +144,18 @@ fn a_session_whose_blocks_are_all_handed_over_backs_off() {
 #[test]
 fn sessions_with_state_on_the_catalog_shard_stay_there() {
     let mut shop = Shop::start(2);
-    for (setup, begin) in [
-        ("listen orders", "begin"),
-        ("select pg_advisory_lock(1)", "begin"),
-        ("declare c cursor with hold for select 1", "begin"),
-        ("create temp table scratch (n int)", "begin"),
-        ("", "begin; set local lock_timeout = '1min'"),
-        ("", "begin; savepoint s"),
-        ("", "begin isolation level repeatable read"),
+    for setup in [
+        "listen orders",
+        "select pg_advisory_lock(1)",
+        "declare c cursor with hold for select 1",
+        "create temp table scratch (n int)",
     ] {
         let mut client = shop.server.connect();
         client.ok(setup);
-        assert_eq!(shop.count(|| run_block(&mut client, begin, 1, false)).moves, 0, "{setup} {begin}");
+        assert_eq!(shop.count(|| run_block(&mut client, "begin", 1, false)).moves, 0, "{setup}");
     }
 }
 
-/// Otherwise each block that is handed over would close the gate, and cause further hand-overs.
 #[test]
 fn a_single_shard_block_on_the_catalog_shard_prepares_nothing() {
     let mut shop = Shop::start(2);

@@ -30,6 +30,7 @@ fn services_and_jobs_follow_their_tier() {
     let late = add(&mut cluster, 1, "b", &[("instance.tier", "hot")]);
     let states = "select instance, state from cairn_plugin.status where service = 'main' order by 1";
     wait_for(client, states, "a,running;b,running");
+    wait_for(client, "select count(leader) from cairn_replicaset where tier = 'hot' and weight > 0", "2");
     client.ok("set role plugin_probe; drop table kv; create table kv (k bigint primary key, v text) distributed by (k) in tier hot; reset role");
     assert_eq!(
         [post(late, "instance", ""), post(late, "rpc", "a"), post(late, "increment", "1")],

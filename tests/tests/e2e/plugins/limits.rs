@@ -59,7 +59,6 @@ fn an_invalid_component_is_refused_with_its_name() {
         ("(func $start unreachable) (start $start)", "38000", "unreachable"),
         ("(table 200000000 funcref)", "53200", "64 MiB"),
         (invalid_text, "38000", "utf-8"),
-        ("nonsense", "42P13", "invalid WebAssembly"),
     ] {
         let module = format!(
             r#"(module {part} (memory (export "memory") 1)

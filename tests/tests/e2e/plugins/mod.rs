@@ -2,6 +2,8 @@
 
 mod calls;
 mod cluster;
+mod isolation;
+mod libraries;
 mod lifecycle;
 mod limits;
 mod packages;

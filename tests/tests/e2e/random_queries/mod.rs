@@ -4,9 +4,11 @@
 //! `CAIRN_QUERIES` and `CAIRN_SPREAD_QUERIES` set the number of queries, and `CAIRN_SEED` repeats a run. With
 //! `CAIRN_COMPARE_PORT`, the reference is PostgreSQL on that port, which `make compare` starts. PostgreSQL does not
 //! specify whether a query evaluates an expression that would fail, so a data exception is not counted as a difference.
+//! The statements of [`rewrites`], whose number `CAIRN_REWRITES` sets, have no such allowance.
 
 mod expression;
 mod query;
+mod rewrites;
 mod tables;
 
 use std::fmt;
@@ -27,18 +29,49 @@ type Way = (&'static str, &'static str);
 #[test]
 fn random_queries_agree_across_engines_and_executors() {
     let ways = [(ENGINES[0], "auto"), (ENGINES[0], "stepwise"), (ENGINES[1], "analytics")];
-    compare_many(&Server::start(&[]), &ways, number("CAIRN_QUERIES", 1500));
+    compare_many(&Server::start(&[]), &ways, number("CAIRN_QUERIES", 400));
 }
 
 #[test]
 fn random_queries_agree_on_sharded_tables() {
     let ways = [(ENGINES[0], "auto"), ("memtx DISTRIBUTED BY PRIMARY KEY IN TIER hot", "auto")];
-    compare_many(&Tiers::sharded(&[]).coordinator, &ways, number("CAIRN_SPREAD_QUERIES", 500));
+    compare_many(&Tiers::sharded(&[]).coordinator, &ways, number("CAIRN_SPREAD_QUERIES", 150));
+}
+
+#[test]
+fn rewrites_keep_order_evaluation_count_and_types() {
+    let (server, first_seed) = (Server::start(&[]), seed());
+    let ways = [(ENGINES[0], "short"), (ENGINES[0], "auto"), (ENGINES[0], "analytics")];
+    let mut differences = 0;
+    for world in 0..number("CAIRN_REWRITES", 50).div_ceil(QUERIES_PER_WORLD) {
+        let seed = first_seed.wrapping_add(world);
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut subjects = subjects(&server, &ways, peer_port(), &rewrites::schema(&mut rng));
+        for subject in &mut subjects {
+            subject.client.ok("reset statement_timeout");
+        }
+        for _ in 0..QUERIES_PER_WORLD {
+            let text = rewrites::statement(&mut rng);
+            let expected = subjects[0].answer(&text);
+            for subject in &mut subjects[1..] {
+                let answer = subject.answer(&text);
+                if !matches!((&answer, &expected), (Outcome::Rows(these), Outcome::Rows(those)) if these == those) {
+                    println!("--- CAIRN_SEED={seed}\n{text}\n{}: {answer}\nexpected: {expected}", subject.name);
+                    differences += 1;
+                }
+            }
+        }
+    }
+    assert!(differences == 0, "{differences} differences");
+}
+
+fn peer_port() -> Option<u16> {
+    std::env::var("CAIRN_COMPARE_PORT").ok().map(|port| port.parse().expect("CAIRN_COMPARE_PORT is a port"))
 }
 
 fn compare_many(server: &Server, ways: &[Way], count: u64) {
     let seed = seed();
-    let peer = std::env::var("CAIRN_COMPARE_PORT").ok().map(|port| port.parse().expect("CAIRN_COMPARE_PORT is a port"));
+    let peer = peer_port();
     let mut totals = Totals::default();
     for world in 0..count.div_ceil(QUERIES_PER_WORLD) {
         compare(server, ways, peer, seed.wrapping_add(world), &mut totals);
@@ -49,35 +82,45 @@ fn compare_many(server: &Server, ways: &[Way], count: u64) {
     println!("{} queries, {} of them without an answer", totals.answers, totals.without);
     assert!(totals.differences == 0, "{} differences", totals.differences);
     assert!(totals.without * 4 < totals.answers, "too few queries have an answer");
+    assert!(totals.late < totals.answers, "{} queries timed out", totals.late);
 }
 
 #[derive(Default)]
 struct Totals {
     answers: usize,
     without: usize,
+    /// Queries that timed out. They are counted apart, because their number depends on the machine's load.
+    late: usize,
     differences: usize,
 }
 
-/// Creates one set of tables and compares the results of queries over it.
-fn compare(server: &Server, ways: &[Way], peer: Option<u16>, seed: u64, totals: &mut Totals) {
-    let mut rng = StdRng::seed_from_u64(seed);
-    let (tables, statements) = tables::tables(&mut rng, seed.is_multiple_of(16));
+/// Runs `statements` in each configuration. PostgreSQL comes first, if it takes part.
+fn subjects(server: &Server, ways: &[Way], peer: Option<u16>, statements: &[String]) -> Vec<Subject> {
     let mut subjects = Vec::new();
     if let Some(port) = peer {
         let mut client = Client::connect(port).expect("PostgreSQL");
         client.ok("set jit = off; set synchronous_commit = off");
-        subjects.push(Subject::new(format!("PostgreSQL {}", server.port()), client, &statements));
+        subjects.push(Subject::new(format!("PostgreSQL {}", server.port()), client, statements));
     }
     for &(storage, executor) in ways {
         let mut client = server.connect();
         client.ok(&format!("set default_table_access_method = '{storage}'"));
-        let mut subject = Subject::new(format!("{storage} {executor}"), client, &statements);
+        let mut subject = Subject::new(format!("{storage} {executor}"), client, statements);
         subject.client.ok(&format!("set cairn.executor = {executor}"));
         if executor == "analytics" {
             subject.client.ok("set force_parallel_mode = on");
         }
         subjects.push(subject);
     }
+    subjects
+}
+
+/// Creates one set of tables and compares the results of queries over it.
+fn compare(server: &Server, ways: &[Way], peer: Option<u16>, seed: u64, totals: &mut Totals) {
+    let mut rng = StdRng::seed_from_u64(seed);
+    // One set in 16 has a large table. The eight sets of the default run include one.
+    let (tables, statements) = tables::tables(&mut rng, seed % 16 == 8);
+    let mut subjects = subjects(server, ways, peer, &statements);
     let mut texts = Vec::new();
     for number in 0..QUERIES_PER_WORLD {
         let text = query::statement(&mut rng, &tables);
@@ -89,11 +132,12 @@ fn compare(server: &Server, ways: &[Way], peer: Option<u16>, seed: u64, totals: 
     }
     for text in texts {
         let expected = subjects[0].answer(&text);
-        totals.answers += 1;
-        totals.without += usize::from(expected.is_nothing());
         if expected.is_late() {
+            totals.late += 1;
             continue;
         }
+        totals.answers += 1;
+        totals.without += usize::from(expected.is_nothing());
         let mut wrong = String::new();
         for subject in &mut subjects[1..] {
             let answer = subject.answer(&text);
@@ -142,6 +186,7 @@ impl Subject {
 impl Drop for Subject {
     fn drop(&mut self) {
         // A broken connection has already been reported.
+        let _ = self.client.query("reset statement_timeout");
         let _ = self.client.query(&format!("drop schema {} cascade", self.schema));
     }
 }

@@ -69,7 +69,7 @@ pub(crate) struct Table {
 }
 
 /// Enough rows for the analytical executor to use the column cache.
-const MANY: u32 = 10_500;
+pub(crate) const MANY: u32 = 10_500;
 
 /// Generates three tables and the statements that create them. With `has_large`, the first has `MANY` rows.
 pub(crate) fn tables(rng: &mut StdRng, has_large: bool) -> (Vec<Table>, Vec<String>) {

@@ -82,13 +82,50 @@ fn normalize(command: &str, reply: &mut Resp) {
     }
 }
 
-#[test]
-fn replies_equal_those_of_redis() {
+fn start_reference() -> ((Reference, tempfile::TempDir), u16) {
     let (directory, reference_port) = (tempfile::tempdir().expect("a directory"), free_port());
     let mut redis = Command::new(program("redis-server"));
     redis.args(["--bind", "127.0.0.1", "--port", &reference_port.to_string(), "--save", "", "--hz", "500"]);
-    let _redis = Reference(redis.current_dir(&directory).stdout(Stdio::null()).spawn().expect("redis-server"));
+    let redis = Reference(redis.current_dir(&directory).stdout(Stdio::null()).spawn().expect("redis-server"));
     eventually(30, "Redis starts", || RedisClient::connect(reference_port).is_ok());
+    ((redis, directory), reference_port)
+}
+
+#[test]
+fn lua_patterns_and_json_equal_those_of_redis() {
+    const ITEMS: &str =
+        "a|b|1| |.|.|%a|%D|%s|%p|[ab]|[^a]|[]a-c]|[%d-]|*|+|-|?|(.)|(%w*)|()|(|)|^|$|%1|%b()|%f[%w]|%|[";
+    const CALLS: &str = "s:find(p, n)|s:find(p, n, true)|s:match(p, n)|s:gsub(p, '<%0%1%%>')|s:gsub(p, 'x', n)|\
+        s:gsub(p, {a = 1, b = false})|s:gsub(p, function(a, b) return b end)|all()";
+    const JSON: &str =
+        r#"1|-2.5e1|null|true|[]|{}|[1, [2]]|{"a" : [false]}|"\u00e9\ud83d\ude00\n\/"|"\ud83d"|"\q"|[1,]|{1}|"| "#;
+    let ((_redis, reference_port), (_server, port)) = (start_reference(), super::start(&["instance.memory=true"]));
+    let mut generator = Generator { rng: StdRng::seed_from_u64(seed()), last_id: 0 };
+    let mut clients = [reference_port, port].map(super::connect);
+    for round in 0..number("CAIRN_COMMANDS", 2000) {
+        let mut text = |choices: &str, most: u32| -> String {
+            (0..generator.rng.random_range(1..=most)).map(|_| generator.pick(choices)).collect()
+        };
+        let (call, subject) = match round % 10 {
+            0 => ("cjson.decode(s)".to_owned(), format!("[{},{}]", text(JSON, 1), text(JSON, 1))),
+            _ => (text(CALLS, 1), text("a|a|b|1| |(|)|]|", 8)),
+        };
+        let script = format!(
+            "local s, p, n = ARGV[1], ARGV[2], ARGV[3]
+            local function all() local t = {{}} for a, b in s:gmatch(p) do t[#t + 1] = {{a, b}} end return t end
+            local results = {{pcall(function() return {call} end)}}
+            return results[1] and cjson.encode(results)"
+        );
+        let (pattern, start) = (text(ITEMS, 4), text("1|1|2|0|-2|20", 1));
+        let command = ["eval", script.as_str(), "0", subject.as_str(), pattern.as_str(), start.as_str()];
+        let [expected, actual] = clients.each_mut().map(|client| client.call(&command).expect("a reply"));
+        assert_eq!(actual, expected, "{call} with {:?}", &command[3..]);
+    }
+}
+
+#[test]
+fn replies_equal_those_of_redis() {
+    let (_redis, reference_port) = start_reference();
     let (_server, port) = super::start(&["instance.durability=none"]);
     let (mut generator, mut differences) = (Generator { rng: StdRng::seed_from_u64(seed()), last_id: 0 }, Vec::new());
     for round in 0..number("CAIRN_COMMANDS", 4000) / ROUND_COMMANDS {

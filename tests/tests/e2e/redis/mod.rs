@@ -1,6 +1,8 @@
 //! The Redis protocol: its tables, logins, waiting, limits, crashes and failover.
 
 mod differential;
+mod limits;
+mod sql_sessions;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

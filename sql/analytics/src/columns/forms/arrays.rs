@@ -1,6 +1,6 @@
 //! Forms of array functions. They read the encoded arrays in place.
 
-use cairn_sql_types::{Datum, TypeId};
+use cairn_sql_types::{Datum, TypeId, guard};
 
 use super::{Args, Binaries, Column, Compute};
 use crate::opaque::{ArrayCursor, Element, has_plain_elements};
@@ -44,7 +44,10 @@ fn searched(args: &Args<'_>, at: usize, all: bool) -> Option<Column> {
     args.to_booleans(|row| {
         args.run.check_cancel().ok()?;
         let (whole, part) = (whole.get(row)?, part.get(row)?);
-        let mut found = part.iter().map(|value| whole.iter().any(|element| element.matches(value)));
+        let mut found = part
+            .iter()
+            .inspect(|_| guard::work(4 * whole.len()))
+            .map(|value| whole.iter().any(|element| element.matches(value)));
         Some(if all { found.all(|found| found) } else { found.any(|found| found) })
     })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cairn_sql_types::compare::unpadded;
 use cairn_sql_types::functions::strings;
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, TypeId};
+use cairn_sql_types::{Datum, TypeId, guard};
 use datafusion::arrow::array::{AsArray, StringViewArray, StringViewBuilder};
 
 use super::{Args, Column, Compute, Form};
@@ -64,7 +64,10 @@ fn building(name: &str, args: &[TypeId]) -> Option<Compute> {
             written(args, |text, row, out| {
                 let mut pieces = text.split(from);
                 out.extend(pieces.next());
-                pieces.for_each(|piece| out.extend([to.get(row), piece]));
+                pieces.for_each(|piece| {
+                    guard::push_str(out, to.get(row));
+                    out.push_str(piece);
+                });
             })
         },
         _ => return None,
@@ -163,6 +166,7 @@ fn written(args: &Args<'_>, write: impl Fn(&str, usize, &mut String)) -> Option<
         args.run.check_cancel().ok()?;
         buffer.clear();
         write(text, row, &mut buffer);
+        guard::work(buffer.len() / 8);
         out.try_append_value(&buffer).ok()
     })
 }
@@ -192,7 +196,7 @@ fn ilike(args: &Args<'_>, wanted: bool) -> Option<Column> {
             text.clone_into(out);
             out.make_ascii_lowercase();
         }
-        false => *out = text.to_lowercase(),
+        false => *out = strings::lower_by_ctype(&args.context, text),
     };
     let (text, mut lowered, mut pattern) = (args.texts(0)?, String::new(), String::new());
     lower(args.constant_text(1)?, &mut pattern);

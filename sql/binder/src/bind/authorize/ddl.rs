@@ -71,6 +71,11 @@ pub(super) fn authorize_ddl(binder: &mut Binder<'_>, ddl: &Ddl) -> Checked {
         }
         Ddl::CreateTrigger(trigger) => {
             require_privilege(binder, &trigger.table, Privileges::TRIGGER)?;
+            if let Some(Relation::Table(table)) = lookup_relation(binder, &trigger.table)?.filter(|_| trigger.row) {
+                for partition in binder.catalog.descendants(&table) {
+                    check_access(binder, &Relation::Table(partition.clone()), Privileges::TRIGGER)?;
+                }
+            }
             let mut candidates = find_routines(binder, &trigger.function).into_iter();
             match candidates.find(|routine| routine.signature().is_empty()) {
                 Some(routine) => check_execute(binder, &routine, &trigger.function.display(), false),
@@ -116,6 +121,7 @@ pub(super) fn authorize_ddl(binder: &mut Binder<'_>, ddl: &Ddl) -> Checked {
         | Ddl::Refresh { name, .. }
         | Ddl::RenameTrigger { table: name, .. }
         | Ddl::Cluster { table: Some(name), .. } => require_on_relation(binder, name, Change::Alter),
+        Ddl::Publication(statement) => super::publication::authorize_publication(binder, statement),
         Ddl::Policy(policy) => require_on_relation(binder, &policy.table, Change::Alter),
         // Changes nothing.
         Ddl::Cluster { table: None, .. } => Ok(()),
@@ -159,6 +165,11 @@ pub(super) fn authorize_ddl(binder: &mut Binder<'_>, ddl: &Ddl) -> Checked {
         Ddl::Drop { names, .. } => names.iter().try_for_each(|name| require_on_relation(binder, name, Change::Drop)),
         Ddl::DropObjects { specs, .. } => {
             specs.iter().try_for_each(|spec| require_on_object(binder, spec, Change::Drop))
+        }
+        Ddl::SetExtensionSchema { name, schema } => {
+            find_schema(binder, &schema.text)
+                .map_or(Ok(()), |schema| check_schema(binder, schema, Privileges::CREATE))?;
+            require_on_object(binder, &ObjectSpec::Named("extension", unqualified(name)), Change::Alter)
         }
         Ddl::DropExtensions { names, .. } => names.iter().try_for_each(|name| {
             require_on_object(binder, &ObjectSpec::Named("extension", unqualified(name)), Change::Drop)

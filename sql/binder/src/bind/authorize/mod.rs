@@ -15,6 +15,7 @@
 
 mod ddl;
 mod object;
+mod publication;
 
 use cairn_sql_catalog::acl::{Kind, Privileges};
 use cairn_sql_catalog::comment::class;
@@ -77,7 +78,7 @@ fn authorize_utility(binder: &mut Binder<'_>, utility: &Utility) -> Checked {
         // The inner statement is authorized when it is bound.
         Utility::Explain { .. } | Utility::Prepare { .. } | Utility::Execute { .. } => Ok(()),
         // Checked by the session at execution.
-        Utility::Plain(_) => Ok(()),
+        Utility::Plain(_) | Utility::CheckTable { .. } => Ok(()),
         // These affect only the session's own state.
         Utility::Fetch { .. }
         | Utility::Close(_)

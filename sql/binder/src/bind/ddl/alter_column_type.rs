@@ -182,8 +182,9 @@ fn rebind_check(
         options: KeyOptions::default(),
     };
     let columns = altered.columns.clone();
-    let check =
-        bind_check_constraint(binder, &altered.table.name, &columns, &constraint, &syntax, &mut altered.used_names);
+    let check = binder.in_stored_expression(|binder| {
+        bind_check_constraint(binder, &altered.table.name, &columns, &constraint, &syntax, &mut altered.used_names)
+    });
     Ok(check.map_err(cairn_sql_parser::position::strip)?.expression.to_string())
 }
 

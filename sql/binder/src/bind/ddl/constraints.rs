@@ -224,6 +224,7 @@ pub(super) fn bind_check_constraint(
         unqualified: true,
         rel: Some(rel),
         table: None,
+        row: None,
         scalar_function: false,
         nullable: false,
     };

@@ -3,9 +3,11 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use cairn_sql_catalog::capture_rules::CAPTURE_OPTION;
 use cairn_sql_catalog::expiry::EXPIRES;
 use cairn_sql_catalog::schema::{Distribution, Oid, TableKind};
 use cairn_sql_catalog::sharding::GLOBAL_INDEX_SCHEMA;
+use cairn_sql_catalog::subscriptions::SUBSCRIBER_SCHEMA;
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
@@ -287,7 +289,7 @@ pub(super) fn bind_storage_parameters(
         let own = binder.settings.engines.iter().any(|engine| key.starts_with(&format!("{engine}.")));
         if inert {
             binder.notice(format!("storage parameter \"{key}\" is stored but has no effect"));
-        } else if !own && key != EXPIRES {
+        } else if !own && key != EXPIRES && key != CAPTURE_OPTION {
             let message = format!("unrecognized parameter \"{key}\"");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
@@ -412,7 +414,9 @@ pub(super) fn create_schema(
         }
         _ => name,
     };
-    if name.text.starts_with("pg_") && &*name.text != GLOBAL_INDEX_SCHEMA {
+    if name.text.starts_with("pg_")
+        && (![GLOBAL_INDEX_SCHEMA, SUBSCRIBER_SCHEMA].contains(&&*name.text) || !binder.current_user().superuser)
+    {
         let message = format!("unacceptable schema name \"{}\"", name.text);
         return Err(SqlError::new(SqlState::RESERVED_NAME, message)
             .detail("The prefix \"pg_\" is reserved for system schemas."));

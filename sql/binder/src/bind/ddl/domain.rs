@@ -125,7 +125,11 @@ fn checked_type(binder: &Binder<'_>, domain: &Domain) -> cairn_sql_types::Type {
 }
 
 /// Binds a condition in which VALUE refers to `value`.
-fn bind_value_condition(binder: &mut Binder<'_>, condition: &ast::Expr, value: Expr) -> Result<Expr, SqlError> {
+pub(super) fn bind_value_condition(
+    binder: &mut Binder<'_>,
+    condition: &ast::Expr,
+    value: Expr,
+) -> Result<Expr, SqlError> {
     let column = ScopeColumn { name: "value".into(), expr: value, source: None };
     let scope = ScopeItem {
         name: None,
@@ -136,6 +140,7 @@ fn bind_value_condition(binder: &mut Binder<'_>, condition: &ast::Expr, value: E
         unqualified: true,
         rel: None,
         table: None,
+        row: None,
         scalar_function: false,
         nullable: false,
     };

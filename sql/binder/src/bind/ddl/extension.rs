@@ -1,6 +1,7 @@
-//! CREATE EXTENSION and DROP EXTENSION. Only built-in extensions are available.
+//! CREATE, ALTER and DROP EXTENSION. Only built-in extensions are available.
 
 use cairn_sql_catalog::{Oid, extension};
+use cairn_sql_types::error_cause::Cause;
 use cairn_sql_types::{SqlError, SqlState};
 
 use crate::bind::Binder;
@@ -29,21 +30,37 @@ pub(super) fn create_extension(
     if extension::available(name).is_none() {
         let file = format!("/usr/share/postgresql/15/extension/{name}.control");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" is not available"))
+            .with_cause(Cause::MissingFeature)
             .detail(format!("Could not open extension control file \"{file}\": No such file or directory."))
             .hint("The extension must first be installed on the system where PostgreSQL is running."));
     }
     let schema = match schema {
         None => first_schema(binder)
             .ok_or_else(|| SqlError::new(SqlState::INVALID_SCHEMA_NAME, "no schema has been selected to create in"))?,
-        Some(schema) => {
-            let found = binder.catalog.schema(&schema.text).map(|schema| schema.oid);
-            found.ok_or_else(|| {
-                let message = format!("schema \"{}\" does not exist", schema.text);
-                SqlError::new(SqlState::INVALID_SCHEMA_NAME, message)
-            })?
-        }
+        Some(schema) => existing_schema(binder, schema)?,
     };
     Ok(Ddl::CreateExtension { name: name.to_owned(), schema })
+}
+
+fn existing_schema(binder: &Binder<'_>, name: &Name) -> Result<Oid, SqlError> {
+    let missing = || SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{}\" does not exist", name.text));
+    binder.catalog.schema(&name.text).map(|schema| schema.oid).ok_or_else(missing)
+}
+
+pub(super) fn set_extension_schema(binder: &Binder<'_>, name: &Name, schema: &Name) -> Result<Ddl, SqlError> {
+    let name = &*name.text;
+    let Some(found) = binder.catalog.extensions().find(|extension| &*extension.name == name) else {
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")));
+    };
+    let schema = existing_schema(binder, schema)?;
+    if name == "plpgsql" {
+        let message = format!("extension \"{name}\" does not support SET SCHEMA");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    if schema.is_temporary_schema() {
+        return Err(SqlError::unsupported("moving an extension to a temporary schema"));
+    }
+    Ok(Ddl::SetExtensionSchema(extension::Extension { oid: found.oid, name: found.name.clone(), schema }))
 }
 
 pub(super) fn drop_extensions(

@@ -47,9 +47,14 @@ pub(super) fn bind_generation_expression(
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, "generation expression is not immutable"));
     }
     let text = binder.deparse(&bound.expr, &|_, column| columns.get(column).map(|column| quote_ident(&column.name)))?;
-    crate::bind::routine::check_synchronous(binder, &bound.expr, "a column generation expression")?;
+    let has_valid_bodies =
+        match crate::bind::routine::check_synchronous(binder, &bound.expr, "a column generation expression") {
+            // A dump may have a function whose body names an object that has been dropped.
+            Err(error) if !binder.settings.check_bodies && error.state() != SqlState::FEATURE_NOT_SUPPORTED => false,
+            checked => checked.map(|()| true)?,
+        };
     // The stored form does not inline functions, so it cannot fill the column.
-    let bound = match bound.expr.any(Expr::needs_query) {
+    let bound = match has_valid_bodies && bound.expr.any(Expr::needs_query) {
         true => bind_over_columns(binder, table, columns, rel, Clause::Generated, syntax)?,
         false => bound,
     };
@@ -95,6 +100,7 @@ pub(super) fn bind_over_columns(
         unqualified: true,
         rel: Some(rel),
         table: None,
+        row: None,
         scalar_function: false,
         nullable: false,
     };

@@ -183,14 +183,16 @@ impl Binder<'_> {
         let mut rebind = || {
             for column in &mut index.columns {
                 let IndexKey::Expression(old) = column.key.clone() else { continue };
-                column.key = bind_index_expression(self, table, &parse(&old.text)?)?;
+                column.key =
+                    self.in_stored_expression(|binder| bind_index_expression(binder, table, &parse(&old.text)?))?;
                 if let IndexKey::Expression(new) = &mut column.key {
                     Arc::make_mut(new).name = old.name.clone();
                 }
                 check_indexable(index.method, column.ty(table).id, column.class)?;
             }
             if let Some(predicate) = index.predicate.take() {
-                index.predicate = Some(bind_index_predicate(self, table, &parse(&predicate)?)?);
+                index.predicate =
+                    Some(self.in_stored_expression(|binder| bind_index_predicate(binder, table, &parse(&predicate)?))?);
             }
             Ok(())
         };

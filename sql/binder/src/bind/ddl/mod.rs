@@ -20,6 +20,7 @@ pub(super) mod domain;
 mod drop;
 mod exclusion;
 mod extension;
+pub(super) mod field_changes;
 mod generated;
 pub(super) mod grant;
 pub(super) mod identity;
@@ -32,6 +33,7 @@ pub(super) mod object_address;
 pub(super) mod partition;
 mod placement;
 mod policy;
+mod publication;
 pub(super) mod routine;
 mod routine_body;
 mod sequence;
@@ -75,6 +77,7 @@ pub(super) fn bind_ddl(binder: &mut Binder<'_>, syntax: &DdlSyntax) -> Result<Dd
         DdlSyntax::CreateExtension { name, if_not_exists, schema } => {
             create_extension(binder, name, *if_not_exists, schema.as_ref())
         }
+        DdlSyntax::SetExtensionSchema { name, schema } => extension::set_extension_schema(binder, name, schema),
         DdlSyntax::DropExtensions { names, if_exists, cascade } => drop_extensions(binder, names, *if_exists, *cascade),
         DdlSyntax::CreateIndex(index) => create_index(binder, index),
         DdlSyntax::CreateStatistics(statistics) => create_statistics(binder, statistics),
@@ -115,6 +118,7 @@ pub(super) fn bind_ddl(binder: &mut Binder<'_>, syntax: &DdlSyntax) -> Result<Dd
             alter_function(binder, kind, name, args.as_deref(), action)
         }
         DdlSyntax::Policy(statement) => policy::bind_policy(binder, statement),
+        DdlSyntax::Publication(statement) => publication::bind_publication(binder, statement),
         DdlSyntax::Grant(grant) => bind_grant(binder, grant),
         DdlSyntax::LargeObjectOwner(object, owner) => alter_large_object_owner(binder, *object, owner),
         DdlSyntax::Type(statement) => bind_type_statement(binder, statement),

@@ -54,6 +54,7 @@ pub(super) fn drop_objects(
     tag: &'static str,
 ) -> Result<Ddl, SqlError> {
     let (mut changes, mut collations, mut routines, mut triggers) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut publications = Vec::new();
     for spec in specs {
         if let ObjectSpec::Named("statistics object", name) = spec
             && let Some((table, own)) = find_statistics(binder, name)
@@ -83,6 +84,7 @@ pub(super) fn drop_objects(
                 binder.record_table_use(table.oid, true);
                 return Ok(Ddl::Policy(PolicyChange { table: table.clone(), before: Some(oid), after: None, tag }));
             }
+            Ok((class::PUBLICATION, oid)) => publications.push(oid),
             Ok((class::COLLATION, oid)) if oid >= Oid::FIRST_USER => collations.push(oid),
             Ok(_) => {
                 let message = format!(
@@ -94,6 +96,9 @@ pub(super) fn drop_objects(
             Err(missing) if if_exists => binder.notice(format!("{}, skipping", missing.notice)),
             Err(missing) => return Err(missing.error),
         }
+    }
+    if !publications.is_empty() {
+        return Ok(Ddl::Publication { put: None, dropped: publications, tag });
     }
     if !triggers.is_empty() {
         return Ok(Ddl::Triggers { changes: triggers, tag });
@@ -217,6 +222,9 @@ fn find_named(binder: &Binder<'_>, kind: &str, name: &ObjectName) -> Result<(Oid
             if let Some((_, own)) = find_statistics(binder, name) {
                 return Ok((class::STATISTICS, Oid(own.oid)));
             }
+        }
+        "publication" if let Ok(found) = cairn_sql_catalog::publication::named(binder.catalog, text) => {
+            return Ok((class::PUBLICATION, Oid(found.oid)));
         }
         "collation" => {
             let path = match name.parts.as_slice() {

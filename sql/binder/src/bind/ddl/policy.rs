@@ -13,12 +13,12 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::grant::resolve_grantee;
-use super::view::apply_rewrites;
 use crate::bind::Binder;
 use crate::bind::defaults::unaliased_table_scope;
 use crate::bind::from::view::record_view_dependency;
 use crate::bind::namespace::{resolve_table, wrong_relation_kind};
 use crate::bind::row_security::{bind_policy_condition, bind_stored_condition};
+use crate::bind::stored_text::apply_rewrites;
 use crate::ddl::{AlterTable, Ddl, PolicyChange};
 use crate::tree::{Expr, RelId};
 

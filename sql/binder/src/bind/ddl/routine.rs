@@ -12,7 +12,7 @@ use super::aggregate::define_aggregate;
 use super::columns::bind_default_definition;
 use super::grant::alter_owner;
 use super::object_address::find_routine;
-use super::routine_body::{check_body, resolve_standard_body};
+use super::routine_body::{check_body, renamed_routine, resolve_standard_body};
 use crate::bind::namespace::{creation_schema, find_schema, resolve_relation};
 use crate::bind::types::{base_type, resolve_argument_type};
 use crate::bind::{Binder, type_name};
@@ -116,15 +116,14 @@ fn resolve_routine_type(binder: &mut Binder<'_>, ty: &RoutineType) -> Result<Typ
     }
 }
 
-/// Returns a parameter's default in stored form if it refers to user-defined objects. Those may be renamed, and
-/// the search path of a caller or of a restore may not include them.
+/// Returns a parameter's default in stored form, which does not depend on a caller's search path or settings.
 fn stored_default(binder: &mut Binder<'_>, text: &str, ty: TypeId) -> Option<String> {
-    let syntax = cairn_sql_parser::grammar::parse_expression(text).ok().filter(|_| !is_polymorphic(ty))?;
-    let (base, _) = base_type(binder, Type::plain(ty)).ok()?;
+    let syntax = cairn_sql_parser::grammar::parse_expression(text).ok()?;
+    let (base, _) = base_type(binder, Type::plain(if is_polymorphic(ty) { TypeId::ANY } else { ty })).ok()?;
     let flags = binder.flags;
     let stored = bind_default_definition(binder, &syntax, base, "");
     binder.flags = flags;
-    stored.ok()?.0.filter(|stored| stored.contains(cairn_sql_types::user::MARK))
+    stored.ok()?.0
 }
 
 fn bind_parameters(binder: &mut Binder<'_>, syntax: &CreateRoutine) -> Result<Vec<Parameter>, SqlError> {
@@ -235,7 +234,7 @@ pub(super) fn alter_function(
     let mut changed = (*routine).clone();
     match action {
         AlterRoutine::Owner(owner) => return alter_owner(binder, class::FUNCTION, found, owner, tag),
-        AlterRoutine::Rename(to) => changed.name = to.text.to_string(),
+        AlterRoutine::Rename(to) => changed = renamed_routine(binder, &routine, &to.text)?,
         AlterRoutine::Schema(to) => {
             let schema = find_schema(binder, &to.text).ok_or_else(|| {
                 SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{}\" does not exist", to.text))

@@ -211,7 +211,24 @@ fn bind_trigger_condition(
     for (rel, column, _) in expr.columns() {
         check_row_reference(syntax, name_of(rel), table.columns[column].generated, condition.pos)?;
     }
-    binder.deparse(&expr, &|rel, column| Some(format!("{}.{}", name_of(rel), quote_ident(&table.columns[column].name))))
+    // The row of a partition is not of the type that a function on the parent's rows takes, and ROW would expand `new.*`.
+    let needs_fields = expr.any(|part| match part {
+        Expr::Call { function, .. } => {
+            table.is_partitioned() && cairn_sql_types::functions::procedure::is_call(function.name)
+        }
+        Expr::Row(fields, _) => fields.iter().any(|field| matches!(field, Expr::Row(..))),
+        _ => false,
+    });
+    let whole_row = |row: &Expr| {
+        let Expr::Row(fields, ty) = row else { return None };
+        let Some(Expr::Column(rel, ..)) = fields.first() else { return None };
+        let mut pairs = fields.iter().zip(table.live_columns());
+        let is_whole =
+            pairs.all(|(field, (at, _))| matches!(field, Expr::Column(own, column, _) if own == rel && *column == at));
+        (is_whole && ty.id == table.row_type() && !needs_fields).then(|| format!("{}.*", name_of(*rel)))
+    };
+    let column = |rel: RelId, at: usize| Some(format!("{}.{}", name_of(rel), quote_ident(&table.columns[at].name)));
+    binder.deparse_with_rows(&expr, &column, &whole_row)
 }
 
 pub(super) fn rename_trigger(

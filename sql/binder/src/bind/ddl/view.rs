@@ -16,6 +16,8 @@ use crate::bind::expr::collation::indeterminate_collation;
 use crate::bind::from::view::bind_view_query;
 use crate::bind::namespace::{resolve_table, wrong_relation_kind};
 use crate::bind::query::bind_query;
+use crate::bind::references::ColumnSource;
+use crate::bind::stored_text::apply_rewrites;
 use crate::bind::{Binder, type_name};
 use crate::ddl::Ddl;
 use crate::tree::Query;
@@ -230,6 +232,19 @@ impl Binder<'_> {
         Ok(ViewSource { text: text.clone(), ..source })
     }
 
+    /// Returns a view's stored text in the form that this release stores. Also returns the relation and attribute number
+    /// of each column that it uses.
+    #[doc(hidden)]
+    pub fn analyze_view(&mut self, source: &ViewSource) -> Result<(Arc<str>, Vec<ColumnSource>), SqlError> {
+        let parsed = cairn_sql_parser::grammar::parse_statements(&source.text)?;
+        let Some(Statement::Query(query)) = parsed.first().map(|located| &located.statement) else {
+            return Err(SqlError::internal("view definition is not a query"));
+        };
+        (self.source, self.view_bindings) = (source.text.clone(), Some(source.reads.clone()));
+        let (_, stored) = self.unchecked(|binder| bind_stored_query(binder, query, (0, source.text.len() as u32)))?;
+        Ok((stored.text, std::mem::take(&mut self.references.columns)))
+    }
+
     /// Checks that a view's query can still be bound.
     pub fn check_view(&mut self, view: &View) -> Result<(), SqlError> {
         self.unchecked(|binder| bind_view_query(binder, view)).map(drop)
@@ -293,22 +308,4 @@ fn check_replacement(old: &View, new: &View) -> Result<(), SqlError> {
         }
     }
     Ok(())
-}
-
-/// Returns a span of `source` with the replacements applied.
-pub(super) fn apply_rewrites(source: &str, (start, end): Span, mut rewrites: Vec<(u32, u32, String)>) -> String {
-    rewrites.sort();
-    rewrites.dedup();
-    let mut text = String::new();
-    let mut position = start;
-    for (from, to, with) in rewrites {
-        if from < position || to > end {
-            continue;
-        }
-        text.push_str(source.get(position as usize..from as usize).unwrap_or_default());
-        text.push_str(&with);
-        position = to;
-    }
-    text.push_str(source.get(position as usize..end as usize).unwrap_or_default());
-    text
 }

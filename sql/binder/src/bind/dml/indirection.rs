@@ -169,6 +169,7 @@ fn replace_field(
     let Some(place) = attributes.iter().position(|attribute| *attribute.name == *field.text) else {
         return refuse(SqlState::UNDEFINED_COLUMN, "there is no such column in data type");
     };
+    crate::bind::references::record_field(binder, field, ty.id);
     let mut values = match row {
         Expr::Row(values, _) => values,
         row => expand_attributes(binder, &row)?.into_iter().flatten().map(|(_, value, _)| value).collect(),

@@ -16,6 +16,7 @@ use crate::bind::expr::coerce::{LocatedExpr, coerce_for_assignment};
 use crate::bind::query::cte::bind_with;
 use crate::bind::query::setop::{coerce_columns, target_pos};
 use crate::bind::query::{QueryMode, bind_subquery};
+use crate::bind::references::record_implied;
 use crate::bind::rewrite::late_numbers::take_nextval_targets;
 use crate::bind::{Binder, Clause, error_at};
 use crate::tree::{ConflictAction, Cte, Expr, Insert, InsertSource, OnConflict};
@@ -58,6 +59,7 @@ fn bind_insert_in_level(binder: &mut Binder<'_>, syntax: &ast::Insert) -> Result
     let given: Vec<usize> = columns.iter().copied().chain(defaults.iter().map(|(column, _)| *column)).collect();
     written.access.check_written(binder, Privileges::INSERT, given.iter().copied())?;
     defaults.extend(remaining_defaults(binder, &table, &written.names, &given)?);
+    binder.check_write_calls(&table, None)?;
     let mut checks = bind_checks(binder, &table, rel)?;
     let alias = syntax.alias.as_ref().map(|name| ast::Alias { name: name.clone(), columns: Vec::new() });
     let scope = written.scope(binder, alias.as_ref())?;
@@ -158,6 +160,7 @@ pub(super) fn bind_insert_source(
             return Ok((columns, InsertSource::Values(rows)));
         }
         columns.truncate(width);
+        record_implied(binder, columns.iter().map(|at| (table.oid, *at as i16 + 1)));
         let rows = bind_insert_rows(binder, syntax, rows, table, &columns)?;
         return Ok((columns, InsertSource::Values(rows)));
     }
@@ -165,6 +168,7 @@ pub(super) fn bind_insert_source(
     let mut bound = subquery.query;
     check_value_count(syntax, query, &columns, bound.columns.len())?;
     columns.truncate(bound.columns.len());
+    record_implied(binder, columns.iter().map(|at| (table.oid, *at as i16 + 1)));
     if let Some(column) = columns.iter().find(|column| table.columns[**column].generated) {
         return Err(generated_column(&table.columns[*column].name));
     }

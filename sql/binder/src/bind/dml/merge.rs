@@ -82,6 +82,8 @@ fn bind_merge_in_level(binder: &mut Binder<'_>, syntax: &ast::Merge) -> Result<M
         if let MergeAction::Update(values) | MergeAction::Insert { values, .. } = &clause.action {
             let wanted = if clause.matched { Privileges::UPDATE } else { Privileges::INSERT };
             access.check_written(binder, wanted, values.columns.iter().map(|(column, _)| *column))?;
+            let assigned = clause.matched.then(|| values.columns.iter().map(|(column, _)| *column).collect());
+            binder.check_write_calls(&table, assigned)?;
         }
         clauses.push(clause);
     }

@@ -32,7 +32,15 @@ pub(super) fn bind_on_conflict(
                 .try_for_each(|index| check_arbiter(table, index))?;
             None
         }
-        ConflictTarget::Constraint(name) => Some(constraint_index(table, name)?),
+        // A dump creates routines before constraints.
+        ConflictTarget::Constraint(_) if binder.is_unchecked() && !binder.settings.check_bodies => Some(Oid::default()),
+        ConflictTarget::Constraint(name) => {
+            let index = constraint_index(table, name)?;
+            if binder.view_edits.is_some() {
+                binder.references.constraints.push((name.clone(), index));
+            }
+            Some(index)
+        }
         ConflictTarget::Columns(columns, filter) => {
             let filter = match filter {
                 Some(filter) => {
@@ -133,6 +141,10 @@ fn infer_arbiter_index(
         if implied && found.is_none_or(|found| found.predicate.is_some() && index.predicate.is_none()) {
             found = Some(index);
         }
+    }
+    // A routine's body needs the index only when it runs.
+    if found.is_none() && binder.is_unchecked() {
+        return Ok(Oid::default());
     }
     let found = found.ok_or_else(no_arbiter)?;
     check_arbiter(table, found)?;

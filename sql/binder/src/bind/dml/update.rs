@@ -13,6 +13,7 @@ use super::{bind_returning, table_column};
 use crate::bind::defaults::bind_checks;
 use crate::bind::expr::bind_value;
 use crate::bind::expr::coerce::{LocatedExpr, coerce_for_assignment};
+use crate::bind::expr::once::{RECORD, field_of, rows_as_records};
 use crate::bind::from::nullable_rows::add_presence_columns;
 use crate::bind::query::cte::bind_with;
 use crate::bind::query::{QueryMode, bind_subquery};
@@ -42,6 +43,7 @@ fn bind_update_in_level(binder: &mut Binder<'_>, syntax: &ast::Update) -> Result
     written.access.check_written(binder, Privileges::UPDATE, assignments.iter().map(|(column, _)| *column))?;
     // `SET a[1] = 0` keeps the rest of the column, but does not read it for the client.
     let policies = written.access.check_read(binder, &[rel], &[])?;
+    binder.check_write_calls(&table, Some(assignments.iter().map(|(column, _)| *column).collect()))?;
     let mut checks = bind_checks(binder, &table, rel)?;
     checks.extend(written.view.into_iter().flat_map(|view| view.checks));
     add_presence_columns(binder, &mut others);
@@ -135,6 +137,7 @@ fn bind_row_assignment(
                 .try_for_each(|(column, item)| bind_assignment(binder, table, column, item, assigned))
         }
         ExprKind::Scalar(query) => {
+            let mut shared_row = None;
             for (position, column) in columns.iter().enumerate() {
                 check_updatable_column(table, table_column(table, &column.name)?)?;
                 let subquery =
@@ -142,7 +145,14 @@ fn bind_row_assignment(
                 if subquery.query.columns.len() != columns.len() {
                     return Err(mismatch());
                 }
-                let expr = column_of_query(binder, subquery, position);
+                // Separate evaluations could pick different rows.
+                let expr = if columns.len() > 1 && subquery.shared_identity().is_some() {
+                    let ty = subquery.query.columns[position].ty;
+                    let row = shared_row.get_or_insert_with(|| Expr::Scalar(rows_as_records(binder, subquery), RECORD));
+                    field_of(row.clone(), position, ty)
+                } else {
+                    column_of_query(binder, subquery, position)
+                };
                 assign_target(binder, table, column, LocatedExpr { expr, pos: value.pos }, assigned)?;
             }
             Ok(())
@@ -162,7 +172,7 @@ fn column_of_query(binder: &mut Binder<'_>, subquery: Subquery, position: usize)
     let ty = column.ty;
     let outer = subquery.outer.clone();
     let query = Query::project(subquery, rel, position, column);
-    Expr::Scalar(Box::new(Subquery { query, outer }), ty)
+    Expr::Scalar(Box::new(Subquery { query, outer }.with_new_identity()), ty)
 }
 
 fn check_updatable_column(table: &Table, index: usize) -> Result<(), SqlError> {

@@ -111,7 +111,14 @@ fn bind_aggregate_parts(
     name: &str,
     pos: Pos,
 ) -> Result<(AggregateCall, Type), SqlError> {
-    let (mut args, rows) = bind_call_arguments(binder, call, name)?;
+    let mut args = bind_call_arguments(binder, call, name)?;
+    // Converting a row before it is aggregated avoids a copy of its field names in each sorted or batched value.
+    let rows = matches!(name, "json_agg" | "jsonb_agg")
+        && !call.distinct
+        && matches!(&args[..], [row] if row.ty().is_record());
+    if let ([row], true) = (args.as_mut_slice(), rows) {
+        row.expr = super::field_names::builtin_call("to_json", vec![row.expr.clone()], Type::plain(TypeId::JSON))?;
+    }
     // As in PostgreSQL, `json_agg` of rows writes each object on its own line.
     let name = if rows && name == "json_agg" { "cairn_json_agg_rows" } else { name };
     if call.within_group {
@@ -194,7 +201,7 @@ pub(crate) fn bind_aggregate_order(
     for sort in &call.order_by {
         let mut expr = bind_value(binder, &sort.expr)?;
         check_sortable(binder, &expr, sort.expr.pos)?;
-        let argument = |list: &[Expr]| list.iter().position(|arg| crate::walk::same(arg, &expr));
+        let argument = |list: &[Expr]| list.iter().position(|arg| crate::walk::alike(arg, &expr));
         let argument = argument(args).or_else(|| argument(written));
         if let Some(argument) = argument.filter(|_| call.distinct) {
             // A COLLATE clause on the sort key alone still applies.

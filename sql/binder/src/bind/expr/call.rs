@@ -6,6 +6,7 @@
 use cairn_sql_catalog::functions::function_schema;
 use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::functions::record::row_type;
+use cairn_sql_types::functions::replication;
 use cairn_sql_types::kernel::{Body, Function};
 use cairn_sql_types::resolve::{Callable, FunctionMatch, ResolvedCall, call_signature, function};
 use cairn_sql_types::ty::Collated;
@@ -18,13 +19,14 @@ use super::collation::{
     IMPLICIT_COLLATION, bind_pg_collation_for, check_collation_known, common_collation, expr_collation,
     function_collation_use, merge_collations, with_collation,
 };
-use super::extensions::{bind_hstore_of_row, has_function_in, resolve_function};
+use super::extensions::{has_function_in, resolve_function};
+use super::field_names::{reads_field_names, with_field_names};
 use super::fold::call_or_constant;
 use super::hypothetical::bind_hypothetical;
-use super::json_row::{bind_json_argument, bind_row_to_json, writes_json};
 use super::locale::localized_call;
 use super::named_args::to_positional_call;
 use super::result_domain::call_result_domain;
+use super::row::bind_functional_field;
 use super::user_types::{add_domain_check, bind_populate_recordset};
 use super::window::bind_window_call;
 use crate::bind::from::file::file_function_format;
@@ -60,16 +62,18 @@ pub(super) fn bind_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) -> Resul
         let message = format!("function {} is allowed only in FROM", format.function());
         return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, pos));
     }
-    match bind_routine_call(binder, call, pos)? {
-        Some(value) => Ok(value),
-        None => bind_builtin_call(binder, call, pos),
+    match bind_routine_call(binder, call, pos).transpose().unwrap_or_else(|| bind_builtin_call(binder, call, pos)) {
+        Err(error) if error.state() == SqlState::UNDEFINED_FUNCTION && error.fields().position == Some(pos + 1) => {
+            bind_functional_field(binder, call)?.ok_or(error)
+        }
+        bound => bound,
     }
 }
 
 /// Returns whether [`bind_builtin_call`] only binds the arguments and passes them to [`bind_plain_call`].
 pub(crate) fn is_plain_builtin_call(call: &Call) -> bool {
     let name = call.name.last();
-    let is_special = writes_json(name) || name.ends_with("populate_recordset") || name == "hstore";
+    let is_special = reads_field_names(name) || name.ends_with("populate_recordset");
     let is_scalar = aggregates::by_name(name).is_empty() && call.over.is_none() && !call.star;
     is_scalar && !is_special && call.args.iter().all(|arg| arg.name.is_none())
 }
@@ -81,6 +85,11 @@ pub(crate) fn bind_builtin_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) 
     if call.args.iter().any(|arg| arg.name.is_some()) {
         let positional = to_positional_call(binder, call, &name, pos)?;
         return bind_builtin_call(binder, &positional, pos);
+    }
+    if call.within_group
+        && let Some(value) = super::ordered_set::bind_volatile_ordered_set(binder, call, &name, pos)?
+    {
+        return Ok(value);
     }
     if call.within_group && is_hypothetical(&name) {
         return bind_hypothetical(binder, call, &name, pos);
@@ -95,40 +104,29 @@ pub(crate) fn bind_builtin_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) 
     if matches!(&*name, "json_populate_recordset" | "jsonb_populate_recordset") {
         return bind_populate_recordset(binder, call, &name, pos);
     }
-    if name == "row_to_json" {
-        let args: Vec<ast::Expr> = call.args.iter().map(|arg| arg.value.clone()).collect();
-        return bind_row_to_json(binder, &args, pos);
-    }
-    if let ("hstore", [row]) = (&*name, call.args.as_slice())
-        && let Some(value) = bind_hstore_of_row(binder, &row.value, pos)?
-    {
-        return Ok(value);
-    }
-    let args = bind_call_arguments(binder, call, &name)?.0;
+    let args = bind_call_arguments(binder, call, &name)?;
     bind_plain_call(binder, call, &name, args, pos)
 }
 
-/// Binds a call's arguments. Also returns whether a row argument was converted to a JSON object.
+/// Binds a call's arguments.
 pub(super) fn bind_call_arguments(
     binder: &mut Binder<'_>,
     call: &Call,
     name: &str,
-) -> Result<(Vec<LocatedExpr>, bool), SqlError> {
-    let json = writes_json(name);
-    let (mut args, mut rows) = (Vec::with_capacity(call.args.len()), false);
+) -> Result<Vec<LocatedExpr>, SqlError> {
+    // A table's row that carries its names saves the function a catalog lookup for each row.
+    let adds_names = reads_field_names(name) && !call.distinct && binder.clause != Clause::TriggerCondition;
+    let mut args = Vec::with_capacity(call.args.len());
     for arg in &call.args {
-        args.push(match json {
-            false => bind_expr(binder, &arg.value)?,
-            true => {
-                let (arg, is_row) = bind_json_argument(binder, &arg.value)?;
-                rows |= is_row;
-                arg
-            }
-        });
+        let LocatedExpr { expr, pos } = bind_expr(binder, &arg.value)?;
+        let is_whole_row = matches!(arg.value.kind, ast::ExprKind::Column(_) | ast::ExprKind::Star(_))
+            && (matches!(expr, Expr::Row(..)) || matches!(expr, Expr::Case { .. }) && name != "hstore");
+        let expr = if adds_names && is_whole_row { with_field_names(binder, expr)? } else { expr };
+        args.push(LocatedExpr { expr, pos });
     }
     // JDBC sends a parameter of type void for the result of `{? = call f(?)}`. It is not an argument.
     args.retain(|arg| !matches!(arg.expr, Expr::Param(_, ty) if ty.id == TypeId::VOID));
-    Ok((args, rows))
+    Ok(args)
 }
 
 /// Returns whether a built-in or extension function of this name belongs to the schema.
@@ -218,12 +216,14 @@ pub(crate) fn bind_plain_call(
     }
     let domain = call_result_domain(found.args, found.result, &actual);
     let ty = common_collation(&args).note(Type::plain(resolved.result).of_domain(domain));
+    let populates_row = matches!(name, "json_populate_record" | "jsonb_populate_record");
+    if populates_row {
+        binder.check_input_calls(domain.unwrap_or(ty.id))?;
+    }
     let call = finish_call(binder, found, args, ty, pos)?;
     // A row populated from JSON must satisfy the domain of the first argument.
     Ok(match domain {
-        Some(domain) if matches!(name, "json_populate_record" | "jsonb_populate_record") => {
-            add_domain_check(binder, call, domain)
-        }
+        Some(domain) if populates_row => add_domain_check(binder, call, domain),
         _ => call,
     })
 }
@@ -254,6 +254,18 @@ fn finish_call(
         Body::Set(..) => {
             check_set_returning_allowed(binder, pos)?;
             binder.record_volatility(found.volatility);
+            let args = if found.name == "cairn_locate" { locate_arguments(binder, args) } else { args };
+            let args = match replication::needs_slot_call(found) {
+                true => {
+                    let name = Expr::Const(Datum::text(found.name), Type::plain(TypeId::TEXT));
+                    let (args, rows) = (
+                        std::iter::once(name).chain(args).collect(),
+                        Type::plain(TypeId::RECORD.array().unwrap_or(TypeId::ANY)),
+                    );
+                    vec![finish_call(binder, &replication::SLOT_CALL, args, rows, pos)?]
+                }
+                false => args,
+            };
             Ok(Expr::SetCall { function: found, args, ty: row_type(found, ty.id).of_domain(ty.said.domain) })
         }
         _ => {
@@ -264,15 +276,25 @@ fn finish_call(
             }
             binder.flags.on_core |= is_core_function(found.name);
             binder.flags.large_objects |= cairn_sql_types::functions::is_of_large_objects(found.name);
+            // These suspend their statement in the same way.
+            binder.flags.large_objects |= replication::is_call(found.name);
             binder.flags.acts |= has_side_effect(found.name);
             binder.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(found.name);
             binder.flags.relation_counts |= cairn_sql_catalog::functions::uses_relation_counts(found.name);
             binder.flags.sequences |= found.name == "pg_sequence_last_value";
             binder.flags.sessions |= found.name == "pg_blocking_pids";
-            binder.flags.waits |= found.name == "pg_blocking_pids";
+            binder.flags.waits |=
+                matches!(found.name, "pg_blocking_pids" | "pg_cancel_backend" | "pg_terminate_backend");
             Ok(localized_call(binder, found, &args, ty)?.unwrap_or_else(|| call_or_constant(binder, found, args, ty)))
         }
     }
+}
+
+/// Passes the key of `cairn_locate` as text, because its types depend on the table, which may be a parameter.
+fn locate_arguments(binder: &mut Binder<'_>, args: Vec<Expr>) -> Vec<Expr> {
+    (binder.flags.sessions, binder.flags.clusters) = (true, true);
+    let as_text = |(at, arg)| if at == 0 { arg } else { Expr::ViaText(Box::new(arg), Type::plain(TypeId::TEXT)) };
+    args.into_iter().enumerate().map(as_text).collect()
 }
 
 /// Coerces arguments to the overload's parameter types. Trailing variadic arguments become one array.

@@ -50,6 +50,9 @@ pub(crate) fn try_coerce(
     if from.id == TypeId::UNKNOWN {
         return coerce_unknown(binder, arg, to, context).map(Some);
     }
+    if to.id == TypeId::RECORD && from.id.is_user_defined() && from.id.is_record() && binder.folding {
+        return super::field_names::with_field_names(binder, arg.expr).map(Some);
+    }
     let Some(way) = coercion(from.id, to.id, context) else { return Ok(None) };
     let explicit = context == CastContext::Explicit;
     let plain = Type::plain(to.id);
@@ -82,7 +85,9 @@ pub(crate) fn coerce_implicit(binder: &mut Binder<'_>, arg: LocatedExpr, to: Typ
 pub(super) fn coerce_explicit(binder: &mut Binder<'_>, arg: LocatedExpr, to: Type, pos: Pos) -> Result<Expr, SqlError> {
     let from = arg.ty();
     reject_numeric_xmin(&arg.expr, to.id)?;
-    let cast = try_coerce(binder, arg, to, CastContext::Explicit).map_err(|error| error.at(pos + 1))?;
+    let locate =
+        |error: SqlError| if error.state() == SqlState::INSUFFICIENT_PRIVILEGE { error } else { error.at(pos + 1) };
+    let cast = try_coerce(binder, arg, to, CastContext::Explicit).map_err(locate)?;
     let mut cast = cast.ok_or_else(|| cannot_cast(from, to.id).at(pos + 1))?;
     if !to.id.is_domain()
         && let Some(said) = cast.annotations_mut()
@@ -105,7 +110,10 @@ fn apply_coercion(binder: &mut Binder<'_>, value: Expr, way: &Coercion, to: Type
         Coercion::Function(function) => call_or_constant(binder, function, vec![value], to),
         Coercion::ViaText => match value {
             Expr::Const(Datum::Null, _) => Expr::Const(Datum::Null, to),
-            value => Expr::ViaText(Box::new(value), to),
+            value => {
+                binder.check_input_calls(to.id)?;
+                Expr::ViaText(Box::new(value), to)
+            }
         },
         Coercion::Array(element_way) => {
             let element = |ty: Type| ty.id.element().map_or(ty, |id| Type::new(id, ty.modifier));
@@ -120,8 +128,12 @@ fn apply_coercion(binder: &mut Binder<'_>, value: Expr, way: &Coercion, to: Type
 fn coerce_unknown(binder: &mut Binder<'_>, arg: LocatedExpr, to: Type, context: CastContext) -> Result<Expr, SqlError> {
     let explicit = context == CastContext::Explicit;
     let plain = Type::plain(to.id);
+    if matches!(arg.expr, Expr::Const(Datum::Null, _)) {
+        return Ok(Expr::Const(Datum::Null, to));
+    }
+    let (is_literal, pos) = (matches!(arg.expr, Expr::Const(..)), arg.pos);
+    binder.check_input_calls(to.id).map_err(|error| if is_literal { error.at(pos + 1) } else { error })?;
     let value = match arg.expr {
-        Expr::Const(Datum::Null, _) => return Ok(Expr::Const(Datum::Null, to)),
         Expr::Const(Datum::Text(text), _) => read_literal(binder, &text, to, arg.pos)?,
         Expr::Param(index, _) => {
             if to.id == TypeId::UNKNOWN {

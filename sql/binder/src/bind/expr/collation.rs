@@ -184,13 +184,10 @@ pub(crate) fn resolve_collation(binder: &mut Binder<'_>, name: &[Name]) -> Resul
         [] => None,
     };
     if let Some(found) = found {
-        let (oid, schema) = (found.oid, found.schema);
-        // Qualify the name, so that a view's stored text does not depend on the search path.
-        if let ([_], Some(schema)) = (name, binder.catalog.schema_by_oid(cairn_sql_catalog::Oid(schema)))
-            && schema.oid != cairn_sql_catalog::Oid::PG_CATALOG
-            && let Some(rewrites) = &mut binder.view_edits
-        {
-            rewrites.push((last.pos, last.pos, format!("{}.", cairn_sql_types::functions::quote_ident(&schema.name))));
+        let oid = found.oid;
+        if binder.view_edits.is_some() && found.schema != cairn_sql_catalog::Oid::PG_CATALOG.0 {
+            let end = crate::bind::stored_text::token_end(&binder.source, last.pos);
+            binder.edit(name[0].pos, end, cairn_sql_catalog::collation::stored_name(oid));
         }
         return Ok(oid);
     }

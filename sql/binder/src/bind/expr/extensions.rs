@@ -3,17 +3,12 @@
 
 use cairn_sql_catalog::operator_class::{self, OperatorClass};
 use cairn_sql_catalog::schema::{Method, Oid};
-use cairn_sql_types::resolve::{self, Callable, FunctionMatch, ResolvedCall, ResolvedOperator, call_signature};
-use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, aggregates, extension, functions, operators};
+use cairn_sql_types::resolve::{self, Callable, FunctionMatch, ResolvedOperator, call_signature};
+use cairn_sql_types::{SqlError, SqlState, TypeId, aggregates, extension, functions, operators};
 
-use super::coerce::{LocatedExpr, coerce_explicit};
-use super::fold::call_or_constant;
-use super::json_row::named_fields;
 use crate::bind::Binder;
 use crate::bind::ddl::index::{no_default_class, no_such_class};
-use crate::tree::Expr;
-use cairn_sql_parser::ast::{self, ObjectName};
-use cairn_sql_parser::lexer::token::Pos;
+use cairn_sql_parser::ast::ObjectName;
 
 const NO_FUNCTION: &str =
     "No function matches the given name and argument types. You might need to add explicit type casts.";
@@ -97,26 +92,4 @@ pub(super) fn has_operator_in(catalog: &cairn_sql_catalog::Catalog, symbol: &str
         let extension = extension::of_number(operator.oid);
         extension.is_some() && catalog.extension_schema(extension) == Some(schema)
     })
-}
-
-/// Binds `hstore(row)` as `hstore(names, values)`, because a row value does not carry its field names. Returns
-/// `None` if the names are not known.
-pub(super) fn bind_hstore_of_row(binder: &mut Binder<'_>, row: &ast::Expr, pos: Pos) -> Result<Option<Expr>, SqlError> {
-    let Some(fields) = named_fields(binder, row)? else { return Ok(None) };
-    let text = Type::plain(TypeId::TEXT);
-    let (mut names, mut values) = (Vec::with_capacity(fields.len()), Vec::with_capacity(fields.len()));
-    for (name, value) in fields {
-        names.push(Expr::Const(Datum::text(name), text));
-        values.push(coerce_explicit(binder, LocatedExpr { expr: value, pos }, text, pos)?);
-    }
-    let texts =
-        TypeId::TEXT.array().ok_or_else(|| SqlError::internal("could not find array type for data type text"))?;
-    let array = |elements| LocatedExpr { expr: Expr::Array { elements, ty: Type::plain(texts), nested: false }, pos };
-    let (names, values) = (array(names), array(values));
-    match resolve_function(binder, "hstore", &[texts, texts], false).map_err(|error| error.at(pos + 1))? {
-        FunctionMatch::Call(ResolvedCall { callable: Callable::Function(function), result, .. }) => {
-            Ok(Some(call_or_constant(binder, function, vec![names.expr, values.expr], Type::plain(result))))
-        }
-        _ => Err(SqlError::internal("could not find function hstore")),
-    }
 }

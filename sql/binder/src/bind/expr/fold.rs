@@ -2,7 +2,7 @@
 //! in place, so that the error is raised only if execution reaches it.
 
 use cairn_sql_types::kernel::{Body, Function, Volatility};
-use cairn_sql_types::{Datum, Type, TypeId, casts};
+use cairn_sql_types::{Datum, Type, TypeId, casts, guard};
 
 use crate::bind::Binder;
 use crate::tree::Expr;
@@ -37,8 +37,8 @@ fn fold_call(binder: &Binder<'_>, function: &'static Function, args: &[Expr]) ->
         return Some(Datum::Null);
     }
     match function.body {
-        Body::Scalar(kernel) => kernel(binder.context, &values).ok(),
-        Body::Typed(kernel) => kernel(binder.context, &types, &values).ok(),
+        Body::Scalar(kernel) => guard::attempt(|| kernel(binder.context, &values)).ok(),
+        Body::Typed(kernel) => guard::attempt(|| kernel(binder.context, &types, &values)).ok(),
         Body::Host | Body::Set(..) | Body::Window => None,
     }
 }
@@ -47,7 +47,7 @@ fn fold_call(binder: &Binder<'_>, function: &'static Function, args: &[Expr]) ->
 pub(super) fn length_or_constant(binder: &Binder<'_>, arg: Expr, ty: Type, explicit: bool) -> Expr {
     if binder.folding
         && let Expr::Const(value, _) = &arg
-        && let Ok(value) = casts::coerce_length(value.clone(), ty, explicit)
+        && let Ok(value) = guard::attempt(|| casts::coerce_length(value.clone(), ty, explicit))
     {
         return Expr::Const(value, ty);
     }

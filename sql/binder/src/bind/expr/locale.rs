@@ -35,7 +35,7 @@ pub(crate) fn linguistic_collation(binder: &Binder<'_>, operands: &[Expr]) -> Op
 
 /// Returns the expression by which a value sorts, or `None` if that is the value itself.
 pub(crate) fn sort_key(binder: &Binder<'_>, value: &Expr) -> Result<Option<Expr>, SqlError> {
-    if let Expr::Row(fields, _) = value
+    if let Expr::Row(fields, _) = super::field_names::without_field_names(value)
         && has_collated_field(binder, value)
     {
         let keys = fields.iter().map(|field| sort_operand(binder, field.clone())).collect::<Result<_, _>>()?;

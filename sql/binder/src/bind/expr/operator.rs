@@ -9,7 +9,7 @@ use super::collation::{check_collation_known, expr_collation, merge_collations, 
 use super::extensions::{has_operator_in, resolve_operator};
 use super::fold::{call_or_constant, is_null_constant};
 use super::locale::localized_call;
-use super::once::with_operand;
+use super::once::{with_operand, with_operands};
 use super::result_domain::call_result_domain;
 use super::row::row_comparison_function;
 use super::sublink::{bind_quantified_subquery, bind_row_subquery_comparison};
@@ -138,9 +138,11 @@ pub(super) fn compare_rows(
             };
             let mut result = make_operator(binder, symbol, left, right, op.pos)?;
             for (left, right) in pairs.into_iter().rev() {
-                let less = make_operator(binder, strict, left.clone(), right.clone(), op.pos)?;
-                let equal = make_operator(binder, "=", left, right, op.pos)?;
-                result = Expr::Or(vec![less, Expr::And(vec![equal, result])]);
+                result = with_operands(binder, [left, right], |binder, [left, right]| {
+                    let less = make_operator(binder, strict, left.clone(), right.clone(), op.pos)?;
+                    let equal = make_operator(binder, "=", left, right, op.pos)?;
+                    Ok(Expr::Or(vec![less, Expr::And(vec![equal, result])]))
+                })?;
             }
             Ok(result)
         }
@@ -215,7 +217,7 @@ pub(super) fn bind_between(binder: &mut Binder<'_>, between: &Between, pos: Pos)
         let (from, to) = if between.negated { ("<", ">") } else { (">=", "<=") };
         let tests = vec![
             make_operator(binder, from, arg.clone(), low, pos)?,
-            make_operator(binder, to, arg.clone(), high, pos)?,
+            make_operator(binder, to, LocatedExpr { expr: separate_copy(arg.expr.clone())?, pos: arg.pos }, high, pos)?,
         ];
         Ok(if between.negated { Expr::Or(tests) } else { Expr::And(tests) })
     };
@@ -225,6 +227,14 @@ pub(super) fn bind_between(binder: &mut Binder<'_>, between: &Between, pos: Pos)
     }
     let swapped = one(binder, high, low)?;
     Ok(if between.negated { Expr::And(vec![straight, swapped]) } else { Expr::Or(vec![straight, swapped]) })
+}
+
+/// Makes a copy evaluate its scalar subqueries again, as the operand of BETWEEN does in PostgreSQL.
+fn separate_copy(expr: Expr) -> Result<Expr, SqlError> {
+    match expr {
+        Expr::Scalar(subquery, ty) => Ok(Expr::Scalar(Box::new(subquery.with_new_identity()), ty)),
+        other => other.map_children(&mut separate_copy),
+    }
 }
 
 pub(super) fn bind_in_list(

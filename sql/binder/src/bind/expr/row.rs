@@ -2,17 +2,21 @@
 
 use cairn_sql_types::functions::comparison;
 use cairn_sql_types::kernel::Function;
+use cairn_sql_types::user::Attribute;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::coerce::{LocatedExpr, resolve_unknown};
+use super::field_names::{with_field_names, without_field_names};
 use super::user_types::{attribute_of, row_type_of, select_attribute};
 use super::{bind_column, bind_expr, bind_value, leftmost_pos};
 use crate::bind::from::nullable_rows::null_if_unmatched;
 use crate::bind::query::target::expand_star;
+use crate::bind::references::{Meaning, record_field, record_name};
 use crate::bind::routine::bind_routine_call;
 use crate::bind::routine::body::bind_parameter_ref;
-use crate::bind::routine::result::row_fields;
-use crate::bind::scope::{FoundColumn, bind_column_ref, find_item, find_unqualified, record_column_use};
+use crate::bind::routine::result::{local_row_type, row_fields};
+use crate::bind::scope::{FoundColumn, ScopeColumn, bind_column_ref, find_item, find_unqualified, record_column_use};
+use crate::bind::stored_text::{rewrite_attribute_call, rewrite_functional_field};
 use crate::bind::types::get_user_type;
 use crate::bind::{Binder, error_at, type_name};
 use crate::tree::Expr;
@@ -70,8 +74,21 @@ pub(super) fn bind_whole_row(binder: &mut Binder<'_>, parts: &[Name], pos: Pos) 
         record_column_use(binder, &found, pos);
         return Ok(found.column.expr);
     }
-    let columns = expand_star(binder, parts, pos)?;
-    let row = Expr::Row(columns.into_iter().map(|(_, expr, _)| expr).collect(), row_type_of(binder, table));
+    let columns = item.row.as_deref().unwrap_or(&item.columns).to_vec();
+    for column in &columns {
+        record_column_use(binder, &FoundColumn { level, column: column.clone() }, pos);
+    }
+    let (ty, values) = (row_type_of(binder, table), columns.iter().map(|column| column.expr.clone()).collect());
+    let row = if ty.id == TypeId::RECORD {
+        let field = |column: ScopeColumn| {
+            let ty = column.expr.ty();
+            Attribute { name: column.name, ty, domain: ty.said.domain }
+        };
+        let row = Expr::Row(values, local_row_type(binder, columns.into_iter().map(field).collect()));
+        if binder.folding { with_field_names(binder, row)? } else { row }
+    } else {
+        Expr::Row(values, ty)
+    };
     null_if_unmatched(binder, parts, row, pos)
 }
 
@@ -84,6 +101,7 @@ pub(super) fn bind_item_as_row(binder: &mut Binder<'_>, name: &Name, pos: Pos) -
     if !known {
         return Ok(None);
     }
+    record_name(binder, std::slice::from_ref(name), Meaning::Row);
     bind_whole_row(binder, std::slice::from_ref(name), pos).map(Some)
 }
 
@@ -111,6 +129,7 @@ pub(super) fn bind_field_selection(
     let arg = bind_value(binder, arg)?;
     let fields = row_fields(binder, arg.ty())?.unwrap_or_default();
     if let Some(at) = fields.iter().position(|field| *field.name == *name.text) {
+        record_field(binder, name, arg.ty().id);
         return Ok(attribute_of(arg, at, &fields[at]));
     }
     if let Some(call) = bind_attribute_call(binder, syntax, name)? {
@@ -138,6 +157,23 @@ pub(super) fn bind_field_selection(
     Err(error_at(SqlState::UNDEFINED_COLUMN, message, pos))
 }
 
+/// Binds `name(row)` as `(row).name`. Returns `None` if the call has another form or the row has no such field.
+pub(super) fn bind_functional_field(binder: &mut Binder<'_>, call: &ast::Call) -> Result<Option<Expr>, SqlError> {
+    let ([name], [arg]) = (call.name.parts.as_slice(), call.args.as_slice()) else { return Ok(None) };
+    let is_aggregate = call.distinct || call.over.is_some() || call.filter.is_some() || !call.order_by.is_empty();
+    if is_aggregate || call.variadic || arg.name.is_some() {
+        return Ok(None);
+    }
+    let row = bind_expr(binder, &arg.value)?.expr;
+    let fields = row_fields(binder, row.ty())?.unwrap_or_default();
+    let Some(at) = fields.iter().position(|field| *field.name == *name.text) else { return Ok(None) };
+    rewrite_functional_field(binder, name);
+    Ok(Some(match without_field_names(&row) {
+        Expr::Row(values, _) => values[at].clone(),
+        row => attribute_of(row.clone(), at, &fields[at]),
+    }))
+}
+
 /// Binds `row.name` as the call `name(row)` of a user-defined function. Returns `None` if there is no such function.
 pub(super) fn bind_attribute_call(
     binder: &mut Binder<'_>,
@@ -145,10 +181,10 @@ pub(super) fn bind_attribute_call(
     name: &Name,
 ) -> Result<Option<Expr>, SqlError> {
     let call = ast::Call::plain(&name.text, [row.clone()], name.pos);
-    // A view stores the reference as it was written.
-    let edits = binder.view_edits.clone();
     let bound = bind_routine_call(binder, &call, name.pos);
-    binder.view_edits = edits;
+    if let Ok(Some(_)) = bound {
+        rewrite_attribute_call(binder, row, name);
+    }
     bound.or_else(|error| if error.state() == SqlState::UNDEFINED_FUNCTION { Ok(None) } else { Err(error) })
 }
 
@@ -172,7 +208,7 @@ pub(super) fn row_comparison_function(
 
 /// Returns the types of a row's columns, if they are known during binding.
 fn column_types(binder: &Binder<'_>, row: &Expr) -> Result<Option<Vec<TypeId>>, SqlError> {
-    match row {
+    match without_field_names(row) {
         Expr::Row(fields, ty) if ty.id == TypeId::RECORD => {
             Ok(Some(fields.iter().map(|field| field.ty().id).collect()))
         }

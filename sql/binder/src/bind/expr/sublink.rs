@@ -1,21 +1,21 @@
 //! Subqueries in expressions, which PostgreSQL calls sublinks: EXISTS, scalar, ARRAY(...), IN, ANY and ALL.
 
-use cairn_sql_types::functions::record;
-use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
+use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::bind_expr;
 use super::coerce::LocatedExpr;
 use super::collation::indeterminate_collation;
+use super::once::{RECORD, field_of, rows_as_records};
 use super::operator::{compare_rows, make_operator};
 use super::result_domain::array_domain;
 use crate::bind::query::{QueryMode, bind_subquery};
 use crate::bind::{Binder, error_at, type_name};
-use crate::tree::{Expr, OutputColumn, Query, Subquery};
+use crate::tree::{Expr, OutputColumn, Subquery};
 use cairn_sql_parser::ast::{self, ExprKind, OperatorName, Quantified};
 use cairn_sql_parser::lexer::token::Pos;
 
 fn bind_sublink_query(binder: &mut Binder<'_>, query: &ast::Query) -> Result<Subquery, SqlError> {
-    bind_subquery(binder, query, QueryMode::default())
+    bind_subquery(binder, query, QueryMode::default()).map(Subquery::with_new_identity)
 }
 
 pub(super) fn bind_exists(binder: &mut Binder<'_>, query: &ast::Query) -> Result<Expr, SqlError> {
@@ -85,6 +85,13 @@ fn compare_with_subquery(
         };
         return Err(error_at(SqlState::SYNTAX_ERROR, message, op.pos));
     }
+    // An ordering comparison holds a volatile field in `Expr::Once`, whose body cannot read a subquery's row.
+    let is_ordering = left.len() > 1 && !matches!(&*op.symbol, "=" | "<>");
+    if is_ordering && binder.view_edits.is_none() && left.iter().any(|field| field.expr.is_volatile()) {
+        let test = compare_with_element(binder, op, left, columns)?;
+        let array = Box::new(Expr::ArraySubquery(rows_as_records(binder, subquery), record_array()?));
+        return Ok(Expr::Quantified { array, test, all });
+    }
     let right: Vec<LocatedExpr> = columns
         .iter()
         .enumerate()
@@ -125,22 +132,29 @@ pub(super) fn bind_row_subquery_comparison(
         };
         return Err(error_at(SqlState::SYNTAX_ERROR, message, op.pos));
     }
-    let record = Type::plain(TypeId::RECORD);
-    let field = |(index, column): (usize, &OutputColumn)| {
-        let place = Expr::Const(Datum::Int4(index as i32), Type::plain(TypeId::INT4));
-        let expr = Expr::Call { function: &record::FIELD, args: vec![Expr::Element(record), place], ty: column.ty };
-        LocatedExpr { expr, pos: op.pos }
-    };
-    let right = columns.iter().enumerate().map(field).collect();
-    let test = Box::new(compare_rows(binder, op, left, right)?);
-    let (rel, outer) = (binder.new_rel(), subquery.outer.clone());
-    let fields = columns.iter().enumerate().map(|(index, column)| Expr::Column(rel, index, column.ty)).collect();
-    let query = Query::computed(subquery, rel, Expr::Row(fields, record), "row".into());
-    let row = Expr::Scalar(Box::new(Subquery { query, outer }), record);
-    let array =
-        TypeId::RECORD.array().ok_or_else(|| SqlError::internal("could not find array type for data type record"))?;
-    let array = Box::new(Expr::Array { elements: vec![row], ty: Type::plain(array), nested: false });
+    let test = compare_with_element(binder, op, left, &columns)?;
+    let row = Expr::Scalar(rows_as_records(binder, subquery), RECORD);
+    let array = Box::new(Expr::Array { elements: vec![row], ty: record_array()?, nested: false });
     Ok(Expr::Quantified { array, test, all: false })
+}
+
+/// Compares a row with the current array element, which is a record with these columns.
+fn compare_with_element(
+    binder: &mut Binder<'_>,
+    op: &OperatorName,
+    left: Vec<LocatedExpr>,
+    columns: &[OutputColumn],
+) -> Result<Box<Expr>, SqlError> {
+    let field = |(at, column): (usize, &OutputColumn)| LocatedExpr {
+        expr: field_of(Expr::Element(RECORD), at, column.ty),
+        pos: op.pos,
+    };
+    compare_rows(binder, op, left, columns.iter().enumerate().map(field).collect()).map(Box::new)
+}
+
+fn record_array() -> Result<Type, SqlError> {
+    let array = TypeId::RECORD.array().map(Type::plain);
+    array.ok_or_else(|| SqlError::internal("could not find array type for data type record"))
 }
 
 /// Changes a 42P22 error to mention string hashing, because PostgreSQL hashes an uncorrelated `IN (query)`.

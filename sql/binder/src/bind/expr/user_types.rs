@@ -12,6 +12,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 use super::bind_expr;
 use super::call::{bind_plain_call, bind_system_call};
 use super::coerce::{LocatedExpr, try_coerce};
+use super::field_names::without_field_names;
 use super::fold::call_or_constant;
 use crate::bind::query::target::StarColumn;
 use crate::bind::routine::result::row_fields;
@@ -46,6 +47,7 @@ pub(super) fn cast_to_domain(
 ) -> Result<Option<Expr>, SqlError> {
     let (base, domain) = base_type(binder, to)?;
     let domain = domain.ok_or_else(|| SqlError::internal("target type is not a domain"))?;
+    binder.check_domain_calls(domain)?;
     let value = try_coerce(binder, arg, base, context)?;
     Ok(value.map(|value| add_domain_check(binder, value, domain)))
 }
@@ -57,7 +59,7 @@ pub(super) fn cast_to_composite(
     to: Type,
     context: CastContext,
 ) -> Result<Option<Expr>, SqlError> {
-    let Expr::Row(fields, _) = &arg.expr else { return Ok(None) };
+    let Expr::Row(fields, _) = without_field_names(&arg.expr) else { return Ok(None) };
     let found = get_user_type(binder, to.id)?;
     let attributes = found.attributes().unwrap_or_default();
     let refuse = |detail: String| {

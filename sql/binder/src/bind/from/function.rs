@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::routine::Routine;
-use cairn_sql_types::functions::json_record;
+use cairn_sql_types::functions::{json_record, procedure};
 use cairn_sql_types::kernel::Body as KernelBody;
 use cairn_sql_types::user::Attribute;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
@@ -25,7 +25,7 @@ use crate::bind::query::target::output_name;
 use crate::bind::routine::inline::inline_query;
 use crate::bind::routine::make_function_call;
 use crate::bind::routine::resolve::{Resolution, ResolvedRoutine, resolve_routine};
-use crate::bind::routine::result::{result_fields, with_defined_columns};
+use crate::bind::routine::result::{result_fields, row_fields, with_defined_columns};
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::bind::types::{base_type, get_user_type, resolve_type};
 use crate::bind::{Binder, Clause, error_at};
@@ -86,7 +86,7 @@ pub(super) fn bind_function_item(
                 };
                 let fields = user_function_fields(binder, &call.routine, function)?;
                 let name = scalar_column_name(&call.routine, function, alias);
-                if alone && !ordinality {
+                if alone && !ordinality && !TypeId(call.routine.result).is_domain() {
                     inlined = inline_function(binder, &call, fields.as_deref(), &name)?;
                 }
                 if inlined.is_none() {
@@ -114,6 +114,7 @@ pub(super) fn bind_function_item(
                     ScopeColumn { name, expr: Expr::Column(rel, place, ty), source: None }
                 }
                 FunctionColumn::Defined(Attribute { name, ty, domain }) => {
+                    binder.check_input_calls(domain.unwrap_or(ty.id))?;
                     let object = Expr::Column(rel, types.len(), member.types[0]);
                     let value = json_member(object, &name, ty);
                     let expr = domain.map_or(value.clone(), |domain| add_domain_check(binder, value, domain));
@@ -133,6 +134,9 @@ pub(super) fn bind_function_item(
         let expr = Expr::Column(rel, types.len(), ty);
         columns.push(ScopeColumn { name: Arc::from("ordinality"), expr, source: None });
         types.push(ty);
+    }
+    if let [call] = calls.as_slice() {
+        crate::bind::references::record_function(binder, table, &own_name, call.ty().id);
     }
     crate::bind::stored_text::preserve_item_name(binder, table, &own_name, columns.iter().map(|column| &*column.name));
     let mut scope = make_scope_item(binder, rel, &own_name, None, columns, table.alias.as_ref())?;
@@ -224,6 +228,8 @@ fn bind_user_function(
     scalar_name: Arc<str>,
 ) -> Result<FromFunction, SqlError> {
     let mut call = make_function_call(binder, call)?;
+    // The value of a domain over a composite type is expanded like a row.
+    let fields = if fields.is_some() { fields } else { row_fields(binder, call.ty())? };
     let scalar = fields.is_none();
     let columns = match fields {
         None => vec![FunctionColumn::Own(scalar_name)],
@@ -263,6 +269,12 @@ fn bind_from_function(
         let columns = found.attributes().unwrap_or_default().iter().cloned().map(FunctionColumn::Attribute).collect();
         return Ok(FromFunction { call, types: vec![ty], columns, scalar: false });
     }
+    if let Some(definitions) = &function.columns
+        && ty.id == TypeId::RECORD
+        && !matches!(&call, Expr::SetCall { function, .. } if function.name != "unnest" || call.function_width() > 1)
+    {
+        return bind_anonymous_rows(binder, call, definitions);
+    }
     let names = function_columns(&call, &own_name, alias);
     if let Some(definition) = function.columns.as_ref().and_then(|columns| columns.first()) {
         let message = match names.len() {
@@ -276,6 +288,22 @@ fn bind_from_function(
     Ok(FromFunction { call, types, columns: names.into_iter().map(FunctionColumn::Own).collect(), scalar })
 }
 
+/// Applies a column definition list to a `record` value or to `unnest(record[])`. Execution checks each row against it.
+fn bind_anonymous_rows(
+    binder: &mut Binder<'_>,
+    call: Expr,
+    definitions: &[ColumnDefinition],
+) -> Result<FromFunction, SqlError> {
+    let fields = definitions.iter().map(|own| defined_column(binder, own)).collect::<Result<Vec<_>, _>>()?;
+    let call = match call {
+        Expr::SetCall { args, ty, .. } => Expr::SetCall { function: &procedure::RESULT_ROWS, args, ty },
+        call => call,
+    };
+    let call = with_defined_columns(binder, call, fields.clone())?;
+    let columns = fields.into_iter().map(FunctionColumn::Attribute).collect();
+    Ok(FromFunction { types: vec![column_type(&call)], call, columns, scalar: false })
+}
+
 fn bind_record_function(
     binder: &mut Binder<'_>,
     call: &Call,
@@ -283,7 +311,7 @@ fn bind_record_function(
     definitions: &[ColumnDefinition],
     pos: u32,
 ) -> Result<FromFunction, SqlError> {
-    let [arg] = call.args.as_slice() else {
+    let [arg] = &call.args[usize::from(populates_null_record(call))..] else {
         return Err(error_at(
             SqlState::UNDEFINED_FUNCTION,
             format!("function {} does not exist", call.name.display()),
@@ -321,9 +349,23 @@ fn returns_record(call: &Call) -> Option<RecordFunction> {
         "jsonb_to_record" => (TypeId::JSONB, false),
         "json_to_recordset" => (TypeId::JSON, true),
         "jsonb_to_recordset" => (TypeId::JSONB, true),
+        _ if !populates_null_record(call) => return None,
+        "json_populate_record" => (TypeId::JSON, false),
+        "jsonb_populate_record" => (TypeId::JSONB, false),
+        "json_populate_recordset" => (TypeId::JSON, true),
+        "jsonb_populate_recordset" => (TypeId::JSONB, true),
         _ => return None,
     };
     Some(RecordFunction { argument, set })
+}
+
+/// Recognizes calls such as `json_populate_record(NULL::record, x)`, which means `json_to_record(x)`.
+fn populates_null_record(call: &Call) -> bool {
+    let [base, _] = call.args.as_slice() else { return false };
+    let ExprKind::Cast(value, ty) = &base.value.kind else { return false };
+    call.name.last().contains("_populate_record")
+        && matches!(value.kind, ExprKind::Null)
+        && ty.name.display() == "record"
 }
 
 /// Expands `unnest(a, b)` to `ROWS FROM (unnest(a), unnest(b))`.

@@ -120,6 +120,7 @@ fn bind_using(
         }
         let left = side_column(left, name, "left")?;
         let right = side_column(right, name, "right")?;
+        crate::bind::references::record_implied(binder, left.source.into_iter().chain(right.source));
         let used = [&left, &right].into_iter().flat_map(|side| side.expr.columns());
         binder.level().uses.extend(used.map(|(rel, column, _)| (rel, column, name.pos)));
         let placed = |expr: &Expr| LocatedExpr { expr: expr.clone(), pos: name.pos };
@@ -210,6 +211,7 @@ fn joined_item(columns: Vec<ScopeColumn>) -> ScopeItem {
         unqualified: true,
         rel: None,
         table: None,
+        row: None,
         scalar_function: false,
         nullable: false,
     }

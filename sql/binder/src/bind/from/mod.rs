@@ -53,6 +53,7 @@ fn bind_table_ref(
     visible: &[ScopeItem],
 ) -> Result<(FromItem, Vec<ScopeItem>), SqlError> {
     binder.stack.check()?;
+    super::references::record_from_item(binder, table);
     match &table.kind {
         TableRefKind::Table(name) => {
             bind_named_item(binder, name, table.alias.as_ref()).map(|(item, scope)| (item, vec![scope]))
@@ -110,14 +111,8 @@ fn bind_named_item(
     if let Some(read) = find_view_dependency(binder, name) {
         return bind_view_dependency(binder, &read, name, alias);
     }
-    // Stored text qualifies all relations except those of `pg_catalog`, which a temporary table must not replace.
-    let is_system = binder.view_bindings.is_some() && name.parts.len() == 1;
-    let relation = match binder.catalog.relation(Oid::PG_CATALOG, name.last()).filter(|_| is_system) {
-        Some(system) => system.clone(),
-        None => {
-            resolve_relation(binder, name).map_err(|error| add_forward_reference_hint(binder, error, name))?.clone()
-        }
-    };
+    let relation =
+        resolve_relation(binder, name).map_err(|error| add_forward_reference_hint(binder, error, name))?.clone();
     record_relation_name(binder, &relation, name);
     bind_relation_item(binder, &relation, name, alias)
 }
@@ -133,6 +128,12 @@ fn bind_relation_item(
         && system.name.starts_with("_pico_")
         && binder.view_edits.is_none()
         && let Some(view) = binder.catalog.plugin_relation(&binder.settings.shared, system.name)
+    {
+        return bind_relation_item(binder, view, name, alias);
+    }
+    if let Relation::System(system) = relation
+        && binder.view_edits.is_none()
+        && let Some(view) = cairn_sql_catalog::subscriptions::relation(binder.catalog, system.name)
     {
         return bind_relation_item(binder, view, name, alias);
     }
@@ -172,13 +173,14 @@ fn add_forward_reference_hint(binder: &Binder<'_>, error: SqlError, name: &Objec
 }
 
 /// While a view is being defined, records the dependency on a relation and qualifies its name in the stored text.
-fn record_relation_name(binder: &mut Binder<'_>, relation: &Relation, name: &ObjectName) {
+pub(super) fn record_relation_name(binder: &mut Binder<'_>, relation: &Relation, name: &ObjectName) {
     let schema = match relation {
         Relation::Table(table) => table.schema,
         Relation::View(view) => view.schema,
         Relation::Sequence(sequence) => sequence.schema,
         Relation::System(view) => match binder.catalog.extension_view_schema(view.oid) {
             Some(schema) => schema,
+            None if view.schema != Oid::PG_CATALOG && name.parts.len() == 1 => view.schema,
             None => return,
         },
         Relation::Index(..) | Relation::PrimaryKey(_) => return,
@@ -240,6 +242,7 @@ pub(super) fn make_scope_item(
     columns: Vec<ScopeColumn>,
     alias: Option<&Alias>,
 ) -> Result<ScopeItem, SqlError> {
+    let is_relation = schema.is_some();
     let schema = schema.and_then(|oid| binder.catalog.schema_by_oid(oid)).map(|schema| schema.name.clone());
     let mut scope = ScopeItem {
         name: Some(own_name.clone()),
@@ -250,6 +253,7 @@ pub(super) fn make_scope_item(
         unqualified: true,
         rel: Some(rel),
         table: None,
+        row: None,
         scalar_function: false,
         nullable: false,
     };
@@ -264,6 +268,7 @@ pub(super) fn make_scope_item(
         );
         return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
     }
+    scope.row = (is_relation && !alias.columns.is_empty()).then(|| scope.columns.as_slice().into());
     for (column, name) in scope.columns.iter_mut().zip(&alias.columns) {
         column.name = Arc::from(&*name.text);
     }
@@ -282,7 +287,7 @@ fn bind_system_item(
     binder.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(relation.name);
     binder.flags.relation_counts |= cairn_sql_catalog::functions::uses_relation_counts(relation.name);
     binder.flags.locks |= relation.name == LOCKS;
-    binder.flags.waits |= [LOCKS, cairn_sql_catalog::system::activity::ACTIVITY].contains(&relation.name);
+    binder.flags.waits |= [LOCKS, "pg_stat_activity", "pg_stat_ssl", "cairn_stat_shards"].contains(&relation.name);
     binder.flags.shares |= relation.name == cairn_sql_catalog::system::cluster::SHARES;
     let rel = binder.new_rel();
     let columns = relation.columns.iter().enumerate();

@@ -46,7 +46,7 @@ pub(crate) fn null_if_unmatched(
     let mark = match crate::bind::row_security::reads::row_id_of_barrier(binder, rel).or(key) {
         Some(key) => key,
         None => {
-            let columns = item.columns.iter().flat_map(|column| column.expr.columns());
+            let columns = item.row.as_deref().unwrap_or(&item.columns).iter().flat_map(|column| column.expr.columns());
             let width = columns.map(|(_, column, _)| column + 1).max().unwrap_or(0);
             binder.presence_rels.insert(rel);
             Expr::Column(rel, width, BOOL)

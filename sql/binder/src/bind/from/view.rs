@@ -5,7 +5,7 @@
 //!   CREATE VIEW v AS SELECT a FROM t     text   SELECT a FROM public.t
 //!                                        reads  public.t = 16385, its columns 0 a, 1 b
 //!   ALTER TABLE t RENAME a TO x          `a` still resolves to column 0 of relation 16385
-//!   ALTER TABLE t ADD COLUMN c           the text does not see c
+//!   ALTER TABLE t ADD COLUMN c           only a whole-row reference sees c
 //! ```
 
 use std::sync::Arc;
@@ -60,24 +60,25 @@ pub(super) fn bind_view_dependency(
             _ => None,
         };
         let mut known = Vec::with_capacity(read.columns.len());
-        for (at, name) in &read.columns {
+        for (number, (at, name)) in read.columns.iter().enumerate() {
             if let Some(column) = scope.columns.iter().find(|column| position(column) == Some(*at)) {
-                known.push(ScopeColumn { name: name.clone(), ..column.clone() });
+                let alias = alias.and_then(|alias| alias.columns.get(number));
+                let name = alias.map_or_else(|| name.clone(), |alias| Arc::from(&*alias.text));
+                known.push(ScopeColumn { name, ..column.clone() });
             }
         }
-        scope.columns = known;
+        scope.row = Some(std::mem::replace(&mut scope.columns, known).into());
+    } else if let Some(alias) = alias {
+        for (column, name) in scope.columns.iter_mut().zip(&alias.columns) {
+            column.name = Arc::from(&*name.text);
+        }
     }
     match alias {
         None => {
             scope.schema = Some(read.schema.clone());
             scope.original = None;
         }
-        Some(alias) => {
-            scope.name = Some(Arc::from(&*alias.name.text));
-            for (column, name) in scope.columns.iter_mut().zip(&alias.columns) {
-                column.name = Arc::from(&*name.text);
-            }
-        }
+        Some(alias) => scope.name = Some(Arc::from(&*alias.name.text)),
     }
     Ok((item, scope))
 }
@@ -96,9 +97,9 @@ pub(crate) fn bind_view_query(binder: &mut Binder<'_>, view: &View) -> Result<Qu
         return Err(SqlError::internal("view definition is not a query"));
     };
     let outer = std::mem::replace(&mut binder.view_bindings, reads);
-    let rewrites = binder.view_edits.take();
+    let enclosing = (binder.view_edits.take(), binder.variables.take());
     let query = binder.isolated(|binder| bind_query(binder, syntax));
-    binder.view_edits = rewrites;
+    (binder.view_edits, binder.variables) = enclosing;
     binder.view_bindings = outer;
     query
 }
@@ -109,6 +110,12 @@ pub(crate) fn bind_view_item(
     view: &Arc<View>,
     alias: Option<&Alias>,
 ) -> Result<(FromItem, ScopeItem), SqlError> {
+    /// Bounds the planner's work, which cannot be interrupted.
+    const VIEW_REFERENCES_MAX: usize = 4096;
+    binder.view_references += 1;
+    if binder.view_references > VIEW_REFERENCES_MAX {
+        return Err(cairn_sql_parser::stack::too_complex());
+    }
     if binder.views.contains(&view.oid) {
         let message = format!("infinite recursion detected in rules for relation \"{}\"", view.name);
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));

@@ -71,6 +71,7 @@ pub(super) fn convert(binder: &mut Binder<'_>, value: Value, to: &Shape) -> Resu
     let is_other_row = from.is_record() && to.ty.id.is_record() && (from != to.ty.id || from == TypeId::RECORD);
     if is_other_row && !value.shape.is_unknown_record() && !to.is_unknown_record() {
         let row = convert_row(binder, value, to)?;
+        to.ty.said.domain.map(|domain| binder.check_domain_calls(domain)).transpose()?;
         return Ok(match to.ty.said.domain {
             Some(domain) => add_domain_check(binder, row, domain),
             None => row,

@@ -30,10 +30,13 @@ use super::Binder;
 use super::dml::indirection::replace_part;
 use super::expr::bind_expr;
 use super::expr::coerce::{LocatedExpr, resolve_unknown};
+use super::expr::field_names::named_row;
 use super::expr::user_types::add_domain_check;
 use super::routine::result::local_row_type;
 use crate::Variables;
-use crate::plpgsql::{Assignment, Dependencies, Field, Program, Purpose, ScopeId, Shape, Shapes, Source, VariableId};
+use crate::plpgsql::{
+    Assignment, BodyKind, Dependencies, Field, Program, Purpose, ScopeId, Shape, Shapes, Source, VariableId,
+};
 use crate::settings::{BindSettings, Flags};
 use crate::tree::{Expr, OutputColumn};
 use crate::variables::missing_field;
@@ -109,6 +112,7 @@ impl<'a> BodyBinder<'a> {
     fn binder<'b>(&'b self, params: Vec<Parameter>) -> Binder<'b> {
         let mut binder = Binder::new(self.catalog, self.settings, self.context, params).closed();
         binder.pure_nesting = self.nesting.clone();
+        binder.access.visited_types = self.nesting.visited_types();
         binder
     }
 
@@ -178,7 +182,7 @@ impl<'a> BodyBinder<'a> {
     /// Binds a text as one expression. Also returns whether it is simple. Returns `None` if that fails.
     fn expression(&self, text: &str, names: &Names, shapes: &Shapes<'_>) -> Option<(Value, Flags, bool)> {
         let mut binder = self.binder(Vec::new());
-        // A row type gives the field names of a record variable to functions such as `to_json`.
+        // A row type gives the field names of a record variable to field selection.
         let variables = names.variables.map_types(|at, ty| match (names.inputs[at], ty.id) {
             (Input { variable, field: None }, TypeId::RECORD) if !shapes.get(variable).is_unknown_record() => {
                 let field = |(name, ty): &Field| Attribute { name: name.clone(), ty: *ty, domain: ty.said.domain };
@@ -285,6 +289,9 @@ impl<'a> BodyBinder<'a> {
             Expr::ViaText(Box::new(value), TypeId::TEXT.into())
         } else if to.is_dynamic() {
             let Value { expr, shape } = convert::to_dynamic(&mut binder, value, &to)?;
+            let is_result = *purpose == Purpose::Return && self.program.signature.kind != BodyKind::Trigger;
+            let loses_shape = (is_result || bound.target.field.is_some()) && shape.ty.id.is_record();
+            let expr = if loses_shape { with_names_of(expr, &shape)? } else { expr };
             bound.shape = Some(shape).filter(|_| bound.target.field.is_none());
             expr
         } else {
@@ -353,6 +360,7 @@ impl<'a> BodyBinder<'a> {
             Err(error) if error.state() == SqlState::DATATYPE_MISMATCH => with(untyped(value))?,
             replaced => replaced?,
         };
+        domain.map(|domain| binder.check_domain_calls(domain)).transpose()?;
         Ok(match domain {
             Some(domain) => add_domain_check(&mut binder, replaced, domain),
             None => replaced,
@@ -388,9 +396,18 @@ fn over_variables(expr: Expr, inputs: &[Input], shapes: &Shapes<'_>) -> Result<E
     match expr {
         Expr::Param(at, _) => {
             let input = inputs.get(at).ok_or_else(|| SqlError::internal("parameter is not a variable"))?;
-            Ok(read(*input, shapes))
+            let (value, shape) = (read(*input, shapes), shapes.get(input.variable));
+            if input.field.is_none() && shape.ty.id == TypeId::RECORD { with_names_of(value, shape) } else { Ok(value) }
         }
         expr => expr.map_children(&mut |child| over_variables(child, inputs, shapes)),
+    }
+}
+
+/// Gives a row that leaves its variable the field names that the variable's shape has.
+fn with_names_of(row: Expr, shape: &Shape) -> Result<Expr, SqlError> {
+    match shape.fields.is_empty() || matches!(&row, Expr::Row(_, ty) if ty.id == TypeId::RECORD) {
+        true => Ok(row),
+        false => named_row(row, shape.fields.iter().map(|(name, _)| name.clone())),
     }
 }
 
@@ -401,17 +418,11 @@ fn takes_variables(statement: &ast::Statement) -> bool {
 
 /// Returns whether this node can be evaluated only as part of a statement.
 fn needs_statement(expr: &Expr) -> bool {
-    let is_record_variable = |part: &Expr| matches!(part, Expr::Param(_, Type { id: TypeId::RECORD, .. }));
-    let is_anonymous = |ty: TypeId| ty.element().unwrap_or(ty) == TypeId::RECORD;
     match expr {
         Expr::Aggregate(..) | Expr::Window(..) | Expr::GroupingId(_) | Expr::SetCall { .. } | Expr::Column(..) => true,
         Expr::Call { function, .. } if procedure::is_call(function.name) => true,
         Expr::Call { function, .. } if matches!(function.body, Body::Host) => {
             function.volatility == Volatility::Volatile
-        }
-        // These functions need a record's field names, which a statement supplies.
-        Expr::Call { function, args, .. } if function.name.contains("json") || function.name.contains("hstore") => {
-            args.iter().any(|arg| is_anonymous(arg.ty().id) && arg.any(is_record_variable))
         }
         expr => expr.is_subquery(),
     }

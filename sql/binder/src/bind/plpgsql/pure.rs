@@ -18,6 +18,7 @@ use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 
 use super::{BodyBinder, BoundAssignment};
 use crate::bind::Binder;
+use crate::bind::stored_calls::VisitedTypes;
 use crate::plpgsql::{Items, Iteration, Op, Program, Shape, Shapes, Signature, compile};
 use crate::tree::Expr;
 
@@ -71,11 +72,16 @@ struct Level {
     routine: Weak<PureRoutine>,
     /// The number of bodies bound for the outermost call.
     bodies: Rc<Cell<usize>>,
+    visited_types: Option<VisitedTypes>,
 }
 
 impl PureNesting {
-    pub(super) fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.0.is_some()
+    }
+
+    pub(super) fn visited_types(&self) -> Option<VisitedTypes> {
+        self.0.as_ref()?.visited_types.clone()
     }
 
     fn levels(&self) -> impl Iterator<Item = &Level> {
@@ -119,7 +125,8 @@ fn bind_routine(binder: &Binder<'_>, routine: &Routine) -> Option<Arc<PureRoutin
     }
     let pure = Arc::new(PureRoutine::default());
     let (outer, inputs) = (binder.pure_nesting.clone(), (routine.signature(), routine.input_collation));
-    let level = Level { outer, oid: routine.oid, inputs, routine: Arc::downgrade(&pure), bodies };
+    let visited_types = binder.access.visited_types.clone();
+    let level = Level { outer, oid: routine.oid, inputs, routine: Arc::downgrade(&pure), bodies, visited_types };
     let nesting = PureNesting(Some(Rc::new(level)));
     let body = BodyBinder { nesting, ..BodyBinder::new(binder.catalog, binder.settings, binder.context, &program) };
     let shapes = body.declared_shapes().ok()?;

@@ -20,13 +20,13 @@ use cairn_sql_parser::lexer::token::Pos;
 pub(crate) fn bind_with(binder: &mut Binder<'_>, with: Option<&With>) -> Result<Vec<Cte>, SqlError> {
     let Some(with) = with else { return Ok(Vec::new()) };
     let mut bound: Vec<Cte> = Vec::with_capacity(with.items.len());
+    let mut names = std::collections::HashSet::new();
+    binder.level().later_ctes = with.items.iter().rev().map(|item| item.name.text.clone()).collect();
     for item in &with.items {
-        if bound.iter().any(|other| *other.name == *item.name.text) {
+        if !names.insert(&item.name.text) {
             let message = format!("WITH query name \"{}\" specified more than once", item.name.text);
             return Err(error_at(SqlState::DUPLICATE_ALIAS, message, item.name.pos));
         }
-        let later = with.items[bound.len()..].iter().map(|item| item.name.text.clone()).collect();
-        binder.level().later_ctes = later;
         let recursive = with.recursive && first_read(&item.query, &item.name.text).is_some();
         let cte = match &item.write {
             Some(write) => bind_modifying_cte(binder, item, write)?,
@@ -34,8 +34,8 @@ pub(crate) fn bind_with(binder: &mut Binder<'_>, with: Option<&With>) -> Result<
             None => bind_plain_cte(binder, item)?,
         };
         bound.push(cte);
+        binder.level().later_ctes.pop();
     }
-    binder.level().later_ctes.clear();
     Ok(bound)
 }
 

@@ -341,7 +341,7 @@ impl GroupRewriter<'_, '_> {
         };
         let mut positions = Vec::with_capacity(args.len());
         for arg in &args {
-            let index = self.grouping.keys.iter().position(|key| crate::walk::same(key, arg));
+            let index = self.grouping.keys.iter().position(|key| crate::walk::alike(key, arg));
             positions.push(index.ok_or_else(|| not_a_key(pos))?);
         }
         Ok(Expr::GroupingId(positions))

@@ -1,9 +1,10 @@
 //! ORDER BY and DISTINCT ON keys, which refer to the select list by output name, position or expression.
 
+use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
 use super::select::TargetEntry;
-use crate::bind::expr::collation::check_one_collation;
+use crate::bind::expr::collation::{check_one_collation, with_collation};
 use crate::bind::expr::locale::linguistic_collation;
 use crate::bind::expr::{bind_value, leftmost_pos};
 use crate::bind::{Binder, Clause, error_at, type_name};
@@ -18,14 +19,28 @@ pub(super) fn bind_order_by(
 ) -> Result<Vec<SortKey>, SqlError> {
     let mut keys: Vec<SortKey> = Vec::with_capacity(syntax.len());
     for sort in syntax {
-        let target =
-            binder.in_clause(Clause::OrderBy, |binder| sort_target(binder, &sort.expr, targets, "ORDER BY"))?;
+        let key = sort.bytewise_key().unwrap_or(&sort.expr);
+        let mut target = binder.in_clause(Clause::OrderBy, |binder| sort_target(binder, key, targets, "ORDER BY"))?;
+        if overrides_collation(binder, sort, &targets[target].expr) {
+            let entry = targets[target].clone();
+            if entry.expr.any(super::collated_order::is_volatile) {
+                return Err(SqlError::unsupported("ORDER BY ... USING a pattern operator on a volatile collated key"));
+            }
+            target = targets.len();
+            let expr = with_collation(entry.expr.clone(), Collated::Explicit(cairn_sql_catalog::collation::C));
+            targets.push(TargetEntry { expr, hidden: true, source: None, ..entry });
+        }
         check_sortable(binder, &targets[target].expr.clone(), sort.expr.pos)?;
         if !keys.iter().any(|key| key.target == target) {
             keys.push(SortKey { target, descending: sort.descending, nulls_first: sort.nulls_first });
         }
     }
     Ok(keys)
+}
+
+/// Returns whether an item sorts bytewise although its key has a linguistic collation.
+fn overrides_collation(binder: &Binder<'_>, sort: &SortBy, key: &Expr) -> bool {
+    sort.bytewise_key().is_some() && linguistic_collation(binder, std::slice::from_ref(key)).is_some()
 }
 
 /// Returns the select-list entry for a key. Adds a hidden entry if none matches.
@@ -58,7 +73,7 @@ pub(super) fn named_target(
             continue;
         }
         match found {
-            Some(other) if !crate::walk::same(&targets[other].expr, &target.expr) => {
+            Some(other) if !crate::walk::alike(&targets[other].expr, &target.expr) => {
                 let message = format!("{clause} \"{}\" is ambiguous", name.text);
                 return Err(error_at(SqlState::AMBIGUOUS_COLUMN, message, syntax.pos));
             }
@@ -78,7 +93,7 @@ fn expression_target(
     let expr = bind_value(binder, syntax)?;
     let collation = |expr: &Expr| linguistic_collation(binder, std::slice::from_ref(expr));
     let is_same =
-        |target: &TargetEntry| crate::walk::same(&target.expr, &expr) && collation(&target.expr) == collation(&expr);
+        |target: &TargetEntry| crate::walk::alike(&target.expr, &expr) && collation(&target.expr) == collation(&expr);
     if let Some(index) = targets.iter().position(is_same) {
         return Ok(index);
     }
@@ -94,7 +109,12 @@ pub(super) fn bind_output_order_by(
 ) -> Result<Vec<SortKey>, SqlError> {
     let mut keys: Vec<SortKey> = Vec::with_capacity(syntax.len());
     for sort in syntax {
-        let target = output_position(&sort.expr, columns)?;
+        let target = output_position(sort.bytewise_key().unwrap_or(&sort.expr), columns)?;
+        if overrides_collation(binder, sort, &Expr::SubColumn(target, columns[target].ty)) {
+            return Err(SqlError::unsupported(
+                "ORDER BY ... USING a pattern operator on a collated set operation or VALUES",
+            ));
+        }
         check_sortable(binder, &Expr::SubColumn(target, columns[target].ty), sort.expr.pos)?;
         if !keys.iter().any(|key| key.target == target) {
             keys.push(SortKey { target, descending: sort.descending, nulls_first: sort.nulls_first });

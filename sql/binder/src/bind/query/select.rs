@@ -56,11 +56,13 @@ pub(super) fn bind_select(
     let mut order_by = bind_order_by(binder, &syntax.order_by, &mut targets)?;
     let (keys, sets) = bind_group_by(binder, &select.group_by, select.group_distinct, &targets)?;
     let (keys, key_targets) = keys.into_parts();
-    let mut distinct = bind_distinct(binder, &select.distinct, &order_by, &mut targets)?;
+    let has_bytewise_key = syntax.order_by.iter().any(|sort| sort.bytewise_key().is_some());
+    let mut distinct = bind_distinct(binder, &select.distinct, &order_by, has_bytewise_key, &mut targets)?;
     let has_sort_keys = add_sort_keys(binder, &mut order_by, &mut distinct, &mut targets)?;
     let columns = output_columns(&targets);
     let mut bound = Select { from, filter, grouping: None, having, windows: Vec::new(), targets: Vec::new(), distinct };
     let grouped = !select.group_by.is_empty() || bound.having.is_some() || !binder.level().aggregates.is_empty();
+    binder.routines.matches_expressions |= grouped || bound.distinct != Distinct::No;
     if grouped {
         let aggregates = std::mem::take(&mut binder.level().aggregates);
         bound.grouping = Some(Grouping { keys, sets, aggregates, rel: binder.level().aggregate_rel });
@@ -81,12 +83,18 @@ fn bind_distinct(
     binder: &mut Binder<'_>,
     syntax: &ast::Distinct,
     order_by: &[SortKey],
+    has_bytewise_key: bool,
     targets: &mut Vec<TargetEntry>,
 ) -> Result<Distinct, SqlError> {
     match syntax {
         ast::Distinct::No => Ok(Distinct::No),
         ast::Distinct::All => {
             if let Some(hidden) = order_by.iter().find(|key| targets[key.target].hidden) {
+                if has_bytewise_key {
+                    return Err(SqlError::unsupported(
+                        "SELECT DISTINCT with ORDER BY ... USING a pattern operator on this key",
+                    ));
+                }
                 let message = "for SELECT DISTINCT, ORDER BY expressions must appear in select list";
                 return Err(error_at(SqlState::INVALID_COLUMN_REFERENCE, message, targets[hidden.target].pos));
             }

@@ -11,12 +11,14 @@ use super::select::TargetEntry;
 use crate::bind::expr::coerce::resolve_unknown;
 use crate::bind::expr::user_types::expand_attributes;
 use crate::bind::expr::{bind_expr, bind_value};
+use crate::bind::references::qualifier_of;
 use crate::bind::routine::body::bind_parameter_ref;
 use crate::bind::scope::{FoundColumn, ScopeColumn, find_item, find_unqualified, record_column_use};
+use crate::bind::stored_text::{rewrite_row_expansion, tokens_from};
 use crate::bind::{Binder, error_at};
 use crate::tree::Expr;
 use cairn_sql_parser::ast::{self, ExprKind, Name};
-use cairn_sql_parser::lexer::token::Pos;
+use cairn_sql_parser::lexer::token::{Pos, TokenKind};
 
 /// A column of `*`: its name, its value, and the relation and attribute number that it comes from.
 pub(crate) type StarColumn = (Arc<str>, Expr, Option<(Oid, i16)>);
@@ -36,6 +38,10 @@ pub(crate) fn bind_targets(
             variables.note_output_column(target);
         }
         if let Some(columns) = expand_star_target(binder, target)? {
+            if let ExprKind::Field(..) = target.expr.kind {
+                let fields = columns.iter().map(|(name, ..)| &**name);
+                rewrite_row_expansion(binder, target.label.0.saturating_sub(1), fields);
+            }
             let column = |(name, expr, source)| TargetEntry { expr, name, source, hidden: false, pos };
             targets.extend(columns.into_iter().map(column));
             continue;
@@ -100,6 +106,10 @@ pub(crate) fn expand_star(binder: &mut Binder<'_>, parts: &[Name], pos: Pos) -> 
         && let Some(parameter) = bind_parameter_ref(binder, parts, pos)?
         && let Some(columns) = expand_attributes(binder, &parameter)?
     {
+        if binder.view_edits.is_some() {
+            let field = |(name, expr, source): StarColumn| (None, ScopeColumn { name, expr, source });
+            rewrite_star(binder, parts, &columns.iter().cloned().map(field).collect::<Vec<_>>(), pos);
+        }
         return Ok(columns);
     }
     let (level, columns): (usize, Vec<ItemColumn>) = if parts.is_empty() {
@@ -117,7 +127,9 @@ pub(crate) fn expand_star(binder: &mut Binder<'_>, parts: &[Name], pos: Pos) -> 
         let (level, item) = find_item(binder, parts, pos)?;
         (level, item.columns.iter().map(|column| (item.name.clone(), column.clone())).collect())
     };
-    rewrite_star(binder, parts, &columns, pos);
+    if binder.view_edits.is_some() {
+        rewrite_star(binder, parts, &columns, pos);
+    }
     let mut stars = Vec::with_capacity(columns.len());
     for (_, column) in columns {
         let found = FoundColumn { level, column };
@@ -129,16 +141,27 @@ pub(crate) fn expand_star(binder: &mut Binder<'_>, parts: &[Name], pos: Pos) -> 
 
 /// In the text of a view, replaces `*` with its columns, so that columns added later do not appear.
 fn rewrite_star(binder: &mut Binder<'_>, parts: &[Name], columns: &[ItemColumn], pos: Pos) {
-    let Some(rewrites) = &mut binder.view_edits else { return };
-    let rest = binder.source.get(pos as usize..).unwrap_or_default();
-    let Some(length) = rest.find('*') else { return };
-    let one = |(item, column): &ItemColumn| match (parts.last(), item) {
-        (Some(part), _) => format!("{}.{}", quote_ident(&part.text), quote_ident(&column.name)),
-        (None, Some(item)) => format!("{}.{}", quote_ident(item), quote_ident(&column.name)),
-        (None, None) => quote_ident(&column.name),
+    let Some(star) = tokens_from(&binder.source, pos).nth(2 * parts.len()) else { return };
+    let one = |(item, column): &ItemColumn| {
+        let is_unique = columns.iter().filter(|(own, other)| own == item && other.name == column.name).count() == 1;
+        let mut names: Vec<Arc<str>> = parts.iter().map(|part| Arc::from(&*part.text)).collect();
+        if parts.is_empty() {
+            // Only the merged column of a FULL JOIN belongs to no item with a name.
+            names.extend(item.clone().or_else(|| qualifier_of(binder.levels.last()?, column)?.name.clone()));
+        }
+        let is_identified = is_unique || item.is_none() && !names.is_empty();
+        names.push(column.name.clone());
+        is_identified.then(|| names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join("."))
     };
-    let list = columns.iter().map(one).collect::<Vec<_>>().join(", ");
-    rewrites.push((pos, pos + length as u32 + 1, list));
+    let Some(list) = columns.iter().map(one).collect::<Option<Vec<String>>>() else { return };
+    match &star.kind {
+        TokenKind::Operator(symbol) if &**symbol == "*" => binder.edit(pos, star.end, list.join(", ")),
+        TokenKind::Word(word) if &**word == "table" => {
+            binder.edit(pos, star.end, format!("SELECT {} FROM", list.join(", ")))
+        }
+        // The binder has generated this `*`, or it is written as `(t).*`.
+        _ => {}
+    }
 }
 
 /// Returns the relation and attribute number of a plain column reference, for RowDescription.

@@ -13,6 +13,7 @@ use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use super::result::{result_value, row_fields, type_mismatch};
+use crate::bind::expr::field_names::named_row;
 use crate::bind::expr::user_types::attribute_of;
 use crate::bind::scope::{FoundColumn, record_column_use};
 use crate::bind::{Binder, error_at};
@@ -80,7 +81,11 @@ pub(crate) fn return_result(binder: &mut Binder<'_>, mut statement: Statement) -
         Statement::Delete(own) if !own.returning.is_empty() => (&mut own.returning, &mut own.returning_columns),
         _ => return Err(missing_result_error(&routine)),
     };
-    let expr = result_value(binder, &routine, targets.drain(..).map(|target| target.expr).collect())?;
+    let mut expr = result_value(binder, &routine, targets.drain(..).map(|target| target.expr).collect())?;
+    let is_one_row = matches!(&columns[..], [only] if only.ty.id.is_record());
+    if routine.result == TypeId::RECORD.0 && routine.outputs().is_empty() && !is_one_row {
+        expr = named_row(expr, columns.iter().map(|column| column.name.clone()))?;
+    }
     *columns = vec![OutputColumn { name: routine.name.as_str().into(), ty: expr.ty(), source: None }];
     targets.push(Target { expr, hidden: false });
     Ok(statement)
@@ -140,10 +145,14 @@ pub(crate) fn bind_parameter_ref(binder: &mut Binder<'_>, parts: &[Name], pos: P
         [] => None,
     };
     let Some((at, rest)) = found else { return Ok(None) };
+    if binder.view_edits.is_some() && parts.len() == rest.len() + 2 {
+        binder.references.own_names.push(parts[0].pos);
+    }
     let Some(value) = input_value(binder, at, pos) else { return Ok(None) };
     let [name] = rest else { return Ok(rest.is_empty().then_some(value)) };
     let fields = row_fields(binder, value.ty())?.unwrap_or_default();
     let Some(at) = fields.iter().position(|field| *field.name == *name.text) else { return Ok(None) };
+    crate::bind::references::record_field(binder, name, value.ty().id);
     Ok(Some(match value {
         Expr::Row(mut values, _) => values.swap_remove(at),
         row => attribute_of(row, at, &fields[at]),

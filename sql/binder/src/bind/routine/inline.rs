@@ -9,12 +9,14 @@
 //! ```
 //! An inlined body sees its parameters as columns of a relation named after the function. It cannot see the calling
 //! query. A function is not inlined if that could change how often a volatile argument or body is evaluated.
+//! Neither is a VOLATILE function that reads tables, because each call takes a new snapshot.
 
 use std::sync::Arc;
 
 use cairn_sql_catalog::collation::DEFAULT;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::routine::{Language, Parameter, Routine};
+use cairn_sql_types::functions::domain;
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::user::Attribute;
@@ -24,6 +26,7 @@ use super::resolve::ResolvedRoutine;
 use super::result::{coerce_fields, is_whole_row, result_value, returns_row};
 use crate::bind::expr::bind_expr;
 use crate::bind::expr::collation::{CollationState, common_collation, expr_collation, is_collatable, with_collation};
+use crate::bind::expr::immutable::mark_mislabelled;
 use crate::bind::from::make_scope_item;
 use crate::bind::query::{QueryMode, bind_subquery};
 use crate::bind::scope::{Level, ScopeColumn};
@@ -33,6 +36,9 @@ use cairn_sql_parser::ast::{self, Body, Distinct, ExprKind, Query, Statement};
 use cairn_sql_parser::grammar::parse_statements;
 use cairn_sql_parser::lexer::token::TokenKind;
 use cairn_sql_parser::lexer::tokenize;
+
+/// Bounds the work for one call, which cannot be interrupted. Bodies that fold to constants reach no memory limit.
+const NESTED_CALLS_MAX: usize = 16_384;
 
 /// A parsed query and its text.
 struct FunctionBody {
@@ -56,6 +62,7 @@ fn inlinable_body(binder: &Binder<'_>, call: &ResolvedRoutine) -> Option<Functio
         && routine.config.is_empty()
         && routine.result != TypeId::VOID.0
         && !binder.is_validating()
+        && (!binder.routines.keeps_calls || binder.routines.in_stored_expression)
         && !binder.routines.inlining.contains(&routine.oid)
         && !call.args.iter().any(Expr::returns_set);
     let body = is_candidate.then(|| parse_query(&routine.body))??;
@@ -95,7 +102,9 @@ pub(super) fn inline_scalar(binder: &mut Binder<'_>, call: &ResolvedRoutine) -> 
         )
     };
     let is_definition = binder.routines.in_stored_expression || matches!(binder.clause, Clause::Default | Clause::Call);
-    let may_be_subquery = !(is_definition || *has_volatile_args || args.iter().any(|arg| arg.any(is_local)));
+    let has_calls = args.iter().any(|arg| arg.any(|part| part.routine_call().is_some()));
+    let may_be_subquery =
+        !(is_definition || has_calls || *has_volatile_args || args.iter().any(|arg| arg.any(is_local)));
     let value = in_body(binder, call, &body, |binder| {
         let plain = plain_target(&body.query).map(|target| bind_expr(binder, target)).transpose()?;
         let level = binder.level();
@@ -120,8 +129,25 @@ pub(super) fn inline_scalar(binder: &mut Binder<'_>, call: &ResolvedRoutine) -> 
         }
         result_value(binder, routine, vec![value]).map(Some)
     })?;
+    let value = value.map(|value| if routine.volatility == 'i' { mark_mislabelled(value, args) } else { value });
     let value = value.map(|value| with_result_collation(binder, value, common_collation(args)));
-    Ok(value.map(|value| if routine.strict { add_null_guard(args, value) } else { value }))
+    Ok(value.map(|value| if routine.strict { add_null_guard(args, value) } else { after_arguments(args, value) }))
+}
+
+/// Evaluates the arguments that can fail before a body with a subquery, which may never read them. PostgreSQL calls
+/// such a function.
+fn after_arguments(args: &[Expr], body: Expr) -> Expr {
+    if !body.any(Expr::is_subquery) {
+        return body;
+    }
+    let can_fail = |arg: &&Expr| !arg.is_subquery() && arg.can_fail() || arg.any(is_domain_check);
+    let before =
+        |body: Expr, arg: &Expr| Expr::Once { ty: body.ty(), value: Box::new(arg.clone()), body: Box::new(body) };
+    args.iter().rev().filter(can_fail).fold(body, before)
+}
+
+fn is_domain_check(expr: &Expr) -> bool {
+    matches!(expr, Expr::Call { function, .. } if function.name == domain::CHECKED.name)
 }
 
 /// Gives the result of an inlined body the collation that the result of a call would have, unless its domain has one.
@@ -168,7 +194,9 @@ pub(crate) fn inline_query(
 ) -> Result<Option<(Subquery, Vec<Expr>)>, SqlError> {
     let routine = &call.routine;
     let tests_row = routine.strict && call.args.iter().any(|arg| arg.ty().id.is_record());
-    let body = inlinable_body(binder, call).filter(|_| !call.has_volatile_args && !tests_row);
+    // The body may never read an argument. PostgreSQL accepts that only for a set-returning function.
+    let checks_argument = !routine.set && call.args.iter().any(|arg| arg.any(is_domain_check));
+    let body = inlinable_body(binder, call).filter(|_| !call.has_volatile_args && !tests_row && !checks_argument);
     let Some(body) = body.and_then(|body| parse_query(&from_item_text(routine, &body.text))) else { return Ok(None) };
     in_body(binder, call, &body, |binder| {
         let subquery = bind_subquery(binder, &body.query, QueryMode::default())?;
@@ -200,6 +228,11 @@ fn in_body<T>(
     bind: impl FnOnce(&mut Binder<'_>) -> Result<Option<T>, SqlError>,
 ) -> Result<Option<T>, SqlError> {
     binder.stack.check()?;
+    let state = &mut binder.routines;
+    state.nested_calls = if state.inlining.is_empty() { 0 } else { state.nested_calls + 1 };
+    if state.nested_calls > NESTED_CALLS_MAX {
+        return Err(cairn_sql_parser::stack::too_complex());
+    }
     let routine = &call.routine;
     let columns = routine.inputs().zip(&call.args);
     let value = |arg: &Expr| match routine.input_collation.filter(|_| is_collatable(arg.ty().id)) {
@@ -225,15 +258,15 @@ fn in_body<T>(
     binder.levels.pop();
     let reads = std::mem::replace(&mut binder.tables, tables);
     let is_volatile_reader = routine.volatility == 'v' && !reads.is_empty();
-    let must_call = binder.flags.locking || is_volatile_reader && binder.routines.calls_readers;
+    let must_call = binder.flags.locking || is_volatile_reader && !binder.routines.reads_past;
     match result {
         Ok(Some(value)) if !must_call => {
             binder.flags.volatile |= flags.volatile;
             binder.flags.locking = flags.locking;
             for read in reads {
                 binder.record_table_use(read.table, read.write);
-                binder.routines.volatile_reads.extend(is_volatile_reader.then_some(read.table));
             }
+            binder.routines.has_inlined = true;
             Ok(Some(value))
         }
         // A body may be valid only as a statement of its own, such as one with a data-modifying WITH item.

@@ -38,12 +38,16 @@ pub(super) struct RoutineState {
     body_of: Option<Arc<Routine>>,
     /// The functions that are being inlined, to detect recursion.
     inlining: Vec<u32>,
-    /// The tables that inlined VOLATILE functions read.
-    volatile_reads: Vec<Oid>,
-    /// Whether the statement calls a VOLATILE routine that is not inlined.
-    calls_volatile: bool,
-    /// Whether VOLATILE functions that read tables must be called, because the statement changes those tables.
-    calls_readers: bool,
+    /// The number of calls that have been inlined within the outermost of those functions.
+    nested_calls: usize,
+    /// Whether a function has been inlined.
+    has_inlined: bool,
+    /// Whether a query matches expressions with each other, for grouping or DISTINCT.
+    pub(super) matches_expressions: bool,
+    /// Whether calls stay as they are written, except in stored expressions.
+    keeps_calls: bool,
+    /// Whether a past query is being bound, in which even a VOLATILE function sees no changes.
+    pub(super) reads_past: bool,
     /// Whether a stored expression is being bound.
     in_stored_expression: bool,
     /// The columns of the `record` types that only this statement knows.
@@ -55,9 +59,22 @@ impl Binder<'_> {
     /// functions by OID, so any other name is that of a built-in function.
     pub(super) fn in_stored_expression<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
         let outer = std::mem::replace(&mut self.routines.in_stored_expression, true);
+        let enclosing = (self.view_edits.take(), self.variables.take());
         let result = bind(self);
+        (self.view_edits, self.variables) = enclosing;
         self.routines.in_stored_expression = outer;
         result
+    }
+
+    /// Returns whether the names in the text being bound were resolved when it was stored. An unqualified name of a
+    /// built-in object then means that object, whatever the search path has.
+    pub(super) fn is_stored_text(&self) -> bool {
+        let routine = match self.parameter_level {
+            Some(_) => self.routines.inlining.last().and_then(|oid| self.catalog.routine(Oid(*oid))),
+            None if self.routines.in_stored_expression || self.view_bindings.is_some() => return true,
+            None => self.routines.body_of.as_ref(),
+        };
+        routine.is_some_and(|routine| routine.standard_body.is_some())
     }
 
     /// Returns whether the text being bound is only checked or stored, so that its calls are never executed.
@@ -68,27 +85,44 @@ impl Binder<'_> {
 
 /// Binds a whole statement.
 ///
-/// A VOLATILE function sees the changes that its calling statement has made so far, and an inlined body would not. The
-/// statement is bound again without such inlining if it turns out to change what the body reads.
+/// The rules for grouping and DISTINCT apply to calls as they are written, not to inlined bodies. A statement that has
+/// both is therefore bound again without inlining, and that decides whether it is valid.
 pub(super) fn bind_top_statement(binder: &mut Binder<'_>, statement: &ParsedStatement) -> Result<Statement, SqlError> {
     let is_result = body::enter_body(binder, &statement.source)?;
     let (flags, notices) = (binder.flags, binder.notices.len());
-    let mut tree = bind_statement(binder, &statement.tree)?;
-    if changes_volatile_reads(binder) && !matches!(tree, Statement::Ddl(_)) {
-        (binder.routines.calls_readers, binder.flags) = (true, flags);
+    let is_mismatch =
+        |error: &SqlError| [SqlState::GROUPING_ERROR, SqlState::INVALID_COLUMN_REFERENCE].contains(&error.state());
+    let mut tree = bind_statement(binder, &statement.tree);
+    // An inlined body would keep the role, the search path and the subquery results from before a `set_config` call.
+    let changes_settings =
+        binder.flags.acts && binder.routines.has_inlined && tree.as_mut().is_ok_and(|tree| tree.changes_settings());
+    let needs_check = match &tree {
+        Ok(tree) => binder.routines.matches_expressions && !matches!(tree, Statement::Ddl(_)),
+        Err(error) => is_mismatch(error),
+    };
+    if (needs_check || changes_settings) && binder.routines.has_inlined {
+        let inlined = (std::mem::replace(&mut binder.flags, flags), std::mem::take(&mut binder.tables));
         binder.notices.truncate(notices);
-        binder.tables.clear();
-        tree = bind_statement(binder, &statement.tree)?;
+        binder.routines.keeps_calls = true;
+        let written = bind_statement(binder, &statement.tree);
+        binder.routines.keeps_calls = false;
+        if changes_settings || tree.is_err() || written.as_ref().is_err_and(is_mismatch) {
+            tree = written;
+        } else {
+            (binder.flags, binder.tables) = inlined;
+        }
     }
-    if is_result { body::return_result(binder, tree) } else { Ok(tree) }
+    if is_result { body::return_result(binder, tree?) } else { tree }
 }
 
-fn changes_volatile_reads(binder: &Binder<'_>) -> bool {
-    let reads = &binder.routines.volatile_reads;
-    let has_triggers = |table: Oid| binder.catalog.table(table).is_some_and(|table| !table.triggers.is_empty());
-    let mut written = binder.tables.iter().filter(|used| used.write).map(|used| used.table);
-    !reads.is_empty()
-        && (binder.routines.calls_volatile || written.any(|table| reads.contains(&table) || has_triggers(table)))
+/// Returns whether a call of this name can be that of a built-in function, or a cast in functional notation.
+pub(super) fn is_builtin_name(name: &str) -> bool {
+    let json = name.strip_prefix("json_").or_else(|| name.strip_prefix("jsonb_"));
+    !functions::by_name(name).is_empty()
+        || !aggregates::by_name(name).is_empty()
+        || TypeId::by_internal_name(name).is_some()
+        || matches!(json, Some("to_record" | "to_recordset" | "populate_recordset"))
+        || name == "pg_collation_for"
 }
 
 /// Returns the user-defined routines of this name in the named schema, or in all schemas of the search path.
@@ -96,15 +130,17 @@ pub(super) fn find_routines(binder: &Binder<'_>, name: &ObjectName) -> Vec<Arc<R
     if binder.catalog.routines().next().is_none() {
         return Vec::new();
     }
-    let is_builtin = || !functions::by_name(name.last()).is_empty() || !aggregates::by_name(name.last()).is_empty();
     // A function that is created later must not capture a stored call of a built-in one.
-    let is_stored_text = binder.routines.in_stored_expression || binder.view_bindings.is_some();
+    let is_stored_text = binder.is_stored_text();
     let path = match name.parts.as_slice() {
         [qualifier, _] if let Some(oid) = parse_stored_qualifier(&qualifier.text) => {
             return binder.catalog.routine(oid).into_iter().cloned().collect();
         }
-        [.., schema, _] => find_schema(binder, &schema.text).into_iter().collect(),
-        _ if is_stored_text && binder.parameter_level.is_none() && is_builtin() => Vec::new(),
+        [.., schema, _] => find_schema(binder, &schema.text)
+            .filter(|schema| !is_stored_text || !super::expr::call::is_builtin_in_schema(binder, name.last(), *schema))
+            .into_iter()
+            .collect(),
+        _ if is_stored_text && is_builtin_name(name.last()) => Vec::new(),
         _ => binder.search_path().into_iter().filter(|schema| !schema.is_temporary_schema()).collect(),
     };
     path.into_iter().flat_map(|schema| binder.catalog.routines_named(schema, name.last()).cloned()).collect()
@@ -123,7 +159,9 @@ pub(super) fn bind_routine_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) 
             if resolved.routine.set {
                 check_set_returning_allowed(binder, pos)?;
             }
-            make_function_call(binder, resolved)?
+            let has_columns = resolved.routine.outputs().len() > 1 && binder.folding;
+            let value = make_function_call(binder, resolved)?;
+            if has_columns { super::expr::field_names::with_field_names(binder, value)? } else { value }
         }
     };
     Ok(Some(value))
@@ -135,6 +173,9 @@ pub(super) fn make_function_call(binder: &mut Binder<'_>, resolved: ResolvedRout
     let has_null = resolved.args.iter().any(|arg| matches!(arg, Expr::Const(Datum::Null, _)));
     if has_null && resolved.routine.strict && !resolved.routine.set && !binder.is_validating() {
         return Ok(Expr::Const(Datum::Null, result_type(binder, &resolved.routine)?));
+    }
+    if binder.access.is_action {
+        return make_call(binder, &resolved.routine, resolved.args);
     }
     if let Some(value) = inline::inline_scalar(binder, &resolved)? {
         return Ok(value);
@@ -169,7 +210,6 @@ fn make_call(binder: &mut Binder<'_>, routine: &Routine, args: Vec<Expr>) -> Res
     let mut args: Vec<Expr> = std::iter::once(oid).chain(args).collect();
     if !binder.is_validating() {
         (binder.flags.on_core, binder.flags.procedures, binder.flags.read_only) = (true, true, false);
-        binder.routines.calls_volatile |= routine.volatility == 'v';
         if binder.catalog.routine(routine.oid()).is_some_and(|declared| declared.is_polymorphic()) {
             args.push(types_constant(routine.signature())?);
         }
@@ -185,7 +225,9 @@ fn make_call(binder: &mut Binder<'_>, routine: &Routine, args: Vec<Expr>) -> Res
 
 /// Turns the array that a set-returning routine returns into a set of type `ty`.
 fn unnest_result(routine: &Routine, rows: Expr, ty: Type) -> Expr {
-    let function = if returns_row(routine) { &procedure::RESULT_ROWS } else { &procedure::RESULT_VALUES };
+    // PL/pgSQL also returns the values of a domain over a composite type as rows.
+    let has_rows = returns_row(routine) || routine.language == Language::Plpgsql && ty.id.is_record();
+    let function = if has_rows { &procedure::RESULT_ROWS } else { &procedure::RESULT_VALUES };
     Expr::SetCall { function, args: vec![rows], ty }
 }
 

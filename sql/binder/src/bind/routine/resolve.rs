@@ -377,6 +377,7 @@ fn coerce_argument(binder: &mut Binder<'_>, arg: LocatedExpr, ty: TypeId) -> Res
             None => coerce_implicit(binder, arg, base.id)?,
         },
     };
+    domain.map(|domain| binder.check_domain_calls(domain)).transpose()?;
     Ok(match domain {
         Some(domain) => add_domain_check(binder, value, domain),
         None => value,
@@ -385,8 +386,6 @@ fn coerce_argument(binder: &mut Binder<'_>, arg: LocatedExpr, ty: TypeId) -> Res
 
 fn bind_default_argument(binder: &mut Binder<'_>, text: &str) -> Result<LocatedExpr, SqlError> {
     let syntax = cairn_sql_parser::grammar::parse_expression(text).map_err(cairn_sql_parser::position::strip)?;
-    let outer = (binder.view_edits.take(), binder.variables.take());
-    let bound = binder.isolated(|binder| bind_expr(binder, &syntax));
-    (binder.view_edits, binder.variables) = outer;
+    let bound = binder.in_stored_expression(|binder| binder.isolated(|binder| bind_expr(binder, &syntax)));
     bound.map_err(cairn_sql_parser::position::strip)
 }

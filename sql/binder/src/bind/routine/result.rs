@@ -15,6 +15,7 @@ use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::types_constant;
 use crate::bind::expr::coerce::{LocatedExpr, try_coerce};
+use crate::bind::expr::field_names::{with_field_names, without_field_names};
 use crate::bind::expr::user_types::{add_domain_check, attribute_type, domain_value_type};
 use crate::bind::types::{base_type, get_user_type};
 use crate::bind::{Binder, type_name};
@@ -44,7 +45,10 @@ pub(super) fn result_type(binder: &mut Binder<'_>, routine: &Routine) -> Result<
 /// Returns a `record` type with these fields, which only this binder can interpret.
 pub(crate) fn local_row_type(binder: &mut Binder<'_>, fields: Vec<Attribute>) -> Type {
     let known = &mut binder.routines.row_types;
-    let at = known.iter().position(|other| *other == fields).unwrap_or_else(|| {
+    let is_same = |other: &Vec<Attribute>| {
+        *other == fields && other.iter().zip(&fields).all(|(left, right)| left.ty.said == right.ty.said)
+    };
+    let at = known.iter().position(is_same).unwrap_or_else(|| {
         known.push(fields);
         known.len() - 1
     });
@@ -105,7 +109,7 @@ pub(crate) fn with_defined_columns(
 
 /// Casts a `record` to a composite type. Unless it is a ROW constructor, its fields are checked at execution.
 pub(super) fn cast_record(binder: &mut Binder<'_>, row: LocatedExpr, to: Type) -> Result<Expr, SqlError> {
-    if matches!(row.expr, Expr::Row(..)) {
+    if matches!(without_field_names(&row.expr), Expr::Row(..)) {
         let cast = try_coerce(binder, row, to, CastContext::Assignment)?;
         return cast.ok_or_else(|| cannot_cast(TypeId::RECORD, to.id));
     }
@@ -129,7 +133,7 @@ pub(super) fn result_value(
 ) -> Result<Expr, SqlError> {
     let (ty, fields) = (Type::plain(TypeId(routine.result)), result_fields(binder, routine)?);
     if is_whole_row(routine, fields.as_deref(), &columns) {
-        let row = columns.swap_remove(0);
+        let row = if fields.is_some() { without_field_names(&columns[0]).clone() } else { columns.swap_remove(0) };
         return match (fields, row) {
             (Some(fields), Expr::Row(columns, _)) => {
                 Ok(Expr::Row(coerce_fields(binder, routine, &fields, columns)?, ty))
@@ -144,7 +148,7 @@ pub(super) fn result_value(
     match fields {
         Some(fields) => Ok(Expr::Row(coerce_fields(binder, routine, &fields, columns)?, ty)),
         None if ty.id == TypeId::RECORD && columns.len() == 1 && columns[0].ty().id.is_record() => {
-            Ok(columns.remove(0))
+            with_field_names(binder, columns.remove(0))
         }
         None if ty.id == TypeId::RECORD => Ok(Expr::Row(columns, ty)),
         None if columns.len() != 1 => Err(type_mismatch(routine, "Final statement must return exactly one column.")),
@@ -183,6 +187,7 @@ fn coerce_column(binder: &mut Binder<'_>, expr: Expr, to: Type) -> Result<Option
         true => Some(cast_record(binder, LocatedExpr { expr, pos: 0 }, base)?),
         false => try_coerce(binder, LocatedExpr { expr, pos: 0 }, base, CastContext::Assignment)?,
     };
+    domain.map(|domain| binder.check_domain_calls(domain)).transpose()?;
     Ok(value.map(|value| match domain {
         Some(domain) => add_domain_check(binder, value, domain),
         None => value,

@@ -195,7 +195,8 @@ pub(super) fn bind_stored_condition(
         Some(ScopeColumn { name: name.clone(), ..now.clone() })
     };
     let columns = own.columns.iter().filter_map(column).collect();
-    let item = ScopeItem { name: Some(own.name.clone()), schema: Some(own.schema.clone()), columns, ..current };
+    let row = Some(current.columns.as_slice().into());
+    let item = ScopeItem { name: Some(own.name.clone()), schema: Some(own.schema.clone()), columns, row, ..current };
     let source = std::mem::replace(&mut binder.source, condition.text.clone());
     let outer = (binder.view_bindings.replace(reads), binder.variables.take(), binder.conflict_rel.take());
     let bound = bind_policy_condition(binder, &syntax, item);

@@ -38,6 +38,15 @@ pub(super) fn bind_copy(binder: &mut Binder<'_>, syntax: &CopySyntax) -> Result<
                     binder.flags.read_only = false;
                     table
                 }
+                // Execution admits this, and generated columns, only while a saved database is loaded.
+                true if let Some(Relation::Table(table)) = find_relation(binder, name)?
+                    && table.materialized().is_some() =>
+                {
+                    let table = table.clone();
+                    binder.flags.read_only = false;
+                    binder.record_table_use(table.oid, true);
+                    table
+                }
                 true => {
                     binder.flags.read_only = false;
                     if let Some(relation) = find_relation(binder, name)? {
@@ -46,7 +55,8 @@ pub(super) fn bind_copy(binder: &mut Binder<'_>, syntax: &CopySyntax) -> Result<
                     let hint = "To enable copying to a view, provide an INSTEAD OF INSERT trigger.";
                     resolve_target_table(binder, name, "copy to").map_err(cairn_sql_parser::position::strip).map_err(
                         |mut error| {
-                            if error.fields_mut().detail.take_if(|detail| detail.starts_with("Views")).is_some() {
+                            if error.state() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE {
+                                error.fields_mut().detail = None;
                                 error = error.hint(hint);
                             }
                             error
@@ -112,11 +122,6 @@ fn copied_columns(table: &Table, names: &[Name]) -> Result<Vec<usize>, SqlError>
     let mut columns = Vec::with_capacity(names.len());
     for name in names {
         let index = table_column(table, name).map_err(cairn_sql_parser::position::strip)?;
-        if table.columns[index].generated {
-            let message = format!("column \"{}\" is a generated column", name.text);
-            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
-                .detail("Generated columns cannot be used in COPY."));
-        }
         if columns.contains(&index) {
             let message = format!("column \"{}\" specified more than once", name.text);
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));

@@ -90,6 +90,13 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
             binder.flags.locking = true;
             Utility::LockTable { tables: tables_to_lock(binder, tables, *mode)?, mode: *mode, nowait: *nowait }
         }
+        UtilitySyntax::CheckTable { table, repair } => {
+            let table = resolve_table(binder, table)?;
+            if table.is_temporary() {
+                return Err(SqlError::unsupported("CHECK TABLE of a temporary table"));
+            }
+            Utility::CheckTable { table: table.oid, repair: *repair }
+        }
         UtilitySyntax::DeclareChanges { name, table } => {
             let table = resolve_table(binder, table)?;
             if super::row_security::active_row_security(binder, &table)?.is_some() {

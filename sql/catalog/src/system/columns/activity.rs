@@ -37,6 +37,23 @@ definitions! {
         ("name", TEXT), ("statement", TEXT), ("prepare_time", TIMESTAMPTZ), ("parameter_types", REGTYPE_ARRAY),
         ("from_sql", BOOL), ("generic_plans", INT8), ("custom_plans", INT8),
     ];
+    CAIRN_PUBLICATION = 16179, PG_CATALOG, "cairn_publication", true => [
+        ("name", NAME), ("ddl", BOOL),
+    ];
+    PG_PUBLICATION_TABLES = 12068, PG_CATALOG, "pg_publication_tables", true => [
+        ("pubname", NAME), ("schemaname", NAME), ("tablename", NAME), ("attnames", NAME_ARRAY), ("rowfilter", TEXT),
+    ];
+    PG_REPLICATION_SLOTS = 12257, PG_CATALOG, "pg_replication_slots", true => [
+        ("slot_name", NAME), ("plugin", NAME), ("slot_type", TEXT), ("datoid", OID), ("database", NAME),
+        ("temporary", BOOL), ("active", BOOL), ("active_pid", INT4), ("xmin", XID), ("catalog_xmin", XID),
+        ("restart_lsn", PG_LSN), ("confirmed_flush_lsn", PG_LSN), ("wal_status", TEXT), ("safe_wal_size", INT8),
+        ("two_phase", BOOL),
+    ];
+    PG_STAT_REPLICATION_SLOTS = 12262, PG_CATALOG, "pg_stat_replication_slots", true => [
+        ("slot_name", TEXT), ("spill_txns", INT8), ("spill_count", INT8), ("spill_bytes", INT8), ("stream_txns", INT8),
+        ("stream_count", INT8), ("stream_bytes", INT8), ("total_txns", INT8), ("total_bytes", INT8),
+        ("stats_reset", TIMESTAMPTZ),
+    ];
     PG_STAT_REPLICATION = 12227, PG_CATALOG, "pg_stat_replication", true => [
         ("pid", INT4), ("usesysid", OID), ("usename", NAME), ("application_name", TEXT), ("client_addr", INET),
         ("client_hostname", TEXT), ("client_port", INT4), ("backend_start", TIMESTAMPTZ), ("backend_xmin", XID),

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use crate::compare::compare;
 use crate::datum::{Array, Datum};
 use crate::error::{SqlError, SqlState};
+use crate::footprint;
 use crate::functions::args::{Answer, Arg};
 use crate::functions::declare::{f, functions, typed};
+use crate::guard;
 use crate::kernel::EvalContext;
 use crate::ty::TypeId;
 
@@ -88,6 +90,7 @@ fn concatenate(a: &Array, b: &Array) -> Result<Array, SqlError> {
         let detail = format!("Arrays of {na} and {nb} dimensions are not compatible for concatenation.");
         return Err(incompatible(detail));
     };
+    guard::reserve(footprint::of_all(&a.elements) + footprint::of_all(&b.elements));
     let elements = a.elements.iter().chain(&b.elements).cloned().collect();
     Ok(Array { element: a.element, dimensions, elements })
 }
@@ -101,6 +104,7 @@ fn cat(a: Option<&Array>, b: Option<&Array>) -> Result<Option<Array>, SqlError> 
 
 /// Returns whether the values are equal or both NULL.
 fn same(ty: TypeId, a: &Datum, b: &Datum) -> bool {
+    guard::work(footprint::of(a) / 4);
     a.is_null() == b.is_null() && compare(ty, a, b).is_eq()
 }
 
@@ -126,6 +130,7 @@ fn replace(array: Option<&Array>, from: &Datum, to: &Datum) -> Option<Array> {
             *element = to.clone();
         }
     }
+    guard::reserve(footprint::of_all(&array.elements));
     Some(array)
 }
 
@@ -185,12 +190,14 @@ fn fill(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<D
         return Array::from_elements(element, Vec::new()).answer();
     }
     context.host.grow(count * size_of::<Datum>())?;
+    guard::reserve(count.saturating_mul(footprint::of(&args[0])));
     let dimensions = lengths.into_iter().zip(lowers).collect();
     Array { element, dimensions, elements: vec![args[0].clone(); count] }.answer()
 }
 
 /// Builds `ARRAY[values]`. If `nested` is set, the values are arrays and the result has one more dimension.
 pub fn build(values: Vec<Datum>, element: TypeId, nested: bool) -> Result<Datum, SqlError> {
+    guard::reserve(footprint::of_all(&values));
     let array = match nested {
         false => Array::from_elements(element, values),
         true => nest(&values, element)?,

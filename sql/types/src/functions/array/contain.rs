@@ -3,10 +3,13 @@
 use crate::compare::compare;
 use crate::datum::{Array, Datum};
 use crate::error::{SqlError, SqlState};
+use crate::footprint;
 use crate::functions::declare::{f, functions};
+use crate::guard;
 use crate::ty::TypeId;
 
 fn holds(array: &Array, value: &Datum) -> bool {
+    guard::work(array.elements.len() * (footprint::of(value) / 4));
     !value.is_null()
         && array.elements.iter().any(|element| !element.is_null() && compare(array.element, element, value).is_eq())
 }
@@ -34,7 +37,7 @@ fn positions<'a>(array: &'a Array, value: &'a Datum) -> impl Iterator<Item = i32
     let lower = array.dimensions.first().map_or(1, |(_, lower)| *lower);
     let same =
         move |ty: TypeId, element: &Datum| element.is_null() == value.is_null() && compare(ty, element, value).is_eq();
-    let subscripts = array.elements.iter().zip(lower..);
+    let subscripts = array.elements.iter().zip(lower..=i32::MAX);
     subscripts.filter(move |(element, _)| same(array.element, element)).map(|(_, at)| at)
 }
 

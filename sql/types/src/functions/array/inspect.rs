@@ -5,6 +5,7 @@ use crate::datum::{Array, Datum};
 use crate::error::{SqlError, SqlState};
 use crate::functions::args::Arg;
 use crate::functions::declare::{f, functions, set};
+use crate::guard;
 use crate::kernel::{Body, EvalContext};
 use crate::ty::TypeId;
 
@@ -31,6 +32,7 @@ fn subscripts(array: &Array, at: i32, reverse: bool) -> Vec<i32> {
 
 fn unnest(_: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
     let array: &Array = Arg::get(args.first())?;
+    guard::reserve(array.elements.len() * (size_of::<Vec<Datum>>() + size_of::<Datum>()));
     Ok(array.elements.iter().map(|element| vec![element.clone()]).collect())
 }
 
@@ -74,6 +76,7 @@ functions! {
     3218 width_bucket(ANYCOMPATIBLE, ANYCOMPATIBLEARRAY) -> INT4 = f!(|operand: &Datum, thresholds: &Array| width_bucket(operand, thresholds));
     2331 unnest(ANYARRAY) -> ANYELEMENT = Body::Set(unnest, &[("unnest", TypeId::ANYELEMENT)]);
     13208 _pg_expandarray(INT2VECTOR) -> RECORD = Body::Set(expand, &[("x", TypeId::INT2), ("n", TypeId::INT4)]);
+    9000739 _pg_expandarray(INT2_ARRAY) -> RECORD = Body::Set(expand, &[("x", TypeId::INT2), ("n", TypeId::INT4)]);
     1192 generate_subscripts(ANYARRAY, INT4) -> INT4 = set!(INT4 "generate_subscripts", |array: &Array, at: i32| Ok(subscripts(array, at, false)));
     1191 generate_subscripts(ANYARRAY, INT4, BOOL) -> INT4 = set!(INT4 "generate_subscripts", |array: &Array, at: i32, reverse: bool| Ok(subscripts(array, at, reverse)));
 }

@@ -4,6 +4,7 @@ use crate::datum::{Array, Datum};
 use crate::error::SqlError;
 use crate::functions::declare::{f, functions, set};
 use crate::functions::output::output;
+use crate::guard;
 use crate::kernel::EvalContext;
 
 use super::text_array;
@@ -12,9 +13,9 @@ use super::text_array;
 fn fields<'a>(text: &'a str, delimiter: Option<&str>) -> Vec<&'a str> {
     match delimiter {
         _ if text.is_empty() => Vec::new(),
-        None => text.split("").filter(|character| !character.is_empty()).collect(),
+        None => text.split("").filter(|character| !character.is_empty()).inspect(|_| guard::work(10)).collect(),
         Some("") => vec![text],
-        Some(delimiter) => text.split(delimiter).collect(),
+        Some(delimiter) => text.split(delimiter).inspect(|_| guard::work(10)).collect(),
     }
 }
 
@@ -47,7 +48,12 @@ fn join(
         Datum::Null => null.map(str::to_owned),
         element => Some(output(context, array.element, element)),
     });
-    Some(shown.collect::<Vec<_>>().join(delimiter))
+    let mut joined = String::new();
+    for (at, text) in shown.enumerate() {
+        guard::push_str(&mut joined, if at == 0 { "" } else { delimiter });
+        guard::push_str(&mut joined, &text);
+    }
+    Some(joined)
 }
 
 functions! {

@@ -8,6 +8,7 @@ mod join;
 mod subscript;
 
 use crate::datum::{Array, Datum};
+use crate::guard;
 use crate::ty::TypeId;
 
 pub use assign::{SET_ELEMENT, SET_SLICE};
@@ -28,7 +29,8 @@ impl Array {
 
 /// Builds a `text[]` that may contain NULLs.
 pub(crate) fn text_array<'a>(elements: impl IntoIterator<Item = Option<&'a str>>) -> Array {
-    let elements = elements.into_iter().map(|text| text.map_or(Datum::Null, Datum::text)).collect();
+    let elements =
+        elements.into_iter().inspect(|_| guard::work(30)).map(|text| text.map_or(Datum::Null, Datum::text)).collect();
     Array::from_elements(TypeId::TEXT, elements)
 }
 

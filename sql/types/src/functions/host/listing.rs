@@ -1,4 +1,4 @@
-//! Set-returning catalog functions for object options and partitions.
+//! Set-returning catalog functions for object options, partitions, shards and publications.
 
 use crate::datum::Datum;
 use crate::error::SqlError;
@@ -24,9 +24,13 @@ const OPTION: &[(&str, TypeId)] = &[("option_name", TypeId::TEXT), ("option_valu
 /// Asks the host for the rows of the function with this OID, which it returns as an array of records.
 fn host_rows(oid: u32, context: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
     let function = crate::functions::by_oid(oid).ok_or_else(|| SqlError::internal("function is not registered"))?;
-    let Datum::Array(rows) = context.host.call(function, context, args)? else { return Ok(Vec::new()) };
+    Ok(rows_of_array(&context.host.call(function, context, args)?))
+}
+
+pub(super) fn rows_of_array(array: &Datum) -> Vec<Vec<Datum>> {
+    let Datum::Array(rows) = array else { return Vec::new() };
     let fields = |row: &Datum| if let Datum::Record(fields) = row { fields.to_vec() } else { Vec::new() };
-    Ok(rows.elements.iter().map(fields).collect())
+    rows.elements.iter().map(fields).collect()
 }
 
 const ANCESTORS: Body = Body::Set(|context, args| host_rows(3425, context, args), &[("relid", TypeId::REGCLASS)]);
@@ -41,8 +45,19 @@ const TREE: Body = Body::Set(
     ],
 );
 
+const LOCATION: Body = Body::Set(
+    |context, args| host_rows(9_000_730, context, args),
+    &[("shard", TypeId::TEXT), ("replicaset", TypeId::TEXT), ("pg_address", TypeId::TEXT)],
+);
+const PUBLISHED: Body = Body::Set(
+    |context, args| host_rows(6119, context, args),
+    &[("relid", TypeId::OID), ("attrs", TypeId::INT2VECTOR), ("qual", TypeId::PG_NODE_TREE)],
+);
+
 functions! {
+    9000730 cairn_locate(REGCLASS, ANY) -> RECORD [stable, variadic] = LOCATION;
     2289 pg_options_to_table(TEXT_ARRAY) -> RECORD [stable] = Body::Set(options, OPTION);
     3423 pg_partition_tree(REGCLASS) -> RECORD [volatile] = TREE;
     3425 pg_partition_ancestors(REGCLASS) -> REGCLASS [stable] = ANCESTORS;
+    6119 pg_get_publication_tables(TEXT) -> RECORD [stable] = PUBLISHED;
 }

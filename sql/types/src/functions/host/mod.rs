@@ -6,6 +6,7 @@ mod catalog;
 mod large_object;
 mod listing;
 mod privilege;
+pub mod replication;
 mod session;
 mod statement_statistics;
 
@@ -19,6 +20,7 @@ pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
     large_object::FUNCTIONS,
     listing::FUNCTIONS,
     privilege::FUNCTIONS,
+    replication::FUNCTIONS,
     session::FUNCTIONS,
     statement_statistics::FUNCTIONS,
 ];

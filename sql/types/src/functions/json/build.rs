@@ -1,10 +1,11 @@
 //! Conversion of SQL values to JSON.
 
-use crate::datum::{Array, Datum};
+use crate::datum::{Array, Datum, Record};
 use crate::error::{SqlError, SqlState};
 use crate::functions::args::{Answer, Arg};
-use crate::functions::declare::{f, functions, typed};
+use crate::functions::declare::{f, functions, raw, typed};
 use crate::functions::output::{iso_output, output};
+use crate::guard;
 use crate::kernel::EvalContext;
 use crate::ty::TypeId;
 
@@ -20,7 +21,7 @@ fn is_number(text: &str) -> bool {
     text.bytes().last().is_some_and(|byte| byte.is_ascii_digit())
 }
 
-/// Appends a value as JSON. If `array_lines` is set, each element of the outermost array starts a new line.
+/// Appends a value as JSON. If `array_lines` is set, each element of the outermost array or row starts a new line.
 pub(crate) fn write_value(
     out: &mut String,
     context: &EvalContext<'_>,
@@ -28,14 +29,13 @@ pub(crate) fn write_value(
     value: &Datum,
     array_lines: bool,
 ) -> Result<(), SqlError> {
+    guard::work(50);
     match (ty, value) {
         (_, Datum::Null) => out.push_str("null"),
         (_, Datum::Bool(value)) => out.push_str(if *value { "true" } else { "false" }),
         (TypeId::JSON | TypeId::JSONB, Datum::Text(json)) => out.push_str(json),
         (_, Datum::Array(array)) => write_array(out, context, array, array_lines)?,
-        (_, Datum::Record(fields)) if ty.is_user_defined() => write_composite(out, context, ty, fields)?,
-        // The field names of an anonymous record are unknown.
-        (_, Datum::Record(_)) => return Err(SqlError::unsupported("converting a nested anonymous record to JSON")),
+        (_, Datum::Record(record)) => write_record(out, context, ty, record, array_lines)?,
         (_, Datum::Text(text)) => write_string(out, text),
         (_, Datum::Packed(TypeId::HSTORE, pairs)) => out.push_str(&crate::functions::packed::hstore::to_json(pairs)),
         (_, Datum::Date(_) | Datum::Timestamp(_) | Datum::Timestamptz(_)) => {
@@ -54,16 +54,24 @@ pub(crate) fn write_value(
 }
 
 /// `{"name":value}`
-fn write_composite(out: &mut String, context: &EvalContext<'_>, ty: TypeId, fields: &[Datum]) -> Result<(), SqlError> {
-    let known = crate::user::lookup(context, ty)?;
+fn write_record(
+    out: &mut String,
+    context: &EvalContext<'_>,
+    ty: TypeId,
+    record: &Record,
+    lines: bool,
+) -> Result<(), SqlError> {
+    let known = ty.is_user_defined().then(|| crate::user::lookup(context, ty)).transpose()?;
+    let attributes = known.as_ref().and_then(|known| known.attributes()).unwrap_or_default();
     out.push('{');
-    for (at, (attribute, field)) in known.attributes().unwrap_or_default().iter().zip(fields).enumerate() {
+    for (at, (own_type, field)) in record.typed().enumerate() {
         if at > 0 {
-            out.push(',');
+            out.push_str(if lines { ",\n " } else { "," });
         }
-        write_string(out, &attribute.name);
+        let attribute = attributes.get(at);
+        write_string(out, &attribute.map_or_else(|| record.field_name(at), |attribute| attribute.name.clone()));
         out.push(':');
-        write_value(out, context, attribute.ty.id, field, false)?;
+        write_value(out, context, attribute.map_or(own_type, |attribute| attribute.ty.id), field, false)?;
     }
     out.push('}');
     Ok(())
@@ -111,7 +119,7 @@ fn type_at(types: &[TypeId], at: usize) -> TypeId {
 
 fn to_json(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, SqlError> {
     let mut out = String::new();
-    write_value(&mut out, context, type_at(types, 0), &args[0], false)?;
+    write_value(&mut out, context, type_at(types, 0), &args[0], matches!(args.get(1), Some(Datum::Bool(true))))?;
     Ok(Datum::text(out))
 }
 
@@ -184,7 +192,8 @@ fn jsonb_build_object(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum
     canonical(&object(context, types, args, "jsonb_build_object", null_key)?)
 }
 
-/// Builds the output of `row_to_json` from alternating column names and values.
+/// Builds the output of `row_to_json` from alternating column names and values. Expressions that release 0.1.0 stored
+/// call it.
 fn row_to_json(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, SqlError> {
     let mut out = String::from("{");
     for (pair, members) in args.chunks_exact(2).enumerate() {
@@ -271,6 +280,9 @@ functions! {
     3787 to_jsonb(ANYELEMENT) -> JSONB [stable] = typed(to_jsonb);
     3153 array_to_json(ANYARRAY) -> JSON [stable] = f!(context, |array: &Array| array_to_json(context, array, false));
     3154 array_to_json(ANYARRAY, BOOL) -> JSON [stable] = f!(context, |array: &Array, lines: bool| array_to_json(context, array, lines));
+    3155 row_to_json(RECORD) -> JSON [stable] = typed(to_json);
+    3156 row_to_json(RECORD, BOOL) -> JSON [stable] = typed(to_json);
+    9000012 cairn_named_row(RECORD, TEXT_ARRAY) -> RECORD = raw(crate::functions::record::named_row);
     9000010 cairn_row_to_json(ANY) -> JSON [stable, lax, variadic] = typed(row_to_json);
     3200 json_build_object(ANY) -> JSON [stable, lax, variadic] = typed(json_build_object);
     3201 json_build_object() -> JSON [stable, lax] = f!(|| "{}");

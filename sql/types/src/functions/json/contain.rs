@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use crate::datum::{Array, Datum};
 use crate::error::SqlError;
 use crate::functions::declare::{f, functions};
+use crate::guard;
 use crate::io::json::compare;
 
 use super::get::jsonb_member;
@@ -32,6 +33,7 @@ impl<'a> Contained<'a> {
 /// Returns whether `whole` contains `part`. An object must contain every member, an array must contain every element in
 /// any order, and scalars must be equal.
 fn contains(whole: &str, part: &Value<'_>) -> Result<bool, SqlError> {
+    guard::work(10);
     let mut reader = Reader::new(whole);
     Ok(match (reader.peek(), part) {
         (Some(b'{'), Value::Object(members)) => has_members(reader, members)?,

@@ -3,6 +3,7 @@
 use crate::datum::{Array, Datum};
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
+use crate::guard;
 
 use super::get::readable;
 use super::tree::{Value, parse, write_jsonb, write_string};
@@ -35,13 +36,17 @@ fn concatenate<'a>(a: Value<'a>, b: Value<'a>) -> Value<'a> {
 
 /// Implements `value - keys`: removes matching object members or string elements.
 fn without_keys<'a>(value: Value<'a>, keys: &[&str]) -> Result<Value<'a>, SqlError> {
+    let is_listed = |key: &str| {
+        guard::work(2 * keys.len());
+        keys.contains(&key)
+    };
     match value {
         Value::Object(mut members) => {
-            members.retain(|(name, _)| !keys.contains(&&**name));
+            members.retain(|(name, _)| !is_listed(name));
             Ok(Value::Object(members))
         }
         Value::Array(mut elements) => {
-            elements.retain(|element| !matches!(element, Value::String(text) if keys.contains(&&**text)));
+            elements.retain(|element| !matches!(element, Value::String(text) if is_listed(text)));
             Ok(Value::Array(elements))
         }
         _ => Err(refuse("cannot delete from scalar")),
@@ -122,6 +127,7 @@ fn json_strip_nulls(text: &str) -> Result<String, SqlError> {
 }
 
 fn indent(out: &mut String, level: usize) {
+    guard::work(10 + level);
     out.push('\n');
     out.push_str(&"    ".repeat(level));
 }

@@ -3,8 +3,7 @@
 //! canonical text is itself canonical, so the extraction functions serve both types.
 //!
 //! The binder rewrites `json_to_record` and other functions that need a column definition list into the kernels in
-//! [`record`]. It converts whole rows to JSON with `cairn_row_to_json(name, value, ...)`, because a record datum has no
-//! column names.
+//! [`record`].
 
 mod assign;
 pub(crate) mod build;

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use crate::Datum;
 use crate::error::SqlError;
 use crate::functions::args::{Answer, Arg};
+use crate::guard;
 use crate::io::json;
 
 use super::path::datetime::DateTime;
@@ -44,8 +45,18 @@ impl Value<'_> {
     }
 }
 
-/// Maximum nesting depth. Input functions reject deeper values, so this only guards against corruption.
-const DEPTH_MAX: usize = 6000;
+/// The stack that must remain for each level of a tree, for the functions that walk it.
+const STACK_BYTES_PER_LEVEL: usize = 1 << 10;
+
+/// Fails with 54001 if a value inside `depth` containers exceeds the limit or this thread's stack.
+fn check_depth(depth: usize) -> Result<(), SqlError> {
+    let lacks_stack = || stacker::remaining_stack().is_some_and(|left| left < depth * STACK_BYTES_PER_LEVEL);
+    match depth > 128 && (depth > json::DEPTH_MAX || lacks_stack()) {
+        true => Err(SqlError::new(crate::SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
+            .detail("The JSON value is nested too deeply.")),
+        false => Ok(()),
+    }
+}
 
 /// A cursor over valid JSON text.
 pub(crate) struct Reader<'a> {
@@ -106,6 +117,7 @@ impl<'a> Reader<'a> {
                 }
             }
             if depth == 0 {
+                guard::work(10 + self.at - start);
                 return Ok(&self.text[start..self.at]);
             }
         }
@@ -148,9 +160,8 @@ impl<'a> Reader<'a> {
 
     /// Reads a whole value.
     pub(crate) fn value(&mut self, depth: usize) -> Result<Value<'a>, SqlError> {
-        if depth > DEPTH_MAX {
-            return Err(corrupt());
-        }
+        guard::work(30);
+        check_depth(depth)?;
         Ok(match self.peek().ok_or_else(corrupt)? {
             b'{' => {
                 self.at += 1;
@@ -234,6 +245,7 @@ pub(crate) fn parse(text: &str) -> Result<Value<'_>, SqlError> {
 
 /// Appends a quoted string, escaped as in PostgreSQL.
 pub(crate) fn write_string(out: &mut String, text: &str) {
+    guard::work(20 + text.len());
     let mut bytes = Vec::with_capacity(text.len() + 2);
     json::print_string(text, &mut bytes);
     out.push_str(std::str::from_utf8(&bytes).expect("escaping keeps UTF-8"));
@@ -241,6 +253,7 @@ pub(crate) fn write_string(out: &mut String, text: &str) {
 
 /// Appends a value with the spacing of `jsonb`, without sorting its keys.
 pub(crate) fn write_jsonb(out: &mut String, value: &Value<'_>) {
+    guard::work(20);
     match value {
         Value::Null => out.push_str("null"),
         Value::Bool(value) => out.push_str(if *value { "true" } else { "false" }),

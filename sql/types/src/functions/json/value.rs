@@ -58,6 +58,16 @@ pub(super) fn record_of(
     ty: TypeId,
     before: &[Datum],
 ) -> Result<Datum, SqlError> {
+    fields_of(context, json, lookup(context, ty)?.attributes().unwrap_or_default(), before)
+}
+
+/// Like [`record_of`], for a row with these attributes.
+pub(super) fn fields_of(
+    context: &EvalContext<'_>,
+    json: &str,
+    attributes: &[Attribute],
+    before: &[Datum],
+) -> Result<Datum, SqlError> {
     let refuse = |what: &str| {
         Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("cannot call populate_composite on {what}")))
     };
@@ -66,8 +76,6 @@ pub(super) fn record_of(
         Some(b'[') => return refuse("an array"),
         _ => return refuse("a scalar"),
     }
-    let known = lookup(context, ty)?;
-    let attributes = known.attributes().unwrap_or_default();
     let field = |(at, attribute): (usize, &Attribute)| match (member(json, &attribute.name)?, before.get(at)) {
         // A nested record also keeps the fields that its object omits.
         (Some(object), Some(Datum::Record(nested))) if object.starts_with('{') && attribute.ty.id.is_user_defined() => {

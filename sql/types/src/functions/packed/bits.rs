@@ -3,6 +3,7 @@
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
 use crate::functions::int::out_of_range;
+use crate::guard;
 use crate::packed::bits::{of_number, to_number};
 
 use super::args::{Bit, Bytes, Varbit};
@@ -52,7 +53,11 @@ fn position(sought: Bytes<'_>, bits: Bytes<'_>) -> i32 {
     if sought.0.is_empty() {
         return i32::from(!bits.0.is_empty());
     }
-    bits.0.windows(sought.0.len()).position(|window| window == sought.0).map_or(0, |at| at as i32 + 1)
+    bits.0
+        .windows(sought.0.len())
+        .inspect(|_| guard::work(2 + sought.0.len() / 32))
+        .position(|window| window == sought.0)
+        .map_or(0, |at| at as i32 + 1)
 }
 
 fn place(bits: Bytes<'_>, at: i32) -> Result<usize, SqlError> {
@@ -86,6 +91,7 @@ pub(crate) fn exactly(bits: &[u8], length: i32, explicit: bool) -> Result<Vec<u8
         return Err(SqlError::new(SqlState::of(b"22026"), message));
     }
     let mut bits = bits.to_vec();
+    guard::reserve(length as usize);
     bits.resize(length as usize, b'0');
     Ok(bits)
 }

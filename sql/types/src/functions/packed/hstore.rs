@@ -7,6 +7,7 @@ use crate::functions::array::text_array;
 use crate::functions::declare::{f, functions, raw, set, typed};
 use crate::functions::json::write_string;
 use crate::functions::types::TEXT;
+use crate::guard;
 use crate::io::{attribute_input, output_string};
 use crate::kernel::{Body, EvalContext};
 use crate::packed::hstore::{Pair, null_key, order, pairs, to_bytes};
@@ -50,6 +51,7 @@ impl<'a> Pairs<'a> {
 
 /// Returns the array's elements that are not NULL.
 fn keys(array: &Array) -> impl Iterator<Item = &str> {
+    guard::work(2 * array.elements.len());
     array.elements.iter().filter_map(text)
 }
 
@@ -117,14 +119,15 @@ fn from_record(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> R
         _ if known.is_none() => return Ok(Datum::Null),
         _ => &[],
     };
+    let record = if let Datum::Record(record) = &args[0] { Some(record) } else { None };
     let named = (0..fields.len().max(attributes.len())).map(|at| {
         let attribute = attributes.get(at);
-        let name = attribute.map_or_else(|| format!("f{}", at + 1), |attribute| attribute.name.to_string());
+        let name = attribute.map(|own| own.name.clone()).or_else(|| Some(record?.field_name(at)));
         let value = fields.get(at).filter(|field| !field.is_null()).map(|field| {
-            let ty = attribute.map_or_else(|| crate::io::type_of(field), |attribute| attribute.ty.id);
-            output_string(context, ty, field)
+            let ty = attribute.map(|own| own.ty.id).or_else(|| record?.types.get(at).copied());
+            output_string(context, ty.unwrap_or_else(|| crate::io::type_of(field)), field)
         });
-        (name, value)
+        (name.unwrap_or_default().to_string(), value)
     });
     let named: Vec<(String, Option<String>)> = named.collect();
     Pairs(named.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect()).answer()

@@ -3,6 +3,7 @@
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
 use crate::functions::float::{add, divide, multiply, subtract};
+use crate::guard;
 use crate::packed::geometry::{Point, Shape, greatest, least, same};
 use crate::packed::plane::{distance, is_zero, line_at, slope};
 
@@ -57,8 +58,10 @@ fn polygon_of_circle(count: i32, circle: &Shape) -> Result<Shape, SqlError> {
     if count < 2 {
         return Err(refuse("must request at least 2 points"));
     }
+    guard::reserve(count as usize * 2 * size_of::<Point>());
     let step = 2.0 * std::f64::consts::PI / f64::from(count);
     let point = |at: i32| {
+        guard::work(50);
         let angle = f64::from(at) * step;
         let x = subtract(center.x, multiply(radius, angle.cos())?)?;
         Ok(Point { x, y: add(center.y, multiply(radius, angle.sin())?)? })

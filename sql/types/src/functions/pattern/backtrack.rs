@@ -11,6 +11,7 @@ use regex_automata::Span;
 use rustc_hash::FxHashMap;
 
 use crate::error::SqlError;
+use crate::guard;
 
 use super::nfa::StepBudget;
 use super::parts::{Part, Preference, Shape, Text};
@@ -166,6 +167,8 @@ impl Search<'_> {
     }
 
     fn sequence(&mut self, parts: &[Part], span: Span) -> Result<bool, SqlError> {
+        guard::check_stack()?;
+        guard::work(self.groups.len() * 4);
         let (first, rest) = match parts {
             [] => return Ok(true),
             [only] => return self.part(only, span),

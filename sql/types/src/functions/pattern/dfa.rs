@@ -1,6 +1,8 @@
 //! A lazy DFA that reports every position at which an anchored match ends. It does the work of an NFA simulation with
 //! one table lookup per byte.
 
+use crate::guard;
+
 use std::cell::RefCell;
 
 use regex_automata::hybrid::dfa::{Cache, DFA};
@@ -17,6 +19,13 @@ pub(super) struct Dfa {
 }
 
 impl Dfa {
+    /// Builds the DFA for [`search_interruptibly`], however large the pattern is.
+    pub(super) fn for_search(nfa: &NFA) -> Option<Self> {
+        let config = DFA::config().skip_cache_capacity_check(true).unicode_word_boundary(true);
+        let dfa = DFA::builder().configure(config).build_from_nfa(nfa.clone()).ok()?;
+        Some(Self { cache: RefCell::new(dfa.create_cache()), dfa })
+    }
+
     /// Returns `None` if the NFA is too large for the cache or has Unicode word boundaries.
     pub(super) fn new(nfa: &NFA) -> Option<Self> {
         let config = DFA::config().match_kind(MatchKind::All).cache_capacity(CACHE_BYTES_MAX);
@@ -34,6 +43,9 @@ impl Dfa {
             if backwards { dfa.start_state_reverse(cache, &input) } else { dfa.start_state_forward(cache, &input) };
         let mut state = start.ok()?;
         for read in 0..=span.len() {
+            if read % 256 == 255 {
+                guard::work(2048);
+            }
             let at = if backwards { span.end - read } else { span.start + read };
             // The DFA reports a match one byte late, after it has seen the context of its assertions.
             let next = if backwards { text[..at].last() } else { text.get(at) };
@@ -48,4 +60,23 @@ impl Dfa {
         }
         Some(span.len())
     }
+}
+
+/// Searches a text from byte `from` with checkpoints, which the library's own search lacks. Returns whether the
+/// pattern matches, or `None` if it has no DFA.
+pub(super) fn search_interruptibly(dfa: &Dfa, text: &str, from: usize) -> Option<bool> {
+    let (dfa, cache) = (&dfa.dfa, &mut *dfa.cache.borrow_mut());
+    let mut state = dfa.start_state_forward(cache, &Input::new(text).span(from..text.len())).ok()?;
+    for chunk in text.as_bytes()[from..].chunks(64) {
+        let before = cache.memory_usage();
+        for byte in chunk {
+            state = dfa.next_state(cache, state, *byte).ok().filter(|state| !state.is_quit())?;
+            if state.is_match() || state.is_dead() {
+                return Some(state.is_match());
+            }
+        }
+        // Building a state takes time in proportion to its size.
+        guard::work(256 + 16 * cache.memory_usage().abs_diff(before));
+    }
+    Some(dfa.next_eoi_state(cache, state).ok()?.is_match())
 }

@@ -4,6 +4,7 @@
 //! they can start. A forward automaton for the part then stops at the preferred mark. The work is linear in the length
 //! of the text, except for repetitions that scan far ahead in each iteration.
 
+use crate::guard;
 use regex_automata::Span;
 use regex_automata::nfa::thompson::{NFA, State, WhichCaptures};
 use regex_automata::util::primitives::StateID;
@@ -61,6 +62,7 @@ impl Parts {
     }
 
     pub(super) fn automaton(&self, text: &Text, backwards: bool) -> Option<Automaton> {
+        guard::work(10_000 + text.range.len() * 100);
         let config = NFA::config().which_captures(WhichCaptures::None).nfa_size_limit(Some(COMPILED_BYTES_MAX));
         let nfa = NFA::compiler()
             .syntax(syntax::Config::new())
@@ -297,6 +299,7 @@ impl<'a> States<'a> {
 
     /// Adds a state and its epsilon closure.
     fn add(&mut self, state: StateID, at: usize) {
+        guard::work(8);
         self.open.push(state);
         while let Some(state) = self.open.pop() {
             let met = &mut self.met[state.as_usize()];

@@ -2,6 +2,8 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
+use crate::functions::lower_by_ctype;
+use crate::guard;
 use crate::kernel::EvalContext;
 
 /// Returns whether the pattern matches all of `text`. `%` matches any sequence, `_` matches one character, and `\`
@@ -40,6 +42,10 @@ fn matches(text: &[u8], pattern: &[u8], character: fn(&[u8]) -> usize) -> Result
         }
         match resume {
             Some((from, after)) if from < text.len() => {
+                // Only long partial matches make the search quadratic.
+                if t - from > 16 {
+                    guard::work(2 * (t - from));
+                }
                 let from = from + character(&text[from..]);
                 resume = Some((from, after));
                 (t, p) = (from, after);
@@ -72,10 +78,7 @@ pub fn like(text: &str, pattern: &str) -> Result<bool, SqlError> {
 
 /// Matches case-insensitively under the database's `LC_CTYPE`.
 pub(super) fn ilike(context: &EvalContext<'_>, text: &str, pattern: &str) -> Result<bool, SqlError> {
-    match context.settings.ascii_ctype {
-        true => like(&text.to_ascii_lowercase(), &pattern.to_ascii_lowercase()),
-        false => like(&text.to_lowercase(), &pattern.to_lowercase()),
-    }
+    like(&lower_by_ctype(context, text), &lower_by_ctype(context, pattern))
 }
 
 fn bytea_like(bytes: &[u8], pattern: &[u8]) -> Result<bool, SqlError> {

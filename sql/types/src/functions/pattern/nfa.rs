@@ -4,6 +4,7 @@ use regex_automata::Span;
 use regex_automata::util::look::LookMatcher;
 
 use crate::error::SqlError;
+use crate::guard;
 
 use super::program::{Program, Step, too_complex};
 
@@ -14,6 +15,7 @@ pub(super) struct StepBudget(pub(super) usize);
 impl StepBudget {
     /// Consumes steps. Fails with 2201B if the budget is exhausted.
     pub(super) fn spend(&mut self, steps: usize) -> Result<(), SqlError> {
+        guard::work(steps * 8);
         self.0 = self.0.checked_sub(steps).ok_or_else(too_complex)?;
         Ok(())
     }

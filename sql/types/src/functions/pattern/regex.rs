@@ -15,9 +15,11 @@ use regex_automata::util::syntax;
 use regex_automata::{Anchored, Input, MatchKind, Span, meta};
 
 use crate::error::SqlError;
+use crate::guard;
 use crate::kernel::EvalContext;
 
 use super::backtrack::Backtracker;
+use super::dfa::{Dfa, search_interruptibly};
 use super::dissect::{Automaton, Parts};
 use super::translate::{Flags, Translated, invalid, translate};
 
@@ -61,6 +63,8 @@ struct Automata {
     is_divided: bool,
     /// Finds the end of a match whose groups `exact` need not capture.
     whole: OnceCell<Option<Automaton>>,
+    /// Built for the first search that may take long.
+    interruptible: OnceCell<Option<Dfa>>,
 }
 
 /// The groups of one match, starting with the whole match. A group that did not participate is `None`.
@@ -68,8 +72,18 @@ pub(super) type Groups = Vec<Option<Span>>;
 
 /// The number of compiled patterns cached per thread.
 const CACHED_MAX: usize = 32;
+
+/// No role is charged for the cache, so it shrinks to this many patterns when it receives a large one.
+const LARGE_CACHED_MAX: usize = 4;
+const LARGE_PATTERN_BYTES: usize = 4 << 20;
 /// Size limit in bytes for a compiled pattern.
 pub(super) const COMPILED_BYTES_MAX: usize = 10 << 20;
+
+/// The estimated memory of the library's syntax trees for each byte of a pattern.
+const SYNTAX_BYTES_PER_BYTE: usize = 200;
+
+/// The product of a text's length and a pattern's states above which a search needs checkpoints.
+const UNCHECKED_STEPS_MAX: usize = 1 << 24;
 
 thread_local! {
     static CACHE: RefCell<Vec<(String, Flags, Rc<Regex>)>> = const { RefCell::new(Vec::new()) };
@@ -83,8 +97,9 @@ pub(super) fn compiled(pattern: Pattern<'_>, flags: Flags) -> Result<Rc<Regex>, 
             cache[..=at].rotate_right(1);
             return Ok(cache[0].2.clone());
         }
+        let before = guard::HeapMark::now();
         let regex = Rc::new(Regex::new(pattern, flags)?);
-        cache.truncate(CACHED_MAX - 1);
+        cache.truncate(if before.growth() > LARGE_PATTERN_BYTES { LARGE_CACHED_MAX } else { CACHED_MAX } - 1);
         cache.insert(0, (pattern.to_owned(), flags, regex.clone()));
         Ok(regex)
     })
@@ -104,7 +119,9 @@ impl Regex {
     /// Returns whether the pattern matches anywhere in the text.
     pub(super) fn is_match(&self, text: &str) -> Result<bool, SqlError> {
         match &self.matcher {
-            Matcher::Automata(automata) => Ok(automata.search.is_match(text)),
+            Matcher::Automata(automata) => {
+                Ok(automata.search_if_long(text, 0).unwrap_or_else(|| automata.search.is_match(text)))
+            }
             Matcher::Backtracking(pattern) => pattern.is_match(text),
         }
     }
@@ -126,6 +143,7 @@ impl Regex {
 impl Automata {
     fn new(translated: Translated) -> Result<Self, SqlError> {
         let pattern = &translated.parts.pattern;
+        guard::reserve(pattern.len() * SYNTAX_BYTES_PER_BYTE);
         let too_complex = |_| invalid("regular expression is too complex");
         let search = meta::Regex::builder()
             .configure(meta::Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX)))
@@ -137,9 +155,28 @@ impl Automata {
             .configure(PikeVM::config().match_kind(MatchKind::All))
             .build(pattern)
             .map_err(too_complex)?;
+        // Each of the two state sets has every capture slot for every state.
+        guard::reserve(exact.get_nfa().states().len() * exact.get_nfa().group_info().slot_len() * 16);
         let cache = RefCell::new(exact.create_cache());
         let is_divided = translated.is_divided;
-        Ok(Self { search, exact, cache, parts: translated.parts, is_divided, whole: OnceCell::new() })
+        Ok(Self {
+            search,
+            exact,
+            cache,
+            parts: translated.parts,
+            is_divided,
+            whole: OnceCell::new(),
+            interruptible: OnceCell::new(),
+        })
+    }
+
+    /// Returns whether the pattern matches, if the library's search could take too long to find that out.
+    fn search_if_long(&self, text: &str, from: usize) -> Option<bool> {
+        let nfa = self.exact.get_nfa();
+        if (text.len() - from) * nfa.states().len() < UNCHECKED_STEPS_MAX {
+            return None;
+        }
+        search_interruptibly(self.interruptible.get_or_init(|| Dfa::for_search(nfa)).as_ref()?, text, from)
     }
 
     /// Extends or shortens a match to the preferred end. Returns `None` if the pattern has no DFA.
@@ -157,8 +194,13 @@ impl Automata {
     }
 
     fn find(&self, text: &str, from: usize, short: bool) -> Option<Groups> {
+        guard::work(200);
+        if self.search_if_long(text, from) == Some(false) {
+            return None;
+        }
         let first = self.search.find(Input::new(text).span(from..text.len()))?;
         let count = self.search.captures_len() - 1;
+        guard::work(first.len() * (1 + count) * 8);
         let is_captured = count > 0 && !self.is_divided;
         let preferred = if is_captured { None } else { self.preferred(text, first.span(), short) };
         if let Some(groups) = preferred.and_then(|whole| self.parts.groups(text, whole, count)) {

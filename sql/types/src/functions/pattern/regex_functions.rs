@@ -6,6 +6,7 @@ use crate::datum::Array;
 use crate::error::{SqlError, SqlState};
 use crate::functions::array::{text_array, texts};
 use crate::functions::declare::{f, functions, set};
+use crate::guard;
 use crate::kernel::EvalContext;
 
 use super::regex::{Groups, Pattern, Regex, compiled};
@@ -196,6 +197,10 @@ pub(super) fn split<'a>(
 
 /// Appends a replacement: `\1` to `\9` are groups, `\&` the match, `\\` a backslash.
 fn append_replacement(out: &mut String, replacement: &str, text: &str, groups: &Groups) {
+    if !replacement.contains('\\') {
+        return guard::push_str(out, replacement);
+    }
+    guard::reserve_in(out.len(), out.capacity(), replacement.len());
     let mut rest = replacement.chars();
     while let Some(c) = rest.next() {
         if c != '\\' {
@@ -216,7 +221,7 @@ fn append_replacement(out: &mut String, replacement: &str, text: &str, groups: &
             }
         };
         if let Some(span) = groups.get(group).copied().flatten() {
-            out.push_str(&text[span.range()]);
+            guard::push_str(out, &text[span.range()]);
         }
     }
 }

@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use crate::error::{SqlError, SqlState};
+use crate::guard;
 
 use super::dissect::Parts;
 use super::parts::{Branch, Part, Preference, Quantifier, Shape};
@@ -315,6 +316,7 @@ impl Translation {
     }
 
     fn atom(&mut self, depth: usize) -> Result<Atom, SqlError> {
+        guard::work(100);
         let c = self.input[self.at];
         self.at += 1;
         match c {

@@ -3,6 +3,7 @@
 use crate::compare::unpadded;
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
+use crate::guard;
 use crate::kernel::EvalContext;
 
 /// A PostgreSQL value holds at most 1 GiB.
@@ -88,6 +89,7 @@ pub fn lower_by_ctype(context: &EvalContext<'_>, text: &str) -> String {
 }
 
 fn concatenate(a: &str, b: &str) -> String {
+    guard::reserve(a.len() + b.len());
     let mut result = String::with_capacity(a.len() + b.len());
     result.push_str(a);
     result.push_str(b);
@@ -111,14 +113,22 @@ fn repeat(context: &EvalContext<'_>, text: &str, times: i32) -> Result<String, S
 }
 
 fn replace(text: &str, from: &str, to: &str) -> String {
-    if from.is_empty() { text.to_owned() } else { text.replace(from, to) }
+    if from.is_empty() {
+        return text.to_owned();
+    }
+    if to.len() > from.len() {
+        guard::reserve(text.len() + text.matches(from).count() * (to.len() - from.len()));
+    }
+    text.replace(from, to)
 }
 
 /// Replaces each character in `from` with the corresponding character in `to`, or deletes it if `to` is shorter.
 pub(crate) fn translate(text: &str, from: &str, to: &str) -> String {
+    guard::reserve((from.len() + to.len()) * size_of::<char>());
     let from: Vec<char> = from.chars().collect();
     let to: Vec<char> = to.chars().collect();
     text.chars()
+        .inspect(|_| guard::work(1 + from.len() / 2))
         .filter_map(|c| match from.iter().position(|f| *f == c) {
             Some(at) => to.get(at).copied(),
             None => Some(c),

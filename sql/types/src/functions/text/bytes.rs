@@ -2,6 +2,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
+use crate::guard;
 
 use super::slice::window;
 
@@ -23,16 +24,25 @@ fn position(haystack: &[u8], needle: &[u8]) -> i32 {
     if needle.is_empty() {
         return 1;
     }
-    haystack.windows(needle.len()).position(|window| window == needle).map_or(0, |at| at as i32 + 1)
+    haystack
+        .windows(needle.len())
+        .inspect(|_| guard::work(2 + needle.len() / 32))
+        .position(|window| window == needle)
+        .map_or(0, |at| at as i32 + 1)
+}
+
+fn is_among(set: &[u8], byte: u8) -> bool {
+    guard::work(4 + set.len() / 8);
+    set.contains(&byte)
 }
 
 fn trim_start<'a>(bytes: &'a [u8], set: &[u8]) -> &'a [u8] {
-    let kept = bytes.iter().position(|b| !set.contains(b)).unwrap_or(bytes.len());
+    let kept = bytes.iter().position(|b| !is_among(set, *b)).unwrap_or(bytes.len());
     &bytes[kept..]
 }
 
 fn trim_end<'a>(bytes: &'a [u8], set: &[u8]) -> &'a [u8] {
-    let kept = bytes.iter().rposition(|b| !set.contains(b)).map_or(0, |at| at + 1);
+    let kept = bytes.iter().rposition(|b| !is_among(set, *b)).map_or(0, |at| at + 1);
     &bytes[..kept]
 }
 

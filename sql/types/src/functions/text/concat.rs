@@ -5,10 +5,11 @@ use crate::error::{SqlError, SqlState};
 use crate::functions::args::Arg;
 use crate::functions::declare::{functions, typed};
 use crate::functions::output::{output, to_text};
+use crate::guard;
 use crate::kernel::EvalContext;
 use crate::ty::TypeId;
 
-use super::quote::{quote_ident, quote_literal};
+use super::quote::{quote_ident_in, quote_literal};
 
 fn type_at(types: &[TypeId], at: usize) -> TypeId {
     types.get(at).copied().unwrap_or(TypeId::UNKNOWN)
@@ -20,10 +21,10 @@ fn join(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum], separator: 
     let mut first = true;
     for (at, value) in args.iter().enumerate().filter(|(_, value)| !value.is_null()) {
         if !first {
-            result.push_str(separator);
+            guard::push_str(&mut result, separator);
         }
         first = false;
-        result.push_str(&output(context, type_at(types, at), value));
+        guard::push_str(&mut result, &output(context, type_at(types, at), value));
     }
     Ok(result)
 }
@@ -130,6 +131,7 @@ fn kind(mut spec: Specifier, rest: &str) -> Result<(Specifier, &str), SqlError> 
 
 fn pad(out: &mut String, text: &str, width: i64, left_align: bool) {
     let missing = (width.unsigned_abs() as usize).saturating_sub(text.chars().count());
+    guard::reserve_in(out.len(), out.capacity(), text.len() + missing);
     let padding = " ".repeat(missing);
     if left_align || width < 0 {
         out.push_str(text);
@@ -195,7 +197,7 @@ impl Arguments<'_> {
         }
         let text = output(self.context, self.types[at], value);
         Ok(match kind {
-            'I' => quote_ident(&text),
+            'I' => quote_ident_in(self.context, &text),
             'L' => quote_literal(&text),
             _ => text,
         })

@@ -22,7 +22,7 @@ fn unknown_encoding(name: &str) -> SqlError {
 
 fn encode(bytes: &[u8], format: &str) -> Result<String, SqlError> {
     match format.to_ascii_lowercase().as_str() {
-        "hex" => Ok(hex(bytes)),
+        "hex" => Ok(hex::encode(bytes)),
         "base64" => Ok(to_base64(bytes)),
         "escape" => Ok(escape(bytes)),
         _ => Err(unknown_encoding(format)),
@@ -36,11 +36,6 @@ fn decode(text: &str, format: &str) -> Result<Vec<u8>, SqlError> {
         "escape" => from_escape(text),
         _ => Err(unknown_encoding(format)),
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digit = |n: u8| char::from(b"0123456789abcdef"[usize::from(n)]);
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
 fn from_hex(text: &str) -> Result<Vec<u8>, SqlError> {
@@ -161,8 +156,8 @@ fn convert(bytes: &[u8], from: &str, to: &str) -> Result<Vec<u8>, SqlError> {
 functions! {
     1946 encode(BYTEA, TEXT) -> TEXT = f!(|bytes: &[u8], format: &str| encode(bytes, format));
     1947 decode(TEXT, TEXT) -> BYTEA = f!(|text: &str, format: &str| decode(text, format));
-    2311 md5(TEXT) -> TEXT = f!(|text: &str| hex(&Md5::digest(text.as_bytes())));
-    2321 md5(BYTEA) -> TEXT = f!(|bytes: &[u8]| hex(&Md5::digest(bytes)));
+    2311 md5(TEXT) -> TEXT = f!(|text: &str| hex::encode(Md5::digest(text.as_bytes())));
+    2321 md5(BYTEA) -> TEXT = f!(|bytes: &[u8]| hex::encode(Md5::digest(bytes)));
     3419 sha224(BYTEA) -> BYTEA = f!(|bytes: &[u8]| Sha224::digest(bytes).to_vec());
     3420 sha256(BYTEA) -> BYTEA = f!(|bytes: &[u8]| Sha256::digest(bytes).to_vec());
     3421 sha384(BYTEA) -> BYTEA = f!(|bytes: &[u8]| Sha384::digest(bytes).to_vec());

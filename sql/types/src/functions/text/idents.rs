@@ -3,6 +3,7 @@
 use crate::datum::{Array, Datum};
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
+use crate::guard;
 use crate::ty::TypeId;
 
 fn is_start(c: char) -> bool {
@@ -54,6 +55,7 @@ fn parse_ident(text: &str, strict: bool) -> Result<Array, SqlError> {
                 _ => refuse(None),
             });
         };
+        guard::work(50);
         parts.push(Datum::text(part));
         rest = rest.trim_start_matches(blank);
         match rest.strip_prefix('.') {

@@ -4,13 +4,14 @@ use unicode_normalization::UnicodeNormalization;
 
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
+use crate::guard;
 
 fn normalized(text: &str, form: &str) -> Result<String, SqlError> {
     Ok(match form.to_ascii_uppercase().as_str() {
-        "NFC" => text.nfc().collect(),
-        "NFD" => text.nfd().collect(),
-        "NFKC" => text.nfkc().collect(),
-        "NFKD" => text.nfkd().collect(),
+        "NFC" => text.nfc().inspect(|_| guard::work(20)).collect(),
+        "NFD" => text.nfd().inspect(|_| guard::work(20)).collect(),
+        "NFKC" => text.nfkc().inspect(|_| guard::work(20)).collect(),
+        "NFKD" => text.nfkd().inspect(|_| guard::work(20)).collect(),
         _ => {
             let message = format!("invalid normalization form: {form}");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));

@@ -2,16 +2,22 @@
 
 use crate::error::SqlError;
 use crate::functions::declare::{f, functions};
+use crate::guard;
 use crate::kernel::EvalContext;
 
 use super::basic::{BYTES_MAX, char_count, too_long};
 
+fn is_among(set: &str, c: char) -> bool {
+    guard::work(4 + set.len() / 8);
+    set.contains(c)
+}
+
 fn trim_start<'a>(text: &'a str, set: &str) -> &'a str {
-    text.trim_start_matches(|c| set.contains(c))
+    text.trim_start_matches(|c| is_among(set, c))
 }
 
 fn trim_end<'a>(text: &'a str, set: &str) -> &'a str {
-    text.trim_end_matches(|c| set.contains(c))
+    text.trim_end_matches(|c| is_among(set, c))
 }
 
 /// Returns `Ok` with the padding that extends `text` to `length` characters. If no padding applies, returns `Err` with
@@ -26,7 +32,7 @@ fn padding(context: &EvalContext<'_>, text: &str, length: i32, fill: &str) -> Re
     if missing.saturating_mul(4) > BYTES_MAX {
         return Err(too_long());
     }
-    context.host.grow(missing)?;
+    context.host.grow(missing * fill.len() / char_count(fill) as usize)?;
     Ok(Ok(fill.chars().cycle().take(missing).collect()))
 }
 

@@ -170,6 +170,14 @@ pub fn quote_ident(name: &str) -> String {
     if safe { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
 }
 
+/// Like [`quote_ident`], but follows `quote_all_identifiers`.
+pub(super) fn quote_ident_in(context: &EvalContext<'_>, name: &str) -> String {
+    match quote_ident(name) {
+        plain if plain == name && context.host.has_setting("quote_all_identifiers", "on") => format!("\"{plain}\""),
+        quoted => quoted,
+    }
+}
+
 /// Quotes a string literal, using `E''` syntax if it contains backslashes.
 pub fn quote_literal(text: &str) -> String {
     let quoted = text.replace('\'', "''");
@@ -191,7 +199,7 @@ fn quote_nullable(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -
 }
 
 functions! {
-    1282 quote_ident(TEXT) -> TEXT = f!(|name: &str| quote_ident(name));
+    1282 quote_ident(TEXT) -> TEXT = f!(context, |name: &str| quote_ident_in(context, name));
     1283 quote_literal(TEXT) -> TEXT = f!(|text: &str| quote_literal(text));
     1285 quote_literal(ANYELEMENT) -> TEXT [stable] = typed(quote_value);
     1289 quote_nullable(TEXT) -> TEXT [lax] = typed(quote_nullable);

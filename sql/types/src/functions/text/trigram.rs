@@ -8,6 +8,7 @@ use crate::error::{SqlError, SqlState};
 use crate::functions::array::texts;
 use crate::functions::declare::{f, functions};
 use crate::functions::{by_name, lower};
+use crate::guard;
 use crate::inverted::Similarity;
 use crate::io::float::float4;
 use crate::kernel::EvalContext;
@@ -23,11 +24,14 @@ pub(crate) fn is_in_word(context: &EvalContext<'_>, c: char) -> bool {
 fn ordered_trigrams(context: &EvalContext<'_>, text: &str) -> Vec<(Trigram, bool, bool)> {
     let mut all = Vec::new();
     for word in text.split(|c| !is_in_word(context, c)).filter(|word| !word.is_empty()) {
+        guard::reserve(word.len() * 24);
         let word = lower(word);
         let padded: Vec<char> = "  ".chars().chain(word.chars()).chain([' ']).collect();
         let last = padded.len() - 3;
         all.extend(padded.windows(3).enumerate().map(|(at, own)| ([own[0], own[1], own[2]], at == 0, at == last)));
     }
+    // The callers sort them.
+    guard::work(all.len() * 100);
     all
 }
 
@@ -57,7 +61,7 @@ fn word_similarity(context: &EvalContext<'_>, wanted: &str, text: &str, strict: 
     // Number the distinct trigrams of the text. `is_wanted` and `last_at` are indexed by these numbers.
     let distinct: Vec<Trigram> = text.iter().map(|own| own.0).collect::<BTreeSet<_>>().into_iter().collect();
     let number = |own: &Trigram| distinct.binary_search(own).unwrap_or_default();
-    let numbers: Vec<usize> = text.iter().map(|own| number(&own.0)).collect();
+    let numbers: Vec<usize> = text.iter().inspect(|_| guard::work(50)).map(|own| number(&own.0)).collect();
     let is_wanted: Vec<bool> = distinct.iter().map(|own| wanted.contains(own)).collect();
     let mut last_at: Vec<Option<usize>> = vec![None; distinct.len()];
     let mut from = strict.then_some(0);
@@ -77,6 +81,7 @@ fn word_similarity(context: &EvalContext<'_>, wanted: &str, text: &str, strict: 
             inside = 1;
             to
         });
+        guard::work(4 * (to + 1).saturating_sub(before));
         let mut here = jaccard(common, wanted.len(), inside);
         let (mut fewer_inside, mut fewer_common) = (inside, common);
         for shorter in before..=to {

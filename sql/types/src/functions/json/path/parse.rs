@@ -1,12 +1,16 @@
 //! The jsonpath lexer and parser, following PostgreSQL's `jsonpath_scan.l` and `jsonpath_gram.y`.
 
 use crate::error::{SqlError, SqlState};
+use crate::guard;
 use crate::numeric::Numeric;
 
 use super::tree::{Arithmetic, Comparison, Expr, Head, Method, Path, Predicate, Step};
 
 /// Maximum nesting depth of parentheses, filters and subscripts.
 const DEPTH_MAX: usize = 200;
+
+/// Maximum number of binary operators, because a chain of them is as deep as it is long.
+const OPERATORS_MAX: usize = 5000;
 
 #[derive(Clone, PartialEq, Debug)]
 enum Token {
@@ -243,6 +247,7 @@ struct Parser<'a> {
     filters: usize,
     /// Nesting depth of subscripts. `last` is valid only inside one.
     subscripts: usize,
+    operators: usize,
 }
 
 /// Reads a path.
@@ -250,6 +255,7 @@ pub(super) fn parse(text: &str) -> Result<Path, SqlError> {
     let mut lexer = Lexer { text, at: 0 };
     let mut tokens = Vec::new();
     loop {
+        guard::work(50);
         let token = lexer.next()?;
         let end = token.0 == Token::End;
         tokens.push(token);
@@ -263,7 +269,7 @@ pub(super) fn parse(text: &str) -> Result<Path, SqlError> {
             format!("invalid input syntax for type jsonpath: \"{text}\""),
         ));
     }
-    let mut parser = Parser { text, tokens, at: 0, depth: 0, filters: 0, subscripts: 0 };
+    let mut parser = Parser { text, tokens, at: 0, depth: 0, filters: 0, subscripts: 0, operators: 0 };
     let strict = parser.eat_word("strict");
     if !strict {
         parser.eat_word("lax");
@@ -338,6 +344,12 @@ impl Parser<'_> {
         read
     }
 
+    fn take_operator(&mut self) -> Result<(), SqlError> {
+        self.at += 1;
+        self.operators += 1;
+        if self.operators > OPERATORS_MAX { Err(guard::too_deep()) } else { Ok(()) }
+    }
+
     /// Parses an expression that must be a predicate.
     fn condition(&mut self) -> Result<Expr, SqlError> {
         let expr = self.disjunction()?;
@@ -347,7 +359,7 @@ impl Parser<'_> {
     fn disjunction(&mut self) -> Result<Expr, SqlError> {
         let mut left = self.conjunction()?;
         while self.is("||") && is_predicate(&left) {
-            self.at += 1;
+            self.take_operator()?;
             let right = self.conjunction()?;
             if !is_predicate(&right) {
                 return Err(self.unexpected());
@@ -360,7 +372,7 @@ impl Parser<'_> {
     fn conjunction(&mut self) -> Result<Expr, SqlError> {
         let mut left = self.negation()?;
         while self.is("&&") && is_predicate(&left) {
-            self.at += 1;
+            self.take_operator()?;
             let right = self.negation()?;
             if !is_predicate(&right) {
                 return Err(self.unexpected());
@@ -460,7 +472,7 @@ impl Parser<'_> {
         while let Some((_, operator)) =
             operators.iter().find(|(sign, _)| self.is(sign)).filter(|_| !is_predicate(&left))
         {
-            self.at += 1;
+            self.take_operator()?;
             let right = operand(self)?;
             if is_predicate(&right) {
                 return Err(self.unexpected());

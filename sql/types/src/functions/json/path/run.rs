@@ -10,6 +10,7 @@ use std::cmp::Ordering;
 use crate::error::{SqlError, SqlState};
 use crate::functions::json::tree::Value;
 use crate::functions::pattern;
+use crate::guard;
 use crate::numeric::Numeric;
 use crate::zone::Zone;
 
@@ -106,6 +107,8 @@ pub(super) fn find<'a>(
 
 impl<'a> Run<'a> {
     fn expr(&self, expr: &'a Expr, found: &mut Vec<Item<'a>>) -> Result<(), SqlError> {
+        guard::check_stack()?;
+        guard::work(50);
         let item = match &expr.head {
             Head::Null => Cow::Owned(Value::Null),
             Head::Bool(value) => Cow::Owned(Value::Bool(*value)),
@@ -149,6 +152,8 @@ impl<'a> Run<'a> {
         unwrap: bool,
         found: &mut Vec<Item<'a>>,
     ) -> Result<(), SqlError> {
+        guard::check_stack()?;
+        guard::work(50);
         let Some((step, rest)) = steps.split_first() else {
             found.push(item);
             return Ok(());
@@ -275,6 +280,8 @@ impl<'a> Run<'a> {
         rest: &'a [Step],
         found: &mut Vec<Item<'a>>,
     ) -> Result<(), SqlError> {
+        guard::check_stack()?;
+        guard::work(50);
         if to.is_some_and(|to| level > to) {
             return Ok(());
         }
@@ -454,7 +461,12 @@ impl<'a> Run<'a> {
 
     /// Turns a data error into the unknown truth value. Errors in the query itself are propagated.
     fn unknown(&self, error: SqlError) -> Result<Truth, SqlError> {
-        let of_query = [SqlState::UNDEFINED_OBJECT, SqlState::FEATURE_NOT_SUPPORTED, SqlState::INTERNAL_ERROR];
+        let of_query = [
+            SqlState::UNDEFINED_OBJECT,
+            SqlState::FEATURE_NOT_SUPPORTED,
+            SqlState::INTERNAL_ERROR,
+            SqlState::STATEMENT_TOO_COMPLEX,
+        ];
         if of_query.contains(&error.state()) { Err(error) } else { Ok(None) }
     }
 
@@ -536,6 +548,7 @@ fn double(item: &Value<'_>) -> Result<Numeric, SqlError> {
 }
 
 fn compare(comparison: Comparison, a: &Value<'_>, b: &Value<'_>, zone: Option<&Zone>) -> Result<Truth, SqlError> {
+    guard::work(50);
     let order = match (a, b) {
         (Value::Null, Value::Null) => Ordering::Equal,
         (Value::Bool(a), Value::Bool(b)) => a.cmp(b),

@@ -1,0 +1,120 @@
+# Benchmarks; see bench-suite/README.md. OPTIONS is passed to the benchmark program.
+# The root Makefile includes this file.
+
+help::
+	@echo
+	@echo "Benchmarks (bench-suite/README.md; pass arguments in OPTIONS)"
+	@echo "  bench-quick, bench-full       run the main benchmarks and write an HTML report (minutes; hours)"
+	@echo "  bench-micro [BENCH=tree]      run the criterion benchmarks: $(MICRO_BENCHES)"
+	@echo "  bench-pgbench, bench-tpcc     compare transactions with PostgreSQL"
+	@echo "  bench-app                     compare a web shop's statements with PostgreSQL"
+	@echo "  bench-everyday                compare everyday analytical queries with PostgreSQL and DuckDB"
+	@echo "  bench-tpch, bench-tpcds       compare analytical queries with PostgreSQL and DuckDB; also bench-clickbench"
+	@echo "  bench-baked                   compare the size of a baked TPC-H database with DuckDB's file"
+	@echo "  bench-recovery                measure crash recovery"
+	@echo "  bench-keyvalue                compare single-row operations with Redis, Tarantool and SQLite"
+	@echo "  bench-library                 compare the C library with SQLite, and its startup with PostgreSQL's"
+	@echo "  bench-engines                 compare memtx, vinyl, redb and congee, directly and through SQL"
+	@echo "  bench-engine, bench-index     compare memtx with other stores, and its tree with other indexes"
+	@echo "  bench-log                     compare the WAL with a bare loop of write and sync"
+	@echo "  bench-tools                   install DuckDB"
+
+SUITE := $(CARGO_TARGET_DIR)/release/bench-suite
+PEERS := $(CARGO_TARGET_DIR)/release/bench-peers
+
+# Installs DuckDB. Install Redis, Tarantool and PostgreSQL yourself: their Debian packages start servers.
+bench-tools:
+	@scripts/install-tools bench
+
+# Builds the suite and the server together, so that RocksDB is compiled once. The server gets the research engines.
+bench-build: test-tools
+	cargo build --release -p cairn -p cairn-bench-suite --features cairn/redb-engine,cairn/congee-engine
+
+# Criterion benchmarks. `--workspace` selects the same features as the tests, so DataFusion is not compiled again.
+# BENCH selects benchmarks by name. OPTIONS is passed to criterion, for example OPTIONS=--quick.
+MICRO_BENCHES := tree key wal eval bind
+
+bench-micro: tools
+	cargo bench --profile release --workspace $(addprefix --bench ,$(or $(BENCH),$(MICRO_BENCHES))) -- $(OPTIONS)
+
+bench-engines: bench-build
+	CAIRN_BIN=$(CAIRN) $(SUITE) engines $(OPTIONS)
+
+bench-engine: bench-peers
+	$(PEERS) engine $(OPTIONS)
+
+bench-keyvalue: bench-build bench-peers
+	CAIRN_BIN=$(CAIRN) $(PEERS) keyvalue $(OPTIONS)
+
+# The program finds the library under the name that the packages give it.
+bench-library: tools
+	@scripts/install-tools sqlite
+	cargo build --release -p cairn -p cairn-c
+	ln -sf $(LIBRARY) $(dir $(CAIRN))libcairn.so
+	gcc -O2 -Wall -Wextra -pthread -Ibindings/c/include bench-suite/library/main.c -o $(dir $(CAIRN))bench-library \
+		-L$(dir $(CAIRN)) -Wl,-rpath,'$$ORIGIN' -lcairn -lsqlite3
+	PG_BIN=$(or $(PG_BIN),/usr/lib/postgresql/15/bin) $(dir $(CAIRN))bench-library $(OPTIONS)
+
+bench-log: bench-build
+	$(SUITE) log $(OPTIONS)
+
+bench-tpcc: bench-build
+	CAIRN_BIN=$(CAIRN) $(SUITE) tpcc $(OPTIONS)
+
+bench-app: bench-build
+	CAIRN_BIN=$(CAIRN) $(SUITE) app $(OPTIONS)
+
+bench-everyday: bench-build
+	CAIRN_BIN=$(CAIRN) $(SUITE) everyday $(OPTIONS)
+
+# The scale factor is roughly the data size in gigabytes. OPTIONS="--queries 1,6" selects queries.
+TPCH_SCALE ?= 1
+TPCH_DATA := $(CARGO_TARGET_DIR)/tpch-$(TPCH_SCALE)
+
+$(CARGO_TARGET_DIR)/tpch-%/lineitem: | bench-build
+	$(SUITE) tpch-data $(@D) --scale $*
+
+bench-tpch: bench-build $(TPCH_DATA)/lineitem
+	CAIRN_BIN=$(CAIRN) $(SUITE) tpch --data $(TPCH_DATA) $(OPTIONS)
+
+bench-baked: bench-tools bench-build $(TPCH_DATA)/lineitem
+	$(TOOLS)/bench-python/bin/python bench-suite/src/tpch/baked.py $(CAIRN) $(TPCH_DATA)
+
+# TPC-DS takes the same options as TPC-H.
+TPCDS_SCALE ?= 1
+TPCDS_DATA := $(CARGO_TARGET_DIR)/tpcds-$(TPCDS_SCALE)
+
+$(CARGO_TARGET_DIR)/tpcds-%/queries/99.sql:
+	@scripts/install-tools tpcds
+	$(TOOLS)/tpcds-python/bin/python bench-suite/src/tpcds/data.py $(CARGO_TARGET_DIR)/tpcds-$* $*
+
+bench-tpcds: bench-build $(TPCDS_DATA)/queries/99.sql
+	CAIRN_BIN=$(CAIRN) $(SUITE) tpcds --data $(TPCDS_DATA) $(OPTIONS)
+
+# CLICKBENCH is the `postgresql` directory in a checkout of https://github.com/ClickHouse/ClickBench.
+bench-clickbench: bench-build
+	CAIRN_BIN=$(CAIRN) $(SUITE) clickbench --definition $(CLICKBENCH) $(OPTIONS)
+
+bench-recovery: bench-build
+	CAIRN_BIN=$(CAIRN) $(SUITE) recovery $(OPTIONS)
+
+# bench-quick writes its results into the target directory, and bench-full into bench-suite/results.
+bench-quick: bench-build bench-peers $(CARGO_TARGET_DIR)/tpch-0.01/lineitem
+	@CAIRN_BIN=$(CAIRN) scripts/bench quick $(CARGO_TARGET_DIR)/bench-quick
+
+bench-full: bench-build bench-peers $(CARGO_TARGET_DIR)/tpch-1/lineitem
+	@CAIRN_BIN=$(CAIRN) scripts/bench full bench-suite/results
+
+# Builds the separate workspace that links the competing libraries.
+bench-peers:
+	cargo build --release --manifest-path bench-suite/peers/Cargo.toml
+
+bench-index: bench-peers
+	$(PEERS) index $(OPTIONS)
+
+bench-pgbench: bench-build
+	CAIRN_BIN=$(CAIRN) $(SUITE) pgbench $(OPTIONS)
+
+.PHONY: help bench-tools bench-build bench-micro bench-engines bench-engine bench-keyvalue bench-library bench-log
+.PHONY: bench-tpcc bench-app bench-everyday bench-tpch bench-baked bench-tpcds bench-clickbench bench-recovery
+.PHONY: bench-quick bench-full bench-peers bench-index bench-pgbench

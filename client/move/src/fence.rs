@@ -1,0 +1,79 @@
+//! Makes a database read-only for all but subscriptions.
+//!
+//! Cairn has `cairn.read_only` for that. PostgreSQL's `default_transaction_read_only` yields to BEGIN READ WRITE, which
+//! some drivers always send, so each table also gets a trigger. Sessions read these settings when they start, and are
+//! therefore terminated.
+
+use cairn_client::Result;
+
+use crate::database::Database;
+
+/// The name of the triggers on PostgreSQL, and of their function's schema.
+pub(crate) const NAME: &str = "cairn_read_only";
+
+fn setting(database: &Database) -> &'static str {
+    if database.is_cairn { "cairn.read_only" } else { "default_transaction_read_only" }
+}
+
+pub(crate) fn is_raised(database: &mut Database) -> Result<bool> {
+    let cairn = "SELECT 1 FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase
+        WHERE datname = current_database() AND setrole = 0 AND 'cairn.read_only=on' = ANY (setconfig)";
+    let postgres = format!("SELECT 1 FROM pg_namespace WHERE nspname = '{NAME}'");
+    Ok(!database.column(if database.is_cairn { cairn } else { &postgres }, &[])?.is_empty())
+}
+
+pub(crate) fn raise(database: &mut Database) -> Result<()> {
+    let alter = format!("ALTER DATABASE {} SET {} = on", database.name, setting(database));
+    if database.is_cairn {
+        database.execute(&alter)?;
+        return end_sessions(database);
+    }
+    let trigger = |table: &String| {
+        let events = "INSERT OR UPDATE OR DELETE OR TRUNCATE";
+        format!("CREATE OR REPLACE TRIGGER {NAME} BEFORE {events} ON {table} EXECUTE FUNCTION {NAME}.refuse();")
+    };
+    let triggers: String = database.relations_where("c.relkind IN ('r', 'p')")?.iter().map(trigger).collect();
+    database.execute(&format!(
+        "{alter}; CREATE SCHEMA IF NOT EXISTS {NAME};
+        CREATE OR REPLACE FUNCTION {NAME}.refuse() RETURNS trigger LANGUAGE plpgsql AS $$
+            BEGIN RAISE read_only_sql_transaction USING MESSAGE = 'this database has moved to Cairn'; END $$"
+    ))?;
+    run_exclusively(database, &triggers)
+}
+
+pub(crate) fn lift(database: &mut Database) -> Result<()> {
+    if !is_raised(database)? {
+        return Ok(());
+    }
+    let alter = format!("ALTER DATABASE {} RESET {}", database.name, setting(database));
+    if !database.is_cairn {
+        run_exclusively(database, &format!("DROP SCHEMA {NAME} CASCADE; {alter}"))?;
+    } else {
+        database.execute(&alter)?;
+    }
+    end_sessions(database)
+}
+
+/// Runs DDL on many tables of PostgreSQL, and ends the sessions that are in its way.
+fn run_exclusively(database: &mut Database, statements: &str) -> Result<()> {
+    let mut attempts = 0..5;
+    loop {
+        end_sessions(database)?;
+        match database.execute(&format!("SET LOCAL deadlock_timeout = 100; SET LOCAL lock_timeout = 500; {statements}"))
+        {
+            Err(error) if matches!(error.code(), "55P03" | "40P01") && attempts.next().is_some() => {}
+            done => return done,
+        }
+    }
+}
+
+fn end_sessions(database: &mut Database) -> Result<()> {
+    // Cairn's first database has several names. These two subscriptions ignore the setting anyway.
+    let others = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend'
+        AND datid = (SELECT oid FROM pg_database WHERE datname = current_database())
+        AND application_name <> current_setting('application_name')
+        AND NOT (usename = current_user AND application_name ~ '^(subscription )?cairn_(move|copy)$')";
+    let pids = format!("{{{}}}", database.column(others, &[])?.join(","));
+    let terminate = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = ANY ($1::int[])";
+    database.wait_until_none("sessions that do not end", terminate, &[&pids])
+}

@@ -1,0 +1,92 @@
+//! What a schema dump lacks: roles with their passwords, the database's owner and privileges, and default settings.
+
+use std::collections::HashSet;
+
+use cairn_client::scanner::unquote;
+use cairn_client::{Result, quote_identifier, quote_literal};
+use cairn_subscriber::sql;
+
+use crate::{Kind, Link, script};
+
+const ROLES: &str = "SELECT a.rolname, concat(format('CREATE ROLE %I', a.rolname),
+        CASE WHEN a.rolcanlogin THEN ' LOGIN' END, CASE WHEN a.rolsuper THEN ' SUPERUSER' END,
+        CASE WHEN NOT a.rolinherit THEN ' NOINHERIT' END, CASE WHEN a.rolcreaterole THEN ' CREATEROLE' END,
+        CASE WHEN a.rolcreatedb THEN ' CREATEDB' END, CASE WHEN a.rolreplication THEN ' REPLICATION' END,
+        CASE WHEN a.rolbypassrls THEN ' BYPASSRLS' END, ' CONNECTION LIMIT ' || a.rolconnlimit,
+        ' VALID UNTIL ' || quote_literal(a.rolvaliduntil::text),
+        CASE r.rolpassword WHEN 'ldap' THEN ' USING LDAP' ELSE ' PASSWORD ' || quote_literal(a.rolpassword) END,
+        format('; COMMENT ON ROLE %I IS ', a.rolname) || quote_literal(shobj_description(a.oid, 'pg_authid')))
+    FROM pg_authid a JOIN pg_roles r ON r.oid = a.oid WHERE a.rolname !~ '^pg_' ORDER BY a.oid";
+
+/// Since PostgreSQL 16, a membership can confer nothing but the right to administer the role.
+const MEMBERSHIPS: &str = "SELECT concat(format('GRANT %s TO %s', roleid::regrole, member::regrole),
+        CASE WHEN admin_option THEN ' WITH ADMIN OPTION' END)
+    FROM pg_auth_members m WHERE member >= 16384
+        AND NOT to_jsonb(m) @> '{\"inherit_option\": false, \"set_option\": false}'";
+
+/// The privileges on the database of PUBLIC, and those that other roles have beyond them.
+const PRIVILEGES: &str = "SELECT format(CASE WHEN has_database_privilege('public', current_database(), p)
+        THEN 'GRANT %s ON DATABASE %s TO PUBLIC' ELSE 'REVOKE %s ON DATABASE %s FROM PUBLIC' END, p, $1::text)
+    FROM unnest(ARRAY['CONNECT', 'CREATE', 'TEMPORARY']) p
+    UNION ALL SELECT format('GRANT %s ON DATABASE %s TO %I', p, $1::text, r.rolname)
+    FROM unnest(ARRAY['CONNECT', 'CREATE', 'TEMPORARY']) p, pg_roles r
+    WHERE r.oid >= 16384 AND NOT r.rolsuper AND has_database_privilege(r.oid, current_database(), p)
+        AND NOT has_database_privilege('public', current_database(), p)
+        AND NOT EXISTS (SELECT FROM pg_auth_members m WHERE m.member = r.oid AND r.rolinherit
+            AND has_database_privilege(m.roleid, current_database(), p))
+    UNION ALL SELECT format('ALTER DATABASE %s OWNER TO %s', $1::text, datdba::regrole)
+    FROM pg_database WHERE datname = current_database() AND datdba <> 10";
+
+const SETTINGS: &str = "SELECT r.rolname, setdatabase, unnest(setconfig) FROM pg_db_role_setting
+    LEFT JOIN pg_roles r ON r.oid = setrole LEFT JOIN pg_database d ON d.oid = setdatabase
+    WHERE setdatabase = 0 OR datname = current_database() ORDER BY setdatabase";
+
+/// Statements for the target.
+pub(crate) struct Globals {
+    roles: Vec<String>,
+    pub(crate) settings: Vec<String>,
+}
+
+impl Link {
+    /// Roles that the target already has keep their attributes and passwords.
+    pub(crate) fn read_globals(&mut self) -> Result<Globals> {
+        let present: HashSet<String> = self.target.column("SELECT rolname FROM pg_roles", &[])?.into_iter().collect();
+        let (source, database) = (&mut self.source, self.target.name.as_str());
+        let missing = source.rows::<2>(ROLES, &[])?.into_iter().filter(|[name, _]| !present.contains(name));
+        let mut roles: Vec<String> = missing.map(|[_, create]| create).collect();
+        roles.extend(source.column(MEMBERSHIPS, &[])?);
+        roles.extend(source.column(PRIVILEGES, &[database])?);
+        let mut settings = Vec::new();
+        for [role, scope, setting] in source.rows(SETTINGS, &[])? {
+            let subject = match (role.is_empty(), scope == "0" && (self.kind == Kind::Copy || !present.contains(&role)))
+            {
+                (true, _) => format!("DATABASE {database}"),
+                (false, true) => format!("ROLE {}", quote_identifier(&role)),
+                (false, false) => format!("ROLE {} IN DATABASE {database}", quote_identifier(&role)),
+            };
+            let (name, value) = setting.split_once('=').unwrap_or_default();
+            let value = if name == "search_path" { sql::literals(&schemas_of(value)) } else { quote_literal(value) };
+            settings.push(format!("ALTER {subject} SET {} = {value}", quote_identifier(name)));
+        }
+        Ok(Globals { roles, settings })
+    }
+
+    /// Loads globals and a schema in the target's open transaction. Returns the failures, and those of mere settings.
+    pub(crate) fn load(&mut self, globals: &Globals, schema: &[String]) -> Result<(Vec<String>, Vec<String>)> {
+        let (target, bar) = (&mut self.target, (self.console.progress_bar)("creating the schema"));
+        let mut failures = script::load(target, &globals.roles, &|_, _| {})?;
+        failures.extend(script::load(target, schema, &*bar)?);
+        Ok((failures, script::load(target, &globals.settings, &|_, _| {})?))
+    }
+}
+
+/// Splits a stored search path.
+fn schemas_of(path: &str) -> Vec<String> {
+    let mut is_quoted = false;
+    let names = path.split(|character: char| {
+        is_quoted ^= character == '"';
+        character == ',' && !is_quoted
+    });
+    let name = |text: &str| if text.starts_with('"') { unquote(text, "\"") } else { text.to_ascii_lowercase() };
+    names.map(str::trim).map(name).collect()
+}

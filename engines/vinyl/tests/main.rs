@@ -1,0 +1,8 @@
+//! The integration tests, in one program so that they are linked once.
+
+mod conformance;
+mod crash;
+mod damage;
+mod filters;
+mod fronts;
+mod shrink;

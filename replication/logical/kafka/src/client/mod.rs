@@ -1,0 +1,55 @@
+//! A blocking Kafka client, over the message definitions of `kafka-protocol`.
+//!
+//! Errors that another attempt may resolve have a SQLSTATE of class 08.
+
+mod address;
+mod batch;
+mod broker;
+mod cluster;
+mod compression;
+mod consumer;
+mod producer;
+mod sasl;
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use cairn_client::{Error, Result};
+use kafka_protocol::ResponseError;
+
+pub(crate) use address::{Address, is_topic_character};
+pub(crate) use batch::Message;
+pub(crate) use cluster::{Cluster, Edge, Topic};
+pub(crate) use consumer::{Consumer, Fetched, Offsets};
+pub(crate) use producer::Producer;
+
+/// Returns whether the caller has lost interest. Every wait for a broker polls it.
+pub(crate) type Interrupt<'a> = Arc<dyn Fn() -> bool + Send + Sync + 'a>;
+
+/// How often a request is tried, and the pause between two attempts. This outlasts a change of partition leader.
+const ATTEMPTS: u32 = 20;
+const PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
+
+const CONNECTION_FAILURE: &str = "08006";
+
+fn is_transient(error: &Error) -> bool {
+    error.code() == CONNECTION_FAILURE
+}
+
+fn protocol_error(problem: impl Display) -> Error {
+    Error::new("08P01", format!("invalid response from the Kafka broker: {problem}"))
+}
+
+/// Converts the error code of a response. `action` completes "could not".
+fn check_code(code: i16, action: impl Display) -> Result<()> {
+    let Some(error) = ResponseError::try_from_code(code) else { return Ok(()) };
+    let state = match error {
+        ResponseError::TopicAuthorizationFailed
+        | ResponseError::GroupAuthorizationFailed
+        | ResponseError::ClusterAuthorizationFailed => "42501",
+        ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge => "54000",
+        _ if error.is_retriable() => CONNECTION_FAILURE,
+        _ => "58000",
+    };
+    Err(Error::new(state, format!("could not {action}: the Kafka broker answered {error} ({code})")))
+}

@@ -1,0 +1,131 @@
+//! Subscriptions that fill a table from a topic.
+
+mod avro;
+mod decoder;
+mod position;
+mod reader;
+mod registry;
+mod statements;
+mod table;
+mod writer;
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::time::{Duration, Instant, SystemTime};
+
+use cairn_client::{Connection, Error, Result};
+use cairn_subscriber::{Progress, Worker, describe_error};
+
+use self::decoder::Decoder;
+use self::position::Position;
+use self::reader::{Batch, Reader};
+use self::table::Table;
+use self::writer::Writer;
+use crate::client::{Address, Cluster, Consumer};
+use crate::options::SourceOptions;
+
+/// The memory that the documents of one message may take, and also its rows.
+const DECODED_BYTES_MAX: usize = 64 << 20;
+/// Lets a steady trickle of messages collect into batches.
+const COMMIT_INTERVAL: Duration = Duration::from_millis(10);
+/// How often the offsets are copied to `consumer_group`.
+const GROUP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Checks the table and the topic of a new subscription.
+pub(crate) fn check(connection: &mut Connection, address: &Address, options: &SourceOptions) -> Result<()> {
+    let table = Table::describe(connection, &options.table).map_err(|error| match error.code() {
+        "42P01" => error.with_hint("Create the table, and commit it, before the subscription."),
+        _ => error,
+    })?;
+    Decoder::new(options, &table, address)?;
+    Cluster::connect(address, Arc::new(|| false))?.topic(&address.topic, false).map(drop)
+}
+
+pub(crate) fn run(worker: &Worker, address: &Address, options: &SourceOptions) -> Result<()> {
+    while !worker.should_stop() {
+        run_until_table_changes(worker, address, options)?;
+    }
+    Ok(())
+}
+
+fn run_until_table_changes(worker: &Worker, address: &Address, options: &SourceOptions) -> Result<()> {
+    let mut connection = worker.connect()?;
+    let progress = Progress::claim(worker, &mut connection)?;
+    let table = Table::describe(&mut connection, &options.table)?;
+    let decoder = Decoder::new(options, &table, address)?;
+    let is_done = AtomicBool::new(false);
+    let mut cluster = Cluster::connect(address, Arc::new(|| worker.should_stop() || is_done.load(Ordering::Relaxed)))?;
+    let topic = cluster.topic(&address.topic, false)?;
+    let position = Position::resume(progress.position(), &mut cluster, &topic, options)?;
+    let consumer = Consumer::new(cluster, topic, position.offsets.clone());
+    let mut writer = Writer::start(worker, options, &table, connection, progress, position)?;
+
+    let (sender, batches) = sync_channel(0);
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("kafka-reader".to_owned());
+        let reader = thread.spawn_scoped(scope, move || Reader::run(consumer, decoder, sender));
+        let reader = reader.map_err(|cause| Error::new("53000", format!("could not start a thread: {cause}")))?;
+        let outcome = store_batches(worker, address, options, &mut writer, batches);
+        is_done.store(true, Ordering::Relaxed);
+        reader.join().map_err(|_| Error::new("XX000", "the Kafka reader has panicked")).and(outcome)
+    })
+}
+
+fn store_batches(
+    worker: &Worker,
+    address: &Address,
+    options: &SourceOptions,
+    writer: &mut Writer<'_>,
+    batches: Receiver<Result<Batch>>,
+) -> Result<()> {
+    let mut group = match &options.consumer_group {
+        Some(name) => Some((name, Cluster::connect(address, Arc::new(|| worker.should_stop()))?)),
+        None => None,
+    };
+    let (mut group_updated, mut group_error) = (Instant::now(), None);
+    for batch in batches.into_iter().take_while(|_| !worker.should_stop()) {
+        let (Batch { entries, ends }, start) = (batch?, Instant::now());
+        if !entries.is_empty() {
+            // Messages that were produced after ALTER TABLE must be decoded for the new columns.
+            if writer.has_table_changed()? {
+                break;
+            }
+            writer.store(&entries)?;
+        }
+        // A lag monitor's offsets are no reason to stop reading.
+        if let Some((name, cluster)) = group.as_mut().filter(|_| group_updated.elapsed() >= GROUP_INTERVAL) {
+            group_error = cluster.commit_offsets(name, &address.topic, &writer.position().offsets).err();
+            group_updated = Instant::now();
+        }
+        let lag = writer.position().lag(&ends);
+        worker.report(|status| {
+            status.lag = lag.or(status.lag);
+            if lag == Some(0) || (lag.is_some() && !entries.is_empty()) {
+                (status.error, status.received_at) =
+                    (group_error.as_ref().map(describe_error), Some(SystemTime::now()));
+            }
+        });
+        worker.sleep(COMMIT_INTERVAL.saturating_sub(start.elapsed()));
+    }
+    Ok(())
+}
+
+/// Returns whether the content of a message causes the error: a bad value, a violated constraint, an exceeded limit or
+/// an exception of a trigger. An exhausted sequence would fail every message.
+fn is_data_error(error: &Error) -> bool {
+    matches!(error.code().get(..2), Some("22" | "23" | "44" | "54" | "P0")) && error.code() != "2200H"
+}
+
+fn malformed(problem: impl Display) -> Error {
+    Error::new("22000", format!("malformed message: {problem}"))
+}
+
+fn too_large() -> Error {
+    Error::new("54000", format!("the decoded message exceeds {} MiB", DECODED_BYTES_MAX >> 20))
+}
+
+fn bytea_text(bytes: &[u8]) -> String {
+    format!("\\x{}", hex::encode(bytes))
+}

@@ -1,0 +1,95 @@
+//! The thread that fetches and decodes the next batch while the worker commits the previous one.
+
+use std::sync::mpsc::SyncSender;
+
+use cairn_client::{Error, Result};
+
+use super::decoder::{Decoder, Row};
+use super::is_data_error;
+use crate::client::{Consumer, Fetched, Message, Offsets};
+
+/// A batch is complete when it takes this much memory, or when all received messages are in it.
+const BATCH_BYTES: usize = 8 << 20;
+
+/// A step in a partition.
+pub(super) struct Entry {
+    pub(super) partition: i32,
+    /// The partition's next offset after this step.
+    pub(super) end: i64,
+    /// `None` for offsets that have no committed message.
+    pub(super) decoded: Option<Decoded>,
+}
+
+pub(super) struct Decoded {
+    pub(super) message: Message,
+    /// The rows, or why the message is rejected.
+    pub(super) rows: Result<Vec<Row>>,
+}
+
+/// The entries of one transaction. An idle reader sends empty batches.
+pub(super) struct Batch {
+    pub(super) entries: Vec<Entry>,
+    /// The end of each partition.
+    pub(super) ends: Offsets,
+}
+
+pub(super) struct Reader<'a> {
+    consumer: Consumer<'a>,
+    decoder: Decoder<'a>,
+    batches: SyncSender<Result<Batch>>,
+    entries: Vec<Entry>,
+    bytes: usize,
+}
+
+impl<'a> Reader<'a> {
+    /// Sends batches until the receiver is dropped. An error follows the messages that preceded it.
+    pub(super) fn run(consumer: Consumer<'a>, decoder: Decoder<'a>, batches: SyncSender<Result<Batch>>) {
+        let mut reader = Self { consumer, decoder, batches, entries: Vec::new(), bytes: 0 };
+        let error = loop {
+            if let Err(error) = reader.read().and_then(|()| reader.send()) {
+                break error;
+            }
+        };
+        if reader.entries.is_empty() || reader.send().is_ok() {
+            // The receiver may be gone.
+            let _ = reader.batches.send(Err(error));
+        }
+    }
+
+    fn read(&mut self) -> Result<()> {
+        self.consumer.fetch()?;
+        while let Some(Fetched { partition, messages, end }) = self.consumer.next_batch()? {
+            for message in messages {
+                let rows = match self.decoder.decode(partition, &message) {
+                    Err(error) if !is_data_error(&error) => return Err(error),
+                    rows => rows,
+                };
+                self.bytes += message_bytes(&message) + rows.iter().flatten().map(Row::bytes).sum::<usize>();
+                self.entries.push(Entry {
+                    partition,
+                    end: message.offset + 1,
+                    decoded: Some(Decoded { message, rows }),
+                });
+                if self.bytes >= BATCH_BYTES {
+                    self.send()?;
+                }
+            }
+            match self.entries.last_mut() {
+                Some(last) if last.partition == partition => last.end = end,
+                _ => self.entries.push(Entry { partition, end, decoded: None }),
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self) -> Result<()> {
+        self.bytes = 0;
+        let batch = Batch { entries: std::mem::take(&mut self.entries), ends: self.consumer.ends().clone() };
+        self.batches.send(Ok(batch)).map_err(|_| Error::new("57014", "the subscription's worker has stopped"))
+    }
+}
+
+fn message_bytes(message: &Message) -> usize {
+    let values = message.headers.values().chain([&message.key, &message.value]).flatten().map(|bytes| bytes.len());
+    size_of::<Entry>() + message.headers.keys().map(|name| name.len()).chain(values).sum::<usize>()
+}

@@ -1,0 +1,78 @@
+//! The driver for publications of PostgreSQL and Cairn.
+
+use cairn_client::{Config, Connection, Error, Result, quote_identifier};
+
+use crate::apply::Applier;
+use crate::options::Options;
+use crate::slot::connect_replication;
+use crate::table_copy::{self, Snapshot};
+use crate::{Definition, Driver, Progress, Worker, source};
+
+/// The driver.
+#[derive(Debug)]
+pub struct Logical;
+
+impl Logical {
+    /// Returns the quoted names of the published tables.
+    pub fn tables(definition: &Definition, local: &Config) -> Result<Vec<String>> {
+        let options = Options::of(definition)?;
+        let (mut source, mut local) = (source::connect(&options.source)?, Connection::connect(local)?);
+        source::check_distinct(&mut source, &mut local)?;
+        Ok(source::published_tables(&mut source, &definition.publications)?.into_keys().collect())
+    }
+}
+
+/// Opens a local session that fires no ordinary triggers, and whose commits carry the subscription as their origin.
+pub(crate) fn connect_as_replica(worker: &Worker) -> Result<Connection> {
+    let (mut connection, oid) = (worker.connect()?, worker.definition().oid);
+    connection.execute(&format!(
+        "SET cairn.read_only = off; SET session_replication_role = replica; SET cairn.replication_origin = 'pg_{oid}'"
+    ))?;
+    Ok(connection)
+}
+
+impl Driver for Logical {
+    fn validate(&self, definition: &Definition) -> Result<()> {
+        let options = Options::of(definition)?;
+        if definition.publications.is_empty() {
+            return Err(Error::new("42P17", "a subscription to a database needs at least one publication"));
+        }
+        if definition.is_enabled { options.slot().map(|_| ()) } else { Ok(()) }
+    }
+
+    fn create(&self, definition: &Definition, _: &Config) -> Result<()> {
+        let options = Options::of(definition)?;
+        let slot = quote_identifier(options.slot()?);
+        let create = format!("CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput NOEXPORT_SNAPSHOT");
+        let failed =
+            |error: Error| Error::new(error.code(), format!("could not create replication slot {slot}: {error}"));
+        connect_replication(&options.source).and_then(|mut source| source.execute(&create)).map(drop).map_err(failed)
+    }
+
+    fn run(&self, worker: &Worker) -> Result<()> {
+        let (options, mut local) = (Options::of(worker.definition())?, connect_as_replica(worker)?);
+        let mut progress = Progress::claim(worker, &mut local)?;
+        let mut source = source::watched(source::connect(&options.source)?, worker)?;
+        source::check_distinct(&mut source, &mut local)?;
+        if let Some(snapshot) = Snapshot::for_pending_tables(worker, &options, &progress, &mut local)? {
+            Applier::run(worker, &options, &mut progress, &mut source, &mut local, Some(snapshot.goal))?;
+            table_copy::copy_pending_tables(worker, snapshot, &progress, &mut local)?;
+        }
+        Applier::run(worker, &options, &mut progress, &mut source, &mut local, None)
+    }
+
+    fn remove(&self, definition: &Definition, _: &Config) -> Result<()> {
+        let (options, name) = (Options::of(definition)?, quote_identifier(&definition.name));
+        let slot = quote_identifier(options.slot()?);
+        let command = format!("DROP_REPLICATION_SLOT {slot} WAIT");
+        match connect_replication(&options.source).and_then(|mut source| source.execute(&command)) {
+            Err(error) if error.code() != "42704" => {
+                let hint =
+                    format!("To leave the slot, run ALTER SUBSCRIPTION {name} DISABLE, then SET (slot_name = NONE).");
+                let message = format!("could not drop replication slot {slot} on publisher: {error}");
+                Err(Error::new("08006", message).with_hint(hint))
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! A published table matched with the local one by name, and the statements that change its rows.
+
+use cairn_client::{Connection, Error, Result, quote_identifier};
+
+use crate::pgoutput::{Relation, Tuple, Value, malformed};
+use crate::sql;
+
+const VALUE_BYTES_SHOWN: usize = 64;
+
+/// An insert has only the new row, and a delete only the old one.
+pub(crate) struct Change {
+    pub(crate) operation: Operation,
+    pub(crate) old: Option<Tuple>,
+    pub(crate) new: Tuple,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Operation {
+    Insert,
+    Update,
+    Delete,
+}
+
+/// What determines the statement for a change.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Shape {
+    operation: Operation,
+    /// The columns that get a value. Their parameters come first.
+    assigned: Vec<usize>,
+    /// The key columns that are NULL. The others have a parameter each.
+    null_keys: Vec<usize>,
+}
+
+struct Column {
+    name: String,
+    type_name: String,
+    is_always_identity: bool,
+    is_primary_key: bool,
+    is_indexed: bool,
+}
+
+pub(crate) struct Table {
+    pub(crate) name: String,
+    /// The name, with ONLY unless the table is partitioned.
+    pub(crate) target: String,
+    /// Whether the first copy is complete.
+    pub(crate) is_ready: bool,
+    /// The published columns in the source's order, and then the other local ones that are not generated.
+    columns: Vec<Column>,
+    published: usize,
+    /// The columns that find a row.
+    key: Vec<usize>,
+    /// Whether they include the local primary key. Otherwise only one of the matching rows is changed.
+    is_key_unique: bool,
+    /// Whether the key is the whole row.
+    is_key_full: bool,
+}
+
+const COLUMNS: &str = "SELECT a.attname, format_type(a.atttypid, -1), a.attidentity, a.attgenerated,
+        bool_or(i.indisprimary), bool_or(i.indisunique OR t.typcategory IN ('N', 'S', 'D') AND i.indkey[0] = a.attnum)
+    FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
+    LEFT JOIN pg_index i ON i.indrelid = a.attrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
+    WHERE a.attrelid = $1::text::regclass AND a.attnum > 0 AND NOT a.attisdropped GROUP BY 1, 2, 3, 4";
+
+impl Table {
+    /// Returns `None` if the table does not belong to the subscription. With `takes_all`, every table does.
+    pub(crate) fn open(local: &mut Connection, id: u32, remote: &Relation, takes_all: bool) -> Result<Option<Self>> {
+        let name = sql::qualified(&remote.schema, &remote.name);
+        let mismatch = |problem: String| {
+            let message =
+                format!("logical replication target relation \"{}.{}\" {problem}", remote.schema, remote.name);
+            Error::new("55000", message).with_hint("Repeat the publisher's schema change in this database.")
+        };
+        let find = "SELECT c.relkind, r.state FROM pg_class c
+            LEFT JOIN pg_subscriber.relation r ON r.id = $1 AND r.relid = c.oid WHERE c.oid = to_regclass($2)";
+        let found = sql::rows(local, find, &[&id.to_string(), &name])?.pop();
+        let [kind, state] = found.ok_or_else(|| mismatch("does not exist".to_owned()))?;
+        if state.is_empty() && !takes_all {
+            return Ok(None);
+        }
+        let (mut others, mut key_length) = (Vec::<Column>::new(), 0);
+        for [column, type_name, identity, generated, primary, indexed] in sql::rows(local, COLUMNS, &[&name])? {
+            key_length += usize::from(primary == "t");
+            others.extend(generated.is_empty().then(|| Column {
+                name: quote_identifier(&column),
+                type_name,
+                is_always_identity: identity == "a",
+                is_primary_key: primary == "t",
+                is_indexed: indexed == "t",
+            }));
+        }
+        let (mut columns, is_ready) = (Vec::new(), matches!(state.as_str(), "r" | ""));
+        for wanted in remote.columns.iter().filter(|_| is_ready).map(|column| quote_identifier(&column.name)) {
+            let at = others.iter().position(|column| column.name == wanted);
+            let at = at.ok_or_else(|| mismatch(format!("is missing replicated column: {wanted}")))?;
+            columns.push(others.swap_remove(at));
+        }
+        let published = columns.len();
+        let mut key: Vec<usize> = (0..published).filter(|at| remote.columns[*at].is_key).collect();
+        let is_key_unique =
+            key_length > 0 && key.iter().filter(|at| columns[**at].is_primary_key).count() == key_length;
+        key.retain(|at| !is_key_unique || columns[*at].is_primary_key);
+        columns.extend(others);
+        let is_key_full = remote.identity == b'f' && !is_key_unique;
+        let target = if kind == "p" { name.clone() } else { format!("ONLY {name}") };
+        Ok(Some(Self { name, target, is_ready, columns, published, key, is_key_unique, is_key_full }))
+    }
+
+    /// Fails if a change does not fit the table's description.
+    pub(crate) fn check(&self, change: &Change) -> Result<()> {
+        let new = (change.operation != Operation::Delete).then_some(&change.new);
+        if change.old.iter().chain(new).any(|tuple| tuple.len() != self.published) {
+            return Err(malformed("a row does not match its relation"));
+        }
+        let lacks_values = match change.operation {
+            Operation::Insert => change.new.contains(&Value::Unchanged),
+            _ if self.key.is_empty() => !self.is_key_full,
+            _ => self.key.iter().any(|at| change.identity()[*at] == Value::Unchanged),
+        };
+        if lacks_values {
+            return Err(Error::new("55000", format!("the publisher sent an incomplete row for table {}", self.name))
+                .with_hint("Set REPLICA IDENTITY FULL on the publisher."));
+        }
+        Ok(())
+    }
+
+    /// Returns the shape and the parameters of a change's statement.
+    pub(crate) fn bind<'a>(&self, change: &'a Change) -> (Shape, Vec<Option<&'a str>>) {
+        let (Change { operation, new, .. }, old) = (change, change.identity());
+        let key = if *operation == Operation::Insert { &[][..] } else { &self.key[..] };
+        let is_kept = |at: usize| new[at] == Value::Unchanged || key.binary_search(&at).is_ok() && new[at] == old[at];
+        let assigned: Vec<usize> = (0..new.len()).filter(|at| !is_kept(*at)).collect();
+        let key_values = key.iter().filter_map(|at| old[*at].text()).map(Some);
+        let params = assigned.iter().map(|at| new[*at].text()).chain(key_values).collect();
+        let null_keys = key.iter().copied().filter(|at| old[*at] == Value::Null).collect();
+        (Shape { operation: *operation, assigned, null_keys }, params)
+    }
+
+    /// Returns the statement, or `None` for an update that changes nothing.
+    pub(crate) fn statement(&self, shape: &Shape) -> Option<String> {
+        let (Self { name, target, columns, .. }, assigned) = (self, &shape.assigned);
+        let value = |at: usize| match assigned.binary_search(&at) {
+            Ok(number) => format!("${}::{}", number + 1, columns[at].type_name),
+            Err(_) => columns[at].name.clone(),
+        };
+        let insert = |count| format!("INSERT INTO {name} ({}) OVERRIDING SYSTEM VALUE", self.names(count));
+        let delete = || format!("DELETE FROM {target} WHERE {}", self.condition(shape));
+        Some(match shape.operation {
+            Operation::Insert if assigned.is_empty() => format!("INSERT INTO {name} DEFAULT VALUES"),
+            Operation::Insert => {
+                format!("{} VALUES ({})", insert(self.published), sql::list((0..self.published).map(value)))
+            }
+            Operation::Delete => delete(),
+            Operation::Update if assigned.is_empty() => return None,
+            // UPDATE cannot assign such a column.
+            Operation::Update if assigned.iter().any(|at| columns[*at].is_always_identity) => {
+                let values = sql::list((0..columns.len()).map(value));
+                format!("WITH gone AS ({} RETURNING *) {} SELECT {values} FROM gone", delete(), insert(columns.len()))
+            }
+            Operation::Update => {
+                let assignments =
+                    sql::list(assigned.iter().map(|at| format!("{} = {}", columns[*at].name, value(*at))));
+                format!("UPDATE {target} SET {assignments} WHERE {}", self.condition(shape))
+            }
+        })
+    }
+
+    fn condition(&self, shape: &Shape) -> String {
+        let (mut terms, mut number) = (Vec::new(), shape.assigned.len());
+        for at in &self.key {
+            let Column { name, type_name, is_indexed, .. } = &self.columns[*at];
+            if shape.null_keys.binary_search(at).is_ok() {
+                // The cast tells a NULL from a record of NULLs.
+                terms.push(format!("{name}::text IS NULL"));
+                continue;
+            }
+            number += 1;
+            if !self.is_key_full || *is_indexed {
+                terms.push(format!("{name} = ${number}::{type_name}"));
+            }
+            if self.is_key_full {
+                // Some types have no equality, and that of others does not tell 1.0 from 1.00.
+                terms.push(format!("{name}::text COLLATE \"C\" = ${number}::{type_name}::text"));
+            }
+        }
+        let condition = if terms.is_empty() { "true".to_owned() } else { terms.join(" AND ") };
+        match self.is_key_unique {
+            true => condition,
+            false => format!("{condition} AND ctid = (SELECT ctid FROM {} WHERE {condition} LIMIT 1)", self.target),
+        }
+    }
+
+    fn names(&self, count: usize) -> String {
+        sql::list(self.columns[..count].iter().map(|column| &column.name))
+    }
+
+    /// Returns the COPY statement for inserted rows, unless they have no columns.
+    pub(crate) fn copy_statement(&self) -> Option<String> {
+        (self.published > 0).then(|| format!("COPY {} ({}) FROM STDIN", self.name, self.names(self.published)))
+    }
+
+    /// Names a change and its row, for the context of an error.
+    pub(crate) fn describe(&self, change: &Change) -> String {
+        let shown = (0..self.published).filter(|at| self.key.is_empty() || self.key.contains(at)).map(|at| {
+            let text = change.identity()[at].text().unwrap_or("null");
+            format!("{} = {}", self.columns[at].name, &text[..text.floor_char_boundary(VALUE_BYTES_SHOWN)])
+        });
+        let operation = format!("{:?}", change.operation).to_uppercase();
+        format!("applying {operation} to table {}, row ({})", self.name, sql::list(shown))
+    }
+}
+
+impl Change {
+    /// Returns the tuple that has the row's key before the change.
+    fn identity(&self) -> &Tuple {
+        self.old.as_ref().unwrap_or(&self.new)
+    }
+}

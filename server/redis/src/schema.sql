@@ -1,0 +1,110 @@
+-- The tables of one Redis database. docs/formats/redis.md specifies them.
+-- The at sign stands for the name of the schema.
+CREATE SCHEMA @;
+
+CREATE TABLE @.keys (
+    key bytea PRIMARY KEY,
+    type text NOT NULL DEFAULT 'string' CHECK (type IN ('string', 'hash', 'list', 'set', 'zset', 'stream')),
+    expires_at timestamptz,
+    version bigint NOT NULL DEFAULT 0,
+    count bigint NOT NULL DEFAULT 0 CHECK (count >= 0),
+    value bytea NOT NULL DEFAULT '',
+    head bigint NOT NULL DEFAULT 0,
+    tail bigint NOT NULL DEFAULT 0
+);
+CREATE INDEX ON @.keys (expires_at) WHERE expires_at IS NOT NULL;
+
+CREATE TABLE @.hash (
+    key bytea REFERENCES @.keys ON DELETE CASCADE,
+    field bytea,
+    long_field bytea,
+    value bytea NOT NULL,
+    PRIMARY KEY (key, field)
+);
+
+CREATE TABLE @.list (
+    key bytea REFERENCES @.keys ON DELETE CASCADE,
+    position bigint,
+    value bytea NOT NULL,
+    PRIMARY KEY (key, position)
+);
+
+CREATE TABLE @.set (
+    key bytea REFERENCES @.keys ON DELETE CASCADE,
+    member bytea,
+    long_member bytea,
+    shuffle float8 NOT NULL DEFAULT random(),
+    PRIMARY KEY (key, member)
+);
+CREATE INDEX ON @.set (key, shuffle);
+
+CREATE TABLE @.zset (
+    key bytea REFERENCES @.keys ON DELETE CASCADE,
+    member bytea,
+    long_member bytea,
+    score float8 NOT NULL,
+    PRIMARY KEY (key, member)
+);
+CREATE INDEX ON @.zset (key, score, member);
+
+CREATE TABLE @.stream (
+    key bytea REFERENCES @.keys ON DELETE CASCADE,
+    id bytea,
+    fields bytea[] NOT NULL,
+    PRIMARY KEY (key, id)
+);
+
+CREATE TABLE @.stream_group (
+    key bytea REFERENCES @.keys ON DELETE CASCADE,
+    group_name bytea,
+    last_id bytea NOT NULL,
+    PRIMARY KEY (key, group_name)
+);
+
+CREATE TABLE @.stream_consumer (
+    key bytea,
+    group_name bytea,
+    consumer bytea,
+    seen_at timestamptz NOT NULL,
+    PRIMARY KEY (key, group_name, consumer),
+    FOREIGN KEY (key, group_name) REFERENCES @.stream_group ON DELETE CASCADE
+);
+
+CREATE TABLE @.stream_pending (
+    key bytea,
+    group_name bytea,
+    id bytea,
+    consumer bytea NOT NULL,
+    delivered_at timestamptz NOT NULL,
+    deliveries bigint NOT NULL,
+    PRIMARY KEY (key, group_name, id),
+    FOREIGN KEY (key, group_name) REFERENCES @.stream_group ON DELETE CASCADE
+);
+
+CREATE FUNCTION @.utf8(bytes bytea) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+BEGIN
+    RETURN convert_from(bytes, 'UTF8');
+EXCEPTION WHEN character_not_in_repertoire THEN
+    RETURN NULL;
+END $$;
+
+CREATE VIEW @.text WITH (security_invoker = true) AS
+SELECT @.utf8(key) AS key, @.utf8(value) AS value, expires_at
+FROM @.keys
+WHERE type = 'string' AND (expires_at IS NULL OR expires_at >= now()) AND @.utf8(key) IS NOT NULL;
+
+CREATE FUNCTION @.get(key text) RETURNS text LANGUAGE sql STABLE AS $$
+    SELECT convert_from(k.value, 'UTF8') FROM @.keys k
+    WHERE k.key = convert_to($1, 'UTF8') AND k.type = 'string' AND (k.expires_at IS NULL OR k.expires_at >= now())
+$$;
+
+CREATE FUNCTION @.del(key text) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    expiry timestamptz;
+BEGIN
+    DELETE FROM @.keys k WHERE k.key = convert_to($1, 'UTF8') RETURNING k.expires_at INTO expiry;
+    RETURN FOUND AND (expiry IS NULL OR expiry >= now());
+END $$;
+
+GRANT USAGE ON SCHEMA @ TO redis_user;
+GRANT SELECT, INSERT, UPDATE, DELETE, TRUNCATE ON ALL TABLES IN SCHEMA @ TO redis_user;

@@ -1,0 +1,159 @@
+//! The state that the Redis connections of one instance share. It belongs to one thread.
+
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Instant;
+
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{Mutex, watch};
+
+use crate::client::Clients;
+use crate::commands::Cursors;
+use crate::error::{Error, Result};
+use crate::eviction::Memory;
+use crate::lua::Scripts;
+use crate::pubsub::Subscriptions;
+use crate::quota::{Quota, RoleUsage};
+use crate::settings::SettingsCache;
+use crate::sql::Session;
+use crate::waiters::Waiters;
+use crate::{connection, maintenance, notifications, schema};
+
+/// A connection to a Redis client or to the database.
+pub trait ByteStream: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> ByteStream for T {}
+
+/// Opens connections to the database that speak the PostgreSQL protocol, starting with the startup packet.
+pub trait Connector {
+    /// Connects on behalf of a Redis client, which has yet to log in.
+    fn connect(&self, peer: Peer) -> Box<dyn ByteStream>;
+    /// Connects for the server's own work. The login needs no password.
+    fn connect_admin(&self) -> Box<dyn ByteStream>;
+}
+
+/// The two ends of a Redis client's connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer {
+    /// The client's address.
+    pub client: SocketAddr,
+    /// The address that the client has connected to.
+    pub server: SocketAddr,
+}
+
+/// The configuration of a [`Server`].
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The SQL database that holds the schemas.
+    pub database: String,
+    /// The role that owns the schemas, and that Redis's user `default` stands for.
+    pub superuser: String,
+}
+
+/// The Redis server of one instance.
+pub struct Server {
+    pub(crate) options: Options,
+    pub(crate) started: Instant,
+    pub(crate) clients: Clients,
+    pub(crate) subscriptions: Subscriptions,
+    pub(crate) waiters: Waiters,
+    pub(crate) cursors: RefCell<Cursors>,
+    pub(crate) scripts: Scripts,
+    pub(crate) settings: SettingsCache,
+    pub(crate) memory: Memory,
+    /// Whether the instance receives published messages.
+    pub(crate) is_listening: watch::Sender<bool>,
+    /// Which Redis databases are known to have their schema.
+    pub(crate) has_schema: [Cell<bool>; schema::DATABASES as usize],
+    connector: Box<dyn Connector>,
+    creating: Mutex<()>,
+    usage: RoleUsage,
+}
+
+impl Server {
+    /// Creates a server. The caller must also poll [`Self::run`].
+    pub fn new(options: Options, connector: impl Connector + 'static) -> Rc<Self> {
+        Rc::new(Self {
+            options,
+            started: Instant::now(),
+            clients: Clients::default(),
+            subscriptions: Subscriptions::default(),
+            waiters: Waiters::default(),
+            cursors: RefCell::default(),
+            scripts: Scripts::default(),
+            settings: SettingsCache::default(),
+            memory: Memory::default(),
+            is_listening: watch::Sender::new(false),
+            has_schema: Default::default(),
+            connector: Box::new(connector),
+            creating: Mutex::default(),
+            usage: RoleUsage::default(),
+        })
+    }
+
+    /// Delivers messages, removes expired keys and enforces the memory limit, until the future is dropped.
+    pub async fn run(self: Rc<Self>) {
+        tokio::join!(
+            repeat("receive Redis messages", async || notifications::listen(&self).await),
+            repeat("remove expired Redis keys", async || maintenance::run(&self).await),
+        );
+    }
+
+    /// Serves a client until its connection ends.
+    pub async fn serve(self: Rc<Self>, stream: Box<dyn ByteStream>, peer: Peer) {
+        if let Err(Error::Io(error)) = connection::serve(self, stream, peer).await {
+            tracing::debug!(%error, client = %peer.client, "a Redis connection has ended");
+        }
+    }
+
+    pub(crate) async fn open_admin(&self) -> Result<Session> {
+        let Options { database, superuser } = &self.options;
+        let mut session = Session::open(self.connector.connect_admin(), database, superuser, None).await?;
+        session.script("SET statement_timeout = 0; SET idle_session_timeout = 0").await?;
+        Ok(session)
+    }
+
+    /// Opens the session of a client. Fails unless the role has the privileges of `redis_user`.
+    pub(crate) async fn log_in(&self, peer: Peer, user: &str, password: Option<&[u8]>) -> Result<Session> {
+        let role = if user == "default" { &self.options.superuser } else { user };
+        let mut session = Session::open(self.connector.connect(peer), &self.options.database, role, password).await?;
+        self.create_database(0).await?;
+        let is_member = "SELECT 1 WHERE pg_has_role(to_regrole('redis_user')::oid, 'USAGE') OR current_setting('is_superuser')::bool";
+        if session.first(is_member, &[]).await?.is_none() {
+            return Err(Error::Command(format!(
+                "NOPERM role \"{role}\" may not use Redis: grant it the role redis_user"
+            )));
+        }
+        self.settings.load(&mut session).await?;
+        session.quota = Quota::read(&mut session, role, &self.usage).await?;
+        Ok(session)
+    }
+
+    /// Creates the schema of a Redis database unless it exists.
+    pub(crate) async fn create_database(&self, database: u8) -> Result<()> {
+        let has_schema = &self.has_schema[usize::from(database)];
+        if !has_schema.get() {
+            let _creating = self.creating.lock().await;
+            if !has_schema.get() {
+                schema::create(&mut self.open_admin().await?, database).await?;
+                has_schema.set(true);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Restarts a background task whenever it fails, as it does when the leader changes. A repeated error is logged once.
+async fn repeat(action: &str, task: impl AsyncFn() -> Result<()>) {
+    let mut logged = String::new();
+    loop {
+        if let Err(Error::Sql { message, .. }) = task().await
+            && message != logged
+        {
+            tracing::warn!("cannot {action}: {message}");
+            logged = message;
+        }
+        tokio::time::sleep(maintenance::INTERVAL).await;
+    }
+}

@@ -1,0 +1,95 @@
+//! The locks of a DDL statement. The first are the catalog lock, and shared locks on its tables.
+//!
+//! The statement never waits for one kind while it holds the other. The holder of the catalog lock may be about to lock
+//! the table exclusively, and the holder of a table's exclusive lock may be about to run DDL.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Instant;
+
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::spaces::table_lock_key;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::Client;
+use cairn_sql_exec::command_name::command_name;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::transaction::locks;
+use cairn_sql_types::SqlError;
+use cairn_txn::{LockMode, Shard, Txn, Wait};
+
+use super::{DdlContext, DdlResult, apply, is_temporary_ddl};
+
+/// Takes the shared locks of a DDL statement's tables, and with them the catalog lock if the statement needs it.
+pub async fn lock_ddl_tables(
+    backend: &mut Backend,
+    mut prepared: Rc<Prepared>,
+    deadline: Option<Instant>,
+) -> Result<Rc<Prepared>, Failure> {
+    let (mark, objects) =
+        (backend.with_txn(|shard, txn| shard.lock_mark(txn)), backend.database.catalog_spaces.objects);
+    loop {
+        prepared = locks::lock_statement_tables(backend, prepared, deadline).await?;
+        let is_refused = prepared.statement().is_some_and(|ddl| backend.check_writable(command_name(ddl)).is_err());
+        if is_refused || prepared.tables().is_empty() || is_temporary_ddl(backend, &prepared) {
+            return Ok(prepared);
+        }
+        backend.with_txn(|shard, txn| shard.release_locks_since(txn, mark));
+        locks::lock_catalog(backend, deadline).await?;
+        let must_wait = backend.with_txn(|shard, txn| {
+            let mut keys = prepared.tables().iter().map(|used| table_lock_key(used.table));
+            keys.any(|key| shard.would_wait(Some(&*txn), objects, &key, LockMode::KeyShare))
+        });
+        if !must_wait {
+            return locks::lock_statement_tables(backend, prepared, deadline).await;
+        }
+        backend.with_txn(|shard, txn| shard.release_locks_since(txn, mark));
+    }
+}
+
+/// Runs a change that may reach tables which the statement has not locked, as `DROP FUNCTION ... CASCADE` does.
+///
+/// Writing a table's definition waits only for its users on the catalog shard. If the table is distributed, the change
+/// is therefore undone, and repeated under a lock that all coordinators know of.
+pub(super) async fn change_with_dependent_tables(
+    backend: &mut Backend,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+    temporary: bool,
+    change: impl Fn(&mut DdlContext<'_>) -> DdlResult,
+) -> Result<String, Failure> {
+    if temporary || !backend.core.has_remote_tiers() {
+        return apply::change_catalog(backend, deadline, client, temporary, &[change]).await;
+    }
+    let (catalog, objects) = (backend.database.catalog(), backend.database.catalog_spaces.objects);
+    let is_locked = |shard: &Shard, txn: &Txn, table: Oid| {
+        shard.lock_held(txn, objects, &table_lock_key(table)) == Some(LockMode::Update)
+    };
+    let distributed = catalog.tables().filter(|table| !table.clusters.is_empty() || !table.copies.is_empty());
+    let mut unlocked: Vec<Oid> = distributed.map(|table| table.oid).collect();
+    unlocked.sort_unstable();
+    loop {
+        backend.with_txn(|shard, txn| unlocked.retain(|table| !is_locked(shard, txn, *table)));
+        let (mark, reached) = (backend.with_txn(|shard, txn| shard.lock_mark(txn)), Cell::new(Vec::<Oid>::new()));
+        let checked = |context: &mut DdlContext<'_>| -> DdlResult {
+            let tag = change(context)?;
+            let (shard, txn) = (&*context.edit.shard, &*context.edit.txn);
+            let written: Vec<Oid> = unlocked.iter().copied().filter(|table| is_locked(shard, txn, *table)).collect();
+            if written.is_empty() {
+                return Ok(tag);
+            }
+            reached.set(written);
+            Err(SqlError::internal("the change must be repeated with more table locks").into())
+        };
+        let done = apply::change_catalog(backend, deadline, client, false, &[checked]).await;
+        let tables = reached.take();
+        if tables.is_empty() {
+            return done;
+        }
+        backend.restart_statement()?;
+        backend.with_txn(|shard, txn| shard.release_locks_since(txn, mark));
+        for table in tables.into_iter().filter_map(|table| catalog.table(table)) {
+            locks::lock_table_exclusive(backend, table, Wait::Wait, deadline).await?;
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! The form in which a transaction's distributed state moves to another coordinator.
+
+use std::sync::Arc;
+
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::transaction::state::{Savepoint, TransactionState};
+use cairn_txn::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::constraints::foreign_keys::DeferredCheck;
+use crate::participant::connection::RemoteSession;
+use crate::participant::pool::Participant;
+use crate::participant::savepoints::{ConstraintModeChange, SavepointsImage};
+use crate::participant::settings::{SentSettings, Setting};
+use crate::participant::setup::Step;
+use crate::state::RemoteStateExt;
+
+/// The state of a transaction apart from its participants and its snapshot.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct DistributedImage {
+    lost_participant: bool,
+    began_writable: bool,
+    constraints: Vec<ConstraintModeChange>,
+    deferred_checks: Vec<DeferredCheck>,
+}
+
+/// What a coordinator knows about an enlisted participant.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ParticipantImage {
+    pub(crate) shard: Arc<str>,
+    standard_settings: Vec<Setting>,
+    variable_settings: Vec<Setting>,
+    savepoints: SavepointsImage,
+    steps: Vec<Step>,
+    newest: u64,
+    has_work: bool,
+    holds_snapshot: bool,
+}
+
+fn savepoints_of(state: &TransactionState) -> &[Savepoint] {
+    match state {
+        TransactionState::Implicit(active)
+        | TransactionState::Block(active)
+        | TransactionState::Failed(Some(active)) => &active.savepoints,
+        TransactionState::Idle | TransactionState::Failed(None) => &[],
+    }
+}
+
+/// Takes the distributed state out of a backend, which must still have its transaction.
+pub(crate) fn take_image(backend: &mut Backend) -> (DistributedImage, Vec<(ParticipantImage, RemoteSession)>) {
+    let (state, open) = (backend.remote_state.get_mut(), savepoints_of(&backend.state));
+    let detach = |participant: Participant| {
+        let Participant { replica_set, mut remote, settings, savepoints, newest, has_work, holds_snapshot, .. } =
+            participant;
+        let image = ParticipantImage {
+            shard: replica_set,
+            standard_settings: settings.standard.to_vec(),
+            variable_settings: settings.variable,
+            savepoints: savepoints.into_image(open),
+            steps: remote.take_steps(),
+            newest: newest.0,
+            has_work,
+            holds_snapshot,
+        };
+        (image, remote)
+    };
+    let participants = state.participants.extract_if(.., |participant| participant.is_enlisted).map(detach).collect();
+    let image = DistributedImage {
+        lost_participant: state.lost_participant,
+        began_writable: state.began_writable,
+        constraints: std::mem::take(&mut state.constraints),
+        deferred_checks: std::mem::take(&mut state.deferred_checks),
+    };
+    state.abort_participants(&backend.core);
+    (image, participants)
+}
+
+/// Continues a transaction in a backend that has restored its savepoints.
+pub(crate) fn restore_image(
+    backend: &mut Backend,
+    image: DistributedImage,
+    participants: Vec<(ParticipantImage, RemoteSession)>,
+) {
+    for (image, remote) in participants {
+        let mut participant = Participant::new(&image.shard, remote, backend.core.removal_flag(&image.shard));
+        participant.begin();
+        image.steps.into_iter().for_each(|step| participant.remote.defer(step));
+        participant.settings =
+            SentSettings { standard: image.standard_settings.into(), variable: image.variable_settings, client: None };
+        participant.savepoints = image.savepoints.restore(savepoints_of(&backend.state));
+        (participant.newest, participant.has_work) = (Timestamp(image.newest), image.has_work);
+        participant.holds_snapshot = image.holds_snapshot;
+        backend.remote_state.get_mut().participants.push(participant);
+    }
+    let state = backend.remote_state.get_mut();
+    (state.lost_participant, state.began_writable) = (image.lost_participant, image.began_writable);
+    (state.constraints, state.deferred_checks) = (image.constraints, image.deferred_checks);
+}

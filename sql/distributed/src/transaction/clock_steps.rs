@@ -1,0 +1,162 @@
+//! The requests about time that a coordinator sends to a shard, and the shard's side of them.
+//!
+//! They travel as setup steps. The shard replies with a ParameterStatus that holds its clock and the step's answer.
+
+use std::sync::Arc;
+
+use cairn_base::fault;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::failure::{serialization_failure, txn_error};
+use cairn_sql_exec::transaction::timestamps::{self, CLOCK_PARAMETER};
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::{Isolation, Parts, SharedClock, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::participant::connection::RemoteSession;
+use crate::participant::setup::Step;
+use crate::state::RemoteStateExt;
+
+/// A request about time. The numbers are timestamps, unless stated otherwise.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum ClockStep {
+    /// Carries the sender's clock.
+    Observe(u64),
+    /// Replaces the session's pin.
+    Pin(Option<u64>),
+    /// Waits for the prepared parts. Answers the time up to which parts may remain undecided.
+    AwaitParts,
+    /// Waits until the ceiling is durably above a snapshot.
+    RaiseCeiling(u64),
+    /// Fixes the block's snapshot: see [`Parts::read_at`]. Under READ COMMITTED it lasts until `Release`.
+    ReadAt {
+        at: u64,
+        began: u64,
+    },
+    /// Fixes the snapshot of a block that uses no other shard.
+    ReadNewest,
+    Release,
+    /// Answers the timestamp and the log index of the newest record in a snapshot.
+    Position(u64),
+    /// Answers the wall-clock time in microseconds.
+    WallClock,
+    /// Sets the commit wait, in microseconds.
+    CommitWait(u64),
+}
+
+impl ClockStep {
+    pub(crate) fn may_wait(self) -> bool {
+        matches!(self, Self::AwaitParts | Self::RaiseCeiling(_) | Self::ReadNewest)
+    }
+
+    /// Applies a step that cannot wait.
+    pub(crate) fn apply(self, backend: &mut Backend) -> Result<(), SqlError> {
+        match self {
+            Self::Observe(at) => {
+                if !fault!(SnapshotIsNotObserved) {
+                    backend.core.shared_clock().observe(Timestamp(at));
+                }
+                timestamps::report_clock(backend, "");
+            }
+            Self::Pin(from) => {
+                let pin = from.map(|from| backend.core.shared_clock().pin_from(Timestamp(from)));
+                backend.remote_state.get_mut().pin = pin;
+            }
+            Self::ReadAt { at, began } => read_at(backend, Timestamp(at), Timestamp(began))?,
+            Self::Release => {
+                if let Some(active) = backend.state.active() {
+                    active.txn.hold_snapshot(false);
+                }
+            }
+            Self::Position(at) => {
+                let found = backend.core.with_shard(|shard| Parts::position_at(shard, Timestamp(at)));
+                let found = found.ok_or_else(snapshot_lost_error)?;
+                timestamps::report_clock(backend, &format!("{} {}", found.at.0, found.index.0));
+            }
+            Self::WallClock => {
+                let now = cairn_sql_exec::core::from_postgres_micros(backend.core.now());
+                timestamps::report_clock(backend, &now.to_string());
+            }
+            Self::CommitWait(micros) => timestamps::set_commit_wait(&backend.core, micros),
+            Self::AwaitParts | Self::RaiseCeiling(_) | Self::ReadNewest => {
+                return Err(SqlError::internal("a clock request was applied without waiting"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies any step.
+    pub(crate) async fn run(self, backend: &mut Backend) -> Result<(), SqlError> {
+        let core = backend.core.clone();
+        match self {
+            Self::AwaitParts => {
+                let began = timestamps::await_prepared_parts(&core).await;
+                timestamps::report_clock(backend, &began.0.to_string());
+                Ok(())
+            }
+            Self::RaiseCeiling(at) => {
+                backend.interruptible(None, timestamps::raise_ceiling(&core, Timestamp(at))).await?
+            }
+            Self::ReadNewest => {
+                let began = timestamps::await_prepared_parts(&core).await;
+                read_at(backend, core.with_shard(|shard| shard.newest()), began)
+            }
+            step => step.apply(backend),
+        }
+    }
+
+    /// Sends the step to a session that carries clocks, and returns the numbers of its answer.
+    pub(crate) async fn ask<const N: usize>(self, remote: &mut RemoteSession) -> Result<[u64; N], SqlError> {
+        remote.defer(Step::Clock(self));
+        remote.send_steps().await?;
+        let answer = remote.clock.as_mut().map(|clock| std::mem::take(&mut clock.answer)).unwrap_or_default();
+        let invalid = |_| SqlError::new(SqlState::PROTOCOL_VIOLATION, "invalid clock report from a replica set");
+        answer.try_into().map_err(invalid)
+    }
+}
+
+/// Fixes a participant's snapshot.
+fn read_at(backend: &mut Backend, at: Timestamp, began: Timestamp) -> Result<(), SqlError> {
+    fix_snapshot(backend, at, began)?;
+    backend.with_txn(|_, txn| txn.hold_snapshot(txn.isolation() == Isolation::ReadCommitted));
+    Ok(())
+}
+
+/// Makes the backend's transaction read its own shard at `at`.
+pub(super) fn fix_snapshot(backend: &mut Backend, at: Timestamp, began: Timestamp) -> Result<(), SqlError> {
+    let active = backend.state.active().ok_or_else(|| SqlError::internal("no transaction for a snapshot"))?;
+    backend.core.with_shard(|shard| {
+        Parts::position_at(shard, at).ok_or_else(snapshot_lost_error)?;
+        Parts::read_at(shard, &mut active.txn, at, began).map_err(txn_error)
+    })
+}
+
+fn snapshot_lost_error() -> SqlError {
+    serialization_failure("a replica set no longer has the transaction's snapshot")
+        .detail("Its leader has changed, or the connection to it was lost.")
+}
+
+/// The clock that a remote session's requests carry, and that its replies raise.
+pub(crate) struct CarriedClock {
+    own: Arc<SharedClock>,
+    answer: Vec<u64>,
+}
+
+impl CarriedClock {
+    pub(crate) fn new(own: Arc<SharedClock>) -> Self {
+        Self { own, answer: Vec::new() }
+    }
+
+    /// Returns the step that precedes a request.
+    pub(crate) fn step(&self) -> Step {
+        Step::Clock(ClockStep::Observe(self.own.now().0))
+    }
+
+    /// Handles the body of a ParameterStatus.
+    pub(crate) fn receive(&mut self, body: &[u8]) {
+        let value = body.strip_prefix(CLOCK_PARAMETER.as_bytes()).and_then(|rest| rest.strip_prefix(&[0]));
+        let Some(value) = value.and_then(|value| std::str::from_utf8(value).ok()) else { return };
+        let mut numbers = value.split([' ', '\0']).filter_map(|word| word.parse::<u64>().ok());
+        self.own.observe(Timestamp(numbers.next().unwrap_or(0)));
+        self.answer = numbers.collect();
+    }
+}

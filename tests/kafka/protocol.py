@@ -1,0 +1,121 @@
+"""Subscriptions that read from a scripted broker."""
+
+import gzip
+import ssl
+import subprocess
+import tempfile
+
+from checks import check, equal, main
+from database import refusal, sql, subscription, until, until_error
+from scripted_broker import APPEND_TIME, TRANSACTIONAL, Broker, batch, blob, marker
+
+OPTIONS = "format = raw, into = 'message', timestamp_column = 'at'"
+sql("CREATE TABLE message (id serial, value text, at timestamptz)")
+
+
+def reading(url, options=""):
+    sql("TRUNCATE message")
+    return subscription(url, OPTIONS + options)
+
+
+def until_read(values):
+    until("SELECT string_agg(value, '' ORDER BY id) FROM message", [(values,)])
+
+
+def refused(url):
+    return refusal(f"CREATE SUBSCRIPTION s CONNECTION '{url}' WITH ({OPTIONS})")
+
+
+@check
+def aborted_transactions_markers_and_gaps_are_skipped():
+    batches = [
+        batch(0, 0, {0: b"a"}, TRANSACTIONAL, 7),
+        marker(1, 7, commits=True),
+        batch(2, 3, {2: b"X", 3: b"X"}, TRANSACTIONAL, 7),
+        batch(4, 4, {4: b"b"}, TRANSACTIONAL, 8),
+        batch(5, 5, {5: b"X"}, TRANSACTIONAL, 7),
+        marker(6, 8, commits=True),
+        batch(7, 7, {7: b"X"}, TRANSACTIONAL, 8),
+        marker(8, 8, commits=False),
+        marker(9, 7, commits=False),
+        batch(10, 10, {10: b"c"}, TRANSACTIONAL, 7),
+        batch(20, 29, {22: b"d", 25: b"e"}),
+        batch(30, 39, {}),
+        marker(40, 7, commits=True),
+    ]
+    broker = Broker(batches, aborted=[(8, 7, 8), (7, 2, 9)])
+    for size, start, expected in [(100, 0, "abcde"), (1, 0, "abcde"), (3, 3, "bcde"), (1, 23, "e")]:
+        broker.batches_per_fetch = size
+        with reading(broker.url, f", skip_to = '0:{start}'"):
+            until("SELECT lag FROM cairn_subscription", [(0,)])
+            until_read(expected)
+
+
+def java_snappy(data):
+    blocks = [bytes([len(part), (len(part) - 1) << 2]) + part for part in (data[:3], data[3:])]
+    return b"\x82SNAPPY\0" + b"\0\0\0\1" * 2 + b"".join(map(blob, blocks))
+
+
+@check
+def new_partitions_are_read_from_their_beginning():
+    broker = Broker([batch(0, 0, {0: b"X"})])
+    with reading(broker.url, ", start = latest"):
+        until("SELECT lag FROM cairn_subscription", [(0,)])
+        broker.partitions.append([batch(0, 0, {0: b"a"}, 2, compress=java_snappy), batch(1, 1, {1: b"b"}, APPEND_TIME)])
+        until("SELECT value, extract(epoch FROM at) FROM message ORDER BY id", [("a", 1), ("b", 2)])
+
+
+@check
+def lost_and_unreadable_batches_stop_the_worker_with_a_remedy():
+    corrupt = (1, batch(1, 1, {1: b"X"})[1][:-2] + b"Y\0")
+    huge = batch(2, 4, {2: bytes(65 << 20)}, 1, compress=gzip.compress)
+    broker = Broker([batch(0, 0, {0: b"a"}), corrupt, huge, batch(5, 5, {5: b"b"})])
+
+    def skip(cause, offset):
+        until_error(cause, f"SET (skip_to = '0:{offset}')")
+        sql(f"ALTER SUBSCRIPTION s SET (skip_to = '0:{offset}')")
+
+    with reading(broker.url):
+        skip("redundancy check", 2)
+        skip("exceeds 64 MiB", 5)
+        until_read("ab")
+        broker.earliest = 9
+        broker.partitions = [[batch(9, 9, {9: b"c"})]]
+        skip("offsets 6 to 8", 9)
+        until_read("abc")
+        broker.partitions = [[batch(0, 0, {0: b"X"})]]
+        until_error("beyond the end")
+    broker.partitions = []
+    assert refused(broker.url).startswith("42704")
+
+
+@check
+def connect_false_contacts_no_broker():
+    broker = Broker([batch(0, 0, {0: b"a"})])
+    with reading(broker.url, ", connect = false"):
+        equal((sql("SELECT subenabled FROM pg_subscription"), broker.connections), ([(False,)], 0))
+        sql("ALTER SUBSCRIPTION s ENABLE")
+        until_read("a")
+
+
+@check
+def logins_use_tls_and_sasl():
+    with tempfile.TemporaryDirectory() as folder:
+        request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=broker -days 2"
+        request += " -addext subjectAltName=IP:127.0.0.1 -out cert -keyout key"
+        subprocess.run(request.split(), cwd=folder, check=True, capture_output=True)
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(f"{folder}/cert", f"{folder}/key")
+        for mechanism in ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]:
+            broker = Broker([batch(0, 0, {0: b"a"})], tls=tls, mechanism=mechanism)
+            untrusting = broker.url.replace("//", "//a,b:s%40cret@") + "?sslmode=verify-full"
+            url = f"{untrusting}&sslrootcert={folder}/cert&sasl_mechanism={mechanism}"
+            with reading(url):
+                until_read("a")
+            assert refused(url.replace("s%40cret", "wrong")).startswith("28P01")
+        assert "offers: SCRAM-SHA-512" in refused(url.replace("SHA-512", "SHA-256"))
+        assert "certificate" in refused(untrusting)
+        assert "sslmode=verify-full" in refused(broker.url)
+
+
+main("Kafka protocol")

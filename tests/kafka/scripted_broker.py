@@ -1,0 +1,144 @@
+"""A broker that serves given record batches, for what the mock cluster lacks: aborted transactions, compaction,
+deleted offsets, new partitions, corruption, TLS and SASL. It speaks the oldest versions that Cairn accepts."""
+
+import hashlib
+import hmac
+import io
+import socketserver
+import threading
+import time
+from base64 import b64decode, b64encode
+from struct import calcsize, pack, unpack
+
+TRANSACTIONAL, CONTROL, APPEND_TIME = 0x10, 0x20, 0x08
+USER, PASSWORD = b"a,b", b"s@cret"
+
+
+def varint(number):
+    number, encoded = (number << 1) ^ (number >> 63), b""
+    while number > 127:
+        number, encoded = number >> 7, encoded + bytes([number & 127 | 128])
+    return encoded + bytes([number])
+
+
+def crc32c(data):
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
+    return crc ^ 0xFFFFFFFF
+
+
+def batch(first, last, values, flags=0, producer=-1, key=b"", compress=bytes):
+    """Encodes a batch whose `values` are a dictionary by offset. It was created at 1 s and appended at 2 s."""
+    records = b""
+    for offset, value in values.items():
+        record = b"\0\0" + varint(offset - first) + varint(len(key)) + key + varint(len(value)) + value + b"\0"
+        records += varint(len(record)) + record
+    body = pack(">hiqqqhii", flags, last - first, 1000, 2000, producer, 0, 0, len(values)) + compress(records)
+    return last, pack(">qiibI", first, len(body) + 9, 0, 2, crc32c(body)) + body
+
+
+def marker(offset, producer, commits):
+    return batch(offset, offset, {offset: bytes(6)}, TRANSACTIONAL | CONTROL, producer, pack(">hh", 0, commits))
+
+
+def string(data):
+    return pack(">h", len(data)) + data
+
+
+def blob(data):
+    return pack(">i", len(data)) + data
+
+
+def array(items):
+    return pack(">i", len(items)) + b"".join(items)
+
+
+class Broker(socketserver.ThreadingTCPServer):
+    daemon_threads = True
+
+    def __init__(self, batches, aborted=(), tls=None, mechanism=None):
+        """An aborted transaction is its producer, its first offset and that of its marker."""
+        super().__init__(("127.0.0.1", 0), Connection)
+        self.partitions, self.aborted, self.tls, self.mechanism = [batches], aborted, tls, mechanism
+        self.earliest, self.batches_per_fetch, self.connections = 0, 100, 0
+        self.url = f"kafka://127.0.0.1:{self.server_address[1]}/t"
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+
+class Connection(socketserver.BaseRequestHandler):
+    def handle(self):
+        self.server.connections += 1
+        self.is_logged_in, self.transcript = not self.server.mechanism, None
+        self.calls = {1: (4, self.fetch), 2: (2, self.list_offsets), 3: (4, self.metadata)}
+        self.calls |= {17: (1, self.handshake), 18: (0, self.versions), 36: (0, self.authenticate)}
+        try:
+            stream = self.server.tls.wrap_socket(self.request, server_side=True) if self.server.tls else self.request
+            requests = stream.makefile("rb")
+            while length := requests.read(4):
+                self.body = io.BytesIO(requests.read(*unpack(">i", length)))
+                key, version, correlation, client = self.take(">hhih")
+                self.body.read(client)
+                assert version == self.calls[key][0] and (self.is_logged_in or key > 3)
+                stream.sendall(blob(pack(">i", correlation) + self.calls[key][1]()))
+        except OSError:
+            return  # The client has left.
+
+    def take(self, layout):
+        return unpack(layout, self.body.read(calcsize(layout)))
+
+    def end(self, partition):
+        return self.server.partitions[partition][-1][0] + 1
+
+    def versions(self):
+        return bytes(2) + array([pack(">hhh", key, version, version) for key, (version, _) in self.calls.items()])
+
+    def metadata(self):
+        broker = pack(">i", 1) + string(b"127.0.0.1") + pack(">ih", self.server.server_address[1], -1)
+        partitions = [pack(">hiiii", 0, index, 1, 0, 0) for index in range(len(self.server.partitions))]
+        topic = pack(">h", 0 if partitions else 3) + string(b"t") + b"\0" + array(partitions)
+        return bytes(4) + array([broker]) + pack(">hi", -1, 1) + array([topic])
+
+    def list_offsets(self):
+        partition, edge = self.take(">16xiq")
+        offset = self.server.earliest if edge == -2 else self.end(partition)
+        return bytes(4) + array([string(b"t") + array([pack(">ihqq", partition, 0, -1, offset)])])
+
+    def fetch(self):
+        wait, isolation, count = self.take(">4xi8xb7xi")
+        assert isolation == 1
+        time.sleep(wait / 1000)
+        return bytes(4) + array([string(b"t") + array([self.partition(*self.take(">iq4x")) for _ in range(count)])])
+
+    def partition(self, index, offset):
+        end, limit = self.end(index), self.server.batches_per_fetch
+        batches = [data for last, data in self.server.partitions[index] if last >= offset]
+        aborted = [pack(">qq", producer, first) for producer, first, last in self.server.aborted if last >= offset]
+        records = b"".join(batches[:limit]) + b"".join(batches[limit:])[:30]
+        return (
+            pack(">ihqq", index, not self.server.earliest <= offset <= end, end, end) + array(aborted) + blob(records)
+        )
+
+    def handshake(self):
+        offered = string(self.server.mechanism.encode())
+        return pack(">h", 0 if self.body.read() == offered else 33) + array([offered])
+
+    def authenticate(self):
+        message, answer = self.body.read()[4:], b""
+        if self.server.mechanism == "PLAIN":
+            self.is_logged_in = message == b"\0" + USER + b"\0" + PASSWORD
+        elif not self.transcript:
+            assert message.startswith(b"n,,n=a=2Cb,r=")
+            challenge = message.split(b",")[-1] + b"more,s=" + b64encode(b"salt") + b",i=4096"
+            self.transcript = message[3:] + b"," + challenge + b","
+            return pack(">hh", 0, -1) + blob(challenge)
+        else:
+            digest, (last, proof) = "sha" + self.server.mechanism[-3:], message.split(b",p=")
+            salted, transcript = hashlib.pbkdf2_hmac(digest, PASSWORD, b"salt", 4096), self.transcript + last
+            key = hmac.digest(salted, b"Client Key", digest)
+            signature = hmac.digest(hashlib.new(digest, key).digest(), transcript, digest)
+            self.is_logged_in = bytes(a ^ b for a, b in zip(signature, b64decode(proof))) == key
+            answer = b"v=" + b64encode(hmac.digest(hmac.digest(salted, b"Server Key", digest), transcript, digest))
+        return pack(">h", 0 if self.is_logged_in else 58) + string(b"wrong password") + blob(answer)

@@ -1,0 +1,188 @@
+# Long tests and simulators; see docs/testing.md. The root Makefile includes this file.
+
+help::
+	@echo
+	@echo "Long tests (docs/testing.md)"
+	@echo "  crash [CAIRN_CRASHES=1000]    kill the server and truncate its WAL under load"
+	@echo "  kafka-crash                   kill the server 200 times while it reads and writes Kafka topics"
+	@echo "  faults [CAIRN_FAULTS=500]     inject disk errors, one at a time"
+	@echo "  troubles [ROUNDS=100]         check histories while nine instances crash, pause and are replaced"
+	@echo "  handovers                     run the SQL corpus with hand-overs between cores and between instances"
+	@echo "  coordinators                  run the tests of sharded transactions at full size, with 200 kills"
+	@echo "  partitions [ROUNDS=10]        check transfers while packets between network namespaces are dropped"
+	@echo "  compare [QUERIES=200000]      compare random queries with an installed PostgreSQL 15; SPREAD_QUERIES=20000 run sharded"
+	@echo "  corpus                        run the whole SQL corpus in every mode, and more random queries"
+	@echo "  clients                       test ORMs, migration tools, dbt and PgBouncer against the server"
+	@echo "  upgrade [OLD=71792aac]        build an earlier release, and upgrade a cluster from it under load"
+	@echo "  torture                       send malformed messages and SQL for about an hour"
+	@echo "  fuzz TARGET=sql [SECONDS=60]  run one fuzzer; FILE=... runs one input"
+	@echo "  fuzz-all [MINUTES=30]         run every fuzzer for this much CPU time"
+	@echo "  model, tsan, asan, miri       check memtx's concurrency with loom, a sanitizer or Miri"
+	@echo "  publishing                    compare 1,000 decoded scripts with PostgreSQL, and kill publishers 200 times"
+	@echo "  subscriptions [ROUNDS=200]    kill subscribers, their sources and live copies"
+	@echo "  rebalancing                   move large tables and every key type under dumps and pgbench"
+	@echo "  subscription-rates [SCALE=10] measure first copy and catch-up beside PostgreSQL"
+	@echo "  races [ROUNDS=100]            verify concurrent reads and writes on memtx"
+	@echo "  churn [MINUTES=60]            compare memtx's memory after many updates with a fresh load"
+	@echo
+	@echo "Simulators (docs/testing.md)"
+	@echo "  sim SEED=7 [STEPS=1500]       simulate one node; PRINT=print shows the trace"
+	@echo "  sim-shrink SEED=7             minimize a failing seed"
+	@echo "  sim-cluster SEED=7            simulate one replica set"
+	@echo "  sim-tiers SEED=7              simulate a database sharded over several replica sets"
+	@echo "  sim-campaign [SEEDS=100000]   run many seeds; also sim-cluster-campaign and sim-tiers-campaign"
+	@echo "  negative, sim-tiers-negative  verify that the simulators detect deliberate bugs"
+
+# Long runs draw new inputs each time, unless CAIRN_SEED is set.
+NEW_SEED := CAIRN_SEED=$(or $(CAIRN_SEED),$(shell date +%s))
+
+# Runs end-to-end tests against the release build, for long runs. Append a filter and test harness options.
+E2E := $(NEW_SEED) CAIRN_BIN=$(CAIRN) cargo test --release --workspace --test e2e --
+
+crash: export CAIRN_CRASHES ?= 1000
+crash: build
+	$(E2E) crash:: --nocapture --test-threads=1
+
+kafka-crash: export CAIRN_CRASHES ?= 200
+kafka-crash: build test-tools
+	$(E2E) kafka::kills --nocapture
+
+faults: export CAIRN_FAULTS ?= 500
+faults: build
+	$(E2E) faults:: --nocapture --test-threads=1
+
+troubles: build
+	CAIRN_ROUNDS=$(ROUNDS) $(E2E) troubled_histories:: --nocapture --test-threads=1
+
+.PHONY: kafka-crash handovers partitions
+handovers: build
+	CAIRN_CORPUS_PARTS=1 CAIRN_HANDOVERS=4 $(E2E) sql::answers_are_the_same_after_a_handover --include-ignored --nocapture
+
+.PHONY: coordinators
+coordinators: build test-tools
+	CAIRN_SECONDS=5 CAIRN_ROUNDS=3 CAIRN_CHANGES=60 CAIRN_BATCHES=20000 CAIRN_CRASHES=200 $(E2E) --test-threads=1 \
+		accepted_sessions:: catalog_leases:: consistent_snapshots:: local_transactions:: sharded_tpc::
+
+partitions: ROUNDS = 10
+partitions: build
+	@scripts/install-tools network
+	CAIRN_ROUNDS=$(ROUNDS) $(E2E) network_partitions:: --ignored --nocapture
+
+.PHONY: corpus
+corpus: build
+	CAIRN_CORPUS_PARTS=1 CAIRN_ROUNDS=12 CAIRN_QUERIES=1500 CAIRN_SPREAD_QUERIES=500 CAIRN_REWRITES=150 \
+		$(E2E) sql::answers_are_ random_queries:: columnar:: column_cache::
+
+QUERIES ?= 200000
+SPREAD_QUERIES ?= 20000
+
+compare: export CAIRN_REWRITES ?= 150
+compare: build
+	CAIRN_QUERIES=$(QUERIES) CAIRN_SPREAD_QUERIES=$(SPREAD_QUERIES) scripts/with-postgres env $(E2E) random_queries:: --nocapture
+
+# The first run installs the clients' packages, which takes a few minutes.
+clients: build
+	@scripts/install-tools clients
+	$(E2E) clients:: --ignored --nocapture
+
+OLD ?= 71792aac
+OLD_TREE := $(CARGO_TARGET_DIR)/releases/$(OLD)
+
+# It has its own target directory, so that it does not replace the current binary.
+$(OLD_TREE)/target/release/cairn:
+	mkdir -p $(OLD_TREE)
+	git archive $(OLD) | tar -x -C $(OLD_TREE)
+	cd $(OLD_TREE) && CARGO_TARGET_DIR=target cargo build --release --locked --bin cairn
+
+CAIRN_OLD_BIN ?= $(OLD_TREE)/target/release/cairn
+
+.PHONY: upgrade
+upgrade: build $(CAIRN_OLD_BIN)
+	CAIRN_OLD_BIN=$(CAIRN_OLD_BIN) $(E2E) catalog_leases::upgrade:: --ignored --nocapture
+
+SEED ?= 1
+SEEDS ?= 100000
+
+sim:
+	@cargo run --release -q -p cairn-sim -- run $(SEED) $(STEPS) $(PRINT) $(TRIM)
+
+# Simulates the instances of one replica set and their network.
+sim-cluster:
+	@cargo run --release -q -p cairn-sim -- run $(SEED) cluster $(STEPS) $(PRINT) $(TRIM)
+
+sim-cluster-campaign:
+	@cargo run --release -q -p cairn-sim -- campaign $(SEEDS) $(FIRST) cluster
+
+# Simulates a database sharded over several replica sets. `--workspace` selects the same features as the tests, so
+# DataFusion is not compiled again. `cargo run` has no such option.
+BUILD_SIM_TIERS := cargo build --release -q --workspace --bin sim-tiers
+SIM_TIERS := $(CARGO_TARGET_DIR)/release/sim-tiers
+
+sim-tiers:
+	@$(BUILD_SIM_TIERS)
+	@$(SIM_TIERS) run $(SEED) $(PRINT)
+
+sim-tiers-campaign:
+	@$(BUILD_SIM_TIERS)
+	@$(SIM_TIERS) campaign $(SEEDS) $(FIRST)
+
+sim-tiers-negative:
+	@$(BUILD_SIM_TIERS) --features cairn-sim-tiers/deliberate-bugs
+	@$(SIM_TIERS) bugs
+
+sim-shrink:
+	@cargo run --release -q -p cairn-sim -- shrink $(SEED) $(STEPS) $(TRIM)
+
+sim-campaign:
+	@cargo run --release -q -p cairn-sim -- campaign $(SEEDS) $(FIRST)
+
+# The long form of the malformed-input tests. Set CAIRN_SEED to repeat a run.
+torture: test-tools build
+	CAIRN_CORPUS_PARTS=1 CAIRN_MUTATIONS=1000000 CAIRN_TEXTS=100000 $(E2E) mutated_messages:: mutated_sql:: --nocapture --test-threads 1
+
+negative:
+	cargo test --release -p cairn-negative --features deliberate-bugs -- --include-ignored --nocapture
+
+# Memory safety and data race checkers; see docs/testing.md.
+model tsan asan miri:
+	@scripts/check-memory $@
+
+ROUNDS ?= 100
+MINUTES ?= 60
+
+# POSTGRES_BIN names the programs of another PostgreSQL.
+subscriptions: ROUNDS = 200
+subscriptions:
+	$(NEW_SEED) CAIRN_ROUNDS=$(ROUNDS) cargo test --release --workspace --test e2e -- --nocapture subscriptions:: moving:: live_copy::
+
+.PHONY: subscription-rates
+subscription-rates: build
+	scripts/subscription-rates $(CAIRN)
+
+publishing:
+	$(NEW_SEED) CAIRN_ROUNDS=1000 CAIRN_CRASHES=200 cargo test --release --workspace --test e2e -- --nocapture publishing::
+
+.PHONY: rebalancing
+rebalancing:
+	CAIRN_ROWS=100000 CAIRN_DUMPS=12 $(E2E) rebalancing:: resizing:: moved_rows:: --nocapture
+
+races:
+	CAIRN_ROUNDS=$(ROUNDS) cargo test --release --workspace --test torture -- --nocapture
+
+churn:
+	CAIRN_CHURN_MINUTES=$(MINUTES) cargo test --release --workspace --test churn -- --nocapture
+
+# Fuzzers need a nightly toolchain; cargo-fuzz is installed when it is missing.
+TARGET ?= sql
+
+fuzz: SECONDS ?= 60
+fuzz:
+	@scripts/fuzz $(TARGET) $(SECONDS) $(FILE)
+
+fuzz-all: MINUTES = 30
+fuzz-all:
+	@scripts/fuzz all $$(( $(MINUTES) * 60 ))
+
+.PHONY: help crash faults troubles compare clients sim sim-cluster sim-cluster-campaign sim-tiers sim-tiers-campaign
+.PHONY: publishing
+.PHONY: sim-tiers-negative sim-shrink sim-campaign torture negative model tsan asan miri subscriptions races churn fuzz fuzz-all

@@ -1,7 +1,0 @@
-//! The released public items of `cairn`.
-
-items! {
-    cairn {
-        EnginePlace Registration main
-    }
-}

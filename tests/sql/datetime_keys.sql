@@ -1,0 +1,22 @@
+-- Keys and partitions are searched with dates and timestamps of another type.
+set timezone = 'Asia/Tokyo';
+create table moment (ts timestamp primary key, d date, tz timestamptz);
+create index on moment (d);
+create index on moment (tz);
+insert into moment select at, at, at from generate_series(timestamp '2024-01-01', '2024-01-09', '6 hours') at;
+create table daily (d date) partition by range (d);
+create table early partition of daily for values from (minvalue) to ('2024-01-03');
+create table late partition of daily for values from ('2024-01-03') to (maxvalue);
+insert into daily select distinct d from moment;
+select count(*) from moment where ts between timestamptz '2024-01-01 15:00+00' and date '2024-01-03';
+select count(*) from moment where d in (timestamp '2024-01-02', timestamp '2024-01-03 01:00');
+select count(*) from moment where tz < date '5000000-01-01' and ts < date '5000000-01-01' and d > timestamptz '-infinity';
+select count(*) from moment where d <= timestamptz '294276-12-31 00:00+00' and tz > timestamp '4714-11-24 BC';
+select count(*) from daily where d < timestamp '2024-01-03 00:00:01';
+select d from daily where d = any (array[timestamptz '2024-01-02 15:00+00', '2024-01-01 00:00+00']);
+select count(*), count(daily.d) from moment left join daily on daily.d = moment.tz;
+select count(*) from (select d, count(*) from moment group by d) days where d >= timestamptz '2024-01-07 15:00+00';
+select count(*) from moment where d > (select min(tz) from moment);
+select ts from moment where ts < timestamptz '2024-01-04 00:00+00' order by ts desc limit 2;
+update moment set d = null where ts = date '2024-01-02' returning ts;
+delete from moment where ts = timestamptz '2024-01-02 15:00+00' returning ts;

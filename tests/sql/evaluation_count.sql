@@ -1,0 +1,55 @@
+-- An expression that is written once is evaluated once.
+create sequence s;
+create table t (id int primary key, a int, b int);
+create index on t (a);
+insert into t values (1);
+update t set (a, b) = (select x, x from nextval('s') x) returning a, b;
+update t set (a, b) = (select x, x from (select nextval('s') + id x) n) returning a, b;
+insert into t values (1) on conflict (id) do update set (a, b) = (select x, x from (select nextval('s') + t.id x) n) returning a, b;
+merge into t using (values (1)) v (id) on t.id = v.id when matched then update set (a, b) = (select x, x from (select nextval('s') + v.id x) n);
+select a, b, currval('s') from t;
+alter sequence s restart;
+select id from t where id = (select nextval('s')::int) or a = 9;
+select id from t where id in (select nextval('s')::int - 1) or a = 9;
+select (select nextval('s')), (select nextval('s'));
+select (select nextval('s')) between 5 and 5;
+alter sequence s restart;
+select (nextval('s'), 1) < (1, 2);
+select (nextval('s') + 1, nextval('s'), 1) <= (nextval('s'), 4, 1), currval('s');
+select (nextval('s'), 1) < (select 5, 2), currval('s');
+select (nextval('s'), 1) < any (select 6, 2), currval('s');
+insert into t select g from generate_series(2, 200) g;
+select count(*) from t where (floor(random() * 2), id) < (1, 1000);
+select count(*) from t where (floor(random() * 2), id) < all (select 1, 1000);
+create table pair (x int primary key, y numeric(5, 1));
+insert into pair select g, g from generate_series(1, 20) g;
+update t set (a, b) = (select x, y from pair order by random() limit 1);
+select count(*) filter (where a = b), count(distinct a) from t;
+update t set (a, b) = (select x, y from pair where x <> t.id order by random() limit 1);
+select count(*) filter (where a = b), count(distinct a) > 1 from t;
+update t set (a, b) = (select x, y from pair where x = t.id limit 1);
+select count(a), sum(b) from t;
+-- Aggregates.
+alter sequence s restart;
+select array_agg(nextval('s') order by nextval('s') desc), currval('s') from generate_series(1, 3);
+select array_agg(distinct nextval('s')::text collate "en-x-icu"), currval('s') from generate_series(1, 3);
+select percentile_disc(0.5) within group (order by nextval('s')), currval('s') from generate_series(1, 3);
+select v = array(select unnest(v) order by 1) from (select array_agg(random() order by random()) filter (where id > 5) v from t) x;
+alter sequence s restart;
+select rank(nextval('s') + 2) within group (order by g), currval('s') from generate_series(1, 5) g;
+select cume_dist(nextval('s') * 0 + 3, 1) within group (order by g desc, g) filter (where g % 3 > 0) from generate_series(1, 9) g group by g % 3 order by 1;
+select percentile_cont(nextval('s') / 10.0) within group (order by g), currval('s') from generate_series(1, 5) g;
+select dense_rank(8) within group (order by nextval('s')), currval('s') from generate_series(1, 5) g;
+select rank(floor(random() * 2)::int * 1000) within group (order by id) in (1, 201) from t;
+-- A function in FROM that reads no column runs once.
+alter sequence s restart;
+create function two() returns setof bigint language sql as $$ select nextval('s') from generate_series(1, 2) $$;
+select * from generate_series(1, 2) g, rows from (nextval('s'), generate_series(1, g), two()) r order by 1, 4;
+select g, (select x + g from nextval('s') x) from generate_series(1, 3) g;
+select g, y from generate_series(1, 3) g, lateral (select x + g y from nextval('s') x offset 0) l;
+select count(distinct x) from t, rows from (random(), abs(id)) r (x, y);
+-- Every part of a hypothetical-set aggregate, and a sort key with a literal.
+alter sequence s restart;
+select cume_dist(2) within group (order by g) filter (where nextval('s') > 1), currval('s') from generate_series(1, 3) g;
+select rank((select nextval('s'))) within group (order by g), currval('s') from generate_series(1, 9) g;
+select nextval('s') * 2 from generate_series(1, 3) order by nextval('s') * 2 desc;

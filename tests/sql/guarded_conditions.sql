@@ -1,0 +1,28 @@
+-- Cheap conditions are tested first, and a guard keeps rows from an expression that would fail.
+create table t (id int primary key, n int, ok bool, s text);
+insert into t select g, g % 5, g % 5 > 0, case when g % 5 > 0 then g::text else 'x' end from generate_series(1, 500) g;
+create table d (n int primary key);
+insert into d values (2), (3);
+select count(*) from t where 10 / n > 2 and n <> 0;
+select count(*) from t where 10 / n > 2 and ok;
+select count(*) from t where s::int > 100 and s ~ '^[0-9]+$';
+select id from t where id = 5 and 10 / n > 2 and n <> 0;
+select count(*) from (select * from generate_series(0, 9) n where 10 / n > 2) x where n in (1, 2);
+select count(*) from (select n from t limit 1000) x where 10 / n > 2 and n <> 0;
+select count(*) from generate_series(0, 9) n where 10 / n > 2 and n <> 0;
+select count(*) from t, d where 10 / (t.n - d.n) > 2 and t.n <> d.n;
+select count(d.n) from t left join d on 10 / (t.n - d.n) > 2 and t.n <> d.n;
+select n from t group by n having 1000 / sum(n) > 2 and sum(n) <> 0 order by 1;
+select count(*) from t where n = 0 or exists (select from d where d.n = 10 / t.n);
+select count(*) from t where n = 0 or 10 / n in (select n from d);
+select count(*) filter (where n <> 0 and (select max(d.n) / t.n from d) > 0) from t;
+select count(*) from t where not exists (select from d where d.n = t.n) or (select max(d.n) / t.n from d) > 0;
+select sum((select max(d.n) / t.n from d)) from t where (select count(*) from d where d.n = t.n) > 0;
+select sum((select max(d.n) / t.n from d)) filter (where n <> 0) from t;
+select sum(10 / n) filter (where n + floor(random()) <> 0) from t;
+select distinct sum(10 / n) filter (where n <> 0) over () from t;
+select count(*) from (select t.n from t join d using (n) offset 0) x where 10 / n > 3;
+select count(*) from (select n from t where abs(n) + 1 + 1 > 2 offset 0) x where 10 / n > 3;
+update t set s = '' where 10 / n > 2 and n <> 0;
+select count(*) from t where 10 / n > 2 and n <> 1;
+select count(*) from (select n, n % 5 = 0 is_round from generate_series(0, 9) n) x where not is_round and 10 / n > 2;

@@ -1,0 +1,54 @@
+-- An index does not change the answer of a query.
+create type pair as (a int, b int);
+create table task (id int, done bool, p pair);
+insert into task values (1, null, (1, null)), (2, true, (1, 2)), (3, false, null);
+create index on task (id) where not done;
+create index on task (id) where done;
+create index on task (id) where p is not null;
+select id from task where not (done is true) order by id;
+select id from task where not (done is false) order by id;
+select id from task where not (not (not (done is true))) order by id;
+select id from task where (done is true) = false order by id;
+select id from task where (p).a = 1 order by id;
+select id from task where p > (0, 0)::pair order by id;
+-- Functions that are wrongly declared IMMUTABLE.
+-- all in one place
+set timezone = 'UTC';
+create function day_of(timestamptz) returns date immutable language sql as 'select $1::date';
+create function hour_of(timestamptz) returns int immutable language plpgsql as 'begin return extract(hour from $1); end';
+create table visit (id int primary key, at timestamptz);
+insert into visit select g, timestamptz '2023-12-31 23:00+00' + g * interval '1 day' from generate_series(1, 200) g;
+create unique index on visit (day_of(at));
+create index on visit (hour_of(at));
+create index on visit (at) where day_of(at) = '2024-01-05';
+create index on visit using gin ((array[day_of(at)]));
+set timezone = 'Asia/Tokyo';
+select id from visit where at::date = '2024-01-02';
+select id from visit where at::date = '2024-01-05';
+delete from visit where id in (1, 5);
+update visit set at = at + interval '10 years' where id = 3;
+set timezone = 'UTC';
+select * from visit where day_of(at) between '2024-01-01' and '2024-01-06' order by id;
+select * from visit where day_of(at) = '2024-01-05' order by at;
+select * from visit where array[day_of(at)] && '{2024-01-01,2024-01-02}';
+select count(at) from visit where hour_of(at) = 23 and id <> 3;
+insert into visit values (201, '2024-01-01 12:00+00');
+insert into visit values (202, '2024-01-02 12:00+00') on conflict do nothing;
+reset timezone;
+-- The usual index for accent-insensitive search.
+create extension unaccent schema public;
+create function plain(text) returns text immutable strict language sql as $$ select public.unaccent('public.unaccent', $1) $$;
+create table word (s text, stored text generated always as (plain(s)) stored);
+create unique index on word (plain(s));
+insert into word values ('é');
+insert into word values ('à'), ('ü');
+create index on word (lower(plain(s)));
+insert into word values ('è') on conflict (plain(s)) do update set s = excluded.s;
+select * from word where plain(s) = plain('ê');
+delete from word where lower(plain(s)) = 'a';
+create function doubled(int) returns int immutable language sql as 'select 2 * $1';
+create table amount (n int, twice int generated always as (doubled(n)) stored);
+create or replace function doubled(int) returns int immutable language sql as 'select 2 * x from (select $1 x) one';
+insert into amount values (1) returning *;
+drop table word;
+drop extension unaccent;

@@ -1,0 +1,50 @@
+-- The roles of indirect code, with features that sharded tables lack.
+-- all in one place
+CREATE ROLE irl_ann;
+DO $$ BEGIN EXECUTE format('GRANT ALL ON SCHEMA %I TO PUBLIC', current_schema()); END $$;
+CREATE TABLE secret (n int);
+CREATE SEQUENCE counter;
+CREATE TABLE parent (id int PRIMARY KEY);
+INSERT INTO parent SELECT generate_series(1, 9);
+CREATE TABLE parts (id int) PARTITION BY LIST (id);
+CREATE TABLE part PARTITION OF parts DEFAULT;
+GRANT ALL ON parent, parts TO PUBLIC;
+CREATE FUNCTION closed(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT $1';
+SET ROLE irl_ann;
+CREATE FUNCTION peek() RETURNS int LANGUAGE sql AS 'SELECT n FROM secret';
+CREATE TABLE child (a int DEFAULT peek() REFERENCES parent ON DELETE SET DEFAULT,
+  b int DEFAULT nextval('counter') REFERENCES parent ON DELETE SET DEFAULT,
+  c int DEFAULT closed(9) REFERENCES parent ON DELETE SET DEFAULT,
+  d int CHECK (current_user = 'irl_ann' AND (d < 100 OR peek() > 0)) REFERENCES parent ON UPDATE CASCADE);
+INSERT INTO child VALUES (1, 2, 3, 4);
+CREATE TEMP TABLE own_parent (id int PRIMARY KEY);
+INSERT INTO own_parent VALUES (1), (2);
+CREATE TEMP TABLE own_child (p int DEFAULT closed(2) REFERENCES own_parent ON DELETE SET DEFAULT);
+INSERT INTO own_child VALUES (1);
+RESET ROLE;
+REVOKE ALL ON FUNCTION closed FROM PUBLIC;
+SET ROLE irl_ann;
+DELETE FROM own_parent WHERE id = 1;
+DROP TABLE own_child, own_parent;
+RESET ROLE;
+UPDATE parent SET id = 40 WHERE id = 4;
+UPDATE parent SET id = 400 WHERE id = 40;
+DELETE FROM parent WHERE id = 3;
+GRANT EXECUTE ON FUNCTION closed TO irl_ann;
+DELETE FROM parent WHERE id = 1;
+DELETE FROM parent WHERE id = 2;
+DELETE FROM parent WHERE id = 3;
+TABLE child;
+SET ROLE irl_ann;
+CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+CREATE TRIGGER each_row AFTER INSERT ON parts FOR EACH ROW EXECUTE FUNCTION nothing();
+CREATE TRIGGER each_statement AFTER INSERT ON parts EXECUTE FUNCTION nothing();
+CREATE TABLE late (id int);
+CREATE CONSTRAINT TRIGGER late AFTER INSERT ON late INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION nothing();
+CREATE FUNCTION writes() RETURNS int LANGUAGE sql AS 'INSERT INTO late VALUES (1) RETURNING id';
+CREATE MATERIALIZED VIEW m AS SELECT writes() WITH NO DATA;
+RESET ROLE;
+REFRESH MATERIALIZED VIEW m;
+TABLE late;
+DROP OWNED BY irl_ann CASCADE;
+DROP ROLE irl_ann;

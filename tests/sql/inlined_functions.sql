@@ -1,0 +1,27 @@
+-- An inlined SQL function behaves like a call.
+create table t (id int primary key, k int);
+insert into t select g, g % 3 from generate_series(1, 6) g;
+create domain positive as int check (value > 0);
+create function n(v int) returns bigint stable language sql as 'select count(*) from t where id <= v';
+create function successor(v int) returns int immutable language sql as 'select v + 1';
+create function zero(v int) returns int immutable language sql as 'select 0';
+select distinct n(k) from t order by n(k);
+select distinct on (n(k)) id from t order by n(k), id;
+select array_agg(distinct n(k) order by n(k)) from t;
+select n(k + 1), count(*) from t group by k + 1 order by 1;
+select n(k), grouping(n(k)) from t group by rollup (n(k)) order by 1;
+select count(*) from t group by abs(k) having n(abs(k)) > 1;
+create table counted as select n(k + k) from t group by k + k;
+select * from counted order by 1;
+select n(id) from t group by k;
+select zero(id) from t group by k;
+select k + 1 from t group by successor(k);
+select distinct successor(k) from t order by k + 1;
+select distinct (select max(id) from t u where u.k = t.k) from t order by (select max(id) from t u where u.k = t.k);
+create function one(v positive) returns int language sql as 'select 1 from t';
+create function stable_one(v positive) returns int stable language sql as 'select 1 from t';
+select one(-id) from t;
+select stable_one(-id) from t;
+select stable_one(-1);
+select x from t, stable_one(-id) x;
+select sum(stable_one(id)), sum(n(successor(id))) from t;

@@ -1,0 +1,53 @@
+-- Records carry their field names through subqueries, arrays, aggregates and routines.
+create table t (id int primary key, name text);
+insert into t select g, 'n' || g % 3 from generate_series(1, 3000) g;
+create view v as select id, name as label from t where id < 3;
+create function describe(r anyelement) returns jsonb language plpgsql as 'begin return to_jsonb(r); end';
+create function id_of(r record) returns int language plpgsql as 'begin return r.id; end';
+create function in_sql(r anyelement) returns json language sql as 'select 1; select to_json(r)';
+select describe(x), id_of(x), in_sql(x), in_sql(array[x]), describe(row(x, 2)) from (select 1 id) x;
+select describe(x), id_of(x) from (select 'a' r, 2 id) x;
+select id_of(x) from (select 1 other) x;
+select describe(v), describe(w), describe(x) from v, v w (a), (table v) x (b) where id = 1 and a = 1 and b = 1;
+select json_agg(distinct t.*) from t where id < 3;
+select jsonb_agg(distinct x order by x) from (select name from t) x;
+select json_agg(x order by id desc) from (select id from t where id < 3) x;
+select jsonb_agg(v) over (order by id) from v order by id;
+select row_to_json(r) from (select (select x from (select id) x) o from t where id = 1) r;
+select row_to_json(v, true), row_to_json(row(1, 'a', row(2))) from v where id = 1;
+select row_to_json(1);
+select to_json(x), count(*) from (select name from t) x group by x order by x;
+select sum((to_jsonb(o) ->> 'k')::int), sum((o).k) from (select x o from (select id k from t) x order by k offset 1) y;
+select (o).* from (select x o from (select 1 a, 2 b) x) y;
+select to_json(rows) from (select array_agg(x order by id) as rows from (select id from v) x) y;
+select to_json(x), to_json(coalesce(x, row(0))) from v left join (select 1 k) x on k = id order by id;
+select to_jsonb(o) from (select x o from (select 1 a) x union all select y from (select 2 b) y) u order by 1;
+with recursive r (n, o) as (select 1, x from (select 1 a) x union all select n + 1, y from r, (select 2 b) y where n < 2) select to_json(o) from r order by n;
+select to_json(e) from (select json_each('{"a": 1}') e) x;
+select to_json(t::record), to_json(array[t]) from t where id = 1;
+select x::t, x = row(1, 'a'::text), x is null from (select 1 a, 'a'::text b) x;
+-- Results of routines.
+create function pair() returns record language sql as 'select 1 a, 2 b';
+create function outputs(out c int, out d int) language plpgsql as 'begin c := 3; d := 4; end';
+create function many() returns table (e int, f int) language sql as 'values (5, 6), (7, 8)';
+create function fetched() returns record language plpgsql as 'declare r record; begin select id k, name into r from t where id = 2; return r; end';
+create function typed() returns record language plpgsql as 'declare r t; begin r.id := 9; return r; end';
+select to_json(pair()), to_json(array[outputs()]), to_json(fetched()), to_json(typed());
+select to_json(m) from (select many() m) x;
+create function nested() returns text language plpgsql as $$ declare r record; s record; p record := pair(); begin select x, 5 as r into r from (select id from t where id = 7) x; s := r.x; return concat_ws(' ', s.id, p.b, id_of(s), describe(r), to_json(array[s]), (select to_json(r) from t where id = 1)); end $$;
+select nested();
+-- Functional notation selects a field.
+select name(t), id(t), name(t.*) from t where id = 1;
+select label(v), c(outputs()) from v order by 1;
+select text(t) from t;
+select missing(t) from t;
+-- A domain over a composite type is expanded in FROM.
+create type span as (low int, high int);
+create domain ordered as span check ((value).low <= (value).high);
+create function one(n int) returns ordered language sql as 'select row(n, 2)::ordered';
+create function two() returns setof ordered language plpgsql as 'begin return next one(1); return next one(2); end';
+select * from one(1);
+select * from one(3);
+select * from two() with ordinality;
+select high(one(1)), (one(0)).*, to_json(o) from one(1) o;
+select * from unnest(array[one(1)]);

@@ -1,0 +1,25 @@
+-- set_config takes effect within its statement.
+set app.tenant = 'a';
+select current_setting('app.tenant'), set_config('app.tenant', 'b', true), current_setting('app.tenant');
+select current_setting('app.tenant') || set_config('app.tenant', 'b', true) || set_config('app.tenant', 'c', true) || current_setting('app.tenant');
+select set_config('TimeZone', 'Asia/Tokyo', true), to_timestamp(0), to_timestamp(0)::text;
+select set_config('search_path', 'pg_catalog', true), current_schema();
+set app.total = '0';
+select max(set_config('app.total', (current_setting('app.total')::int + g)::text, false)::int) from generate_series(1, 100) g;
+select set_config('app.total', '1', false), 1 / (current_setting('app.total')::int - 1);
+show app.total;
+create table note (id int primary key, tenant text, seen text);
+insert into note values (1, set_config('app.tenant', 'b', true), current_setting('app.tenant'));
+insert into note values (2, 'a', null);
+update note set seen = set_config('app.tenant', 'c', true) || current_setting('app.tenant') where id = 2;
+select * from note order by id;
+select set_config('app.tenant', tenant, true), current_setting('app.tenant') from note where id = 1;
+select set_config('app.tenant', 'b', true), (select id from note where tenant = current_setting('app.tenant'));
+create function mine() returns int language sql as $$ select id from note where tenant = current_setting('app.tenant') $$;
+create function mine_stable() returns int stable language sql as $$ select id from note where tenant = current_setting('app.tenant') $$;
+select mine(), set_config('app.tenant', 'b', true), mine(), mine_stable();
+select set_config('app.tenant', t, true), mine_stable() from unnest('{a,b,a}'::text[]) t;
+create role set_config_reader;
+select set_config('role', 'set_config_reader', true), current_user;
+drop role set_config_reader;
+show app.tenant;

@@ -1,0 +1,155 @@
+-- A definition keeps the meaning that it had when it was created.
+create table t (id int primary key, n int, spare int);
+insert into t values (1, 10), (2, 20), (3, 30);
+create table u (id int primary key, m int);
+insert into u values (2, 200), (3, 300);
+create function remove(k int) returns void begin atomic delete from t where id = k; end;
+create function fetch_n(k int) returns int stable return (select n from t where id = k);
+create function put(k int, v int) returns int begin atomic insert into t (id, n) values (k, v) on conflict (id) do update set n = t.n + excluded.n returning n; end;
+create function copy_m() returns bigint begin atomic with done as (update t set n = m from u where u.id = corpus.t.id returning n) select sum(n) from done; end;
+create function joined() returns bigint return (select count(*) from t natural join u);
+create procedure merge_one(k int) begin atomic merge into t using (select k as key) s on id = key when matched then update set n = n + 1 when not matched then insert (id, n) values (key, k); end;
+create view documents as select id, to_jsonb(t) as whole, to_jsonb(t.*) as star, 2 * id as twice from t;
+-- New columns capture no name, but belong to the whole row.
+alter table t add k int, add m int, add key int;
+update t set k = id, m = -1, key = id;
+select remove(1);
+select fetch_n(2), joined(), count(*) from t;
+select copy_m();
+select * from documents order by id;
+-- Renames, including an exchange of names.
+alter table t rename n to swapped;
+alter table t rename spare to n;
+alter table t rename to renamed;
+alter table renamed rename id to v;
+create table t (id int primary key, n int);
+select put(2, 1), put(4, 40);
+call merge_one(4);
+call merge_one(5);
+select fetch_n(2), fetch_n(4), fetch_n(5), joined();
+select copy_m();
+select remove(3);
+select * from documents order by id;
+begin;
+alter table renamed rename swapped to undone;
+select fetch_n(4);
+rollback;
+-- A definition depends on the columns that it uses.
+alter table renamed drop swapped;
+alter table u drop m;
+select fetch_n(4), put(6, 60);
+create view nested as select (select max(id) from t) from u;
+alter table t drop id;
+create table wide (id int primary key, a int, b int, c int);
+insert into wide values (1, 2, 3, 4);
+create view aliased as select y from wide w (i, x, y, z);
+create function last_of() returns int return (select z from wide w (i, x, y, z));
+alter table wide drop a;
+select y, last_of() from aliased;
+alter table wide drop c cascade;
+select last_of();
+-- Every form of * is expanded once.
+create view listed as table u union all select 2 * 2, 0;
+create view expanded as select (r).*, 'last' as tail from (select u as r from u) x;
+create function all_of() returns table (a int, b int) begin atomic table u; end;
+alter table u add extra text default 'x';
+select * from listed order by 1;
+select * from expanded order by 1;
+select * from all_of() order by 1;
+-- Constants that name objects.
+create sequence s;
+create type mood as enum ('ok');
+create view numbers as select nextval('s') a, nextval(E's') b, nextval($$s$$::regclass) c, nextval(regclass 's') d;
+create view objects as select 'mood'::regtype a, 'joined'::regproc b, 'put(int, int)'::regprocedure c, '{s}'::regclass[] d;
+create function next_number() returns bigint return nextval('s');
+create function given(n bigint default nextval('s')) returns bigint language sql as 'select n';
+alter sequence s rename to old_s;
+create sequence s start 100;
+alter type mood rename to feeling;
+alter function joined rename to matched;
+alter function put rename to store;
+select * from numbers;
+select * from objects;
+select next_number(), given();
+drop view objects;
+drop sequence old_s;
+drop sequence old_s cascade;
+select * from numbers;
+select given();
+-- Constants do not follow the caller's settings.
+set timezone = 'UTC';
+set datestyle = 'ISO, DMY';
+create function since(at timestamptz default '2020-01-01', day date default '01/02/2020') returns text language sql as $$ select extract(epoch from at) || ' ' || day $$;
+create view start as select extract(epoch from E'2020-01-01'::timestamptz) a, $$01/02/2020$$::date b;
+set timezone = 'Asia/Tokyo';
+set datestyle = 'ISO, MDY';
+select since(), * from start;
+reset timezone;
+-- Later objects do not replace built-in ones.
+create function norm(x varchar) returns text return lower(x) || text(1) || 2::text;
+create function called(x varchar) returns text begin atomic select 1; select lower(x); end;
+create function defaulted(x text default lower('A'::varchar)) returns text language sql as 'select x';
+create function classes() returns bool return (select count(*) > 0 from pg_class);
+create function doubled(u) returns int return $1.m * 2;
+create view attributes as select u.doubled, (u).doubled + 1 as next, m(u) from u;
+create function lower(varchar) returns text return 'captured';
+create function text(int) returns text return 'captured';
+create function m(u) returns int return -1;
+alter function doubled rename to twice;
+create temp table pg_class (id int);
+select norm('A'), called('A'), defaulted(), classes();
+select * from attributes order by 1;
+drop table pg_temp.pg_class;
+-- The defaults of a table are not part of a body that inserts into it.
+create table log (id int primary key, note text default norm('LONG ENOUGH'));
+create function write_log(k int) returns text begin atomic insert into log values (k) returning note; end;
+select write_log(1);
+-- Trigger conditions.
+create function mark() returns trigger language plpgsql as $$ begin new.note := 'changed'; return new; end $$;
+create trigger mark before update on log for each row when (old.* is distinct from new.* and to_jsonb(new) ? 'added' and concat(new.id) = '1') execute function mark();
+create function concat(int) returns text return 'captured';
+alter table log add added int;
+update log set added = null returning note;
+update log set added = 1 returning note;
+-- Renaming a column does not rename keywords.
+create table event (id int primary key, at timestamptz, year int, "end" int, check (extract(year from at at time zone 'UTC') = case when "end" > 0 then year else 0 end));
+alter table event rename at to happened;
+alter table event rename year to month;
+alter table event rename "end" to finish;
+insert into event values (1, '2020-06-01', 2020, 1);
+insert into event values (2, '2020-06-01', 6, 1);
+-- A view does not see the variables of its caller.
+create function hidden(r int) returns bigint language plpgsql as 'begin return (select count(*) + r from expanded); end';
+select hidden(1);
+-- Fields of composite values, and the columns of functions in FROM.
+create type span as (low int, high int);
+create domain ordered as span check ((value).low <= (value).high);
+create table booking (id int primary key, during span check ((during).low > 0), low int generated always as ((during).low) stored);
+create index on booking (((during).low)) where (during).high > 0;
+insert into booking values (1, (1, 5));
+create view starts as select low from (select (during).low from booking) x;
+create function width(s span) returns int return s.high - (s).low;
+create procedure shift() begin atomic update booking set during.low = (during).low + 1; end;
+alter type span rename attribute low to first;
+alter type span rename attribute high to low;
+call shift();
+insert into booking values (2, (3, 9));
+insert into booking values (3, (0, 9));
+select * from starts order by 1;
+select width(during), low, during::ordered from booking where (during).first = 2 and (during).low > 0;
+select row(2, 1)::ordered;
+create function rows_of() returns setof wide stable language sql as 'select * from wide';
+create view through as select b, ordinality from rows_of() with ordinality;
+create function counted(k int) returns bigint return (select count(b) from rows_of() r where id = k);
+create function b_of(w wide) returns int return w.b;
+alter table wide add k int default 1;
+alter table wide rename b to renamed;
+select through.*, counted(1), counted(2), b_of(wide) from through, wide;
+-- Collations.
+create collation bytes from "C";
+create view compared as select 'a' < 'B' collate bytes as less;
+create function compare() returns bool return 'a' < 'B' collate corpus.bytes;
+alter collation bytes rename to octets;
+select less, compare() from compared;
+drop view compared;
+drop collation octets;

@@ -1,0 +1,99 @@
+//! A rolling upgrade from the release in `CAIRN_OLD_BIN`. `make upgrade` builds it and runs this.
+
+use std::path::PathBuf;
+
+use cairn_tests::{Cluster, Server, eventually, server};
+
+use super::transfers::{SCHEMA, Transfers};
+
+/// The first three instances are the primary replica set, and each further pair is a shard.
+const NAMES: [&str; 7] = ["default_1_1", "default_1_2", "default_1_3", "hot_1_1", "hot_1_2", "hot_2_1", "hot_2_2"];
+
+fn coordinates(instance: &Server) -> bool {
+    instance.stderr().contains("this instance now coordinates transactions")
+}
+
+fn upgrade(cluster: &mut Cluster, instance: usize, transfers: &Transfers) {
+    println!("upgrading {}", NAMES[instance]);
+    let server = &mut cluster.instances[instance];
+    if server.is_running() {
+        server.terminate();
+    }
+    server.set_program(server::binary());
+    server.restart().expect("the new release opens the directory");
+    transfers.follow(cluster);
+}
+
+fn lead(cluster: &Cluster, instance: usize, transfers: &Transfers) {
+    println!("transferring the leadership to {}", NAMES[instance]);
+    eventually(90, "the instance leads", || cluster.ask(0, &["transfer-leadership", NAMES[instance]]).is_ok());
+    transfers.go_on();
+}
+
+/// Kills the catalog leader during a commit for which one shard cannot prepare yet.
+fn leave_prepared(cluster: &mut Cluster, leader: usize) {
+    let (mut client, mut admin) = (cluster.connect(leader), cluster.connect(leader));
+    client.ok("begin isolation level read committed; update account set balance = balance + 1 where id > 100");
+    let before = admin.ok("select now()").text();
+    cluster.instances[5..].iter().for_each(|instance| instance.signal(libc::SIGSTOP));
+    client.ask("commit");
+    admin.until_active(client.key);
+    let prepared = format!("select count(*) > 0 from pg_prepared_xacts where prepared > '{before}'");
+    eventually(60, "the coordinator has prepared", || admin.ok(&prepared).value() == "t");
+    cluster.instances[leader].kill();
+    cluster.instances[5..].iter().for_each(|instance| instance.signal(libc::SIGCONT));
+}
+
+#[test]
+#[ignore = "needs the binary of an earlier release: run `make upgrade`"]
+fn a_rolling_upgrade_loses_nothing() {
+    let old = PathBuf::from(std::env::var_os("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN names the earlier release"));
+    let mut cluster = Cluster::default();
+    for name in NAMES {
+        let mut instance = cluster.another(3);
+        instance.set_program(old.clone());
+        match name.starts_with("hot") {
+            true => instance.set_parameter("instance.tier", "hot"),
+            false => instance.set_parameter("cluster.tier.hot.replication_factor", "2"),
+        }
+        cluster.admit(instance);
+    }
+    cluster.until("All is well");
+    let mut admin = cluster.connect(0);
+    admin.ok(SCHEMA);
+    admin.ok("create table note (id int)");
+    admin.ok("begin; insert into note values (1); prepare transaction 'by the old release'");
+    let transfers = Transfers::start(&cluster);
+
+    // A shard of either release follows the other, and serves an old coordinator.
+    upgrade(&mut cluster, 3, &transfers);
+    lead(&cluster, 3, &transfers);
+    lead(&cluster, 4, &transfers);
+    (4..7).for_each(|instance| upgrade(&mut cluster, instance, &transfers));
+
+    // Each release finds the other's prepared transaction, whichever of the survivors is elected.
+    lead(&cluster, 0, &transfers);
+    upgrade(&mut cluster, 1, &transfers);
+    lead(&cluster, 1, &transfers);
+    cluster.connect(1).ok("create index on transfer (payer)");
+    leave_prepared(&mut cluster, 1);
+    transfers.go_on();
+    (1..3).for_each(|instance| upgrade(&mut cluster, instance, &transfers));
+    lead(&cluster, 0, &transfers);
+    leave_prepared(&mut cluster, 0);
+    transfers.go_on();
+    assert!(!cluster.instances.iter().any(coordinates));
+
+    upgrade(&mut cluster, 0, &transfers);
+    eventually(60, "all instances coordinate", || cluster.instances.iter().all(coordinates));
+    lead(&cluster, 0, &transfers);
+    let mut admin = cluster.connect(3);
+    transfers.check(&mut admin, &["40001", "40003", "40P01", "57P01", "08000", "08006", "lost"]);
+    assert_eq!(admin.ok("select count(distinct balance) from account where id > 100").value(), "1");
+    admin.ok("commit prepared 'by the old release'");
+    assert_eq!(admin.ok("table note").text(), "1");
+
+    let mut late = cluster.another(3);
+    late.set_program(old);
+    assert!(late.refused().contains("upgrade this instance"));
+}

@@ -1,0 +1,81 @@
+//! A data directory that is renamed, removed, or opened by several programs in turn.
+
+use std::fs;
+use std::path::Path;
+
+use cairn_tests::{Server, eventually};
+
+use crate::shell::{cairn, succeeds};
+
+fn sql(data: &Path, statement: &str) -> String {
+    let mut command = cairn(data.parent().expect("a parent"), &["sql", "-qAtc", statement]);
+    succeeds(command.arg(data)).trim_end().to_owned()
+}
+
+#[test]
+fn a_renamed_directory_and_its_replacement_stay_intact() {
+    let sharded = ["instance.cores=2", "instance.shard_per_core=on"];
+    for (parameters, placement) in [(&[][..], ""), (&sharded[..], "distributed by (id) in tier cores")] {
+        let mut server = Server::start(parameters);
+        let (mut client, old) = (server.connect(), server.data().with_file_name("old"));
+        client.ok(&format!("create table m (id int primary key) {placement}"));
+        client.ok(&format!("create table v (id int primary key) using vinyl {placement}"));
+        fs::rename(server.data(), &old).expect("a rename");
+        sql(&server.data(), "create table u using vinyl as select 2 as n");
+        client.ok("insert into m select generate_series(1, 1000); insert into v table m");
+        assert!(Path::new(client.ok("backup").rows[0][0].as_deref().expect("a path")).starts_with(&old));
+        assert!(server.terminate().success(), "{}", server.stderr());
+        assert!(!old.join("admin.sock").exists());
+        assert_eq!(sql(&old, "select count(*), to_regclass('u') from m join v using (id)"), "1000|");
+        assert_eq!(sql(&server.data(), "select n, to_regclass('m') from u"), "2|");
+    }
+}
+
+#[test]
+fn no_commit_is_acknowledged_after_the_directory_is_removed() {
+    for durability in ["instance.durability=sync", "instance.durability=os"] {
+        let mut server = Server::start(&[durability]);
+        let mut client = server.connect();
+        client.ok("create table t (n int)");
+        // The server may still be creating its next WAL segment.
+        eventually(60, "the directory is removed", || fs::remove_dir_all(server.data()).is_ok());
+        sql(&server.data(), "create table u as select 2");
+        let reply = client.send(b'Q', b"insert into t values (1)\0").and_then(|()| client.read_to_ready());
+        assert!(!reply.is_ok_and(|messages| messages.iter().all(|message| message.kind != b'E')));
+        assert_eq!(server.wait_for_end().code(), Some(1));
+        assert!(server.stderr().contains("was removed"), "{}", server.stderr());
+        assert_eq!(sql(&server.data(), "table u"), "2");
+    }
+}
+
+#[test]
+fn errors_name_the_real_path_of_a_file() {
+    let mut server = Server::start(&[]);
+    assert!(server.terminate().success());
+    fs::write(server.data().join("vinyl/VINYL"), "other").expect("a write");
+    let message = server.refused();
+    assert!(message.contains("/data/vinyl") && !message.contains("/proc/"), "{message}");
+}
+
+#[test]
+fn a_directory_keeps_its_history_until_a_program_is_configured_otherwise() {
+    let mut server = Server::prepare(&[]);
+    let (data, file) = (server.data(), server.data().join("HISTORY"));
+    let mark = sql(&data, "create table t as select 7; select cairn_tx(); delete from t");
+    let past = format!("select * from t before {mark}");
+    // The second start finds the directory as earlier releases leave it.
+    for _ in 0..2 {
+        server.restart().expect("a start");
+        assert!(server.terminate().success());
+        assert_eq!(sql(&data, &past), "7");
+        assert_eq!(fs::read_to_string(&file).expect("the file"), "seconds 3600\nmemory 0\n");
+        fs::remove_file(&file).expect("a removal");
+    }
+    server.set_parameter("instance.history.seconds", "86400");
+    server.restart().expect("a start");
+    assert!(server.terminate().success());
+    assert_eq!(sql(&data, "show cairn.history_retention"), "1d");
+    server.set_parameter("instance.history.seconds", "0");
+    server.restart().expect("a start");
+    assert_eq!(server.connect().err(&past), "72000");
+}

@@ -1,0 +1,103 @@
+//! The roles of indirect code where Cairn is stricter than PostgreSQL 15, and privileges on internal objects. The
+//! corpus file `indirect_roles` has the cases in which they agree.
+
+use cairn_tests::{Client, Server, eventually};
+
+fn sessions(server: &Server) -> (Client, Client) {
+    let mut admin = server.connect();
+    admin.ok("create role ann login; grant create on schema public to ann");
+    (admin, Client::connect_as(server.port(), "ann", "cairn").expect("a session"))
+}
+
+const SHARDED: &str = "set default_table_access_method = 'memtx DISTRIBUTED BY PRIMARY KEY IN TIER cores'";
+
+const RECORD: &str = "create table seen (name text, who text);
+    create function note() returns trigger language plpgsql as $$ begin
+        insert into seen values (tg_name, current_user); return old; end $$";
+
+#[test]
+fn no_trigger_of_an_action_runs_as_the_administrator() {
+    for shards in ["off", "on"] {
+        let server = Server::start(&["instance.cores=2", &format!("instance.shard_per_core={shards}")]);
+        let (mut admin, mut ann) = sessions(&server);
+        if shards == "on" {
+            admin.ok(SHARDED);
+            ann.ok(SHARDED);
+        }
+        admin.ok("create table parent (id int primary key); insert into parent values (1);
+                  grant references on parent to ann");
+        ann.ok(RECORD);
+        ann.ok("create table child (id int primary key, p int references parent on delete cascade);
+                insert into child values (2, 1);
+                create trigger a before delete on child for each row execute function note();
+                create trigger b after delete on child for each row execute function note();
+                create trigger c after delete on child execute function note();
+                create constraint trigger d after delete on child initially deferred for each row execute function note();
+                create constraint trigger e after insert on seen initially deferred for each row when (new.name = 'a')
+                    execute function note()");
+        admin.ok("delete from parent");
+        assert_eq!(admin.ok("select who, string_agg(name, '' order by name) from seen group by 1").text(), "ann,abcde");
+    }
+}
+
+#[test]
+fn the_action_of_an_expired_row_runs_as_the_owner_of_the_child() {
+    let server = Server::start(&[]);
+    let (mut admin, mut ann) = sessions(&server);
+    admin.ok("create table parent (id int primary key, until timestamptz) with (expires = 'until');
+              insert into parent values (1); grant references on parent to ann");
+    ann.ok(RECORD);
+    ann.ok("create table child (p int references parent on delete cascade); insert into child values (1);
+            create trigger a before delete on child for each row execute function note()");
+    admin.ok("update parent set until = now()");
+    eventually(60, "the row expires", || admin.ok("select count(*) from seen").value() == "1");
+    assert_eq!(admin.ok("select who from seen").value(), "ann");
+}
+
+#[test]
+fn internal_settings_and_tables_are_closed_to_clients() {
+    let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on"]);
+    let (mut admin, mut ann) = sessions(&server);
+    for name in ["cairn.views", "cairn.witness", "cairn.moment", "cairn.memory_budget", "cairn.transaction_start"] {
+        for statement in [
+            "set @ = '1'",
+            "select set_config(upper('@'), '1', true)",
+            "alter role ann set @ = '1'",
+            "create function f() returns int language sql set @ = '1' as 'select 1'",
+        ] {
+            assert_eq!(ann.err(&statement.replace('@', name)), "42501", "{name}: {statement}");
+        }
+    }
+    admin.ok("grant pg_write_all_data to ann; grant create on database cairn to ann");
+    assert_eq!(ann.err("create schema pg_cairn"), "42939");
+    ann.ok(SHARDED);
+    ann.ok("create table t (id int primary key, name text unique); insert into t values (1, 'a')");
+    let index = admin.ok("select format('pg_cairn.%I', tablename) from pg_tables where schemaname = 'pg_cairn'").text();
+    assert_eq!(ann.err(&format!("delete from {index}")), "42501");
+}
+
+#[test]
+fn an_index_cannot_call_a_forbidden_function_through_another() {
+    let server = Server::start(&[]);
+    let (mut admin, mut ann) = sessions(&server);
+    admin.ok("create function f(int) returns int immutable return $1; revoke all on function f from public");
+    ann.ok("create table t (id int); insert into t values (1)");
+    for body in ["sql as 'select f($1)'", "plpgsql as 'begin return f($1); end'"] {
+        ann.ok(&format!("create or replace function g(int) returns int immutable language {body}"));
+        assert_eq!(ann.err("create index on t (g(id))"), "42501", "{body}");
+    }
+}
+
+#[test]
+fn a_shard_gets_no_definition_that_it_cannot_follow() {
+    let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on"]);
+    let mut admin = server.connect();
+    admin.ok(SHARDED);
+    admin.ok("create table parent (id int primary key); insert into parent values (1), (2), (3);
+              create function fallback() returns int return 2;
+              create table child (id int primary key, p int default fallback() references parent on delete set default);
+              insert into child values (1, 1)");
+    admin.ok("delete from parent where id = 3");
+    assert_eq!(admin.err("delete from parent where id = 1"), "0A000");
+    assert_eq!(admin.err("alter table child add own child[]"), "42P16");
+}

@@ -1,0 +1,146 @@
+//! `cairn move`: the check, and the way to Cairn and back under pgbench.
+
+use std::process::{Command, Stdio};
+
+use cairn_tests::server::{binary, command};
+use cairn_tests::{Client, Postgres, Server, number};
+
+use crate::shell::{directory, fails, succeeds};
+use crate::subscriptions::{until, url};
+
+/// `tpcb-like` for any number of accounts.
+const TRANSFER: &str = r"\set aid random(1, :accounts)
+\set tid random(1, 10)
+\set delta random(-5000, 5000)
+begin;
+update pgbench_accounts set abalance = abalance + :delta where aid = :aid;
+update pgbench_tellers set tbalance = tbalance + :delta where tid = :tid;
+update pgbench_branches set bbalance = bbalance + :delta where bid = 1;
+insert into pgbench_history (tid, bid, aid, delta, mtime) values (:tid, 1, :aid, :delta, current_timestamp);
+commit;
+";
+
+fn mover(postgres: &Postgres, database: &str, server: &Server, flags: &[&str]) -> Command {
+    let mut mover = command(&binary());
+    mover.args(["move", "--from", &format!("{}?dbname={database}", postgres.url()), "--to", &url(server.port())]);
+    mover.arg("--pg-dump").arg(postgres.client_program("pg_dump").get_program()).args(flags);
+    mover
+}
+
+#[test]
+fn to_cairn_and_back_under_pgbench() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let mover = |flags: &[&str]| mover(&postgres, "postgres", &server, flags);
+    succeeds(postgres.client_program("pgbench").args(["-i", "-I", "tpf"]));
+    let (accounts, files) = (500 * number("CAIRN_ROUNDS", 6), directory());
+    postgres.connect().ok(&format!(
+        "alter table pgbench_history add id bigserial primary key; insert into pgbench_branches values (1, 0);
+        insert into pgbench_tellers select generate_series(1, 10), 1, 0;
+        insert into pgbench_accounts select generate_series(1, {accounts}), 1, 0, ''"
+    ));
+    let script = files.path().join("transfer.sql");
+    std::fs::write(&script, TRANSFER).unwrap();
+    let switch_under_load = |mut pgbench: Command, mut writable: Client, flag: &str| {
+        let before = writable.ok("select count(*) from pgbench_history").text();
+        pgbench.arg(format!("--define=accounts={accounts}")).arg("-f").arg(&script);
+        // The switch ends its sessions.
+        let mut load =
+            pgbench.args(["-n", "-c2", "-R50", "-T600"]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        until(&mut writable, &format!("select count(*) > {before} + 20 from pgbench_history"), "t");
+        if flag == "--switch" {
+            assert!(succeeds(&mut mover(&[])).contains("4 tables"));
+            assert_eq!(server.connect().err("delete from pgbench_history"), "25006");
+        }
+        let report = succeeds(&mut mover(&[flag]));
+        println!("{report}");
+        assert!(report.contains("The checksums of all 4 tables are equal"));
+        load.wait().unwrap();
+        assert!(succeeds(&mut mover(&[flag])).contains("Already switched"));
+    };
+    let write = "begin read write; insert into pgbench_history (delta) values (0); commit";
+    switch_under_load(postgres.client_program("pgbench"), postgres.connect(), "--switch");
+    assert_eq!(postgres.connect().err(write), "25006");
+    fails(&mut mover(&["--abort"]), "has become the writable side");
+    switch_under_load(server.client_program("pgbench"), server.connect(), "--switch-back");
+    assert_eq!(server.connect().err(write), "25006");
+    postgres.connect().ok(write);
+    let totals = "select count(*), sum(delta) = (select sum(bbalance) from pgbench_branches) from pgbench_history";
+    until(&mut server.connect(), totals, &postgres.connect().ok("select count(*), true from pgbench_history").text());
+    succeeds(&mut mover(&["--abort"]));
+    for mut side in [postgres.connect(), server.connect()] {
+        assert_nothing_left(&mut side);
+        side.ok(write);
+    }
+}
+
+fn assert_nothing_left(side: &mut Client) {
+    let left = "select slot_name from pg_replication_slots union select pubname from pg_publication
+        union select subname from pg_subscription";
+    // A temporary slot lasts until its sender has exited.
+    until(side, left, "");
+}
+
+#[test]
+fn problems_schema_changes_and_differences_are_reported() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let mover = |flags: &[&str]| mover(&postgres, "shop", &server, flags);
+    postgres.connect().ok("create database shop template template0 locale_provider icu icu_locale 'de'");
+    let mut source = Client::connect_to(postgres.port(), "shop").unwrap();
+    source.ok("create user app password 'secret'; alter role app set search_path = \"a b\", public;
+        create table word (spelling text not null default 'a,)', tags text[] default array['x', 'y']);
+        insert into word values ('Zoo'), ('Äpfel'), ('birne'); grant select on word to app;
+        create materialized view total as select count(*) from word; create index sorted on word (spelling);
+        create view answer as select 1 n; create sequence ticket;
+        create unlogged table cache (id int primary key); create foreign data wrapper w; select lo_create(7)");
+    let problems = fails(&mut mover(&["--check"]), "cannot move yet");
+    for part in ["public.word has no replica identity", "unlogged table public.cache", "large objects", "WRAPPER w"] {
+        assert!(problems.contains(part), "{part}: {problems}");
+    }
+    assert_nothing_left(&mut source);
+    assert_eq!(server.connect().ok("select to_regclass('word'), to_regrole('app')").text(), "null,null");
+    source.ok(
+        "alter table word replica identity full; drop table cache; drop foreign data wrapper w; select lo_unlink(7)",
+    );
+    succeeds(&mut mover(&[]));
+    let password = "select rolpassword from pg_authid where rolname = 'app'";
+    assert_eq!(server.connect().ok(password).text(), source.ok(password).text());
+    assert_eq!(
+        server.connect().ok("select spelling, count from word, total order by 1").text(),
+        "Äpfel,3;birne,3;Zoo,3"
+    );
+    assert_eq!(server.connect().ok("show transaction_isolation").text(), "read committed");
+    assert_eq!(
+        server.connect().ok("select rolconfig[1] from pg_roles where rolname = 'app'").text(),
+        "search_path=\"a b\", public"
+    );
+
+    let change = "create table late (id serial primary key)";
+    source.ok(&format!("{change}; insert into late default values"));
+    assert!(fails(&mut mover(&["--switch"]), "has changed").contains("lacks table public.late"));
+    let mut target = server.connect();
+    target.ok("set cairn.read_only = off");
+    target.ok(&format!("{change}; delete from word where spelling = 'Zoo'"));
+    let changes = "drop index sorted; revoke select on word from app; create or replace view answer as select 2 n;
+        alter table word alter spelling set default 'b'; alter sequence ticket increment 5; alter role app nologin";
+    source.ok(changes);
+    target.ok("grant insert on word to app; create index only_here on late (id)");
+    let problems = fails(&mut mover(&["--switch"]), "has changed");
+    for part in [
+        "still has relation public.sorted",
+        "change to the owner and privileges of public.word",
+        "change to the definition of public.answer",
+        "change to default of public.word.spelling",
+        "change to the definition of public.ticket",
+        "change to role app",
+    ] {
+        assert!(problems.contains(part), "{part}: {problems}");
+    }
+    target.ok(&format!("{changes}; revoke insert on word from app"));
+    succeeds(&mut mover(&[]));
+    fails(&mut mover(&["--finish"]), "has not switched");
+    assert!(fails(&mut mover(&["--switch"]), "checksums differ").contains("table public.word differs: 3 rows"));
+    succeeds(&mut mover(&["--finish"]));
+    assert_eq!(server.connect().ok("insert into late default values; select id from late order by 1").text(), "1;2");
+    assert_nothing_left(&mut server.connect());
+    assert_nothing_left(&mut Client::connect_to(postgres.port(), "shop").unwrap());
+}

@@ -1,0 +1,81 @@
+//! Large transactions, and consumers that misbehave.
+
+use cairn_tests::{Client, eventually};
+
+use super::consumer::Consumer;
+use super::slots::published;
+use super::{create_slot, current_lsn};
+
+#[test]
+fn a_load_beyond_the_transaction_memory_streams_in_order() {
+    let (mut server, mut client) = published(&["instance.transaction.memory=2M"]);
+    create_slot(&mut client, "s", "pgoutput");
+    let pad = "x".repeat(1000);
+    let rows: String = (0..6000).map(|id| format!("{id}\t{pad}\n")).collect();
+    for end in
+        ["rollback", "savepoint s; delete from t where id = 1; rollback to s; delete from t where id = 2; commit"]
+    {
+        client.ok("begin");
+        assert_eq!(client.run_copy("copy t from stdin", Some(&rows)).1, None);
+        client.ok(end);
+    }
+    server.kill();
+    server.restart().unwrap();
+    let changes = Consumer::start(server.port(), 0).unwrap().next().unwrap().changes;
+    let expected = (0..6000).map(|id| format!("I public.t N|{id}|{pad}")).chain(["D public.t K|2|null".to_owned()]);
+    assert!(changes.into_iter().map(|(_, change)| change).eq(expected));
+}
+
+#[test]
+fn a_stalled_consumer_loses_its_slot_and_delays_no_writer() {
+    let (mut server, mut client) = published(&[]);
+    create_slot(&mut client, "s", "pgoutput");
+    // This commit record is stored in a file of its own, without its timestamp.
+    client.ok("insert into t select i, repeat('x', 1000000) from generate_series(1, 16) i");
+    server.kill();
+    server.restart().unwrap();
+    let (mut client, mut stalled) = (server.connect(), Consumer::start(server.port(), 0).unwrap());
+    assert_eq!(stalled.next().unwrap().changes.len(), 16);
+    client.ok("update t set v = v");
+    assert_eq!(client.err("select pg_drop_replication_slot('s')"), "55006");
+    client.ok("alter system set max_slot_wal_keep_size = '8MB'");
+    eventually(60, "the slot is lost and released", || {
+        client.ok("update t set v = '' where id = 1");
+        client.ok("select wal_status, active from pg_replication_slots").text() == "lost,f"
+    });
+    assert_eq!(std::iter::repeat_with(|| stalled.next()).find_map(Result::err).unwrap(), "55000");
+    client.ok("select pg_drop_replication_slot('s')");
+    create_slot(&mut client, "s", "pgoutput");
+    client.ok("delete from t where id = 1");
+    assert_eq!(Consumer::start(server.port(), 0).unwrap().next().unwrap().changes[0].1, "D public.t K|1|null");
+}
+
+#[test]
+fn confirming_the_future_skips_nothing() {
+    let (server, mut client) = published(&[]);
+    create_slot(&mut client, "s", "pgoutput");
+    let mut consumer = Consumer::start(server.port(), 0).unwrap();
+    consumer.confirm(current_lsn(&mut client) + 100_000);
+    consumer.confirm(u64::MAX);
+    let connection = consumer.stop();
+    assert!(connection.notices[0].message.contains("ahead of the change log"));
+    client.ok("insert into t values (1)");
+    let mut consumer = Consumer::start_on(connection, 0).unwrap();
+    let txn = consumer.next().unwrap();
+    assert_eq!((txn.changes[0].1.as_str(), txn.end), ("I public.t N|1|null", current_lsn(&mut client)));
+    consumer.confirm(txn.end);
+    let caught_up = "select state from pg_stat_replication r join pg_replication_slots on pid = active_pid \
+        where r.flush_lsn = confirmed_flush_lsn and r.flush_lsn = pg_current_wal_lsn()";
+    eventually(60, "the views show no lag", || client.ok(caught_up).text() == "streaming");
+    consumer.client.send(b'd', b"r123").unwrap();
+    assert_eq!(consumer.next().unwrap_err(), "08P01");
+}
+
+#[test]
+fn a_silent_consumer_is_disconnected() {
+    let (server, mut client) = published(&[]);
+    create_slot(&mut client, "s", "pgoutput");
+    let mut silent = Client::connect_for_replication(server.port(), "postgres").unwrap();
+    silent.ok("set wal_sender_timeout = 100");
+    assert_eq!(Consumer::start_on(silent, 0).unwrap().next().unwrap_err(), "08006");
+}

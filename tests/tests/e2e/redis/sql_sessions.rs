@@ -1,0 +1,123 @@
+//! SQL sessions that write, lock and listen beside Redis clients.
+
+use cairn_tests::eventually;
+
+use super::{block, connect, next, start};
+
+#[test]
+fn sql_writes_to_members_maintain_their_keys() {
+    let (server, port) = start(&[]);
+    let (mut redis, mut sql) = (connect(port), server.connect());
+    redis.run("hset h a 1; rpush q a; sadd s a; sadd other b; zadd z 1 a; xadd x 5-0 f v");
+    sql.ok("create role app in role redis_user; set role app");
+    sql.ok("insert into redis.hash (key, field, value) values ('h', 'b', '2'); delete from redis.list");
+    assert_eq!(redis.run("hdel h a; hgetall h; llen q; exists q"), "1; [b 2]; 0; 0");
+    sql.ok("update redis.set set key = 's'; truncate redis.zset");
+    assert_eq!(redis.run("scard s; exists other z"), "2; 0");
+    sql.ok(r"insert into redis.stream values ('x', '\x00000000000000090000000000000000', '{f,v}')");
+    assert_eq!(redis.run("xadd x 9-* f v; xlen x"), "9-1; 3");
+
+    let mut worker = block(port, "blpop q 0", 1);
+    sql.ok("insert into redis.keys (key, type) values ('q', 'list');
+        insert into redis.list select 'q', i, convert_to(i::text, 'UTF8') from generate_series(-1, 998) i;
+        update redis.keys set count = count + 1000 where key = 'q'");
+    assert_eq!((next(&mut worker), redis.run("llen q; rpop q")), ("[q -1]".into(), "999; 998".into()));
+
+    sql.ok("insert into redis.keys (key, type) values ('empty', 'list')");
+    assert_eq!(redis.run("blpop empty q 0"), "[q 0]");
+
+    redis.run("watch h");
+    sql.ok("update redis.hash set value = '3'");
+    assert_eq!(redis.run("multi; del h; exec"), "OK; QUEUED; (nil)");
+    assert_eq!(sql.err("insert into redis.list values ('h', 0, 'a')"), "42809");
+    assert_eq!(sql.err("insert into redis.set values ('s', convert_to(repeat('x', 1025), 'UTF8'))"), "23514");
+    assert_eq!(sql.ok("select count(*) from redis.changed_keys").value(), "0");
+}
+
+#[test]
+fn the_schema_of_an_earlier_release_is_upgraded() {
+    let (mut server, port) = start(&[]);
+    connect(port).run("rpush q a");
+    server
+        .connect()
+        .ok("drop table redis.changed_keys; drop function redis.note_change, redis.note_key, redis.update_key cascade;
+        delete from redis.list");
+    server.restart().expect("a restart");
+    let (mut sql, repair) = (server.connect(), "insert into redis.changed_keys select key from redis.keys");
+    eventually(60, "the upgrade", || sql.ok("select to_regclass('redis.changed_keys') is null").value() == "f");
+    sql.ok(repair);
+    assert_eq!(connect(port).run("exists q"), "0");
+}
+
+#[test]
+fn a_time_to_live_counts_from_the_end_of_a_wait() {
+    let (server, port) = start(&[]);
+    let (mut redis, mut holder, mut observer) = (connect(port), server.connect(), server.connect());
+    for (before, command) in [
+        ("del k", "set k v nx ex 1000"),
+        ("del k", "setex k 1000 v"),
+        ("set k v", "set k v ex 1000"),
+        ("set k v", "expire k 1000"),
+        ("set k v", "getex k ex 1000"),
+        ("del k", "eval redis.call('setex','k',1000,'v') 0"),
+    ] {
+        redis.run(before);
+        holder.ok("begin; select redis.set('k', 'sql')");
+        redis.send(&command.split(' ').collect::<Vec<_>>()).expect("a request");
+        observer.until_one_waits(60);
+        holder.ok("select pg_sleep(0.1)");
+        let released = holder.ok("select clock_timestamp()").text();
+        holder.ok("rollback");
+        next(&mut redis);
+        let is_whole = format!("select expires_at > timestamptz '{released}' + '999.98 s' from redis.keys");
+        assert_eq!(observer.ok(&is_whole).text(), "t", "{command}");
+    }
+    // A key that expires during the wait is missing afterwards.
+    holder.ok("begin; update redis.keys set value = '5'");
+    redis.send(&["incr", "k"]).expect("a request");
+    observer.until_one_waits(60);
+    holder.ok("update redis.keys set expires_at = clock_timestamp(); select pg_sleep(0.1); commit");
+    assert_eq!(next(&mut redis), "1");
+}
+
+#[test]
+fn channels_and_locks_need_the_role() {
+    let (server, port) = start(&[]);
+    let (mut redis, mut sql) = (connect(port), server.connect());
+    redis.run("ping");
+    sql.ok("create user ann in role pg_read_all_data; create user app in role redis_user");
+    for statement in [
+        "listen redis_messages",
+        "notify redis_ready",
+        "do $$begin perform pg_notify('redis_' || 'messages', ''); end$$",
+        "select pg_advisory_xact_lock(hashtext('redis'), 2)",
+        "set local cairn.executor = analytics; select pg_try_advisory_xact_lock_shared(hashtext('redis'), 2)",
+    ] {
+        assert_eq!(sql.err(&format!("set role ann; {statement}")), "42501", "{statement}");
+        sql.ok(&format!("set role app; {statement}"));
+    }
+    assert_eq!(sql.err("select pg_advisory_lock(hashtext('redis'), 3)"), "42501");
+    assert!(redis.run("auth ann x").starts_with("NOPERM"));
+    assert_eq!(redis.run("auth app x; rpush q a; publish chat a"), "OK; 1; 0");
+}
+
+#[test]
+fn sql_writes_to_keys_keep_them_whole_or_fail() {
+    let (server, port) = start(&[]);
+    let (mut redis, mut sql) = (connect(port), server.connect());
+    redis.run("hset h a 1 b 2; rpush q a b; xadd x 5-0 f v; set s 1");
+    sql.ok("create role app in role redis_user; set role app");
+    for (mode, count) in [("deferred", 7), ("immediate", 1)] {
+        sql.ok(&format!("set constraints all {mode}; update redis.keys set count = {count} where type <> 'string'"));
+        assert_eq!(redis.run("hlen h; llen q; xlen x"), "2; 2; 1");
+    }
+    sql.ok("update redis.keys set head = 9, tail = 9 where key = 'q'");
+    sql.ok("insert into redis.keys (key, type, count) values ('empty', 'list', 3)");
+    assert_eq!(sql.err("update redis.keys set type = 'string' where key = 'h'"), "42809");
+    assert_eq!(sql.err("update redis.keys set type = 'list' where key = 's'"), "42809");
+    assert_eq!(sql.err("update redis.keys set count = 1 where key = 's'"), "23514");
+    assert_eq!(
+        redis.run("hdel h a; hgetall h; lrange q 0 -1; exists empty; incr s; get s"),
+        "1; [b 2]; [a b]; 0; 2; 2"
+    );
+}

@@ -1,0 +1,108 @@
+//! The logical clock and the snapshot pins that the shards of one process share.
+//!
+//! The clock is at least every timestamp that those shards have assigned or observed, and their later commits exceed
+//! it. A pin makes all of them retain what a snapshot at or above it needs, without a message to any. A shard raises
+//! the clock before it reads the pins, and a reader pins before it reads the clock. So either the shard sees the pin,
+//! or the reader's snapshot includes the commit.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use cairn_base::Timestamp;
+
+/// A logical clock with snapshot pins. Any thread may use it.
+#[derive(Debug)]
+pub struct SharedClock {
+    now: AtomicU64,
+    /// The first key of `pins`, or the maximum.
+    oldest_pin: AtomicU64,
+    pins: Mutex<BTreeMap<Timestamp, usize>>,
+}
+
+/// Keeps the snapshots at and above [`Self::at`] readable until it is dropped.
+#[derive(Debug)]
+pub struct SnapshotPin {
+    clock: Arc<SharedClock>,
+    at: Timestamp,
+}
+
+impl Default for SharedClock {
+    fn default() -> Self {
+        Self { now: AtomicU64::new(0), oldest_pin: AtomicU64::new(u64::MAX), pins: Mutex::default() }
+    }
+}
+
+impl SharedClock {
+    /// Returns the greatest timestamp that was assigned or observed.
+    #[inline]
+    pub fn now(&self) -> Timestamp {
+        Timestamp(self.now.load(SeqCst))
+    }
+
+    /// Makes later commits exceed `at`.
+    #[inline]
+    pub fn observe(&self, at: Timestamp) {
+        self.now.fetch_max(at.0, SeqCst);
+    }
+
+    /// Pins the current time.
+    pub fn pin(self: &Arc<Self>) -> SnapshotPin {
+        self.pin_from(Timestamp::MAX)
+    }
+
+    /// Pins `wanted`, or the nearest time that lies between the oldest pin and now.
+    pub fn pin_from(self: &Arc<Self>, wanted: Timestamp) -> SnapshotPin {
+        let mut pins = self.lock_pins();
+        if pins.is_empty() {
+            self.oldest_pin.store(self.now().0, SeqCst);
+        }
+        let now = self.now();
+        let oldest = pins.first_key_value().map_or(now, |(at, _)| *at);
+        let at = wanted.clamp(oldest, now);
+        *pins.entry(at).or_default() += 1;
+        self.oldest_pin.store(oldest.0, SeqCst);
+        SnapshotPin { clock: self.clone(), at }
+    }
+
+    /// Returns the oldest pin, or [`Timestamp::MAX`] if there is none. It may be too low while a pin is being added.
+    #[inline]
+    pub(crate) fn oldest_pin(&self) -> Timestamp {
+        Timestamp(self.oldest_pin.load(SeqCst))
+    }
+
+    /// Returns whether a pin protects a snapshot at `at`.
+    pub fn is_pinned(&self, at: Timestamp) -> bool {
+        self.lock_pins().first_key_value().is_some_and(|(oldest, _)| *oldest <= at)
+    }
+
+    /// Returns the number of pins below `at`.
+    pub fn pins_below(&self, at: Timestamp) -> usize {
+        self.lock_pins().range(..at).map(|(_, count)| count).sum()
+    }
+
+    fn lock_pins(&self) -> MutexGuard<'_, BTreeMap<Timestamp, usize>> {
+        self.pins.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl SnapshotPin {
+    /// Returns the oldest timestamp that it protects.
+    pub fn at(&self) -> Timestamp {
+        self.at
+    }
+}
+
+impl Drop for SnapshotPin {
+    fn drop(&mut self) {
+        let mut pins = self.clock.lock_pins();
+        match pins.get_mut(&self.at) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => {
+                pins.remove(&self.at);
+            }
+        }
+        self.clock.oldest_pin.store(pins.first_key_value().map_or(u64::MAX, |(at, _)| at.0), SeqCst);
+    }
+}
