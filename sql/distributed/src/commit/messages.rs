@@ -60,6 +60,8 @@ pub(crate) enum Request {
     Supersede(CoordinatorId),
     /// Returns the shard's lock waits.
     Waits,
+    /// Cancels the statements that wait for a lock on behalf of the client with this process ID.
+    CancelWaits(i32),
     /// Carries a request for the shard's change log.
     Changes(String),
 }

@@ -159,6 +159,7 @@ pub(crate) async fn answer(core: &Rc<Core>, request: &Request) -> Result<String,
         Request::Needed { cluster } => return Ok(encode(&is_needed(core, cluster)?)),
         Request::Changes(request) => return Ok(encode(&sources::answer(core, request).await?)),
         Request::Waits => return Ok(encode(&wait_graph::participant_waits(core))),
+        Request::CancelWaits(process) => wait_graph::cancel_participant_waits(core, *process),
         Request::Confirm(commits) => {
             for (gid, at) in commits.iter().filter(|(gid, _)| prepared_number(core, gid).is_some()) {
                 decide(core, gid, Outcome::Commit(*at)).await?;

@@ -2,7 +2,8 @@
 //!
 //! While a session waits for a participant, it asks that shard once per second whether a lock blocks it. If so, it
 //! collects the graph from all shards. Of the sessions in a cycle that wait on data shards, only the one whose wait began
-//! last fails, so there is one victim although several coordinators search.
+//! last fails, so there is one victim although several coordinators search. The victim's waits end before it releases
+//! any lock. Otherwise the survivor could reach a shard where the victim still waits for it, and close a second cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -19,7 +20,7 @@ use futures::future::{join, join_all};
 use crate::commit::resolver;
 use crate::participant::connection::RowBatch;
 use crate::participant::pool::Participant;
-use crate::transaction::lock_waits::{TIMEOUT, waits_on};
+use crate::transaction::lock_waits::{TIMEOUT, cancel_waits_on, waits_on};
 
 /// The interval between checks, equal to PostgreSQL's default `deadlock_timeout`.
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -76,8 +77,18 @@ pub(crate) async fn await_remote<T>(
         response = backend.interruptible(deadline, response_future) => response,
         deadlock = async { Box::pin(detect_distributed_deadlock(backend, remotes)).await } => Err(deadlock),
     };
-    backend.activity.remote_blockers.borrow_mut().clear();
+    let was_blocked = !backend.activity.remote_blockers.take().is_empty();
+    if was_blocked && let Err(error) = &response {
+        // A deadlock may run through a request that the statement has sent to another shard and does not await yet.
+        let is_victim = error.state() == SqlState::DEADLOCK_DETECTED;
+        let shards = if is_victim { resolver::all_shards(&backend.core) } else { shard_names(remotes) };
+        Box::pin(cancel_waits_on(&backend.core, &shards, backend.process)).await;
+    }
     response
+}
+
+fn shard_names(remotes: &[RemoteSessionId]) -> Vec<String> {
+    remotes.iter().map(|(shard, _)| shard.to_string()).collect()
 }
 
 /// Polls the wait-for graph, and returns only when it finds a deadlock.
@@ -85,8 +96,7 @@ pub(crate) async fn detect_distributed_deadlock(backend: &Backend, remotes: &[Re
     let (core, process) = (&backend.core, backend.process);
     loop {
         core.sleep(DEADLOCK_TIMEOUT).await;
-        let shards: Vec<String> = remotes.iter().map(|(shard, _)| shard.to_string()).collect();
-        let own = waits_on(core, &shards).await.into_iter().filter(|wait| wait.process == process);
+        let own = waits_on(core, &shard_names(remotes)).await.into_iter().filter(|wait| wait.process == process);
         let blockers: Vec<i32> = own.flat_map(|wait| wait.blockers).collect();
         backend.activity.remote_blockers.borrow_mut().clone_from(&blockers);
         // The shards answer at different times, so a cycle counts only if it is still there.

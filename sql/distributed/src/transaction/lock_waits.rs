@@ -40,3 +40,10 @@ pub(crate) async fn waits_on(core: &Rc<Core>, shards: &[String]) -> Vec<LockWait
     let asked = shards.iter().map(|shard| core.timeout(TIMEOUT, messages::ask::<Vec<LockWait>>(core, shard, &request)));
     join_all(asked).await.into_iter().filter_map(|answer| answer.ok()?.ok()).flatten().collect()
 }
+
+/// Ends a client's lock waits on these data shards. Unlike a CancelRequest, the request has a reply.
+pub(crate) async fn cancel_waits_on(core: &Rc<Core>, shards: &[String], process: i32) {
+    let request = Request::CancelWaits(process);
+    // A silent shard still gets the CancelRequest of the discarded remote session.
+    join_all(shards.iter().map(|shard| core.timeout(TIMEOUT, messages::ask::<()>(core, shard, &request)))).await;
+}

@@ -35,6 +35,16 @@ pub fn participant_waits(core: &Core) -> Vec<LockWait> {
     lock_waits(core, |session| session.client_process.get())
 }
 
+/// Cancels the statements of a client's participants that wait for a lock on this data shard.
+#[doc(hidden)]
+pub fn cancel_participant_waits(core: &Core, client: i32) {
+    for session in core.sessions.all() {
+        if session.client_process.get() == Some(client) && matches!(session.wait_event.get(), Some(("Lock", ..))) {
+            core.backends.signal(session.process, false);
+        }
+    }
+}
+
 /// Returns the lock waits of the sessions on the catalog shard.
 pub fn catalog_waits(core: &Core) -> Vec<LockWait> {
     lock_waits(core, |session| Some(session.process))
