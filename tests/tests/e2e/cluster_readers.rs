@@ -22,7 +22,8 @@ fn until(client: &mut Client, query: &str, wanted: &str) {
 
 #[test]
 fn follower_serves_read_only_queries() {
-    let mut cluster = Cluster::start(3);
+    // An election before the kill would end both sessions.
+    let mut cluster = Cluster::start_with(3, &[("cluster.election_timeout_ms", "3000")]);
     let leader = cluster.leader();
     let follower = (leader + 1) % 3;
     let port = free_port();

@@ -1,6 +1,6 @@
 //! `cairn_locate` agrees with the router.
 
-use cairn_tests::Server;
+use cairn_tests::{Server, eventually};
 
 use super::start;
 
@@ -12,11 +12,17 @@ fn it_names_the_owner_and_its_address() {
     for page in 0..10 {
         let plan = admin.ok(&format!("explain select * from visit where day = '2026-01-02' and page = {page}")).text();
         let owner = if plan.contains("hot/1") { 1 } else { 2 };
-        let found = client.ok(&format!("select * from cairn_locate('visit', '2026-01-02', {page})")).text();
+        // The address is NULL while its replica set is slow to answer.
+        let located = format!("select * from cairn_locate('visit', '2026-01-02', {page}) where pg_address is not null");
+        let mut found = String::new();
+        eventually(60, "the owner reports its address", || {
+            found = client.ok(&located).text();
+            !found.is_empty()
+        });
         assert_eq!(found, format!("hot/{owner},hot/{owner},127.0.0.1:{}", cluster.instances[owner].port()));
     }
     let spread = "select count(*), count(distinct pg_address) from account, cairn_locate('account', id)";
-    assert_eq!(client.ok(spread).text(), "120,2");
+    eventually(60, "both owners report their addresses", || client.ok(spread).text() == "120,2");
     assert_eq!(client.err("select cairn_locate('visit', 1)"), "22023");
     assert_eq!(client.err("select cairn_locate('account', 'one')"), "22P02");
     assert_eq!(client.err("select cairn_locate('account_pkey', 1)"), "42809");

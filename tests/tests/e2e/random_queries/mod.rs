@@ -170,6 +170,8 @@ impl Subject {
         for statement in statements {
             client.ok(statement);
         }
+        // Plans depend on row counts, which lag a large commit.
+        client.ok("analyze");
         // Some queries are very large cross joins.
         client.ok("set statement_timeout = '300ms'");
         Self { name, client, schema }
