@@ -53,7 +53,7 @@ pub(crate) async fn run_statement(
     let Some(statement) = prepared.statement() else { return Ok(Completed::Empty) };
     authorize(backend, statement)?;
     if backend.core.slots().has_log() {
-        cairn_publisher::refuse_ctid_range(backend, &prepared.text)?;
+        cairn_publisher::refuse_ctid_range(backend, &prepared.text, statement)?;
     }
     let done = match statement {
         Statement::Ddl(_) | Statement::Utility(_)

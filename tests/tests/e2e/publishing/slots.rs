@@ -55,6 +55,40 @@ fn a_new_slot_waits_for_earlier_writers_and_starts_after_its_snapshot() {
 }
 
 #[test]
+fn no_definition_hides_a_ctid_range_at_the_snapshot() {
+    let (server, mut client) = published(&[]);
+    client.ok("insert into t values (1), (100000); create view placed as select ctid as place, id from t;
+        create view page as select id from placed where place < '(1,0)';
+        create view listed as select id from t where ctid = any ('{\"(0,1)\"}'::tid[]);
+        create function inlined() returns setof int stable language sql as 'table page';
+        create function called() returns setof int language plpgsql as 'begin return query table page; end';
+        create function looped() returns void language plpgsql as 'declare r int; begin for r in table page loop
+            end loop; end'");
+    let mut creator = Client::connect_for_replication(server.port(), "postgres").unwrap();
+    let snapshot = creator.ok("CREATE_REPLICATION_SLOT s LOGICAL pgoutput").rows[0][2].clone().unwrap();
+    client.ok("prepare early as table page");
+    assert_eq!(client.ok("execute early").text(), "1");
+    client.ok(&format!("begin isolation level repeatable read; set transaction snapshot '{snapshot}'; savepoint s"));
+    for range in [
+        "select id from placed where place < '(1,0)'",
+        "table listed",
+        "execute early",
+        "copy (table page) to stdout",
+        "declare c cursor for select id from t where id in (table page)",
+        "create temp table part as table page",
+        "select * from inlined()",
+        "select * from called()",
+        "select looped()",
+    ] {
+        assert_eq!(client.err(range), "0A000", "{range}");
+        client.ok("rollback to s");
+    }
+    client.ok("declare whole cursor for select id from t");
+    assert_eq!(client.ok("fetch 2 from whole").text(), "1;100000");
+    client.ok("delete from t where current of whole");
+}
+
+#[test]
 fn a_table_that_is_rewritten_after_the_snapshot_is_not_copied_as_empty() {
     let (server, mut client) = published(&[]);
     client.ok("insert into t values (1)");
