@@ -32,6 +32,18 @@ struct Live {
     position: Position,
     /// Number of reserved values that are still available.
     left: i64,
+    /// The last reserved value. An uncommitted ALTER SEQUENCE may have reserved with another increment or bound.
+    end: i64,
+}
+
+impl Live {
+    fn unreserved(position: Position) -> Self {
+        Self { position, left: 0, end: position.last }
+    }
+
+    fn is_beyond_end(&self, sequence: &Sequence, value: i64) -> bool {
+        if sequence.increment > 0 { value > self.end } else { value < self.end }
+    }
 }
 
 /// The positions of all sequences, by position key ([`Sequence::place`]). Each core has one.
@@ -64,7 +76,7 @@ impl Sequences {
         while let Some(entry) = cursor.next()? {
             let (oid, position) = decode(entry.key, entry.value)
                 .ok_or_else(|| CatalogError::Corrupt("invalid sequence position".to_owned()))?;
-            sequences.live.insert(oid, Live { position, left: 0 });
+            sequences.live.insert(oid, Live::unreserved(position));
         }
         Ok(sequences)
     }
@@ -74,9 +86,10 @@ impl Sequences {
         let mut live = self.live(sequence);
         let value = following(sequence, live.position)?;
         let wrapped = live.position.called && (value > live.position.last) != (sequence.increment > 0);
-        if live.left == 0 || wrapped {
-            live.left = RESERVE;
-            self.unsaved.insert(sequence.place, reserved(sequence, value));
+        if live.left == 0 || wrapped || live.is_beyond_end(sequence, value) {
+            let stored = reserved(sequence, value);
+            (live.left, live.end) = (RESERVE, stored.last);
+            self.unsaved.insert(sequence.place, stored);
         }
         live.position = Position { last: value, called: true };
         live.left -= 1;
@@ -95,9 +108,10 @@ impl Sequences {
         let mut live = self.live(sequence);
         live.position.last += sequence.increment * i64::from(more);
         live.left -= i64::from(more);
-        if live.left < 0 {
-            live.left = RESERVE - 1;
-            self.unsaved.insert(sequence.place, reserved(sequence, live.position.last));
+        if live.left < 0 || live.is_beyond_end(sequence, live.position.last) {
+            let stored = reserved(sequence, live.position.last);
+            (live.left, live.end) = (RESERVE - 1, stored.last);
+            self.unsaved.insert(sequence.place, stored);
         }
         self.live.insert(sequence.place, live);
         Ok((first, more + 1))
@@ -116,7 +130,7 @@ impl Sequences {
 
     /// Sets a position, for `setval` or a new sequence. This does not roll back.
     pub fn set(&mut self, place: Oid, position: Position) {
-        self.live.insert(place, Live { position, left: 0 });
+        self.live.insert(place, Live::unreserved(position));
         self.unsaved.insert(place, position);
     }
 
@@ -187,7 +201,7 @@ impl Sequences {
     }
 
     fn live(&self, sequence: &Sequence) -> Live {
-        let fresh = Live { position: Position { last: sequence.start, called: false }, left: 0 };
+        let fresh = Live::unreserved(Position { last: sequence.start, called: false });
         self.live.get(&sequence.place).copied().unwrap_or(fresh)
     }
 }

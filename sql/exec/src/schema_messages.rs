@@ -54,9 +54,24 @@ pub fn is_local_schema(catalog: &Catalog, schema: Oid) -> bool {
     schema.is_temporary_schema() || (is_reserved && schema != Oid::PG_CATALOG)
 }
 
-/// Sends a sequence's exact position, and ends its reservation so that the next value is sent too. A subscriber keeps
-/// its own position if that is further ahead and within the bounds of `keep_within`.
-pub fn send_position(
+/// Moves a subscriber's position into the bounds that a statement is about to give a sequence. The exact position is
+/// stored and sent first, so that the unused rest of a reservation does not exhaust the subscriber's sequence.
+pub fn send_new_bounds(
+    backend: &mut Backend,
+    catalog: &Catalog,
+    old: &Sequence,
+    new: &Sequence,
+) -> Result<(), SqlError> {
+    send_position(backend, catalog, old, Some(new))?;
+    let mut counters = backend.core.sequences.borrow_mut();
+    let position = counters.position(old);
+    counters.set(old.place, position);
+    Ok(())
+}
+
+/// Sends a sequence's exact position, and ends its reservation so that the next value is sent too. A subscriber that
+/// is further ahead keeps its own position, up to the bound of `keep_within`.
+fn send_position(
     backend: &mut Backend,
     catalog: &Catalog,
     sequence: &Sequence,
@@ -83,9 +98,7 @@ pub(crate) fn send_changed_sequences(backend: &mut Backend) -> Result<(), SqlErr
     let mut changed =
         sequences(&after).filter(|new| !before.sequence(new.oid).is_some_and(|old| Arc::ptr_eq(old, new)));
     changed.try_for_each(|new| {
-        let continues = before
-            .sequence(new.oid)
-            .is_some_and(|old| old.place == new.place && (old.increment > 0) == (new.increment > 0));
+        let continues = before.sequence(new.oid).is_some_and(|old| old.place == new.place);
         send_position(backend, &after, new, continues.then_some(&**new))
     })
 }

@@ -153,6 +153,42 @@ fn altering_a_sequence_loses_no_reservation() {
 }
 
 #[test]
+fn reversing_or_narrowing_a_sequence_repeats_no_value() {
+    let (blue, green) = (Server::start(&[]), Server::start(&[]));
+    let (mut altering, mut drawing) = (blue.connect(), blue.connect());
+    altering.ok("create table parent (id int primary key); insert into parent values (1);
+        create table child (id int references parent initially deferred);
+        create sequence reversed minvalue -999 start 1; create sequence undone minvalue -999 start 1;
+        create sequence bounded; create sequence narrow; create sequence falling increment -1; create sequence roomy");
+    succeeds(&mut copier(&blue, &green, &[]));
+    altering.ok("select nextval('reversed'), nextval('undone'), nextval('roomy')");
+    // These reservations are made under definitions that never commit.
+    altering.ok("begin; alter sequence undone increment -1; alter sequence bounded maxvalue 2");
+    assert_eq!(altering.ok("select nextval('undone'), nextval('bounded')").text(), "0,1");
+    altering.ok("rollback");
+    let drawn = drawing.ok("select min(nextval('undone')), max(nextval('bounded')) from generate_series(1, 9)");
+    assert_eq!(drawn.text(), "2,10");
+
+    drawing.ok("begin; delete from parent");
+    altering.ok("begin; alter sequence reversed increment -1; alter sequence narrow maxvalue 20;
+        alter sequence falling minvalue -20; alter sequence roomy maxvalue 20; insert into child values (1)");
+    altering.ask("commit");
+    blue.connect().until_blocked(altering.key);
+    drawing.ok("select nextval('reversed'), nextval('narrow'), nextval('falling') from generate_series(1, 9)");
+    drawing.ok("rollback");
+    assert_eq!(altering.outcome(), "ok");
+    succeeds(&mut copier(&blue, &green, &[]));
+    succeeds(&mut copier(&blue, &green, &["--switch", "--force"]));
+    let mut promoted = green.connect();
+    for side in [&mut altering, &mut promoted] {
+        let next = "select nextval('reversed'), nextval('roomy'), nextval('undone') > 10, nextval('bounded') > 10";
+        assert_eq!(side.ok(next).text(), "0,2,t,t");
+    }
+    // The source has reserved all their remaining values.
+    assert_eq!(["narrow", "falling"].map(|name| promoted.err(&format!("select nextval('{name}')"))), ["2200H"; 2]);
+}
+
+#[test]
 fn a_copy_can_have_another_number_of_shards() {
     let [blue, green] =
         ["instance.cores=2", "instance.cores=3"].map(|cores| Server::start(&[cores, "instance.shard_per_core=on"]));

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::pgoutput::malformed;
+use crate::sql;
 
 pub(crate) const DDL: &str = "cairn.ddl";
 pub(crate) const SEQUENCE: &str = "cairn.sequence";
@@ -25,7 +26,7 @@ pub(crate) struct Reservation {
     name: String,
     last: i64,
     called: bool,
-    /// The range in which the local position stays, because it may come from a newer reservation.
+    /// The range from `last` to the sequence's bound. A local position in it or beyond it may be a newer reservation.
     keep: Option<[i64; 2]>,
 }
 
@@ -52,11 +53,17 @@ impl Ddl {
 
 pub(crate) fn set_sequence(connection: &mut Connection, reservation: &Reservation) -> Result<()> {
     let Reservation { name, last, called, keep } = reservation;
-    let is_within = "SELECT 1 WHERE pg_sequence_last_value(to_regclass($1)) BETWEEN $2::bigint AND $3::bigint";
-    if let Some([low, high]) = keep
-        && connection.execute_with(is_within, &[name, low, high])? == 1
+    let (mut last, mut called) = (*last, *called);
+    if let Some([low, high]) = *keep
+        && let Ok(local) = sql::value(connection, "SELECT pg_sequence_last_value(to_regclass($1))", &[name])?.parse()
     {
-        return Ok(());
+        if (low..=high).contains(&local) {
+            return Ok(());
+        } else if local > high && high > last {
+            (last, called) = (high, true);
+        } else if local < low && low < last {
+            (last, called) = (low, true);
+        }
     }
-    connection.execute_with("SELECT setval(to_regclass($1), $2, $3)", &[name, last, called]).map(drop)
+    connection.execute_with("SELECT setval(to_regclass($1), $2, $3)", &[name, &last, &called]).map(drop)
 }

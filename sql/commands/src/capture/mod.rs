@@ -19,7 +19,7 @@ use cairn_sql_catalog::schema::{Relation, Sequence, TableKind};
 use cairn_sql_exec::auth::current_role::current_user;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
-use cairn_sql_exec::schema_messages::{Replay, is_local_schema, publishes_ddl, send_position};
+use cairn_sql_exec::schema_messages::{Replay, is_local_schema, publishes_ddl, send_new_bounds};
 use cairn_sql_types::SqlError;
 use cairn_sql_types::functions::{quote_ident, quote_literal};
 
@@ -82,7 +82,7 @@ impl CapturedDdl {
         // The subscriber has the end of the last reservation, which may be outside the new bounds.
         for new in altered_sequences(ddl) {
             if let Some(old) = before.sequence(new.oid) {
-                send_position(backend, &before, old, Some(new))?;
+                send_new_bounds(backend, &before, old, new)?;
             }
         }
         match ddl {

@@ -26,6 +26,7 @@ use cairn_sql_exec::execute::{bulk_load, select};
 use cairn_sql_exec::failure::{Failure, txn_error};
 use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::transaction::control::copy_sequence_counter;
 use cairn_sql_short::Stop;
 use cairn_sql_short::ddl::{DataContext, ScanPosition, Step, Task};
 use cairn_sql_types::{Datum, SqlError};
@@ -170,7 +171,7 @@ pub(crate) fn try_catalog_change(
     let temporary_schema = backend.temporary_schema();
     let had_temporary = backend.temporary_objects().is_some();
     let (core, base, bind) = (backend.core.clone(), backend.catalog(), backend.bind_settings());
-    let (changed, new_counters, tasks, mut catalog) = backend.run_ddl_step(&base, |data| {
+    let (changed, (new_counters, copied_counters), tasks, mut catalog) = backend.run_ddl_step(&base, |data| {
         let DataContext { shard, txn, eval, row_ids, scratch, .. } = data;
         let mut edit = Edit::new(shard, txn, &base);
         edit.temporary = temporary;
@@ -188,16 +189,17 @@ pub(crate) fn try_catalog_change(
             sequences: Vec::new(),
             temporary_schema,
             new_counters: Vec::new(),
+            copied_counters: Vec::new(),
             tasks: Vec::new(),
         };
         let tag = change(&mut ddl)?;
         ddl.update_definitions()?;
         super::publication::follow_table_changes(&mut ddl)?;
         ddl.check_temporary_routines()?;
-        let DdlContext { notices, sequences, new_counters, tasks, edit, .. } = ddl;
+        let DdlContext { notices, sequences, new_counters, copied_counters, tasks, edit, .. } = ddl;
         Ok::<_, Stop>((
             ChangeResult { tag, notices, sequences, checks: Vec::new() },
-            new_counters,
+            (new_counters, copied_counters),
             tasks,
             edit.into_catalog(),
         ))
@@ -217,6 +219,9 @@ pub(crate) fn try_catalog_change(
         sequences.set(place, Position { last: start, called: false });
     }
     drop(sequences);
+    for (from, to) in copied_counters {
+        copy_sequence_counter(&core, from, to);
+    }
     let objects = catalog.take_temporary(temporary_schema, core.next_temporary_version());
     let active = backend.state.active().expect("a transaction is running");
     if had_temporary || objects.is_some() {

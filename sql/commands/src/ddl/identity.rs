@@ -18,7 +18,13 @@ impl DdlContext<'_> {
             return self.restart_sequence(sequence, start);
         }
         self.sequences.push((sequence.oid, sequence.place));
-        self.edit.put_sequence(sequence.clone()).map_err(stop_from_catalog_error).map(drop)
+        let mut place = sequence.place;
+        // Other transactions go on in the old direction until the commit, and one reservation cannot cover both.
+        if self.before.sequence(sequence.oid).is_some_and(|old| (old.increment > 0) != (sequence.increment > 0)) {
+            place = self.edit.new_oid().map_err(stop_from_catalog_error)?;
+            self.copied_counters.push((sequence.place, place));
+        }
+        self.edit.put_sequence(Sequence { place, ..sequence.clone() }).map_err(stop_from_catalog_error).map(drop)
     }
 
     /// Restarts a sequence with a new counter. Other transactions use the old counter until the commit, and a rollback

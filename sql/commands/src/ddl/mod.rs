@@ -90,6 +90,8 @@ pub struct DdlContext<'a> {
     pub(crate) temporary_schema: Oid,
     /// New sequence counters with their start values. They are initialized before the statement's tasks run.
     pub(crate) new_counters: Vec<(Oid, i64)>,
+    /// Existing counters, each with a new one that starts at its position.
+    pub(crate) copied_counters: Vec<(Oid, Oid)>,
     /// The remaining work on rows, in execution order.
     pub(crate) tasks: Vec<Task>,
 }

@@ -522,6 +522,13 @@ pub fn flush_sequences(backend: &mut Backend) -> Result<(), SqlError> {
     Ok(())
 }
 
+/// Starts the counter `to` at the last value that the counter `from` has returned.
+#[doc(hidden)]
+pub fn copy_sequence_counter(core: &Core, from: Oid, to: Oid) {
+    crate::lease::sequence_ranges::revoke(core, from);
+    core.sequences.borrow_mut().copy(from, to);
+}
+
 impl Core {
     /// Commits the sequence positions that have changed.
     pub(crate) fn store_sequences(&self) -> Result<Option<Commit>, SqlError> {
