@@ -24,6 +24,12 @@ const MEMBERSHIPS: &str = "SELECT concat(format('GRANT %s TO %s', roleid::regrol
     FROM pg_auth_members m WHERE member >= 16384
         AND NOT to_jsonb(m) @> '{\"inherit_option\": false, \"set_option\": false}'";
 
+/// The memberships that mean something else in Cairn, where each allows SET ROLE and follows the member's INHERIT.
+const CHANGED_MEMBERSHIPS: &str = "SELECT DISTINCT format('%s in %s', member::regrole, roleid::regrole)
+    FROM pg_auth_members m JOIN pg_roles r ON r.oid = member WHERE member >= 16384
+        AND (to_jsonb(m) @> '{\"inherit_option\": true, \"set_option\": false}'
+            OR to_jsonb(m) @> jsonb_build_object('inherit_option', NOT rolinherit, 'set_option', true))";
+
 /// The privileges on the database of PUBLIC, and those that other roles have beyond them.
 const PRIVILEGES: &str = "SELECT format(CASE WHEN has_database_privilege('public', current_database(), p)
         THEN 'GRANT %s ON DATABASE %s TO PUBLIC' ELSE 'REVOKE %s ON DATABASE %s FROM PUBLIC' END, p, $1::text)
@@ -69,6 +75,17 @@ impl Link {
             settings.push(format!("ALTER {subject} SET {} = {value}", quote_identifier(name)));
         }
         Ok(Globals { roles, settings })
+    }
+
+    /// Warns of the membership options of PostgreSQL 16 that are not carried over.
+    pub(crate) fn warn_of_membership_options(&mut self) -> Result<()> {
+        for membership in self.source.column(CHANGED_MEMBERSHIPS, &[])? {
+            self.print(format!(
+                "warning: the membership of {membership} loses its INHERIT and SET options: it allows SET ROLE, and \
+                 the member's INHERIT attribute applies"
+            ));
+        }
+        Ok(())
     }
 
     /// Loads globals and a schema in the target's open transaction. Returns the failures, and those of mere settings.

@@ -514,6 +514,7 @@ fn write_a_fixture() {
         Some("release") => crate::fixture_release::write(&name),
         Some("parts") => crate::fixture_parts::write(&name),
         Some("kafka") => crate::kafka::write_fixture(&name),
+        Some("moving") => crate::moving::write_fixture(&name),
         Some("tiers") => write_tiers(&name),
         Some("publications") => crate::publishing::fixture::write(&name),
         _ => write_objects(&name),

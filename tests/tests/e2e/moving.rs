@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 use cairn_tests::server::{binary, command};
 use cairn_tests::{Client, Postgres, Server, number};
 
+use crate::fixture_objects::{SMALL_FILES, fixtures, pack, run_script, unpack};
 use crate::shell::{directory, fails, succeeds};
 use crate::subscriptions::{until, url};
 
@@ -87,7 +88,7 @@ fn problems_schema_changes_and_differences_are_reported() {
     postgres.connect().ok("create database shop template template0 locale_provider icu icu_locale 'de'");
     let mut source = Client::connect_to(postgres.port(), "shop").unwrap();
     source.ok("create user app password 'secret'; alter role app set search_path = \"a b\", public;
-        create table word (spelling text not null default 'a,)', tags text[] default array['x', 'y']);
+        create table word (spelling text not null default 'a,)', tags text[] default array['x', 'y'], note json);
         insert into word values ('Zoo'), ('Äpfel'), ('birne'); grant select on word to app;
         create materialized view total as select count(*) from word; create index sorted on word (spelling);
         create view answer as select 1 n; create sequence ticket;
@@ -101,7 +102,7 @@ fn problems_schema_changes_and_differences_are_reported() {
     source.ok(
         "alter table word replica identity full; drop table cache; drop foreign data wrapper w; select lo_unlink(7)",
     );
-    succeeds(&mut mover(&[]));
+    assert!(succeeds(&mut mover(&[])).contains("delete in public.word stops the way back"));
     let password = "select rolpassword from pg_authid where rolname = 'app'";
     assert_eq!(server.connect().ok(password).text(), source.ok(password).text());
     assert_eq!(
@@ -143,4 +144,41 @@ fn problems_schema_changes_and_differences_are_reported() {
     assert_eq!(server.connect().ok("insert into late default values; select id from late order by 1").text(), "1;2");
     assert_nothing_left(&mut server.connect());
     assert_nothing_left(&mut Client::connect_to(postgres.port(), "shop").unwrap());
+}
+
+/// Starts the source of the fixtures `moving-N`. Their schema omits its index.
+fn fixture_source() -> (Postgres, Client) {
+    let postgres = Postgres::start();
+    let mut source = postgres.connect();
+    run_script(&mut source, "moving.sql");
+    source.ok("create index omitted on item (cost)");
+    (postgres, source)
+}
+
+pub(crate) fn write_fixture(name: &str) {
+    let ((postgres, _), mut server) = (fixture_source(), Server::start(&SMALL_FILES));
+    run_script(&mut server.connect(), "moving.sql");
+    succeeds(&mut mover(&postgres, "postgres", &server, &[]));
+    let mut target = server.connect();
+    target.ok("set cairn.read_only = off");
+    target.ok("alter subscription cairn_move disable");
+    server.kill();
+    pack(&server.data(), name);
+}
+
+#[test]
+fn baselines_of_released_versions_show_only_real_changes() {
+    for fixture in fixtures("moving-") {
+        let ((postgres, mut source), mut server) = (fixture_source(), Server::prepare(&SMALL_FILES));
+        unpack(&fixture, &server.data());
+        server.restart().unwrap();
+        let slot = server.connect().ok("select subslotname from pg_subscription").text();
+        source.ok(&format!("select pg_create_logical_replication_slot('{slot}', 'pgoutput')"));
+        let check = || mover(&postgres, "postgres", &server, &["--check"]);
+        assert_eq!(succeeds(&mut check()).trim(), "The check found no problem.");
+        source.ok("create or replace view cheap as select id from item where cost < 20;
+            alter policy own on item using (id > 1); alter domain price set default 1");
+        let problems = fails(&mut check(), "has changed");
+        assert_eq!(problems.matches("lacks a change to").count(), 3, "{problems}");
+    }
 }
