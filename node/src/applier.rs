@@ -1,6 +1,12 @@
 //! Applier threads, one per engine. They apply all commits of a slow (disk-based) engine and collect its garbage. For
 //! other engines they apply only the commits that would occupy the core for too long.
+//!
+//! A commit that only appends to the change log is *deferred*, so that many share one wake-up and one write. They go to
+//! the thread when their group is full, when someone waits for them, and before any other command. Maintenance sends a
+//! command on every tick, which bounds the delay.
 
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -18,10 +24,13 @@ use crate::Error;
 
 /// Interval of retries while the disk is full.
 const SPACE_RETRY: Duration = Duration::from_millis(500);
+/// A group of deferred records is full at this many bytes. A larger record is not deferred.
+const GROUP_BYTES: usize = 128 << 10;
 
 /// A command to an applier thread.
 enum Command {
     Apply(Arc<[u8]>, Stamp),
+    ApplyGroup(Vec<(Arc<[u8]>, Stamp)>),
     Collect(Timestamp, oneshot::Sender<Result<(), EngineError>>),
     /// Exits after all earlier commands.
     Stop,
@@ -44,18 +53,55 @@ struct Thread {
     code: EngineCode,
     /// Whether the engine applies all commits on this thread.
     slow: bool,
-    commands: Option<Sender<Command>>,
+    queue: Rc<Queue>,
     handle: Option<JoinHandle<()>>,
 }
 
+/// The core's end of a thread's commands.
+struct Queue {
+    commands: Sender<Command>,
+    deferred: RefCell<Vec<(Arc<[u8]>, Stamp)>>,
+    deferred_bytes: Cell<usize>,
+}
+
+impl Queue {
+    /// Sends a command after the deferred records. A thread that has exited has reported its error, which stops the
+    /// node. Its commands are dropped.
+    fn send(&self, command: Command) {
+        self.flush();
+        let _ = self.commands.send(command);
+    }
+
+    fn defer(&self, record: Arc<[u8]>, stamp: Stamp) {
+        self.deferred_bytes.update(|bytes| bytes + record.len());
+        self.deferred.borrow_mut().push((record, stamp));
+        if self.deferred_bytes.get() >= GROUP_BYTES {
+            self.flush();
+        }
+    }
+
+    fn flush(&self) {
+        if self.deferred_bytes.take() > 0 {
+            let _ = self.commands.send(Command::ApplyGroup(self.deferred.take()));
+        }
+    }
+}
+
 /// The shard's handle to the applier threads.
-pub(crate) struct Handle(Vec<(EngineCode, Sender<Command>)>);
+pub(crate) struct Handle(Vec<(EngineCode, Rc<Queue>)>);
 
 impl Applier for Handle {
     fn submit(&mut self, record: Arc<[u8]>, engine: EngineCode, stamp: Stamp) {
-        let (_, commands) = self.0.iter().find(|(code, _)| *code == engine).expect("every engine has a thread");
-        // A thread that has exited has reported its error, which stops the node.
-        let _ = commands.send(Command::Apply(record, stamp));
+        let (_, queue) = self.0.iter().find(|(code, _)| *code == engine).expect("every engine has a thread");
+        if record.len() <= GROUP_BYTES && record::only_appends_changes(&record, engine) {
+            queue.defer(record, stamp);
+        } else {
+            queue.send(Command::Apply(record, stamp));
+        }
+    }
+
+    fn flush(&self) {
+        self.0.iter().for_each(|(_, queue)| queue.flush());
     }
 }
 
@@ -74,15 +120,23 @@ impl Appliers {
                 .name(format!("apply-{}", registered.name))
                 .spawn(move || run(engine.as_ref(), (name, code), &inbox, &reports, &stop))?;
             let slow = registered.engine.capabilities().slow_apply;
-            threads.push(Thread { code, slow, commands: Some(commands), handle: Some(handle) });
+            let queue = Rc::new(Queue { commands, deferred: RefCell::default(), deferred_bytes: Cell::new(0) });
+            threads.push(Thread { code, slow, queue, handle: Some(handle) });
         }
         Ok((Self { threads, stopping }, receiver))
     }
 
     /// Returns a handle for a new shard.
     pub(crate) fn handle(&self) -> Handle {
-        let commands = |thread: &Thread| Some((thread.code, thread.commands.clone()?));
-        Handle(self.threads.iter().filter_map(commands).collect())
+        Handle(self.threads.iter().map(|thread| (thread.code, thread.queue.clone())).collect())
+    }
+
+    /// Returns the index of the newest deferred record.
+    pub(crate) fn newest_deferred(&self) -> Option<LogIndex> {
+        self.threads
+            .iter()
+            .filter_map(|thread| thread.queue.deferred.borrow().last().map(|(_, stamp)| stamp.index))
+            .max()
     }
 
     /// Completes when each thread has applied everything submitted so far, or has exited.
@@ -90,10 +144,10 @@ impl Appliers {
         let barriers: Vec<_> = self
             .threads
             .iter()
-            .filter_map(|thread| {
+            .map(|thread| {
                 let (sender, receiver) = oneshot::channel();
-                thread.commands.as_ref()?.send(Command::Collect(Timestamp::ZERO, sender)).ok()?;
-                Some(receiver)
+                thread.queue.send(Command::Collect(Timestamp::ZERO, sender));
+                receiver
             })
             .collect();
         for barrier in barriers {
@@ -111,7 +165,7 @@ impl Appliers {
         let thread = self.threads.iter().find(|thread| thread.code == code && thread.slow)?;
         let (sender, receiver) = oneshot::channel();
         // If the thread has exited, the caller sees the dropped sender.
-        let _ = thread.commands.as_ref()?.send(Command::Collect(watermark, sender));
+        thread.queue.send(Command::Collect(watermark, sender));
         Some(receiver)
     }
 }
@@ -121,10 +175,7 @@ impl Drop for Appliers {
     fn drop(&mut self) {
         self.stopping.store(true, Ordering::Release);
         for thread in &mut self.threads {
-            if let Some(commands) = thread.commands.take() {
-                // The thread may have exited already.
-                let _ = commands.send(Command::Stop);
-            }
+            thread.queue.send(Command::Stop);
             if let Some(handle) = thread.handle.take() {
                 // A panic has already been printed, and a destructor cannot return it.
                 let _ = handle.join();
@@ -142,24 +193,29 @@ fn run(
 ) {
     let slow = engine.capabilities().slow_apply;
     for command in inbox {
-        let report = match command {
+        let (applied, last) = match command {
             Command::Stop => return,
-            Command::Apply(bytes, stamp) => match apply(engine, code, &bytes, stamp, stopping) {
-                Ok(()) => {
-                    // The core frees only the memory that its own batches retire, so this thread must free what this
-                    // batch retired.
-                    if !slow && let Err(error) = engine.collect(Timestamp::ZERO) {
-                        tracing::error!(engine = name, %error, "garbage collection failed");
-                    }
-                    Report::Applied(code, stamp.index)
-                }
-                Err(error) => Report::Failed(Box::new(Error::Apply { engine: name, source: error })),
-            },
+            Command::Apply(bytes, stamp) => (retry(stopping, || record::apply(engine, code, &bytes, stamp)), stamp),
+            Command::ApplyGroup(records) => {
+                let (_, last) = records.last().expect("a group has a record");
+                (retry(stopping, || record::apply_group(engine, code, &records)), *last)
+            }
             Command::Collect(watermark, done) => {
                 // Periodic collection does not wait for the result.
                 let _ = done.send(collect(engine, watermark, inbox));
                 continue;
             }
+        };
+        let report = match applied {
+            Ok(()) => {
+                // The core frees only the memory that its own batches retire, so this thread must free what this batch
+                // retired.
+                if !slow && let Err(error) = engine.collect(Timestamp::ZERO) {
+                    tracing::error!(engine = name, %error, "garbage collection failed");
+                }
+                Report::Applied(code, last.index)
+            }
+            Err(error) => Report::Failed(Box::new(Error::Apply { engine: name, source: error })),
         };
         let failed = matches!(report, Report::Failed(_));
         if reports.send(report).is_err() || failed {
@@ -168,18 +224,12 @@ fn run(
     }
 }
 
-/// Applies a record, retrying while the disk is full. The record is safe in the WAL meanwhile. New writes are refused,
-/// and reads continue.
-fn apply(
-    engine: &dyn Engine,
-    code: EngineCode,
-    bytes: &[u8],
-    stamp: Stamp,
-    stopping: &AtomicBool,
-) -> Result<(), ApplyError> {
+/// Repeats `apply` while the disk is full. Its records are safe in the WAL meanwhile. New writes are refused, and reads
+/// continue.
+fn retry(stopping: &AtomicBool, apply: impl Fn() -> Result<(), ApplyError>) -> Result<(), ApplyError> {
     let mut waited = false;
     loop {
-        match record::apply(engine, code, bytes, stamp) {
+        match apply() {
             Err(ApplyError::Engine(error @ EngineError::NoSpace { .. })) if !stopping.load(Ordering::Acquire) => {
                 if !waited {
                     tracing::error!(%error, "the disk is full; writes are refused until there is space");

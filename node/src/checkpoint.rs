@@ -2,6 +2,7 @@
 //! succeeded.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use cairn_cluster::os::lower_thread_priority;
 use cairn_sql_analytics::start_detached;
@@ -9,13 +10,28 @@ use cairn_storage::{Checkpoint, Log, Registered};
 use tokio::sync::oneshot;
 
 use crate::Error;
+use crate::applier::Appliers;
 use crate::maintenance::{ShardOwner, with_shard};
 
+/// How long a checkpoint waits for deferred records. If their engine is stalled, it covers the records before them.
+const DEFERRED_WAIT: Duration = Duration::from_secs(2);
+
 /// Checkpoints every engine and truncates the WAL. The core continues to serve clients meanwhile.
-pub(crate) async fn run(owner: &dyn ShardOwner, log: Log, engines: Rc<Vec<Registered>>) -> Result<(), Error> {
+pub(crate) async fn run(
+    owner: &dyn ShardOwner,
+    appliers: &Appliers,
+    log: Log,
+    engines: Rc<Vec<Registered>>,
+) -> Result<(), Error> {
     let began = std::time::Instant::now();
     // Engines receive only synced commits, so a sync lets the checkpoint cover as much as possible.
     owner.sync().await?;
+    if let Some(index) = appliers.newest_deferred() {
+        let since = std::time::Instant::now();
+        while with_shard(owner, |shard| shard.is_applied(index)) == Some(false) && since.elapsed() < DEFERRED_WAIT {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    }
     let checkpoint = with_shard(owner, |shard| Checkpoint::begin(&log, shard, &engines));
     let checkpoint = checkpoint.ok_or(cairn_cluster::Error::RoleChanged)?;
     let (sender, receiver) = oneshot::channel();

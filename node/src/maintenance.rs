@@ -259,7 +259,7 @@ impl Maintenance {
 
     /// Writes a checkpoint now, regardless of the schedule.
     pub(crate) async fn checkpoint(&self) -> Result<(), Error> {
-        checkpoint::run(&*self.owner, self.log.clone(), self.engines.clone()).await?;
+        checkpoint::run(&*self.owner, &self.appliers, self.log.clone(), self.engines.clone()).await?;
         self.metrics.count_checkpoint();
         Ok(())
     }

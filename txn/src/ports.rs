@@ -40,6 +40,9 @@ pub enum CommitLogError {
 pub trait Applier {
     /// Queues the part of `record` that belongs to `engine`. Never blocks.
     fn submit(&mut self, record: Arc<[u8]>, engine: EngineCode, stamp: Stamp);
+
+    /// Starts to apply the records that `submit` has deferred, because someone waits for them. Never blocks.
+    fn flush(&self) {}
 }
 
 /// The applier for shards without slow engines. Panics if it receives a record, because a slow engine without an

@@ -54,6 +54,11 @@ pub trait Engine: Send + Sync + fmt::Debug {
     /// [`EngineError::NoSpace`] from an engine with `slow_apply`, where the batch is retried until it fits.
     fn apply(&self, ops: &[Op<'_>], stamp: Stamp) -> Result<(), EngineError>;
 
+    /// Applies batches in order, each as [`Self::apply`] does. An engine can override this to write them together.
+    fn apply_group(&self, batches: &[(&[Op<'_>], Stamp)]) -> Result<(), EngineError> {
+        batches.iter().try_for_each(|(ops, stamp)| self.apply(ops, *stamp))
+    }
+
     /// Reads the version of `key` visible at `at`. On `Ok(true)` the row's bytes have been appended to `out`. On
     /// `Ok(false)` (the key is missing or deleted) and on an error, `out` is unchanged.
     fn get(&self, space: SpaceId, key: &[u8], at: Timestamp, out: &mut Vec<u8>) -> Result<bool, EngineError>;

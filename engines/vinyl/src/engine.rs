@@ -162,20 +162,24 @@ impl Engine for Vinyl {
     }
 
     fn apply(&self, ops: &[Op<'_>], stamp: Stamp) -> Result<(), EngineError> {
+        self.apply_group(&[(ops, stamp)])
+    }
+
+    fn apply_group(&self, batches: &[(&[Op<'_>], Stamp)]) -> Result<(), EngineError> {
         let writing = self.store.write();
-        if stamp.index <= writing.applied().index {
-            return Ok(());
-        }
+        let batches = &batches[batches.partition_point(|(_, stamp)| stamp.index <= writing.applied().index)..];
+        let Some(&(_, stamp)) = batches.last() else { return Ok(()) };
         let garbage = Garbage::of(stamp.index, self.look_one_in);
         self.store.fronts.begin();
         let mut batch = Applying { store: &self.store, writing, garbage, at: stamp.at, stored: Vec::new() };
-        for op in ops {
-            batch.add(op)?;
+        for (ops, own) in batches {
+            batch.at = own.at;
+            ops.iter().try_for_each(|op| batch.add(op))?;
         }
         let Applying { writing, garbage, .. } = batch;
         let written = self.pressure.observe(|| writing.finish(Persisted { index: stamp.index, at: stamp.at }));
         self.disk_is_full.store(matches!(written, Err(EngineError::NoSpace { .. })), Ordering::Relaxed);
-        self.store.fronts.end(stamp.at, || self.stored_rows(ops));
+        self.store.fronts.end(stamp.at, || batches.iter().flat_map(|(ops, _)| self.stored_rows(ops)).collect());
         written?;
         self.collector.superseded(stamp.at, garbage.versions());
         Ok(())

@@ -5,4 +5,5 @@ mod crash;
 mod damage;
 mod filters;
 mod fronts;
+mod groups;
 mod shrink;

@@ -22,6 +22,8 @@ use std::sync::Arc;
 use cairn_base::{EngineCode, Timestamp};
 use cairn_engine_api::{Engine, EngineError, Op, Stamp};
 
+use crate::change_log::CHANGE_LOG;
+
 mod decode;
 mod encode;
 mod reference;
@@ -48,6 +50,20 @@ const TAG_DELETE: u8 = 4;
 /// Decodes `record` and applies the operations for `engine`, which is registered as `code`. Does not call the engine if
 /// there are none. May block, so it is meant for applier threads and recovery.
 pub fn apply(engine: &dyn Engine, code: EngineCode, record: &[u8], stamp: Stamp) -> Result<(), ApplyError> {
+    let ops = engine_ops(record, code)?;
+    if ops.is_empty() { Ok(()) } else { Ok(engine.apply(&ops, stamp)?) }
+}
+
+/// Like [`apply`], for several records in log order that all have operations for `engine`.
+#[doc(hidden)]
+pub fn apply_group(engine: &dyn Engine, code: EngineCode, records: &[(Arc<[u8]>, Stamp)]) -> Result<(), ApplyError> {
+    let ops = records.iter().map(|(record, _)| engine_ops(record, code)).collect::<Result<Vec<_>, _>>()?;
+    let batches: Vec<_> = ops.iter().zip(records).map(|(ops, (_, stamp))| (ops.as_slice(), *stamp)).collect();
+    Ok(engine.apply_group(&batches)?)
+}
+
+#[inline]
+fn engine_ops(record: &[u8], code: EngineCode) -> Result<Vec<Op<'_>>, RecordError> {
     let mut ops = Vec::new();
     for op in RecordView::parse(record)?.ops() {
         let op = op?;
@@ -55,7 +71,14 @@ pub fn apply(engine: &dyn Engine, code: EngineCode, record: &[u8], stamp: Stamp)
             ops.push(op);
         }
     }
-    if ops.is_empty() { Ok(()) } else { Ok(engine.apply(&ops, stamp)?) }
+    Ok(ops)
+}
+
+/// Returns whether all that a well-formed record does in this engine is to append to the change log.
+#[doc(hidden)]
+pub fn only_appends_changes(record: &[u8], code: EngineCode) -> bool {
+    let is_append = |op: &Op<'_>| matches!(op, Op::Put { space: CHANGE_LOG, .. });
+    stamped_keys_offset(record).is_some() && ops(record).all(|(_, op)| op.space().engine() != code || is_append(&op))
 }
 
 /// Encodes operations as a record, in the given order. Used to copy an engine's rows to another instance or a backup.

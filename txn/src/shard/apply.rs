@@ -42,6 +42,9 @@ impl Shard {
                 return self.poison(format!("apply record {}: {error}", record.index.0));
             }
         }
+        if self.apply_wanted.get() != LogIndex::ZERO {
+            self.applier.flush();
+        }
         self.durable = Snapshot { at, index: upto };
         if self.acknowledged.index < upto {
             self.acknowledged = self.durable;
@@ -74,9 +77,15 @@ impl Shard {
         self.store.progress(engine).is_some_and(|progress| progress.away != LogIndex::ZERO)
     }
 
-    /// Returns whether everything up to `index` is durable and applied by all engines.
+    /// Returns whether everything up to `index` is durable and applied by all engines. If not, the applier starts on
+    /// the records that it has deferred.
     pub fn is_applied(&self, index: LogIndex) -> bool {
-        self.store.progress.iter().all(|progress| progress.unapplied.front().is_none_or(|oldest| oldest.index > index))
+        let has_applied = |progress: &Progress| progress.unapplied.front().is_none_or(|oldest| oldest.index > index);
+        let is_applied = self.store.progress.iter().all(has_applied);
+        if !is_applied {
+            self.applier.flush();
+        }
+        is_applied
     }
 
     /// Asks for [`Event::Applied`] until all commits so far are applied. Returns the index of the last one, or `None` if
