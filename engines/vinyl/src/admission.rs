@@ -9,12 +9,17 @@ use crate::store::Store;
 
 /// How long a result is cached, in microseconds.
 const FRESH_MICROS: u64 = 1000;
+/// How long the absence of a backlog is cached while nothing is written, in microseconds.
+const QUIET_MICROS: u64 = 100_000;
 
 /// The cached result and its age.
 #[derive(Debug)]
 pub(crate) struct Pressure {
     behind: AtomicBool,
     asked_micros: AtomicU64,
+    /// Incremented at the start and the end of each write, so it is odd during one.
+    turns: AtomicU64,
+    asked_turn: AtomicU64,
     start: Instant,
     /// The number of memtables awaiting a flush at which the next one would stall writes.
     waiting_max: u64,
@@ -29,6 +34,9 @@ impl Pressure {
         Self {
             behind: AtomicBool::new(false),
             asked_micros: AtomicU64::new(0),
+            turns: AtomicU64::new(0),
+            // No check has been made yet.
+            asked_turn: AtomicU64::new(u64::MAX),
             start: Instant::now(),
             waiting_max: u64::from(write_buffers_max).saturating_sub(1),
             failures: AtomicU64::new(0),
@@ -40,7 +48,12 @@ impl Pressure {
     pub(crate) fn is_behind(&self, store: &Store) -> bool {
         let now = self.start.elapsed().as_micros() as u64;
         let asked = self.asked_micros.load(Ordering::Relaxed);
-        if now.saturating_sub(asked) >= FRESH_MICROS {
+        let turn = self.turns.load(Ordering::Relaxed);
+        let is_quiet = turn.is_multiple_of(2)
+            && turn == self.asked_turn.load(Ordering::Relaxed)
+            && !self.behind.load(Ordering::Relaxed);
+        if now.saturating_sub(asked) >= if is_quiet { QUIET_MICROS } else { FRESH_MICROS } {
+            self.asked_turn.store(turn, Ordering::Relaxed);
             self.asked_micros.store(now, Ordering::Relaxed);
             self.behind.store(self.ask(store), Ordering::Relaxed);
         }
@@ -50,7 +63,10 @@ impl Pressure {
     /// Runs a write. Its success shows that earlier background failures have not stopped RocksDB.
     pub(crate) fn observe<E>(&self, write: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         let failures = self.failures.load(Ordering::Relaxed);
-        write().inspect(|()| self.survived.store(failures, Ordering::Relaxed))
+        self.turns.fetch_add(1, Ordering::Relaxed);
+        let written = write();
+        self.turns.fetch_add(1, Ordering::Relaxed);
+        written.inspect(|()| self.survived.store(failures, Ordering::Relaxed))
     }
 
     fn ask(&self, store: &Store) -> bool {
