@@ -40,6 +40,8 @@ pub struct Published {
     /// The union of the row filters.
     pub filter: Option<String>,
     pub(crate) is_partitioned: bool,
+    /// Whether one of the columns is generated.
+    pub(crate) has_generated: bool,
 }
 
 /// Returns the published tables by their quoted names.
@@ -51,7 +53,7 @@ pub fn published_tables(source: &mut Connection, names: &[String]) -> Result<BTr
     // Earlier versions may list generated columns, but never send them.
     let lists_only_sent = sql::major_version(source) >= 18;
     let query = format!(
-        "SELECT t.schemaname, t.tablename, c.relkind, t.rowfilter,
+        "SELECT t.schemaname, t.tablename, c.relkind, t.rowfilter, bool_or(a.attgenerated <> ''),
             coalesce(json_agg(a.attname ORDER BY a.attnum) FILTER (WHERE a.attnum > 0), '[]')
         FROM pg_publication_tables t JOIN pg_namespace n ON n.nspname = t.schemaname
         JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
@@ -61,7 +63,7 @@ pub fn published_tables(source: &mut Connection, names: &[String]) -> Result<BTr
         sql::literals(names)
     );
     let mut tables = BTreeMap::<String, Published>::new();
-    for [schema, name, kind, filter, columns] in sql::rows(source, &query, &[])? {
+    for [schema, name, kind, filter, generated, columns] in sql::rows(source, &query, &[])? {
         let columns: Vec<String> = serde_json::from_str(&columns).map_err(|it| Error::new("08P01", it.to_string()))?;
         let columns: Vec<String> = columns.iter().map(|name| quote_identifier(name)).collect();
         let (name, mut filter) = (sql::qualified(&schema, &name), (!filter.is_empty()).then(|| format!("({filter})")));
@@ -72,7 +74,8 @@ pub fn published_tables(source: &mut Connection, names: &[String]) -> Result<BTr
             }
             filter = filter.zip(other.filter).map(|(own, other)| format!("{own} OR {other}"));
         }
-        tables.insert(name, Published { columns, filter, is_partitioned: kind == "p" });
+        tables
+            .insert(name, Published { columns, filter, is_partitioned: kind == "p", has_generated: generated == "t" });
     }
     // If another publication sends a partition through its ancestor, copying both would double the rows.
     let roots: Vec<String> = tables.iter().filter(|(_, it)| it.is_partitioned).map(|(name, _)| name.clone()).collect();

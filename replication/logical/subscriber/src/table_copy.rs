@@ -166,6 +166,10 @@ pub(crate) fn copy_pending_tables(
 
 fn copy_out_statement(name: &str, published: &Published) -> String {
     let (columns, only) = (sql::list(&published.columns), if published.is_partitioned { "" } else { "ONLY " });
+    // Without a query, the source needs less CPU.
+    if published.filter.is_none() && !published.is_partitioned && !published.has_generated && !columns.is_empty() {
+        return format!("COPY {name} ({columns}) TO STDOUT");
+    }
     let filter = published.filter.as_ref().map(|filter| format!(" WHERE {filter}")).unwrap_or_default();
     format!("COPY (SELECT {columns} FROM {only}{name}{filter}) TO STDOUT")
 }
