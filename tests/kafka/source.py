@@ -43,6 +43,22 @@ def fields_and_parts_of_a_message_fill_columns():
 
 
 @check
+def scanned_and_parsed_messages_give_the_same_rows():
+    """A field name with an escape sends a message to the full parser."""
+    url = cluster.create("twins")
+    sql("CREATE TABLE twin (o int, t text, j json, a text[] DEFAULT '{}')")
+    values = '0 -0 -0.5 1.50 1E2 1e-2 -7 123456789012345678901234 true null "" "é" "\\n" [1] {"x":1}'.split()
+    fields = [f'"t":{value} ,\n"J" : {value}' for value in values]
+    fields += ['"t":1,"t":2', '"T":1,"T":2', '"T":1,"t":2', '"t":1,"T":2', '"o":9,"t":1', '"a":["x"],"other":[{}]']
+    bad = [f'"t":{value}' for value in ["01", "1.", "-", "1x", "+1", '"\t"', '"x', "nul", "1,", "1} 1", '1 "j":2']]
+    cluster.produce("twins", [f" {{{start}{rest}}} " for rest in fields + bad for start in ["", '"\\n":0,']])
+    with subscription(url, "into = 'twin', offset_column = o, dead_letter = 'bad_twin'"):
+        until("SELECT applied, rejected FROM cairn_subscription", [(2 * len(fields), 2 * len(bad))])
+        rows = sql("SELECT t, j::text, a FROM twin ORDER BY o")
+        equal(rows[::2], rows[1::2])
+
+
+@check
 def all_compressions_are_read_through_changes_of_leader():
     url = cluster.create("packed", 3)
     sql("CREATE TABLE packed (n int)")

@@ -7,7 +7,7 @@ use serde_json::{Map, Value as Json};
 
 use super::registry::Registry;
 use super::table::{Kind, Table};
-use super::{DECODED_BYTES_MAX, avro, bytea_text, malformed, too_large};
+use super::{DECODED_BYTES_MAX, avro, bytea_text, json_fields, malformed, too_large};
 use crate::client::{Address, Message};
 use crate::options::{Format, Part, SourceOptions};
 
@@ -54,6 +54,8 @@ pub(super) struct Decoder<'a> {
     parts: Vec<(usize, Part)>,
     /// The cells of a document without fields. NULL is preferred, so that more rows can share a statement.
     blank: Vec<Cell>,
+    /// The columns that [`Self::scan_fields`] has filled from its last message.
+    is_filled: Vec<bool>,
 }
 
 impl<'a> Decoder<'a> {
@@ -74,7 +76,15 @@ impl<'a> Decoder<'a> {
         let blank =
             table.columns.iter().map(|column| if column.has_default { Cell::Omitted } else { Cell::Given(None) });
         let registry = address.schema_registry.as_ref().map(|url| Registry::new(url, address.root_cert.as_deref()));
-        Ok(Self { options, table, registry, fields, parts, blank: blank.collect() })
+        Ok(Self {
+            options,
+            table,
+            registry,
+            fields,
+            parts,
+            blank: blank.collect(),
+            is_filled: vec![false; table.columns.len()],
+        })
     }
 
     pub(super) fn decode(&mut self, partition: i32, message: &Message) -> Result<Vec<Row>> {
@@ -82,7 +92,14 @@ impl<'a> Decoder<'a> {
             (None, _) if self.options.upserts => return Ok(vec![self.deletion(partition, message)?]),
             (_, Format::Raw) => vec![Json::Null],
             (None, _) => return Err(malformed("it has no value, which only mode = upsert accepts")),
-            (Some(value), Format::Json) => vec![parse_json(value)?],
+            (Some(value), Format::Json) => match self.scan_fields(value) {
+                Some(mut cells) => {
+                    self.fill_parts(&mut cells, partition, message, &Json::Null)?;
+                    let row = self.complete_row(cells, message, self.is_filled.contains(&true))?;
+                    return if row.bytes() > DECODED_BYTES_MAX { Err(too_large()) } else { Ok(vec![row]) };
+                }
+                None => vec![parse_json(value)?],
+            },
             (Some(value), Format::Avro) => avro::decode(value, self.registry.as_mut())?,
         };
         let (mut rows, mut bytes) = (Vec::with_capacity(documents.len()), 0);
@@ -100,11 +117,15 @@ impl<'a> Decoder<'a> {
     fn row(&mut self, partition: i32, message: &Message, document: Json) -> Result<Row> {
         let mut cells = self.blank.clone();
         self.fill_parts(&mut cells, partition, message, &document)?;
-        let stores_whole = self.parts.iter().any(|(_, part)| *part == Part::Value);
         let stores_field = match document {
             Json::Object(object) => self.fill_fields(&mut cells, object),
             _ => false,
         };
+        self.complete_row(cells, message, stores_field)
+    }
+
+    fn complete_row(&mut self, mut cells: Vec<Cell>, message: &Message, stores_field: bool) -> Result<Row> {
+        let stores_whole = self.parts.iter().any(|(_, part)| *part == Part::Value);
         if !stores_whole && !stores_field {
             return Err(malformed(format_args!("it has no field with the name of a column of {}", self.table.name)));
         }
@@ -137,6 +158,28 @@ impl<'a> Decoder<'a> {
             }
         }
         is_filled.contains(&true)
+    }
+
+    /// Does the work of [`Self::fill_fields`] directly on a message's text. Returns `None` if the message needs the full
+    /// parser, as it does when two fields name one column.
+    fn scan_fields(&mut self, value: &[u8]) -> Option<Vec<Cell>> {
+        if value.len() > JSON_BYTES_MAX {
+            return None;
+        }
+        let Self { table, fields, parts, is_filled, .. } = self;
+        let (mut cells, mut next) = (self.blank.clone(), 0);
+        is_filled.fill(false);
+        json_fields::scan(value, |name, field| {
+            // Fields tend to have the order of the columns.
+            let is_next = table.columns.get(next).is_some_and(|column| column.name == name)
+                && parts.iter().all(|(position, _)| *position != next);
+            let look_up = || fields.get(name).or_else(|| fields.get(name.to_ascii_lowercase().as_str())).copied();
+            let Some(position) = is_next.then_some(next).or_else(look_up) else { return Some(()) };
+            cells[position] = Cell::Given(field.into_text(table.columns[position].kind));
+            next = position + 1;
+            (!std::mem::replace(&mut is_filled[position], true)).then_some(())
+        })?;
+        Some(cells)
     }
 
     fn fill_parts(&mut self, cells: &mut [Cell], partition: i32, message: &Message, document: &Json) -> Result<()> {

@@ -2,6 +2,7 @@
 
 mod avro;
 mod decoder;
+mod json_fields;
 mod position;
 mod reader;
 mod registry;

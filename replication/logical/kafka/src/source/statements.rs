@@ -63,11 +63,18 @@ fn upsert_sql(table: &Table, columns: &[&Column]) -> String {
 
 fn append_copy_line<'a>(data: &mut Vec<u8>, values: impl IntoIterator<Item = Option<&'a str>>) {
     for (position, value) in values.into_iter().enumerate() {
-        data.extend((position > 0).then_some(b'\t'));
+        if position > 0 {
+            data.push(b'\t');
+        }
         let Some(text) = value else {
             data.extend_from_slice(b"\\N");
             continue;
         };
+        // Without an early exit, this loop is vectorized.
+        if !text.bytes().fold(false, |is_special, byte| is_special | (byte == b'\\') | (byte < b' ')) {
+            data.extend_from_slice(text.as_bytes());
+            continue;
+        }
         for byte in text.bytes() {
             match byte {
                 b'\\' => data.extend_from_slice(b"\\\\"),
