@@ -1,6 +1,6 @@
 //! The columns of the table that a subscription fills, and the text that each accepts.
 
-use cairn_client::{Connection, Error, Result};
+use cairn_client::{Connection, Error, Result, Row};
 use serde_json::Value as Json;
 
 use super::bytea_text;
@@ -14,7 +14,6 @@ pub(super) enum Kind {
     Other,
 }
 
-#[derive(PartialEq, Eq)]
 pub(super) struct Column {
     pub(super) name: String,
     pub(super) kind: Kind,
@@ -23,7 +22,6 @@ pub(super) struct Column {
     pub(super) is_key: bool,
 }
 
-#[derive(PartialEq, Eq)]
 pub(super) struct Table {
     /// The qualified name, quoted for SQL.
     pub(super) name: String,
@@ -31,35 +29,58 @@ pub(super) struct Table {
     pub(super) columns: Vec<Column>,
     /// The number of columns in the primary key, including generated ones.
     pub(super) key_length: usize,
+    /// The definitions of all columns when they were read.
+    definitions: Vec<Definition>,
 }
 
-const COLUMNS: &str = "
-    SELECT a.attname, a.attgenerated <> '', a.atthasdef OR a.attidentity <> '' OR t.typtype = 'd',
-           t.typcategory = 'A', coalesce(nullif(t.typbasetype, 0), t.oid)::regtype::text,
-           EXISTS (SELECT FROM pg_catalog.pg_constraint k
-                   WHERE k.conrelid = a.attrelid AND k.contype = 'p' AND a.attnum = ANY (k.conkey))
-    FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
-    WHERE a.attrelid = $1::text::regclass AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
+/// What DDL can change about a column. The properties in [`TYPE_FIELDS`] are fixed for each type.
+const COLUMN_FIELDS: &str = "
+    a.attname, a.attgenerated <> '', a.atthasdef OR a.attidentity <> '', a.atttypid,
+    EXISTS (SELECT FROM pg_catalog.pg_constraint k
+            WHERE k.conrelid = a.attrelid AND k.contype = 'p' AND a.attnum = ANY (k.conkey))";
+const TYPE_FIELDS: &str =
+    "t.typtype = 'd', t.typcategory = 'A', coalesce(nullif(t.typbasetype, 0), t.oid)::regtype::text";
+const LIVE_COLUMNS: &str =
+    "WHERE a.attrelid = $1::text::regclass AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
+
+/// The texts of [`COLUMN_FIELDS`].
+type Definition = [String; 5];
+
+fn definition(row: &Row) -> Definition {
+    std::array::from_fn(|position| row.text(position).unwrap_or_default().to_owned())
+}
 
 impl Table {
     pub(super) fn describe(connection: &mut Connection, name: &str) -> Result<Self> {
-        let mut table = Self { name: name.to_owned(), columns: Vec::new(), key_length: 0 };
-        for row in connection.query_text(COLUMNS, &[Some(name)])? {
+        let query = format!(
+            "SELECT {COLUMN_FIELDS}, {TYPE_FIELDS}
+             FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid {LIVE_COLUMNS}"
+        );
+        let mut table = Self { name: name.to_owned(), columns: Vec::new(), key_length: 0, definitions: Vec::new() };
+        for row in connection.query_text(&query, &[Some(name)])? {
             let flag = |position: usize| row.text(position) == Some("t");
-            let kind = match row.text(4) {
+            let kind = match row.text(7) {
                 Some("json" | "jsonb") => Kind::Json,
                 Some("json[]" | "jsonb[]") => Kind::JsonArray,
                 Some("bytea") => Kind::Bytes,
-                _ if flag(3) => Kind::Array,
+                _ if flag(6) => Kind::Array,
                 _ => Kind::Other,
             };
-            table.key_length += usize::from(flag(5));
+            table.key_length += usize::from(flag(4));
+            table.definitions.push(definition(&row));
             if !flag(1) {
                 let name = row.text(0).unwrap_or_default().to_owned();
-                table.columns.push(Column { name, kind, has_default: flag(2), is_key: flag(5) });
+                table.columns.push(Column { name, kind, has_default: flag(2) || flag(5), is_key: flag(4) });
             }
         }
         Ok(table)
+    }
+
+    /// Returns whether the table has been altered. It runs before each batch, so it avoids reading `pg_type`.
+    pub(super) fn has_changed(&self, connection: &mut Connection) -> Result<bool> {
+        let query = format!("SELECT {COLUMN_FIELDS} FROM pg_catalog.pg_attribute a {LIVE_COLUMNS}");
+        let rows = connection.query_text(&query, &[Some(self.name.as_str())])?;
+        Ok(rows.iter().map(definition).collect::<Vec<_>>() != self.definitions)
     }
 }
 

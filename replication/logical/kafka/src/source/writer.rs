@@ -52,7 +52,7 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) fn has_table_changed(&mut self) -> Result<bool> {
-        Ok(Table::describe(&mut self.connection, &self.table.name)? != *self.table)
+        self.table.has_changed(&mut self.connection)
     }
 
     pub(super) fn store(&mut self, entries: &[Entry]) -> Result<()> {
