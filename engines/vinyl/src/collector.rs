@@ -1,5 +1,5 @@
 //! The garbage collection thread. It advances RocksDB's watermark, and runs a full compaction (a *rewrite*) when
-//! [`Policy`] finds enough garbage.
+//! [`Policy`] finds enough garbage: either many superseded versions, or many bytes of deleted rows.
 //!
 //! Between rewrites the watermark follows `collect` periodically, so that ordinary flushes and compactions drop the old
 //! versions of hot rows.
@@ -15,10 +15,12 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use cairn_engine_api::{EngineError, Timestamp};
-use rocksdb::properties::NUM_RUNNING_COMPACTIONS;
+use rocksdb::properties::{LIVE_SST_FILES_SIZE, NUM_RUNNING_COMPACTIONS};
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
 
+use crate::config::VinylConfig;
 use crate::error::library;
+use crate::garbage::Garbage;
 use crate::keys::Number;
 use crate::policy::Policy;
 use crate::store::Store;
@@ -43,6 +45,8 @@ struct Shared {
 
 struct State {
     policy: Policy,
+    /// The same policy in bytes, for deleted rows.
+    bytes_policy: Policy,
     watermark: Timestamp,
     /// The task that is requested or running.
     task: Option<Task>,
@@ -62,10 +66,11 @@ enum Task {
 }
 
 impl Collector {
-    pub(crate) fn start(store: Arc<Store>, versions_min: u64) -> Result<Self, EngineError> {
+    pub(crate) fn start(store: Arc<Store>, config: &VinylConfig) -> Result<Self, EngineError> {
         let watermark = store.watermark()?;
         let state = State {
-            policy: Policy::new(versions_min, store.entries()),
+            policy: Policy::new(config.collect_versions_min, store.entries()),
+            bytes_policy: Policy::new(config.write_buffer_bytes as u64, store.number(LIVE_SST_FILES_SIZE)),
             watermark,
             task: None,
             raised: (watermark, Instant::now()),
@@ -81,10 +86,13 @@ impl Collector {
         Ok(Self { shared, thread: Some(thread) })
     }
 
-    /// Records that a batch superseded `versions` versions.
-    pub(crate) fn superseded(&self, at: Timestamp, versions: u64) {
-        if versions > 0 {
-            self.shared.lock().policy.superseded(at, versions);
+    /// Records that a batch has created garbage.
+    pub(crate) fn superseded(&self, at: Timestamp, garbage: &Garbage) {
+        if garbage.versions() > 0 {
+            let mut state = self.shared.lock();
+            state.policy.superseded(at, garbage.versions());
+            // RocksDB keeps a deleted row until the watermark is above its tombstone.
+            state.bytes_policy.superseded(at.next(), garbage.deleted_bytes());
         }
     }
 
@@ -126,7 +134,9 @@ impl Shared {
 
     fn next_task(&self, state: &State) -> Option<Task> {
         let erasable = |(_, at): (Number, Timestamp)| at < state.watermark;
-        if state.policy.is_due(state.watermark, || self.store.entries()) || self.store.catalog().dropped().any(erasable)
+        if state.policy.is_due(state.watermark, || self.store.entries())
+            || state.bytes_policy.is_due(state.watermark, || self.store.number(LIVE_SST_FILES_SIZE))
+            || self.store.catalog().dropped().any(erasable)
         {
             return Some(Task::Rewrite);
         }
@@ -143,6 +153,7 @@ impl Shared {
             let watermark = state.watermark;
             if task == Task::Rewrite {
                 state.policy.begin(watermark);
+                state.bytes_policy.begin(watermark);
             }
             drop(state);
             let done = match task {
@@ -152,7 +163,10 @@ impl Shared {
             let mut state = self.lock();
             state.raised = (watermark, Instant::now());
             match done {
-                Ok(Some((before, after))) => state.policy.end(before, after),
+                Ok(Some([before, after])) => {
+                    state.policy.end(before.0, after.0);
+                    state.bytes_policy.end(before.1, after.1);
+                }
                 Ok(None) => {}
                 Err(error) => state.failed = Some(error),
             }
@@ -161,13 +175,14 @@ impl Shared {
         }
     }
 
-    /// Runs a full compaction and returns the number of versions before and after it.
-    fn rewrite(&self, watermark: Timestamp) -> Result<(u64, u64), EngineError> {
+    /// Runs a full compaction and returns the numbers of versions and bytes before and after it.
+    fn rewrite(&self, watermark: Timestamp) -> Result<[(u64, u64); 2], EngineError> {
         let dropped: Vec<_> = self.store.catalog().dropped().collect();
         self.store.flush()?;
         self.store.erased.set(dropped.iter().map(|(number, _)| *number).collect());
         self.store.raise_watermark(watermark)?;
-        let before = self.store.entries();
+        let size = || (self.store.entries(), self.store.number(LIVE_SST_FILES_SIZE));
+        let before = size();
         for (number, _) in &dropped {
             // Delete the files that contain only this space, instead of compacting them.
             let gone = self.store.db.delete_file_in_range_cf(self.store.family(), number.start(), number.end());
@@ -177,7 +192,7 @@ impl Shared {
         if !self.lock().stop {
             self.forget(dropped, watermark)?;
         }
-        Ok((before, self.store.entries()))
+        Ok([before, size()])
     }
 
     fn compact(&self) {

@@ -24,7 +24,7 @@ pub struct VinylConfig {
     /// absent key without the disk, and is 0.3 to 0.5 microseconds faster. Enable it if they do not fit.
     pub index_in_cache: bool,
     /// The size of one memtable in bytes. Default 64 MiB, minimum 64 KiB. A larger memtable gives fewer, larger files
-    /// on level 0 and a longer log replay.
+    /// on level 0 and a longer log replay. Deleted rows of this total size can start a full compaction.
     pub write_buffer_bytes: usize,
     /// The number of memtables at which writers wait for a flush. Default 4, minimum 2.
     pub write_buffers_max: u32,

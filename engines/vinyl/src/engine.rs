@@ -44,7 +44,7 @@ impl Vinyl {
     /// written by a newer build or another program, and [`EngineError::Corrupt`] for damaged files.
     pub fn open(config: VinylConfig, directory: &Path) -> Result<Self, EngineError> {
         let store = Arc::new(Store::open(&config, directory)?);
-        let collector = Collector::start(store.clone(), config.collect_versions_min)?;
+        let collector = Collector::start(store.clone(), &config)?;
         Ok(Self {
             collector,
             store,
@@ -139,6 +139,7 @@ impl Applying<'_> {
             Op::Delete { space, key } => {
                 self.place(*space, key)?;
                 self.garbage.delete(|| reads::may_hold(self.store, &self.stored, self.at));
+                self.garbage.measure_delete(|| reads::row_length(self.store, &self.stored, self.at));
                 self.writing.delete(&self.stored, self.at);
                 Ok(())
             }
@@ -181,7 +182,7 @@ impl Engine for Vinyl {
         self.disk_is_full.store(matches!(written, Err(EngineError::NoSpace { .. })), Ordering::Relaxed);
         self.store.fronts.end(stamp.at, || batches.iter().flat_map(|(ops, _)| self.stored_rows(ops)).collect());
         written?;
-        self.collector.superseded(stamp.at, garbage.versions());
+        self.collector.superseded(stamp.at, &garbage);
         Ok(())
     }
 

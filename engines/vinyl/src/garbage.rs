@@ -14,7 +14,8 @@
 //! - Samples are random, because a fixed interval would always hit the same position in a repetitive transaction. They
 //!   are seeded by the batch's index, so a replay gives the same estimate.
 //! - A tombstone is always garbage and needs no sampling.
-//! - Sampling never reads the disk. A key that passes the filters but is not in memory counts as found. That is wrong
+//! - The size of every Nth deleted row is read, from the disk if necessary, because a few rows can fill many files.
+//! - Counting never reads the disk. A key that passes the filters but is not in memory counts as found. That is wrong
 //!   for one new key in a hundred, or more if `index_in_cache` lets filters be evicted.
 //! - Versions that ordinary compactions drop are not subtracted, and the garbage of hot rows is often gone already.
 //!
@@ -38,12 +39,16 @@ pub(crate) struct Garbage {
     one_in: u64,
     chance: u64,
     versions: u64,
+    deleted_bytes: u64,
+    /// The number of deletes before the next one that is measured.
+    unmeasured: u64,
 }
 
 impl Garbage {
     pub(crate) fn of(batch: LogIndex, one_in: u64) -> Self {
         // Mix the index, because consecutive seeds would give overlapping sequences.
-        Self { one_in, chance: mixed(batch.0), versions: 0 }
+        let chance = mixed(batch.0);
+        Self { one_in, chance, versions: 0, deleted_bytes: 0, unmeasured: chance % one_in }
     }
 
     /// Counts a write. `is_over` returns whether it supersedes a version.
@@ -57,6 +62,20 @@ impl Garbage {
     pub(crate) fn delete(&mut self, is_over: impl FnOnce() -> bool) {
         self.versions += 1;
         self.put(is_over);
+    }
+
+    /// Counts the bytes of a deleted row. `length` reads them.
+    pub(crate) fn measure_delete(&mut self, length: impl FnOnce() -> usize) {
+        if self.unmeasured == 0 {
+            self.deleted_bytes += length() as u64 * self.one_in;
+            self.unmeasured = self.one_in;
+        }
+        self.unmeasured -= 1;
+    }
+
+    /// Returns the estimated size of the rows that this batch deletes.
+    pub(crate) fn deleted_bytes(&self) -> u64 {
+        self.deleted_bytes
     }
 
     /// Returns the estimated number of versions that become garbage when the watermark passes this batch.

@@ -86,3 +86,11 @@ pub(crate) fn may_hold(store: &Store, stored: &[u8], at: Timestamp) -> bool {
         !matches!(store.db.get_pinned_opt(stored, memory), Ok(None))
     })
 }
+
+/// Returns the length of a stored key's row at `at`, or 0 if it has none or cannot be read.
+pub(crate) fn row_length(store: &Store, stored: &[u8], at: Timestamp) -> usize {
+    KIT.with_borrow_mut(|Kit { disk, .. }| {
+        disk.set_timestamp(store.readable(at).0.to_le_bytes());
+        store.db.get_pinned_opt(stored, disk).ok().flatten().map_or(0, |row| row.len())
+    })
+}

@@ -1,10 +1,14 @@
 //! Large transactions, and consumers that misbehave.
 
-use cairn_tests::{Client, eventually};
+use cairn_tests::files::files;
+use cairn_tests::{Client, Server, Tiers, eventually};
+use rand::SeedableRng;
+use rand::distr::{Alphanumeric, SampleString};
+use rand::rngs::StdRng;
 
 use super::consumer::Consumer;
 use super::slots::published;
-use super::{create_slot, current_lsn};
+use super::{create_slot, current_lsn, published_changes};
 
 #[test]
 fn a_load_beyond_the_transaction_memory_streams_in_order() {
@@ -48,6 +52,62 @@ fn a_stalled_consumer_loses_its_slot_and_delays_no_writer() {
     create_slot(&mut client, "s", "pgoutput");
     client.ok("delete from t where id = 1");
     assert_eq!(Consumer::start(server.port(), 0).unwrap().next().unwrap().changes[0].1, "D public.t K|1|null");
+}
+
+/// Updates a row in one transaction with 9 MB of changes, which do not compress.
+fn write_9_megabytes(client: &mut Client, id: &str) {
+    let text = Alphanumeric.sample_string(&mut StdRng::seed_from_u64(1), 300_000);
+    let again = format!("update t set v = v where id = {id};").repeat(29);
+    client.ok(&format!("update t set v = '{text}' where id = {id}; {again}"));
+}
+
+/// Lets the only slot exceed its limit, and waits until the files of its changes are gone.
+fn lose_slot(server: &Server, client: &mut Client) {
+    let stored = || -> u64 {
+        let tables = files(&server.data().join("vinyl"), "sst");
+        tables.iter().filter_map(|file| Some(file.metadata().ok()?.len())).sum()
+    };
+    eventually(120, "the changes are on disk", || {
+        client.ok("checkpoint");
+        client.ok("select safe_wal_size < 10240 * 1048576.0 - 9e6 from pg_replication_slots").value() == "t"
+            && stored() > 4 << 20
+    });
+    client.ok("alter system set max_slot_wal_keep_size = '1MB'");
+    eventually(120, "the files are deleted", || stored() < 1 << 20);
+    assert_eq!(client.ok("select wal_status from pg_replication_slots").text(), "lost");
+}
+
+#[test]
+fn a_lost_slot_releases_its_disk_space() {
+    let (server, mut client) = published(&["instance.vinyl.write_buffer=1M"]);
+    client.ok("insert into t values (1)");
+    create_slot(&mut client, "s", "pgoutput");
+    write_9_megabytes(&mut client, "1");
+    lose_slot(&server, &mut client);
+}
+
+#[test]
+fn the_limit_holds_while_a_shard_is_down() {
+    let mut tiers = Tiers::sharded(&["instance.vinyl.write_buffer=1M"]);
+    let mut client = tiers.coordinator.connect();
+    client.ok("create table t (id int primary key, v text) distributed by (id) in tier hot");
+    client.ok("insert into t select generate_series(1, 20); create publication p for table t");
+    create_slot(&mut client, "s", "pgoutput");
+    let id = tiers.connect_directly(0).ok("select min(id) from t").text();
+    tiers.remote[1].instances[0].kill();
+    write_9_megabytes(&mut client, &id);
+    lose_slot(&tiers.coordinator, &mut client);
+
+    tiers.remote[1].instances[0].restart().unwrap();
+    eventually(120, "the shard is back", || client.query("select count(*) from t").is_ok());
+    client.ok("select pg_drop_replication_slot('s')");
+    eventually(120, "a slot is created", || {
+        client.query("select pg_create_logical_replication_slot('s', 'pgoutput')").is_ok()
+    });
+    client.ok("delete from t");
+    let changes = published_changes(&mut client, "s", "p");
+    let count = |action: &str| changes.iter().filter(|line| line.starts_with(action)).count();
+    assert_eq!((count("D "), count("U ")), (20, 0));
 }
 
 #[test]
