@@ -163,6 +163,26 @@ fn errors_name_their_remedy() {
 }
 
 #[test]
+fn a_transaction_beyond_the_limit_stops_until_it_is_raised() {
+    let (publisher, mut server) = (Server::start(&[]), Server::start(&["instance.transaction.memory=1M"]));
+    let (mut source, mut target) = (publisher.connect(), server.connect());
+    for client in [&mut source, &mut target] {
+        client.ok("create table t (id int primary key, v text); insert into t values (1), (2)");
+    }
+    source.ok("create publication p for table t");
+    let from = url(publisher.port());
+    target.ok(&format!("create subscription s connection '{from}' publication p with (copy_data = false)"));
+    source.ok("insert into t values (3, '')");
+    source.ok("update t set v = repeat('x', 500000)");
+    until_error(&mut target, "Raise instance.transaction.memory");
+    let lengths = "select length(v) from t order by id";
+    assert_eq!(target.ok(lengths).text(), "null;null;0");
+    server.set_parameter("instance.transaction.memory", "8M");
+    server.restart().unwrap();
+    until(&mut server.connect(), lengths, "500000;500000;500000");
+}
+
+#[test]
 fn a_loop_stops_until_origins_are_filtered() {
     let servers = [Server::start(&[]), Server::start(&[])];
     let [mut a, mut b] = servers.each_ref().map(Server::connect);
@@ -307,7 +327,9 @@ fn kills_of_either_side_lose_and_double_nothing() {
 
 #[test]
 fn a_new_leader_continues_the_subscription() {
-    let (publisher, mut cluster) = (Server::start(&[]), Cluster::start(3));
+    // An election before the kill would end the session `target`.
+    let mut cluster = Cluster::start_with(3, &[("cluster.election_timeout_ms", "3000")]);
+    let publisher = Server::start(&[]);
     let (mut source, leader) = (publisher.connect(), cluster.leader());
     source.ok("create table t (n int); insert into t values (0); create publication p for table t");
     let mut target = cluster.connect(leader);

@@ -100,7 +100,7 @@ impl Applier<'_> {
             match applier.newest.filter(|_| !is_transient(&error)) {
                 Some(lsn) if lsn > single_until => single_until = lsn,
                 Some(lsn) => {
-                    let remedy = error.diagnostic().hint.as_deref().unwrap_or("Correct the local table.");
+                    let remedy = remedy(&error);
                     let hint =
                         format!("{remedy} To omit the transaction, run {}.", source::skip_command(definition, lsn));
                     return Err(error.with_hint(hint));
@@ -249,6 +249,16 @@ impl Applier<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns what the user can do about a transaction that cannot be applied.
+fn remedy(error: &Error) -> &str {
+    // The server suggests splitting the transaction, which the source has already committed.
+    if error.message().starts_with("transaction writes exceed") {
+        return "Raise instance.transaction.memory if it is below 1G. Otherwise drop the subscription, empty its tables \
+            and create it again.";
+    }
+    error.diagnostic().hint.as_deref().unwrap_or("Correct the local table.")
 }
 
 fn set_origin(local: &mut Connection, origin: &str) -> Result<()> {
